@@ -230,15 +230,26 @@ def warp(logits: torch.Tensor, samplings: list[Sampling]) -> torch.Tensor:
     size = logits.shape[-1]
     if any(0 < sampling.top_k < size for sampling in samplings):
         counts = column([min(sampling.top_k, size) or size for sampling in samplings])
-        least = logits.sort(-1, descending=True).values.gather(-1, counts - 1)
+        least = _ascending(logits).gather(-1, size - counts)
         logits = logits.masked_fill(logits < least, -torch.inf)
     if any(sampling.top_p < 1 for sampling in samplings):
-        values, order = logits.sort(-1)
-        cut = values.softmax(-1).cumsum(-1) <= column([1 - sampling.top_p for sampling in samplings])
-        cut[:, -1] = False
-        cut &= column([sampling.top_p < 1 for sampling in samplings])
-        logits = logits.masked_fill(cut.scatter(-1, order, cut), -torch.inf)
+        values = _ascending(logits)
+        below = values.softmax(-1).cumsum(-1) <= column([1 - sampling.top_p for sampling in samplings])
+        counts = below[:, :-1].sum(-1, keepdim=True) * column([sampling.top_p < 1 for sampling in samplings])
+        least = values.gather(-1, counts)
+        cut, tied = logits < least, (counts > torch.searchsorted(values, least))[:, 0]
+        if tied.any():  # which of the equal tokens at the border stay is up to torch's sort
+            first = torch.arange(size, device=logits.device) < counts[tied]
+            cut[tied] = first.scatter(-1, logits[tied].sort(-1).indices, first)
+        logits = logits.masked_fill(cut, -torch.inf)
     return logits
+
+
+def _ascending(logits: torch.Tensor) -> torch.Tensor:
+    """Each row sorted. On a CPU numpy does that many times faster than torch, which also sorts the indices."""
+    if logits.device.type == "cpu" and logits.dtype == torch.float32:
+        return torch.from_numpy(np.sort(logits.detach().numpy()))
+    return logits.sort(-1).values
 
 
 def left_padded(rows: Sequence[Sequence[int]], pad: int, device: Any) -> tuple[torch.Tensor, torch.Tensor]:
