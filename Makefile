@@ -3,7 +3,7 @@ PYTHON ?= python3
 BIN := .venv/bin
 export PYTHONDONTWRITEBYTECODE =# with bytecode kept, the commands that tests start begin sooner
 
-.PHONY: demo test test-slow lint generate bench clean
+.PHONY: demo test test-slow test-zero lint generate bench clean
 
 demo: .venv/ready
 	$(BIN)/refinery run specs/lab.yaml
@@ -13,6 +13,9 @@ test: .venv/ready
 
 test-slow: .venv/ready
 	OMP_NUM_THREADS=1 $(BIN)/python -m pytest -m slow -o timeout=1800 --numprocesses 2 --dist worksteal
+
+test-zero: .venv/zero
+	OMP_NUM_THREADS=1 PYTHONPATH=.venv/zero $(BIN)/python -m pytest tests/trainers/test_split_weights.py -k "died and not 0-"
 
 lint: .venv/ready
 	$(BIN)/ruff check .
@@ -30,6 +33,9 @@ bench: .venv/ready
 	$(PYTHON) -m venv .venv
 	$(BIN)/python -m pip install --quiet --constraint constraints.txt --editable ".[all,dev]"
 	touch $@
+
+.venv/zero: | .venv/ready  # DeepSpeed, apart: on the path it adds seconds of imports to every training
+	$(BIN)/python -m pip install --quiet --no-deps --no-build-isolation --target $@ deepspeed==0.20.3 einops hjson py-cpuinfo
 
 clean:
 	rm -rf .venv build *.egg-info runs

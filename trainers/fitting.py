@@ -7,6 +7,7 @@ from typing import Any
 from pydantic import ValidationError
 
 from refinery.params import varied
+from trainers.distill.params import DistillParams
 from trainers.job import Course, TrainJob
 from trainers.memory_estimate import footprint
 from trainers.params import TrainParams
@@ -42,8 +43,8 @@ def fitting(job: TrainJob, course: Course, model: Any, there: int) -> Fitting | 
 
 
 def _changes(params: TrainParams) -> Iterator[dict[str, Any]]:
-    """Fewer rows at a time first, which changes no result; then activations that are computed twice; then other
-    moments, adapters in place of all weights, and these on a model in a few bits."""
+    """Fewer rows at a time first, which changes no result; then activations that are computed twice; then an averaged
+    teacher on the CPU, other moments, adapters in place of all weights, and these on a model in a few bits."""
     rows = params.micro_batch_size or params.batch_size
     sizes = [size for size in range(rows, 0, -1) if rows % size == 0]
     for weights in _weights(params):
@@ -56,8 +57,11 @@ def _changes(params: TrainParams) -> Iterator[dict[str, Any]]:
 def _weights(params: TrainParams) -> Iterator[dict[str, Any]]:
     yield {}
     if params.lora is None:
+        averaged = isinstance(params, DistillParams) and params.teacher == "ema" and not params.teacher_offload
+        offloads = [{"teacher_offload": True}] if averaged else []
+        yield from offloads
         if params.optimizer == "adamw":
-            yield {"optimizer": "adamw_8bit"}
+            yield from ({"optimizer": "adamw_8bit", **also} for also in ({}, *offloads))
         yield {"lora": True}
     lora = {} if params.lora is None else params.lora.model_dump(exclude_unset=True)
     yield from ({"lora": {**lora, "bits": bits}} for bits in (8, 4) if bits < (params.bits or 16))

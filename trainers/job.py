@@ -68,6 +68,8 @@ class TrainJob:
     """How that one is reached, where it is served."""
     chat_template_kwargs: Mapping[str, Any] = field(default_factory=dict)
     """Switches of the model's chat template."""
+    next_stop: float | None = None
+    """The `stop_after` of a longer training that will go on where this one stops."""
 
 
 def rows_digest(examples: Sequence[Example]) -> str:
@@ -107,6 +109,13 @@ def parent(job: TrainJob, method: str) -> TrainJob:
     """The training whose weights `job` changes (wise_ft, fapm): that method with the job's shared parameters."""
     shared = {name: getattr(job.params, name) for name in TrainParams.model_fields}
     return replace(job, method=method, params=module(METHODS, method).Params(**shared), role="part")
+
+
+def longer(job: TrainJob) -> TrainJob | None:
+    """The training that goes on where `job` stops."""
+    if job.next_stop is None:
+        return None
+    return replace(job, params=job.params.model_copy(update={"stop_after": job.next_stop}), next_stop=None)
 
 
 @dataclass(frozen=True)
@@ -210,6 +219,11 @@ class Run:
     @property
     def prepared(self) -> Prepared:
         return self.course.prepared
+
+    @property
+    def last_step(self) -> int:
+        """The optimiser step after which it ends."""
+        return self.job.params.last_step(self.course.steps)
 
     @property
     def places(self) -> list[int]:

@@ -2,7 +2,7 @@
 
     weights       4 bytes (full fine-tuning, in float32) or 2 (under LoRA in bfloat16; with `bits`, linear layers take
                   0.52 or 1), and again for a frozen teacher or the reference of a KL penalty; 4 per trained weight for
-                  a moving average that teaches
+                  a moving average that teaches, unless it is offloaded
     training      12 bytes per trained weight: its gradient and the two moments of AdamW, in float32; 6 where the
                   moments are in 8 bits, but for embeddings, and 4 where they can be paged out
     method        what a method keeps besides: a copy for l2sp, a copy and the Fisher diagonal for ewc
@@ -79,6 +79,8 @@ def footprint(job: TrainJob, course: Course, model: Any, on_gpu: bool) -> Footpr
             frozen = 0
         case OtherModel(model=other, revision=revision):
             frozen = (2 if narrow else 4) * skeleton(other, revision, False).num_parameters()
+        case "ema" if on_gpu and params.teacher_offload:
+            frozen = 2 * 4 * model.get_output_embeddings().weight.numel()  # its head, and a tensor on its way
         case "ema":
             frozen = 4 * trained
         case "live":

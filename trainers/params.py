@@ -7,7 +7,8 @@ from pydantic import BaseModel, ConfigDict, Field, ModelWrapValidatorHandler, fi
 from refinery.params import Later, OpParams, StepName, added_later
 
 WATCHING = frozenset(
-    "save_every report_to probe_every probe_prompts probe_rows gradients_every heldout_every heldout_rows vllm".split()
+    "save_every report_to probe_every probe_prompts probe_rows gradients_every heldout_every heldout_rows vllm "
+    "teacher_offload".split()
 )
 """Parameters that shape no weights, and so are no part of a checkpoint's identity (vllm: but for what
 RlParams.shaping says)."""
@@ -57,6 +58,9 @@ class TrainParams(OpParams):
     """Passes over the rows. The passes run on into one another, so every batch is full; 0.5 is half a pass."""
     max_steps: int | None = Field(None, ge=1)
     """Stop the plan after so many optimiser steps (the schedule is laid over them too)."""
+    stop_after: Annotated[float, Later] = Field(1.0, gt=0, le=1)
+    """Take the intermediate checkpoint after this share of the steps; the schedule stays that of all steps. Under
+    `train.tune`, values such as [0.25, 0.5, 1] share one training."""
     batch_size: int = Field(16, ge=1)
     """Rows per optimiser step, over all processes."""
     micro_batch_size: int | None = Field(None, ge=1)
@@ -119,6 +123,10 @@ class TrainParams(OpParams):
         where = "on this method, which learns from more than given answers: say packing: false for it"
         self.refuse_unused(not self.PACKS, where, "packing")
         return self
+
+    def last_step(self, planned: int) -> int:
+        """The step after which a training of `planned` steps ends."""
+        return max(1, round(self.stop_after * planned))
 
     def shared_by(self, processes: int) -> bool:
         """Whether so many processes can share the rows of a step."""

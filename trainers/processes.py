@@ -69,6 +69,13 @@ def refuse_split(accelerator: Any, what: str) -> None:
         raise UserError(f"{kind} splits the weights, which {what} do not support; train with DDP")
 
 
+def load_whole_models() -> None:
+    """After a training under ZeRO-3, transformers would split every model that it loads, and wait for all processes."""
+    from transformers.integrations.deepspeed import unset_hf_deepspeed_config
+
+    unset_hf_deepspeed_config()
+
+
 def gpu_memory() -> int | None:
     """Bytes of the smallest GPU that this process may use; None where there is none."""
     import torch

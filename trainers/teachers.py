@@ -7,65 +7,17 @@ from pathlib import Path
 from typing import Any, Literal
 
 import torch
-from torch import Tensor
 
 from refinery.models.loading import load
-from refinery.models.local.head import Head, causal_model, check_head, head_of
+from refinery.models.local.head import Head, check_head, head_of, whole_head
+from trainers.distill.average import AVERAGE, CopiedAverage, WeightAverage
 from trainers.distill.params import OtherModel
 from trainers.job import Run
 from trainers.losses.likeliest import Likeliest
 
-AVERAGE = "teacher_ema.safetensors"
+__all__ = ["AVERAGE", "Teacher", "WeightAverage", "evaluating", "other_model"]
+
 Kind = Literal["copy", "adapter", "ema", "live", "served"]
-
-
-class WeightAverage:
-    """φ ← αθ + (1-α)φ over the parameters that have a gradient, from φ = θ.
-
-    Held in float32 whatever θ is in: at α = 0.01 a bfloat16 average loses most updates, which are smaller than its
-    rounding. Frozen parameters (the base under an adapter) are not copied.
-    """
-
-    def __init__(self, model: Any, alpha: float):
-        self.alpha = alpha
-        self.trained: dict[str, Tensor] = {n: p for n, p in model.named_parameters() if p.requires_grad}
-        self.weights = {name: p.detach().float().clone() for name, p in self.trained.items()}
-
-    @torch.no_grad()
-    def update(self) -> None:
-        """Once after each optimiser step."""
-        for name, parameter in self.trained.items():
-            self.weights[name].lerp_(parameter.detach().to(self.weights[name].device).float(), self.alpha)
-
-    @contextlib.contextmanager
-    def swapped_in(self) -> Iterator[None]:
-        """The model with these weights for a while. They are exchanged, not copied, where the types are the same."""
-        own = {name: parameter.data for name, parameter in self.trained.items()}
-        try:
-            for name, parameter in self.trained.items():
-                parameter.data = self.weights[name].to(parameter.device, parameter.dtype)
-            yield
-        finally:
-            for name, parameter in self.trained.items():
-                parameter.data = own[name]
-
-    def of(self, parameter: Tensor) -> Tensor | None:
-        """The average of one of the model's parameters; None where that one is not trained."""
-        found = next((name for name, p in self.trained.items() if p is parameter), None)
-        return None if found is None else self.weights[found]
-
-    def save(self, folder: Path) -> None:
-        from safetensors.torch import save_file
-
-        save_file({name: value.contiguous() for name, value in self.weights.items()}, folder / AVERAGE)
-
-    @torch.no_grad()
-    def load(self, folder: Path) -> None:
-        """Goes on from what `save` wrote into a checkpoint."""
-        from safetensors.torch import load_file
-
-        for name, value in load_file(folder / AVERAGE).items():
-            self.weights[name].copy_(value)
 
 
 def other_model(named: OtherModel, student: Any, dtype: str) -> Any:
@@ -110,9 +62,12 @@ class Teacher:
         check_head(frozen, first.prompt + first.answer)
         return cls("copy", frozen.requires_grad_(False))
 
-    def follow(self, student: Any) -> None:
-        """Begin the average at the student's weights; call it before the first step."""
-        if self.kind == "ema":
+    def follow(self, student: Any, *, split: bool = False, offload: bool = False, engine: Any = None) -> None:
+        """Begin the average at the student's weights; call it before the first step, and after weights were `split`.
+        `offload` keeps it in the CPU's memory. `engine`: DeepSpeed's."""
+        if self.kind == "ema" and (split or offload):
+            self.average = CopiedAverage(student, self.alpha, "cpu" if offload else None, engine)
+        elif self.kind == "ema":
             self.average = WeightAverage(student, self.alpha)
 
     def step(self) -> None:
@@ -132,14 +87,9 @@ class Teacher:
     def head(self, student: Any) -> Head:
         """The teacher's output head; `student` is the unwrapped student."""
         if self.kind == "copy":
-            return head_of(self.frozen)
-        head = head_of(student)
-        if self.average is None:
-            return head
-        linear = causal_model(student).get_output_embeddings()
-        weight, bias = self.average.of(linear.weight), getattr(linear, "bias", None)
-        bias = None if bias is None else self.average.of(bias)
-        return head._replace(weight=head.weight if weight is None else weight, bias=head.bias if bias is None else bias)
+            sharded = hasattr(self.frozen.get_output_embeddings().weight, "ds_id")
+            return whole_head(self.frozen) if sharded else head_of(self.frozen)
+        return head_of(student) if self.average is None else self.average.head()
 
     def along(self, prompts: list[list[int]], rollouts: list[list[int]], skip: int) -> list[Likeliest] | None:
         """What a teacher behind a server would say along each rollout (trainers/distill/served_teacher.py); None of one

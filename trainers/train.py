@@ -31,7 +31,18 @@ from refinery.spec.catalog import METHODS, module
 from refinery.store.database import Held
 from refinery.versions import DISTRIBUTION, EXTRAS, versions
 from trainers import processes
-from trainers.job import Diverged, Progress, Run, TrainJob, configuration, course, directory, fingerprint, parent
+from trainers.job import (
+    Diverged,
+    Progress,
+    Run,
+    TrainJob,
+    configuration,
+    course,
+    directory,
+    fingerprint,
+    longer,
+    parent,
+)
 from trainers.memory_estimate import footprint
 from trainers.watch.energy import Meter
 from trainers.watch.trackers import tracked, tracking
@@ -68,11 +79,31 @@ def train(job: TrainJob, progress: Progress | None = None, say: Say = lambda lin
                 made = _trained(job, folder, progress, say)
             else:
                 made = processes.shared(lambda: _changed(job, folder, parts))
-            manifest = {**_head(job), **made, **_foot(started)}
+            before = (_read(folder / STATE / MANIFEST) or {}).get("seconds", 0.0)  # see _hand_on
+            manifest = {**_head(job), **made, **_foot(started - before)}
+            processes.shared(lambda: _hand_on(job, manifest, say))
             processes.shared(lambda: _write(folder / MANIFEST, manifest))
     shutil.rmtree(folder / STATE, ignore_errors=True)
     _patiently(lambda: _record(job, folder, manifest), say)
     return folder
+
+
+def _hand_on(job: TrainJob, manifest: dict[str, Any], say: Say) -> None:
+    """Give the last checkpoint, the metrics and the seconds of a training that stopped early to the longer one, which
+    resumes from them as after an interruption."""
+    last, heir = directory(job) / STATE / f"checkpoint-{manifest['steps']}", longer(job)
+    if heir is None or not last.exists() or stands(directory(heir)) or (state := directory(heir) / STATE).exists():
+        return
+    if store := job.store:
+
+        def copy() -> None:
+            logged = store.training_metrics(fingerprint(job))
+            store.add_training_metrics(fingerprint(heir), [(row["step"], row["name"], row["value"]) for row in logged])
+
+        _patiently(copy, say)
+    state.mkdir(parents=True)
+    last.rename(state / last.name)
+    _write(state / MANIFEST, manifest)
 
 
 def stands(folder: Path) -> bool:
@@ -108,12 +139,12 @@ def _trained(job: TrainJob, folder: Path, progress: Progress | None, say: Say) -
             _forget_embeddings()
     _patiently(watch.finish, say)
     _save(trainer, run, folder)
-    prepared = run.prepared
+    prepared, places = run.prepared, run.places[: len(run.places) * run.last_step // run.course.steps]
     return {
         "rows_trained": len(prepared.rows),
         "rows_dropped": dict(prepared.dropped),
-        "steps": run.arguments["max_steps"],
-        "answer_tokens": sum(len(prepared.rows[place].answer) for place in run.places),
+        "steps": run.last_step,
+        "answer_tokens": sum(len(prepared.rows[place].answer) for place in places),
         "prompts": prepared.prompts,
         "end_token": prepared.ending.token,
         "bfloat16": run.arguments["bf16"],
@@ -207,6 +238,7 @@ def _claim(job: TrainJob, folder: Path) -> None:
 def _prepare(job: TrainJob, folder: Path) -> Run:
     params = job.params
     _there(job)
+    processes.load_whole_models()
     if not SPLIT:
         os.environ.pop("ACCELERATE_USE_FSDP", None)  # accelerate leaves it behind where the last training was split
     wide = params.lora is None or params.dtype == "float32"
@@ -303,7 +335,7 @@ def _trainer(run: Run, folder: Path, progress: Progress | None) -> tuple[Any, An
     """The method's trainer, its watch, and the checkpoint that it goes on from."""
     from transformers.trainer_callback import PrinterCallback
 
-    from trainers.watch.loop import MARKER, Watch
+    from trainers.watch.loop import MARKER, Stop, Watch
 
     probed = None
     if run.job.params.probe_every:
@@ -319,7 +351,11 @@ def _trainer(run: Run, folder: Path, progress: Progress | None) -> tuple[Any, An
     store = run.job.store if trainer.accelerator.is_main_process else None
     here = trainer.accelerator.is_main_process and processes.on_one_machine()
     meter = Meter(gpus=trainer.accelerator.device.type == "cuda") if here else None
-    watch = Watch(store, folder.name, run.course.tokens(), progress)
+    if run.last_step < run.course.steps:
+        trainer.add_callback(Stop(run.last_step, save=run.job.next_stop is not None))
+        # resumed from its own last step, it would take one more
+        processes.shared(lambda: shutil.rmtree(folder / STATE / f"checkpoint-{run.last_step}", ignore_errors=True))
+    watch = Watch(store, folder.name, run.course.tokens()[: run.last_step], progress)
     watch.meter, watch.cross_entropy = meter, trainer.cross_entropy
     trainer.add_callback(watch)
     if probed:
@@ -354,7 +390,8 @@ def _save(trainer: Any, run: Run, folder: Path) -> None:
     """Weights and tokenizer, in the type of the arithmetic, loadable like any model; an adapter on its own too, and
     merged. Weights that are split over processes are gathered first, in which all take part."""
     split = processes.split(trainer.accelerator)
-    whole = trainer.accelerator.get_state_dict(trainer.model) if split else None
+    whole = trainer.accelerator.get_state_dict(trainer.deepspeed or trainer.model) if split else None
+    processes.load_whole_models()
     if not trainer.accelerator.is_main_process:
         return
     model = trainer.accelerator.unwrap_model(trainer.model) if whole is None else _filled(run, whole)

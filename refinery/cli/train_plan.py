@@ -222,7 +222,8 @@ def measured(job: TrainJob, there: int | None = None) -> dict[str, Any]:
         check_packing(job.name, model)
     found = course(job, tokenizer)
     memory = footprint(job, found, model, on_gpu=there is not None).total
-    size = {"rows": len(found.prepared.rows), "steps": found.steps, "tokens": sum(found.tokens())}
+    steps = job.params.last_step(found.steps)
+    size = {"rows": len(found.prepared.rows), "steps": steps, "tokens": sum(found.tokens()[:steps])}
     advice = "" if there is None or fits(memory, there) else _advice(memory, there, fitting(job, found, model, there))
     return {**size, "memory": memory, "told": found.told, "advice": advice}
 

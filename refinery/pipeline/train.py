@@ -7,7 +7,7 @@ A training that fails does not stop the others: why it failed stands in the stor
 import itertools
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import cache, cached_property, partial
 from pathlib import Path
 from typing import Any, cast
@@ -35,6 +35,7 @@ from trainers.params import TrainParams
 from trainers.train import fingerprint, stands, train
 
 VALIDATION = "heldout_validation"
+STOP = "stop_after"
 
 
 def train_all(spec: Spec, run: RunContext) -> list[str]:
@@ -179,7 +180,9 @@ class Cells(Jobs):
     def tuning(self, name: str) -> Iterator[Cell]:
         """A cell for each combination of `train.tune`, all with the first seed; none without `train.tune`."""
         for values in itertools.product(*self.plan.tune.values()) if self.plan.tune else ():
-            yield self.cell(name, self.plan.seeds[0], dict(zip(self.plan.tune, values, strict=True)), "tuning")
+            cell = self.cell(name, self.plan.seeds[0], dict(zip(self.plan.tune, values, strict=True)), "tuning")
+            later = [stop for stop in self.plan.tune.get(STOP, ()) if stop > cell.point[STOP]]
+            yield replace(cell, jobs=[replace(job, next_stop=min(later, default=None)) for job in cell.jobs])
 
     def cell(self, name: str, seed: int, point: dict[str, Any], role: Role = "final") -> Cell:
         """One method and seed: a job for each stage, which starts from the weights of the stage before, or a single
@@ -261,7 +264,10 @@ class Training:
         that keeps most (refinery/pipeline/choice.py). None where none could be trained."""
         select, found = self.plan.select, []
         base = processes.shared(self._base) if select.keep else 0.0
-        for cell in self.cells.tuning(name):
+        cells = list(self.cells.tuning(name))
+        grid, whole = [cell.point for cell in cells], [{**cell.point, STOP: 1} for cell in cells]
+        # the stops of one training follow each other, so that each goes on from the one before
+        for cell in sorted(cells, key=lambda cell: (whole.index({**cell.point, STOP: 1}), cell.point.get(STOP, 1))):
             label = self._label("tune", cell)
             path = self._train(cell, label)
             if path is None:
@@ -273,7 +279,7 @@ class Training:
             also = f", general {kept:+.3f} against the base" if select.keep else ""
             self.say.note(f"{label}: validation {score.value:.3f} [{score.low:.3f}, {score.high:.3f}]{also}")
             found.append(Tried(cell.point, score, kept))
-        point, told = choose(found, select)
+        point, told = choose(sorted(found, key=lambda tried: grid.index(tried.point)), select)
         if told:
             self.say.note(f"warning: tune {name}: {told}")
         return point

@@ -1,6 +1,6 @@
 # Weights, gradients and optimiser split over the GPUs by DeepSpeed (pip install deepspeed):
 #   accelerate launch --config_file specs/accelerate/zero3.yaml -m refinery train SPEC
-# Not for teacher: ema, ewc, l2sp, probes and compared gradients, which look at whole weights and say so.
+# Not for ewc, l2sp, probes and compared gradients, which look at whole weights and say so.
 compute_environment: LOCAL_MACHINE
 distributed_type: DEEPSPEED
 deepspeed_config:

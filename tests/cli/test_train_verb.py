@@ -288,6 +288,19 @@ def test_another_models_weights_are_part_of_what_it_taught(tmp_path: Path) -> No
     assert jobs["empty"]["why"].startswith("empty: teacher: ")
 
 
+def test_intermediate_checkpoints_of_a_grid_share_one_training(tmp_path: Path) -> None:
+    train = {
+        "methods": {"sft": {"method": "sft", "epochs": 4, "max_steps": 4}},
+        "tune": {"stop_after": [1, 0.25, 0.5]},
+        "select": {"limit": 1},
+    }
+    source = {"path": "first.jsonl", "split": {"train": 0.6, "validation": 0.4}}
+    path = write(tmp_path, train, source=source)
+    assert (ran := refinery("run", str(path), "--stage", "refine", "--stage", "train")).exit_code == 0, ran.exception
+    made = [row["manifest"] for row in Store(load_spec(path).store_path, read_only=True).checkpoints()]
+    assert sorted((each["resumed_at_step"], each["steps"]) for each in made) == [(0, 1), (1, 2), (2, 4)]
+
+
 def test_a_grid_is_chosen_by_what_is_kept(tmp_path: Path) -> None:
     """Three steps teach nothing, and at the higher rate undo the model: the lab's, which has skills to lose."""
     train = {

@@ -44,7 +44,7 @@ def split() -> None:
     Accelerator.get_state_dict = get_state_dict  # type: ignore[method-assign]
 
 
-def work(job: TrainJob, unasked: bool = False) -> None:
+def work(job: TrainJob, unasked: bool = False, **options: Any) -> None:
     """`unasked`: nobody says that weights are to be split; there is no room for them."""
     if unasked:
         processes.gpu_memory = lambda: 1000
@@ -52,4 +52,4 @@ def work(job: TrainJob, unasked: bool = False) -> None:
         os.environ.update(SETTINGS)
         trainers.train.SPLIT = True  # as it is found by a process that is started with these
     split()
-    two_processes.work(job)
+    two_processes.work(job, **options)

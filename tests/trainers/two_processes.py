@@ -1,5 +1,6 @@
 """Trains a job, alone or as one of several processes (together.py); rollouts depend on the prompt alone."""
 
+import sys
 from typing import Any
 
 import torch
@@ -27,7 +28,7 @@ def stored(self: Any, prompt_ids: list[list[int]], *rest: Any) -> list[list[int]
     return [rollout(sum(ids)) for ids in prompt_ids]
 
 
-def work(job: TrainJob) -> None:
+def work(job: TrainJob, dies_at: int = 0) -> None:
     steady()
     ConditionedDistillation._generate_single_turn = stored  # type: ignore[method-assign]
-    train(job, say=print)
+    train(job, lambda step, *_: step == dies_at and sys.exit(9), say=print)

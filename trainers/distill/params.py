@@ -76,6 +76,9 @@ class DistillParams(TrainParams):
     teacher_ema: Annotated[float, Later] = Field(0.02, gt=0, le=1)
     """α of teacher: ema, once per optimiser step: φ ← αθ + (1-α)φ, in float32, from φ = θ. Under LoRA it averages the
     two factors of each adapter, not their product."""
+    teacher_offload: Annotated[bool, Later] = False
+    """With teacher: ema, keep the average in the CPU's memory and copy it to the GPU for the teacher's pass. Saves 4
+    bytes of GPU memory per trained weight; results do not depend on it."""
     teacher_prompt: Template | None = None
     """The teacher's last user turn, over an example's fields (`answer` is the raw reference, `response` what refinement
     made of it, every column has its name). None: the teacher sees what the student sees."""

@@ -38,7 +38,7 @@ from trainers.distill.rollouts import Batch, Rollouts, like
 from trainers.losses.chunked import cross_entropy, distillation, reward_to_go, sample_means
 from trainers.losses.divergences import Divergence
 from trainers.losses.likeliest import Likeliest
-from trainers.processes import refuse_split
+from trainers.processes import refuse_split, split
 from trainers.watch.loop import Loop
 
 FEW = 0.5
@@ -89,15 +89,22 @@ class ConditionedDistillation(Loop, Rollouts):
         self._warned = False
         self.reprompt: Reprompt | None = None
         """Makes the teacher's prompts once the rollouts are there (trainers/distill/reprompt.py)."""
-        if self.teacher.kind == "ema" and (self.is_fsdp_enabled or self.is_deepspeed_enabled):
-            raise UserError("teacher: ema is kept whole in each process: train without FSDP and DeepSpeed")
+        if self.teacher.kind == "ema" and self.is_fsdp_enabled and not self.accelerator.is_fsdp2:
+            raise UserError("teacher: ema needs FSDP2: set fsdp_version: 2 in accelerate's configuration")
         if self.gradients_every:
             refuse_split(self.accelerator, "gradients that are compared")
         student = self.accelerator.unwrap_model(self.model)
         known = context_of(*(model.config for model in (student, self.teacher.frozen) if model is not None))
         self._context = min(filter(None, (known, self.teacher.context)), default=None)
-        self.teacher.follow(student)
+        if not split(self.accelerator):  # else when training begins: the shards do not exist yet
+            self.begin_average()
         self.add_callback(_Follow(self))
+
+    def begin_average(self) -> None:
+        """Of a teacher that averages, unless it has begun."""
+        if self.teacher.average is None:
+            student, offload = self.accelerator.unwrap_model(self.model), self.params.teacher_offload
+            self.teacher.follow(student, split=split(self.accelerator), offload=offload, engine=self.deepspeed)
 
     def close(self) -> None:
         self.teacher.close()
@@ -113,12 +120,13 @@ class ConditionedDistillation(Loop, Rollouts):
 
     def _save_optimizer_and_scheduler(self, output_dir: str) -> None:
         super()._save_optimizer_and_scheduler(output_dir)
-        if self.args.should_save:
-            self.teacher.save(Path(output_dir))
+        self.teacher.save(Path(output_dir))
+        self.accelerator.wait_for_everyone()  # the checkpoint is whole only with every shard
 
     def _load_optimizer_and_scheduler(self, checkpoint: str | None) -> None:
         super()._load_optimizer_and_scheduler(checkpoint)
         if checkpoint is not None:
+            self.begin_average()
             self.teacher.load(Path(checkpoint))
 
     def create_scheduler(self, num_training_steps: int, optimizer: Any = None) -> Any:
@@ -382,6 +390,9 @@ class _Follow(TrainerCallback):
 
     def __init__(self, trainer: ConditionedDistillation):
         self.trainer = trainer
+
+    def on_train_begin(self, args: Any, state: Any, control: Any, **given: Any) -> None:
+        self.trainer.begin_average()
 
     def on_step_end(self, args: Any, state: Any, control: Any, **given: Any) -> None:
         self.trainer.teacher.step()

@@ -40,7 +40,7 @@ class Fidelity(TrainerCallback):
             self._look(0)
 
     def on_step_end(self, args: Any, state: Any, control: Any, **_: Any) -> None:
-        if state.global_step % self.every == 0 or state.global_step == state.max_steps:
+        if state.global_step % self.every == 0 or state.global_step == self.run.last_step:
             self._look(state.global_step)
 
     def _look(self, step: int) -> None:

@@ -124,6 +124,11 @@ class RlParams(TrainParams):
             raise ValueError("rollouts and their probabilities are taken without dropout: leave lora.dropout at 0")
         return self
 
+    def last_step(self, planned: int) -> int:
+        """At the end of a generation, where a training can resume."""
+        each = self.steps_per_generation * self.num_iterations
+        return min(planned, -(-super().last_step(planned) // each) * each)
+
     def shared_by(self, processes: int) -> bool:
         rollouts = self.batch_size // processes * self.num_generations
         whole = rollouts % (self.rollouts_per_pass or 1) == 0

@@ -172,6 +172,18 @@ class Loop:
         """None."""
 
 
+class Stop(TrainerCallback):
+    """Ends a training before its schedule does."""
+
+    def __init__(self, step: int, *, save: bool):
+        """`save`: write a checkpoint at that step, for a longer training."""
+        self.step, self.save = step, save
+
+    def on_step_end(self, args: Any, state: Any, control: Any, **_: Any) -> None:
+        if state.global_step >= self.step:
+            control.should_training_stop, control.should_save = True, self.save
+
+
 class Watch(TrainerCallback):
     """Takes what a trainer logs after each step to the store and to whoever watches.
 

@@ -1,5 +1,7 @@
 """How hidden states become logits, and the memory that they are written to."""
 
+from contextlib import nullcontext
+from importlib import import_module
 from typing import Any, NamedTuple
 
 import torch
@@ -80,6 +82,16 @@ def head_of(model: Any) -> Head:
         scale = scale / divisor
     weight = linear.weight.full_tensor() if hasattr(linear.weight, "full_tensor") else linear.weight  # FSDP's shards
     return Head(weight, getattr(linear, "bias", None), float(scale), getattr(config, "final_logit_softcapping", None))
+
+
+@torch.no_grad()
+def whole_head(model: Any) -> Head:
+    """A copy of the head without gradient, for use outside the model's forward pass: ZeRO-3 gathers weights only
+    within one. All processes take part."""
+    shards = [each for each in causal_model(model).get_output_embeddings().parameters() if hasattr(each, "ds_id")]
+    with import_module("deepspeed").zero.GatheredParameters(shards) if shards else nullcontext():
+        head = head_of(model)
+        return head._replace(weight=head.weight.clone(), bias=None if head.bias is None else head.bias.clone())
 
 
 @torch.no_grad()
