@@ -111,13 +111,14 @@ class Reading:
         if wrong == self.rows:
             shown = _shown(bad)
             raise UserError(f"{self.name}: no rows" if not wrong else f"{self.name}: all {wrong} rows are bad: {shown}")
-        self._ids, first = _ids(bytes(contents))
+        self._ids, first = _ids(contents)
         self._splits = np.full(self.rows, 255, dtype=np.uint8)
         if split.train == 1.0:
             self._splits[kept] = 0
         else:
             if by is None:
-                groups = bytearray(b"".join(bytes.fromhex(digest(self._id(i))) for i in first))
+                for i in map(int, first):
+                    groups += bytes.fromhex(digest(self._id(i)))
             self._splits[kept] = _assigned(np.frombuffer(groups, dtype="S16")[kept], split)
         train, prompts = self._splits == 0, np.frombuffer(asked, dtype=np.uint64)
         self._how = np.frombuffer(how, dtype=np.uint8).copy()
@@ -254,12 +255,12 @@ def _converted(
     return prompt, answer, values
 
 
-def _ids(contents: bytes) -> tuple[bytes, list[int]]:
+def _ids(contents: bytes | bytearray) -> tuple[bytes, np.ndarray]:
     """(10 bytes for each row: a digest of its content and of its number among equal rows, the first of these)."""
     keys = np.frombuffer(contents, dtype=">u8").reshape(-1, 2)
     order = np.lexsort((np.arange(len(keys)), keys[:, 1], keys[:, 0]))
     new = np.ones(len(keys), dtype=bool)
-    new[1:] = (keys[order][1:] != keys[order][:-1]).any(axis=1)
+    new[1:] = (np.diff(keys[order, 0]) != 0) | (np.diff(keys[order, 1]) != 0)
     starts = np.maximum.accumulate(np.where(new, np.arange(len(keys)), 0))
     number, first = np.empty(len(keys), dtype=np.int64), np.empty(len(keys), dtype=np.int64)
     number[order], first[order] = np.arange(len(keys)) - starts + 1, order[starts]
@@ -267,7 +268,7 @@ def _ids(contents: bytes) -> tuple[bytes, list[int]]:
     for row, count in enumerate(number.tolist()):
         named = f'["{contents[16 * row : 16 * row + 16].hex()}",{count}]'  # as records.canonical writes it
         found += hashlib.sha256(named.encode("ascii")).digest()[:10]
-    return bytes(found), first.tolist()
+    return bytes(found), first
 
 
 def plain(value: Any) -> Any:

@@ -34,7 +34,8 @@ class Names:
     def _merge(self, found: np.ndarray) -> None:
         rest = self._sorted
         while rest and len(rest[-1]) <= 2 * len(found):
-            found, rest = np.sort(np.concatenate([rest[-1], found])), rest[:-1]
+            found, rest = np.concatenate([rest[-1], found]), rest[:-1]
+            found.sort(kind="stable")  # merges two sorted runs in one pass
         self._sorted = [*rest, found] if len(found) else rest
 
 

@@ -132,7 +132,7 @@ class StoredRows(Database):
             wanted = [fingerprint, *page, *more, *([todo, *page] if todo is not None else [])]
             with self._open(write=False):
                 if number % SPANS == 0:
-                    spans = self._spans(fingerprint, start, SPANS)
+                    spans = self._spans(fingerprint, start, SPANS, max((low for low, _ in spans.values()), default=0))
                 rows = self.query(_PAGE.format(where), [*spans.get(start, [0, -1]), *wanted])
                 if any(row["body"] is not None and row["prompt"] is None for row in rows):  # written since
                     rows = self.query(_PAGE.format(where), [*self._spans(fingerprint, start, 1)[start], *wanted])
@@ -157,10 +157,13 @@ class StoredRows(Database):
             ends = [span["low"], span["high"]]
             return self.query(f"SELECT * {among} AND rowid BETWEEN ? AND ?", [list(names), *params, *ends])
 
-    def _spans(self, fingerprint: str, start: int, pages: int) -> dict[int, list[int]]:
-        """First position of each page to the range of rowids in `examples` where its texts are. One call scans all
-        names in `examples`, so it covers many pages."""
-        found = self.query(_SPANS, [start, READ_PAGE, fingerprint, start, start + pages * READ_PAGE - 1])
+    def _spans(self, fingerprint: str, start: int, pages: int, near: int = 0) -> dict[int, list[int]]:
+        """First position of each page to the range of rowids in `examples` where its texts are. They mostly follow the
+        rowid `near`; only where they do not, all names in `examples` are scanned."""
+        which = [fingerprint, start, start + pages * READ_PAGE - 1]
+        found = self.query(_SPANS, [start, READ_PAGE, *which, near, near + 2 * pages * READ_PAGE])
+        if sum(row["n"] for row in found) != self.query(_WITH_TEXTS, which)[0]["n"]:
+            found = self.query(_SPANS, [start, READ_PAGE, *which, 0, 2**63 - 1])
         return {row["page"]: [row["low"], row["high"]] for row in found}
 
     def reading(self, key: str) -> str | None:
@@ -193,10 +196,11 @@ _OUTCOMES = """
 """
 
 _SPANS = """
-    SELECT $1 + (o.position - $1) // $2 * $2 AS page, min(e.rowid) AS low, max(e.rowid) AS high
+    SELECT $1 + (o.position - $1) // $2 * $2 AS page, min(e.rowid) AS low, max(e.rowid) AS high, count(*) AS n
     FROM outcomes o JOIN examples e USING (body)
-    WHERE o.step = $3 AND o.position BETWEEN $4 AND $5 GROUP BY page
+    WHERE o.step = $3 AND o.position BETWEEN $4 AND $5 AND e.rowid BETWEEN $6 AND $7 GROUP BY page
 """
+_WITH_TEXTS = "SELECT count(body) AS n FROM outcomes WHERE step = ? AND position BETWEEN ? AND ?"
 _PAGE = _OUTCOMES.replace("JOIN examples e", "JOIN (SELECT * FROM examples WHERE rowid BETWEEN ? AND ?) e")
 """The texts of a page are neighbours in `examples`, which is written in the order of rows. The range of rowids says so
 to DuckDB, which would read the whole table otherwise."""
