@@ -24,7 +24,7 @@ EXTRAS = {
     **dict.fromkeys(("datasets", "huggingface_hub", "pandas"), "hub"),
     **dict.fromkeys(("mcp", "anyio"), "mcp"),
     "gguf": "gguf",
-    "ray": "ray",
+    **dict.fromkeys(("ray", "pyarrow"), "ray"),
     "bitsandbytes": "quantization",
 }
 """Module to the extra that brings it."""

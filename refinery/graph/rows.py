@@ -5,6 +5,7 @@ from collections import Counter
 from collections.abc import AsyncGenerator, Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from itertools import islice
+from pathlib import Path
 from typing import Any, Protocol, TypeVar
 
 from refinery.errors import RowError, UserError
@@ -166,6 +167,8 @@ class Task:
     """Of models whose own entry does not say what they are asked as."""
     prepared: Any
     """What the op's `prepare` found in all rows."""
+    output: str = ""
+    """The bucket through which parts pass, where the spec has one."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -184,6 +187,10 @@ class Cluster(Protocol):
 
     def check(self, models: Mapping[str, ModelSpec]) -> None:
         """UserError where one of these models, by name, has no room there or lacks its program."""
+        ...
+
+    def sees(self, path: Path) -> bool:
+        """Whether every machine has this file."""
         ...
 
     def work(

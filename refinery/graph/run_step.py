@@ -169,7 +169,8 @@ class Runner:
     async def _work_elsewhere(self, cluster: Cluster, todo: int, rows: Iterator[Row]) -> None:
         """On other machines, which store what they did to a part of the rows at a time."""
         step, services, ctx = self.step, self.services, self.ctx
-        task = Task(step, ctx.seed, ctx.window, self.spec.limits, services.specs, services.identities, ctx.prepared)
+        limits, output = self.spec.limits, self.spec.output
+        task = Task(step, ctx.seed, ctx.window, limits, services.specs, services.identities, ctx.prepared, output)
         spent = {name: counts.cost for name, counts in services.usage().items()}
         try:
             async with aclosing(cluster.work(task, rows, todo, self.store, self.run_id, spent)) as parts:

@@ -11,6 +11,7 @@ from refinery.graph.row_totals import fates
 from refinery.graph.run import StepResult, run_graph
 from refinery.graph.steps import Resolved
 from refinery.lab import MODELS
+from refinery.pipeline import output
 from refinery.pipeline.context import RunContext
 from refinery.pipeline.progress import Progress, describe, seconds
 from refinery.pipeline.rewriters import train_rewriters
@@ -98,6 +99,7 @@ def refine(spec: Spec, run: RunContext) -> list[str]:
     run.progress.doing = "reading the sources"
     for point in spec.points:
         with run.apart(point, "refine", failed):
+            bucket = output.opened(point.spec.output, run.store) if point.spec.output else None
             train_rewriters(point.spec, run)
             known = run.known.get(point.id)
             tell = run.progress.step
@@ -107,6 +109,10 @@ def refine(spec: Spec, run: RunContext) -> list[str]:
             for line in [*lines, *_unused(results.values(), point.spec, run), *losses(results.values(), point.spec)]:
                 if line not in told:
                     told[line] = None
+                    run.progress.note(line)
+            if bucket:
+                run.progress.doing = f"writing to {bucket.address}"
+                for line in output.write(bucket, run.store, point, run.known[point.id].fingerprints):
                     run.progress.note(line)
     if taken := [f"{n:,} from {place}" for place, n in run.store.beside.taken.most_common()]:
         run.progress.note(f"answers that other specs had already: {', '.join(taken)}")
@@ -191,6 +197,9 @@ def evaluate(spec: Spec, run: RunContext) -> list[str]:
         return []
     from refinery.pipeline.evaluate import evaluate_final
 
+    if run.cluster and spec.output and not run.cluster.sees(run.store.path):
+        run.progress.note("the cluster's machines do not see the store's folder, so this machine evaluates")
+        run.cluster = None
     failed: list[str] = []
     for point in spec.points:
         with run.apart(point, "evaluate", failed):

@@ -112,8 +112,18 @@ def _names(draft: Draft) -> None:
         if "base" in draft.names(*place):
             message = '"base" is what the model before training is called: choose another name'
             draft.add((*place, "base"), message, key=True)
-    if left := re.search(r"\{[^}]*\}?", draft.spec.store):
-        draft.add(("store",), f"only {{name}} is filled in here, not {left.group()}")
+    _places(draft)
+
+
+def _places(draft: Draft) -> None:
+    """Where results go."""
+    for key in ("store", "output"):
+        if left := re.search(r"\{[^}]*\}?", getattr(draft.spec, key)):
+            draft.add((key,), f"only {{name}} is filled in here, not {left.group()}")
+    if "://" in draft.spec.store:
+        draft.add(("store",), "the store is a file on a disk; a bucket goes under output:")
+    if "://" in draft.spec.output and not re.fullmatch(r"(s3|gs)://[\w.-]+(/[^?@]*)?", draft.spec.output):
+        draft.add(("output",), "write s3://BUCKET/PATH, gs://BUCKET/PATH or a folder; keys belong in the environment")
 
 
 # -- models -----------------------------------------------------------------------------------------------------------

@@ -12,6 +12,7 @@ _KEY = re.compile(
     rf"""(api_key["']?\s*[:=]\s*)(?!(?P<q>["']?){ENV_KEY}(?P=q)\s*(?:[,}}#]|$))"""
     r"""("[^"]*"?|'[^']*'?|\$\{[^}]*\}?[^\s,}]*|[^\s,}]+)"""
 )
+_PASSWORD = re.compile(r"(://[^\s:/@]*:)([^\s@]+)(?=@)")
 SNIPPET = 110  # characters of the line shown under a message
 
 
@@ -47,6 +48,7 @@ class Place:
     def snippet(self) -> str:
         """The line with a caret under the column; a key or token written out in it is masked."""
         text = _KEY.sub(lambda match: match.group(1) + "*" * len(match.group(3)), self.text.rstrip("\n"))
+        text = _PASSWORD.sub(lambda match: match.group(1) + "*" * len(match.group(2)), text)
         start = max(0, self.column - 1 - SNIPPET // 2) if len(text) > SNIPPET else 0
         before = text[start : self.column - 1]
         pad = "".join("\t" if c == "\t" else " " * _width(c) for c in before)

@@ -102,6 +102,10 @@ class Spec(Section):
     store: str = "runs/{name}/refinery.duckdb"
     """The database, relative to the current folder; checkpoints stand beside it. What the stores of other specs under
     the same `runs` have answers to is not asked again: they are copied into this one."""
+    output: str = ""
+    """A bucket (s3://bucket/run, gs://bucket/run) or a folder. The rows of each last step land there as STEP.parquet.
+    On a cluster the workers' answers pass through it, so that the machines need no shared folder. Credentials come from
+    each machine's environment; AWS_ENDPOINT_URL names another S3 service than Amazon's."""
 
     _file: Path | None = PrivateAttr(None)
     """The file that it was read from."""
@@ -138,6 +142,7 @@ class Spec(Section):
                 method.data = method.data or self.train.data
         self.report.baseline = self.report.baseline or next(iter(self.compared), None)
         self.store = self.store.replace("{name}", self.name)
+        self.output = self.output.replace("{name}", self.name)
         return self
 
     def command(self, verb: str, *options: str) -> str:
@@ -182,7 +187,7 @@ class Spec(Section):
     def public(self) -> dict[str, Any]:
         """The whole spec as plain data in the shape of its YAML, defaults filled in, without secrets."""
         data = self.model_dump(mode="json", by_alias=True)
-        for key in ("sources", "matrix", "rewriters", "chat_template_kwargs"):
+        for key in ("sources", "matrix", "rewriters", "chat_template_kwargs", "output"):
             if not data[key]:
                 del data[key]
         if self.train and not self.train.stages:

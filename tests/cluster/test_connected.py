@@ -49,7 +49,7 @@ def test_training_is_not_a_clusters(spec):
 
 def test_a_worker_needs_the_stores_folder_and_the_drivers_refinery(tmp_path):
     place = Place(tmp_path, tmp_path / "known.duckdb", tmp_path / "s.duckdb")
-    share = "the store must lie in a folder that all machines share (store: in the spec)"
+    share = "put store: in a folder that all machines share, or name a bucket under output:"
     machine = f"machine {socket.gethostname()}"
     assert lacking(place, HERE) == f"{machine} does not see {tmp_path}: {share}"
     place.known.touch()

@@ -8,8 +8,10 @@ import pytest
 from refinery.errors import RowError, UserError
 from refinery.records import Outcome
 from refinery.store import parts
+from refinery.store.bucket import Bucket
 from refinery.store.journal import Journal
 from refinery.store.parts import Known, PartJournal, take, take_left
+from refinery.store.relay import Relay, collect_left
 from refinery.store.store import Store
 from tests.store.test_journal import generation, outcome
 
@@ -91,6 +93,26 @@ def test_a_whole_part_that_a_killed_run_left_is_taken_over(store: Store, known: 
     journal.write()
     take_left(store)
     assert len(store.outcomes("f")) == 4
+
+
+def test_a_bucket_carries_answers_and_parts_between_folders(store: Store, known: Known, tmp_path: Path) -> None:
+    bucket, run = Bucket(str(tmp_path / "bucket")), store.start_run("any", "", "", {})
+    dead, heir = (Relay(bucket, tmp_path / machine / run) for machine in ("dead", "heir"))
+    for part, number in (("whole", 1), ("whole", 2), ("half", 3)):
+        PartJournal(known, dead.folder / part).append("generations", generation(number))
+        assert dead.send_answers(part) and not dead.send_answers(part)
+    heir.fetch_part("whole")
+    assert not heir.unsent("whole")
+    journal = PartJournal(known, heir.folder / "whole")
+    assert journal.find("generations", (f"{2:032x}", 8))["text"] == "t2"
+    journal.outcome("f", 0, outcome(0))
+    journal.write()
+    heir.send_part("whole")
+    bucket.put(".parts/of-another-store/file", b"")
+    collect_left(store, bucket)
+    take_left(store)
+    assert store.outcomes("f") == [outcome(0)] and store.count("generations") == 3
+    assert bucket.names(".parts") == [".parts/of-another-store/file"]
 
 
 def test_who_has_not_heard_of_the_end_stops(store: Store, known: Known) -> None:

@@ -5,7 +5,7 @@ import time
 import uuid
 from collections import Counter
 from collections.abc import AsyncGenerator, Callable, Iterable, Iterator, Mapping, Sequence
-from contextlib import ExitStack, aclosing
+from contextlib import ExitStack, aclosing, suppress
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any
@@ -22,7 +22,9 @@ from refinery.graph.rows import Part, Result, Row, Task
 from refinery.models.settings import ModelSpec
 from refinery.ops._context import side_by_side
 from refinery.records import digest
-from refinery.store.parts import folder, take, take_left
+from refinery.store.bucket import Bucket
+from refinery.store.parts import ANSWERS, folder, take, take_left
+from refinery.store.relay import Relay
 from refinery.store.store import Store
 from refinery.versions import versions
 
@@ -109,6 +111,10 @@ class RayCluster:
                     if wrong := ray.get(look.remote(Path.cwd(), model.command)):
                         raise UserError(f"models.{name}: {wrong}")
 
+    def sees(self, path: Path) -> bool:
+        look = ray.remote(_exists)
+        return all(ray.get([look.options(num_cpus=0, scheduling_strategy=_on(n)).remote(path) for n, _ in _nodes()]))
+
     async def work(
         self, task: Task, rows: Iterator[Row], total: int, store: Store, run_id: str, spent: Mapping[str, float]
     ) -> AsyncGenerator[Part, None]:
@@ -130,26 +136,36 @@ class RayCluster:
         self, task: Task, rows: Twins, total: int, store: Store, run_id: str, spent: Mapping[str, float]
     ) -> AsyncGenerator[Part, None]:
         shared = folder(store, run_id)
-        place = Place(shared, shared / f"{uuid.uuid4().hex}.duckdb", store.path)
+        place = Place(shared, shared / f"{uuid.uuid4().hex}.duckdb", store.path, task.output)
         place.folder.mkdir(parents=True, exist_ok=True)
         await asyncio.to_thread(store.copy_answers, place.known, list(task.step.models.values()))
+        relay = Relay(Bucket(task.output), shared) if task.output else None
+        if relay:
+            await asyncio.to_thread(relay.send, place.known)
         least = max(1, task.window // 4)
         workers = self._staff(_machines(task)[: max(1, total // least)])
         given = ray.put(_sharing(task, len(workers), spent))  # Ray keeps a note of each call, and it may hold keys
         parts = _Parts(rows, total, AT_ONCE * len(workers), least)
-        work = asyncio.create_task(side_by_side(_serve(worker, task, given, place, store, parts) for worker in workers))
+        serving = (_serve(worker, task, given, place, store, parts, relay) for worker in workers)
+        work = asyncio.create_task(side_by_side(serving))
         work.add_done_callback(lambda _: parts.done.put_nowait(None))
+        ended = False
         try:
             while (part := await parts.done.get()) is not None:
                 yield part
             if work.done():
                 work.result()  # raises what ended it; it goes on while a worker has no machine
-        except BaseException:
-            self._dismiss(self._workers)  # they are at work
-            raise
+            ended = True
         finally:
             work.cancel()
+            if relay:
+                (shared / f"unsent{ANSWERS}").write_bytes(_unsent(workers))
+            if not ended:
+                self._dismiss(self._workers)  # they are at work
             await asyncio.gather(work, return_exceptions=True)
+            if relay:
+                with suppress(UserError):  # what the bucket keeps now, the next run collects
+                    await asyncio.to_thread(relay.collect_all)
             await asyncio.to_thread(take_left, store)
 
     def each(
@@ -204,7 +220,9 @@ class RayCluster:
             ray.kill(self._workers.pop(key))
 
 
-async def _serve(worker: Any, task: Task, given: Any, place: Place, store: Store, parts: _Parts) -> None:
+async def _serve(
+    worker: Any, task: Task, given: Any, place: Place, store: Store, parts: _Parts, relay: Relay | None
+) -> None:
     """Part after part until none is left."""
 
     async def slot() -> None:
@@ -220,12 +238,23 @@ async def _serve(worker: Any, task: Task, given: Any, place: Place, store: Store
             parts.pace = len(rows) / (time.monotonic() - began)
             if found.error:
                 raise UserError(_why(found, task))
+            if relay:
+                await asyncio.to_thread(relay.collect, name)
             counts = await asyncio.to_thread(take, store, place.folder / name, new=True)
             store.beside.taken.update(found.taken)
             await parts.end(Part(counts, found.failures, found.usage))
 
     await _ready(worker, place)
     await side_by_side(slot() for _ in range(AT_ONCE))
+
+
+def _unsent(workers: Sequence[Any]) -> bytes:
+    """Journal lines of the answers that workers have and the bucket has not. Dead workers have none."""
+    found = b""
+    for call in ray.wait([worker.leave.remote() for worker in workers], num_returns=len(workers), timeout=SECONDS)[0]:
+        with suppress(RayError):
+            found += ray.get(call)
+    return found
 
 
 async def _ready(worker: Any, place: Place) -> None:
@@ -248,6 +277,10 @@ async def _ready(worker: Any, place: Place) -> None:
 async def _answer(called: Any) -> Any:
     """What a worker's method returns. What it raises is a bug."""
     return await asyncio.wrap_future(called.future())
+
+
+def _exists(path: Path) -> bool:
+    return path.exists()
 
 
 def _called(function: Callable[..., Result], given: Sequence[Any], *call: Any) -> Result:

@@ -4,9 +4,11 @@ import asyncio
 import gc
 import math
 import os
+import shutil
 import socket
+import tempfile
 from collections import Counter
-from collections.abc import Callable, Collection, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
 from contextlib import suppress
 from contextvars import ContextVar
 from dataclasses import dataclass, replace
@@ -21,14 +23,18 @@ from refinery.graph.results import since
 from refinery.graph.rows import Failures, Row, RowWork, Task
 from refinery.models.interface import Counts
 from refinery.models.services import Services
-from refinery.ops._context import Context
+from refinery.ops._context import Context, side_by_side
+from refinery.store.bucket import Bucket
 from refinery.store.parts import Known, PartJournal
+from refinery.store.relay import Relay
 from refinery.versions import versions
 
 SPENDING = ".spending"
 """Ends the name of a file that says what one worker's models were asked."""
 MOST = 1 << 20
 """Bytes of it."""
+EVERY = 1.0
+"""Seconds between two pieces of a journal in a bucket: a death costs the answers of so long."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -40,6 +46,8 @@ class Place:
     known: Path
     """In it: what the store knew when these parts were handed out, under a name of its own."""
     store: Path
+    output: str = ""
+    """The bucket that carries the folder's files, where machines do not share it."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -81,11 +89,19 @@ class Worker:
         have enough to do while one comes to its end. `task`: a Ray reference to it, in a list so that it is read once
         and not for each part."""
         async with self._turn:
-            if self._step is None or self._step.place != place:
-                before, self._step = self._step, _StepWork(await task[0], place, self._name)
+            if self._step is None or self._step.place.known.name != place.known.name:
+                given, kind = await task[0], _RelayedWork if place.output else _StepWork
+                try:
+                    before, self._step = self._step, kind(given, place, self._name)
+                except UserError as why:
+                    return Done(Failures(given.step.name, given.limits), {}, Counter(), _here(why))
                 await self._step.begin(before)
             step = self._step
         return await step.work(name, rows)
+
+    async def leave(self) -> bytes:
+        """When a step's parts are over: delete this machine's own files. Returns the answers that no bucket has."""
+        return self._step.leave() if isinstance(self._step, _RelayedWork) else b""
 
 
 class _StepWork:
@@ -95,7 +111,7 @@ class _StepWork:
         self.task, self.place = task, place
         self._part: ContextVar[PartJournal] = ContextVar("part")
         self._told: dict[str, Counts] = {}
-        self._spending = os.open(place.known.with_suffix(f".{worker}{SPENDING}"), os.O_RDWR | os.O_CREAT)
+        self._spending = os.open(_spending(place, worker), os.O_RDWR | os.O_CREAT)
 
     async def begin(self, before: "_StepWork | None") -> None:
         """With the models of the step before that this one asks too (one that asks none leaves all for the next), and
@@ -124,7 +140,7 @@ class _StepWork:
                 if self._spent():
                     raise UserError("nothing is left of the budget")
                 work = RowWork(step, self._ctx, failures, partial(journal.outcome, step.fingerprint))
-                await work.all(iter(rows), len(rows))
+                await self._during(name, work.all(iter(rows), len(rows)))
                 await asyncio.to_thread(journal.write)
             except UserError as why:
                 error = str(why)
@@ -133,6 +149,9 @@ class _StepWork:
             finally:
                 journal.close()
         return Done(failures, self._usage(), self._taken(), error, self._spent())
+
+    async def _during(self, name: str, work: Awaitable[None]) -> None:
+        await work
 
     async def close(self, heir: Services, asked: Collection[str]) -> None:
         await self._services.close(heir, asked)
@@ -172,12 +191,73 @@ class _StepWork:
         return taken
 
 
+class _RelayedWork(_StepWork):
+    """The same in a folder of the worker's own, whose files a bucket carries."""
+
+    def __init__(self, task: Task, place: Place, worker: str):
+        """UserError where this machine cannot use the bucket."""
+        bucket, own = Bucket(place.output), Path(tempfile.mkdtemp(prefix="refinery-"), place.folder.name)
+        place = replace(place, folder=own, known=own / place.known.name)
+        self._relay, self._account = Relay(bucket, own), _spending(place, worker)
+        if not self._relay.fetch(place.known):
+            raise UserError(f"output {place.output}: the run's files are not there; all machines must reach the same")
+        self._relay.fetch(self._account)
+        super().__init__(task, place, worker)
+        self._relay.send(self._account)  # a machine that may not write pays for nothing
+
+    async def work(self, name: str, rows: Sequence[Row]) -> Done:
+        done = Done(Failures(self.task.step.name, self.task.limits), {}, Counter())
+        try:
+            await asyncio.to_thread(self._relay.fetch_part, name)
+            done = await super().work(name, rows)
+            if not done.error:
+                await asyncio.to_thread(self._relay.send_part, name)
+                await asyncio.to_thread(self._relay.send, self._account)
+        except UserError as why:
+            done = replace(done, error=_here(why))
+        return done
+
+    async def _during(self, name: str, work: Awaitable[None]) -> None:
+        """Send the answers while they come."""
+        ended = asyncio.Event()
+
+        async def rows() -> None:
+            await work
+            ended.set()
+
+        async def send() -> None:
+            last = False
+            while not last:
+                with suppress(TimeoutError):
+                    last = await asyncio.wait_for(ended.wait(), EVERY)
+                if await asyncio.to_thread(self._relay.send_answers, name):
+                    await asyncio.to_thread(self._relay.send, self._account)
+
+        await side_by_side([rows(), send()])
+
+    def leave(self) -> bytes:
+        """See Worker.leave. Parts still under way stop when they find their journals gone."""
+        unsent = b"".join(self._relay.unsent("*").values())
+        shutil.rmtree(self.place.folder.parent, ignore_errors=True)
+        return unsent
+
+
+def _spending(place: Place, worker: str) -> Path:
+    return place.known.with_suffix(f".{worker}{SPENDING}")
+
+
+def _here(error: UserError) -> str:
+    return f"machine {socket.gethostname()}: {error}"
+
+
 def lacking(place: Place, version: str) -> str:
     """See Worker.ready."""
     machine = socket.gethostname()
     if (here := versions()["refinery"]) != version:
         return f"machine {machine} has Refinery {here}, the driver {version}: install the same on all"
-    share = "the store must lie in a folder that all machines share (store: in the spec)"
+    if place.output:
+        return ""
+    share = "put store: in a folder that all machines share, or name a bucket under output:"
     if not place.known.exists():
         return f"machine {machine} does not see {place.folder}: {share}"
     try:

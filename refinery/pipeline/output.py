@@ -1,0 +1,46 @@
+"""The refined rows in the spec's `output`: a Parquet file for each step that no other step reads."""
+
+import uuid
+from collections.abc import Iterator, Mapping
+from pathlib import Path
+from tempfile import TemporaryDirectory
+
+from refinery.data.export import about, export
+from refinery.spec.spec import Point
+from refinery.store.bucket import Bucket
+from refinery.store.relay import PARTS, collect_left
+from refinery.store.store import Store
+
+WRITTEN = ".written"
+"""Holds, for each file, an empty one named by the checksum of its rows."""
+_CHECKSUM = "SELECT bit_xor(hash(o)) AS sum, count(body) AS n FROM outcomes o WHERE step = ?"
+
+
+def opened(address: str, store: Store) -> Bucket:
+    """The bucket, tried before anything is paid for. What killed runs left there comes to the store's folder."""
+    bucket, trial = Bucket(address), f"{PARTS}/{uuid.uuid4().hex}"
+    bucket.put(f"{trial}/trial", b"")
+    bucket.remove(trial)
+    collect_left(store, bucket)
+    return bucket
+
+
+def write(bucket: Bucket, store: Store, point: Point, fingerprints: Mapping[str, str]) -> Iterator[str]:
+    """Write the files whose rows have changed. Yields a line for each step."""
+    graph = point.spec.graph
+    read = {name for step in graph.values() for name in step.upstream}
+    for step in [name for name in graph or point.spec.all_sources if name not in read]:
+        name, fingerprint = f"{point.folder}/{step}.parquet" if point.keys else f"{step}.parquet", fingerprints[step]
+        (found,) = store.query(_CHECKSUM, [fingerprint])
+        if not found["n"]:
+            yield f"{step}: no row is left, so {bucket.address}/{name} was not written"
+            continue
+        if not (bucket.has(mark := f"{WRITTEN}/{name}/{found['sum']}") and bucket.has(name)):
+            with TemporaryDirectory(dir=store.path.parent) as folder:
+                rows, file = (outcome for _, outcome in store.stream(fingerprint)), Path(folder, "rows.parquet")
+                pairs = step in graph and graph[step].op == "pairs"
+                export(rows, file, "parquet", about(store, fingerprint, {fingerprint: step}), pairs=pairs)
+                bucket.remove(f"{WRITTEN}/{name}")
+                bucket.put(name, file)
+            bucket.put(mark, b"")
+        yield f"{step}: {found['n']:,} rows in {bucket.address}/{name}"

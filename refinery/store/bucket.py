@@ -1,0 +1,89 @@
+"""The spec's `output`: whole files in object storage or a folder, by Arrow's file systems.
+
+Credentials come from where each cloud's own tools find them, on every machine, and never from the spec.
+"""
+
+import os
+import shutil
+import uuid
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
+from io import BytesIO
+from pathlib import Path
+from typing import IO, Any
+
+from refinery.errors import UserError, one_line
+from refinery.versions import needed_by
+
+CHUNK = 1 << 23
+
+
+class Bucket:
+    """Files below one address. Every method raises UserError, in one line, where the storage refuses."""
+
+    def __init__(self, address: str):
+        self.address = address.rstrip("/")
+        with needed_by("output"), self._explained("open it"):
+            self._files, self._root = _file_system(self.address)
+
+    def put(self, name: str, content: Path | bytes) -> None:
+        """A reader sees the whole file or none."""
+        target = draft = f"{self._root}/{name}"
+        with self._explained("write"), BytesIO(content) if isinstance(content, bytes) else content.open("rb") as source:
+            if self._files.type_name == "local":
+                draft = f"{target}.{uuid.uuid4().hex}.tmp"
+                Path(draft).parent.mkdir(parents=True, exist_ok=True)
+            with self._files.open_output_stream(draft, compression=None) as out:
+                shutil.copyfileobj(source, out, CHUNK)
+            if draft != target:
+                self._files.move(draft, target)
+
+    def get(self, name: str, path: Path) -> bool:
+        """Copy a file to `path`; False where there is none."""
+        with self._explained("read"):
+            if not self.has(name):
+                return False
+            source: IO[bytes] = self._files.open_input_stream(f"{self._root}/{name}", compression=None)
+            with source, path.open("wb") as out:
+                shutil.copyfileobj(source, out, CHUNK)
+        return True
+
+    def has(self, name: str) -> bool:
+        with self._explained("read"):
+            return bool(self._files.get_file_info(f"{self._root}/{name}").is_file)
+
+    def names(self, folder: str) -> list[str]:
+        """All files in a folder and below it."""
+        from pyarrow.fs import FileSelector
+
+        with self._explained("list its files"):
+            below = FileSelector(f"{self._root}/{folder}", allow_not_found=True, recursive=True)
+            found = self._files.get_file_info(below)
+        return sorted(each.path[len(self._root) + 1 :] for each in found if each.is_file)
+
+    def remove(self, folder: str) -> None:
+        """A folder with all of its files."""
+        with self._explained("delete"), suppress(FileNotFoundError):
+            self._files.delete_dir(f"{self._root}/{folder}")
+
+    @contextmanager
+    def _explained(self, doing: str) -> Iterator[None]:
+        try:
+            yield
+        except (OSError, ValueError) as error:
+            why = one_line(Exception(str(error).rpartition(" operation: ")[2]))  # without the key and the request
+            cure = "every machine needs the right to read, write, list and delete there"
+            raise UserError(f"output {self.address}: cannot {doing} ({why}); {cure}") from error
+
+
+def _file_system(address: str) -> tuple[Any, str]:
+    """Arrow's, and the path of `address` in it."""
+    from pyarrow import fs
+
+    if "://" not in address:
+        return fs.LocalFileSystem(), str(Path(address).expanduser().absolute())
+    endpoint = os.environ.get("AWS_ENDPOINT_URL_S3") or os.environ.get("AWS_ENDPOINT_URL")
+    if address.startswith("s3://") and endpoint:  # AWS is not asked for the region of a bucket that is not its own
+        region = os.environ.get("AWS_REGION") or os.environ.get("AWS_DEFAULT_REGION") or "us-east-1"
+        return fs.S3FileSystem(endpoint_override=endpoint, region=region), address.removeprefix("s3://")
+    return fs.FileSystem.from_uri(address)
