@@ -11,6 +11,7 @@ import gc
 from collections.abc import AsyncIterator, Iterator, Mapping
 from contextlib import ExitStack, asynccontextmanager, contextmanager
 
+from refinery.graph.cluster.limits import check_tables
 from refinery.graph.load_sources import Arrivals, arriving
 from refinery.graph.results import Callback, StepProgress, StepResult
 from refinery.graph.rows import Cluster
@@ -70,6 +71,7 @@ def run_graph(
             found = Resolved(sources.fingerprints, steps).fingerprints
             identities = {name: each for step in steps for name, each in step.models.items() if spec.models[name].from_}
             if cluster:  # before anything is paid for
+                check_tables(steps, store, {name: each.rows for name, each in sources.coming.items()})
                 there = [step for step in steps if not step.is_table and not stands(store, step.fingerprint)]
                 cluster.check({name: spec.models[name] for step in there for name in step.models})
             async with _services(located(spec, found), store, journal, identities, provider) as services:

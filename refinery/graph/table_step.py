@@ -27,10 +27,11 @@ async def run_table(step: Step, store: Store, run_id: str, ctx: Context, progres
     tables = [StoredTable(name, store, reads) for name, reads in zip(step.upstream, step.reads, strict=True)]
     outcomes: Iterable[Outcome] = await step.module.apply_all(tables, step.params, ctx)
     for batch in batches(enumerate(_once(step, outcomes))):
-        store.add_outcomes(draft, batch)
+        store.add_outcomes(draft, batch, new=True)
         progress(batch[-1][0] + 1)
-    differing = store.query(f"{_DIFFERING} UNION {_NEW}", [step.fingerprint, draft, draft, step.fingerprint])
-    forget_downstream(store, step.fingerprint, [row["example_id"] for row in differing])
+    if store.query(_READ, [step.fingerprint]):
+        differing = store.query(f"{_DIFFERING} UNION {_NEW}", [step.fingerprint, draft, draft, step.fingerprint])
+        forget_downstream(store, step.fingerprint, [row["example_id"] for row in differing])
     store.rename_outcomes(draft, step.fingerprint)
 
 
@@ -47,6 +48,7 @@ def without_writing(step: Step) -> Step:
     return replace(step, module=module)
 
 
+_READ = "SELECT 1 AS found FROM steps WHERE list_contains(upstream, ?) LIMIT 1"
 _DIFFERING = """
     SELECT o.example_id FROM outcomes o WHERE o.step = ? AND NOT EXISTS (
         SELECT 1 FROM outcomes n WHERE n.step = ? AND n.example_id = o.example_id AND n.position = o.position

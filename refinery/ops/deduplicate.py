@@ -101,6 +101,10 @@ async def apply_all(tables: Sequence[Table], params: Params, ctx: Context) -> It
     return _outcomes(references, rest, rows, found)
 
 
+def row_bytes(params: Params) -> int:
+    return 500 if params.min_cosine is None else 5300  # with a vector and its place in the index
+
+
 def libraries(params: Params) -> list[str]:
     return [] if params.min_cosine is None else ["faiss"]
 

@@ -44,6 +44,10 @@ class Params(TableParams):
         return self
 
 
+def most_rows(params: Params, rows: int) -> int:
+    return min(rows, params.n) if params.n is not None else round((params.share or 0) * rows)
+
+
 async def apply_all(tables: Sequence[Table], params: Params, ctx: Context) -> Iterable[Outcome]:
     """Kept rows stay in their order.
 

@@ -67,6 +67,10 @@ async def apply_all(tables: Sequence[Table], params: Params, ctx: Context) -> It
     return list(_outcomes(result, found, as_json))
 
 
+def row_bytes(params: Params) -> int:
+    return 2600  # the rows and the result are held whole
+
+
 def _types(table: Table) -> dict[str, str]:
     """The type of each column, from its values. DuckDB is told them: it would read "2024-01-01" as a date."""
     kinds: dict[str, set[type]] = {}

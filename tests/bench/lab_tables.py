@@ -190,7 +190,7 @@ def work(table: str, domains: Sequence[str], methods: Sequence[str], seeds: Sequ
             if run(table, settings, left):
                 found = table_lines.lines(spec_of(table, settings), ROOT, domain, seed)
                 wall = round((time.monotonic() - started) / len(pieces), 1)
-                for method in pieces:
+                for method in [name for name in train.methods if any(line["method"] == name for line in found)]:
                     told = {"wall": wall, "spec": spec_digest(table, method)}
                     write(table, [_told(line, told, chosen) for line in found if line["method"] in _own(method, found)])
 

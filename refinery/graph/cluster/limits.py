@@ -1,0 +1,37 @@
+"""Table steps run on the driver and keep something of every row in its memory: one that cannot is refused at once."""
+
+import os
+from collections.abc import Mapping, Sequence
+from contextlib import suppress
+from pathlib import Path
+
+from refinery.errors import UserError
+from refinery.graph.steps import Step, handed_on, is_complete
+from refinery.store.store import Store
+
+ROW_BYTES = 500
+"""Of a table step without `row_bytes`: sample, split, mix and join peak at 340 to 460."""
+
+
+def check_tables(steps: Sequence[Step], store: Store, coming: Mapping[str, int]) -> None:
+    """UserError for the first table step that may get more rows than fit. `coming`: rows of the sources that are not
+    stored yet, by fingerprint. A step that has not run hands on all of its rows, unless it has `most_rows`."""
+    rows, there = dict(coming), memory()
+    for step in (each for each in steps if not is_complete(store, each.fingerprint)):
+        given = sum(rows[read] if read in rows else handed_on(store, [read]) for read in step.reads)
+        most = there // getattr(step.module, "row_bytes", lambda _: ROW_BYTES)(step.params)
+        if step.is_table and given > most:
+            raise UserError(
+                f"step {step.name}: {step.op} runs on this machine, whose {there / 2**30:.0f} GiB hold about {most:,} "
+                f"rows, and may get {given:,}; take a larger machine, or run the spec without it first where the steps "
+                "before it drop enough"
+            )
+        rows[step.fingerprint] = getattr(step.module, "most_rows", lambda _, n: n)(step.params, given)
+
+
+def memory() -> int:
+    """Bytes of this machine, or of its container."""
+    found = os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE")
+    with suppress(OSError, ValueError):  # no container, or "max"
+        return min(found, int(Path("/sys/fs/cgroup/memory.max").read_text("ascii")))
+    return found
