@@ -15,7 +15,7 @@ source:
 
 train:
   data: source
-  tune: {learning_rate: [4e-4, 8e-4, 1.6e-3]}
+  tune: {learning_rate: [4e-4, 8e-4, 1.6e-3], stop_after: [0.5, 1]} # each rate half-way too
   select:
     check: last_word # how an answer to a validation row is judged
     keep: general # a quarter of the general items chooses and is left out of the final scores

@@ -12,10 +12,11 @@ from refinery.cli.train_plan import size_of
 from refinery.errors import UserError
 from refinery.models.weights import resolve
 from tests.cli.test_train_verb import planned, refinery, write
-from tests.trainers.conftest import JobMaker
+from tests.trainers.conftest import JobMaker, gap
 from trainers.fitting import fits, fitting
 from trainers.job import course
 from trainers.memory_estimate import footprint, skeleton
+from trainers.train import train
 
 GIB = 2**30
 SHAPES = {
@@ -27,22 +28,31 @@ SHAPES = {
 """Of Qwen2.5, with the number of weights that is published."""
 
 
+def shape_in(folder: Path, name: str) -> str:
+    """A folder with a configuration, a tokenizer and no weights."""
+    layers = {"num_hidden_layers": 28, "num_key_value_heads": 2 if name == "1.5B" else 4}
+    AutoTokenizer.from_pretrained(resolve("lab")).save_pretrained(folder / name)
+    Qwen2Config(**SHAPES[name][0], **layers, max_position_embeddings=32768).save_pretrained(folder / name)
+    return str(folder / name)
+
+
 @pytest.fixture
 def shape(tmp_path: Path) -> Any:
-    """A maker of folders with a configuration, a tokenizer and no weights."""
+    return lambda name: shape_in(tmp_path, name)
 
-    def make(name: str) -> str:
-        values, _ = SHAPES[name]
-        heads = {
-            "num_hidden_layers": 28,
-            "num_key_value_heads": values["num_attention_heads"] // 6 if name == "1.5B" else 4,
-        }
-        folder = tmp_path / name
-        AutoTokenizer.from_pretrained(resolve("lab")).save_pretrained(folder)
-        Qwen2Config(**values, **heads, max_position_embeddings=32768).save_pretrained(folder)
-        return str(folder)
 
-    return make
+def test_sdft_of_7b_fits_one_large_gpu_with_its_average_offloaded(job: JobMaker, shape: Any) -> None:
+    one = job("sdft", _model=(folder := shape("7B")))
+    model, rows = skeleton(folder, None, False), course(one, AutoTokenizer.from_pretrained(folder))
+    assert footprint(one, rows, model, on_gpu=True).total > 20 * SHAPES["7B"][1] > 139 * GIB
+    changes = fitting(one, rows, model, 139 * GIB).changes
+    assert changes["teacher_offload"] and not {"lora", "optimizer"} & changes.keys()
+
+
+def test_an_offloaded_average_teaches_the_same(job: JobMaker, tmp_path: Path) -> None:
+    params = {"teacher_ema": 0.5, "skip_tokens": 0, "max_completion_length": 6}
+    near, far = (train(job("sdft", **params, teacher_offload=on, _out=tmp_path / str(on))) for on in (False, True))
+    assert near.name == far.name and gap(near, far) == 0
 
 
 @pytest.mark.parametrize("name", SHAPES)
