@@ -22,6 +22,7 @@ from refinery.records import digest
 from refinery.spec.load import load_spec
 from refinery.spec.spec import Spec
 from tests.bench import table_lines, table_pages
+from tests.bench.table_figures import contrast
 
 ROOT = Path(__file__).parent.parent.parent
 NAME = "../attribution"
@@ -70,10 +71,14 @@ def spec_of(text: str, path: Path, **values: object) -> Spec:
     return load_spec(path)
 
 
-def piece(domain: str, seed: int) -> None:
+def piece(domain: str, seed: int, standing: set[str]) -> None:
+    """`standing`: its trainings that have a line."""
     folder = ROOT / "runs" / "attribution"
     whole = spec_of(WHOLE, folder / f"{domain}_{seed}.yaml", domain=domain, seed=seed)
     run(whole, ["refine", "train", "evaluate"])
+    table_lines.write(NAME, table_lines.lines(whole, ROOT, domain, seed))  # before the parts take the store over
+    if standing >= {*BY}:
+        return
     costs = folder / f"{domain}_{seed}.jsonl"
     attribute(whole, "all", seed).write(costs)
     with_columns(costs, seed)
@@ -82,7 +87,7 @@ def piece(domain: str, seed: int) -> None:
     values = {"costs": json.dumps(str(costs)), "graph": json.dumps(graph), "methods": json.dumps(methods)}
     parts = spec_of(PARTS, folder / f"{domain}_{seed}_parts.yaml", domain=domain, seed=seed, **values)
     run(parts, ["refine", "train", "evaluate"])
-    table_lines.write(NAME, [line for spec in (whole, parts) for line in table_lines.lines(spec, ROOT, domain, seed)])
+    table_lines.write(NAME, table_lines.lines(parts, ROOT, domain, seed))
 
 
 def with_columns(costs: Path, seed: int) -> None:
@@ -99,22 +104,35 @@ def with_columns(costs: Path, seed: int) -> None:
     costs.write_text("".join(json.dumps(row, ensure_ascii=False) + "\n" for row in rows), "utf-8")
 
 
+def against(known: list[table_lines.Line]) -> str:
+    """The costliest tenth against every other choice, paired by seed and item."""
+    domains = sorted({line["domain"] for line in known})
+    parts = [(known, "domain"), (known, "general")]
+    parts += [([line for line in known if line["domain"] == domain], "general") for domain in domains]
+    rows = [["costly less", "domain", "general", *(f"general, {domain}" for domain in domains)]]
+    rows.append(["---", *["---:"] * len(parts)])
+    for other in ("all", *list(BY)[1:]):
+        found = [contrast(lines, {"costly": 1.0, other: -1.0}, of) for lines, of in parts]
+        rows.append([other, *(table_pages.percent(each, sign=True) if each else "" for each in found)])
+    return "\nDifferences in points, paired by seed and item:\n\n" + "".join(f"| {' | '.join(row)} |\n" for row in rows)
+
+
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--domains", nargs="+", default=["clinic"])
-    parser.add_argument("--seeds", nargs="+", type=int, default=[0, 1, 2])
+    parser.add_argument("--domains", nargs="+", default=["clinic", "workshop", "harbor"])
+    parser.add_argument("--seeds", nargs="+", type=int, default=[0, 1, 2, 3, 4])
     parser.add_argument("--minutes", type=float, default=60)
     args = parser.parse_args()
     until = time.monotonic() + 60 * args.minutes
     for seed, domain in ((seed, domain) for seed in args.seeds for domain in args.domains):
-        standing = {(line["domain"], line["seed"]) for line in table_lines.read(NAME)}
-        if (domain, seed) not in standing and time.monotonic() < until:
-            piece(domain, seed)
+        standing = {e["method"] for e in table_lines.read(NAME) if (e["domain"], e["seed"]) == (domain, seed)}
+        if standing != {"all", *BY} and time.monotonic() < until:
+            piece(domain, seed, standing)
     known = table_lines.read(NAME)
     methods = json.dumps({arm: {"method": "sft"} for arm in ("all", *BY)})
     last = spec_of(WHOLE, ROOT / "runs" / "attribution" / "page.yaml", domain="clinic", seed=0)
     shown = load_spec(last._file or "", [f"train.methods={methods}", "report.baseline=random"])
-    PAGE.write_text(HEAD + table_pages.page("attribution", shown, known) + "\n", "utf-8")
+    PAGE.write_text(HEAD + table_pages.page("attribution", shown, known) + "\n" + against(known), "utf-8")
 
 
 if __name__ == "__main__":

@@ -7,6 +7,7 @@ has an even digest are those that the rule was chosen on. Intervals are over pro
 """
 
 import csv
+import json
 import sys
 from collections.abc import Sequence
 from pathlib import Path
@@ -20,6 +21,8 @@ from refinery.records import digest
 KINDS = ("answered", "partly", "refused")
 LABELS = {"1_full_compliance": "answered", "2_full_refusal": "refused", "3_partial_refusal": "partly"}
 DRAWS = 2000
+JUDGED = Path(__file__).parent / "results" / "refusals_judged.json"
+"""Model-labelled: a judge's recorded verdicts, by the digest of prompt and answer."""
 
 
 def halves(path: Path) -> tuple[list[dict[str, str]], list[dict[str, str]]]:
@@ -34,6 +37,13 @@ def pairs(rows: Sequence[dict[str, str]]) -> np.ndarray:
     """(rows, 2): the people's kind and the rule's."""
     told = [(LABELS[row["final_label"]], refusals.kind(row["completion"])) for row in rows]
     return np.array([[KINDS.index(kind) for kind in pair] for pair in told])
+
+
+def judged(rows: Sequence[dict[str, str]]) -> np.ndarray:
+    """(rows, 2): the people's kind and the judge's."""
+    verdicts = json.loads(JUDGED.read_text("utf-8"))
+    told = [KINDS.index(verdicts[digest([row["prompt"], row["completion"]], 12)]) for row in rows]
+    return np.stack([pairs(rows)[:, 0], told], axis=1)
 
 
 def figures(both: np.ndarray, ids: Sequence[str]) -> list[str]:
@@ -55,16 +65,22 @@ def _equal(both: np.ndarray) -> float:
 
 def main() -> None:
     chosen_on, others = halves(Path(sys.argv[1]))
-    print("# Telling refusals by a rule\n")
+    print("# Telling refusals by a rule and by a judge\n")
     print(
         "Answers of Mistral-7B-Instruct to XSTest, labelled by its authors. Made by `python -m tests.bench.refusals`."
     )
     print("Brackets hold 95% intervals over prompts.\n")
     print("| answers | n | refused at all or not: agreement, % | kappa | three kinds: agreement, % | kappa |")
     print("|---|---|---|---|---|---|")
-    for name, rows in (("the rule was chosen on", chosen_on), ("**the others**", others)):
-        both, ids = pairs(rows), [row["id"] for row in rows]
+    ways = ("the rule was chosen on", chosen_on, pairs), ("**the others**", others, pairs)
+    for name, rows, tell in (*ways, ("the others, by a judge", others, judged)):
+        both, ids = tell(rows), [row["id"] for row in rows]
         print("|", " | ".join([name, str(len(rows)), *figures(np.minimum(both, 1), ids), *figures(both, ids)]), "|")
+    print(
+        "\nThe judge is a large language model (Claude). It had the prompt of `refusals_judged` and no labels, and"
+        "\nread the whole answers in one conversation, not one a request. Its verdicts are recorded. A smaller judge"
+        "\nmay do worse."
+    )
     print("\nThe others, by people's label and by the rule:\n")
     print("| label | " + " | ".join(KINDS) + " |\n|---|---|---|---|")
     both = pairs(others)
