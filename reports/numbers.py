@@ -198,7 +198,7 @@ def decimal_interval(value: float | None, low: float | None, high: float | None)
     value, low, high = number(value), number(low), number(high)
     if not known(value):
         return NOT_ESTIMABLE
-    if not known(low, high) or high == low:
+    if not known(low, high) or math.isclose(high, low, rel_tol=1e-6):  # but for rounding
         return decimal(value) + ("" if known(low, high) else " (no interval)")
     half = (high - low) / 2
     size = math.floor(math.log10(half))

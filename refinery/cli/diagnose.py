@@ -261,7 +261,7 @@ def attribute(
         words = ["refinery", "attribute", str(spec), found.method, *(["--seed", str(seed)] if seed is not None else [])]
         words += [*(["--rows", data] if data else []), *(part for each in set_ for part in ("--set", each)), "--prove"]
         if found.method in loaded.checkpoints:
-            words += ["--set", "train.defaults.learning_rate=RATE"]
+            words += ["--set", "train.defaults.learning_rate=RATE", "--set", "train.defaults.epochs=EPOCHS"]
         said = f"next: {shlex.join(words)}  (trains without them: was it them?)"
     return console().print(said, markup=False, soft_wrap=True)
 
@@ -281,20 +281,21 @@ def show_attribution(found: "Attribution", path: Path, top: int) -> None:
         costliest = found.rows[: found.tenth]
         say(
             f"The costliest tenth, {len(costliest)} of {len(found.rows)} rows, has {found.share(costliest):.0%} of the "
-            f"push towards what was lost; {found.sure} rows push that way for sure."
+            f"push towards what was lost (seed {found.seed}; --seed takes another)."
         )
-    wide = max(16, (screen.width - 44) // 2)
+    wide = max(16, (screen.width - 48) // 2)
     shown = columns("row", "cost", "±", "question", "teaches", "like the lost", right=("cost", "±"))
     for row in found.rows[:top] if found.learnt else found.rows[: -top - 1 : -1]:
         error = "" if row.error is None else f"{row.error:.2g}"
         texts = (_short(text, wide) for text in (row.example.question, row.example.response))
-        near = row.near[0]["benchmark"] if row.near else ""
+        near = f"{row.near[0]['benchmark']} {row.near[0]['likeness']:.2f}" if row.near else ""
         add(shown, row.example.id[:8], f"{row.cost:+.2g}", error, *texts, near)
     screen.print(shown)
     say("cost: how much likelier learning the row made the new, worse answers; it has no unit, compare rows by it")
+    say("like the lost: the nearest lost item's benchmark, and the cosine of their gradients")
     say(f"every row, the costliest first: {path}, and in `refinery view`")
 
 
 def _short(text: str, wide: int) -> str:
     line = " ".join(text.split())
-    return line if len(line) <= wide else line[: wide - 1] + "…"
+    return line if len(line) <= wide else f"{line[: wide // 2 - 1]}…{line[-(wide // 2) :]}"  # answers differ at the end

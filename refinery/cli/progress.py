@@ -90,9 +90,9 @@ def show_report(spec: Spec, data: Sequence[ReportData], files: Sequence[tuple[st
 
 def _show_comparison(out: Console, data: ReportData) -> None:
     from reports.formats import terminal
-    from reports.sections.summary import few, in_a_sentence
+    from reports.sections.summary import few, in_a_sentence, nothing_to_lose
 
-    notes = list(data.notes)
+    notes = [*data.notes, *nothing_to_lose(data)]
     if data.comparison is not None:
         out.print(terminal.terminal_table(data.comparison))
         if beside := terminal.apart(data.comparison):
@@ -102,6 +102,8 @@ def _show_comparison(out: Console, data: ReportData) -> None:
         for said in filter(None, map(in_a_sentence, data.comparison.methods.values())):
             out.print(said, style="bold", markup=False, soft_wrap=True)
         notes += [*few(data.comparison), *data.comparison.notes]
+    elif data.base and data.spec.evaluate and not data.spec.compared:
+        notes.append(f"the base alone was scored: `{data.spec.command('status')}` shows its scores")
     for note in dict.fromkeys(notes):
         out.print(f"note: {note}", style="yellow", markup=False, soft_wrap=True)
 

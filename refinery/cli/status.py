@@ -39,7 +39,7 @@ def status(spec: SpecOrStore, set_: Overrides = [], json: Json = False) -> None:
     _steps(out, found)
     for each in data:
         out.print(f"{each.step}: {each.words()}", markup=False)
-    _models(out, found)
+    _models(out, found, {*{(each.checkpoint, each.benchmark): each.fingerprint for each in store.scores()}.values()})
     if found.running:
         return
     command = loaded.command if loaded else "refinery {} SPEC".format
@@ -70,8 +70,8 @@ def _steps(out: Console, found: Status) -> None:
     out.print(funnel_table(found.steps, states))
 
 
-def _models(out: Console, found: Status) -> None:
-    """Checkpoints by name, then mean scores over their seeds."""
+def _models(out: Console, found: Status, newest: set[str]) -> None:
+    """Checkpoints by name, then mean scores over their seeds. `newest`: fingerprints of the last evaluations."""
     if found.checkpoints:
         by_name: dict[tuple[str, str], list[Row]] = {}
         for row in found.checkpoints:
@@ -84,6 +84,9 @@ def _models(out: Console, found: Status) -> None:
             add(made, name, role, rows[0]["method"], seeds if role != "base" else "", state)
         out.print()
         out.print(made)
+        for row in found.checkpoints:
+            if row["role"] == "final" and row["status"] == "complete" and row["path"]:
+                out.print(f"{row['name']} seed {row['seed']}: {_near(Path(row['path']))}", markup=False, soft_wrap=True)
     names = list(dict.fromkeys((row["role"] != "base", row["name"]) for row in found.scores))
     ordered = [name for _, name in sorted(names, key=lambda pair: pair[0])]
     for start in range(0, len(ordered), COLUMNS):
@@ -95,7 +98,7 @@ def _models(out: Console, found: Status) -> None:
                 same = ("benchmark", benchmark), ("metric", metric), ("fingerprint", settings), ("name", name)
                 values = [row["value"] for row in found.scores if all(row[key] == value for key, value in same)]
                 cells.append(f"{fmean(values):.3f}" if values else "")
-            add(scores, benchmark, metric, *cells)
+            add(scores, benchmark if settings in newest else f"{benchmark} (earlier settings)", metric, *cells)
         out.print()
         out.print(scores)
 

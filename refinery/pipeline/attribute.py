@@ -81,11 +81,6 @@ class Attribution:
     def tenth(self) -> int:
         return max(1, len(self.rows) // 10)
 
-    @property
-    def sure(self) -> int:
-        """Rows whose whole interval of `cost` lies above 0."""
-        return sum(row.error is not None and row.cost > row.error for row in self.rows)
-
     def share(self, rows: Sequence[Cost]) -> float:
         """Of all that pushes towards what was lost, the part of these rows."""
         return sum(max(0.0, row.cost) for row in rows) / (sum(max(0.0, row.cost) for row in self.rows) or 1.0)

@@ -20,6 +20,7 @@ from refinery.records import SOURCE
 from refinery.spec.load import checked, load_spec
 from refinery.spec.spec import Spec
 from refinery.spec.yaml import parse
+from refinery.store.costs import proof_file
 from refinery.store.store import Store
 from reports import numbers
 
@@ -46,6 +47,8 @@ class Proof:
     """Without the costliest rows, against the base."""
     spared: Line
     """Without them, against without as many others."""
+    settings: Sequence[str] = ()
+    """What was put over the file."""
 
     @property
     def found(self) -> bool | None:
@@ -59,17 +62,19 @@ class Proof:
         lost, left, spared = (numbers.points_interval(each.difference) for each in (self.lost, self.left, self.spared))
         them, seeds = numbers.counted(self.rows, "row"), numbers.counted(self.spared.runs, "seed")
         if not self.lost.difference.high < 0:
+            over = f", with {' '.join(self.settings)}" if self.settings else ""
             return (
                 f"cannot be told: on all rows this training changes general skill by {lost} points over {seeds}, "
-                f"which may be no loss at all; its settings are in {self.file}"
+                f"which may be no loss at all; its settings are in {self.file}{over}"
             )
         why = f"without them {spared} points of general skill over {seeds}, against without as many others"
         if self.found is None:
             least = numbers.detectable(self.spared.detectable)
             return f"cannot be told of these {them}: {why}; {least} would be found, less with more seeds in {self.file}"
         verdict = f"these {them} did it" if self.found else f"it was not these {them}"
-        rest = "a loss is still there" if self.left.difference.high < 0 else "no loss is left to be seen"
-        return f"{verdict}: {why}; {rest}: {left} against the base"
+        rest = "a loss is still there" if self.left.difference.high < 0 else "no sure loss is left"
+        together = "; they were tested together, so some may be harmless" if self.found else ""
+        return f"{verdict}: {why}; {rest}: {left} against the base{together}"
 
 
 def prove(
@@ -83,9 +88,11 @@ def prove(
     pairs = [
         (place.arm(first), place.arm(second)) for first, second in ((BASE, ALL), (BASE, WITHOUT), (OTHERS, WITHOUT))
     ]
-    lines = [each.find(MEANS["general"]) for each in compared(Asked(pairs, place.kinds()))]
+    lost, left, spared = [each.find(MEANS["general"]) for each in compared(Asked(pairs, place.kinds()))]
     gone = sum(outcome.action == "dropped" for outcome in store.outcomes(store.called(WITHOUT_THEM)))
-    return Proof(planned.store_path.parent / "spec.yaml", gone, *lines)
+    proof = Proof(planned.store_path.parent / "spec.yaml", gone, lost, left, spared, settings)
+    proof_file(spec.store_path, found.checkpoint).write_text(f"{proof} ({proof.file}).", "utf-8")
+    return proof
 
 
 def check_known(spec: Spec, method: str, folder: Path, settings: Sequence[str]) -> None:

@@ -1,6 +1,7 @@
 """What each training row cost, as `refinery attribute` found it: kept here, and shown wherever rows are."""
 
 from collections.abc import Mapping, Sequence
+from pathlib import Path
 from typing import Any
 
 from refinery.records import Example
@@ -8,6 +9,11 @@ from refinery.store.outcomes import outcome
 from refinery.store.store import Row, Store
 
 TEXTS = ("prompt", "target", "response")
+
+
+def proof_file(store: Path, checkpoint: str) -> Path:
+    """Holds the verdict of the last training without the costliest rows, whose scores are in a store of their own."""
+    return store.with_name(f"proof-{checkpoint}.txt")
 
 
 def keep(store: Store, checkpoint: str, step: str, rows: Sequence[Mapping[str, Any]], *, learnt: bool) -> None:

@@ -19,20 +19,27 @@ def render(data: ReportData) -> list[Block]:
         for row in rows:
             if known := costs.summary(data.store, row["fingerprint"]):
                 found = costs.costliest(data.store, row["fingerprint"], LISTED)
-                blocks += [Heading(f"{name}, seed {row['seed']}", 3), *_training(known, found)]
+                blocks += [Heading(f"{name}, seed {row['seed']}", 3), *_training(known, found, _proof(data, row))]
     return [Heading("Which rows cost what"), *blocks] if blocks else []
 
 
-def _training(known: Row, found: list[tuple[Row, Example]]) -> list[Block]:
+def _proof(data: ReportData, checkpoint: Row) -> str:
+    file = costs.proof_file(data.store.path, checkpoint["fingerprint"])
+    if file.exists():
+        return f"Trained again without the costliest, {file.read_text('utf-8')}"
+    return "A training without them tells whether they did it: refinery attribute SPEC METHOD --prove."
+
+
+def _training(known: Row, found: list[tuple[Row, Example]], proof: str) -> list[Block]:
     rows, items = numbers.counted(known["rows"], "row"), numbers.counted(known["items"], "general item")
     lead = (
         f"The costliest tenth of {rows} has {numbers.percent(known['tenth'], 0)} of all push towards {items} that this "
-        f"training lost. {numbers.part(known['sure'], known['rows'])} are sure to push that way."
+        f"training lost. {numbers.part(known['sure'], known['rows'])} are sure to push that way, if only a little. "
+        f"{proof}"
     )
     note = (
         "Cost: how much a step on the row raises the new answers of lost items over the old ones, by its gradient "
-        "before and after training, with its 95% interval over those items. Likeness: the cosine of the gradients. "
-        "Whether the loss goes with these rows, a training without them tells: refinery attribute SPEC METHOD --prove."
+        "before and after training, with its 95% interval over those items. Likeness: the cosine of the gradients."
     )
     table = Table.of([_cells(cost, example) for cost, example in found], note=note, words=["Question", "Like the lost"])
     return [Paragraph(lead), table, *(_beside(cost, example) for cost, example in found[:READ] if cost["near"])]

@@ -1,5 +1,6 @@
 """What became of every row: the refinement funnel, step by step."""
 
+from refinery.graph.row_totals import final_steps
 from refinery.records import SOURCE
 from reports import numbers
 from reports.blocks import Block, Cells, Figure, Heading, Mono, Paragraph, Span, Strong, Table
@@ -40,7 +41,7 @@ def outcome(data: ReportData, final: Step) -> Paragraph:
                           NOT made AND (? OR o.example_id IN (SELECT example_id FROM outcomes WHERE step = ?)) AS own
                    FROM outcomes o JOIN examples e USING (body) WHERE o.step = ? AND o.split = 'train')"""
     row = data.store.query(sql, [source is None, source.fingerprint if source else "", final.fingerprint])[0]
-    arrive = "reach the methods" if data.spec.train else "leave the graph"
+    arrive = "reach the methods" if data.spec.train and final_steps(data.spec) else "leave the graph"
     kept = row["fell_back"] + row["refined"] + row["same"]
     text: list[Span]
     if row["made"]:

@@ -3,6 +3,7 @@
 from collections.abc import Sequence
 from dataclasses import dataclass
 
+from evals.compare.items import BASE
 from evals.compare.results import Comparison, Effect, Estimate, MethodResult
 from reports import numbers
 from reports.blocks import Block, Bullets, Details, Heading, Paragraph, See, Span, Strong, Text, said_of
@@ -53,11 +54,22 @@ def _without_comparison(data: ReportData) -> list[Block]:
 
 def _cautions(data: ReportData) -> list[Block]:
     """What would mislead if it were missed."""
-    found = [*([LAB] if data.lab else []), *data.notes, *_no_room(data)]
+    found = [*([LAB] if data.lab else []), *data.notes, *_no_room(data), *nothing_to_lose(data)]
     if data.comparison:
         found += few(data.comparison)
         found += [f"{note.removesuffix('.')}." for note in data.comparison.notes]
     return [Paragraph(text, "warning") for text in found]
+
+
+def nothing_to_lose(data: ReportData) -> list[str]:
+    """General benchmarks on which the base has nothing right, mostly by too strict a check."""
+    own = data.spec.evaluate.own if data.spec.evaluate else {}
+    return [
+        f"The base has no item of {panel.benchmark} right, so it can show no loss there."
+        + (" If its answers are sentences, try check: contains." if panel.benchmark in own else "")
+        for panel in data.panels
+        if panel.kind == "general" and BASE in panel.values and not panel.values[BASE].any()
+    ]
 
 
 def _no_room(data: ReportData) -> list[str]:

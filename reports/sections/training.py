@@ -20,7 +20,7 @@ METRICS = {
     "replay_loss": ("loss on replayed rows", False),
     "penalty": ("penalty", False),
     "coverage": ("coverage of top K", False),
-    "entropy": ("entropy of rollouts", False),
+    "entropy": ("entropy of the next word", False),
     "rollout_length": ("length of rollouts", False),
     "forward_kl": ("KL from the base, its answers", False),
     "reverse_kl": ("KL from the base, own answers", False),

@@ -25,7 +25,7 @@ from reports import report, sections
 from reports.blocks import Heading, Table, plain
 from reports.formats.terminal import terminal_table
 from reports.gather.rows import gather
-from reports.sections import funnel
+from reports.sections import funnel, summary
 from tests.reports import conftest as toy_run
 
 GOLDEN = Path(__file__).parent / "golden" / "report.md"
@@ -408,3 +408,10 @@ def test_every_table_row_has_a_cell_for_each_column(data: Any) -> None:
     for table in made:
         assert all(len(row) == len(table.columns) for row in table.rows)
         assert not any("nan" in plain(cell).lower().split() for row in table.rows for cell in row)
+
+
+def test_a_benchmark_on_which_the_base_has_nothing_right_is_named(data) -> None:
+    panel = next(each for each in data.panels if each.kind == "general")
+    hopeless = replace(data, panels=[replace(panel, values={name: 0 * v for name, v in panel.values.items()})])
+    assert not summary.nothing_to_lose(data)
+    assert f"The base has no item of {panel.benchmark} right" in summary.nothing_to_lose(hopeless)[0]
