@@ -77,6 +77,7 @@ def ray_nodes(count: int, log: Path, gpus: int = 0) -> Iterator[Nodes]:
             os.environ["RAY_AUTH_TOKEN"] = secrets.token_hex(32)
             stack.callback(os.environ.pop, "RAY_AUTH_TOKEN", None)
         out = stack.enter_context(log.open("ab"))
+        home = _home(log.with_name("ray-home"))
 
         def start(number: int) -> "subprocess.Popen[bytes]":
             here = ["--head", f"--port={port}", f"--ray-client-server-port={client}", "--include-dashboard=false"]
@@ -86,7 +87,7 @@ def ray_nodes(count: int, log: Path, gpus: int = 0) -> Iterator[Nodes]:
             command += here if number == 0 else [f"--address={head}:{port}"]
             before, deadline = _up(log), time.monotonic() + START
             while time.monotonic() < deadline:
-                process = subprocess.Popen(command, stdout=out, stderr=out, env={**os.environ, **OFF})
+                process = subprocess.Popen(command, stdout=out, stderr=out, env={**os.environ, **OFF, **home})
                 stack.callback(_end, process)
                 while process.poll() is None and time.monotonic() < deadline:
                     if _up(log) > before:
@@ -95,6 +96,15 @@ def ray_nodes(count: int, log: Path, gpus: int = 0) -> Iterator[Nodes]:
             raise RuntimeError(f"no Ray node {number}: {log.read_text('utf-8', 'replace')[-2000:]}")
 
         yield Nodes(f"{head}:{port}", f"ray://{head}:{client}", [start(number) for number in range(count)], start)
+
+
+def _home(folder: Path) -> dict[str, str]:
+    """The environment in which nodes call nobody. Even with usage statistics off, a head asks the clouds' metadata
+    addresses unless its home has a cluster's configuration, and reports that statistics are off."""
+    folder.mkdir(exist_ok=True)
+    (folder / "ray_bootstrap_config.yaml").write_text("{}")
+    cache = os.environ.get("XDG_CACHE_HOME", str(Path.home() / ".cache"))
+    return {"HOME": str(folder), "XDG_CACHE_HOME": cache, "RAY_USAGE_STATS_REPORT_URL": "nowhere"}
 
 
 def _free(host: str) -> int:

@@ -50,6 +50,7 @@ from trainers.watch.trackers import tracked, tracking
 __all__ = ["Progress", "TrainJob", "fingerprint", "train"]
 
 MANIFEST, CONFIGURATION, STATE = "manifest.json", "configuration.json", "state"
+WATCHED = "watched.json"
 
 SPLIT = any(os.environ.get(f"ACCELERATE_USE_{way}") for way in ("FSDP", "DEEPSPEED"))
 """Whether whoever started this process chose how to split weights."""
@@ -138,6 +139,8 @@ def _trained(job: TrainJob, folder: Path, progress: Progress | None, say: Say) -
         if job.params.optimizer != "adamw":
             _forget_embeddings()
     _patiently(watch.finish, say)
+    if processes.first() and (last := folder / STATE / f"checkpoint-{run.last_step}").exists():
+        _write(last / WATCHED, watch.state())
     _save(trainer, run, folder)
     prepared, places = run.prepared, run.places[: len(run.places) * run.last_step // run.course.steps]
     return {
@@ -369,6 +372,7 @@ def _trainer(run: Run, folder: Path, progress: Progress | None) -> tuple[Any, An
     resumed = last_whole(folder / STATE)
     if resumed:
         trainer.restore(_read(resumed / MARKER))
+        watch.restore(_read(resumed / WATCHED) or watch.state())
     return trainer, watch, resumed
 
 

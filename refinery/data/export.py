@@ -6,6 +6,7 @@ row's own columns are JSON text, because readers of such files want every column
 """
 
 import json
+import re
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping
 from contextlib import ExitStack
@@ -142,6 +143,8 @@ def holds(file: Path, kind: Literal["jsonl", "parquet"]) -> str:
 
 def check_target(to: Path, kind: Format, info: About) -> None:
     """UserError where the rows must not be written there."""
+    if re.match(r"(s3|gs):/", str(to)):
+        raise UserError("export: writes to a disk; `output: s3://BUCKET/PATH` in the spec sends the rows to a bucket")
     read = [part.get("path") for part in info.sources.values()]
     read += [file for part in info.sources.values() for file in ((part.get("sql") or {}).get("tables") or {}).values()]
     for file in filter(None, read):

@@ -44,7 +44,7 @@ back, and a raised RowError("reason") is a row that could not be processed. `ctx
     version(params)          in place of VERSION, where it hangs on the parameters
     missing(params, reads)   of an op that writes files: what is gone
     row_bytes(params)        of a table op: memory that it takes for a short row, 500 where it says nothing
-    most_rows(params, rows)  how many of so many rows it hands on at most, where that is fewer
+    most_rows(params, rows)  how many rows it hands on at most, where that is not the number that it gets
     VARIABLES                names that its templates know besides the row's fields
     READS                    least and most steps that it reads, (1, 1) where it says nothing; None for no limit
     THRESHOLDS               parameters that `refinery diagnose --sweep` can move

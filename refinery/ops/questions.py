@@ -106,6 +106,10 @@ class _Found:
     """Kind to counts: pairs, repeated, empty, form, or the reason why there are none."""
 
 
+def most_rows(params: Params, rows: int) -> int:
+    return rows * (params.n * len(params.kinds) + params.keep_articles)
+
+
 async def apply_all(tables: Sequence[Table], params: Params, ctx: Context) -> Iterable[Outcome]:
     """Each article's questions stand behind it (or in its place); answer and response are the pair's answer, the
     article's columns stay and `kind` is added.

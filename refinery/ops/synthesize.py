@@ -174,6 +174,10 @@ class _Question:
     """To the nearest question before it and row."""
 
 
+def most_rows(params: Params, rows: int) -> int:
+    return params.n + rows * params.keep_rows
+
+
 async def apply_all(tables: Sequence[Table], params: Params, ctx: Context) -> Iterable[Outcome]:
     """The made rows, behind the rows it read (dropped with the reason demonstration, unless they are kept).
 

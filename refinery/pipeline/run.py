@@ -6,12 +6,12 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 
 from refinery.data.notes import named_in, unused
 from refinery.errors import UserError, check_known, together
+from refinery.graph import output
 from refinery.graph.cluster import connected
 from refinery.graph.row_totals import fates
 from refinery.graph.run import StepResult, run_graph
 from refinery.graph.steps import Resolved
 from refinery.lab import MODELS
-from refinery.pipeline import output
 from refinery.pipeline.context import RunContext
 from refinery.pipeline.progress import Progress, describe, seconds
 from refinery.pipeline.rewriters import train_rewriters

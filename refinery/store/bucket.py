@@ -8,7 +8,6 @@ import shutil
 import uuid
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
-from io import BytesIO
 from pathlib import Path
 from typing import IO, Any
 
@@ -28,13 +27,18 @@ class Bucket:
 
     def put(self, name: str, content: Path | bytes) -> None:
         """A reader sees the whole file or none."""
+        from pyarrow.fs import copy_files
+
         target = draft = f"{self._root}/{name}"
-        with self._explained("write"), BytesIO(content) if isinstance(content, bytes) else content.open("rb") as source:
+        with self._explained("write"):
             if self._files.type_name == "local":
                 draft = f"{target}.{uuid.uuid4().hex}.tmp"
                 Path(draft).parent.mkdir(parents=True, exist_ok=True)
-            with self._files.open_output_stream(draft, compression=None) as out:
-                shutil.copyfileobj(source, out, CHUNK)
+            if isinstance(content, Path):  # in one call: Ctrl-C between two chunks would publish the first ones
+                copy_files(str(content.absolute()), draft, destination_filesystem=self._files, chunk_size=CHUNK)
+            else:
+                with self._files.open_output_stream(draft, compression=None) as out:
+                    out.write(content)
             if draft != target:
                 self._files.move(draft, target)
 
@@ -61,6 +65,10 @@ class Bucket:
             found = self._files.get_file_info(below)
         return sorted(each.path[len(self._root) + 1 :] for each in found if each.is_file)
 
+    def remove_file(self, name: str) -> None:
+        with self._explained("delete"), suppress(FileNotFoundError):
+            self._files.delete_file(f"{self._root}/{name}")
+
     def remove(self, folder: str) -> None:
         """A folder with all of its files."""
         with self._explained("delete"), suppress(FileNotFoundError):
@@ -72,7 +80,7 @@ class Bucket:
             yield
         except (OSError, ValueError) as error:
             why = one_line(Exception(str(error).rpartition(" operation: ")[2]))  # without the key and the request
-            cure = "every machine needs the right to read, write, list and delete there"
+            cure = "it must exist, and every machine must reach it and may read, write, list and delete there"
             raise UserError(f"output {self.address}: cannot {doing} ({why}); {cure}") from error
 
 

@@ -6,6 +6,7 @@
 """
 
 import shutil
+import threading
 import uuid
 from contextlib import suppress
 from pathlib import Path
@@ -25,6 +26,7 @@ class Relay:
         self.bucket, self.folder, self._run = bucket, folder, f"{PARTS}/{folder.name}"
         self._sent: dict[Path, int] = {}
         """Bytes of each journal that the bucket has."""
+        self._collecting = threading.Lock()
         folder.mkdir(parents=True, exist_ok=True)
 
     def send(self, file: Path) -> None:
@@ -75,14 +77,16 @@ class Relay:
 
     def collect(self, part: str) -> None:
         """Move a part to this machine."""
-        self.fetch_part(part)
+        with self._collecting:
+            self.fetch_part(part)
         self.bucket.remove(f"{self._run}/{part}")
 
     def collect_all(self) -> None:
         """Move what is left of the run to this machine."""
-        for part in {Path(name).parent.name for name in self.bucket.names(self._run)} - {self.folder.name}:
-            self.fetch_part(part)
-        self.bucket.remove(self._run)
+        with self._collecting:  # a cancelled `collect` goes on in its thread
+            for part in {Path(name).parent.name for name in self.bucket.names(self._run)} - {self.folder.name}:
+                self.fetch_part(part)
+            self.bucket.remove(self._run)
 
 
 def collect_left(store: Store, bucket: Bucket) -> None:

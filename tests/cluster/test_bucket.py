@@ -125,6 +125,10 @@ def test_the_file_is_written_again_when_its_rows_change(tmp_path):
             assert call("run", str(path), "--stage", "refine").code == 0
             assert written(pq.read_table(file)) == stored(path)
             times.append(file.stat().st_mtime_ns)
+        none = "graph.written={op: length_filter, from: asked, min: 10000, fallback: drop}"
+        done = call("run", str(path), "--stage", "refine", "--set", none)
+    assert "no row is left" in done.err and not file.exists(), done.err
+    assert "output: s3://" in call("export", str(path), "fused", "--to", "s3://rows/x.parquet").err
     assert times[0] == times[1] < times[2] < times[3]
 
 

@@ -32,6 +32,7 @@ def test_a_training_in_two_parts_is_the_whole_one(job, tmp_path, method, params)
     assert losses[0] == losses[1] and len(losses[0]) == 4
     early, late = (json.loads((each / "manifest.json").read_text()) for each in (first, second))
     assert all(early[key] < late[key] for key in ("steps", "seconds", "answer_tokens"))
+    assert late["final"]["loss"] == pytest.approx(sum(row["value"] for row in losses[0]) / 4)
 
 
 def test_two_shares_that_are_one_step_give_equal_weights(job):

@@ -230,6 +230,13 @@ class Watch(TrainerCallback):
             self.progress(step, len(self.tokens), values["loss"])
         self._check(step, values["loss"], control)
 
+    def state(self) -> dict[str, Any]:
+        """What a training needs that goes on from here: its losses are judged against the same first ones."""
+        return {"first": self._first, "recent": self.recent}
+
+    def restore(self, state: dict[str, Any]) -> None:
+        self._first, self.recent = state["first"], state["recent"]
+
     def record(self, step: int, values: dict[str, float]) -> None:
         """What is to stand in the store of a step; what is not finite does not."""
         self._rows += [(step, name, value) for name, value in values.items() if math.isfinite(value)]

@@ -1,6 +1,7 @@
 """Cuts a step's rows into parts, has the workers of a Ray cluster do them, and takes what comes into the store."""
 
 import asyncio
+import logging
 import time
 import uuid
 from collections import Counter
@@ -233,6 +234,7 @@ async def _serve(
                 found: Done = await _answer(worker.work.remote([given], place, name, rows))
             except RayActorError as error:
                 await parts.back(name, rows, error)
+                logging.getLogger("refinery").warning(f"a worker died: another takes its {len(rows):,} rows")
                 await _ready(worker, place)
                 continue
             parts.pace = len(rows) / (time.monotonic() - began)

@@ -196,7 +196,7 @@ class _RelayedWork(_StepWork):
 
     def __init__(self, task: Task, place: Place, worker: str):
         """UserError where this machine cannot use the bucket."""
-        bucket, own = Bucket(place.output), Path(tempfile.mkdtemp(prefix="refinery-"), place.folder.name)
+        bucket, own = Bucket(place.output), _scratch() / place.folder.name
         place = replace(place, folder=own, known=own / place.known.name)
         self._relay, self._account = Relay(bucket, own), _spending(place, worker)
         if not self._relay.fetch(place.known):
@@ -240,6 +240,19 @@ class _RelayedWork(_StepWork):
         unsent = b"".join(self._relay.unsent("*").values())
         shutil.rmtree(self.place.folder.parent, ignore_errors=True)
         return unsent
+
+
+def _scratch() -> Path:
+    """A new folder of this process. Those that killed workers left on this machine are deleted."""
+    prefix = f"refinery-worker-{socket.gethostname()}-"
+    for left in Path(tempfile.gettempdir()).glob(f"{prefix}*"):
+        try:
+            os.kill(int(left.name.removeprefix(prefix).rpartition("-")[0]), 0)
+        except ProcessLookupError:
+            shutil.rmtree(left, ignore_errors=True)
+        except (PermissionError, ValueError):  # another user's, or another machine's
+            continue
+    return Path(tempfile.mkdtemp(prefix=f"{prefix}{os.getpid()}-"))
 
 
 def _spending(place: Place, worker: str) -> Path:

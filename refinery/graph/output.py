@@ -33,7 +33,10 @@ def write(bucket: Bucket, store: Store, point: Point, fingerprints: Mapping[str,
         name, fingerprint = f"{point.folder}/{step}.parquet" if point.keys else f"{step}.parquet", fingerprints[step]
         (found,) = store.query(_CHECKSUM, [fingerprint])
         if not found["n"]:
-            yield f"{step}: no row is left, so {bucket.address}/{name} was not written"
+            if bucket.names(f"{WRITTEN}/{name}"):  # an earlier run's rows would pass for this one's
+                bucket.remove_file(name)
+                bucket.remove(f"{WRITTEN}/{name}")
+            yield f"{step}: no row is left for {bucket.address}/{name}"
             continue
         if not (bucket.has(mark := f"{WRITTEN}/{name}/{found['sum']}") and bucket.has(name)):
             with TemporaryDirectory(dir=store.path.parent) as folder:
