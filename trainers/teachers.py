@@ -9,13 +9,14 @@ from typing import Any, Literal
 import torch
 
 from refinery.models.loading import load
-from refinery.models.local.head import Head, check_head, head_of, whole_head
+from refinery.models.local.head import Head, causal_model, check_head, head_of, whole_head
 from trainers.distill.average import AVERAGE, CopiedAverage, WeightAverage
+from trainers.distill.balance import last_layer
 from trainers.distill.params import OtherModel
 from trainers.job import Run
 from trainers.losses.likeliest import Likeliest
 
-__all__ = ["AVERAGE", "Teacher", "WeightAverage", "evaluating", "other_model"]
+__all__ = ["AVERAGE", "Teacher", "WeightAverage", "causal_model", "evaluating", "last_layer", "other_model"]
 
 Kind = Literal["copy", "adapter", "ema", "live", "served"]
 
