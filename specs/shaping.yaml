@@ -33,7 +33,7 @@ graph:
     op: join
     from: [blended, counted]
     columns: {size: "{{ 'long' if branches.counted.characters > 40 else 'short' }}"}
-  lighter: {op: drop_costly, from: labelled, share: 0.1, by: "{{ answer | length }}"} # else by `refinery attribute`'s cost
+  lighter: {op: drop_costly, from: labelled, share: 0.1, by: "{{ answer | length }}"} # else by `refinery attribute`'s loss
   written: {op: export, from: lighter, format: hf, to: runs/shaping/dataset, license: apache-2.0}
   as_jsonl: {op: export, from: labelled, to: runs/shaping/rows.jsonl}
 

@@ -7,6 +7,7 @@ import sys
 import tomllib
 from functools import cache
 from graphlib import TopologicalSorter
+from importlib import import_module
 from pathlib import Path
 
 import pytest
@@ -84,6 +85,13 @@ def test_packages_import_one_way() -> None:
 
 def test_old_names_lead_to_modules_that_are_there() -> None:
     assert {target for found in MODULES.values() for target in found.split()} <= set(SOURCES)
+
+
+@pytest.mark.parametrize("old", ["refinery.readers.read_hub", "refinery.cli.reading.status", "evals.importing.members"])
+def test_a_function_that_left_its_neighbours_is_found_under_its_old_name(old: str) -> None:
+    module, _, name = old.rpartition(".")
+    with pytest.deprecated_call():
+        assert getattr(import_module(module), name).__name__ == name
 
 
 def test_folders_can_be_taken_in_at_a_glance() -> None:

@@ -1,5 +1,5 @@
-"""Leave out the rows that have the most of something: those that cost a model most of its general skill, by the column
-`cost` that `refinery attribute` writes."""
+"""Leave out the rows that have the most of something: of the column `loss` or `cost` that `refinery attribute` writes.
+`loss` is the default because the gradient's `cost` saved no more general skill (tests/bench/results/attribution.md)."""
 
 from collections.abc import Iterable, Sequence
 
@@ -18,7 +18,7 @@ READS = (1, 1)
 class Params(TableParams):
     share: float = Field(0.1, ge=0, le=1)
     """So many of the rows go, rounded to a whole number."""
-    by: Column = "{{ cost }}"
+    by: Column = "{{ loss }}"
     """A column or template that gives each row a number; the rows with the highest go."""
 
 

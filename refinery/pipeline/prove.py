@@ -141,7 +141,7 @@ def _written(spec: Spec, found: Attribution, costs: Path, folder: Path) -> dict[
         "source": {"path": str(costs), "split": {"train": 1.0, "validation": 0, "test": 0}},
         **({"sources": sources} if sources else {}),
         "graph": {
-            WITHOUT_THEM: {"op": "drop_costly", "from": SOURCE, "share": 0.1},
+            WITHOUT_THEM: {"op": "drop_costly", "from": SOURCE, "by": "cost", "share": 0.1},
             "fewer": {"op": "sample", "from": SOURCE, "share": 0.9},
         },
         "train": {

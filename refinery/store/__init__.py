@@ -1,3 +1,3 @@
 """One DuckDB file that holds rows, answers, runs, trainings and scores."""
 
-from refinery.store.store import ELSEWHERE, Row, Store, now
+from refinery.store.store import ELSEWHERE, Row, Store, looked_at, now

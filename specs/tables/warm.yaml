@@ -1,8 +1,8 @@
 # Run: refinery run specs/tables/warm.yaml
 # yaml-language-server: $schema=../refinery.schema.json
 #
-# Self-distillation as printed (reverse divergence) after a warm start: two epochs along the forward divergence teach the
-# answers' form. `python -m tests.bench.lab_tables warm` runs it in pieces, one method and seed each.
+# Self-distillation as printed (reverse divergence) after a warm start: two epochs along the forward divergence.
+# `python -m tests.bench.lab_tables warm` runs it in pieces, one method and seed each.
 name: table_warm
 seed: 0
 model: lab

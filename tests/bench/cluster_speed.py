@@ -41,7 +41,7 @@ SPEC = {
     "source": {"path": "rows.jsonl", "prompt": "{{ instruction }}", "answer": "{{ response }}", "split": {"train": 1}},
     "store": "bench.duckdb",
 }
-SCALE = ((REWRITE, 100_000), (FILTERS, 50_000))
+SCALE = ((REWRITE, 100_000), (FILTERS, 100_000))
 """Steps and rows of `--scale`, before its largest pass."""
 WORDS = 30
 """Of a row of `--scale`."""

@@ -37,6 +37,7 @@ TABLES = (
     "reinforced",
     "raft",
     "sdft",
+    "warm",
     "knowledge",
     "working",
     "sequence",
@@ -44,6 +45,7 @@ TABLES = (
     "agent",
     "backbones",
 )
+REAL = "smollm2"
 SEEDS = 3
 MARGIN = 0.05
 """What counts as no difference: that of `report.margin`."""
@@ -257,6 +259,7 @@ def _sdft(preset: str, *more: Test) -> tuple[Test, ...]:
     )
 
 
+SHORT = "A model of 135 million weights, 25 steps at one rate: this says nothing of larger models or longer trainings."
 FIXED = ("fixed_0.1", "fixed_1", "fixed_10")
 MEANS = {"both": "mean of domain and general"}
 HYPOTHESES = (
@@ -265,6 +268,7 @@ HYPOTHESES = (
         "RAFT is better than plain fine-tuning on the raw rows, on the domain and on general skill.",
         _pair("main", "raft", "sft_raw"),
     ),
+    Hypothesis("H1 (SmolLM2)", "The same on a real model.", _pair(REAL, "raft", "sft_raw"), SHORT),
     Hypothesis(
         "H2",
         "Fused rows alone help a little; the answer-conditioned distillation along rollouts adds more than they do.",
@@ -280,6 +284,18 @@ HYPOTHESES = (
         ),
         "General skill alone would compare unlike things in the last test: by then RAFT has learnt far more of the "
         "domain. At equal domain accuracy nothing has been run.",
+    ),
+    Hypothesis(
+        "H2 (SmolLM2)",
+        "The same on a real model.",
+        (
+            *_pair(REAL, "sft_fused", "sft_raw"),
+            Test(
+                f"(raft less sft_fused) less (sft_fused less sft_raw), domain ({REAL})",
+                points(REAL, "domain", raft=1, sft_fused=-2, sft_raw=1),
+            ),
+        ),
+        "Most fused rows are the raw ones ([the funnel](../smollm2/README.md#what-refinement-does-to-these-rows)).",
     ),
     Hypothesis(
         "H3",
@@ -337,7 +353,19 @@ HYPOTHESES = (
         "On-policy self-distillation as printed (reverse divergence) keeps far more general skill than plain "
         "fine-tuning, and gains on the domain where what the teacher is shown lifts it.",
         _sdft("paper"),
-        "From the base it gains nothing here. From weights that know the task's form already it has not been run.",
+        "From the base no answer becomes right: it learns the beginning of the answer's word and stops early, because "
+        "the reverse divergence raises the full stop.",
+    ),
+    Hypothesis(
+        "H6 (paper, warm start)",
+        "The same learns the domain once two epochs along the forward divergence have gone before.",
+        (
+            Test(
+                "sdft_paper less its warm start, domain (warm)",
+                points("warm", "domain", **{"sdft_paper": 1, "short@warm": -1}),
+                bound=MARGIN,
+            ),
+        ),
     ),
     Hypothesis(
         "H6 (released)",
@@ -356,6 +384,15 @@ HYPOTHESES = (
             ),
         ),
         "The gate's lifts on the articles stand in the table of `knowledge`.",
+    ),
+    Hypothesis(
+        "H6 (SmolLM2)",
+        "As released, on a real model.",
+        (
+            Test(f"sdft less sft_raw, general ({REAL})", points(REAL, "general", sdft=1, sft_raw=-1), bound=MARGIN),
+            Test(f"sdft less base, domain ({REAL})", points(REAL, "domain", sdft=1, base=-1), bound=MARGIN),
+        ),
+        SHORT,
     ),
     Hypothesis(
         "H7",
@@ -432,7 +469,7 @@ HEAD = """\
 Made by `python -m tests.bench.hypotheses` from the files in
 [tests/bench/results/tables](../../tests/bench/results/tables): change nothing here by hand. The lab is a made-up world
 with a model of 1.2 million weights: what stands here says how effects order themselves there, not what a large model
-would score.
+would score. Those marked SmolLM2 are tested on a real model of 135 million weights.
 
 A test is a figure that must keep a bound. **supported**: the 95% interval of every test lies on its side.
 **contradicted**: one lies wholly on the other side, at a confidence that is 95% for all tests of the hypothesis
@@ -486,10 +523,11 @@ nothing is there, and nothing is guessed.
 """
 
 
-REAL = "smollm2"
 NOTES = {
     REAL: "A real model, SmolLM2-135M-Instruct, learns function calls at a learning rate of 1e-4 (`sft_gentle`: 2e-5). "
     "domain: exact calls of functions that were not trained. by writing: IFEval and free writing.\n\n",
+    "warm": "Both methods begin with the same two epochs along the forward divergence (after warm). `short` goes on "
+    "with two more of those, `sdft_paper` with ten along the reverse one.\n\n",
     "backbones": "The learning rate is the same for all sizes and was not tuned: plain fine-tuning learns less of the "
     "domain here than in `main`, so that RAFT's lead over it is larger than over a tuned one.\n\n",
 }
@@ -504,7 +542,7 @@ def index(tables: Tables) -> str:
 
 
 def main() -> None:
-    tables = {name: read(name) for name in TABLES}
+    tables = {name: read(name) for name in (REAL, *TABLES)}
     PAGE.write_text(page(tables), "utf-8")
     INDEX.write_text(index(tables), "utf-8")
 

@@ -159,7 +159,7 @@ def test_data_files_teach_nothing_of_the_test() -> None:
 
 def test_hypotheses_name_what_the_tables_have() -> None:
     """A test that no run could ever decide would read "not run" for good."""
-    known = {name: {"base", *methods(name)} for name in TABLES}
+    known = {name: {"base", *methods(name)} for name in ("smollm2", *TABLES)}
     for hypothesis in HYPOTHESES:
         for test in hypothesis.tests:
             closure = dict(zip(test.figure.__code__.co_freevars, test.figure.__closure__ or (), strict=True))

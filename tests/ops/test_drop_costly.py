@@ -3,7 +3,7 @@ from tests.ops.tables import Rows, apply, example, stay
 
 
 def test_the_highest_go_and_the_others_stay_in_their_order():
-    rows = [example(f"x{number}", meta={"cost": number % 5, "length": -number}) for number in range(10)]
+    rows = [example(f"x{number}", meta={"loss": number % 5, "length": -number}) for number in range(10)]
     outcomes = apply(drop_costly, Rows("raw", rows), share=0.2)
     assert stay(outcomes) == ["x0", "x1", "x2", "x3", "x5", "x6", "x7", "x8"]
     assert {(o.reason, o.scores["cost"], o.scores["highest"]) for o in outcomes if o.action == "dropped"} == {
@@ -13,5 +13,5 @@ def test_the_highest_go_and_the_others_stay_in_their_order():
 
 
 def test_a_row_without_a_number_goes_and_says_why():
-    outcomes = apply(drop_costly, Rows("raw", [example("a", meta={"cost": 1}), example("b", meta={"cost": "much"})]))
+    outcomes = apply(drop_costly, Rows("raw", [example("a", meta={"loss": 1}), example("b", meta={"loss": "much"})]))
     assert [(o.action, o.reason) for o in outcomes] == [("kept", "ok"), ("dropped", "not_a_number")]

@@ -104,7 +104,7 @@ def test_the_costliest_rows_are_written_as_a_source_that_a_spec_reads(
         """name: next
 store: next.duckdb
 source: {path: costs.jsonl, split: {train: 1.0, validation: 0, test: 0}}
-graph: {cheap: {op: drop_costly, from: source, share: 0.2}}
+graph: {cheap: {op: drop_costly, from: source, by: cost, share: 0.2}}
 """
     )
     monkeypatch.chdir(tmp_path)
