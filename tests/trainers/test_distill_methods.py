@@ -64,7 +64,7 @@ def test_a_lost_average_would_be_noticed(job: JobMaker, tmp_path: Path) -> None:
     with pytest.raises(Killed):
         train(job("sdft", **params), killer(3))
     (directory(job("sdft", **params)) / "state" / "checkpoint-2" / "teacher_ema.safetensors").unlink()
-    with pytest.raises(FileNotFoundError):
+    with pytest.raises(UserError, match="the averaged teacher is missing"):
         train(job("sdft", **params))
 
 

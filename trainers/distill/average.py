@@ -70,7 +70,7 @@ class WeightAverage:
         """Goes on from what `save` wrote into a checkpoint. UserError where it was split in another way."""
         if not self._file(folder).exists():
             cure = f"go on with the same processes, or remove {folder.parent} to start again"
-            raise UserError(f"the averaged teacher was saved by another number of processes; {cure}")
+            raise UserError(f"the averaged teacher is missing, or another number of processes saved it; {cure}")
         for name, value in load_file(self._file(folder)).items():
             self.weights[name].copy_(value)
 
