@@ -6,6 +6,7 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 
 from refinery.data.export import about, export
+from refinery.graph.row_totals import unread_steps
 from refinery.spec.spec import Point
 from refinery.store.bucket import Bucket
 from refinery.store.relay import PARTS, collect_left
@@ -28,8 +29,7 @@ def opened(address: str, store: Store) -> Bucket:
 def write(bucket: Bucket, store: Store, point: Point, fingerprints: Mapping[str, str]) -> Iterator[str]:
     """Write the files whose rows have changed. Yields a line for each step."""
     graph = point.spec.graph
-    read = {name for step in graph.values() for name in step.upstream}
-    for step in [name for name in graph or point.spec.all_sources if name not in read]:
+    for step in unread_steps(point.spec) or point.spec.all_sources:
         name, fingerprint = f"{point.folder}/{step}.parquet" if point.keys else f"{step}.parquet", fingerprints[step]
         (found,) = store.query(_CHECKSUM, [fingerprint])
         if not found["n"]:

@@ -61,11 +61,16 @@ class Origins:
     """Fingerprints of the step and of all that it reads, directly or not."""
 
 
+def unread_steps(spec: Spec) -> list[str]:
+    """The steps that no other step reads."""
+    read = {up for step in spec.graph.values() for up in step.upstream}
+    return [name for name in spec.graph if name not in read]
+
+
 def final_steps(spec: Spec) -> list[str]:
     """The steps whose rows are trained on; without training, those that no other step reads. Never a source."""
     if spec.train is None:
-        read = {up for step in spec.graph.values() for up in step.upstream}
-        return [name for name in spec.graph if name not in read]
+        return unread_steps(spec)
     named = [stage.data for stage in spec.train.stages] or [each.data for each in spec.train.methods.values()]
     return [name for name in dict.fromkeys(named) if name in spec.graph]
 
