@@ -7,7 +7,7 @@ import pytest
 import torch
 from transformers import AutoModelForCausalLM
 
-from refinery.models.local import packing, passes
+from refinery.models.local import decoding, packing, passes
 from tests.tiny import tiny_model
 from tests.trainers.conftest import JobMaker
 from tests.trainers.test_distill import build
@@ -37,6 +37,20 @@ def test_states_and_gradients_are_those_of_a_padded_batch(monkeypatch: pytest.Mo
         assert (ours[name] - gradient).abs().max() <= 1e-5 * gradient.abs().max()
     later = passes.states(model, PROMPTS, ANSWERS, [2, 0, 1], 0)
     torch.testing.assert_close(later, torch.cat([expected[2:4], expected[4:5], expected[6:]]))
+
+
+@pytest.mark.parametrize("tokens", [1, 7, 30], ids=["each alone", "in groups", "nothing in common"])
+@torch.inference_mode()
+def test_decoding_goes_on_from_prompts_as_if_each_were_alone(monkeypatch: pytest.MonkeyPatch, tokens: int) -> None:
+    model = AutoModelForCausalLM.from_pretrained(tiny_model(), dtype=torch.float32)
+    monkeypatch.setattr(passes, "WORK", tokens * model.num_parameters())
+    prompts = [*PROMPTS, PROMPTS[0]]
+    batch = decoding.Batch(model, prompts, 0)
+    first = batch.logits
+    batch.step([20, 21, 22, 23], range(4))
+    for row, prompt in enumerate(prompts):
+        alone = model(torch.tensor([[*prompt, 20 + row]])).logits[0, -2:]
+        torch.testing.assert_close(torch.stack([first[row], batch.logits[row]]), alone, atol=1e-4, rtol=1e-4)
 
 
 @pytest.mark.parametrize("method", ["sft", "cpt", "raft"])

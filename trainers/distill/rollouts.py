@@ -104,11 +104,8 @@ class Rollouts(DistillationTrainer):
         hidden = inner.config.get_text_config().hidden_size if self.shares else 0
         layout = lay(prompts, continuations, skips := skips or [0] * len(prompts), hidden)
         with self.accelerator.autocast():
-            if (
-                not layout.shared
-                and self.accelerator.num_processes == 1
-                and passes.pays(inner, layout.width * len(prompts))
-            ):
-                return passes.states(model, prompts, continuations, skips, self._tokenizer.pad_token_id or 0)
+            if self.accelerator.num_processes == 1 and passes.pays(inner, layout.width * len(layout.lines)):
+                pad = self._tokenizer.pad_token_id or 0
+                return passes.states(model, prompts, continuations, skips, pad, together=self.shares)
             inputs = layout.inputs(self._tokenizer.pad_token_id, self.accelerator.device)
             return layout.pick(inner.base_model(**inputs, use_cache=False).last_hidden_state)

@@ -17,7 +17,8 @@ import torch
 from transformers import DynamicCache
 
 from refinery.models.interface import FinishReason, Sampling
-from refinery.models.local.kv_cache import can_join, one_token, roomy, takes_masks
+from refinery.models.local.kv_cache import TURNED, can_join, one_token, roomy, takes_masks
+from refinery.models.local.passes import pays, prefill
 from refinery.models.tokens import end_tokens
 
 
@@ -108,7 +109,10 @@ class Batch:
         self.cache: Any = roomy(model) if self._plain else DynamicCache(config=model.config)
         self._sdpa = takes_masks(model)
         """Whether the model takes a mask as it is used, which is then not made anew for every token."""
-        self.logits = self._forward(ids, positions(mask))
+        if self._sdpa and len(places) > 1 and pays(model, ids.numel()):
+            self.cache, self.logits = prefill(model, list(places), pad)
+        else:
+            self.logits = self._forward(ids, positions(mask))
         if len(places) < len(prompts):
             self.logits = self.logits[order]
             self._select(order)
@@ -146,7 +150,7 @@ class Batch:
     def _forward(self, ids: torch.Tensor, positions: torch.Tensor) -> torch.Tensor:
         """Logits (rows, vocabulary) float32 after the last of `ids` (rows, length)."""
         alone = self._sdpa and ids.shape[1] == 1
-        with one_token(self.model) if alone else nullcontext():
+        with one_token(self.model, turn=len(ids) in TURNED) if alone else nullcontext():
             out = self.model(
                 input_ids=ids,
                 attention_mask=self.mask[:, None, None] if alone else self.mask.long(),

@@ -39,6 +39,15 @@ class Layer(DynamicLayer):
         self._view(end)
         return self.keys, self.values  # type: ignore[return-value]
 
+    def put(self, row: int, keys: torch.Tensor, values: torch.Tensor, rows: int, width: int) -> None:
+        """One row's (heads, tokens, size) into a layer of `rows` rows that are padded on the left to `width`."""
+        heads, tokens, size = keys.shape
+        if self._buffer is None:
+            self.is_initialized, self.dtype, self.device = True, keys.dtype, keys.device
+            self._buffer = keys.new_zeros(2, rows, heads, width + ROOM, size)
+            self._view(width)
+        self._buffer[:, row, :, width - tokens : width] = torch.stack([keys, values])
+
     def _view(self, end: int) -> None:
         assert self._buffer is not None
         self.keys, self.values = self._buffer[0, ..., :end, :], self._buffer[1, ..., :end, :]
@@ -122,17 +131,21 @@ AttentionInterface.register(FOLDED, _folded)
 AttentionMaskInterface.register(FOLDED, sdpa_mask)
 
 
+TURNED = range(4, 49)
+"""Numbers of rows for which `_turned` pays."""
+
+
 def _turned(linear: torch.nn.Linear, states: torch.Tensor) -> torch.Tensor:
-    """A few rows times a large matrix: on a processor W xᵀ takes half the time of x Wᵀ."""
+    """A few rows times a large matrix: on a processor W xᵀ takes down to half the time of x Wᵀ."""
     product = torch.mm(linear.weight, states.reshape(-1, states.shape[-1]).t()).t().contiguous()
     return (product if linear.bias is None else product + linear.bias).view(*states.shape[:-1], -1)
 
 
 @contextmanager
-def one_token(model: Any) -> Iterator[None]:
+def one_token(model: Any, turn: bool = True) -> Iterator[None]:
     """For a model whose attention is "sdpa". Another thread that runs it meanwhile gets the same numbers."""
     config, turned = model.config.get_text_config(), []
-    if model.device.type == "cpu" and model.dtype == torch.float32:
+    if turn and model.device.type == "cpu" and model.dtype == torch.float32:
         turned = [each for each in model.modules() if type(each) is torch.nn.Linear and "forward" not in vars(each)]
     config._attn_implementation = FOLDED
     for linear in turned:

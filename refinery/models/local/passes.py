@@ -11,9 +11,10 @@ from typing import Any
 
 import torch
 from torch import Tensor
+from transformers import DynamicCache
 
 from refinery.models.local.head import causal_model
-from refinery.models.local.kv_cache import beginning, can_join, for_each, read_once
+from refinery.models.local.kv_cache import beginning, can_join, for_each, read_once, roomy
 from refinery.models.local.packing import Tokens, cost, lay_rows
 
 WORK = 4e10
@@ -59,6 +60,34 @@ def states(
         for row, part in zip(rows, parts, strict=True):
             found[row] = part[skips[row] :]
     return torch.cat(found)
+
+
+def prefill(model: Any, prompts: Sequence[Tokens], pad: int) -> tuple[DynamicCache, Tensor]:
+    """The prompts' keys and values, padded on the left, and the logits (rows, vocabulary) of their next tokens."""
+    inner = causal_model(model)
+    common, width = _common(inner, prompts), max(map(len, prompts))
+    start = read_once(inner.base_model, prompts[0][:common]) if common else None
+    cache: Any = roomy(model)
+    logits: dict[int, Tensor] = {}
+    for group in _groups(inner, _rows(inner, prompts, [()] * len(prompts), common, together=False)):
+        texts, longest = [row.texts[0] for row in group], group[-1].length
+        gaps = [longest - row.length for row in group]  # between the common beginning and the rest
+        ids = torch.tensor([[pad] * gap + [*prompts[text][common:]] for gap, text in zip(gaps, texts, strict=True)])
+        seen = torch.tensor([[True] * common + [False] * gap + [True] * (longest - gap) for gap in gaps])
+        own: Any = DynamicCache() if start is None else for_each(start, len(group))
+        out = model(
+            input_ids=ids,
+            attention_mask=seen.long(),
+            position_ids=(seen.cumsum(-1) - 1).clamp(min=0)[:, common:],
+            past_key_values=own,
+            use_cache=True,
+            logits_to_keep=1,
+        )
+        for row, text in enumerate(texts):
+            logits[text] = out.logits[row, -1].float()
+            for layer, made in zip(cache.layers, own.layers, strict=True):
+                layer.put(text, made.keys[row][:, seen[row]], made.values[row][:, seen[row]], len(prompts), width)
+    return cache, torch.stack([logits[text] for text in range(len(prompts))])
 
 
 def _common(inner: Any, prompts: Sequence[Tokens]) -> int:
