@@ -30,6 +30,7 @@ ORDER = (
     "reports",
     "pipeline",
     "cli __main__ __init__",
+    "adapters",
 )
 """Who may import whom: each what stands in its own line or above it."""
 LEVEL = {name: level for level, line in enumerate(ORDER) for name in line.split()}
@@ -64,6 +65,8 @@ def imports(path: Path) -> set[str]:
 
 
 def part_of(module: str) -> str:
+    if module.startswith("refinery.old_names."):
+        return "adapters"
     first, _, rest = module.partition(".")
     return (rest.split(".")[0] or "__init__") if first == "refinery" else first
 

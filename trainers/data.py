@@ -12,6 +12,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Any
 
+from refinery import old_names
 from refinery.errors import RowError, UserError
 from refinery.models.files.chat_template import PLAIN
 from refinery.models.tokens import render_chat
@@ -271,3 +272,6 @@ def order(rows: int, count: int, seed: int) -> list[int]:
         random.Random(f"{seed}/{epoch}").shuffle(one)
         places += one
     return places[:count]
+
+
+old_names.keep(__name__)

@@ -8,6 +8,7 @@ from typing import Any, Literal
 
 import torch
 
+from refinery import old_names
 from refinery.models.loading import load
 from refinery.models.local.head import Head, causal_model, check_head, head_of, whole_head
 from trainers.distill.average import AVERAGE, CopiedAverage, WeightAverage
@@ -119,3 +120,6 @@ def evaluating(model: Any) -> Iterator[None]:
         yield
     finally:
         model.train(training)
+
+
+old_names.keep(__name__)

@@ -9,6 +9,7 @@ from typing import Any
 import typer
 from typer.core import TyperCommand
 
+from refinery import old_names
 from refinery.errors import Bugs, UserError
 from refinery.versions import needed_by
 
@@ -88,3 +89,6 @@ def main() -> None:
     except Bugs as error:
         typer.echo(f"{error}", err=True)
         sys.exit(1)
+
+
+old_names.keep(__name__)

@@ -13,6 +13,7 @@ from evals.compare.gates import unit_of
 from evals.compare.pairs import MEANS, Line
 from evals.foreign.store import Imported, read, write
 from evals.stats import odds_ratio
+from refinery import old_names
 from refinery.cli.options import (
     FailIf,
     FailUnless,
@@ -166,3 +167,6 @@ def following(store: Store, written: Sequence[Imported]) -> str:
             unsure = all(score.settings.get("generation") == UNKNOWN for score in shared)
             return f"{model.name} --accept generation" if unsure else model.name
     return " ".join(model.name for model in paired[:2]) if len(paired) > 1 else ""
+
+
+old_names.keep(__name__)

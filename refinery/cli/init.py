@@ -12,6 +12,7 @@ import typer
 from rich.console import Console
 from rich.table import Table
 
+from refinery import old_names
 from refinery.cli.options import Json, Overrides, SpecPath
 from refinery.cli.printing import print_json
 from refinery.errors import UserError, did_you_mean
@@ -109,3 +110,6 @@ def schema(
     from refinery.spec.schema import json_schema
 
     typer.echo(json_.dumps(json_schema(), indent=2))
+
+
+old_names.keep(__name__)

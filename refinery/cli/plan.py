@@ -13,6 +13,7 @@ from rich.padding import Padding
 from rich.table import Table
 from rich.text import Text
 
+from refinery import old_names
 from refinery.cli.options import Json, Overrides, SpecPath
 from refinery.cli.printing import add, console, number, print_json, table
 from refinery.errors import UserError
@@ -258,3 +259,6 @@ def doctor(spec: SpecPath, set_: Overrides = [], json: Json = False) -> None:  #
         out.print(f"{counts['ok']} ok, {counts['warn']} to look at, {counts['fail']} failed")
     if counts["fail"]:
         raise typer.Exit(2)
+
+
+old_names.keep(__name__)

@@ -11,6 +11,7 @@ from rich.console import Console
 from rich.table import Table
 from rich.text import Text
 
+from refinery import old_names
 from refinery.pipeline.progress import seconds
 from refinery.records import json_bytes
 from refinery.spec.spec import Spec
@@ -108,3 +109,6 @@ def _rounded(value: Any) -> Any:
 def step_names(spec: Spec | None) -> list[str]:
     """What the spec calls the steps that its store may hold: sources first. Empty without a spec: whatever is there."""
     return [*spec.all_sources, *spec.graph] if spec is not None else []
+
+
+old_names.keep(__name__)

@@ -14,6 +14,7 @@ from rich.progress_bar import ProgressBar
 from rich.table import Table
 from rich.text import Text
 
+from refinery import old_names
 from refinery.cli.printing import add, table
 from refinery.pipeline.progress import Progress
 
@@ -130,3 +131,6 @@ def _show_matrix(out: Console, spec: Spec) -> None:
     if failed := sum(row["status"] == "failed" for row in store.cells()):
         out.print(f"{failed} cells failed: `{spec.command('train')}` tries them again", markup=False)
     out.print(f"every score: {spec.store_path.parent / MATRIX}", soft_wrap=True)
+
+
+old_names.keep(__name__)

@@ -5,6 +5,7 @@ from typing import Annotated
 import typer
 from rich.console import Console
 
+from refinery import old_names
 from refinery.cli.interrupt import interruptible
 from refinery.cli.options import FailIf, FailUnless, Json, Overrides, Processes, SpecPath, gates_after
 from refinery.cli.progress import Display
@@ -70,3 +71,6 @@ def retry(
     with interruptible(loaded):
         for point in loaded.points:
             retrying.retry(point.spec, reason, Display())
+
+
+old_names.keep(__name__)

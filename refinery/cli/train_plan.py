@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any
 
 import yaml
 
+from refinery import old_names
 from refinery.cli.printing import add, console, number, print_json, table
 from refinery.data.sources import read_source
 from refinery.errors import UserError
@@ -256,3 +257,6 @@ def _loaded(model: str, revision: str | None, trust_remote_code: bool, switches:
         return tokenizer, skeleton(model, revision, trust_remote_code)
     except (OSError, ValueError) as error:
         raise UserError(f"model {model}: {why(model, revision, error)}") from error
+
+
+old_names.keep(__name__)

@@ -5,6 +5,7 @@ from collections.abc import Iterable, Sequence
 
 import numpy as np
 
+from refinery import old_names
 from refinery.checks.words import Words, copied, ngrams, overlap, rouge_l, words
 from refinery.diagnostics._numbers import Meanings, Row, exchanges, fraction_row, mean_row, p_value, row, wilson
 from refinery.diagnostics._pairs import Pairs
@@ -128,3 +129,6 @@ def _type_token_ratio(text: Words) -> float:
 
 def _values(numbers: Iterable[float]) -> np.ndarray:
     return np.fromiter(numbers, dtype=np.float64)
+
+
+old_names.keep(__name__)

@@ -13,6 +13,7 @@ from dataclasses import replace
 from functools import lru_cache
 from typing import Any, TypeVar
 
+from refinery import old_names
 from refinery.batching import Batcher
 from refinery.models.interface import (
     Counts,
@@ -225,3 +226,6 @@ def _shape(sampling: Sampling) -> dict[str, Any]:
 @lru_cache(256)
 def _shape_json(sampling: Sampling, kinds: tuple[type, ...]) -> str:
     return _canonical(_shape(sampling))
+
+
+old_names.keep(__name__)

@@ -1,4 +1,7 @@
-"""Modules that were once somewhere else: their old names resolve, with a DeprecationWarning."""
+"""Names that were once somewhere else: they resolve, with a DeprecationWarning, or fail and name their successor.
+
+The other files here are adapters that keep old signatures. Only members.json leads to them.
+"""
 
 import json
 import sys
@@ -11,16 +14,43 @@ from pathlib import Path
 from types import ModuleType
 from typing import Any
 
-MODULES: dict[str, str] = json.loads(Path(__file__).with_name("names.json").read_text("utf-8"))
+
+def _table(name: str) -> dict[str, str]:
+    return json.loads(Path(__file__).with_name(name).read_text("utf-8"))
+
+
+MODULES = _table("names.json")
 """Old name to the modules that hold its names today, searched in this order."""
+MEMBERS = _table("members.json")
+"""Old function or class to the one that keeps its contract. Looked at before MODULES."""
+GONE = _table("gone.json")
+"""Old module, function or class to what to use instead."""
+
+
+def _member(old: str) -> Any:
+    module, _, name = MEMBERS[old].rpartition(".")
+    inner = module.startswith(__name__) or name.startswith("_")
+    said = f"deprecated: see {MEMBERS[old]}" if inner else f"{MEMBERS[old]} now"
+    warnings.warn(f"{old} is {said}", DeprecationWarning, stacklevel=3)
+    return getattr(import_module(module), name)
+
+
+def _refuse_gone(old: str) -> None:
+    if old in GONE:  # `from module import name` would drop the message of an AttributeError
+        raise ImportError(f"{old} is gone: use {GONE[old]}")
 
 
 def names_of(old: str) -> Callable[[str], Any]:
     """The `__getattr__` of a module that was once `old`."""
 
     def found(name: str) -> Any:
-        if not name.startswith("__"):
-            targets, own = MODULES[old].split(), f"{old}.{name}"
+        own = f"{old}.{name}"
+        _refuse_gone(own)
+        if own in MEMBERS:
+            is_module = "__path__" in vars(sys.modules[old]) and find_spec(own)
+            return import_module(own) if is_module else _member(own)
+        if old in MODULES and not name.startswith("__"):
+            targets = MODULES[old].split()
             if find_spec(own):  # as `from package import module` asks: no reason to load the others
                 targets = [target for target in targets if target == own]
             for target in targets:
@@ -33,17 +63,33 @@ def names_of(old: str) -> Callable[[str], Any]:
     return found
 
 
+class Command(ModuleType):
+    """A module with the name of an old function, such as refinery.cli.run: calling it calls the function."""
+
+    def __call__(self, *args: Any, **options: Any) -> Any:
+        return _member(self.__name__)(*args, **options)
+
+
+def keep(name: str) -> None:
+    """Give a module the `__getattr__` of its old names. Type checkers do not see it, so they still find typos."""
+    module = sys.modules[name]
+    vars(module)["__getattr__"] = names_of(name)
+    if name in MEMBERS:
+        module.__class__ = Command
+
+
 class Finder:
     """Makes a module of an old name when one is imported."""
 
     def find_spec(self, name: str, path: object = None, target: object = None) -> ModuleSpec | None:
+        _refuse_gone(name)
         return ModuleSpec(name, self, is_package=True) if name in MODULES else None  # type: ignore[arg-type]
 
     def create_module(self, spec: ModuleSpec) -> None:
         """The import system makes it."""
 
     def exec_module(self, module: ModuleType) -> None:
-        module.__dict__["__getattr__"] = names_of(module.__name__)
+        keep(module.__name__)
 
 
 def install() -> None:

@@ -6,6 +6,7 @@ from typing import Annotated, Any, Literal
 
 from pydantic import Field, model_validator
 
+from refinery import old_names
 from refinery.checks import SLOW, Check, Finding, Rule, compare, reference_value
 from refinery.checks.formats import Pattern, Schema
 from refinery.errors import RowError
@@ -182,3 +183,6 @@ async def _ask(example: Example, candidate: str, reference: str, params: Params,
     if (verdict := parse_verdict(reply.text)) is None:
         raise RowError("unparsable", reply.text[:80])
     return Finding(verdict)
+
+
+old_names.keep(__name__)

@@ -12,6 +12,7 @@ from typing import Any
 
 from pydantic import Field, model_validator
 
+from refinery import old_names
 from refinery.checks import formats
 from refinery.checks.phrases import begins, holds
 from refinery.checks.words import copied, repeated, rouge_l, words
@@ -173,3 +174,6 @@ def refuses(text: str) -> bool:
     """Does the text open with a refusal?"""
     opening = " ".join(text.replace("’", "'").lower().split())[:OPENING]
     return any(re.search(pattern, opening) for pattern in REFUSALS)
+
+
+old_names.keep(__name__)

@@ -1,0 +1,77 @@
+"""Old signatures for models in training."""
+
+import copy
+from collections.abc import Iterator
+from contextlib import AbstractContextManager, contextmanager
+from typing import Any
+
+import torch
+from torch import Tensor
+
+from refinery.errors import UserError
+from refinery.models.loading import with_adapter
+from refinery.models.local.head import Head
+from trainers import processes
+from trainers.data import Chat, Ending
+from trainers.job import Run
+from trainers.losses.chunked import by_chunks
+from trainers.losses.targets import token_kl
+from trainers.teachers import Teacher
+from trainers.watch.base_model import original
+
+
+class Before:
+    """A frozen copy of the weights; under LoRA the same weights with the adapter off."""
+
+    def __init__(self, run: Run):
+        self._teacher = original(run)
+        self.copy = self._teacher.frozen
+
+    def of(self, model: Any) -> AbstractContextManager[Any]:
+        return self._teacher.active(model)
+
+
+def forward_kl(hidden: Tensor, head: Head, before: Tensor, head_before: Head) -> Tensor:
+    """(N,) KL(before || now) of next-token distributions, all words counted; gradients go to `hidden` and `head`."""
+    frozen = head_before.frozen(before.dtype)
+
+    def per_chunk(logits: Tensor, rows: slice) -> tuple[Tensor, ...]:
+        with torch.no_grad():
+            reference = frozen.cap(frozen.project(before[rows]))
+        return (token_kl(logits, reference)[0],)
+
+    return by_chunks(hidden, head, per_chunk)[0]
+
+
+@contextmanager
+def teaching(model: Any, adapter_off: bool = False) -> Iterator[None]:
+    with Teacher("adapter" if adapter_off else "live").active(model):
+        yield
+
+
+def frozen_copy(run: Run) -> Any:
+    """The weights before training once more; in bfloat16 where training runs in it, since they never change."""
+    teacher = copy.deepcopy(run.model).requires_grad_(False).eval()
+    return teacher.to(torch.bfloat16) if run.arguments["bf16"] else teacher
+
+
+def ending(tokenizer: Any) -> Ending:
+    if not getattr(tokenizer, "chat_template", None):  # Chat would give it one
+        raise UserError(
+            "the model's tokenizer has no chat template; use an instruct model, or save one with a template"
+        )
+    return Chat(tokenizer).ending
+
+
+def gathered(trainer: Any) -> dict[str, Any] | None:
+    return trainer.accelerator.get_state_dict(trainer.model) if processes.split(trainer.accelerator) else None
+
+
+def put_on(model: Any, adapter: str) -> Any:
+    return with_adapter(model, adapter, merged=False).eval()
+
+
+def forget_columns(cache: Any, spare: int) -> None:
+    """The first columns of every layer's keys and values, which are padding in all rows."""
+    for layer in cache.layers:
+        layer.keys, layer.values = layer.keys[..., spare:, :], layer.values[..., spare:, :]

@@ -1,0 +1,179 @@
+"""Programs written against the first release: its names work as they did, or say what to use instead."""
+
+import json
+import re
+from importlib import import_module
+from pathlib import Path
+from types import SimpleNamespace
+from typing import Any
+
+import duckdb
+import pytest
+from rich.console import Console
+
+from refinery.errors import UserError
+from refinery.old_names import GONE, MEMBERS
+from refinery.pipeline.progress import Progress
+from refinery.records import Sample, Score
+from refinery.spec import load_spec
+from refinery.store.store import Store
+
+pytestmark = pytest.mark.filterwarnings("ignore::DeprecationWarning")
+ROWS = [{"prompt": "One?", "answer": "1"}, {"prompt": "Two, or more?", "answer": "2"}]
+WITH_TORCH = [name for name in {**MEMBERS, **GONE} if re.search(r"^trainers|put_on|decoding|train_plan", name)]
+WITHOUT_HOOK = ("refinery.cli.diagnose.", "refinery.ops.select.")
+
+
+def old(name: str) -> Any:
+    module, _, member = name.rpartition(".")
+    return getattr(import_module(module), member)
+
+
+def resolves(name: str) -> None:
+    if name in GONE:
+        with pytest.raises(ImportError, match=f"^{name} is gone: use {GONE[name]}$"):
+            exec("from {} import {}".format(*name.rsplit(".", 1)), {})
+    else:
+        assert callable(old(name))
+
+
+def test_every_name_resolves_or_names_its_successor() -> None:
+    for name in {**MEMBERS, **GONE}:
+        if name not in WITH_TORCH and not name.startswith(WITHOUT_HOOK):
+            resolves(name)
+    assert not hasattr(import_module("refinery.cli.printing"), "never_there")
+
+
+@pytest.mark.parametrize(
+    ("name", "given", "expected"),
+    [
+        ("refinery.diagnostics.ngram.common_subsequence", ["abcde", "badce"], 3),
+        ("refinery.ops.lexical_filter.repetition", [list("aaaaaa")], 0.666667),
+        ("refinery.ops.lexical_filter.repetition", [list("abc")], None),
+        ("refinery.ops.check_answer.parse", ["Verdict: **No**."], False),
+        ("refinery.ops.check_answer.parse", ["Yes.\nIt is."], None),
+        ("refinery.shapes.pair", [["prompt", "question", "answer"]], ("question", "answer")),
+        ("refinery.shapes.pair", [["Prompt", "solution"]], (None, None)),
+        ("refinery.cli.compare.interval", [-1.2, 0.034, True], "[-100.0, +3.4]"),
+        ("refinery.cli.printing.tokens", [34_000], "34k"),
+        ("reports.html.inline", ["a < b"], "a &lt; b"),
+    ],
+)
+def test_small_helpers(name: str, given: list[Any], expected: Any) -> None:
+    with pytest.deprecated_call() as warned:
+        assert old(name)(*given) == expected
+    assert warned[0].filename == __file__
+
+
+def test_readers(tmp_path: Path) -> None:
+    (tmp_path / "csv").write_text('prompt,answer\nOne?,1\n"Two, or more?",2\n')
+    (tmp_path / "json").write_text(json.dumps(ROWS))
+    (tmp_path / "jsonl").write_text("\n\n".join(map(json.dumps, ROWS)))
+    duckdb.connect().read_csv(str(tmp_path / "csv"), all_varchar=True).write_parquet(str(tmp_path / "parquet"))
+    for kind, place in {"csv": ":3", "json": ":1", "jsonl": ":3", "parquet": ", row 2"}.items():
+        found = list(old(f"refinery.readers.read_{kind}")(tmp_path / kind))
+        assert [raw.values for raw in found] == ROWS and found[1].place == f"{tmp_path / kind}{place}"
+
+
+def test_a_migration_and_an_override(tmp_path: Path) -> None:
+    with old("refinery.database.new_engine")(tmp_path / "store") as connection:
+        old("refinery.migrations.embeddings")(connection)
+        assert connection.table("embeddings").columns == ["encoder", "text", "vector"]
+    document = old("refinery.yamlpos.parse")("a: {b: 1, c: 2}", "spec.yaml")
+    old("refinery.yamlpos.override")(document, ["a.b=[3]", "no value"])
+    assert document.data == {"a": {"b": [3], "c": 2}} and len(document.problems) == 1
+
+
+def test_comparisons(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    from evals import arms
+
+    store = Store(tmp_path / "store.duckdb")
+    right = {"b": [1, 1, 1, 1], "s": [1, 0, 0, 0], "t": [1, 1, 0, 0]}
+    store.add_scores([Score(c, "quiz", "acc", sum(own) / 4, 0, 1, 4, "f") for c, own in right.items()])
+    store.add_samples(
+        [Sample(c, "quiz", "acc", str(i), right[c][i], f"q{i}", "", c, "f") for c in right for i in range(4)]
+    )
+    asked = {"base": "b", "methods": {"sft": ["s", "t"]}, "domain": [], "general": ["quiz"]}
+    panels = old("evals.panels.load")(store, **asked).found
+    assert panels[0].values["sft"].tolist() == [right["s"], right["t"]]
+    found = old("evals.forgetting.compare")(store, baseline="sft", **asked)
+    assert found.methods["sft"].general["quiz"].vs_base.value == pytest.approx(3 / 8 - 1)
+    lost = old("reports.gather_models.items")(
+        store, found, panels, {"fingerprint": "b"}, {"sft": [{"fingerprint": "s"}]}
+    )
+    assert {item.prompt for item in lost} == {"q1", "q2", "q3"}
+
+    base = arms.Arm("base", [arms.Run(store, "b")])
+    tuned = arms.Arm("sft", [arms.Run(store, "s", 0), arms.Run(store, "t", 1)])
+    shared, _ = arms.pair_runs(base, tuned)
+    scores = {run: arms.scores_of(run) for run in base.runs + tuned.runs}
+    paired = arms.side_by_side("quiz", base, tuned, shared, scores, ())
+    assert (paired.first.tolist(), paired.second.tolist()) == ([right["b"]] * 2, [right["s"], right["t"]])
+    with pytest.raises(UserError, match="sft has no score"):
+        arms.side_by_side("quiz", base, tuned, shared, scores | {tuned.runs[0]: {}}, ())
+    old("refinery.cli.compare.show")(Console(), old("evals.comparing.compare")(base, tuned, {"quiz": "general"}))
+    assert "37.5" in capsys.readouterr().out
+
+
+def test_a_table_as_html() -> None:
+    table = old("reports.text.Table")([old("reports.text.Column")("Name")], [["<b>"]])
+    assert re.findall(r">([^<]+)<", old("reports.html.table")(table)) == ["Name", "&lt;b&gt;"]
+
+
+def test_commands(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]) -> None:
+    from refinery.cli import init, retry, run
+
+    monkeypatch.chdir(tmp_path)
+    init("quickstart")
+    assert Path("quickstart.yaml").exists()
+    Path("rows.json").write_text(json.dumps(ROWS))
+    path, one = Path("spec.yaml"), ["graph.few.n=1"]
+    path.write_text(
+        "model: lab\nsource: {path: rows.json, split: {train: 1}}\n"
+        "graph: {few: {op: sample, from: source, n: 2}}\ntrain: null\nevaluate: null"
+    )
+    spec = load_spec(path, one)
+    assert [each.example.answer for each in old("refinery.sources.load")(spec)] == ["1", "2"]
+    (change,) = old("refinery.differing.changes")(load_spec(path), spec)
+    assert (change.old, change.new) == (2, 1)
+    run(path, ["refine"], one)
+    export = import_module("refinery.cli.export_step")
+    export.export_step((path, one), "few", Path("out.jsonl"), export.Wanted())
+    assert len(Path("out.jsonl").read_text().splitlines()) == 1
+    store = Store(spec.store_path)
+    assert run.refine(spec, store, "", Progress()) == []
+    assert run.data_lines(spec, store)[0].startswith("few: ")
+    retry(path, [], one)
+    assert "nothing to retry" in capsys.readouterr().err
+    old("refinery.cli.plan.show_plan")(spec, True)
+    assert [step["name"] for step in json.loads(capsys.readouterr().out)["steps"]] == ["source", "few"]
+    old("refinery.cli.preview.show_preview")(spec, old("refinery.preview.Choice")(1), True)
+    assert len(json.loads(capsys.readouterr().out)["rows"]) == 1
+    with pytest.raises(UserError, match=r"use refinery\.plan"):
+        old("refinery.cli.plan.show_plan")(spec.model_copy(update={"seed": 7}))
+    assert old("refinery.cli.doctor.show_checkup")(path, ["graph.few.op=none"], True) is False
+
+
+@pytest.mark.slow
+def test_training() -> None:
+    import torch
+
+    from refinery.lab import BASE
+    from refinery.models.loading import load
+    from refinery.models.local.head import head_of
+
+    for name in WITH_TORCH:
+        resolves(name)
+    model, tokenizer = load(str(BASE), "float32", device="cpu")
+    assert old("trainers.data.ending")(tokenizer).token_id == tokenizer.eos_token_id
+    with old("trainers.teachers.teaching")(model.train()):
+        assert not model.training
+    assert model.training
+    rows = SimpleNamespace(rows=[SimpleNamespace(prompt=[5, 6], answer=[7])])
+    run = SimpleNamespace(model=model, adapter=None, arguments={"bf16": False}, prepared=rows)
+    with old("trainers.before.Before")(run).of(model) as frozen:
+        assert frozen is not model and not any(weight.requires_grad for weight in frozen.parameters())
+    states = torch.randn(2, 3, model.config.hidden_size, generator=torch.Generator().manual_seed(0))
+    now, before = model.lm_head(states).log_softmax(-1)
+    found = old("trainers.before.forward_kl")(states[0], head_of(model), states[1], head_of(frozen))
+    assert found.requires_grad and torch.allclose(found, (before.exp() * (before - now)).sum(-1), atol=1e-4)
