@@ -159,6 +159,10 @@ class Example:
     meta: dict[str, Any] = field(default_factory=dict)
     """The source row's columns, for templates, grouping and checks."""
 
+    def __reduce__(self) -> tuple[Any, ...]:
+        """For pickle, which carries rows to a cluster: a frozen dataclass's own way is several times slower."""
+        return type(self), tuple([getattr(self, name) for name in self.__match_args__])
+
     def with_response(self, response: str, candidates: tuple[str, ...] = ()) -> "Example":
         return replace(self, response=response, candidates=candidates)
 

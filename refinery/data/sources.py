@@ -26,6 +26,7 @@ from refinery.data.settings import SourceSpec, SplitSpec
 from refinery.data.turns import convert
 from refinery.errors import RowError, UserError, did_you_mean
 from refinery.records import Example, Outcome, Spool, canonical, digest, file_digest
+from refinery.store.digest_set import among
 from refinery.templates import same
 
 LAB_COLUMNS = ("question", "answer", "key", "case", "domain")
@@ -112,6 +113,7 @@ class Reading:
             shown = _shown(bad)
             raise UserError(f"{self.name}: no rows" if not wrong else f"{self.name}: all {wrong} rows are bad: {shown}")
         self._ids, first = _ids(contents)
+        del contents
         self._splits = np.full(self.rows, 255, dtype=np.uint8)
         if split.train == 1.0:
             self._splits[kept] = 0
@@ -122,7 +124,8 @@ class Reading:
             self._splits[kept] = _assigned(np.frombuffer(groups, dtype="S16")[kept], split)
         train, prompts = self._splits == 0, np.frombuffer(asked, dtype=np.uint64)
         self._how = np.frombuffer(how, dtype=np.uint8).copy()
-        self._how[kept & ~train & np.isin(prompts, prompts[train])] = words.setdefault("asked_in_train", len(words))
+        held = np.flatnonzero(kept & ~train)
+        self._how[held[among(prompts[held], np.sort(prompts[train]))]] = words.setdefault("asked_in_train", len(words))
         self._words = list(words)
         self.train_rows = int(train.sum())
         self.version = FOREIGN_VERSION if 100 * foreign > self.rows else VERSION
@@ -257,15 +260,15 @@ def _converted(
 
 def _ids(contents: bytes | bytearray) -> tuple[bytes, np.ndarray]:
     """(10 bytes for each row: a digest of its content and of its number among equal rows, the first of these)."""
-    keys = np.frombuffer(contents, dtype=">u8").reshape(-1, 2)
-    order = np.lexsort((np.arange(len(keys)), keys[:, 1], keys[:, 0]))
-    new = np.ones(len(keys), dtype=bool)
-    new[1:] = (np.diff(keys[order, 0]) != 0) | (np.diff(keys[order, 1]) != 0)
-    starts = np.maximum.accumulate(np.where(new, np.arange(len(keys)), 0))
-    number, first = np.empty(len(keys), dtype=np.int64), np.empty(len(keys), dtype=np.int64)
-    number[order], first[order] = np.arange(len(keys)) - starts + 1, order[starts]
+    keys = np.frombuffer(contents, dtype="S16")
+    order = np.argsort(keys, kind="stable").astype(np.uint32)
+    keys, places = keys[order], np.arange(len(keys), dtype=np.uint32)
+    starts = np.maximum.accumulate(places * np.append(True, keys[1:] != keys[:-1]))
+    del keys
+    number, first = np.empty_like(order), np.empty_like(order)
+    number[order], first[order] = places - starts + 1, order[starts]
     found = bytearray()
-    for row, count in enumerate(number.tolist()):
+    for row, count in enumerate(number.data):
         named = f'["{contents[16 * row : 16 * row + 16].hex()}",{count}]'  # as records.canonical writes it
         found += hashlib.sha256(named.encode("ascii")).digest()[:10]
     return bytes(found), first
@@ -320,14 +323,15 @@ def assign(groups: Sequence[Any], split: SplitSpec) -> dict[str, str]:
 
 def _assigned(groups: np.ndarray, split: SplitSpec) -> np.ndarray:
     """(n,) index into SPLITS for each row, of (n,) digests of its group."""
-    keys = groups.view(">u8").reshape(-1, 2)
-    distinct, inverse, sizes = np.unique(keys, axis=0, return_inverse=True, return_counts=True)
-    ranks = b"".join(bytes.fromhex(digest([split.seed or 0, key.tobytes().hex()])) for key in distinct)
-    rank = np.frombuffer(ranks, dtype=">u8").reshape(-1, 2)
-    order = np.lexsort((rank[:, 1], rank[:, 0]))
+    distinct, sizes = np.unique(groups, return_counts=True)
+    ranks = bytearray()
+    for key in distinct.view("V16"):
+        ranks += bytes.fromhex(digest([split.seed or 0, key.tobytes().hex()]))
+    order = np.argsort(np.frombuffer(ranks, dtype="S16"), kind="stable")
+    del ranks
     middle = np.cumsum(sizes[order]) - sizes[order] / 2
     train, validation = split.train or 0.0, split.validation or 0.0
     middle = middle / len(groups)
     codes = np.empty(len(distinct), dtype=np.uint8)
     codes[order] = np.where(middle < train, 0, np.where(middle < train + validation, 1, 2))
-    return codes[inverse.reshape(-1)]
+    return codes[np.searchsorted(distinct, groups)]

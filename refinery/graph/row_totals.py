@@ -85,9 +85,9 @@ def fate(store: Store, step: Row) -> Fate:
     found = origins(store, step["fingerprint"])
     counts: Counter[str] = Counter()
     mixed: Counter[str] = Counter()
-    alone = not found.others and not store.query(_MAKES, [found.chain])
-    which = [] if alone else [list(found.others)]
-    for row in store.query(_OWN if alone else _COUNTS, [found.trunk, *which, step["fingerprint"]]):
+    alone = not found.others and not store.scan(_MAKES, [found.chain])
+    ask, sql, which = (store.scan, _OWN, []) if alone else (store.query, _COUNTS, [list(found.others)])
+    for row in ask(sql, [found.trunk, *which, step["fingerprint"]]):
         if row["source"] == found.trunk:
             kept = "unchanged" if row["same"] else "refined"
             counts["held_out" if not row["train"] else "fell_back" if row["fell_back"] else kept] += row["n"]
@@ -98,7 +98,7 @@ def fate(store: Store, step: Row) -> Fate:
         mixed[name] += n
         mixed[""] -= n
     counts["held_out"] += _held_before(store, step["fingerprint"], found)
-    of = store.query(_TRAIN, [found.trunk])[0]["n"]
+    of = store.scan(_TRAIN, [found.trunk])[0]["n"]
     own = {word: counts[word] for word in ("refined", "unchanged", "fell_back", "held_out")}
     made = mixed.pop("", 0)
     beside = {name: n for name, n in mixed.items() if n}
@@ -108,7 +108,7 @@ def fate(store: Store, step: Row) -> Fate:
 def _held_before(store: Store, fingerprint: str, found: Origins) -> int:
     """How many of the trunk's rows an earlier step moved to another split, so that this one never got them."""
     steps = [each for each in found.chain if each not in (fingerprint, found.trunk, *found.others)]
-    if not store.query(_MOVES, [steps]):
+    if not store.scan(_MOVES, [steps]):
         return 0
     return int(store.query(_HELD, [steps, found.trunk, fingerprint])[0]["n"])
 

@@ -243,7 +243,8 @@ def not_done(store: Store, step: Step) -> int:
 def _count(store: Store, fingerprints: Sequence[str], which: str, *params: str) -> int:
     what = "*" if len(fingerprints) == 1 else "DISTINCT example_id"  # within a step ids are distinct already
     sql = f"SELECT count({what}) AS n FROM ({HANDED_ON}) {which}"
-    return int(store.query(sql, [list(fingerprints), *params])[0]["n"])
+    ask = store.scan if what == "*" and not which else store.query
+    return int(ask(sql, [list(fingerprints), *params])[0]["n"])
 
 
 def _alike(store: Store, step: Step) -> int | None:
@@ -252,8 +253,8 @@ def _alike(store: Store, step: Step) -> int | None:
     if len(step.reads) != 1:
         return None
     sums = "SELECT count(*) AS n, sum(hash(example_id)) AS hashes FROM"
-    (given,) = store.query(f"{sums} ({HANDED_ON})", [list(step.reads)])
-    (mine,) = store.query(f"{sums} outcomes WHERE step = ? AND action <> 'created'", [step.fingerprint])
+    (given,) = store.scan(f"{sums} ({HANDED_ON})", [list(step.reads)])
+    (mine,) = store.scan(f"{sums} outcomes WHERE step = ? AND action <> 'created'", [step.fingerprint])
     return int(given["n"]) if given == mine else None
 
 

@@ -54,6 +54,9 @@ ENGINE: dict[str, str | bool | int | float | list[str]] = {
     "autoload_known_extensions": False,
 }
 
+SCAN = "160MB"
+"""The engine's memory during `Database.scan`."""
+
 NAMES = 100_000
 """Names of examples that are read at a time."""
 
@@ -130,6 +133,19 @@ class Database:
         """Rows of a SELECT of ours (never a user's text; see sql.py), JSON columns decoded."""
         with self._open(write=False) as connection:
             return _rows(connection.execute(sql, list(params)))
+
+    def scan(self, sql: str, params: Sequence[Any] = ()) -> list[Row]:
+        """`query` for a count or a sum over the short columns of a whole table, in little memory. DuckDB keeps every
+        block that it reads until it reaches its limit, and a scan reads none twice."""
+        with self._open(write=False) as connection:
+            if not self._turn.writing:  # running out of memory would end the transaction
+                try:
+                    with suppress(duckdb.OutOfMemoryException):
+                        connection.execute(f"SET memory_limit = '{SCAN}'")
+                        return _rows(connection.execute(sql, list(params)))
+                finally:
+                    connection.execute(f"SET memory_limit = '{ENGINE['memory_limit']}'")
+            return self.query(sql, params)
 
     def df(self, sql: str, params: Sequence[Any] = ()) -> Any:
         """What a SELECT finds, as a pandas data frame."""

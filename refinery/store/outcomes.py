@@ -121,7 +121,7 @@ class StoredRows(Database):
         if todo is not None:
             done = "SELECT d.example_id FROM outcomes d WHERE d.step = ? AND d.position BETWEEN ? AND ?"
             where = f"{where} AND o.example_id NOT IN ({done})"
-        (span,) = self.query(
+        (span,) = self.scan(
             "SELECT min(position) AS first, max(position) AS last FROM outcomes WHERE step = ?", [fingerprint]
         )
         if span["last"] is None:
@@ -163,7 +163,7 @@ class StoredRows(Database):
         which = [fingerprint, start, start + pages * READ_PAGE - 1]
         found = self.query(_SPANS, [start, READ_PAGE, *which, near, near + 2 * pages * READ_PAGE])
         if sum(row["n"] for row in found) != self.query(_WITH_TEXTS, which)[0]["n"]:
-            found = self.query(_SPANS, [start, READ_PAGE, *which, 0, 2**63 - 1])
+            found = self.scan(_SPANS, [start, READ_PAGE, *which, 0, 2**63 - 1])
         return {row["page"]: [row["low"], row["high"]] for row in found}
 
     def reading(self, key: str) -> str | None:
@@ -184,7 +184,7 @@ class StoredRows(Database):
     def funnel(self, fingerprint: str) -> list[Row]:
         """Counts of a step: rows of action, reason, transient, n."""
         sql = "SELECT action, reason, transient, count(*) AS n FROM outcomes WHERE step = ? GROUP BY ALL ORDER BY ALL"
-        return self.query(sql, [fingerprint])
+        return self.scan(sql, [fingerprint])
 
 
 _DROPPED: Row = {"prompt": None, "answer": None, "parents": None, "meta": None}

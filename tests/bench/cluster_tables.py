@@ -67,19 +67,12 @@ def at_scale(found: list[dict[str, Any]]) -> str:
 
 def billion(found: list[dict[str, Any]]) -> str:
     """What so many rows and one step that asks a model would take. `found`: a pass of such a step, then those of steps
-    without a model by size: the first and the last tell what a row takes without what every run does."""
+    without a model by size, which tell how memory grows. Hours are those of the first pass, its start included."""
     asking, small, *_, large = found
-
-    def grows(key: str) -> float:
-        return float(large[key] - small[key]) / (large["rows"] - small["rows"])
-
-    def costs(key: str) -> float:
-        always = small[key] - grows(key) * small["rows"]
-        return float(asking[key] - always) / asking["rows"]
-
-    driver, worker, part = costs("driver_cpu"), costs("worker_cpu"), asking["part"]
+    grows = (large["driver_mb"] - small["driver_mb"]) / (large["rows"] - small["rows"])
+    driver, worker, part = asking["driver_cpu"] / asking["rows"], asking["worker_cpu"] / asking["rows"], asking["part"]
     times, parts = BILLION / asking["rows"], BILLION / part["rows"]
-    memory = small["driver_mb"] + BILLION * grows("driver_mb")
+    memory = small["driver_mb"] + BILLION * grows
     lines = [
         ("rows as JSONL", f"{times * asking['source_mb'] / 1e6:.2f} TB", f"{asking['words']} words each"),
         ("store", f"{times * asking['store_mb'] / 1e6:.2f} TB", "one file with all answers and outcomes"),
@@ -88,7 +81,7 @@ def billion(found: list[dict[str, Any]]) -> str:
         ("files", f"{parts * asking['tables']:,.0f}", f"{asking['tables']} a part, gone when the store has them"),
         ("workers", f"{BILLION * worker / 3600:,.0f} h", "of a processor core, shared by all; the model's time apart"),
         ("driver", f"{BILLION * driver / 3600:,.0f} h", f"{1 / driver:,.0f} rows a second, whatever the workers do"),
-        ("driver's memory", f"{memory / 1e3:,.1f} GB", f"{1e6 * grows('driver_mb'):,.0f} MB for a million rows"),
+        ("driver's memory", f"{memory / 1e3:,.1f} GB", f"{1e6 * grows:,.0f} MB for a million rows"),
     ]
     table = ["| | a billion rows | |", "| --- | ---: | --- |", *(f"| {' | '.join(line)} |" for line in lines)]
     return "\n".join(

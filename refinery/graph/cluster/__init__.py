@@ -3,8 +3,8 @@
 The driver (driver.py) cuts a step's rows into parts and hands them to one worker a machine (worker.py), which does with
 them what a run on one machine does (graph/rows.py). What comes of a part goes through a folder that all machines share
 (store/parts.py), or a bucket (store/relay.py), into the run's own store, so that everything else works as ever. Ray
-starts the workers, brings them the rows, and makes a new one where one dies.
-Sources and table steps stay with the driver.
+starts the workers, brings them the rows, and makes a new one where one dies. Sources and table steps stay with the
+driver.
 
 Ray is imported when a cluster is asked for, and not before.
 """

@@ -34,7 +34,9 @@ AT_ONCE = 2
 SECONDS = 5.0
 """That a part should take: what a worker answers is shown, and counted against `limits`, when its part is done."""
 MOST = 4000
-"""Rows of a part."""
+"""Rows of a part where workers are many."""
+OUT = 24_000
+"""Rows that few workers share. Their parts are larger: the larger a store, the dearer each write to it."""
 DEATHS = 5
 """Workers that may die at one part, or while they start, before the run stops."""
 
@@ -72,7 +74,7 @@ class _Parts:
             return rows
 
     def _cut(self) -> list[Row]:
-        size = min(MOST, round(SECONDS * self.pace), self.left // (2 * self.slots))
+        size = min(max(MOST, OUT // self.slots), round(SECONDS * self.pace), self.left // (2 * self.slots))
         rows = self.rows.take(max(self.least, size))
         self.left -= len(rows)
         return rows
