@@ -71,6 +71,10 @@ class TrainJob:
     next_stop: float | None = None
     """The `stop_after` of a longer training that will go on where this one stops."""
 
+    @property
+    def load_options(self) -> dict[str, Any]:
+        return {"revision": self.revision, "trust_remote_code": self.trust_remote_code}
+
 
 def rows_digest(examples: Sequence[Example]) -> str:
     """Digest of the rows themselves: a step whose failed rows were asked again keeps its fingerprint, not its rows."""

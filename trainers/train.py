@@ -1,15 +1,6 @@
-"""From rows to a checkpoint: the flow every method shares. The manifest is written last, so that it means complete.
-
-A checkpoint's folder is named by its fingerprint and holds
-
-    configuration.json   what shapes the weights; written first, and compared when a training resumes
-    state/               the trainer's own checkpoints while it works; gone when it is done
-    model.safetensors …  the weights, loadable like any model; `adapter/` beside them where LoRA was trained
-    manifest.json        what was done, and with what; last
-"""
+"""From rows to a checkpoint: the flow every method shares. The manifest is written last: it means complete."""
 
 import contextlib
-import json
 import math
 import os
 import shutil
@@ -24,13 +15,25 @@ from typing import Any
 
 from refinery.errors import UserError
 from refinery.models.files.gguf import stored_as
-from refinery.models.loading import arithmetic, load, lost, quiet, refuse
+from refinery.models.loading import arithmetic, load, quiet
 from refinery.models.tokens import switch
 from refinery.models.weights import resolve
 from refinery.spec.catalog import METHODS, module
 from refinery.store.database import Held
 from refinery.versions import DISTRIBUTION, EXTRAS, versions
 from trainers import processes
+from trainers.folder import (
+    CONFIGURATION,
+    MANIFEST,
+    MARKER,
+    STATE,
+    claim,
+    last_whole,
+    read_json,
+    stands,
+    step_of,
+    write_json,
+)
 from trainers.job import (
     Diverged,
     Progress,
@@ -44,13 +47,12 @@ from trainers.job import (
     parent,
 )
 from trainers.memory_estimate import footprint
+from trainers.save import gather_and_save, write_weights
 from trainers.watch.energy import Meter
 from trainers.watch.trackers import tracked, tracking
 
-__all__ = ["Progress", "TrainJob", "fingerprint", "train"]
+__all__ = ["CONFIGURATION", "Progress", "TrainJob", "fingerprint", "train"]
 
-MANIFEST, CONFIGURATION, STATE = "manifest.json", "configuration.json", "state"
-WATCHED = "watched.json"
 
 SPLIT = any(os.environ.get(f"ACCELERATE_USE_{way}") for way in ("FSDP", "DEEPSPEED"))
 """Whether whoever started this process chose how to split weights."""
@@ -69,10 +71,10 @@ def train(job: TrainJob, progress: Progress | None = None, say: Say = lambda lin
     folder, method = directory(job), module(METHODS, job.method)
     if not processes.first():
         job, say = replace(job, store=None), lambda line: None
-    manifest = processes.shared(lambda: _read(folder / MANIFEST))
+    manifest = processes.shared(lambda: read_json(folder / MANIFEST))
     if manifest is None:
         parts = train(parent(job, method.AFTER), progress, say) if hasattr(method, "change") else None
-        processes.shared(lambda: _claim(job, folder))
+        processes.shared(lambda: claim(job, folder))
         _patiently(lambda: _start(job, folder), say)
         started = time.time()
         with quiet(), tracked(job.params.report_to, folder), _failing(job, folder):
@@ -80,10 +82,10 @@ def train(job: TrainJob, progress: Progress | None = None, say: Say = lambda lin
                 made = _trained(job, folder, progress, say)
             else:
                 made = processes.shared(lambda: _changed(job, folder, parts))
-            before = (_read(folder / STATE / MANIFEST) or {}).get("seconds", 0.0)  # see _hand_on
+            before = (read_json(folder / STATE / MANIFEST) or {}).get("seconds", 0.0)  # see _hand_on
             manifest = {**_head(job), **made, **_foot(started - before)}
             processes.shared(lambda: _hand_on(job, manifest, say))
-            processes.shared(lambda: _write(folder / MANIFEST, manifest))
+            processes.shared(lambda: write_json(folder / MANIFEST, manifest))
     shutil.rmtree(folder / STATE, ignore_errors=True)
     _patiently(lambda: _record(job, folder, manifest), say)
     return folder
@@ -104,12 +106,7 @@ def _hand_on(job: TrainJob, manifest: dict[str, Any], say: Say) -> None:
         _patiently(copy, say)
     state.mkdir(parents=True)
     last.rename(state / last.name)
-    _write(state / MANIFEST, manifest)
-
-
-def stands(folder: Path) -> bool:
-    """Whether the folder's weights are done."""
-    return _read(folder / MANIFEST) is not None
+    write_json(state / MANIFEST, manifest)
 
 
 def _patiently(write: Callable[[], None], say: Say) -> None:
@@ -139,9 +136,7 @@ def _trained(job: TrainJob, folder: Path, progress: Progress | None, say: Say) -
         if job.params.optimizer != "adamw":
             _forget_embeddings()
     _patiently(watch.finish, say)
-    if processes.first() and (last := folder / STATE / f"checkpoint-{run.last_step}").exists():
-        _write(last / WATCHED, watch.state())
-    _save(trainer, run, folder)
+    gather_and_save(trainer, run, folder)
     prepared, places = run.prepared, run.places[: len(run.places) * run.last_step // run.course.steps]
     return {
         "rows_trained": len(prepared.rows),
@@ -156,7 +151,7 @@ def _trained(job: TrainJob, folder: Path, progress: Progress | None, say: Say) -
         **run.notes,
         **trainer.extra_state(),
         "final": watch.final(),
-        "resumed_at_step": _step(resumed) if resumed else 0,
+        "resumed_at_step": step_of(resumed) if resumed else 0,
     }
 
 
@@ -169,9 +164,9 @@ def _forget_embeddings() -> None:
 
 def _changed(job: TrainJob, folder: Path, tuned: Path) -> dict[str, Any]:
     """Weights that a method makes of finished ones, without training; what the manifest says of them."""
-    trained = _read(tuned / MANIFEST) or {}
+    trained = read_json(tuned / MANIFEST) or {}
     model, tokenizer = module(METHODS, job.method).change(job, tuned)
-    _write_weights(model, tokenizer, folder, bfloat16=trained["bfloat16"])
+    write_weights(model, tokenizer, folder, bfloat16=trained["bfloat16"])
     kept = ("rows_trained", "rows_dropped", "steps", "answer_tokens", "prompts", "end_token", "bfloat16", "device")
     return {**{key: trained[key] for key in kept}, "made_of": tuned.name}
 
@@ -189,19 +184,15 @@ def _stopped(run: Run, folder: Path, error: Diverged) -> Stopped:
     rows = run.course.batch(error.step)
     found = list((folder / STATE).glob("checkpoint-*"))
     for path in found:
-        if _step(path) >= error.since:
+        if step_of(path) >= error.since:
             shutil.rmtree(path, ignore_errors=True)  # another process may be at it
-    last = max((_step(path) for path in found if path.exists()), default=None)
+    last = max((step_of(path) for path in found if path.exists()), default=None)
     shown = ", ".join(rows[:8]) + (f" and {len(rows) - 8} more" if len(rows) > 8 else "")
     left = f"the last good checkpoint is of step {last}" if last else "there is no good checkpoint"
     where = f"at step {error.step} (rows {shown}); {left}; lower learning_rate"
     message = f"{run.job.name} seed {run.job.seed}: {error} {where}"
     detail = {"step": error.step, "since": error.since, "rows": rows, "rows_since": run.course.batch(error.since)}
     return Stopped(message, {**detail, "last_good_step": last})
-
-
-def _step(checkpoint: Path) -> int:
-    return int(checkpoint.name.rpartition("-")[2])
 
 
 @contextlib.contextmanager
@@ -226,18 +217,6 @@ def _failing(job: TrainJob, folder: Path) -> Iterator[None]:
 # ---- before
 
 
-def _claim(job: TrainJob, folder: Path) -> None:
-    """The folder is this configuration's: UserError names the keys in which what it holds differs."""
-    folder.mkdir(parents=True, exist_ok=True)
-    wanted = configuration(job)
-    found = _read(folder / CONFIGURATION)
-    if found is None:
-        _write(folder / CONFIGURATION, wanted)
-    elif found != wanted:
-        differ = sorted(key for key in {*found, *wanted} if found.get(key) != wanted.get(key))
-        raise UserError(f"{folder}: holds a training with another {', '.join(differ)}; remove it or train elsewhere")
-
-
 def _prepare(job: TrainJob, folder: Path) -> Run:
     params = job.params
     _there(job)
@@ -245,7 +224,7 @@ def _prepare(job: TrainJob, folder: Path) -> Run:
     if not SPLIT:
         os.environ.pop("ACCELERATE_USE_FSDP", None)  # accelerate leaves it behind where the last training was split
     wide = params.lora is None or params.dtype == "float32"
-    model, tokenizer = load(job.model, "float32" if wide else "auto", bits=params.bits, **_source(job))
+    model, tokenizer = load(job.model, "float32" if wide else "auto", bits=params.bits, **job.load_options)
     switch(tokenizer, job.chat_template_kwargs, f"model {job.model}")
     found = course(job, tokenizer)
     found.prepared.ending.teach(model)
@@ -275,11 +254,6 @@ def _there(job: TrainJob) -> None:
         if find_spec(library) is None:
             cure = f'pip install "{DISTRIBUTION}[{EXTRAS[library]}]"'
             raise UserError(f"{job.name}: lora.bits and 8-bit optimizers need {library}: {cure}")
-
-
-def _source(job: TrainJob) -> dict[str, Any]:
-    """How the model is found."""
-    return {"revision": job.revision, "trust_remote_code": job.trust_remote_code}
 
 
 def _arguments(job: TrainJob, folder: Path, total: int, device: Any) -> dict[str, Any]:
@@ -338,7 +312,7 @@ def _trainer(run: Run, folder: Path, progress: Progress | None) -> tuple[Any, An
     """The method's trainer, its watch, and the checkpoint that it goes on from."""
     from transformers.trainer_callback import PrinterCallback
 
-    from trainers.watch.loop import MARKER, Stop, Watch
+    from trainers.watch.loop import Stop, Watch
 
     probed = None
     if run.job.params.probe_every:
@@ -360,6 +334,7 @@ def _trainer(run: Run, folder: Path, progress: Progress | None) -> tuple[Any, An
         processes.shared(lambda: shutil.rmtree(folder / STATE / f"checkpoint-{run.last_step}", ignore_errors=True))
     watch = Watch(store, folder.name, run.course.tokens()[: run.last_step], progress)
     watch.meter, watch.cross_entropy = meter, trainer.cross_entropy
+    trainer.watch = watch
     trainer.add_callback(watch)
     if probed:
         from trainers.watch.probes import Probe
@@ -371,68 +346,13 @@ def _trainer(run: Run, folder: Path, progress: Progress | None) -> tuple[Any, An
         trainer.add_callback(Fidelity(run, trainer, watch.record))
     resumed = last_whole(folder / STATE)
     if resumed:
-        trainer.restore(_read(resumed / MARKER))
-        watch.restore(_read(resumed / WATCHED) or watch.state())
+        state = read_json(resumed / MARKER) or {}
+        trainer.restore(state)
+        watch.restore(state.get("watched") or watch.state())
     return trainer, watch, resumed
 
 
-def last_whole(state: Path) -> Path | None:
-    """The newest checkpoint that was written to its end; the others are removed."""
-    from trainers.watch.loop import MARKER
-
-    found = sorted(state.glob("checkpoint-*"), key=_step)
-    for path in found:
-        if _read(path / MARKER) is None:
-            shutil.rmtree(path, ignore_errors=True)
-    return next((path for path in reversed(found) if path.exists()), None)
-
-
 # ---- after
-
-
-def _save(trainer: Any, run: Run, folder: Path) -> None:
-    """Weights and tokenizer, in the type of the arithmetic, loadable like any model; an adapter on its own too, and
-    merged. Weights that are split over processes are gathered first, in which all take part."""
-    split = processes.split(trainer.accelerator)
-    whole = trainer.accelerator.get_state_dict(trainer.deepspeed or trainer.model) if split else None
-    processes.load_whole_models()
-    if not trainer.accelerator.is_main_process:
-        return
-    model = trainer.accelerator.unwrap_model(trainer.model) if whole is None else _filled(run, whole)
-    if run.adapter is not None:
-        model.save_pretrained(folder / "adapter")
-        if run.job.params.bits is None:
-            model = model.merge_and_unload()
-        else:  # into the model as it was before it was held in a few bits
-            dtype = "bfloat16" if run.arguments["bf16"] else "float32"
-            model = _before(run, dtype, adapter=str(folder / "adapter"))
-    _write_weights(model, run.tokenizer, folder, bfloat16=run.arguments["bf16"])
-
-
-def _before(run: Run, dtype: str, **options: Any) -> Any:
-    """The model as it was before training, on the CPU, with the generation settings that it has now."""
-    model = load(run.job.model, dtype, device="cpu", **_source(run.job), **options)[0]
-    model.generation_config = run.model.generation_config
-    return model
-
-
-def _filled(run: Run, whole: dict[str, Any]) -> Any:
-    """A model of its own with these weights, on the CPU; with adapters where those were trained."""
-    model = _before(run, "float32")
-    if run.adapter is not None:
-        from peft import get_peft_model
-
-        model = get_peft_model(model, run.adapter)
-    missing, unexpected = model.load_state_dict(whole, strict=False)
-    refuse("gathered weights", lost(model, missing), set(unexpected))
-    return model
-
-
-def _write_weights(model: Any, tokenizer: Any, folder: Path, *, bfloat16: bool) -> None:
-    import torch
-
-    model.to(torch.bfloat16 if bfloat16 else torch.float32).save_pretrained(folder)
-    tokenizer.save_pretrained(folder)
 
 
 def _head(job: TrainJob) -> dict[str, Any]:
@@ -467,18 +387,3 @@ def _record(job: TrainJob, folder: Path, manifest: dict[str, Any]) -> None:
     if known is None or known["role"] != job.role or known["status"] != "complete":
         _start(job, folder)
         job.store.finish_checkpoint(folder.name, manifest)
-
-
-def _read(path: Path) -> dict[str, Any] | None:
-    """A JSON file, or None where there is none or it was cut off."""
-    try:
-        return json.loads(path.read_text(encoding="utf-8"))
-    except (FileNotFoundError, json.JSONDecodeError):
-        return None
-
-
-def _write(path: Path, value: dict[str, Any]) -> None:
-    """Whole or not at all."""
-    scratch = path.with_suffix(".tmp")
-    scratch.write_text(json.dumps(value, indent=2, ensure_ascii=False), encoding="utf-8")
-    scratch.replace(path)

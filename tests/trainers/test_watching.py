@@ -206,6 +206,14 @@ def test_a_loss_that_runs_away_stops(job: JobMaker, monkeypatch: pytest.MonkeyPa
     assert caught.value.detail["since"] == 21 and caught.value.detail["last_good_step"] == 20
 
 
+def test_a_resumed_training_judges_its_loss_by_the_first_steps(job: JobMaker, monkeypatch: pytest.MonkeyPatch) -> None:
+    broken(monkeypatch, lambda loss, step: loss * (1.0 if step < 12 else 8.0))
+    for _ in ("from the start", "from step 12, where every loss is high"):
+        with pytest.raises(Stopped, match="the loss has run away") as caught:
+            train(job("sft", max_steps=25, epochs=99, save_every=12, learning_rate=1e-5))
+        assert caught.value.detail["last_good_step"] == 12
+
+
 def test_memory_that_runs_out_is_the_users(job: JobMaker, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     def out(loss: Any, step: int) -> Any:
         raise torch.OutOfMemoryError("CUDA out of memory. Tried to allocate 2.00 GiB")

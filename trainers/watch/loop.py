@@ -15,11 +15,9 @@ from transformers import TrainerCallback
 from refinery.models.loading import lost
 from refinery.store.database import Held
 from refinery.store.store import Store
+from trainers.folder import MARKER
 from trainers.job import Diverged, Progress, Run
 from trainers.watch.energy import Meter
-
-MARKER = "refinery.json"
-"""The last file written into a checkpoint: one without it was cut off while being written."""
 
 HOPELESS = 5
 """Steps in a row without a finite gradient after which training gives up."""
@@ -64,6 +62,7 @@ class Loop:
     """
 
     places: list[int]
+    watch: "Watch | None" = None
     cross_entropy: bool = False
     """The whole loss is cross-entropy, and stands in the store as such (sft_loss)."""
     packed: bool = False
@@ -144,7 +143,8 @@ class Loop:
         super()._save_checkpoint(model, trial)
         if self.args.should_save:
             folder = Path(self.args.output_dir) / f"checkpoint-{self.state.global_step}"
-            (folder / MARKER).write_text(json.dumps(self.extra_state()), encoding="utf-8")
+            state = {**self.extra_state(), "watched": self.watch and self.watch.state()}
+            (folder / MARKER).write_text(json.dumps(state), encoding="utf-8")
 
     def _issue_warnings_after_load(self, load_result: Any) -> None:
         """Tied weights are saved under one of their names: the other is missing from every checkpoint, and no loss."""
@@ -242,8 +242,8 @@ class Watch(TrainerCallback):
         self._rows += [(step, name, value) for name, value in values.items() if math.isfinite(value)]
 
     def _check(self, step: int, loss: float, control: Any) -> None:
-        """Diverged where the loss has run away from that of the first steps since this training began or went on. No
-        checkpoint is written at a step whose own loss is that high."""
+        """Diverged where the loss has run away from that of the first steps. No checkpoint is written at a step whose
+        own loss is that high."""
         if len(self._first) < WINDOW:
             self._first.append(abs(loss))
             return
