@@ -60,11 +60,11 @@ def pushes(
     sketch, items = Sketch(weights), list[Tensor]()
     directions = []
     for number, group in enumerate(groups):
-        total = [torch.zeros_like(weight) for weight in weights]
+        total = [torch.zeros_like(weight) for weight in weights] if group else []
         for change in group:
             gradients = _direction(model, weights, change)
             for own, gradient in zip(total, gradients, strict=True):
-                own += gradient / len(group)
+                own.add_(gradient, alpha=1 / len(group))
             items += [sketch(gradients)] if number == 0 else []
             tick()
         directions.append(total)
@@ -75,7 +75,7 @@ def pushes(
     for place, row in enumerate(rows):
         nats = -_likelihoods(model, [row])
         gradients = torch.autograd.grad(nats.sum() / mean, weights)
-        towards[:, place] = [-_product(gradients, direction) for direction in directions]
+        towards[:, place] = [-_product(gradients, direction) if direction else 0.0 for direction in directions]
         losses[place] = nats.mean().item()
         if items:
             short = sketch(gradients)

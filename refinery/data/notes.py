@@ -13,6 +13,8 @@ from refinery.templates import same, variable, variables
 
 SHOWN = 12
 """Columns named, at most."""
+COSTS = {"messages", "row", "cost", "gain", "loss"}
+"""The columns of the file that `refinery attribute` writes."""
 
 
 def source_notes(sources: Mapping[str, SourceSpec], spec: Mapping[str, Any]) -> list[str]:
@@ -40,7 +42,7 @@ def unused(name: str, source: SourceSpec, columns: Sequence[str], named: Set[str
     """A note on the columns that neither the source nor the rest of the spec (`named`) uses; none where all are
     used."""
     left = [each for each in columns if each not in used(source, columns) and same(each) not in named]
-    if not left:
+    if not left or {*columns} == COSTS:
         return []
     rest = f" and {len(left) - SHOWN} more" if len(left) > SHOWN else ""
     cure = f"a template would name one as {{{{ {variable(left[0])} }}}}"

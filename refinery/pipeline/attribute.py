@@ -23,7 +23,7 @@ from refinery.errors import UserError, did_you_mean
 from refinery.pipeline.compare import Place
 from refinery.pipeline.context import RunContext
 from refinery.pipeline.progress import Progress
-from refinery.records import SOURCE, Example
+from refinery.records import SOURCE, Example, digest, handed_digest
 from refinery.spec.sections import EvaluateSpec
 from refinery.spec.spec import Spec
 from refinery.store import costs
@@ -128,9 +128,13 @@ def attribute(
         # weights from elsewhere learnt from every row of their file, however this spec would split it
         examples = context.examples(spec, step, "train" if own or rehearse else None)
         lost, gained = _changed(store, checkpoints, place.kinds())
-        found = _costs(store, checkpoints, examples, length, (lost, gained), told)
+        inputs = digest([checkpoints, handed_digest(examples), length, lost, gained, bool(rehearse)])
+        by_id = {each.id: each for each in examples}
+        found = [Cost(by_id[row["example_id"]], **{c: row[c] for c in COLUMNS}) for row in costs.kept(store, inputs)]
+        found = found or _costs(store, checkpoints, examples, length, (lost, gained), told)
         kept = [
-            {"example_id": row.example.id, "place": number, "items": len(lost)} | {c: getattr(row, c) for c in COLUMNS}
+            {"example_id": row.example.id, "place": number, "items": len(lost), "inputs": inputs}
+            | {c: getattr(row, c) for c in COLUMNS}
             for number, row in enumerate(found, 1)
         ]
         costs.keep(store, checkpoints[1], context.steps(spec)[step], kept, learnt=not rehearse)
@@ -155,7 +159,7 @@ def _changed(store: Store, checkpoints: tuple[str, str], kinds: dict[str, str]) 
     for kind, lost in (("general", True), ("domain", False)):
         names = [name for name, each in kinds.items() if each == kind]
         items = [row for row in store.query(CHANGED, [*checkpoints, names]) if row["lost"] == lost]
-        found.append(sorted(items, key=lambda row: hashlib.md5(row["item"].encode()).digest())[:MOST])
+        found.append(sorted(items, key=lambda row: (hashlib.md5(row["item"].encode()).digest(), *row.values()))[:MOST])
     if not found[0]:
         raise UserError("no item of a general benchmark was lost, so that no row can have cost any")
     return found[0], found[1]

@@ -22,6 +22,11 @@ def keep(store: Store, checkpoint: str, step: str, rows: Sequence[Mapping[str, A
     store.replace("costs", own, ["checkpoint", "learnt"])
 
 
+def kept(store: Store, inputs: str) -> list[Row]:
+    """The costs that were computed of these inputs, the highest first."""
+    return store.query("SELECT * FROM costs WHERE inputs = ? ORDER BY place", [inputs])
+
+
 def of_rows(store: Store, example_ids: Sequence[str]) -> dict[str, list[Row]]:
     """Example id to its costs, one for each training that was asked about: the table's columns, `method` and `seed`,
     `among` how many rows it has its place, and with each of `near` what was asked, expected and answered since."""

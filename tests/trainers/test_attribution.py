@@ -193,8 +193,11 @@ def test_the_rows_that_did_it_are_found_proven_and_made_good(tmp_path: Path, mon
     kept = Store(store.path).query("SELECT example_id, cost FROM costs ORDER BY place")
     assert [(row["example_id"], row["cost"]) for row in kept] == [(row["row"], row["cost"]) for row in told["rows"]]
 
-    proven = call("attribute", "spec.yaml", "--prove")
-    assert proven.code == 0, proven.err
+    with monkeypatch.context() as patch:
+        patch.delattr("trainers.attribution.pushes")  # the stored costs serve
+        assert call("attribute", "spec.yaml", "--json").json == told
+        proven = call("attribute", "spec.yaml", "--prove")
+    assert proven.code == 0 and "nothing uses" not in proven.out + proven.err, proven.err
     said, following = proven.out.splitlines()[-2:]
     assert said.startswith("these 10 rows did it: without them +") and following.startswith("next: refinery export ")
     assert call("report", "spec.yaml").code == 0
