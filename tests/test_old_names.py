@@ -21,7 +21,6 @@ from refinery.store.store import Store
 pytestmark = pytest.mark.filterwarnings("ignore::DeprecationWarning")
 ROWS = [{"prompt": "One?", "answer": "1"}, {"prompt": "Two, or more?", "answer": "2"}]
 WITH_TORCH = [name for name in {**MEMBERS, **GONE} if re.search(r"^trainers|put_on|decoding|train_plan", name)]
-WITHOUT_HOOK = ("refinery.cli.diagnose.", "refinery.ops.select.")
 
 
 def old(name: str) -> Any:
@@ -39,7 +38,7 @@ def resolves(name: str) -> None:
 
 def test_every_name_resolves_or_names_its_successor() -> None:
     for name in {**MEMBERS, **GONE}:
-        if name not in WITH_TORCH and not name.startswith(WITHOUT_HOOK):
+        if name not in WITH_TORCH:
             resolves(name)
     assert not hasattr(import_module("refinery.cli.printing"), "never_there")
 
@@ -177,3 +176,8 @@ def test_training() -> None:
     now, before = model.lm_head(states).log_softmax(-1)
     found = old("trainers.before.forward_kl")(states[0], head_of(model), states[1], head_of(frozen))
     assert found.requires_grad and torch.allclose(found, (before.exp() * (before - now)).sum(-1), atol=1e-4)
+
+
+def test_a_section_draws_its_chart_as_it_did() -> None:
+    chart = old("reports.svg.chart")("own", "Title", "What", lambda figure, _: figure.text(0, 0, "drawn"), (40, 40))
+    assert chart("own", "Title", "What").count("drawn</text>") == 2  # wide and narrow

@@ -13,6 +13,7 @@ from rich.console import Console
 from rich.padding import Padding
 from rich.text import Text
 
+from refinery import old_names
 from refinery.cli.diagnose_headline import headline_pair, show_headline
 from refinery.cli.interrupt import interruptible
 from refinery.cli.options import Json, Overrides, SpecOrStore
@@ -299,3 +300,6 @@ def show_attribution(found: "Attribution", path: Path, top: int) -> None:
 def _short(text: str, wide: int) -> str:
     line = " ".join(text.split())
     return line if len(line) <= wide else f"{line[: wide // 2 - 1]}…{line[-(wide // 2) :]}"  # answers differ at the end
+
+
+old_names.keep(__name__)

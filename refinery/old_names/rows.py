@@ -15,7 +15,8 @@ from refinery.data.columns import ANSWERS, CHAT_COLUMNS, PROMPTS, shape
 from refinery.data.content import look, readable
 from refinery.data.sources import read_source
 from refinery.models.replies import without_thinking
-from refinery.records import Outcome
+from refinery.ops import _judges
+from refinery.records import Example, Outcome
 from refinery.spec.spec import Spec
 from refinery.store.database import quoted
 from refinery.store.migrations import MIGRATIONS
@@ -103,3 +104,7 @@ def _migrate(name: str, connection: Any) -> None:
 
 
 initial, readings, preferences, embeddings, cells, names, passed = (partial(_migrate, n) for n in [*MIGRATIONS][:7])
+
+
+async def judge_all(judges: Any, example: Example, candidate: str, rule: Any, ctx: Any) -> _judges.Verdict:
+    return await _judges.judge_all(judges, example, candidate, ctx, rule)

@@ -214,7 +214,7 @@ def step_notes(spec: Spec, name: str) -> list[str]:
     """An op's own notes on the step, and what it warns of where no later step checks the answers (its `unchecked`)."""
     step = spec.graph[name]
     module = catalog.module(catalog.OPS, step.op)
-    found = list(module.notes(step.params)) if hasattr(module, "notes") else []
+    found = list(module.notes(step.params)) if "notes" in vars(module) else []
     if hasattr(module, "unchecked") and not any(_checks(spec, later) for later in _later(spec, name)):
         found += module.unchecked(step.params)
     return found
