@@ -82,6 +82,17 @@ class Ranked:
     """Two-sided, of a Spearman correlation this far from 0 if the order were chance: exact up to 8, else by
     permutation."""
 
+    @property
+    def interval(self) -> tuple[float, float]:
+        """95% of Spearman's, by Fisher's z with the variance of Bonett and Wright (2000). A perfect order counts as
+        half a swap of neighbours less, where z is finite."""
+        if self.n <= 3:
+            return -1.0, 1.0
+        most = 1 - 6 / (self.n**3 - self.n)
+        z = math.atanh(max(-most, min(most, self.spearman)))
+        half = float(distributions.norm.ppf(0.975)) * math.sqrt((1 + self.spearman**2 / 2) / (self.n - 3))
+        return min(self.spearman, math.tanh(z - half)), max(self.spearman, math.tanh(z + half))
+
 
 def regress(measures: Mapping[str, Sequence[float]], outcome: Sequence[float]) -> Fit | None:
     """`measures`: name to one value a method. None where there are too few methods (two more than slopes and intercept

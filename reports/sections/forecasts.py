@@ -100,7 +100,7 @@ def _ranks(found: Predictions) -> Table:
     rows: list[Cells] = [
         {
             "Measured before training": WORDS.get(name, name),
-            "Spearman": numbers.decimal(rank.spearman, 2),
+            "Spearman": numbers.decimal_interval(rank.spearman, *rank.interval),
             "Kendall": numbers.decimal(rank.kendall, 2),
             "p": numbers.p_value(rank.p),
             "Methods": numbers.count(rank.n),

@@ -94,7 +94,7 @@ def test_too_few_cases_and_measures_that_do_not_vary_give_no_fit() -> None:
     assert regress({"x": [1, 2, 3, 4, 5]}, [1, 1, 1, 1, 1]) is None
 
 
-@pytest.mark.parametrize("n", [5, 7, 30])
+@pytest.mark.parametrize("n", [5, 6, 30])
 def test_a_ranking_is_scipys(n: int) -> None:
     rng = np.random.default_rng(n)
     x = rng.integers(0, 6, n).astype(float)
@@ -108,6 +108,14 @@ def test_a_ranking_is_scipys(n: int) -> None:
         alternative="greater", n_resamples=np.inf if n <= 7 else 3000, rng=0,
     )  # fmt: skip
     assert found.p == pytest.approx(oracle.pvalue, abs=1e-9 if n <= 7 else 0.02)
+
+
+@pytest.mark.parametrize(("n", "pearson"), [(5, 0.0), (6, 0.8), (18, 0.5)])
+def test_the_interval_of_a_ranking_holds_the_truth(n: int, pearson: float) -> None:
+    truth = 6 / np.pi * np.arcsin(pearson / 2)  # Spearman's of a bivariate normal
+    worlds = np.random.default_rng(n).multivariate_normal([0, 0], [[1, pearson], [pearson, 1]], (300, n))
+    ends = [ranked(*world.T, draws=1).interval for world in worlds]
+    assert 0.92 <= np.mean([low <= truth <= high for low, high in ends]) < 1
 
 
 def test_no_ranking_of_two_or_of_ties() -> None:
