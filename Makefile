@@ -11,11 +11,11 @@ demo: .venv/ready
 test: .venv/ready
 	OMP_NUM_THREADS=1 $(BIN)/python -m pytest -m "not slow" --numprocesses 2 --dist loadfile
 
-test-slow: .venv/ready
-	OMP_NUM_THREADS=1 $(BIN)/python -m pytest -m slow -o timeout=1800 --numprocesses 2 --dist worksteal
+test-slow: .venv/ready  # three processes for two cores: many of these tests wait
+	OMP_NUM_THREADS=1 $(BIN)/python -m pytest -m slow -o timeout=1800 --numprocesses 3 --dist worksteal
 
 test-zero: .venv/zero
-	OMP_NUM_THREADS=1 PYTHONPATH=.venv/zero $(BIN)/python -m pytest tests/trainers/test_split_weights.py -k "died and not 0-"
+	OMP_NUM_THREADS=1 DS_ACCELERATOR=cpu PYTHONPATH=.venv/zero $(BIN)/python -m pytest tests/trainers/test_split_weights.py -k "died and not 0-"
 
 lint: .venv/ready
 	$(BIN)/ruff check .
@@ -31,7 +31,7 @@ bench: .venv/ready
 
 .venv/ready: pyproject.toml constraints.txt
 	$(PYTHON) -m venv .venv
-	$(BIN)/python -m pip install --quiet --constraint constraints.txt --editable ".[all,dev]"
+	$(BIN)/python -m pip install --quiet --no-compile --constraint constraints.txt --editable ".[all,dev]"
 	touch $@
 
 .venv/zero: | .venv/ready  # DeepSpeed, apart: on the path it adds seconds of imports to every training

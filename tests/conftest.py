@@ -30,6 +30,13 @@ def pytest_collection() -> Iterator[None]:
         gc.enable()
 
 
+@pytest.fixture(scope="module", autouse=True)
+def _what_stays_is_frozen() -> None:
+    """Libraries that earlier tests loaded: accelerate collects garbage several times a training."""
+    gc.collect()
+    gc.freeze()
+
+
 def pytest_unconfigure() -> None:
     gc.unfreeze()  # else DuckDB's bindings report all of their types as leaked when the process ends
 

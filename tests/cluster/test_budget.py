@@ -57,7 +57,6 @@ def priced(tmp_path, monkeypatch):
 
         yield server, work
     gc.set_threshold(*collects)
-    gc.unfreeze()
 
 
 def test_what_a_dead_worker_spent_is_spent(priced, tmp_path):

@@ -18,7 +18,8 @@ from trainers.job import TrainJob
 PRELOADED = ["trainers.distill.trainer", "trainers.sft.trainer", "trainers.distill.build",
              "trainers.sft.replay", "trainers.sft.anchors", "trainers.sft.lwf", "trainers.train",
              "refinery.models.transformers", "refinery.store.store", "peft", "transformers.models.llama.modeling_llama",
-             "tests.trainers.killing", "tests.trainers.two_processes"]  # fmt: skip
+             "tests.trainers.killing", "tests.trainers.two_processes", "deepspeed"]  # fmt: skip
+"""The server skips what is not installed."""
 
 
 def context() -> Any:

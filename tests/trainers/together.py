@@ -3,6 +3,7 @@
 They have the environment that torch.distributed.run gives; tests/cli/test_several_processes.py starts some by that.
 """
 
+import gc
 import os
 import socket
 import sys
@@ -48,6 +49,7 @@ def run(work: Work, job: Any, processes: int, **options: Any) -> Ended:
 
 
 def _one(work: Work, job: Any, options: dict[str, Any], said: str, port: int, rank: int, processes: int) -> None:
+    gc.freeze()  # as in killing.py
     file = os.open(said, os.O_WRONLY | os.O_APPEND)
     os.dup2(file, 1)
     os.dup2(file, 2)
