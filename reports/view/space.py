@@ -18,7 +18,7 @@ from reports.blocks import clean, shorten
 from reports.view.rows import GLIMPSE
 
 POINTS = 4000
-"""Rows on the map, at most: those whose ids have the lowest hash."""
+"""Rows on the map, at most: first those that have a cost, then those whose ids have the lowest hash."""
 CLUSTERS = 8
 
 
@@ -81,7 +81,7 @@ _WITH_VECTORS = f"""
     )
     SELECT * FROM seen WHERE body IS NOT NULL AND left(sha256(response), 32) IN (
         SELECT text FROM embeddings WHERE encoder = $2
-    ) ORDER BY hash(example_id), example_id LIMIT {POINTS}
+    ) ORDER BY example_id NOT IN (SELECT example_id FROM costs), hash(example_id), example_id LIMIT {POINTS}
 """
 """Of a row that the step gave up the text that came in. Texts go by the names that refinery/models/encoder.py gives."""
 

@@ -563,6 +563,7 @@ function draw() {
     if (!shown) return;
     pen.strokeStyle = pen.fillStyle = colour;
     pen.globalAlpha = 0.8;
+    pen.globalCompositeOperation = words === "unknown" ? "destination-over" : "source-over"; // grey hides no colour
     pen.beginPath();
     pen.arc(...view(shown), place === seen ? size + 3 : size, 0, 7);
     pen.fill();
@@ -578,7 +579,7 @@ function draw() {
   refill($("#map .legend"), order.map(([words, [colour, rows]]) => {
     const mark = make("i", { className: "dot" });
     mark.style.background = colour;
-    return make("span", {}, mark, `${words} ${count(rows)}`);
+    return make("span", {}, mark, `${words}: ${count(rows)}`);
   }));
   const here = points[seen];
   refill($("#map .here"), here ? [make("b", {}, here.question || here.id), ` ${plain(here.action)}${here.reason === "ok" ? "" : `: ${plain(here.reason)}`}${here.cosine === undefined ? "" : `, cosine ${short(here.cosine)}`}`] : []);

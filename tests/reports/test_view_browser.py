@@ -1,6 +1,8 @@
-"""`refinery view` in a real browser: every view by keyboard and at every width; nothing of the data runs."""
+"""`refinery view` of 100,000 rows in a real browser: every view by keyboard and at every width; nothing of the data
+runs. Screenshots stay in the test's folder (`--basetemp`)."""
 
 import asyncio
+import base64
 import time
 from pathlib import Path
 from types import SimpleNamespace
@@ -115,8 +117,30 @@ async def walk(address: str, profile: Path, trained: str) -> tuple[dict[str, Any
                 await press(page, str(number))
                 await until(page, f"!document.querySelector('#{name}').hidden")
                 seen["wider"][width, name] = await value(page, WIDER)
+                await asyncio.sleep(0.3)
+                shot = await page.call("Page.captureScreenshot")
+                profile.with_name(f"{width}-{name}.png").write_bytes(base64.b64decode(shot["data"]))
         seen["elements"] = await value(page, "[document.scripts.length, document.images.length]")
         return seen, page.events
+
+
+def grow(store: Store, rows: int) -> None:
+    """To so many source rows, by numbered copies of the harmless ones at every step."""
+    source = store.examples("source")
+    harmless = [each.id for each in source if not any("<" in str(o) for _, o in store.lineage(each.id))]
+    copies = f"""(SELECT i, ($1::VARCHAR[])[1 + i % {len(harmless)}] AS id FROM range({len(source)}, {rows}) r(i))
+                 JOIN outcomes o ON o.example_id = id"""
+    store.execute(
+        f"""INSERT INTO examples SELECT e.* REPLACE (md5(e.body || i) AS body)
+            FROM (SELECT DISTINCT i, body FROM {copies}) JOIN examples e USING (body) ORDER BY i""",
+        [harmless],
+    )
+    store.execute(
+        f"""INSERT INTO outcomes
+            SELECT o.* REPLACE (i AS position, md5(id || i)[:20] AS example_id, md5(body || i) AS body)
+            FROM {copies} ORDER BY step, i""",
+        [harmless],
+    )
 
 
 def test_every_view_by_keyboard(toy: SimpleNamespace, tmp_path: Path) -> None:
@@ -125,8 +149,10 @@ def test_every_view_by_keyboard(toy: SimpleNamespace, tmp_path: Path) -> None:
     store = Store(path)
     texts = list({text for e in store.examples("close") for text in (e.answer, e.response)})
     vectors = np.random.default_rng(0).normal(size=(len(texts), 8)).astype(np.float32)
-    store.add_embeddings("encoder", list(map(text_key, texts)), vectors)
+    store.add_embeddings("encoder", list(map(text_key, texts)), vectors / np.linalg.norm(vectors, axis=1)[:, None])
     known = with_costs(store)
+    grow(store, 100_000)
+    assert sum(row["n"] for row in store.funnel(store.called("source"))) == 100_000
     served = refinery.view(store)
     try:
         seen, events = asyncio.run(walk(served.address, tmp_path / "profile", known.trained))
