@@ -81,6 +81,8 @@ class Memory:
             times[key] += 1
         self._total, self._done = self._total + len(requests), self._done + len(requests) - len(missing)
         if missing:
+            if self._tick:  # the first batch may take minutes
+                self._tick(self._done, self._total)
             found = getattr(self._lm, kind)([requests[number] for number in missing])
             for number, answer in zip(missing, found, strict=True):
                 answers[number] = answer

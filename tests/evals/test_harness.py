@@ -186,7 +186,7 @@ def test_a_stopped_benchmark_goes_on_after_its_last_answer(store: Store, monkeyp
     seen: list[tuple[str, int, int]] = []
     run(store, "lab_clinic", settings=settings, progress=lambda *each: seen.append(each))
     assert batches == [4, 4, 4, 4, 1]
-    assert seen[0] == ("lab_clinic", 8, 12) and seen[-1] == ("lab_clinic", 12, 12)
+    assert seen[0] == ("lab_clinic", 7, 12) and seen[-1] == ("lab_clinic", 12, 12)
     assert not notes.parent.exists()
     again = harness.evaluate("other", str(tiny_model()), ["lab_clinic"], settings, store=store)
     assert again[0].n == 12
