@@ -1,6 +1,6 @@
 """An OpenAI-compatible server on this machine that answers rewrite prompts with recorded rewrites of a real model.
 
-    python tests/loopback_rewrites.py <folder with distilled_alpaca.json> [--port 8000]
+    python tests/loopback_rewrites.py <folder with distilled_*.json> [--port 8000]
 
 A prompt is answered with the recorded output of the row whose instruction and input it holds, so that the whole road
 from rows through a server to diagnostics can be walked on real text without a GPU.
@@ -28,7 +28,7 @@ class Recorded:
         self.answered = 0
 
     def find(self, prompt: str) -> Row | None:
-        return next((r for r in self.rows if r["instruction"] in prompt and r["input"] in prompt), None)
+        return next((r for r in self.rows if r["instruction"] in prompt and r.get("input", "") in prompt), None)
 
     async def complete(self, request: web.Request) -> web.Response:
         body = await request.json()
@@ -77,10 +77,10 @@ def serving(recorded: Recorded) -> Iterator[str]:
 
 def main() -> None:
     parser = argparse.ArgumentParser(description="Serve recorded rewrites as an OpenAI-compatible server.")
-    parser.add_argument("folder", type=Path, help="holds distilled_alpaca.json")
+    parser.add_argument("folder", type=Path, help="holds distilled_*.json")
     parser.add_argument("--port", type=int, default=8000)
     given = parser.parse_args()
-    rows = json.loads((given.folder / "distilled_alpaca.json").read_text("utf-8"))
+    rows = json.loads(next(given.folder.glob("distilled_*.json")).read_text("utf-8"))
     web.run_app(Recorded(rows).app(), host="127.0.0.1", port=given.port)
 
 
