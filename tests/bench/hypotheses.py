@@ -536,7 +536,7 @@ NOTES = {
 def index(tables: Tables) -> str:
     parts = [INDEX_HEAD]
     for name in (REAL, *TABLES):
-        known = tables[name] if name in tables else read(name)
+        known = tables[name]
         parts.append(f"## {name}\n\n{NOTES.get(name, '')}{table_pages.page(name, lab_tables.spec_of(name), known)}\n")
     return "\n".join(parts)
 

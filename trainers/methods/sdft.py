@@ -6,9 +6,8 @@ teaches the model without.
 z is a rollout of the student, φ a moving average of its weights. The paper writes D = KL(p || q), the reverse
 divergence; its authors say that the published numbers came of the forward one (their repository's issue 5). `preset`
 says which: `released` is what their code does, `paper` what the text says, which on the shipped small model learns
-only after a warm start (specs/tables/warm.yaml).
-Of the text `paper` leaves out that the first few tokens of a rollout are masked and that warm-up takes 10
-steps: set skip_tokens (theirs is 3) and warmup_ratio (10 / steps).
+only after a warm start (specs/tables/warm.yaml). The text also masks the first few tokens of a rollout and warms up for
+10 steps, which `paper` does not: set skip_tokens (theirs is 3) and warmup_ratio (10 / steps).
 
 Not to be confused with the rewriting of answers of the same name (2024), which is an op's preset.
 """
