@@ -7,7 +7,7 @@ methods/          one file a method: Params, and `build(run)`, which makes the t
 data              rows as token ids, by the model's own chat template
 sft/ distill/ rl/ the trainers, each TRL's own with little changed; losses/ what they minimise
 watch/loop        what all trainers have in common: order of rows, checkpoints, metrics
-save, folder      the weights on disk, and what else a checkpoint's folder holds
+folder            what a checkpoint's folder holds
 """
 
 from refinery import old_names

@@ -12,7 +12,6 @@ from pathlib import Path
 from typing import Any
 
 from refinery.errors import UserError
-from trainers.job import TrainJob, configuration
 
 MANIFEST, CONFIGURATION, STATE = "manifest.json", "configuration.json", "state"
 MARKER = "refinery.json"
@@ -24,10 +23,9 @@ def stands(folder: Path) -> bool:
     return read_json(folder / MANIFEST) is not None
 
 
-def claim(job: TrainJob, folder: Path) -> None:
+def claim(folder: Path, wanted: dict[str, Any]) -> None:
     """The folder is this configuration's: UserError names the keys in which what it holds differs."""
     folder.mkdir(parents=True, exist_ok=True)
-    wanted = configuration(job)
     found = read_json(folder / CONFIGURATION)
     if found is None:
         write_json(folder / CONFIGURATION, wanted)

@@ -15,7 +15,7 @@ from typing import Any
 
 from refinery.errors import UserError
 from refinery.models.files.gguf import stored_as
-from refinery.models.loading import arithmetic, load, quiet
+from refinery.models.loading import arithmetic, load, lost, quiet, refuse
 from refinery.models.tokens import switch
 from refinery.models.weights import resolve
 from refinery.spec.catalog import METHODS, module
@@ -47,7 +47,6 @@ from trainers.job import (
     parent,
 )
 from trainers.memory_estimate import footprint
-from trainers.save import gather_and_save, write_weights
 from trainers.watch.energy import Meter
 from trainers.watch.trackers import tracked, tracking
 
@@ -74,7 +73,7 @@ def train(job: TrainJob, progress: Progress | None = None, say: Say = lambda lin
     manifest = processes.shared(lambda: read_json(folder / MANIFEST))
     if manifest is None:
         parts = train(parent(job, method.AFTER), progress, say) if hasattr(method, "change") else None
-        processes.shared(lambda: claim(job, folder))
+        processes.shared(lambda: claim(folder, configuration(job)))
         _patiently(lambda: _start(job, folder), say)
         started = time.time()
         with quiet(), tracked(job.params.report_to, folder), _failing(job, folder):
@@ -136,7 +135,7 @@ def _trained(job: TrainJob, folder: Path, progress: Progress | None, say: Say) -
         if job.params.optimizer != "adamw":
             _forget_embeddings()
     _patiently(watch.finish, say)
-    gather_and_save(trainer, run, folder)
+    _gather_and_save(trainer, run, folder)
     prepared, places = run.prepared, run.places[: len(run.places) * run.last_step // run.course.steps]
     return {
         "rows_trained": len(prepared.rows),
@@ -353,6 +352,54 @@ def _trainer(run: Run, folder: Path, progress: Progress | None) -> tuple[Any, An
 
 
 # ---- after
+
+
+def _gather_and_save(trainer: Any, run: Run, folder: Path) -> None:
+    """Weights that are split over processes are gathered first, in which all take part."""
+    split = processes.split(trainer.accelerator)
+    whole = trainer.accelerator.get_state_dict(trainer.deepspeed or trainer.model) if split else None
+    processes.load_whole_models()
+    if trainer.accelerator.is_main_process:
+        save(trainer, run, folder, whole)
+
+
+def save(trainer: Any, run: Run, folder: Path, whole: dict[str, Any] | None) -> None:
+    """Weights and tokenizer, in the type of the arithmetic; an adapter on its own too, and merged."""
+    model = trainer.accelerator.unwrap_model(trainer.model) if whole is None else _filled(run, whole)
+    if run.adapter is not None:
+        model.save_pretrained(folder / "adapter")
+        if run.job.params.bits is None:
+            model = model.merge_and_unload()
+        else:  # into the model as it was before it was held in a few bits
+            dtype = "bfloat16" if run.arguments["bf16"] else "float32"
+            model = _before(run, dtype, adapter=str(folder / "adapter"))
+    write_weights(model, run.tokenizer, folder, bfloat16=run.arguments["bf16"])
+
+
+def _before(run: Run, dtype: str, **options: Any) -> Any:
+    """The model as it was before training, on the CPU, with the generation settings that it has now."""
+    model = load(run.job.model, dtype, device="cpu", **run.job.load_options, **options)[0]
+    model.generation_config = run.model.generation_config
+    return model
+
+
+def _filled(run: Run, whole: dict[str, Any]) -> Any:
+    """A model of its own with these weights, on the CPU; with adapters where those were trained."""
+    model = _before(run, "float32")
+    if run.adapter is not None:
+        from peft import get_peft_model
+
+        model = get_peft_model(model, run.adapter)
+    missing, unexpected = model.load_state_dict(whole, strict=False)
+    refuse("gathered weights", lost(model, missing), set(unexpected))
+    return model
+
+
+def write_weights(model: Any, tokenizer: Any, folder: Path, *, bfloat16: bool) -> None:
+    import torch
+
+    model.to(torch.bfloat16 if bfloat16 else torch.float32).save_pretrained(folder)
+    tokenizer.save_pretrained(folder)
 
 
 def _head(job: TrainJob) -> dict[str, Any]:
