@@ -26,7 +26,6 @@ from refinery.data.settings import SourceSpec, SplitSpec
 from refinery.data.turns import convert
 from refinery.errors import RowError, UserError, did_you_mean
 from refinery.records import Example, Outcome, Spool, canonical, digest, file_digest
-from refinery.store.digest_set import among
 from refinery.templates import same
 
 LAB_COLUMNS = ("question", "answer", "key", "case", "domain")
@@ -124,8 +123,9 @@ class Reading:
             self._splits[kept] = _assigned(np.frombuffer(groups, dtype="S16")[kept], split)
         train, prompts = self._splits == 0, np.frombuffer(asked, dtype=np.uint64)
         self._how = np.frombuffer(how, dtype=np.uint8).copy()
-        held = np.flatnonzero(kept & ~train)
-        self._how[held[among(prompts[held], np.sort(prompts[train]))]] = words.setdefault("asked_in_train", len(words))
+        held, trained = np.flatnonzero(kept & ~train), np.sort(prompts[train])  # np.isin takes several copies
+        again = trained.searchsorted(prompts[held], "right") > trained.searchsorted(prompts[held])
+        self._how[held[again]] = words.setdefault("asked_in_train", len(words))
         self._words = list(words)
         self.train_rows = int(train.sum())
         self.version = FOREIGN_VERSION if 100 * foreign > self.rows else VERSION

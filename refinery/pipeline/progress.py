@@ -181,7 +181,8 @@ class Progress:
             if self._heard != heard:
                 patience, heard = SILENT_SECONDS, self._heard
             elif silent > patience:
-                patience = 2 * silent  # not of the patience: the machine may have slept
+                while patience < silent:  # more than once where the machine has slept
+                    patience *= 2
                 with self.lock:
                     under_way = [task.words() for task in self.tasks.values() if task.ended is None]
                 self.say(f"{self.stage}: still at {'; '.join(under_way) or self.doing or 'work'} ({seconds(silent)})")

@@ -14,6 +14,7 @@ import subprocess
 import sys
 import tempfile
 import time
+from collections import Counter
 from pathlib import Path
 from statistics import median
 from typing import Any
@@ -110,7 +111,7 @@ def one_side(name: str, steps: int) -> dict[str, Any]:
         tokens = [
             sum(len(rows[place]["input_ids"]) for place in trainer.places[at * BATCH : (at + 1) * BATCH])
             for at in range(1, steps)
-            if rows and "input_ids" in rows.column_names
+            if "input_ids" in getattr(rows, "column_names", ())
         ]
     seconds = [later - earlier for earlier, later in itertools.pairwise(ended)]
     peak = resource.getrusage(resource.RUSAGE_SELF).ru_maxrss / 1e6
@@ -151,7 +152,7 @@ def evaluated(kind: str) -> dict[str, Any]:
     with tempfile.TemporaryDirectory() as name:
         folder = Path(name)
         file = task(kind, folder)
-        spec = {"name": "speed", "model": MODEL, "store": f"{folder}/s.duckdb", "checkpoints": {}}
+        spec = {"name": "speed", "model": MODEL, "store": f"{folder}/s.duckdb", "source": {"lab": "clinic"}}
         spec["evaluate"] = {"general": [{"task": str(file)}], "dtype": "float32", "batch_size": 16, "movement": 0}
         (folder / "spec.yaml").write_text(json.dumps(spec))
         began = time.perf_counter()
@@ -167,10 +168,16 @@ def evaluated(kind: str) -> dict[str, Any]:
         results = json.loads(next((folder / "out").rglob("results*.json")).read_text())["results"][f"speed_{kind}"]
         from refinery.store.store import Store
 
-        score = Store(folder / "s.duckdb", read_only=True).scores()[-1]
+        store = Store(folder / "s.duckdb", read_only=True)
+        score = next(each for each in store.scores() if each.metric in ("acc", "exact_match"))
         expected = next(value for key, value in results.items() if key.startswith(("acc,", "exact_match,")))
         assert abs(score.value - expected) < 1e-9, (score.value, expected)
-    return {"ours": round(mine, 1), "lm_eval": round(lm_eval, 1), "score": score.value, "n": score.n}
+        found = {"ours": round(mine, 1), "lm_eval": round(lm_eval, 1), "score": score.value, "n": score.n}
+        if kind == "generate_until":  # the base gets none right, so equal scores would say little
+            logged = next((folder / "out").rglob("samples*.jsonl")).read_text().strip().split("\n")
+            texts = Counter(json.loads(line)["resps"][0][0] for line in logged)
+            found["equal_texts"] = (texts & Counter(each.response for each in store.samples(score.checkpoint))).total()
+    return found
 
 
 def main() -> None:

@@ -102,6 +102,7 @@ async def look(address: str, profile: Path) -> dict[str, Clocks]:
         found = {"first rows": since(began)}
         await until(page, "document.querySelector('#rows [name=filter]').options.length > 1")
         for name, change in FILTERS.items():
+            await asyncio.sleep(1)  # else the histogram of the last filter counts as this one's time
             began = now()
             await until(page, f"(window.before = {counted}, {change}, true)")
             await until(page, f"{counted} !== window.before")

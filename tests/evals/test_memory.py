@@ -46,7 +46,7 @@ def test_equal_requests_keep_an_answer_each(tmp_path: Path) -> None:
     with Memory(second, path, lambda *each: seen.append(each)) as lm:
         assert lm.loglikelihood(requests) == [(-1 / 3, True), (-2 / 3, True), (-3 / 3, True), (-1 / 3, True)]
         assert lm.rank == 7
-    assert second.asked == 1 and seen == [(4, 4)]
+    assert second.asked == 1 and seen == [(3, 4), (4, 4)]
     with Memory(Model(0), path) as lm:
         assert lm.loglikelihood(requests)[3] == (-1 / 3, True)
 
