@@ -20,6 +20,7 @@ from refinery.records import Example, Outcome, Sample, Score, from_json
 from refinery.store import migrations
 from refinery.store.database import Held
 from refinery.store.journal import KEYS
+from refinery.store.outcomes import batches
 from refinery.store.store import Row, Store
 
 ROOT = Path(__file__).parent.parent
@@ -199,10 +200,14 @@ def test_outcomes_come_back_equal_and_in_order(store: Store) -> None:
 @pytest.mark.slow
 def test_memory_does_not_grow_with_the_data_set(store: Store, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setitem(refinery.store.database.ENGINE, "memory_limit", "60MB")
+    monkeypatch.setattr("refinery.store.database._idle", [])  # an engine that waits has the usual limit
+    monkeypatch.setattr("refinery.store.database.SCAN", "60MB")
     chance = random.Random(0)
-    texts = ["".join(chance.choices("abcdefghijklmnop", k=5000)) for _ in range(50)]
-    given = [(k, kept(k, answer=f"{k} {chance.choice(texts)}", candidates=())) for k in range(15_000)]
-    store.add_outcomes("f", given)
+    texts = ["".join(chance.choices("abcdefghijklmnop", k=1000)) for _ in range(50)]
+    given = [(k, kept(k, answer=f"{k} {chance.choice(texts)}", candidates=())) for k in range(75_000)]
+    for batch in batches(given):
+        store.add_outcomes("f", batch, new=True)
+    assert store.query("SELECT current_setting('memory_limit') AS most") == [{"most": "57.2 MiB"}]
     assert store.query("SELECT current_setting('threads') AS n") == [{"n": 2}]
     assert store.outcomes("f") == [each for _, each in given]
 
