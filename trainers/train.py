@@ -331,8 +331,7 @@ def _trainer(run: Run, folder: Path, progress: Progress | None) -> tuple[Any, An
         trainer.add_callback(Stop(run.last_step, save=run.job.next_stop is not None))
         # resumed from its own last step, it would take one more
         processes.shared(lambda: shutil.rmtree(folder / STATE / f"checkpoint-{run.last_step}", ignore_errors=True))
-    watch = Watch(store, folder.name, run.course.tokens()[: run.last_step], progress)
-    watch.meter, watch.cross_entropy = meter, trainer.cross_entropy
+    watch = Watch(store, folder.name, run.course.tokens()[: run.last_step], progress, meter, trainer.cross_entropy)
     trainer.watch = watch
     trainer.add_callback(watch)
     if probed:

@@ -174,5 +174,8 @@ def beside(adapter: Path) -> bool:
     return plain and all("lora_" in name for name in shapes(adapter))
 
 
-opened = closing
+def opened(subject: Subject) -> closing[Subject]:
+    return closing(subject)
+
+
 """A subject for a while."""

@@ -7,7 +7,7 @@ on few items; it is for comparing models on the same items, not for proving that
 from collections.abc import Sequence
 
 import numpy as np
-from scipy.special import softmax as softmax  # log-likelihoods of the choices to probabilities among them
+from scipy import special
 
 from evals.stats.means import Mean, t_mean
 
@@ -15,6 +15,11 @@ BINS = 15
 """Bins of equal width over [0, 1] (Guo et al. 2017, arXiv:1706.04599)."""
 DRAWS = 1000
 CHUNK = 100
+
+
+def softmax(logprobs: Sequence[float]) -> np.ndarray:
+    """Log-likelihoods of the choices as probabilities among them."""
+    return special.softmax(logprobs)
 
 
 def ece(sure: Sequence[float], right: Sequence[float], bins: int = BINS, seed: int = 0) -> tuple[float, float, float]:

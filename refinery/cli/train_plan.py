@@ -190,7 +190,7 @@ def all_cells(cells: Cells) -> Iterator[Cell | Planned]:
                 yield Planned(label, name, method.method, role, "new", why, None, None, None, None, "")
 
 
-def planned(cell: Cell, job: TrainJob, store: Store, there: int | None) -> Planned:
+def planned(cell: Cell, job: TrainJob, store: Store, there: int | None = None) -> Planned:
     known, stands = store.checkpoint(fingerprint(job)), (directory(job) / "manifest.json").exists()
     states = {"failed": "failed", "running": "unfinished"}
     state = "stands" if stands else states.get(known["status"] if known else "", "new")

@@ -77,7 +77,7 @@ def run_graph(
             async with _services(located(spec, found), store, journal, identities, provider) as services:
                 for step in steps:
                     step = step if writes else without_writing(step)
-                    runner = Runner(step, spec, store, journal, run_id, services, tell, sources, cluster)
+                    runner = Runner(step, spec, store, journal, run_id, services, tell, sources, cluster=cluster)
                     results[step.name] = await runner.bring_up()
                 await sources.stored(sources.coming, tell)
         return {**_read(store, sources), **results}

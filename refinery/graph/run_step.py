@@ -51,8 +51,6 @@ class Runner:
     services: Any
     progress: Callback
     sources: Arrivals
-    cluster: Cluster | None = None
-    """That works on the rows of row steps, where this process does not."""
     ctx: Context = field(init=False)
     state: StepProgress = field(init=False)
     before: Counts = field(init=False)
@@ -63,6 +61,8 @@ class Runner:
     items: int = 0
     """Of a table step, worked on side by side."""
     told: float = 0.0
+    cluster: Cluster | None = None
+    """That works on the rows of row steps, where this process does not."""
 
     def __post_init__(self) -> None:
         self.failures = Failures(self.step.name, self.spec.limits)

@@ -16,9 +16,9 @@ from refinery.records import Message
 from refinery.versions import needed_by
 
 
-def context_of(*configurations: Any) -> int | None:
+def context_of(config: Any, *others: Any) -> int | None:
     """Tokens of prompt and answer together that models of these configurations take; None where none names a limit."""
-    found = (getattr(config.get_text_config(), "max_position_embeddings", None) for config in configurations)
+    found = (getattr(each.get_text_config(), "max_position_embeddings", None) for each in (config, *others))
     return min(filter(None, found), default=None)
 
 

@@ -49,10 +49,10 @@ def gates_of(fail_if: Sequence[str], fail_unless: Sequence[str], known: Sequence
 
 
 def judge(
-    gates: Sequence[Gate], found: Sequence[Compared], imported: Collection[str] = ()
+    gates: Sequence[Gate], found: Sequence[Compared], imports: Collection[str] = ()
 ) -> tuple[list[Judged], list[NotDecided]]:
     """UserError where a gate asks about what was not compared: a gate never passes for want of figures. Only a gate
-    that names no method may leave models of `imported` open, where it decides of another."""
+    that names no method may leave models of `imports` open, where it decides of another."""
     judged: list[Judged] = []
     left_open: list[NotDecided] = []
     for gate in gates:
@@ -69,7 +69,7 @@ def judge(
                 line = each.find(gate.what)
                 state = gate.state(line.difference)
             except UserError as error:
-                if gate.method or each.second not in imported:
+                if gate.method or each.second not in imports:
                     raise
                 refused.append(error)
                 left_open.append(NotDecided(text, comparison, each.second, str(error)))

@@ -55,12 +55,12 @@ class Draft:
             except ValidationError as error:
                 found = explain(error.errors(), data, model, lambda path: self.document.typed(place(path)))
                 for path, message, at_key in found:
-                    if not self._follows(place(path), message, earlier):
+                    if not self.follows(place(path), message, earlier):
                         self.add(place(path), message, key=at_key)
                     repair(data, path)
         return None
 
-    def _follows(self, path: KeyPath, message: str, earlier: set[KeyPath]) -> bool:
+    def follows(self, path: KeyPath, message: str, earlier: set[KeyPath]) -> bool:
         """Was something inside `path` taken out earlier? What is said of the whole then follows from that; so it does
         where the whole is called empty because what it holds is mistaken."""
         inside = self.broken if message == EMPTY else earlier

@@ -73,7 +73,7 @@ def _varied(keys: dict[str, list[Any]], points: list[Point]) -> Spec:
     return spec
 
 
-def build(document: Document, stem: str, files: bool) -> Draft:
+def build(document: Document, stem: str, files: bool = True) -> Draft:
     """Validate everything that one part of the spec can be judged on alone; problems go to `document`."""
     draft = Draft(document, _with_defaults(document.data, stem), files)
     data = copy.deepcopy(draft.data)

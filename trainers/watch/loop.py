@@ -191,12 +191,17 @@ class Watch(TrainerCallback):
     once more; the store keeps the later value.
     """
 
-    meter: Meter | None = None
-    cross_entropy = False
-    """Set to that of the trainer's Loop."""
-
-    def __init__(self, store: Store | None, checkpoint: str, tokens: list[int], progress: Progress | None):
-        """`tokens`: those of each step's rows."""
+    def __init__(
+        self,
+        store: Store | None,
+        checkpoint: str,
+        tokens: list[int],
+        progress: Progress | None,
+        meter: Meter | None = None,
+        cross_entropy: bool = False,
+    ):
+        """`tokens`: those of each step's rows. `cross_entropy`: that of the trainer's Loop."""
+        self.meter, self.cross_entropy = meter, cross_entropy
         self.store, self.checkpoint, self.tokens, self.progress = store, checkpoint, tokens, progress
         self._first: list[float] = []
         self.recent: list[dict[str, float]] = []
