@@ -10,6 +10,8 @@ from collections.abc import Callable, Container, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Literal, Self
 
+from refinery import old_names
+
 # ---- text
 
 
@@ -161,7 +163,7 @@ class Table:
         return cls(columns, [[row.get(title, "") for title in titles] for row in rows], caption, note, name)
 
 
-Chart = Callable[[str, str, str], str]
+Drawing = Callable[[str, str, str], str]
 """Made by reports/charts/svg.py: from an id that no other element of the page has, a title and a description to SVG
 elements, one for a page and one for a phone, which are put in as they are."""
 
@@ -173,7 +175,7 @@ class Figure:
     title: str
     description: str
     """What the chart shows, for a reader who cannot see it."""
-    chart: Chart | None
+    chart: Drawing | None
     data: Table
     caption: str = ""
     marks: str = ""
@@ -262,3 +264,6 @@ def lowered(block: Block) -> Block:
         case Bullets():
             return replace(block, items=list(map(unlinked, block.items)))
     return block
+
+
+old_names.keep(__name__)

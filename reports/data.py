@@ -110,7 +110,7 @@ class Staged:
     """The general mean after the last stage less the base's."""
 
 
-@dataclass(frozen=True)
+@dataclass(frozen=True, kw_only=True)
 class ReportData:
     spec: Spec
     store: Store

@@ -90,7 +90,7 @@ def test_old_names_lead_to_modules_that_are_there() -> None:
     assert {target for found in MODULES.values() for target in found.split()} <= set(SOURCES)
 
 
-@pytest.mark.parametrize("old", ["refinery.readers.read_hub", "refinery.cli.reading.status", "evals.importing.members"])
+@pytest.mark.parametrize("old", ["refinery.readers.read_hub", "refinery.cli.reading.doctor", "evals.importing.members"])
 def test_a_function_that_left_its_neighbours_is_found_under_its_old_name(old: str) -> None:
     module, _, name = old.rpartition(".")
     with pytest.deprecated_call():

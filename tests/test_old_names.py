@@ -20,7 +20,11 @@ from refinery.store.store import Store
 
 pytestmark = pytest.mark.filterwarnings("ignore::DeprecationWarning")
 ROWS = [{"prompt": "One?", "answer": "1"}, {"prompt": "Two, or more?", "answer": "2"}]
-WITH_TORCH = [name for name in {**MEMBERS, **GONE} if re.search(r"^trainers|put_on|decoding|train_plan", name)]
+WITH_TORCH = [
+    name
+    for name in {**MEMBERS, **GONE}
+    if re.search(r"^trainers|put_on|decoding|fitting|cli\.(train_plan|training|cells|scoring|elsewhere)", name)
+]
 
 
 def old(name: str) -> Any:
@@ -112,6 +116,12 @@ def test_comparisons(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None
         arms.side_by_side("quiz", base, tuned, shared, scores | {tuned.runs[0]: {}}, ())
     old("refinery.cli.compare.show")(Console(), old("evals.comparing.compare")(base, tuned, {"quiz": "general"}))
     assert "37.5" in capsys.readouterr().out
+    wanted = old("refinery.cli.arms.Asked")([(base, tuned)], {"quiz": "general"})
+    gates = old("refinery.cli.compare.gates_of")([], ["quiz > 0pp"])
+    assert old("refinery.cli.compare.compare")(wanted, [], gates, False) is False
+    assert "FAILED: --fail-unless quiz" in capsys.readouterr().out
+    assert old("refinery.cli.compare.compare")(wanted, [], [], True) is True
+    assert len(json.loads(capsys.readouterr().out)["comparisons"]) == 1
 
 
 def test_a_table_as_html() -> None:

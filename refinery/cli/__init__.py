@@ -58,10 +58,12 @@ app = typer.Typer(
 
 
 def command(name: str) -> Any:
-    """The command itself: the function of that name in its module."""
+    """The command itself: the function of that name in its module, or NAME_command where the plain name belongs to a
+    released function with other parameters."""
     module = import_module(f"refinery.cli.{MODULES.get(name, name)}")
     alone = typer.Typer(**SETTINGS)
-    alone.command(name, help=COMMANDS[name])(getattr(module, {"import": "import_", "eval": "evaluate"}.get(name, name)))
+    plain = {"import": "import_", "eval": "evaluate"}.get(name, name)
+    alone.command(name, help=COMMANDS[name])(vars(module).get(f"{name}_command") or vars(module)[plain])
     return typer.main.get_command(alone)
 
 

@@ -20,8 +20,8 @@ from refinery.cli.options import (
     Json,
     Overrides,
     OverridesOfAll,
+    enforce_gates,
     not_decided,
-    show_gates,
     verdict,
 )
 from refinery.cli.printing import add, console, print_json, table
@@ -38,7 +38,7 @@ from reports.formats import terminal
 from reports.formats.markdown import render
 
 
-def compare(
+def compare_command(
     what: Annotated[
         list[str],
         typer.Argument(
@@ -72,7 +72,7 @@ def compare(
     for each in found:
         terminal.draw(out, each.blocks(explained=each is found[-1]))
         out.print()
-    show_gates(judged, left_open)
+    enforce_gates(judged, left_open)
 
 
 def _markdown(found: Sequence[Compared], judged: Sequence[Judged], left_open: Sequence[NotDecided]) -> str:

@@ -4,7 +4,6 @@
 import shlex
 import textwrap
 from collections.abc import Sequence
-from dataclasses import asdict
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any
 
@@ -22,8 +21,8 @@ from refinery.cli.printing import table as columns
 from refinery.cli.progress import Display
 from refinery.diagnostics import REFINED_ONLY, TITLES, all_families, meaning, to_read
 from refinery.errors import UserError
+from refinery.pipeline import stored_spec
 from refinery.pipeline.diagnose import Diagnosis, Measured
-from refinery.pipeline.stored_spec import opened, spec_of
 from refinery.store import history as looking
 from refinery.store.store import Store
 from reports import numbers as table
@@ -59,39 +58,21 @@ def diagnose(
     work = diagnosis(spec, set_)
     if sweep:
         swept, notes = work.sweep(sweep, steps)
-        return print_json([_plain_sweep(each) for each in swept]) if json else show_sweep(swept, notes)
+        return print_json([each.plain() for each in swept]) if json else show_sweep(swept, notes)
     pairs = work.pairs(steps)
     if not (full or json):
         first = headline_pair(pairs)
         others = [pair for pair in pairs if pair != first]
         return show_headline(work.compare(*first, model, rows, max_tokens), others)
     found = [work.compare(raw, refined, model, rows, max_tokens) for raw, refined in pairs]
-    return print_json([_plain(each) for each in found]) if json else show(found)
+    return print_json([each.plain() for each in found]) if json else show(found)
 
 
 def diagnosis(path: Path, overrides: Sequence[str] = ()) -> Diagnosis:
     """What is measured is kept in the store. UserError where there is none yet."""
-    reader, spec = opened(path, overrides)
+    reader, spec = stored_spec.opened(path, overrides)
     steps = {row["name"]: row for row in looking.latest(reader, step_names(spec))}
     return Diagnosis(Store(reader.path), spec, steps)
-
-
-def _plain(found: Measured) -> dict[str, Any]:
-    measures = []
-    for row in found.rows:
-        known = meaning(row["family"], row["name"]) or (None, None)
-        detail = {key: value for key, value in row["detail"].items() if key != "by"}
-        measures.append({**row, "detail": detail, "meaning": known[0], "how_to_read": known[1]})
-    own = asdict(found)
-    del own["rows"]
-    return {**own, "measures": measures}
-
-
-def _plain_sweep(swept: Swept) -> dict[str, Any]:
-    gate = swept.gate
-    own = {"step": gate.step, "parameter": gate.param, "threshold": gate.threshold, "rows": len(gate.values)}
-    points = [{"threshold": at, "passed": passed} for at, passed in gate.sweep()]
-    return {**own, "points": points, "below": swept.below, "above": swept.above}
 
 
 def show(found: Sequence[Measured]) -> None:
@@ -230,9 +211,9 @@ def attribute(
     if prove and rehearse:
         raise UserError("--prove is about the rows that it learnt from, --rehearse about others: give one of them")
     settings = [each for each in set_ if prove and each.startswith(OF_TRAINING)]
-    loaded, progress = spec_of(spec, [each for each in set_ if each not in settings]), Display()
+    loaded, progress = stored_spec.spec_of(spec, [each for each in set_ if each not in settings]), Display()
     if settings and loaded.train:
-        spec_of(spec, set_)  # a mistake in them is told now, not after the rows have been weighed
+        stored_spec.spec_of(spec, set_)  # a mistake in them is told now, not after the rows have been weighed
     folder = out.parent if out else loaded.store_path.parent
     if prove:
         proving.check_known(loaded, method, folder, settings)

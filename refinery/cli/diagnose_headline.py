@@ -12,6 +12,7 @@ from typing import Literal
 from rich.console import Console
 from rich.text import Text
 
+from refinery import old_names
 from refinery.cli.printing import console
 from refinery.diagnostics import REFINED_ONLY, meaning
 from refinery.pipeline.diagnose import RAW, Measured
@@ -27,7 +28,7 @@ State = Literal["bad", "open", "good"]
 
 
 @dataclass(frozen=True, slots=True)
-class Look:
+class Bounds:
     """One measure, and the bounds beyond which it looks bad."""
 
     name: str
@@ -54,61 +55,61 @@ class Look:
 
 
 LOOKS = (
-    Look(
+    Bounds(
         "answer_change",
         "Refining broke right answers: add a check_answer.",
         "It broke no more right answers than it mended.",
         below=0,
     ),
-    Look("answer_refined", "Wrong answers are taught: add a check_answer.", "What is taught is right.", below=0.9),
-    Look(
+    Bounds("answer_refined", "Wrong answers are taught: add a check_answer.", "What is taught is right.", below=0.9),
+    Bounds(
         "false_accepts", "The gate lets wrong ones through: raise it.", "Few of those let through are wrong.", above=0.1
     ),
-    Look("false_rejects", "The gate refuses right ones: lower it.", "Few of those refused were right.", above=0.3),
-    Look("fell_back", "Many rows gave up and keep the raw answer.", "Few rows gave up.", above=0.3),
-    Look("numbers_kept", "Numbers were dropped or changed.", "Nearly all numbers are kept.", below=0.9),
-    Look("numbers_made_up", "Many numbers are not in the raw answer.", "Few numbers are made up.", above=0.2),
-    Look("names_made_up", "Many names are not in the raw answer.", "Few names are made up.", above=0.2),
-    Look("cosine_mean", "The meaning moved far.", "The meaning stays near.", below=0.7),
-    Look("identical", "Most answers are as they were.", "Most answers were rewritten.", above=0.5),
-    Look(
+    Bounds("false_rejects", "The gate refuses right ones: lower it.", "Few of those refused were right.", above=0.3),
+    Bounds("fell_back", "Many rows gave up and keep the raw answer.", "Few rows gave up.", above=0.3),
+    Bounds("numbers_kept", "Numbers were dropped or changed.", "Nearly all numbers are kept.", below=0.9),
+    Bounds("numbers_made_up", "Many numbers are not in the raw answer.", "Few numbers are made up.", above=0.2),
+    Bounds("names_made_up", "Many names are not in the raw answer.", "Few names are made up.", above=0.2),
+    Bounds("cosine_mean", "The meaning moved far.", "The meaning stays near.", below=0.7),
+    Bounds("identical", "Most answers are as they were.", "Most answers were rewritten.", above=0.5),
+    Bounds(
         "words_ratio",
         "Refined answers are of another size.",
         "Refined answers are of much the same size.",
         below=0.6,
         above=1.6,
     ),
-    Look(
+    Bounds(
         "openings_refined",
         "Answers begin alike: a template.",
         "Answers begin no more alike than raw ones.",
         above=0.1,
         than="openings_raw",
     ),
-    Look(
+    Bounds(
         "compression_change",
         "Answers repeat each other more.",
         "Answers repeat each other no more than before.",
         above=0,
     ),
-    Look(
+    Bounds(
         "refusals_change", "There are more apologies and refusals.", "There are no more apologies or refusals.", above=0
     ),
-    Look("courtesy_change", "More answers open with a courtesy.", "No more answers open with a courtesy.", above=0),
-    Look(
+    Bounds("courtesy_change", "More answers open with a courtesy.", "No more answers open with a courtesy.", above=0),
+    Bounds(
         "nll_change",
         "Refined answers are further from what the model would say.",
         "Refined answers are more natural to the model.",
         above=0,
     ),
-    Look(
+    Bounds(
         "own_cosine_change",
         "Refining moved away from the model's own answers.",
         "Refining moved towards the model's own answers.",
         below=0,
     ),
-    Look("human_wins", "People prefer the raw answers.", "People prefer the refined.", below=0.5),
-    Look("model_wins", "Judges prefer the raw answers.", "Judges prefer the refined.", below=0.5),
+    Bounds("human_wins", "People prefer the raw answers.", "People prefer the refined.", below=0.5),
+    Bounds("model_wins", "Judges prefer the raw answers.", "Judges prefer the refined.", below=0.5),
 )
 
 
@@ -138,7 +139,7 @@ def show_headline(found: Measured, others: Sequence[tuple[str, str]]) -> None:
     _foot(out, found, others)
 
 
-def _seen(found: Measured) -> Iterator[tuple[Look, Row, State]]:
+def _seen(found: Measured) -> Iterator[tuple[Bounds, Row, State]]:
     """The measures to show: over the refined rows alone, where some fell back; one for each gate."""
     rows = {row["name"]: row for row in found.rows}
     for look in LOOKS:
@@ -151,7 +152,7 @@ def _seen(found: Measured) -> Iterator[tuple[Look, Row, State]]:
                 yield look, row, look.state(row, rows)
 
 
-def _line(out: Console, look: Look, row: Row, state: State) -> None:
+def _line(out: Console, look: Bounds, row: Row, state: State) -> None:
     label, how = meaning(row["family"], row["name"]) or (row["name"], "")
     gate = row["name"].removesuffix(REFINED_ONLY).partition(":")[2]
     label = f"{label}: {gate}" if gate else label
@@ -178,3 +179,6 @@ def _foot(out: Console, found: Measured, others: Sequence[tuple[str, str]]) -> N
     said = "Intervals are 95%; bad is an interval wholly beyond a convention's bound."
     said += f" --full shows all measures{rest}; --json has them exactly."
     out.print(Text(said, style="dim"))
+
+
+old_names.keep(__name__)

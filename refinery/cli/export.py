@@ -7,6 +7,7 @@ from typing import Annotated
 
 import typer
 
+from refinery import old_names
 from refinery.cli.options import Overrides, SpecOrStore
 from refinery.cli.printing import step_names
 from refinery.data import export as exporting
@@ -19,7 +20,7 @@ from refinery.store import history as looking
 from refinery.store.store import Row, Store
 
 
-def export(
+def export_command(
     spec: SpecOrStore,
     step: Annotated[str, typer.Argument(help="The step whose rows are written.", show_default=False)],
     to: Annotated[Path, typer.Option("--to", help="The file to write, or for hf the folder.", show_default=False)],
@@ -113,3 +114,6 @@ def _as_written(spec: Spec, steps: dict[str, Row], row: Row) -> bool:
     return bool(
         row["op"] == step.op and row["params"] == step.params.model_dump(mode="json") and row["upstream"] == reads
     )
+
+
+old_names.keep(__name__)

@@ -52,11 +52,11 @@ def gates_after(spec: Spec, fail_if: Sequence[str], fail_unless: Sequence[str]) 
     from refinery.pipeline.gates import gate_names, gates_of, judge_run
 
     gates = gates_of(fail_if, fail_unless, gate_names(spec))
-    return lambda: show_gates(*judge_run(spec, gates))
+    return lambda: enforce_gates(*judge_run(spec, gates))
 
 
-def show_gates(judged: Sequence[Judged], left_open: Sequence[NotDecided]) -> None:
-    """Ends the command with exit code 1 where one failed."""
+def enforce_gates(judged: Sequence[Judged], left_open: Sequence[NotDecided]) -> None:
+    """Prints them, and ends the command with exit code 1 where one failed."""
     out = console()
     for each in judged:
         out.print(verdict(each), style="bold red" if each.failed else "", soft_wrap=True)

@@ -16,7 +16,7 @@ from rich.text import Text
 
 from refinery import old_names
 from refinery.cli.printing import add, table
-from refinery.pipeline.progress import Progress
+from refinery.pipeline import progress
 
 if TYPE_CHECKING:
     from refinery.spec.spec import Spec
@@ -24,7 +24,7 @@ if TYPE_CHECKING:
     from reports.data import ReportData
 
 
-class Display(Progress):
+class Display(progress.Progress):
     """On stderr. Where that is no terminal there are lines instead, or with `lines` false nothing."""
 
     def __init__(self, lines: bool = True):

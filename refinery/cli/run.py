@@ -10,7 +10,7 @@ from refinery.cli.interrupt import interruptible
 from refinery.cli.options import FailIf, FailUnless, Json, Overrides, Processes, SpecPath, gates_after
 from refinery.cli.progress import Display
 from refinery.pipeline import retry as retrying
-from refinery.pipeline.run import run as run_stages
+from refinery.pipeline.run import run as run_pipeline
 from refinery.spec.load import load_spec
 
 
@@ -35,11 +35,11 @@ def run(
     loaded = load_spec(spec, set_)
     gates = gates_after(loaded, fail_if, fail_unless)
     with interruptible(loaded, *(["--on", on] if on else [])):
-        run_stages(loaded, stage, Display(), on=on, processes=processes)
+        run_pipeline(loaded, stage, Display(), on=on, processes=processes)
     gates()
 
 
-def train(
+def train_command(
     spec: SpecPath,
     plan: Annotated[bool, typer.Option("--plan", help="Only show the trainings and what they would take.")] = False,
     set_: Overrides = [],  # noqa: B006
@@ -56,7 +56,7 @@ def train(
 
             return show_train_plan(loaded, json, memory)
     with interruptible(loaded):
-        run_stages(loaded, ["train"], Display(), processes=processes)
+        run_pipeline(loaded, ["train"], Display(), processes=processes)
 
 
 def retry(

@@ -11,6 +11,7 @@ from rich.console import Console
 from rich.table import Table
 from rich.text import Text
 
+from refinery import old_names
 from refinery.cli.interrupt import ending_with, prompt_exit
 from refinery.cli.options import Json, Overrides, OverridesOfAll, SpecOrStore, SpecPath
 from refinery.cli.printing import add, console, fields, funnel_table, number, print_json, score_words, step_names, table
@@ -27,7 +28,7 @@ from refinery.store.history import Funnel, Shown, Wanted
 from refinery.store.store import Row
 
 
-def show(
+def show_command(
     spec: SpecOrStore,
     step: Annotated[str, typer.Argument(help="A step: its rows are shown.")] = "",
     rows: Annotated[int, typer.Option("--rows", "-n", min=1, help="How many rows.")] = 3,
@@ -222,3 +223,6 @@ def _print_way(out: Console, way: list[Shown]) -> None:
 
 
 _STYLES = {"changed": "green", "created": "green", "fell_back": "yellow", "dropped": "red"}
+
+
+old_names.keep(__name__)

@@ -7,6 +7,7 @@ from typing import Annotated
 import typer
 from rich.console import Console
 
+from refinery import old_names
 from refinery.cli.options import Json, Overrides, SpecOrStore
 from refinery.cli.printing import add, console, funnel_table, moment, print_json, since, step_names, table
 from refinery.errors import UserError
@@ -20,7 +21,7 @@ COLUMNS = 4
 """Checkpoints side by side, so that a table of scores fits 80 columns."""
 
 
-def status(spec: SpecOrStore, set_: Overrides = [], json: Json = False) -> None:  # noqa: B006
+def status_command(spec: SpecOrStore, set_: Overrides = [], json: Json = False) -> None:  # noqa: B006
     store, loaded = opened(spec, set_)
     names = step_names(loaded)
     found = status_of(store, names)
@@ -108,7 +109,7 @@ def _measured(row: Row) -> tuple[str, str, str]:
     return row["benchmark"], row["metric"], row["fingerprint"]
 
 
-def runs(
+def runs_command(
     path: Annotated[Path, typer.Argument(help="A folder of runs, a spec, or a .duckdb store.")] = Path("runs"),
     set_: Overrides = [],  # noqa: B006
     json: Json = False,
@@ -135,3 +136,6 @@ def runs(
 
 def _near(path: Path) -> Path:
     return path.relative_to(Path.cwd()) if path.is_relative_to(Path.cwd()) else path
+
+
+old_names.keep(__name__)

@@ -17,7 +17,7 @@ from refinery.models.fields import Fields
 from refinery.models.http import Failure
 from refinery.models.interface import Likelihood, Prompt, Reply, Sampling, check_text, continues, texts_of
 from refinery.models.refusals import NO_ENDPOINT, VERSIONED, heard
-from refinery.models.servers import Servers
+from refinery.models.servers import ServerPool
 from refinery.models.settings import ModelSpec
 from refinery.records import Message
 
@@ -49,7 +49,7 @@ class OpenAIModel:
         self.spec, self.identity = spec, identity
         self.served = spec.model
         """The model's name at the server."""
-        self.servers = Servers(urls, self.place, spec)
+        self.servers = ServerPool(urls, self.place, spec)
         self.counts = self.servers.counts
         self.fields = Fields(self.place, spec.body)
         self._loading = threading.Lock()
@@ -87,7 +87,7 @@ class OpenAIModel:
         return await self._ask(path, body, partial(self._reply, prompt, sampling), refused)
 
     async def _ask(self, *asked: Any) -> Any:
-        """As Servers.ask."""
+        """As ServerPool.ask."""
         return await self.servers.ask(*asked)
 
     def trust(self) -> None:
@@ -213,7 +213,7 @@ class OpenAIModel:
             code = "404"
         told = heard(int(code) if code.isdigit() else 0, content)
         if 400 <= told.status < 600:
-            raise self.servers.refusal(told) from None
+            raise self.servers.error_for(told) from None
         raise Failure("bad_response", self.servers.clean(told.words)) from None
 
     def _spent(self, usage: Any) -> tuple[int, int]:

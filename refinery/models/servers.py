@@ -9,6 +9,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from typing import TypeVar
 
+from refinery import old_names
 from refinery.errors import RowError, UserError
 from refinery.models.http import Answer, Failure, Pace, Wire, wait_before
 from refinery.models.interface import Counts
@@ -34,7 +35,7 @@ OTHERWISE = "otherwise"
 
 
 @dataclass(slots=True, eq=False)
-class Server:
+class Endpoint:
     """One address, what it is doing, and when it may be asked again."""
 
     base: str
@@ -73,7 +74,7 @@ def address(base: str, path: str) -> str:
     return place.rstrip("/") + path + mark + query
 
 
-class Servers:
+class ServerPool:
     """All servers of one model. `ask` raises RowError for a request that failed for good and UserError where all would.
 
     At most `concurrency` requests are on the wire at each server, fewer while its pace says so; one that waits to be
@@ -86,7 +87,7 @@ class Servers:
         self.move(urls)
         self._wire: Wire | None = None
         self._loop: asyncio.AbstractEventLoop | None = None
-        self._waiting: deque[asyncio.Future[Server]] = deque()
+        self._waiting: deque[asyncio.Future[Endpoint]] = deque()
         self._answered = self._failed = 0
         self._answered_at = -math.inf
         self.trusted = False
@@ -119,7 +120,7 @@ class Servers:
                 server.reached()
                 if answer.status != 200:
                     refusal = heard(answer.status, answer.content, answer.retry_after)
-                    error = self.refusal(refusal, server.base)
+                    error = self.error_for(refusal, server.base)
                     if isinstance(error, Failure) and error.reason == "bad_request" and body() == sent:
                         refused(refusal.about)
                     raise error if body() == sent else Failure(OTHERWISE, error.args[-1])
@@ -159,7 +160,7 @@ class Servers:
 
     def move(self, urls: Sequence[str]) -> None:
         """Ask at these addresses from now on."""
-        self.servers = [Server(url.rstrip("/"), Pace(self.settings.concurrency)) for url in urls]
+        self.servers = [Endpoint(url.rstrip("/"), Pace(self.settings.concurrency)) for url in urls]
 
     def halt(self, error: UserError) -> None:
         """Send nothing more: requests on the wire are awaited, all others raise `error`."""
@@ -181,7 +182,7 @@ class Servers:
         """A server's words as one short line, without the key that it may repeat."""
         return " ".join((text.replace(self.key, "***") if self.key else text).split())[:300]
 
-    def refusal(self, refusal: Refusal, address: str = "") -> Exception:
+    def error_for(self, refusal: Refusal, address: str = "") -> Exception:
         """What to raise for it."""
         return meaning(
             refusal,
@@ -195,11 +196,11 @@ class Servers:
 
     # ---- slots
 
-    def _free(self, avoid: Server | None = None) -> Server | None:
+    def _free(self, avoid: Endpoint | None = None) -> Endpoint | None:
         """Take a slot at the least loaded server. None where there is no slot, or others wait for one."""
         return None if self._waiting else self._take(avoid)
 
-    def _take(self, avoid: Server | None = None) -> Server | None:
+    def _take(self, avoid: Endpoint | None = None) -> Endpoint | None:
         best, least = None, 2.0
         now = time.perf_counter()
         for server in self.servers:
@@ -215,9 +216,9 @@ class Servers:
             self.counts.in_flight += 1
         return best
 
-    async def _slot(self, first: bool) -> Server:
+    async def _slot(self, first: bool) -> Endpoint:
         assert self._loop
-        future: asyncio.Future[Server] = self._loop.create_future()
+        future: asyncio.Future[Endpoint] = self._loop.create_future()
         (self._waiting.appendleft if first else self._waiting.append)(future)
         self._wake()
         try:
@@ -250,7 +251,7 @@ class Servers:
         self._timer = None
         self._wake()
 
-    def _leave(self, server: Server, failure: Failure | None = None) -> None:
+    def _leave(self, server: Endpoint, failure: Failure | None = None) -> None:
         server.in_flight -= 1
         self.counts.in_flight -= 1
         if failure is None:
@@ -270,7 +271,7 @@ class Servers:
         self._answered += 1
         self._answered_at = time.perf_counter()
 
-    def _uses_up(self, server: Server, failure: Failure) -> bool:
+    def _uses_up(self, server: Endpoint, failure: Failure) -> bool:
         """Whether this failure counts against `retries`. Once a server has answered, being unreachable or rate-limited
         does not, until `patience` runs out."""
         now = time.perf_counter()
@@ -353,3 +354,6 @@ class Servers:
             raise
         except ValueError as error:
             raise UserError(f"{self.place}: base_url {error}") from None
+
+
+old_names.keep(__name__)

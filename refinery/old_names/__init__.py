@@ -70,6 +70,14 @@ class Command(ModuleType):
         return _member(self.__name__)(*args, **options)
 
 
+class Alike(type):
+    """For an adapter that subclasses today's class: what today's code makes still passes `isinstance` with it."""
+
+    def __instancecheck__(cls, instance: object) -> bool:
+        is_adapter = cls.__module__.startswith(__name__)
+        return isinstance(instance, cls.__bases__[0]) if is_adapter else super().__instancecheck__(instance)
+
+
 def keep(name: str) -> None:
     """Give a module the `__getattr__` of its old names. Type checkers do not see it, so they still find typos."""
     module = sys.modules[name]

@@ -1,27 +1,32 @@
 """Old signatures of commands and of the stages of a run."""
 
 from collections.abc import Callable, Sequence
-from contextlib import suppress
+from contextlib import ExitStack, suppress
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
+from typing import Self
 
 import typer
+from rich.console import Console
 
 from refinery.cli import plan
-from refinery.cli.export import export
+from refinery.cli.export import export_command
 from refinery.cli.options import gates_after
 from refinery.cli.progress import Display
 from refinery.cli.run import run as run_command
-from refinery.cli.show import preview
+from refinery.cli.show import preview, show_command
+from refinery.cli.status import runs_command, status_command
 from refinery.errors import UserError
-from refinery.pipeline import run as stages
+from refinery.pipeline import rewriters
+from refinery.pipeline import run as pipeline
 from refinery.pipeline.context import RunContext
 from refinery.pipeline.progress import Progress
 from refinery.pipeline.retry import retry
 from refinery.plan.preview import Choice
 from refinery.spec.load import load_spec
 from refinery.spec.spec import Spec
+from refinery.store import history
 from refinery.store.runs import OVERRIDE
 from refinery.store.store import Store
 
@@ -37,10 +42,38 @@ def run(
 
 
 def _stage(name: str, spec: Spec, store: Store, run_id: str, progress: Progress) -> list[str]:
-    return stages.STAGES[name](spec, RunContext(store, run_id, progress))
+    return pipeline.STAGES[name](spec, RunContext(store, run_id, progress, processes=1))
 
 
-refine, evaluate, report = (partial(_stage, name) for name in ("refine", "evaluate", "report"))
+refine, train, evaluate, report = (partial(_stage, name) for name in ("refine", "train", "evaluate", "report"))
+
+
+def run_stages(spec: Spec, spec_path: Path, stages: Sequence[str], overrides: Sequence[str] = ()) -> None:
+    if stages:  # none means all today
+        named = spec.model_copy()
+        named._file, named._overrides = spec_path, tuple(overrides)
+        pipeline.run(named, stages, Display(), processes=1)
+
+
+class StageProgress(Display):
+    """One stage's progress, as a context manager."""
+
+    def __init__(self, console: Console, stage: str, *, lines: bool = True):
+        super().__init__()
+        self.console, self.stage, self.lines = console, stage, lines and not console.is_terminal
+        self.say = partial(console.print, highlight=False, markup=False, soft_wrap=True)
+        self._entered = ExitStack()
+
+    def __enter__(self) -> Self:
+        self._entered.enter_context(self.during(self.stage))
+        return self
+
+    def __exit__(self, *error: object) -> None:
+        self._entered.close()
+
+
+def train_rewriters(spec: Spec, store: Store, run_id: str, progress: Progress) -> None:
+    rewriters.train_rewriters(spec, RunContext(store, run_id, progress, processes=1))
 
 
 def data_lines(spec: Spec, store: Store) -> list[str]:
@@ -49,7 +82,7 @@ def data_lines(spec: Spec, store: Store) -> list[str]:
     for point in spec.points:
         with suppress(UserError):  # a point that failed has no line
             context.steps(point.spec)
-    stages.data_lines(spec, context)
+    pipeline.data_lines(spec, context)
     return lines
 
 
@@ -127,5 +160,33 @@ class Wanted:
 
 
 def export_step(place: tuple[Path, Sequence[str]], step: str, to: Path, wanted: Wanted) -> None:
-    write = partial(export, place[0], step, to, wanted.format, wanted.split, set_=[*place[1]])
+    write = partial(export_command, place[0], step, to, wanted.format, wanted.split, set_=[*place[1]])
     write(license_=wanted.license, push=wanted.push, public=wanted.public)
+
+
+def export(
+    spec: Path,
+    step: str,
+    to: Path,
+    format_: str = "",
+    split: str = "",
+    license_: str = "",
+    push: str = "",
+    public: bool = False,
+    set_: Sequence[str] = (),
+) -> None:
+    export_step((spec, set_), step, to, Wanted(format_, split, license_, push, public))
+
+
+def show(
+    place: tuple[Path, Sequence[str]], step: str, row: str, wanted: history.Wanted, limit: int, as_json: bool
+) -> None:
+    show_command(place[0], step, limit, wanted.action, wanted.reason, False, wanted.search, row, [*place[1]], as_json)
+
+
+def status(path: Path, as_json: bool, overrides: Sequence[str] = ()) -> None:
+    status_command(path, [*overrides], as_json)
+
+
+def runs(path: Path, as_json: bool, overrides: Sequence[str] = ()) -> None:
+    runs_command(path, [*overrides], as_json)

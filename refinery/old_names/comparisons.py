@@ -10,11 +10,12 @@ from rich.console import Console
 
 from evals.compare import pairs
 from evals.compare.gates import Gate
-from refinery.cli.compare import import_
+from refinery.cli.compare import _plain, import_
 from refinery.cli.options import not_decided, verdict
-from refinery.pipeline.compare import Asked
+from refinery.cli.printing import console, print_json
+from refinery.pipeline.compare import Asked, compared
 from refinery.pipeline.comparison_table import Compared
-from refinery.pipeline.gates import judge_run
+from refinery.pipeline.gates import Judged, NotDecided, judge, judge_run
 from refinery.spec.spec import Spec
 from refinery.store.store import Row
 from reports.formats import terminal
@@ -28,9 +29,27 @@ def imported(wanted: Asked) -> set[str]:
     return set(wanted.imported)
 
 
+def compare(wanted: Asked, accept: Sequence[str], gates: Sequence[Gate], as_json: bool) -> bool:
+    """True where no gate fails."""
+    found = compared(wanted, accept)
+    judged, left_open = judge(gates, found, wanted.imported)
+    if as_json:
+        print_json({"comparisons": [_plain(each) for each in found], "gates": judged, "gates_not_decided": left_open})
+    else:
+        for each in found:
+            show(console(), each, explained=each is found[-1])
+        show_gates(console(), judged, left_open)
+    return not any(each.failed for each in judged)
+
+
+def show_gates(out: Console, judged: Sequence[Judged], left_open: Sequence[NotDecided]) -> None:
+    for line in [*map(verdict, judged), *map(not_decided, left_open)]:
+        out.print(line, soft_wrap=True)
+
+
 def gate_run(spec: Spec, gates: Sequence[Gate], out: Console) -> bool:
     judged, left_open = judge_run(spec, gates)
-    out.print(*map(verdict, judged), *map(not_decided, left_open), sep="\n", soft_wrap=True)
+    show_gates(out, judged, left_open)
     return not any(each.failed for each in judged)
 
 

@@ -3,16 +3,20 @@
 import base64
 import hashlib
 from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
 from html import escape as _escape
 from typing import NamedTuple
 
 from evals.compare.items import Panel
 from evals.compare.results import Comparison, Effect
+from refinery.cli.diagnose_headline import Bounds
 from refinery.store.store import Row, Store
 from reports import numbers
-from reports.blocks import Explorer, Table, Text, clean
+from reports.blocks import Block, Explorer, Table, Text, clean
 from reports.data import ItemShown
+from reports.formats import html
 from reports.formats.html import POLICY, _macros, script
+from reports.gather import models
 from reports.gather.items import forgotten
 
 
@@ -55,3 +59,31 @@ class Mean(NamedTuple):
     value: float
     low: float
     high: float
+
+
+def metrics(store: Store, checkpoint: str) -> dict[str, dict[int, float]]:
+    return models.metrics(store, [checkpoint])[checkpoint]
+
+
+class Page(html.Page):
+    def contents(self) -> str:
+        links = "".join(f'<li><a href="#{anchor}">{escape(text)}</a></li>' for anchor, text in self.chapters)
+        return f'<nav aria-label="Contents"><ol>{links}</ol></nav>'
+
+    def block(self, one: Block) -> str:
+        return str(_macros().block(one, self))
+
+
+@dataclass(frozen=True)
+class Look:
+    """Bounds, with the family of their measure."""
+
+    family: str
+    name: str
+    bad: str
+    good: str
+    below: float | None = None
+    above: float | None = None
+    than: str = ""
+
+    state = Bounds.state

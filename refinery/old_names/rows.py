@@ -3,21 +3,27 @@
 import asyncio
 import re
 from collections.abc import Callable, Iterator, Mapping, Sequence
+from concurrent.futures import Future
 from functools import partial
 from pathlib import Path
+from threading import Event
 from typing import TYPE_CHECKING, Any
 
 import numpy as np
 
+from refinery.checks import formats
 from refinery.checks.words import repeated
 from refinery.data import Raw, json_rows, tables
 from refinery.data.columns import ANSWERS, CHAT_COLUMNS, PROMPTS, shape
 from refinery.data.content import look, readable
-from refinery.data.sources import read_source
+from refinery.data.sources import Reading, read_source
+from refinery.graph import load_sources
 from refinery.models.replies import without_thinking
+from refinery.old_names import Alike
 from refinery.ops import _judges
 from refinery.records import Example, Outcome
 from refinery.spec.spec import Spec
+from refinery.store import database, migrations
 from refinery.store.database import quoted
 from refinery.store.migrations import MIGRATIONS
 
@@ -108,3 +114,23 @@ initial, readings, preferences, embeddings, cells, names, passed = (partial(_mig
 
 async def judge_all(judges: Any, example: Example, candidate: str, rule: Any, ctx: Any) -> _judges.Verdict:
     return await _judges.judge_all(judges, example, candidate, ctx, rule)
+
+
+def pending(connection: Any) -> list[Callable[[Any], None]]:
+    return [partial(_migrate, name) for name in migrations.pending(connection)]
+
+
+def check_schema(schema: dict[str, Any]) -> dict[str, Any]:
+    return formats.check_schema(schema)
+
+
+class Database(database.Database, metaclass=Alike):
+    def __init__(self, path: Path | str, *, read_only: bool = False, engine: Any = None):
+        """An `engine` only says that this is a short look into another's store."""
+        super().__init__(path, read_only=read_only, glances=engine is not None)
+
+
+class Arrival(load_sources.Arrival, metaclass=Alike):
+    def __init__(self, reading: Reading, written: Future[None], begin: Event):
+        super().__init__(reading, begin)
+        self.written = written

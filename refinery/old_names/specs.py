@@ -1,20 +1,34 @@
 """Old signatures for checking and comparing specs."""
 
-from collections.abc import Mapping, Sequence
+import asyncio
+import copy
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from pathlib import Path
+from typing import Any
 
+import yaml
 from pydantic import BaseModel
 from pydantic.fields import FieldInfo
 
+from refinery.cli import eval as evaluating
+from refinery.graph.steps import Step
+from refinery.old_names import Alike
 from refinery.ops.select import Params
-from refinery.params import marked
+from refinery.params import OpParams, marked
+from refinery.plan import changes as changed
+from refinery.plan import doctor_models, dry_run
 from refinery.plan.changes import Change, rows_of
-from refinery.plan.longest_prompts import Longest, probe
+from refinery.plan.longest_prompts import Longest, Probed, probe
 from refinery.records import differences
+from refinery.spec import check_rows
+from refinery.spec.draft import Draft
+from refinery.spec.load import _remove
+from refinery.spec.problems import Place as PlaceInLines
 from refinery.spec.schema import yaml_words
 from refinery.spec.spec import Spec
-from refinery.spec.words import SHOWN
-from refinery.spec.yaml import Document, Unreadable, _overridden
+from refinery.spec.words import SHOWN, hint
+from refinery.spec.yaml import Document, KeyPath, Unreadable, _overridden
+from refinery.store.store import Row, Store
 
 
 def changes(old: Spec, new: Spec) -> list[Change]:
@@ -69,3 +83,67 @@ def notes(params: Params) -> list[str]:
     if params.by in ("likelihood", "judge"):
         return [f"by: {params.by} asks once for each candidate; the plan counts one candidate a row"]
     return []
+
+
+def difference(
+    old: Spec,
+    new: Spec,
+    old_prints: Mapping[str, str],
+    new_sources: Mapping[str, str],
+    stored: Mapping[str, Row] | None = None,
+) -> changed.Difference:
+    rows = rows_of(old, {name: old_prints.get(name, "") for name in old.all_sources}) | dict(stored or {})
+    before = {name: {**rows[name], "fingerprint": fingerprint} for name, fingerprint in old_prints.items()}
+    return changed.difference(old, new, before, new_sources)
+
+
+def why_source(name: str, spec: Spec, store: Store) -> list[str]:
+    return changed.why_source(spec, name, store.last_step(name))
+
+
+def why_step(step: Step, store: Store, running: Sequence[str]) -> list[str]:
+    return changed.why_step(step, store.step(step.fingerprint), store.last_step(step.name), store, running)
+
+
+class DryRun(dry_run.DryRun):
+    def run(self, step: Step) -> dry_run.Guess:  # type: ignore[override]
+        return asyncio.run(super().run(step))
+
+
+def model_findings(spec: Spec, path: Path, prompts: Mapping[str, Longest]) -> Iterator[doctor_models.Finding]:
+    return doctor_models.model_findings(spec, path, Probed(longest=dict(prompts)))
+
+
+class Place(PlaceInLines, metaclass=Alike):
+    def __new__(cls, file: str, line: int, column: int, text: str) -> Any:
+        """One of today's, so that it equals those that a spec's problems have."""
+        return PlaceInLines(file, line, column, [""] * (line - 1) + [text])
+
+
+def unknown(what: str, name: str, known: Iterable[str]) -> str:
+    return f'there is no {what} "{name}"{hint(name, known)}'
+
+
+def check_template(draft: Draft, path: KeyPath, template: str, known: Iterable[str] | None) -> None:
+    check_rows.check_template(draft, path, template, known)
+
+
+def validated_params(
+    draft: Draft, model: type[BaseModel], values: dict[str, Any], path: KeyPath, places: Mapping[str, KeyPath]
+) -> BaseModel:
+    def place(inner: KeyPath) -> KeyPath:
+        return (*places.get(str(inner[0]) if inner else "", path), *inner)
+
+    return draft.validated(model, copy.deepcopy(values), place, _remove) or OpParams()
+
+
+def checked(spec: Mapping[str, Any], to: Path, overrides: Sequence[str]) -> Spec:
+    return evaluating.spec_of(evaluating._yaml(spec), to, overrides)
+
+
+def overridden(spec: Mapping[str, Any], overrides: Sequence[str]) -> dict[str, Any]:
+    return yaml.safe_load(evaluating.overridden(evaluating._yaml(spec), overrides))
+
+
+def write(spec: Mapping[str, Any], path: Path, force: bool) -> None:
+    evaluating.write(evaluating._yaml(spec), path, force)

@@ -1,8 +1,9 @@
 """Old signatures for models in training."""
 
 import copy
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import AbstractContextManager, contextmanager
+from pathlib import Path
 from typing import Any
 
 import torch
@@ -10,13 +11,16 @@ from torch import Tensor
 
 from refinery.errors import UserError
 from refinery.models.loading import with_adapter
+from refinery.models.local import packing
 from refinery.models.local.head import Head
 from trainers import processes
 from trainers.data import Chat, Ending
-from trainers.job import Run
+from trainers.distill import teacher_check
+from trainers.job import Run, TrainJob
 from trainers.losses.chunked import by_chunks
 from trainers.losses.targets import token_kl
 from trainers.teachers import Teacher
+from trainers.watch import trackers
 from trainers.watch.base_model import original
 
 
@@ -29,6 +33,8 @@ class Before:
 
     def of(self, model: Any) -> AbstractContextManager[Any]:
         return self._teacher.active(model)
+
+    active = of  # as a Probe asks for it
 
 
 def forward_kl(hidden: Tensor, head: Head, before: Tensor, head_before: Head) -> Tensor:
@@ -75,3 +81,25 @@ def forget_columns(cache: Any, spare: int) -> None:
     """The first columns of every layer's keys and values, which are padding in all rows."""
     for layer in cache.layers:
         layer.keys, layer.values = layer.keys[..., spare:, :], layer.values[..., spare:, :]
+
+
+def applies(job: TrainJob) -> bool:
+    return teacher_check.applies(job.method, job.params)
+
+
+def lay(
+    prompts: Sequence[packing.Tokens],
+    continuations: Sequence[packing.Tokens],
+    skips: Sequence[int],
+    together: bool,
+    hidden: int,
+) -> packing.Layout:
+    return packing.lay(prompts, continuations, skips, hidden if together else 0)
+
+
+def tracking(job: TrainJob, folder: Path) -> dict[str, Any]:
+    return trackers.tracking(job.params.report_to, f"{job.name}-seed{job.seed}-{folder.name[:8]}")
+
+
+def tracked(job: TrainJob, folder: Path) -> AbstractContextManager[None]:
+    return trackers.tracked(job.params.report_to, folder)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import asdict, dataclass
 from functools import cached_property
 from typing import TYPE_CHECKING, Any
 
@@ -48,6 +48,19 @@ class Measured:
     rows: list[Row]
     """Of the table `diagnostics`."""
     notes: list[str]
+
+    def plain(self) -> dict[str, Any]:
+        """For JSON, each measure with its meaning."""
+        from refinery.diagnostics import meaning
+
+        measures = []
+        for row in self.rows:
+            known = meaning(row["family"], row["name"]) or (None, None)
+            detail = {key: value for key, value in row["detail"].items() if key != "by"}
+            measures.append({**row, "detail": detail, "meaning": known[0], "how_to_read": known[1]})
+        own = asdict(self)
+        del own["rows"]
+        return {**own, "measures": measures}
 
 
 @dataclass

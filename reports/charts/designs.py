@@ -4,7 +4,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 
-from reports.blocks import Chart
+from reports.blocks import Drawing
 from reports.charts.marks import color, dash, legend, marker, shown, tiled
 from reports.charts.models import Span, marks
 from reports.charts.svg import INK, NARROW, PAPER, QUIET, SHADE, chart
@@ -33,7 +33,7 @@ def curves(
     axis: str,
     ticks: Sequence[tuple[float, str]] = (),
     log: bool = False,
-) -> Chart | None:
+) -> Drawing | None:
     """Up to three panels beside each other (on a phone all under each other), percent over a setting. `ticks` name
     places on an axis of words; without them it is one of numbers."""
     letters = sum(len(word) for _, word in ticks)
@@ -82,7 +82,7 @@ def _ticks(axes: Any, ticks: Sequence[tuple[float, str]], slanted: bool) -> None
 
 def matrix(
     rows: Sequence[str], columns: Sequence[str], cells: Sequence[Sequence[tuple[float, str] | None]]
-) -> Chart | None:
+) -> Drawing | None:
     """A shaded cell with its text for each row and column: (share from 0 to 1, text), or None where unknown."""
 
     def draw(figure: Any, width: int) -> None:
@@ -117,7 +117,7 @@ class Cloud:
     """Intercept and slope of the fitted line."""
 
 
-def scatter(clouds: Sequence[Cloud], series: Mapping[str, int], axis: str) -> Chart | None:
+def scatter(clouds: Sequence[Cloud], series: Mapping[str, int], axis: str) -> Drawing | None:
     """Small multiples: a run each, by a measure (horizontal) and what it forgot (vertical)."""
 
     def draw(figure: Any, width: int) -> None:

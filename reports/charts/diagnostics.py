@@ -12,7 +12,7 @@ from typing import Any
 from refinery.diagnostics import REFINED_ONLY, meaning
 from refinery.diagnostics._gates import Gate
 from reports import numbers
-from reports.blocks import Cells, Chart, Column, Figure, Table
+from reports.blocks import Cells, Column, Drawing, Figure, Table
 from reports.charts.marks import shown
 from reports.charts.svg import INK, KIND_COLOR, NARROW, PAPER, QUIET, SHADE, chart
 
@@ -83,18 +83,6 @@ def _histogram(
     first = max(0, next((i for i, at in enumerate(zip(*counts, strict=True)) if any(at)), 0) - 1)
     edges, (*raw, refined) = edges[first:], [side[first:] for side in counts]
 
-    def draw(figure: Any, width: int) -> None:
-        axes = figure.subplots()
-        axes.stairs(refined, edges, fill=True, color=REFINED, alpha=0.45, linewidth=0)
-        axes.stairs(refined, edges, color=REFINED, linewidth=1.4)
-        for each in raw:
-            axes.stairs(each, edges, color=INK, linewidth=1.6, linestyle="--")
-            _legend(figure, histogram=True)
-        axes.set_xlabel(axis)
-        axes.set_ylabel("rows")
-        axes.set_xlim(edges[0], edges[-1])
-        axes.grid(axis="y")
-
     bins: list[Cells] = [
         {
             f"{what} from": numbers.edge(low),
@@ -104,7 +92,30 @@ def _histogram(
         for low, high, *at in zip(edges, edges[1:], *raw, refined, strict=False)
         if any(at)
     ]
-    return Figure(title, words, chart(draw, (280, 270)), Table.of(bins, words=["to"]), words + more)
+    drawn = stairs(raw[0] if raw else None, refined, edges, axis)
+    return Figure(title, words, drawn, Table.of(bins, words=["to"]), words + more)
+
+
+def stairs(
+    raw: Sequence[int] | None, refined: Sequence[int] | None, edges: Sequence[float], axis: str
+) -> Drawing | None:
+    """Counts over shared bins; either side may be missing."""
+
+    def draw(figure: Any, width: int) -> None:
+        axes = figure.subplots()
+        if refined is not None:
+            axes.stairs(refined, edges, fill=True, color=REFINED, alpha=0.45, linewidth=0)
+            axes.stairs(refined, edges, color=REFINED, linewidth=1.4)
+        if raw is not None:
+            axes.stairs(raw, edges, color=INK, linewidth=1.6, linestyle="--")
+        if raw is not None and refined is not None:
+            _legend(figure, histogram=True)
+        axes.set_xlabel(axis)
+        axes.set_ylabel("rows")
+        axes.set_xlim(edges[0], edges[-1])
+        axes.grid(axis="y")
+
+    return chart(draw, (280, 270))
 
 
 # ---- dots
@@ -130,7 +141,7 @@ class Line:
     refined: Dot | None = None
 
 
-def dots(lines: Sequence[Line], axis: str, reference: float | None = None) -> Chart | None:
+def dots(lines: Sequence[Line], axis: str, reference: float | None = None) -> Drawing | None:
     """A row each, raw as an open diamond and refined as a filled circle, with intervals, joined where both are known;
     a dashed line stands at `reference` (what chance or no change would give)."""
 
@@ -266,6 +277,15 @@ def _map(rows: Rows, whose: str) -> Iterator[Figure]:
         "moved the whole set; lines join the two answers to one question."
     )
 
+    columns = [Column("Pair"), *(Column(t, "right") for t in ("Raw, first", "second", "Refined, first", "second"))]
+    body = [[str(i), *map(numbers.decimal, place)] for i, place in enumerate(places[:10], 1)]
+    note = f"The first 10 of {len(places)} pairs; the store has all." if len(places) > 10 else ""
+    yield Figure(title, words, plane(places), Table(columns, body, note=note), words)
+
+
+def plane(places: Sequence[Sequence[float]]) -> Drawing | None:
+    """Pairs, each [raw x, raw y, refined x, refined y], joined by thin lines."""
+
     def draw(figure: Any, width: int) -> None:
         from matplotlib.collections import LineCollection
 
@@ -281,10 +301,24 @@ def _map(rows: Rows, whose: str) -> Iterator[Figure]:
         axes.margins(0.06)
         _legend(figure)
 
-    columns = [Column("Pair"), *(Column(t, "right") for t in ("Raw, first", "second", "Refined, first", "second"))]
-    body = [[str(i), *map(numbers.decimal, place)] for i, place in enumerate(places[:10], 1)]
-    note = f"The first 10 of {len(places)} pairs; the store has all." if len(places) > 10 else ""
-    yield Figure(title, words, chart(draw, (470, 360)), Table(columns, body, note=note), words)
+    return chart(draw, (470, 360))
+
+
+def passing(curve: Sequence[tuple[float, float]], at: tuple[float, float], axis: str) -> Drawing | None:
+    """Percent of rows that pass against the threshold; the point `at` is marked."""
+
+    def draw(figure: Any, width: int) -> None:
+        axes = figure.subplots()
+        axes.plot([x for x, _ in curve], [y for _, y in curve], color=REFINED, linewidth=1.9)
+        axes.axvline(at[0], color=INK, linewidth=1.4, linestyle="--")
+        axes.plot(*at, marker="o", markersize=8, color=REFINED, markeredgecolor=PAPER)
+        axes.annotate(f"{at[0]:g}: {at[1]:.0f}%", at, (8, 6), textcoords="offset points", fontsize=11.5)
+        axes.set_ylim(0, 104)
+        axes.set_xlabel(axis)
+        axes.set_ylabel("rows that pass, %")
+        axes.grid(axis="y")
+
+    return chart(draw, (280, 270))
 
 
 def sweep(gate: Gate) -> Figure:
@@ -293,20 +327,11 @@ def sweep(gate: Gate) -> Figure:
     kept = gate.passed(gate.threshold)
     words = f"{numbers.part(kept, total)} of {numbers.count(total)} rows pass at {gate.threshold:g}."
 
-    def draw(figure: Any, width: int) -> None:
-        axes, at = figure.subplots(), (gate.threshold, 100 * kept / total)
-        axes.plot([x for x, _ in points], [100 * passed / total for _, passed in points], color=REFINED, linewidth=1.9)
-        axes.axvline(gate.threshold, color=INK, linewidth=1.4, linestyle="--")
-        axes.plot(*at, marker="o", markersize=8, color=REFINED, markeredgecolor=PAPER)
-        axes.annotate(f"{at[0]:g}: {at[1]:.0f}%", at, (8, 6), textcoords="offset points", fontsize=11.5)
-        axes.set_ylim(0, 104)
-        axes.set_xlabel(gate.param)
-        axes.set_ylabel("rows that pass, %")
-        axes.grid(axis="y")
-
+    curve = [(at, 100 * passed / max(total, 1)) for at, passed in points]
+    drawn = passing(curve, (gate.threshold, 100 * kept / max(total, 1)), gate.param)
     told = [(at, n) for i, (at, n) in enumerate(points) if i % 4 == 0 or at == gate.threshold]
     data = Table.of([{"Threshold": numbers.edge(at), "Rows that pass": numbers.part(n, total)} for at, n in told])
-    return Figure(f"Rows that pass {gate.step} as {gate.param} moves", words, chart(draw, (280, 270)), data, words)
+    return Figure(f"Rows that pass {gate.step} as {gate.param} moves", words, drawn, data, words)
 
 
 # ---- parts

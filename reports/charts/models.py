@@ -1,6 +1,6 @@
 """The charts about models: what was gained and lost, how training went, how a grid came out.
 
-Each function takes numbers that are ready to be drawn (points are percentage points) and gives a `Chart`, or None
+Each function takes numbers that are ready to be drawn (points are percentage points) and gives a `Drawing`, or None
 where matplotlib is not installed. `series` numbers a method alike in every chart: it stands for a colour, a marker and
 a dash, so that no method is told apart by colour alone.
 """
@@ -11,7 +11,7 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from reports import numbers
-from reports.blocks import Chart
+from reports.blocks import Drawing
 from reports.charts.marks import color, crowded, dash, legend, logarithmic, marker, place_labels, shown, signed, tiled
 from reports.charts.svg import INK, NARROW, PAPER, QUIET, SERIES, SHADE, chart
 
@@ -29,10 +29,10 @@ class Span:
         return not math.isnan(self.value)
 
     @property
-    def arms(self) -> list[float]:
-        """Distances to the ends; 0 where an end is not drawn."""
+    def arms(self) -> list[list[float]]:
+        """Distances to the ends, as matplotlib's error bars want them; 0 where an end is not drawn."""
         distances = (self.value - self.low, self.high - self.value)
-        return [max(0.0, distance) if math.isfinite(distance) else 0.0 for distance in distances]
+        return [[max(0.0, distance) if math.isfinite(distance) else 0.0] for distance in distances]
 
 
 def span(estimate: numbers.Interval | None) -> Span:
@@ -54,7 +54,7 @@ class Point:
     seeds: Sequence[tuple[float, float]] = ()
 
 
-def tradeoff(points: Sequence[Point], margin: float) -> Chart | None:
+def tradeoff(points: Sequence[Point], margin: float) -> Drawing | None:
     """Domain gain against general change. The base stands at the origin; left of -margin is shaded."""
 
     def draw(figure: Any, width: int) -> None:
@@ -87,7 +87,7 @@ def tradeoff(points: Sequence[Point], margin: float) -> Chart | None:
 def marks(axes: Any, x: Sequence[Span], y: Sequence[Span], series: int, size: float) -> None:
     """Points of one series with their intervals, as one artist: many single ones take seconds."""
     style = {"color": color(series), "marker": marker(series), "markersize": size, "elinewidth": 1.5}
-    arms = [list(zip(*(span.arms for span in spans), strict=True)) for spans in (y, x)]
+    arms = [[[span.arms[end][0] for span in spans] for end in (0, 1)] for spans in (y, x)]
     places = ([span.value for span in spans] for spans in (x, y))
     axes.errorbar(*places, *arms, markeredgecolor=PAPER, markeredgewidth=0.7, linestyle="none", **style)
 
@@ -101,7 +101,7 @@ class Dots:
     group: str = ""
 
 
-def dots(rows: Sequence[Dots], series: Mapping[str, int], margin: float) -> Chart | None:
+def dots(rows: Sequence[Dots], series: Mapping[str, int], margin: float) -> Drawing | None:
     """Change against the base per benchmark, one dot a method, with intervals; the margin band is shaded."""
     height = 15 * len(series) + (34 if crowded(series) else 16)
     groups = 18 * len({row.group for row in rows})
@@ -176,7 +176,7 @@ class Panel:
     """Its values are between 0 and 1, and the axis shows all of that."""
 
 
-def curves(panels: Sequence[Panel], series: Mapping[str, int]) -> Chart | None:
+def curves(panels: Sequence[Panel], series: Mapping[str, int]) -> Drawing | None:
     """Small multiples over training steps, one panel a metric."""
 
     def draw(figure: Any, width: int) -> None:
@@ -210,7 +210,7 @@ class Trial:
     chosen: bool
 
 
-def grid_points(trials: Sequence[Trial], series: Mapping[str, int], labels: tuple[str, str]) -> Chart | None:
+def grid_points(trials: Sequence[Trial], series: Mapping[str, int], labels: tuple[str, str]) -> Drawing | None:
     """A tuning grid: each method's points joined in the order of the grid, the chosen ones ringed."""
 
     def draw(figure: Any, width: int) -> None:

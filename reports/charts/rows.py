@@ -4,7 +4,7 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from typing import Any
 
-from reports.blocks import Chart
+from reports.blocks import Drawing
 from reports.charts.marks import shown
 from reports.charts.svg import INK, KIND_COLOR, KIND_HATCH, KINDS, NARROW, PAPER, QUIET, chart
 
@@ -19,7 +19,7 @@ class Bar:
     parts: Sequence[tuple[str, str, int]]
 
 
-def funnel(bars: Sequence[Bar]) -> Chart | None:
+def funnel(bars: Sequence[Bar]) -> Drawing | None:
     """A stacked bar for each step, by action and, within it, by reason."""
     used = [kind for kind in KINDS if any(part[0] == kind for bar in bars for part in bar.parts)]
 
@@ -57,7 +57,7 @@ def _write(axes: Any, x: float, y: float, kind: str, reason: str, n: int, pixels
             return
 
 
-def cosines(counts: Sequence[int], edges: Sequence[float], threshold: float) -> Chart | None:
+def cosines(counts: Sequence[int], edges: Sequence[float], threshold: float) -> Drawing | None:
     """Histogram of each row's best cosine, with the gate as a line: rows below it fell back and are hatched."""
 
     def draw(figure: Any, width: int) -> None:

@@ -13,7 +13,7 @@ from collections.abc import Callable
 from typing import Any
 from xml.etree import ElementTree
 
-from reports.blocks import Chart
+from reports.blocks import Drawing
 
 INK, QUIET, RULE, PAPER, SHADE = "#010101", "#010102", "#010103", "#010104", "#010105"
 """Text; secondary text and axes; grid lines; the page behind; a region that means something."""
@@ -80,7 +80,7 @@ def available() -> bool:
     return importlib.util.find_spec("matplotlib") is not None
 
 
-def chart(draw: Callable[[Any, int], None], heights: tuple[int, int]) -> Chart | None:
+def chart(draw: Callable[[Any, int], None], heights: tuple[int, int]) -> Drawing | None:
     """`draw(figure, width)` draws on an empty figure, at both widths; `heights` are theirs, in pixels. None without
     matplotlib."""
 

@@ -82,7 +82,7 @@ class Page:
     """One document: it gives each heading and figure an id of its own."""
 
     def __init__(self) -> None:
-        self.contents: list[tuple[str, str]] = []
+        self.chapters: list[tuple[str, str]] = []
         """Id and text of each heading of level 2 so far."""
         self.in_section = False
         self._taken: set[str] = {"content", "theme"}
@@ -94,11 +94,11 @@ class Page:
     def open_section(self) -> str:
         """The id of its heading."""
         self.in_section = True
-        return self.contents[-1][0]
+        return self.chapters[-1][0]
 
     def heading(self, one: Heading) -> str:
         anchor = self.anchor(one.text)
-        self.contents += [(anchor, one.text)] if one.level == 2 else []
+        self.chapters += [(anchor, one.text)] if one.level == 2 else []
         return anchor
 
     def anchor(self, text: str) -> str:

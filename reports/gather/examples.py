@@ -21,6 +21,13 @@ class Swept:
     below: list[Row]
     above: list[Row]
 
+    def plain(self) -> dict[str, Any]:
+        """For JSON."""
+        gate = self.gate
+        own = {"step": gate.step, "parameter": gate.param, "threshold": gate.threshold, "rows": len(gate.values)}
+        points = [{"threshold": at, "passed": passed} for at, passed in gate.sweep()]
+        return {**own, "points": points, "below": self.below, "above": self.above}
+
 
 @dataclass(frozen=True)
 class RowShown:

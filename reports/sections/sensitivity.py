@@ -6,10 +6,11 @@ from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
 from evals.compare.results import Effect, Estimate
+from refinery import old_names
 from reports import numbers
 from reports.blocks import Block, Column, Figure, Heading, Mono, Paragraph, Table, Text
 from reports.charts import designs as plots
-from reports.charts.models import span as span_of
+from reports.charts.models import span
 from reports.data import ReportData
 from reports.designs.contrasts import Sweep, contrast, differing, sweeps
 from reports.designs.settings import Cell, cells, shown
@@ -67,7 +68,7 @@ def _figure(key: str, found: Sequence[Sweep], notes: list[str]) -> Figure:
 def _panel(kind: str, title: str, found: Sequence[Sweep], places: dict[str, float]) -> plots.Panel:
     lines = []
     for number, sweep in enumerate(found):
-        spans = [span_of(score_of(cell, kind)) for cell in sweep.cells]
+        spans = [span(score_of(cell, kind)) for cell in sweep.cells]
         if any(each.known for each in spans):
             lines.append(plots.Line(number, [places[shown(value)] for value in sweep.values], spans))
     effect = next((each for sweep in found for cell in sweep.cells if (each := _effect(cell, kind))), None)
@@ -130,3 +131,6 @@ def _caption(changes: Changes, holm: dict[int, float]) -> str:
     if not moved:
         return "No value can be told from the first once p is adjusted for how many there are."
     return f"Beyond chance (Holm, 5%) some value differs from the first in {' and '.join(moved)}."
+
+
+old_names.keep(__name__)
