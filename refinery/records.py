@@ -240,9 +240,9 @@ class Sample:
 
 
 class Spool:
-    """Rows kept on disk for a while, in order, a thousand at a time, in a file that has no name."""
+    """Rows kept on disk for a while, in order, a hundred at a time, in a file that has no name."""
 
-    CHUNK = 1000
+    CHUNK = 100
 
     def __init__(self) -> None:
         self._file = tempfile.TemporaryFile()

@@ -9,14 +9,11 @@ import numpy as np
 
 from refinery.graph.row_totals import origins
 from refinery.records import Spool
+from refinery.store.outcomes import batches
 from refinery.store.store import Store
 
 RAW = ""
 """Stands for the raw side where it is not a step: each row's own reference answer."""
-
-PAGE, PAGES = 20_000, 10
-"""The store is asked for a tenth of the rows at a time (PAGE of them at least): a page has to look through all texts,
-so that a fixed number of pages keeps reading linear in the rows."""
 
 
 class Pair(NamedTuple):
@@ -123,19 +120,16 @@ def _mixed_in(store: Store, step: str) -> set[str]:
 
 
 def _pages(store: Store, step: str, against: str, reference: Callable[[dict[str, Any]], str] | None) -> Iterator[Pair]:
-    span = store.query("SELECT min(position) AS low, max(position) AS high FROM outcomes WHERE step = ?", [step])[0]
-    if span["low"] is None:
-        return
-    size = max(PAGE, (span["high"] - span["low"]) // PAGES + 1)
-    raw, join = ("e.answer", "") if against == RAW else ("a.response", _JOIN)
-    columns = f"o.example_id AS id, {raw} AS raw, o.response AS refined, e.answer, o.fell_back"
-    columns += ", e.meta" if reference else ""
-    sql = _ROWS.format(columns=columns, join=join)
-    for start in range(span["low"], span["high"] + 1, size):
-        params = [*([against] if join else []), step, start, start + size - 1]
-        for row in store.query(sql, params):
-            target = reference({**row["meta"], "answer": row["answer"]}) if reference else row["answer"]
-            yield Pair(row["id"], row["raw"], row["refined"], target, row["fell_back"])
+    for batch in batches(store.stream(step, split="train")):
+        rows = [outcome.example for _, outcome in batch if outcome.example]
+        raw = {row.id: row.answer for row in rows}
+        if against != RAW:
+            earlier = store.picked("outcomes", "example_id", list(raw), "step = ? AND body IS NOT NULL", against)
+            raw = {row["example_id"]: row["response"] for row in earlier}
+        for row in rows:
+            if row.id in raw:
+                target = reference({**row.meta, "answer": row.answer}) if reference else row.answer
+                yield Pair(row.id, raw[row.id], row.response, target, row.fell_back)
 
 
 def _mixed(keys: np.ndarray, seed: int) -> np.ndarray:
@@ -147,11 +141,6 @@ def _mixed(keys: np.ndarray, seed: int) -> np.ndarray:
         return z ^ (z >> np.uint64(31))
 
 
-_JOIN = "JOIN outcomes a ON a.step = ? AND a.example_id = o.example_id AND a.response IS NOT NULL"
-_ROWS = """
-    SELECT {columns} FROM outcomes o JOIN examples e USING (body) {join}
-    WHERE o.step = ? AND o.position BETWEEN ? AND ? AND o.split = 'train' ORDER BY o.position
-"""
 _MIXED = """
     SELECT o.example_id AS id FROM outcomes o
     WHERE o.step = $1 AND o.split = 'train' AND NOT o.fell_back AND o.as_given

@@ -4,7 +4,6 @@ import asyncio
 from collections import Counter
 from collections.abc import AsyncGenerator, Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
-from itertools import islice
 from pathlib import Path
 from typing import Any, Protocol, TypeVar
 
@@ -16,6 +15,7 @@ from refinery.ops._context import Context, side_by_side
 from refinery.ops._row import failed, with_columns
 from refinery.records import Example, Outcome
 from refinery.spec.sections import LimitsSpec
+from refinery.store.outcomes import next_page
 from refinery.store.store import Store
 
 FEW = 5
@@ -146,7 +146,7 @@ class _Prefetched:
         return asyncio.create_task(asyncio.to_thread(self._fetch))
 
     def _fetch(self) -> list[Row]:
-        return list(islice(self._stream, self.PAGE))
+        return next_page(self._stream, self.PAGE)
 
 
 # --- rows that other machines work on

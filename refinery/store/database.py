@@ -10,16 +10,17 @@ nothing.
 """
 
 import logging
+import os
 import random
 import re
 import threading
 import time
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, nullcontext, suppress
 from dataclasses import dataclass, field
 from importlib import import_module
 from pathlib import Path
-from typing import Any
+from typing import Any, TypeVar
 
 import duckdb
 import numpy as np
@@ -31,6 +32,7 @@ from refinery.store.lock import exclusive
 from refinery.store.migrations import migrate, pending
 from refinery.versions import needed_by
 
+Result = TypeVar("Result")
 Row = dict[str, Any]
 Part = tuple[str, Sequence[Mapping[str, Any]], Sequence[str]]
 """(table, rows, keys): rows to write, each over any that has the same keys; no keys where the table surely has none."""
@@ -73,6 +75,13 @@ class _Turn:
     """That of the thread that holds the lock, while its block runs: nested calls use it."""
     writing: bool = False
     """Whether this connection is in a transaction."""
+    gigabytes: int = 1
+    """What the engine may take for this file: more where its rows are long."""
+
+    @property
+    def limit(self) -> str:
+        most = f"{self.gigabytes}GB" if self.gigabytes > 1 else ENGINE["memory_limit"]
+        return f"SET memory_limit = '{most}'"
 
 
 STORAGE = "v1.4.0"
@@ -132,7 +141,20 @@ class Database:
     def query(self, sql: str, params: Sequence[Any] = ()) -> list[Row]:
         """Rows of a SELECT of ours (never a user's text; see sql.py), JSON columns decoded."""
         with self._open(write=False) as connection:
-            return _rows(connection.execute(sql, list(params)))
+            return self._with_room(connection, lambda: _rows(connection.execute(sql, list(params))))
+
+    def _with_room(self, connection: Any, read: Callable[[], Result]) -> Result:
+        """Read again with twice the memory until it is enough, or is half of the machine's. DuckDB holds 2,048 rows at
+        a time, however long they are."""
+        while not self._turn.writing:  # running out of memory would end the transaction
+            try:
+                return read()
+            except duckdb.OutOfMemoryException:
+                if 4e9 * self._turn.gigabytes > os.sysconf("SC_PAGE_SIZE") * os.sysconf("SC_PHYS_PAGES"):
+                    raise
+                self._turn.gigabytes *= 2
+                connection.execute(self._turn.limit)
+        return read()
 
     def scan(self, sql: str, params: Sequence[Any] = ()) -> list[Row]:
         """`query` for a count or a sum over the short columns of a whole table, in little memory. DuckDB keeps every
@@ -144,7 +166,7 @@ class Database:
                         connection.execute(f"SET memory_limit = '{SCAN}'")
                         return _rows(connection.execute(sql, list(params)))
                 finally:
-                    connection.execute(f"SET memory_limit = '{ENGINE['memory_limit']}'")
+                    connection.execute(self._turn.limit)
             return self.query(sql, params)
 
     def df(self, sql: str, params: Sequence[Any] = ()) -> Any:
@@ -152,7 +174,7 @@ class Database:
         with needed_by("a data frame"):
             import_module("pandas")  # DuckDB loads it by itself
         with self._open(write=False) as connection:
-            return connection.sql(sql, params=list(params)).df()
+            return self._with_room(connection, lambda: connection.sql(sql, params=list(params)).df())
 
     def execute(self, sql: str, params: Sequence[Any] = ()) -> None:
         """One statement of ours that writes."""
@@ -216,6 +238,8 @@ class Database:
                 connection = self._turn.connection = engine.cursor()
                 try:
                     connection.execute("USE store")
+                    if self._turn.gigabytes > 1:
+                        connection.execute(self._turn.limit)
                     yield connection
                 finally:
                     self._turn.connection = None

@@ -37,6 +37,8 @@ _Noted = tuple[Row, bool]
 REPLAY_BATCH = 5000
 MUCH = 4000
 """Rows that are written to the store before the second is over, so that memory does not grow with the pace."""
+BACKLOG = 256_000_000
+"""Bytes of rows that may gather. Beyond them, whoever notes a row waits for the write that is under way."""
 
 
 class _Digests:
@@ -99,7 +101,7 @@ class Journal:
         self._file: FileIO | None = None
         self._number = 0
         self._failure: UserError | None = None
-        self._gathered = 0
+        self._gathered = self._bytes = 0
         self._due = threading.Event()
         self._stop = False
         self._thread = threading.Thread(target=self._run, name="journal", daemon=True)
@@ -165,7 +167,7 @@ class Journal:
                 for table, rows in self._rows.items():
                     self._writing[table].update(rows)
                 self._rows = _nothing()
-                self._gathered = 0
+                self._gathered = self._bytes = 0
                 written = self._number
                 if self._file:
                     self._file.close()
@@ -202,6 +204,7 @@ class Journal:
         with self._lock:
             self._rows[table][key] = row, new  # the store may have room where the journal has none
             self._gathered += 1
+            self._bytes += len(text)
             if self._gathered == MUCH:
                 self._due.set()
             if table in self._digests:
@@ -213,6 +216,9 @@ class Journal:
                 _write_whole(self._file, text + b"\n")
             except OSError as error:
                 raise UserError(f"{self.store.path}: cannot write its journal ({error.strerror})") from error
+        if self._bytes > BACKLOG:
+            with self._flushing:
+                self._due.set()
         if self._failure:
             raise self._failure
 

@@ -3,7 +3,7 @@
 import hashlib
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from itertools import islice
-from typing import Any
+from typing import Any, TypeVar
 
 from refinery.errors import UserError, did_you_mean
 from refinery.records import Example, Outcome, digest, json_bytes
@@ -14,8 +14,15 @@ BATCH = 2000
 """Rows of one write."""
 READ_PAGE = 4000
 """Rows with texts that are read at a time: of a store of millions, opening it takes longer than reading a thousand."""
+PAGE_TEXT = 256_000_000
+"""Characters of a write or a read, about. Long rows, such as reasoning traces, come in smaller pages. No less:
+DuckDB unpacks 2,048 rows for each read, and packs its last row group again for each write."""
+FIRST_PAGE = 250
+"""Rows that are read before their length is known."""
 SPANS = 50
 """Pages whose texts are located by one query."""
+
+Item = TypeVar("Item", Example, Outcome)
 
 
 class StoredRows(Database):
@@ -89,9 +96,9 @@ class StoredRows(Database):
         """Every outcome of a step, dropped rows included, in the step's order."""
         return [found for _, found in self.stream(fingerprint)]
 
-    def examples(self, step: str) -> list[Example]:
-        """The examples a step hands on, in order. `step`: its name, as the last run had it, or its fingerprint."""
-        return [found.example for _, found in self.stream(self.called(step)) if found.example is not None]
+    def examples(self, fingerprint: str) -> list[Example]:
+        """The examples a step hands on, in order. Its name, as the last run had it, will do for its fingerprint."""
+        return [found.example for _, found in self.stream(self.called(fingerprint)) if found.example is not None]
 
     def df(self, what: str, params: Sequence[Any] = ()) -> Any:
         """A pandas data frame: of a step's rows, dropped ones included, by its name; or of what a SELECT finds, as in
@@ -127,17 +134,24 @@ class StoredRows(Database):
         if span["last"] is None:
             return
         spans: dict[int, list[int]] = {}
-        for number, start in enumerate(range(span["first"], span["last"] + 1, READ_PAGE)):
-            page = [start, start + READ_PAGE - 1]
+        start = located = span["first"]
+        size = min(FIRST_PAGE, READ_PAGE)
+        while start <= span["last"]:
+            page = [start, start + size - 1]
             wanted = [fingerprint, *page, *more, *([todo, *page] if todo is not None else [])]
             with self._open(write=False):
-                if number % SPANS == 0:
-                    spans = self._spans(fingerprint, start, SPANS, max((low for low, _ in spans.values()), default=0))
+                if start >= located:
+                    near = max((low for at, (low, _) in spans.items() if at < start), default=0)
+                    spans, located = self._spans(fingerprint, start, size, SPANS, near), start + size * SPANS
                 rows = self.query(_PAGE.format(where), [*spans.get(start, [0, -1]), *wanted])
                 if any(row["body"] is not None and row["prompt"] is None for row in rows):  # written since
-                    rows = self.query(_PAGE.format(where), [*self._spans(fingerprint, start, 1)[start], *wanted])
+                    rows = self.query(_PAGE.format(where), [*self._spans(fingerprint, start, size, 1)[start], *wanted])
+            start += size
+            if (fitting := _page_size(rows, size)) != size:
+                size, located = fitting, start
             for row in rows:
                 yield row["position"], outcome(row)
+            del rows  # before the next page is read
 
     def with_examples(self, rows: Sequence[Row]) -> list[Row]:
         """Rows of `outcomes`, each completed by its row of `examples`. Not a join: DuckDB would read every text in the
@@ -157,13 +171,13 @@ class StoredRows(Database):
             ends = [span["low"], span["high"]]
             return self.query(f"SELECT * {among} AND rowid BETWEEN ? AND ?", [list(names), *params, *ends])
 
-    def _spans(self, fingerprint: str, start: int, pages: int, near: int = 0) -> dict[int, list[int]]:
+    def _spans(self, fingerprint: str, start: int, size: int, pages: int, near: int = 0) -> dict[int, list[int]]:
         """First position of each page to the range of rowids in `examples` where its texts are. They mostly follow the
         rowid `near`; only where they do not, all names in `examples` are scanned."""
-        which = [fingerprint, start, start + pages * READ_PAGE - 1]
-        found = self.query(_SPANS, [start, READ_PAGE, *which, near, near + 2 * pages * READ_PAGE])
+        which = [fingerprint, start, start + pages * size - 1]
+        found = self.query(_SPANS, [start, size, *which, near, near + 2 * pages * size])
         if sum(row["n"] for row in found) != self.query(_WITH_TEXTS, which)[0]["n"]:
-            found = self.scan(_SPANS, [start, READ_PAGE, *which, 0, 2**63 - 1])
+            found = self.scan(_SPANS, [start, size, *which, 0, 2**63 - 1])
         return {row["page"]: [row["low"], row["high"]] for row in found}
 
     def reading(self, key: str) -> str | None:
@@ -218,10 +232,38 @@ _ROWS = """
 
 
 def batches(rows: Iterable[tuple[int, Outcome]]) -> Iterator[list[tuple[int, Outcome]]]:
-    """(position, outcome) pairs in lists of BATCH."""
+    """(position, outcome) pairs in lists of BATCH, or fewer where they are long."""
     rest = iter(rows)
-    while batch := list(islice(rest, BATCH)):
+    while batch := next_page(rest, BATCH):
         yield batch
+
+
+def next_page(rows: Iterator[tuple[int, Item]], most: int) -> list[tuple[int, Item]]:
+    """The next `most` rows, or as many as fill PAGE_TEXT."""
+    page, room = [], PAGE_TEXT
+    for row in islice(rows, most):
+        page.append(row)
+        room -= _characters(row[1])
+        if room <= 0:
+            break
+    return page
+
+
+def _page_size(last: Sequence[Row], size: int) -> int:
+    """Rows of the next page, by the length of the last one's. READ_PAGE is halved, so that sizes seldom change."""
+    if not last:
+        return min(2 * size, READ_PAGE)
+    sample = last[:: 1 + len(last) // 100]
+    length = sum(_characters(outcome(row)) for row in sample) // len(sample)
+    return max(1, READ_PAGE >> (length * READ_PAGE // PAGE_TEXT).bit_length())
+
+
+def _characters(row: Example | Outcome) -> int:
+    example = row.example if isinstance(row, Outcome) else row
+    if example is None:
+        return 0
+    texts = (example.answer, example.response, *example.candidates, *map(str, example.meta.values()))
+    return sum(map(len, texts)) + sum(len(turn["content"]) for turn in example.prompt)
 
 
 def outcome_parts(rows: Sequence[tuple[str, int, Outcome]], *, new: bool = False) -> list[Part]:

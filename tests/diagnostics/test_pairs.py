@@ -6,7 +6,6 @@ import numpy as np
 import pytest
 from scipy import stats
 
-from refinery.diagnostics import _pairs
 from refinery.diagnostics._pairs import Pair, paired, read_pairs, spooled
 from refinery.records import Example, Outcome, Spool
 from refinery.store.store import Store
@@ -73,7 +72,7 @@ def store(tmp_path):
 
 
 def test_any_two_steps_are_joined_by_id(store, monkeypatch):
-    monkeypatch.setattr(_pairs, "PAGE", 2)
+    monkeypatch.setattr("refinery.store.outcomes.BATCH", 2)
     found = read_pairs(store, "late", "early")
     assert [(p.id, p.raw, p.refined, p.fell_back) for p in found] == [
         ("e0", "early 0", "late 0", False),

@@ -1,12 +1,12 @@
 """Rows that ask what a row of another part asks: they wait for the next round, which knows the answer."""
 
 from collections.abc import Iterator
-from itertools import islice
 from typing import Any
 
 from refinery.graph.rows import Row
 from refinery.records import Example, Spool, digest
 from refinery.store.digest_set import Names
+from refinery.store.outcomes import next_page
 
 ROUNDS = 3
 """In the last one all answers are known."""
@@ -26,7 +26,7 @@ class Twins:
 
     def take(self, most: int) -> list[Row]:
         """Rows of one part, some at least while there are any."""
-        while rows := list(islice(self._rows, most)):
+        while rows := next_page(self._rows, most):
             if found := self._first(rows) if self._apart else rows:
                 return found
         return []
