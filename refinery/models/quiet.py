@@ -1,7 +1,8 @@
-"""transformers without its progress bars and reports, which would tear the display of a run."""
+"""transformers and the hub without their progress bars and reports, which would tear the display of a run."""
 
 import contextlib
 from collections.abc import Iterator
+from typing import Any
 
 
 @contextlib.contextmanager
@@ -17,3 +18,18 @@ def quiet() -> Iterator[None]:
         logging.set_verbosity(level)
         if bars:
             logging.enable_progress_bar()
+
+
+def late_bar() -> Any:
+    """The hub's progress bar, shown after two seconds: a download gets one, a model that is here already gets none."""
+    from huggingface_hub.utils.tqdm import tqdm
+
+    class Late(tqdm):
+        def __init__(self, *args: Any, **options: Any):
+            super().__init__(*args, **{**options, "delay": 2})
+
+        def refresh(self, *args: Any, **options: Any) -> None:
+            if not self.disable and self.format_dict["elapsed"] >= self.delay:  # the hub refreshes whatever the delay
+                super().refresh(*args, **options)
+
+    return Late

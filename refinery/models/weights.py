@@ -14,6 +14,7 @@ from typing import Any
 from refinery.errors import UserError, did_you_mean, one_line
 from refinery.models.files import gguf
 from refinery.models.files.digests import file_digests
+from refinery.models.quiet import late_bar
 from refinery.records import digest
 from refinery.versions import needed_by
 
@@ -88,7 +89,11 @@ def folder(model: str, revision: str | None = None, *, fetch: bool = False, weig
 
     def taken(*more: str) -> Path:
         patterns = [name for name in SHAPING if name != SAFETENSORS] + [*TOKENIZERS, "*.py", *more]
-        return Path(snapshot_download(hub_id, revision=revision, allow_patterns=patterns, local_files_only=not fetch))
+        return Path(
+            snapshot_download(
+                hub_id, revision=revision, allow_patterns=patterns, local_files_only=not fetch, tqdm_class=late_bar()
+            )
+        )
 
     try:
         if not weights:
