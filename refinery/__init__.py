@@ -25,7 +25,7 @@ Beside it lie trainers/ (rows to checkpoints), evals/ (checkpoints to scores and
 lines of their `__init__.py` say what each file in them does.
 
 A row is read in data/sources.py, passes the steps in graph/run_step.py and is kept by store/outcomes.py. From there
-pipeline/train.py hands it to a training (trainers/train.py), and reports/gather/examples.py to the report.
+pipeline/train.py hands it to a training (trainers/train.py), and store/history.py to the report.
 
 Where to look for
 

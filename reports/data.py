@@ -11,12 +11,13 @@ from typing import TYPE_CHECKING, Any
 
 from evals.compare.items import Panel
 from evals.compare.results import Comparison, Estimate
+from refinery.diagnostics._gates import Swept, beside_thresholds
 from refinery.lab import MODELS
 from refinery.records import Score
 from refinery.spec.spec import Spec, asked, order
+from refinery.store.history import RowShown, sample_rows
 from refinery.store.store import Row, Store
 from reports.blocks import Explorer
-from reports.gather.examples import RowShown, Swept, beside_thresholds, of_each_fate
 
 if TYPE_CHECKING:  # needs scipy, which a run that only refines does without
     from evals.compare.stages import Matrix
@@ -143,10 +144,10 @@ class ReportData:
 
     @cached_property
     def rows(self) -> list[RowShown]:
-        """Rows of each fate, read when they are first asked for."""
+        """Rows of each outcome, read when they are first asked for."""
         lineage = behind(self.spec, self.final.name) if self.final else []
         steps = [{**step.row, "name": step.name} for step in self.steps if step.name in lineage]
-        return of_each_fate(self.store, steps) if steps else []
+        return sample_rows(self.store, steps) if steps else []
 
     @cached_property
     def sweeps(self) -> list[Swept]:

@@ -6,7 +6,7 @@ and beside any of them a system prompt, context, history, choices and tools.
 """
 
 import re
-from collections.abc import Iterable, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass
 from functools import lru_cache
 
@@ -83,7 +83,7 @@ def shape(columns: tuple[str, ...]) -> Shape:
     )
 
 
-def tells(names: Iterable[str]) -> bool:
+def tells(names: Sequence[str]) -> bool:
     """Whether one of the names asks or answers."""
     found = shape(tuple(name.strip() for name in names))
     return bool(found.prompt or found.answer or found.chat)
@@ -120,10 +120,10 @@ def unreadable(source: SourceSpec, columns: Sequence[str]) -> str | None:
     return f"cannot tell the {' and the '.join(lost)} from the columns {', '.join(columns)}: write {template}"
 
 
-def of_row(columns: tuple[str, ...], row: Iterable[str]) -> tuple[str, ...]:
-    """The source's columns, but of a row that has none of those that ask and answer its own: a folder may hold files
-    of other columns."""
-    found, own = shape(columns), tuple(row)
+def of_row(columns: tuple[str, ...], own: tuple[str, ...]) -> tuple[str, ...]:
+    """The source's columns, or the row's `own` where it lacks those that ask and answer: the files of a folder may
+    differ."""
+    found = shape(columns)
     needed = [found.chat] if found.chat else [found.prompt, found.answer]
     return own if shape(own).is_whole() and not any(name in own for name in needed) else columns
 

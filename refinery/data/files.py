@@ -15,7 +15,7 @@ from refinery.data import Raw, json_rows, tables
 from refinery.data.columns import tells
 from refinery.data.content import look, readable
 from refinery.data.hub import read_saved
-from refinery.data.inside import laid_open
+from refinery.data.turns import laid_open
 from refinery.errors import UserError, did_you_mean
 
 JSON = (".json", ".jsonl", ".ndjson")

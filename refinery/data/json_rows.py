@@ -214,7 +214,7 @@ def _inner(value: Mapping[str, Any]) -> tuple[list[Any] | None, str]:
 
 def _is_chat(key: str, first: dict[str, Any]) -> bool:
     """Whether a list in an object is one row's turns, and no list of rows."""
-    return key.lower() in ("messages", "conversations", "conversation") or ("role" in first and not tells(first))
+    return key.lower() in ("messages", "conversations", "conversation") or ("role" in first and not tells(tuple(first)))
 
 
 def _row(place: str, value: Any, note: str = "") -> Raw:

@@ -20,10 +20,9 @@ from refinery.data import Raw, files
 from refinery.data.columns import CHAT_COLUMNS, of_row, shape
 from refinery.data.columns import unreadable as unreadable_columns
 from refinery.data.hub import read_hub
-from refinery.data.inside import laid_open
 from refinery.data.pairs import with_prompt
 from refinery.data.settings import SourceSpec, SplitSpec
-from refinery.data.turns import convert
+from refinery.data.turns import convert, laid_open
 from refinery.errors import RowError, UserError, did_you_mean
 from refinery.records import Example, Outcome, Spool, canonical, digest, file_digest
 from refinery.templates import same
@@ -244,7 +243,7 @@ def _converted(
         by = source.split.by
         if by is not None and values.get(by) is None:
             raise RowError("missing_column", by)
-        columns = columns and of_row(columns, values)
+        columns = columns and of_row(columns, tuple(values))
         if columns and source.prompt is None and source.answer is None:
             chat = shape(columns).chat
             values = with_prompt(values, chat) if chat and same(chat) == "chosen" else values

@@ -10,7 +10,8 @@ import re
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 
-from refinery.data.columns import ANSWERS, PROMPTS, Shape, shape
+from refinery.data import Raw
+from refinery.data.columns import ANSWERS, PROMPTS, Shape, shape, tells
 from refinery.data.settings import SourceSpec
 from refinery.errors import RowError
 from refinery.records import TOOL_RESULT, Message, json_bytes
@@ -334,3 +335,48 @@ def _content(value: Any, what: str) -> str:
                 raise RowError("wrong_type", f"{what} holds {part.get('type')}, which a text model cannot see")
         return "".join(as_text(part.get("text"), f"a part of {what}") for part in value)
     return as_text(value, what)
+
+
+# ---- question and answer inside one column
+
+LLAMA2 = {"[INST] <<SYS>>": "<|system|>", "<</SYS>>": "<|user|>", "[INST]": "<|user|>", "[/INST]": "<|assistant|>"}
+TURN = re.compile(
+    r"(?:(?:<s>|<bos>|<\|begin_of_text\|>)\s*)?(?:<\|im_start\|>|<\|start_header_id\|>|<start_of_turn>|<\||(### ?))"
+    r"(system|user|human|assistant|model|instruction|input|response)(?(1):|(?:<\|end_header_id\|>|\|>|\n))",
+    re.IGNORECASE,
+)
+
+
+def laid_open(raw: Raw) -> Raw:
+    """Where no column asks or answers, give columns to what stands inside one: an annotation tool's object, a list of
+    turns, or the text of a chat template."""
+    row = raw.values
+    if not row or tells(tuple(row)):
+        return raw
+    inner = {name: each for name, each in row.items() if isinstance(each, dict) and tells(tuple(each))}
+    values = {name: value for each in (*inner.values(), row) for name, value in each.items()}
+    if inner and shape(tuple(values)).is_whole():
+        return raw._replace(values=values, opened=tuple(inner))
+    for name, each in row.items():
+        if isinstance(each, list) and each and isinstance(each[0], dict) and "role" in each[0]:
+            return raw._replace(values={**row, "messages": each}, opened=(name,))
+        if isinstance(each, str) and (turns := _turns_in(each)):
+            return raw._replace(values={**row, "messages": turns}, reason="text_as_turns", opened=(name,))
+    return raw
+
+
+def _turns_in(text: str) -> list[Message]:
+    """The turns of a text that a chat template wrote; none where nothing is asked and answered."""
+    for written, role in LLAMA2.items():
+        text = text.replace(written, role)
+    marks = list(TURN.finditer(text))
+    if not marks:
+        return []
+    before = text[: marks[0].start()].strip()
+    turns: list[Message] = [{"role": "system", "content": before}] if before else []
+    for mark, end in zip(marks, [*(mark.start() for mark in marks[1:]), len(text)], strict=True):
+        role, said = ROLES[mark[2].lower()], without_end(text[mark.end() : end]).strip()
+        if turns and turns[-1]["role"] == role:  # an instruction and its input
+            said = f"{turns.pop()['content']}\n\n{said}"
+        turns.append({"role": role, "content": said})
+    return turns if {"user", "assistant"} <= {turn["role"] for turn in turns} else []

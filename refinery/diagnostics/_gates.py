@@ -269,3 +269,24 @@ def _example(row: Row, score: float, reference: Reference | None) -> Row:
     text = _candidates(row)[place]
     agrees = reference.agrees(text, target) if reference else None
     return {**found, "reference": row["answer"], "candidate": text, "agrees": agrees}
+
+
+@dataclass(frozen=True)
+class Swept:
+    """A threshold, and the rows that a small change of it would decide otherwise (see `examples_near`)."""
+
+    gate: Gate
+    below: list[Row]
+    above: list[Row]
+
+    def plain(self) -> dict[str, Any]:
+        """For JSON."""
+        gate = self.gate
+        own = {"step": gate.step, "parameter": gate.param, "threshold": gate.threshold, "rows": len(gate.values)}
+        points = [{"threshold": at, "passed": passed} for at, passed in gate.sweep()]
+        return {**own, "points": points, "below": self.below, "above": self.above}
+
+
+def beside_thresholds(store: Store, spec: Spec, steps: Sequence[Row]) -> list[Swept]:
+    reference = reference_of(steps, spec)
+    return [Swept(gate, *examples_near(store, gate, reference)) for gate in find_gates(store, steps) if gate.reads]

@@ -1,5 +1,5 @@
-"""Looking at a store: its funnel, its rows and their ways. Plain data for `refinery show`; reads only, so it works
-while a run goes on."""
+"""Looking at a store: its funnel, its rows and their ways. Plain data for `refinery show` and reports; reads only, so
+it works while a run goes on."""
 
 import json
 from collections import Counter
@@ -245,3 +245,55 @@ def _view(step: Row, row: Row, earlier: dict[tuple[str, str], Example]) -> Shown
         candidates=list(result.example.candidates) if result.example else [],
         parents=list(result.example.parents) if result.example else [],
     )
+
+
+# ---- a few rows of each outcome
+
+ROWS_SHOWN = 3
+"""Refined rows among them. Of rows that fell back or were dropped there is one for each reason."""
+
+
+@dataclass(frozen=True)
+class RowShown:
+    """One row, from its question to what the methods learn."""
+
+    id: str
+    question: str
+    answer: str
+    rejected: str
+    """The text that a step refused, where one did."""
+    response: str
+    what: str
+    """What became of it, in words: "refined", "fell back at close: below_threshold"."""
+    scores: dict[str, Any]
+    """Step to the scores by which it decided."""
+
+
+def sample_rows(store: Store, steps: Sequence[Row]) -> list[RowShown]:
+    """Rows that the last of `steps` hands on refined, and rows for each reason to give one up on the way to it; the
+    digest of their ids chooses them."""
+    names = {step["fingerprint"]: step["name"] for step in steps}
+    sql = """SELECT example_id, step, action, reason FROM outcomes
+             WHERE list_contains(?::VARCHAR[], step) AND reason <> 'fell_back_earlier'
+               AND (action IN ('fell_back', 'dropped') OR (step = ? AND NOT fell_back))
+             ORDER BY md5(example_id), example_id"""
+    chosen: dict[str, list[str]] = {}
+    for row in store.query(sql, [list(names), steps[-1]["fingerprint"]]):
+        verb = {"dropped": "dropped", "fell_back": "fell back"}.get(row["action"])
+        what = f"{verb} at {names[row['step']]}: {row['reason']}" if verb else "refined"
+        if len(own := chosen.setdefault(what, [])) < (1 if verb else ROWS_SHOWN):
+            own.append(row["example_id"])
+    ordered = sorted(chosen.items(), key=lambda pair: (pair[0] != "refined", pair[0]))
+    return [shown for what, ids in ordered for i in ids if (shown := _row_shown(store, steps, i, what)) is not None]
+
+
+def _row_shown(store: Store, steps: Sequence[Row], example_id: str, what: str) -> RowShown | None:
+    seen = way(store, steps, example_id)
+    known = next((each for each in seen if each.question is not None), None)
+    if known is None:
+        return None
+    answer = known.reference or ""
+    given_up = [each.before for each in seen if each.action in ("fell_back", "dropped")]
+    rejected = next((text for text in reversed(given_up) if text and text != answer), "")
+    scores = {each.step: each.scores for each in seen if each.scores}
+    return RowShown(example_id, known.question or "", answer, rejected, seen[-1].response or "", what, scores)
