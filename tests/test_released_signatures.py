@@ -19,7 +19,6 @@ WITH_TORCH = re.compile(
 )
 CHANGED = {
     "evals.subjects.Subject.scores_text": "an attribute of the protocol, which its class does not have",
-    "refinery.arrivals.Arrivals.wait": "await Arrivals.stored",
     "refinery.diagnostics._pairs.Pairs": "made by read_pairs, of a Spool",
     "refinery.yamlpos.Document": "made by parse, of YAML's nodes",
     "reports.data.ReportData": "made by gather; rows and sweeps are read when they are asked for",

@@ -175,7 +175,5 @@ def beside(adapter: Path) -> bool:
 
 
 def opened(subject: Subject) -> closing[Subject]:
+    """A subject for a while."""
     return closing(subject)
-
-
-"""A subject for a while."""

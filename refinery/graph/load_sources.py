@@ -70,6 +70,12 @@ class Arrivals:
     coming: Mapping[str, Arrival]
     """Those that the store had not, by fingerprint."""
 
+    def wait(self, fingerprints: Iterable[str]) -> None:
+        """Until these sources are in the store."""
+        for fingerprint in fingerprints:
+            if fingerprint in self.coming:
+                self.coming[fingerprint].wait()
+
     async def stored(self, fingerprints: Iterable[str], progress: Callback) -> None:
         """Wait until these sources are in the store, and tell how far they are: of a million rows that takes longer
         than a step that asks nothing."""
@@ -106,11 +112,10 @@ def arriving(
             store.name_step(name, fingerprint)
             if not isinstance(each, str) and each.key:
                 store.add_reading(each.key, fingerprint)  # which counts once the rows are complete
-        for arrival in () if ahead else coming.values():
-            arrival.wait()
-        yield Arrivals(found, coming if ahead else {})
-        for arrival in coming.values():
-            arrival.wait()
+        arrivals = Arrivals(found, coming)
+        arrivals.wait(() if ahead else coming)
+        yield arrivals if ahead else Arrivals(found, {})
+        arrivals.wait(coming)
 
 
 def _write(store: Store, fingerprint: str, arrival: Arrival, stop: Event) -> None:

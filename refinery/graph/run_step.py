@@ -90,6 +90,7 @@ class Runner:
             try:
                 if step.is_table:
                     self.ran = total
+                    self._tell(last=True)  # reading its rows may leave no turn to the beat
                     if not hasattr(step.module, "requests_in_all"):  # there a refused draw is part of the search
                         self.ctx.note = self._note_item
                     await run_table(step, self.store, self.run_id, self.ctx, self._table_progress)

@@ -23,7 +23,7 @@ from refinery.old_names import Alike
 from refinery.ops import _judges
 from refinery.records import Example, Outcome
 from refinery.spec.spec import Spec
-from refinery.store import database, migrations
+from refinery.store import migrations
 from refinery.store.database import quoted
 from refinery.store.migrations import MIGRATIONS
 
@@ -122,12 +122,6 @@ def pending(connection: Any) -> list[Callable[[Any], None]]:
 
 def check_schema(schema: dict[str, Any]) -> dict[str, Any]:
     return formats.check_schema(schema)
-
-
-class Database(database.Database, metaclass=Alike):
-    def __init__(self, path: Path | str, *, read_only: bool = False, engine: Any = None):
-        """An `engine` only says that this is a short look into another's store."""
-        super().__init__(path, read_only=read_only, glances=engine is not None)
 
 
 class Arrival(load_sources.Arrival, metaclass=Alike):

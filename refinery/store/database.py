@@ -111,10 +111,10 @@ class Database:
     Refinery, or given text that is not valid Unicode.
     """
 
-    def __init__(self, path: Path | str, *, read_only: bool = False, glances: bool = False):
+    def __init__(self, path: Path | str, *, read_only: bool = False, glances: bool = False, engine: Any = None):
         """`glances`: for a look into a store that is another's: UserError where its layout is an older one, or a
-        process holds it for longer than GLANCE."""
-        self.path, self.read_only, self._glances = Path(path).absolute(), read_only, glances
+        process holds it for longer than GLANCE. Any `engine` says the same; it is deprecated."""
+        self.path, self.read_only, self._glances = Path(path).absolute(), read_only, glances or engine is not None
         self._turn = _turns.setdefault(self.path, _Turn())
         self._bodies = Names()
         if not self.path.exists():
