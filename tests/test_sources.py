@@ -203,6 +203,11 @@ GOOD = {"question": "q", "answer": "a"}
 BAD = [
     ('{"question": "q", "answer"', "bad_json", "Expecting ':' delimiter: line 1 column 27 (char 26)"),
     ('{"question": "q", "answer": NaN}', "empty_answer", ""),
+    ('{"question": "q", "answer": "a", }', "bad_json", "a comma before a closing bracket"),
+    (str(GOOD), "bad_json", "Python's notation; write it with json.dumps"),
+    ("{“question”: “q”}", "bad_json", "curly quotes, as word processors write them"),
+    ("```json", "bad_json", "a Markdown fence"),
+    ("// more to come", "bad_json", "a comment, which JSON does not allow"),
     ("[1, 2]", "wrong_type", "a row is an object, this is list"),
     ('{"question": "q"}', "missing_column", "answer"),
     (

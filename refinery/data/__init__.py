@@ -17,3 +17,5 @@ class Raw(NamedTuple):
     """On the file's first row: how the file was read, where there was a choice."""
     opened: tuple[str, ...] = ()
     """Columns whose contents stand in columns of their own, too."""
+    cause: str = ""
+    """Shown in place of `detail`, which is part of a bad row's id and so cannot be reworded."""

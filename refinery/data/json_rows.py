@@ -1,6 +1,7 @@
 """JSON as rows: one object a line, an array, or objects one after another."""
 
 import json
+import re
 from collections.abc import Iterable, Iterator, Mapping
 from contextlib import suppress
 from typing import Any, TextIO
@@ -18,7 +19,12 @@ CHUNK = 1 << 20
 SPACE = " \t\r\n"
 DEEPEST = 200
 """Lists and objects within each other, at most: parts of a run could not write more."""
-
+SLIPS = {
+    ("```",): "a Markdown fence",
+    ("//", "/*", "#"): "a comment, which JSON does not allow",
+    ("'", "True", "False", "None"): "Python's notation; write it with json.dumps",
+    ("“", "”", "„"): "curly quotes, as word processors write them",
+}
 
 _DECODER = json.JSONDecoder(parse_constant=lambda _: None)
 """NaN, which Python writes for a missing value, is null."""
@@ -91,7 +97,17 @@ def read_lines(content: Content) -> Iterator[Raw]:
             except UnicodeDecodeError:
                 yield Raw(place, None, "invalid_text", "not UTF-8")
             except (ValueError, RecursionError) as error:
-                yield Raw(place, None, "bad_json", str(error) or "nested too deeply")
+                yield Raw(place, None, "bad_json", str(error) or "nested too deeply", cause=_slip(error))
+
+
+def _slip(error: Exception) -> str:
+    """What is wrong with a text that is nearly JSON, where that is a common slip; else ""."""
+    if not isinstance(error, json.JSONDecodeError):
+        return ""
+    before, rest = error.doc[: error.pos].rstrip()[-1:], error.doc[error.pos :]
+    if re.match(r",\s*[]}]", before + rest) or re.match(r",\s*[]}]", rest):  # Python 3.13 points at the comma
+        return "a comma before a closing bracket"
+    return next((words for starts, words in SLIPS.items() if rest.startswith(starts)), "")
 
 
 def read_values(content: Content) -> Iterator[Raw]:
@@ -177,7 +193,7 @@ class _Values:
                 said = getattr(error, "msg", str(error))
                 cut = getattr(error, "pos", 0) > len(self.text) - 10 or said.startswith("Unterminated")
                 if not cut or not self._more(size):
-                    raise self._wrong(said) from None
+                    raise self._wrong(_slip(error) or said) from None
             size *= 2
         brackets = self.text.count("[", self.at, end) + self.text.count("{", self.at, end)
         if brackets > DEEPEST and _is_deep(self.text[self.at : end]):

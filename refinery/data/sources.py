@@ -238,7 +238,7 @@ def _converted(
     """(prompt, answer, meta), or (reason, detail with the place) of a bad row. `told`: see `convert`."""
     try:
         if raw.values is None:
-            raise RowError(raw.reason, raw.detail)
+            raise RowError(raw.reason, raw.cause or raw.detail)
         values = {name: value if type(value) is str else plain(value) for name, value in raw.values.items()}
         by = source.split.by
         if by is not None and values.get(by) is None:

@@ -28,6 +28,8 @@ LOCKS = (
     "SET enable_external_access = false",
     "SET lock_configuration = true",
 )
+ROW_GROUP = 128_000_000
+"""Bytes of a Parquet row group before compression, about: writer and readers hold a whole one in memory."""
 MAX_OBJECT = 268_435_456
 """Bytes of one row, at most."""
 DETECTED = f"read_json(?, format='newline_delimited', records=true, sample_size=-1, maximum_object_size={MAX_OBJECT}, "
@@ -146,9 +148,11 @@ def _typed(types: Mapping[str, str]) -> str:
 
 def write_parquet(rows: Path, target: Path, types: Mapping[str, str]) -> None:
     """A .jsonl file of rows as Parquet, in its order, each column of the type given. UserError where it cannot be."""
+    with rows.open("rb") as lines:
+        group = 1 + ROW_GROUP * sum(1 for _ in lines) // max(1, lines.tell())
+    how = f"FORMAT parquet, COMPRESSION zstd, ROW_GROUP_SIZE {group}"
     try:
         with connected() as connection:
-            copy = f"COPY (SELECT * FROM {_typed(types)}) TO {quoted(target)} (FORMAT parquet, COMPRESSION zstd)"
-            connection.execute(copy, [str(rows)])
+            connection.execute(f"COPY (SELECT * FROM {_typed(types)}) TO {quoted(target)} ({how})", [str(rows)])
     except duckdb.Error as error:
         raise UserError(f"{target}: {plainly(error)}") from None

@@ -1,10 +1,12 @@
 """Rows as long as reasoning traces, with the store's limits scaled down."""
 
+import json
 import random
 import threading
 
 import pytest
 
+from refinery.data import sql
 from refinery.errors import UserError
 from refinery.store import database, outcomes
 from refinery.store.journal import Journal
@@ -73,3 +75,13 @@ def test_rows_do_not_pile_up_behind_a_slow_write(store, monkeypatch):
         go_on.set()
         step.join()
     assert behind <= 4 and len(store.outcomes("f")) == 20
+
+
+def test_row_groups_of_an_export_follow_the_length_of_rows(tmp_path, monkeypatch):
+    parquet = pytest.importorskip("pyarrow.parquet")
+    monkeypatch.setattr(sql, "ROW_GROUP", 100_000)
+    rows = [{"text": f"{k:0100}"} for k in range(9000)]
+    (tmp_path / "in").write_text("\n".join(map(json.dumps, rows)))
+    sql.write_parquet(tmp_path / "in", tmp_path / "out", {"text": "VARCHAR"})
+    written = parquet.ParquetFile(tmp_path / "out")
+    assert written.num_row_groups >= 4 and written.read().to_pylist() == rows
