@@ -45,7 +45,7 @@ TABLES = (
     "agent",
     "backbones",
 )
-REAL = "smollm2"
+REAL, SECOND = "smollm2", "smollm2_chemistry"
 SEEDS = 3
 MARGIN = 0.05
 """What counts as no difference: that of `report.margin`."""
@@ -510,8 +510,8 @@ INDEX_HEAD = """\
 # The long tables, as far as they have run
 
 Made by `python -m tests.bench.hypotheses` from the files beside this one: change nothing here by hand. Each table is
-the spec of its name in [specs/tables](../../../../specs/tables), the first
-[specs/smollm2.yaml](../../../../specs/smollm2.yaml); `python -m tests.bench.lab_tables NAME` runs what is missing, a
+the spec of its name in [specs/tables](../../../../specs/tables), the first two in
+[specs](../../../../specs); `python -m tests.bench.lab_tables NAME` runs what is missing, a
 method and a seed at a time. What they say of eleven hypotheses is in
 [HYPOTHESES.md](../../../../specs/tables/HYPOTHESES.md).
 
@@ -526,6 +526,8 @@ nothing is there, and nothing is guessed.
 NOTES = {
     REAL: "A real model, SmolLM2-135M-Instruct, learns function calls at a learning rate of 1e-4 (`sft_gentle`: 2e-5). "
     "domain: exact calls of functions that were not trained. by writing: IFEval and free writing.\n\n",
+    SECOND: "The same model on 96 chemistry questions with four options. A guess gets 25%: it learns the form of the "
+    "answer, and shows no gain in chemistry.\n\n",
     "warm": "Both methods begin with the same two epochs along the forward divergence (after warm). `short` goes on "
     "with two more of those, `sdft_paper` with ten along the reverse one.\n\n",
     "backbones": "The learning rate is the same for all sizes and was not tuned: plain fine-tuning learns less of the "
@@ -535,14 +537,14 @@ NOTES = {
 
 def index(tables: Tables) -> str:
     parts = [INDEX_HEAD]
-    for name in (REAL, *TABLES):
+    for name in (REAL, SECOND, *TABLES):
         known = tables[name]
         parts.append(f"## {name}\n\n{NOTES.get(name, '')}{table_pages.page(name, lab_tables.spec_of(name), known)}\n")
     return "\n".join(parts)
 
 
 def main() -> None:
-    tables = {name: read(name) for name in (REAL, *TABLES)}
+    tables = {name: read(name) for name in (REAL, SECOND, *TABLES)}
     PAGE.write_text(page(tables), "utf-8")
     INDEX.write_text(index(tables), "utf-8")
 

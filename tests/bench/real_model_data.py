@@ -1,4 +1,4 @@
-"""The rows and items of specs/smollm2.yaml, drawn from the data sets as they were released.
+"""The rows and items of specs/smollm2.yaml and smollm2_chemistry.yaml, drawn from the data sets as they were released.
 
     python -m tests.bench.real_model_data FOLDER    # with openfunctions/, hellaswag/, arc/, winogrande/, ... in it
 
@@ -18,6 +18,7 @@ from evals.benchmarks._files import read
 TO = Path(__file__).parent.parent.parent / "specs" / "smollm2"
 ROWS, LONGEST, OF_A_FUNCTION = 360, 700, 2
 GENERAL_ROWS = 120
+CHEMISTRY_ROWS, LONGEST_QUESTION = 200, 300
 ITEMS = {
     "hellaswag/hellaswag_val.jsonl": ("hellaswag/hellaswag_val_sample.jsonl", 200),
     "arc/arc_easy_test.jsonl": ("arc/arc_easy_test.jsonl", 200),
@@ -53,6 +54,12 @@ def general(rows: list[dict[str, Any]]) -> list[dict[str, Any]]:
     return drawn(made, GENERAL_ROWS)
 
 
+def chemistry(released: Path, split: str) -> list[dict[str, Any]]:
+    rows = read(released / "sciknoweval_mcq" / f"sciknoweval_chemistry_{split}.json")
+    short = [row for row in rows if len(row["prompt"]) <= LONGEST_QUESTION]
+    return [{key: row[key] for key in ("system", "prompt", "answer")} for row in short]
+
+
 def write(name: str, rows: list[dict[str, Any]]) -> None:
     path = TO / name
     path.parent.mkdir(parents=True, exist_ok=True)
@@ -64,6 +71,8 @@ def main() -> None:
     released = Path(sys.argv[1])
     write("function_calls.jsonl", learnt(read(released / "openfunctions" / "openfunction_train.json")))
     write("general.jsonl", general(read(released / "dolly" / "dolly_train.json")))
+    write("chemistry.jsonl", drawn(chemistry(released, "train"), CHEMISTRY_ROWS))
+    write("sciknoweval_mcq/chemistry_test.jsonl", chemistry(released, "test"))
     for name, (source, count) in ITEMS.items():
         write(name, drawn(read(released / source), count))
 

@@ -210,7 +210,10 @@ def test_every_hypothesis_stands_there() -> None:
 def test_the_committed_pages_are_of_the_committed_results(path: Path, make) -> None:
     """Word by word; numbers to a few units of their last digit, which resampling on another machine may move."""
     number = re.compile(r"[-+]?\d[\d,]*\.?\d*")
-    there, wanted = path.read_text("utf-8"), make({name: read(name) for name in (hypotheses.REAL, *TABLES)})
+    there, wanted = (
+        path.read_text("utf-8"),
+        make({name: read(name) for name in (hypotheses.REAL, hypotheses.SECOND, *TABLES)}),
+    )
     assert number.sub("0", there) == number.sub("0", wanted), "run `python -m tests.bench.hypotheses`"
     pairs = zip(number.findall(there), number.findall(wanted), strict=True)
     assert all(abs(float(a.replace(",", "")) - float(b.replace(",", ""))) <= 0.3 for a, b in pairs)
