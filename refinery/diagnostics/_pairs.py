@@ -124,8 +124,11 @@ def _pages(store: Store, step: str, against: str, reference: Callable[[dict[str,
         rows = [outcome.example for _, outcome in batch if outcome.example]
         raw = {row.id: row.answer for row in rows}
         if against != RAW:
-            earlier = store.picked("outcomes", "example_id", list(raw), "step = ? AND body IS NOT NULL", against)
-            raw = {row["example_id"]: row["response"] for row in earlier}
+            # row steps keep positions: only rows that a table step moved are searched in the whole step
+            raw = {row["id"]: row["response"] for row in store.query(_BESIDE, [against, batch[0][0], batch[-1][0]])}
+            moved = [row.id for row in rows if row.id not in raw]
+            found = store.picked("outcomes", "example_id", moved, "step = ? AND body IS NOT NULL", against)
+            raw |= {row["example_id"]: row["response"] for row in found}
         for row in rows:
             if row.id in raw:
                 target = reference({**row.meta, "answer": row.answer}) if reference else row.answer
@@ -141,6 +144,9 @@ def _mixed(keys: np.ndarray, seed: int) -> np.ndarray:
         return z ^ (z >> np.uint64(31))
 
 
+_BESIDE = """
+    SELECT example_id AS id, response FROM outcomes WHERE step = ? AND position BETWEEN ? AND ? AND body IS NOT NULL
+"""
 _MIXED = """
     SELECT o.example_id AS id FROM outcomes o
     WHERE o.step = $1 AND o.split = 'train' AND NOT o.fell_back AND o.as_given
