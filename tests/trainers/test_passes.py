@@ -77,3 +77,21 @@ def test_a_training_ends_with_the_same_weights(job: JobMaker, monkeypatch: pytes
     (padded, told), (found, heard) = trained(1e30), trained(1.0)
     assert heard["loss"] and heard == {name: pytest.approx(values, abs=2e-4) for name, values in told.items()}
     assert max((found[name] - padded[name]).abs().max().item() for name in padded) < 2e-4
+
+
+@pytest.mark.parametrize("method", ["sft", "raft"])
+@pytest.mark.parametrize("dtype", ["float32", "bfloat16"])
+def test_rows_without_padding_are_computed_in_the_dtype_that_was_asked_for(
+    job: JobMaker, monkeypatch: pytest.MonkeyPatch, method: str, dtype: str
+) -> None:
+    monkeypatch.setattr(passes, "WORK", 1.0)
+    trainer, _ = build(job(method, max_steps=1, dtype=dtype))
+    learnt_in = set()
+
+    def listen(layer: Any, given: Any, made: torch.Tensor) -> None:
+        if made.requires_grad:
+            learnt_in.add(made.dtype)
+
+    trainer.model.model.layers[0].mlp.down_proj.register_forward_hook(listen)
+    trainer.train()
+    assert learnt_in == {getattr(torch, dtype)}

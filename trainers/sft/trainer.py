@@ -33,10 +33,10 @@ class SupervisedTrainer(Loop, SFTTrainer):
             start = next((place for place in range(1, len(ids)) if labels[place] != IGNORED), len(ids))
             prompts.append(ids[:start])  # its first token at least, which nothing predicts
             answers.append(ids[start:])
-        hidden = passes.states(model, prompts, answers, [0] * len(prompts), 0)
         targets = torch.tensor([token for answer in answers for token in answer])
-        alike = torch.ones(len(targets))
-        loss, entropy, right = told_cross_entropy(hidden, head_of(model), targets, alike)
+        with self.accelerator.autocast():  # accelerate wraps only the model's own forward pass, which is not called
+            hidden = passes.states(model, prompts, answers, [0] * len(prompts), 0)
+            loss, entropy, right = told_cross_entropy(hidden, head_of(model), targets, torch.ones(len(targets)))
         self._metrics["train"]["entropy"].append(entropy.mean().item())
         self._metrics["train"]["mean_token_accuracy"].append(right.mean().item())
         return loss.sum() / num_items_in_batch
