@@ -2,7 +2,11 @@
 
 import contextlib
 from collections.abc import Iterator
+from logging import getLogger
 from typing import Any
+
+# On CPUs with bfloat16, importing bitsandbytes (as peft does) asks for an inference kernel that Refinery never uses.
+getLogger("bitsandbytes.backends.cpu.ops").addFilter(lambda record: "kernels-community" not in str(record.msg))
 
 
 @contextlib.contextmanager
