@@ -1,9 +1,9 @@
-"""The store to something people read. A report passes these, in this order:
+"""Turns the store into reports. A report passes through these, in order:
 
-gather/           reads the store once; data.py is what it finds, and all that a section sees
-sections/         one file a section: `render(data)` gives blocks (blocks.py), whose numbers are written by numbers.py
+gather/           reads the store once into the classes of data.py, a section's only input
+sections/         one file per section: `render(data)` returns blocks (blocks.py); numbers.py formats their numbers
 charts/           figures for these blocks
-formats/          blocks as a page, Markdown, LaTeX, CSV, JSON or text in a terminal
+formats/          renders blocks as HTML, Markdown, LaTeX, CSV, JSON or terminal text
 report.py         ties these together; several_specs.py does so for several specs
 """
 

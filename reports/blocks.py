@@ -1,6 +1,6 @@
-"""What a section is made of: a few kinds of block, which the page, Markdown, LaTeX and the terminal all draw.
+"""The blocks that sections are made of. HTML, Markdown, LaTeX and the terminal all render them.
 
-A block holds plain text only, never markup. Row texts, names and prompts come from strangers: the formats escape them.
+A block holds plain text only, never markup. Row texts, names and prompts are untrusted: the formats escape them.
 """
 
 import itertools
@@ -59,7 +59,7 @@ def listed(names: Sequence[str]) -> list[Span]:
 
 
 def said_of(names: Mapping[str, str], kind: type[Strong | Mono] = Strong) -> list[Span]:
-    """Each name with what is said of it, with semicolons between them."""
+    """Return each name followed by its description, separated by semicolons."""
     found: list[Span] = []
     for name, words in names.items():
         found += ["; ", kind(name), f" {words}"]
@@ -67,14 +67,14 @@ def said_of(names: Mapping[str, str], kind: type[Strong | Mono] = Strong) -> lis
 
 
 LIMIT = 4000
-"""Characters of one row text that a report shows; the store has the rest."""
+"""Maximum characters of a row's text in a report; the store has the full text."""
 
 _UNSHOWABLE = re.compile("[\x00-\x08\x0b\x0c\x0e-\x1f\x7f-\x9f\ud800-\udfff\ufffe\uffff]")
 _REORDERING = re.compile("[\u202a-\u202e\u2066-\u2069]")
 
 
 def clean(text: str) -> str:
-    """`text` with a visible mark for each character that HTML forbids or that reorders the text around it."""
+    """Replace each character that HTML forbids, or that reorders the surrounding text, with a visible mark."""
     text = text.replace("\r\n", "\n").replace("\r", "\n")
     return _REORDERING.sub("\u241b", _UNSHOWABLE.sub("\ufffd", text))
 
@@ -97,7 +97,7 @@ def slug(text: str) -> str:
 
 
 def numbered(name: str, taken: Container[str], first: int = 2) -> str:
-    """The name with the first number behind it that makes it new."""
+    """Return the name with the lowest numeric suffix that makes it unique."""
     return next(each for number in itertools.count(first) if (each := f"{name}-{number}") not in taken)
 
 
@@ -106,7 +106,7 @@ def numbered(name: str, taken: Container[str], first: int = 2) -> str:
 
 @dataclass(frozen=True)
 class Heading:
-    """Level 2 opens a section and stands in the table of contents; levels 3 and 4 divide the section."""
+    """Level 2 opens a section and appears in the table of contents; levels 3 and 4 divide the section."""
 
     text: str
     level: int = 2
@@ -116,7 +116,7 @@ class Heading:
 class Paragraph:
     text: Text
     kind: Literal["plain", "lead", "note", "warning"] = "plain"
-    """lead: the finding, read first; note: how to read what is near it; warning: what would mislead if missed."""
+    """lead: the main finding; note: how to read nearby content; warning: a caveat that the reader must not miss."""
 
 
 @dataclass(frozen=True)
@@ -126,7 +126,7 @@ class Bullets:
 
 
 Cells = dict[str, Text]
-"""A row of a table: a column's title to its cell."""
+"""A table row: maps column title to cell."""
 
 
 @dataclass(frozen=True)
@@ -137,14 +137,14 @@ class Column:
 
 @dataclass(frozen=True)
 class Table:
-    """`rows` hold one finished cell for each column; the first column names the row."""
+    """Each of `rows` holds one formatted cell per column; the first column names the row."""
 
     columns: Sequence[Column]
     rows: Sequence[Sequence[Text]]
     caption: str = ""
     note: str = ""
     name: str = ""
-    """Names its CSV file and its label in LaTeX; without it the caption or the heading does."""
+    """The name of its CSV file and its LaTeX label; by default derived from the caption or the heading."""
 
     def __post_init__(self) -> None:
         for row in self.rows:
@@ -156,21 +156,21 @@ class Table:
     def of(
         cls, rows: Sequence[Cells], caption: str = "", note: str = "", name: str = "", *, words: Sequence[str] = ()
     ) -> Self:
-        """The first column holds words, as do those that `words` names; the others hold numbers. A cell that a row
-        lacks is empty."""
+        """Build a table from dict rows. The first column and those in `words` are text (left-aligned); the others are
+        numbers. Missing cells are empty."""
         titles = list(dict.fromkeys(title for row in rows for title in row))
         columns = [Column(title, "left" if title in (*titles[:1], *words) else "right") for title in titles]
         return cls(columns, [[row.get(title, "") for title in titles] for row in rows], caption, note, name)
 
 
 Drawing = Callable[[str, str, str], str]
-"""Made by reports/charts/svg.py: from an id that no other element of the page has, a title and a description to SVG
-elements, one for a page and one for a phone, which are put in as they are."""
+"""Renders a chart (see reports/charts/svg.py). Takes an id that is unique in the page, a title and a description;
+returns two SVG elements, for a page and for a phone, which are inserted unescaped."""
 
 
 @dataclass(frozen=True)
 class Figure:
-    """A chart with the numbers it is drawn from; `chart` is None where matplotlib is not installed."""
+    """A chart with its underlying numbers; `chart` is None if matplotlib is not installed."""
 
     title: str
     description: str
@@ -179,7 +179,7 @@ class Figure:
     data: Table
     caption: str = ""
     marks: str = ""
-    """How to read the drawing, where there is one."""
+    """How to read the chart; shown only if it is drawn."""
 
 
 @dataclass(frozen=True)
@@ -189,7 +189,7 @@ class Code:
     text: str
     language: str = ""
     copy: bool = False
-    """The page has a button that copies it."""
+    """Whether the page shows a copy button."""
 
 
 @dataclass(frozen=True)
@@ -218,7 +218,7 @@ class ItemSet:
     name: str
     kind: str
     total: int
-    """All items of the benchmark."""
+    """The number of items in the benchmark."""
     changed: int
     """How many were lost or gained; `items` holds some of them."""
     items: Sequence[Item]
@@ -226,7 +226,7 @@ class ItemSet:
 
 @dataclass(frozen=True)
 class Explorer:
-    """Items to look through: the page shows any two arms side by side, the other formats `counts`."""
+    """Browsable items: the HTML page shows any two arms side by side; the other formats show `counts`."""
 
     arms: Sequence[str]
     """The base first."""
@@ -237,7 +237,7 @@ class Explorer:
 
 @dataclass(frozen=True)
 class Details:
-    """Blocks that the reader opens."""
+    """Collapsible blocks."""
 
     summary: Text
     blocks: Sequence["Block"] = field(default_factory=list)
@@ -248,8 +248,8 @@ Block = Heading | Paragraph | Bullets | Table | Figure | Code | Side | Explorer 
 
 
 def lowered(block: Block) -> Block:
-    """One spec's block inside a report of several: a level down, and without links to headings of which there are
-    several."""
+    """Adapt a block for a report of several specs: demote headings by one level and remove links to headings, which are
+    no longer unique."""
 
     def unlinked(text: Text) -> list[Span]:
         return [span.text if isinstance(span, See) else span for span in spans(text)]

@@ -1,5 +1,4 @@
-"""Everything a report shows, as it was gathered once from the store (reports/gather/rows.py). Sections read nothing
-else."""
+"""Everything a report shows, gathered once from the store (reports/gather/rows.py). It is the sections' only input."""
 
 from __future__ import annotations
 
@@ -19,7 +18,7 @@ from refinery.store.history import RowShown, sample_rows
 from refinery.store.store import Row, Store
 from reports.blocks import Explorer
 
-if TYPE_CHECKING:  # needs scipy, which a run that only refines does without
+if TYPE_CHECKING:  # needs scipy, which a refine-only run does not require
     from evals.compare.stages import Matrix
 
 VALIDATION = "heldout_validation"
@@ -28,7 +27,7 @@ VALIDATION = "heldout_validation"
 
 @dataclass(frozen=True)
 class Step:
-    """One step of the graph, or the source, as it stands in the store."""
+    """One stored step of the graph, or the source."""
 
     name: str
     op: str
@@ -39,7 +38,7 @@ class Step:
     counts: list[tuple[str, str, int]]
     """(action, reason, rows), most rows first within each action."""
     transient: int
-    """Rows that a server failed to answer and that the next run asks again."""
+    """Rows that a server failed to answer; the next run retries them."""
 
     @property
     def total(self) -> int:
@@ -56,16 +55,16 @@ class Gate:
     step: str
     threshold: float
     cosines: list[float]
-    """The best candidate's, of every row that was not passed through."""
+    """The best candidate's cosine, for every row that was not passed through."""
 
 
 RAW = "raw"
-"""What the reference answers are called where two steps are compared."""
+"""The name of the reference answers in a comparison of two steps."""
 
 
 @dataclass(frozen=True)
 class Compared:
-    """Two steps, measured."""
+    """The diagnostics that compare two steps."""
 
     raw: str
     """A step's name, or RAW."""
@@ -83,7 +82,7 @@ class ItemShown:
     prompt: str
     target: str
     answers: dict[str, str]
-    """What the base, the baseline and the best other method answered; trained ones with their first seed."""
+    """The answers of the base, the baseline and the best other method; trained models use their first seed."""
 
 
 @dataclass(frozen=True)
@@ -92,7 +91,7 @@ class Trial:
 
     method: str
     params: dict[str, Any]
-    """The tuned ones."""
+    """The tuned parameters."""
     chosen: bool
     scores: dict[str, Score]
     """Benchmark to score; VALIDATION is among them."""
@@ -100,15 +99,15 @@ class Trial:
 
 @dataclass(frozen=True)
 class Staged:
-    """One method that learnt in stages."""
+    """The results of one method that was trained in stages."""
 
     matrix: Matrix
     scores: list[list[Estimate | None]]
     """The matrix's values with their intervals."""
     since_learnt: list[Estimate | None]
-    """For each benchmark that belongs to an earlier stage: after the last stage less after its own."""
+    """For each benchmark of an earlier stage: its score after the last stage minus that after its own stage."""
     general: Estimate | None
-    """The general mean after the last stage less the base's."""
+    """The general mean after the last stage minus the base's."""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -119,10 +118,10 @@ class ReportData:
     """Newest first."""
     steps: list[Step]
     final: Step | None
-    """The step whose rows the methods learn from; the graph's last one where nothing is trained."""
+    """The step that the methods train on; the graph's last step if nothing is trained."""
     gates: list[Gate]
     compared: list[Compared]
-    """In the order of the steps, against the raw answers first."""
+    """In step order; each step's comparison with the raw answers comes first."""
     base: Row | None
     """The base model's row of the table `checkpoints`."""
     checkpoints: dict[str, list[Row]]
@@ -140,23 +139,23 @@ class ReportData:
     explorer: Explorer | None = None
     """Items that methods lost or gained."""
     rewriters: dict[str, tuple[Row, dict[str, dict[int, float]]]] = field(default_factory=dict)
-    """Name to the checkpoint that the steps ask, and its metrics by name and optimizer step."""
+    """Maps a rewriter's name to the checkpoint that steps use, and its metrics by name and optimizer step."""
 
     @cached_property
     def rows(self) -> list[RowShown]:
-        """Rows of each outcome, read when they are first asked for."""
+        """Sample rows for each outcome, loaded on first use."""
         lineage = behind(self.spec, self.final.name) if self.final else []
         steps = [{**step.row, "name": step.name} for step in self.steps if step.name in lineage]
         return sample_rows(self.store, steps) if steps else []
 
     @cached_property
     def sweeps(self) -> list[Swept]:
-        """The thresholds with the rows beside them, read when they are first asked for."""
+        """The thresholds and the rows nearest to them, loaded on first use."""
         return beside_thresholds(self.store, self.spec, [step.row for step in self.steps])
 
     @cached_property
     def scores(self) -> Mapping[tuple[str, str], Sequence[Score]]:
-        """What the base and the methods scored, by checkpoint and benchmark, in the order of writing."""
+        """Scores of the base and the methods by checkpoint and benchmark, in the order they were written."""
         found: dict[tuple[str, str], list[Score]] = defaultdict(list)
         for run in (run for runs in self.arms.values() for run in runs):
             for score in self.store.scores(run["fingerprint"]):
@@ -165,37 +164,37 @@ class ReportData:
 
     @property
     def label(self) -> str:
-        """What it is called beside others: the spec's name, and which point of its matrix it is."""
+        """The spec's name and its matrix point, to distinguish it from other specs."""
         return f"{self.spec.name} {self.spec.point.label}".strip()
 
     @property
     def arms(self) -> dict[str, list[Row]]:
-        """The base and the methods, each with its checkpoints; nothing where there is no base."""
+        """The base and the methods, each with its checkpoints; empty if there is no base."""
         return {"base": [self.base], **self.checkpoints} if self.base else {}
 
     @property
     def trained(self) -> dict[str, list[Row]]:
-        """The checkpoints that the spec trains, without those from elsewhere."""
+        """The checkpoints that the spec trains, excluding external ones."""
         return {name: rows for name, rows in self.checkpoints.items() if name not in self.spec.checkpoints}
 
     @property
     def models(self) -> list[str]:
-        """The base model that is trained or judged; where none is, those that steps ask."""
+        """The base model that is trained or evaluated; if there is none, the models that the steps call."""
         return [self.spec.model] if self.spec.train or self.spec.evaluate else asked(self.spec)
 
     @property
     def lab(self) -> bool:
-        """Whether figures are of the shipped small models or of the lab's rows."""
+        """Whether the results come from the bundled small models or the lab's rows."""
         return any(model in MODELS for model in self.models) or bool(self.spec.source and self.spec.source.lab)
 
     def evaluation(self, benchmark: str) -> str:
-        """The fingerprint of the evaluation that the comparison rests on; "" where there is none."""
+        """Return the fingerprint of the evaluation used in the comparison, or "" if there is none."""
         return next(
             (panel.like.fingerprint for panel in self.panels if panel.benchmark == benchmark and panel.like), ""
         )
 
     def series(self, name: str) -> int:
-        """A method's place in every chart's colours and markers."""
+        """Return the method's colour and marker index, which is the same in every chart."""
         ordered = sorted(self.spec.compared, key=lambda other: other != self.spec.report.baseline)
         return ordered.index(name) if name in ordered else len(ordered)
 
@@ -207,13 +206,13 @@ def benchmarks(spec: Spec) -> dict[str, str]:
 
 
 def origin(spec: Spec) -> str:
-    """Where its rows come from; "" without a source."""
+    """Return where the spec's rows come from, or "" if it has no source."""
     source = spec.source
     return str(source.lab or source.path or (source.hub and source.hub.id) or "a query") if source else ""
 
 
 def behind(spec: Spec, name: str) -> list[str]:
-    """The step and all that it reads, directly or not, in the order of the graph."""
+    """Return the step and all steps upstream of it, in graph order."""
     steps, found = order(spec), {name}
     for step in reversed(steps):
         if step in found:
@@ -230,11 +229,11 @@ def leaves(value: Any, path: str = "", into: Any = (dict, list)) -> list[tuple[s
 
 
 def called(data: ReportData, reports: Sequence[ReportData]) -> str:
-    """Its name among `reports`: the points of one matrix go without the spec's name."""
+    """Return the spec's label among `reports`; points of a single matrix omit the spec's name."""
     alone = len({each.spec.name for each in reports}) == 1
     return data.spec.point.label if alone and data.spec.point.keys else data.label
 
 
 def is_primary(score: Score) -> bool:
-    """Whether it is the metric that stands for its benchmark."""
+    """Whether the score is its benchmark's primary metric."""
     return score.metric == score.settings.get("primary_metric", score.metric)

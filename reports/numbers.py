@@ -1,8 +1,8 @@
-"""The one place where a number becomes text.
+"""All number formatting for reports.
 
 Everywhere else shares and changes are fractions. Here 0.642 becomes "64.2%", and a change of -0.068 becomes "−6.8"
-points. An interval follows its value in brackets, and its width decides on the decimals. What is unknown is said in
-words, never shown as a number or left blank.
+points. An interval follows its value in brackets, and its width sets the number of decimals. Unknown values are spelled
+out in words, never shown as a number or left blank.
 """
 
 import math
@@ -36,7 +36,7 @@ class Range(NamedTuple):
 
 
 def number(value: float | int | None) -> float:
-    """None, a number that nobody knows, as NaN."""
+    """Convert to float; None (unknown) becomes NaN."""
     return math.nan if value is None else float(value)
 
 
@@ -45,20 +45,20 @@ def known(*values: float | None) -> bool:
 
 
 def bounded(low: float | None, high: float | None) -> bool:
-    """Whether an interval says anything."""
+    """Whether both ends of the interval are finite."""
     return math.isfinite(number(high) - number(low))
 
 
 def decimals(low: float, high: float) -> int:
-    """Decimals of a value in percent or points, by the width of its interval in the same unit."""
+    """Return the decimals to show for a value in percent or points, given its interval in the same unit."""
     half = abs(high - low) / 2
     if not math.isfinite(half):
         return 1
-    return 0 if half >= 10 else 2 if 1e-9 < half < 0.1 else 1  # what is smaller is noise of the arithmetic
+    return 0 if half >= 10 else 2 if 1e-9 < half < 0.1 else 1  # below 1e-9 is floating-point noise
 
 
 def fixed(number: float, places: int, sign: bool = False) -> str:
-    """`number` with so many decimals and a true minus sign, on request with a plus sign; never "−0.0"."""
+    """Format with `places` decimals and a true minus sign, and a plus sign if `sign`; never "−0.0"."""
     if math.isinf(number):
         return "∞" if number > 0 else f"{MINUS}∞"
     text = f"{abs(number):,.{places}f}"
@@ -72,7 +72,7 @@ def percent(value: float | None, places: int = 1) -> str:
 
 
 def score_interval(score: Interval | None) -> str:
-    """A score from 0 to 1 with its interval, cut at 0 and 100%: "64.2% [61.0, 67.4]"."""
+    """A score from 0 to 1 with its interval, clipped to 0 and 100%: "64.2% [61.0, 67.4]"."""
     return _with_interval(score, unit="%", bounds=(0.0, 100.0))
 
 
@@ -82,12 +82,12 @@ def ratio_interval(ratio: Interval | None) -> str:
 
 
 def points_interval(change: Interval | None) -> str:
-    """A change in percentage points with its interval, cut at ±100: "−6.8 [−9.1, −4.5]"."""
+    """A change in percentage points with its interval, clipped to ±100: "−6.8 [−9.1, −4.5]"."""
     return _with_interval(change, sign=True, bounds=(-100.0, 100.0))
 
 
 def units_interval(change: Interval | None) -> str:
-    """A change in a unit of its own, as nats, with its interval: "+0.500 [+0.412, +0.588]"."""
+    """A change in its own unit, such as nats, with its interval: "+0.500 [+0.412, +0.588]"."""
     return _with_interval(change, sign=True, scale=1, places=3)
 
 
@@ -99,7 +99,7 @@ def _with_interval(
     scale: int = 100,
     places: int | None = None,
 ) -> str:
-    """`bounds`: where the ends are cut, unless the value itself lies beyond: then it is no share."""
+    """The interval is clipped to `bounds`, unless the value itself is outside them and so is not a share."""
     if estimate is None:
         return ABSENT
     value, low, high = (scale * number(part) for part in (estimate.value, estimate.low, estimate.high))
@@ -115,13 +115,13 @@ def _with_interval(
 
 
 def amount(change: Interval) -> str:
-    """The size of a change whose direction is said in words: a loss of "6.8 [4.5, 9.1]" points."""
+    """The magnitude of a change, for a sentence that gives its direction: a loss of "6.8 [4.5, 9.1]" points."""
     value, low, high = (number(part) for part in (change.value, change.low, change.high))
     return _with_interval(Range(-value, -high, -low) if value < 0 else change, bounds=(-math.inf, 100.0))
 
 
 def half_width(change: Interval) -> str:
-    """How precisely a change is known, in points: "± 1.9"."""
+    """The half-width of a change's interval, in points: "± 1.9"."""
     half = 50 * (number(change.high) - number(change.low))
     return f"± {fixed(half, 1)}" if math.isfinite(half) else "no interval"
 
@@ -132,8 +132,7 @@ def points(value: float | None, places: int = 1) -> str:
 
 
 def detectable(change: float, share: bool = True) -> str:
-    """The smallest true change that a comparison would find, in points: "1.9"; of shares "> 100" where none would be
-    found."""
+    """The minimum detectable change in points: "1.9"; "> 100" for a share if no change would be detectable."""
     return "> 100" if share and change > 1 else fixed(100 * change, 1)
 
 
@@ -171,7 +170,7 @@ def counted(n: int, noun: str) -> str:
 
 
 def part(n: int, total: int) -> str:
-    """A part of a count: "641 (64%)"; with a decimal below 1% and above 99%, where few is not none."""
+    """A count with its share: "641 (64%)". Below 1% and above 99% it has a decimal, so a few do not look like none."""
     if not total:
         return count(n)
     share = 100 * n / total
@@ -180,7 +179,7 @@ def part(n: int, total: int) -> str:
 
 
 def decimal(value: float | None, digits: int = 3) -> str:
-    """A number to so many significant digits: 0.00123 as "0.00123", 12345 as "12,345"."""
+    """A number to `digits` significant digits: 0.00123 as "0.00123", 12345 as "12,345"."""
     value = number(value)
     if not known(value):
         return ABSENT
@@ -194,11 +193,11 @@ def decimal(value: float | None, digits: int = 3) -> str:
 
 
 def decimal_interval(value: float | None, low: float | None, high: float | None) -> str:
-    """A number with its interval, whose width decides on the decimals."""
+    """A number with its interval, whose width sets the number of decimals."""
     value, low, high = number(value), number(low), number(high)
     if not known(value):
         return NOT_ESTIMABLE
-    if not known(low, high) or math.isclose(high, low, rel_tol=1e-6):  # but for rounding
+    if not known(low, high) or math.isclose(high, low, rel_tol=1e-6):  # equal up to rounding
         return decimal(value) + ("" if known(low, high) else " (no interval)")
     half = (high - low) / 2
     size = math.floor(math.log10(half))
@@ -224,7 +223,7 @@ def mark(value: float | None) -> str:
 
 
 def numbers(values: Sequence[float]) -> str:
-    """Whole numbers with commas between them: "0, 1, 2"."""
+    """Comma-separated numbers: "0, 1, 2"."""
     return ", ".join(map(plain_number, values))
 
 
@@ -266,7 +265,7 @@ def energy(joules: float | None) -> str:
 
 
 def dollars(value: float | None) -> str:
-    """A price in USD; a small one with its digits."""
+    """A price in USD; one below $0.10 has two significant digits."""
     value = number(value)
     if not known(value):
         return "no price given"
@@ -289,5 +288,5 @@ def moment(time: datetime | None) -> str:
 
 
 def short(digest: str | None) -> str:
-    """The part of a digest that people compare."""
+    """The first 12 characters of a digest, for display."""
     return (digest or "")[:12]

@@ -1,9 +1,8 @@
-"""From the store to a report: one HTML page and Markdown for people, LaTeX, CSV and JSON for papers and programs. It
-writes the title and the lines under it; all else are sections.
+"""Builds a report from the store: an HTML page and Markdown for people; LaTeX, CSV and JSON for papers and programs.
+This module writes the title and the lines under it; everything else comes from sections.
 
-A section is a file under reports/sections. A report made twice of the same store is the same, byte for byte. Several
-specs, or the points of a matrix, make one report together: what they share first (several_specs.py), then each for
-itself.
+A section is a file under reports/sections. The same store always gives a byte-identical report. Several specs, or the
+points of a matrix, make one report: first the shared part (several_specs.py), then each spec's own.
 """
 
 import json
@@ -26,26 +25,26 @@ ORDER = (
     "factorial", "stages", "gate", "rewriters", "training", "movement", "forecasts", "tuning", "funnel", "diagnostics",
     "examples", "cost", "provenance",
 )  # fmt: skip
-"""The usual order; sections that it does not name stand before provenance."""
+"""The default order; unlisted sections go just before provenance."""
 
 FILES = {"html": "report.html", "markdown": "report.md", "latex": "tables.tex", "csv": "tables", "json": "report.json"}
 FORMATS = tuple(FILES)
 USUAL = ("markdown", "html")
-"""What a run writes."""
+"""The formats that a run writes."""
 
 
 def build(store: Store, spec: Spec, out_dir: Path, formats: Sequence[str] = USUAL) -> dict[str, Path]:
-    """Write the report's formats into `out_dir`: format to path. UserError without any step."""
+    """Write the report into `out_dir`; return each format's path. Raises UserError if no step has run."""
     return write(gather(store, spec), out_dir, formats)
 
 
 def write(data: ReportData, out_dir: Path, formats: Sequence[str] = USUAL) -> dict[str, Path]:
-    """`build` for what is gathered already."""
+    """Like `build`, for data that is already gathered."""
     return write_blocks(f"Report of {data.label}", facts(data), render(data), [data], out_dir, formats)
 
 
 def write_several(reports: Sequence[ReportData], out_dir: Path, formats: Sequence[str] = USUAL) -> dict[str, Path]:
-    """One report of several specs; of a single one it is that one's."""
+    """Write one report for several specs; a single spec gets its usual report."""
     if len(reports) == 1:
         return write(reports[0], out_dir, formats)
     names = list(dict.fromkeys(data.spec.name for data in reports))
@@ -62,7 +61,7 @@ def write_blocks(
     out_dir: Path,
     formats: Sequence[str],
 ) -> dict[str, Path]:
-    """Each format's file; of CSV a folder."""
+    """Write each format and return its path: a file, or a folder for CSV."""
     out_dir.mkdir(parents=True, exist_ok=True)
     paths = {each: out_dir / FILES[each] for each in formats}
     for each, path in paths.items():
@@ -95,7 +94,7 @@ def render(data: ReportData, only: Sequence[str] | None = None) -> list[Block]:
 
 
 def default_sections() -> list[str]:
-    """All sections there are, in their usual order."""
+    """Return all available sections in the default order."""
     found = catalog.names(catalog.SECTIONS)
     last = ORDER[-1]
     extra = [name for name in found if name not in ORDER]
@@ -103,8 +102,8 @@ def default_sections() -> list[str]:
 
 
 def uncompared(data: ReportData) -> list[str]:
-    """Where weights from elsewhere are scored and none can be compared with the base, a line that says so, with the
-    settings that differ and what to do about them."""
+    """If external checkpoints were scored but none is comparable with the base, return a line that says so, with the
+    settings that differ and a fix."""
     if data.comparison is not None or data.base is None or not data.checkpoints or data.spec.train is not None:
         return []
     like = {score.benchmark: score for score in data.store.scores(data.base["fingerprint"]) if is_primary(score)}
@@ -120,7 +119,7 @@ def uncompared(data: ReportData) -> list[str]:
 
 
 def facts(data: ReportData) -> list[str]:
-    """What stands under the title: the models, where the rows come from, when it ran."""
+    """Return the lines under the title: the models, the source of the rows, and the time of the last run."""
     models = [f"Model{'s' if len(data.models) > 1 else ''} {', '.join(data.models)}."] if data.models else []
     source = data.spec.source
     rows = f"the lab's domain {source.lab}" if source and source.lab else origin(data.spec)

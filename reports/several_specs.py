@@ -1,4 +1,4 @@
-"""Several specs in one report: all methods beside each other, means over what can be compared, then each for itself."""
+"""Several specs in one report: all methods side by side, means over comparable results, then each spec's sections."""
 
 from collections.abc import Callable, Collection, Sequence
 from dataclasses import replace
@@ -12,17 +12,17 @@ from reports.sections.factorial import factorial
 from reports.sections.sensitivity import sensitivity
 
 FEW = 3
-"""Specs up to which each is shown with all its sections."""
+"""With up to this many specs, each is shown with all its sections."""
 SHORT = ("summary", "pareto", "forgetting", "stages", "funnel", "cost", "provenance")
-"""The sections shown of each of more specs: their own reports have the rest."""
+"""The sections shown per spec if there are more than FEW; each spec's own report has the rest."""
 ONCE = ("sensitivity", "factorial")
-"""Sections that are made over all specs together."""
+"""Sections that are rendered once, over all specs."""
 
 
 def render(
     reports: Sequence[ReportData], sections: Callable[[ReportData, Sequence[str]], list[Block]], names: Sequence[str]
 ) -> list[Block]:
-    """What the specs share, then each. `sections(data, names)` renders one spec's; `names` are all there are."""
+    """Render the shared part, then each spec. `sections(data, names)` renders one spec; `names` lists all sections."""
     blocks: list[Block] = [Heading("All specs"), *_table(reports), *_pooled(reports)]
     blocks += [*sensitivity(reports), *factorial(reports)]
     wanted = [name for name in names if name not in ONCE and (len(reports) <= FEW or name in SHORT)]
@@ -53,7 +53,7 @@ def _table(reports: Sequence[ReportData]) -> list[Block]:
 
 
 def _pooled(reports: Sequence[ReportData]) -> list[Block]:
-    """Means over the specs of the methods that all share; benchmarks are pooled where they were measured alike."""
+    """Average the shared methods over the specs; benchmarks are pooled if they were measured alike."""
     measured = [(data, data.comparison) for data in reports if data.comparison]
     if len(measured) < 2:
         return []

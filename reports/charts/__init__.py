@@ -1,1 +1,1 @@
-"""Pictures as SVG."""
+"""Charts as SVG."""

@@ -12,7 +12,7 @@ from reports.charts.svg import INK, NARROW, PAPER, QUIET, SHADE, chart
 
 @dataclass(frozen=True)
 class Line:
-    """One curve: where each point stands on the horizontal axis, and its value with interval."""
+    """One curve: each point's x position, and its value with interval."""
 
     series: int
     places: Sequence[float]
@@ -24,7 +24,7 @@ class Panel:
     title: str
     lines: Sequence[Line]
     base: float | None = None
-    """Drawn as a dashed line: what the base scores."""
+    """The base model's score, drawn as a dashed line."""
 
 
 def curves(
@@ -34,8 +34,8 @@ def curves(
     ticks: Sequence[tuple[float, str]] = (),
     log: bool = False,
 ) -> Drawing | None:
-    """Up to three panels beside each other (on a phone all under each other), percent over a setting. `ticks` name
-    places on an axis of words; without them it is one of numbers."""
+    """Plot percent against a setting, up to three panels per row (one on a phone). `ticks` are (position, label) pairs
+    for a categorical axis; without them the axis is numeric."""
     letters = sum(len(word) for _, word in ticks)
 
     def draw(figure: Any, width: int) -> None:
@@ -83,7 +83,7 @@ def _ticks(axes: Any, ticks: Sequence[tuple[float, str]], slanted: bool) -> None
 def matrix(
     rows: Sequence[str], columns: Sequence[str], cells: Sequence[Sequence[tuple[float, str] | None]]
 ) -> Drawing | None:
-    """A shaded cell with its text for each row and column: (share from 0 to 1, text), or None where unknown."""
+    """Draw a heatmap. Each cell is (share from 0 to 1, text), or None if unknown."""
 
     def draw(figure: Any, width: int) -> None:
         axes = figure.subplots()
@@ -109,7 +109,7 @@ def matrix(
 
 @dataclass(frozen=True)
 class Cloud:
-    """One panel of a scatter: (series, x, y) a run."""
+    """One panel of a scatter plot, with one (series, x, y) point per run."""
 
     title: str
     points: Sequence[tuple[int, float, float]]
@@ -118,7 +118,7 @@ class Cloud:
 
 
 def scatter(clouds: Sequence[Cloud], series: Mapping[str, int], axis: str) -> Drawing | None:
-    """Small multiples: a run each, by a measure (horizontal) and what it forgot (vertical)."""
+    """Small multiples with one point per run: a measure (x) against forgetting (y)."""
 
     def draw(figure: Any, width: int) -> None:
         for axes, cloud in zip(tiled(figure, width, len(clouds)), clouds, strict=True):

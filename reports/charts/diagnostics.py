@@ -1,7 +1,7 @@
-"""Pictures of one comparison of two steps, each drawn from the stored rows of one family of measures.
+"""Charts that compare two steps, each drawn from the stored rows of one family of measures.
 
-The raw side is open or dashed in the ink's colour and the refined side filled, so that colour is never all that tells
-them apart.
+The raw side is hollow or dashed in the text colour and the refined side is filled, so they never differ by colour
+alone.
 """
 
 import math
@@ -19,12 +19,12 @@ from reports.charts.svg import INK, KIND_COLOR, NARROW, PAPER, QUIET, SHADE, cha
 REFINED = KIND_COLOR["changed"]
 
 Rows = Mapping[str, Mapping[str, Any]]
-"""Name of a measure to its row of the table `diagnostics`."""
+"""Maps a measure's name to its row in the table `diagnostics`."""
 
 
 def figures(rows: Rows, fell_back: bool) -> list[Figure]:
-    """Every picture that the rows allow. Where rows fell back, pictures are of the rest: those that fell back are equal
-    on both sides by construction."""
+    """Return every figure that the measures allow. Figures exclude rows that fell back, since those are equal on both
+    sides by construction."""
     only = {name: rows.get(name + REFINED_ONLY, row) for name, row in rows.items() if not name.endswith(REFINED_ONLY)}
     shown = {name: rows[name] if row["value"] is None else row for name, row in only.items()}
     whose = "rows that did not fall back" if fell_back else "rows"
@@ -46,7 +46,7 @@ def _cosines(rows: Rows, whose: str) -> Iterator[Figure]:
 
 
 def _lengths(rows: Rows, whose: str) -> Iterator[Figure]:
-    """In the finest unit there is."""
+    """Length histogram, in tokens if available, else in words, else in characters."""
     unit = next((u for u in ("tokens", "words", "characters") if f"{u}_ratio" in rows), None)
     if unit is None or not rows[f"{unit}_ratio"]["n"]:
         return
@@ -78,7 +78,7 @@ def _likelihood(rows: Rows, whose: str) -> Iterator[Figure]:
 def _histogram(
     title: str, words: str, sides: Mapping[str, Mapping[str, Any]], what: str, axis: str, more: str = ""
 ) -> Figure:
-    """Counts of raw and refined over shared bins, or of one set of rows, without the empty bins in front but one."""
+    """Histogram of raw and refined over shared bins, or of one set of rows. Keeps at most one leading empty bin."""
     edges, counts = next(iter(sides.values()))["edges"], [side["counts"] for side in sides.values()]
     first = max(0, next((i for i, at in enumerate(zip(*counts, strict=True)) if any(at)), 0) - 1)
     edges, (*raw, refined) = edges[first:], [side[first:] for side in counts]
@@ -129,7 +129,7 @@ class Dot:
     low: float = math.nan
     high: float = math.nan
     goes_on: str = ""
-    """ "<", ">" or both: sides on which the interval reaches further than `low` or `high`, drawn as arrow heads."""
+    """Sides ("<", ">" or both) on which the interval extends beyond `low` or `high`; drawn as arrowheads."""
 
 
 @dataclass(frozen=True)
@@ -142,8 +142,8 @@ class Line:
 
 
 def dots(lines: Sequence[Line], axis: str, reference: float | None = None) -> Drawing | None:
-    """A row each, raw as an open diamond and refined as a filled circle, with intervals, joined where both are known;
-    a dashed line stands at `reference` (what chance or no change would give)."""
+    """Dot plot with one row per line: raw as a hollow diamond and refined as a filled circle, with intervals, joined if
+    both are known. A dashed line marks `reference` (chance level, or no change)."""
 
     def draw(figure: Any, width: int) -> None:
         axes, narrow = figure.subplots(), width <= NARROW
@@ -322,7 +322,7 @@ def passing(curve: Sequence[tuple[float, float]], at: tuple[float, float], axis:
 
 
 def sweep(gate: Gate) -> Figure:
-    """How many rows another threshold would let through; the threshold in force is marked."""
+    """Plot how many rows pass at each threshold, and mark the current one."""
     total, points = len(gate.values), gate.sweep()
     kept = gate.passed(gate.threshold)
     words = f"{numbers.part(kept, total)} of {numbers.count(total)} rows pass at {gate.threshold:g}."

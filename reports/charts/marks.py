@@ -1,4 +1,4 @@
-"""What several charts share: a series' colour and marker, legends, labels that avoid each other, signed ticks."""
+"""Shared chart helpers: series colours and markers, legends, non-overlapping labels, signed ticks."""
 
 from collections.abc import Mapping, Sequence
 from typing import Any
@@ -14,7 +14,7 @@ def color(series: int) -> str:
 
 
 def marker(series: int) -> str:
-    """A colour that comes again has another marker, and another dash."""
+    """Return the series' marker. When colours repeat, markers and dashes shift."""
     return MARKERS[(series + series // len(SERIES)) % len(MARKERS)]
 
 
@@ -23,19 +23,19 @@ def dash(series: int) -> Any:
 
 
 def crowded(series: Mapping[str, int]) -> bool:
-    """More methods than a reader tells apart by colour and marker: their names stand beside what they did."""
+    """Whether there are too many methods to distinguish by colour and marker, so that they need direct labels."""
     return len(series) > len(SERIES)
 
 
 def shown(name: str, limit: int = 32) -> str:
-    """A name short enough for a chart; of a path the end says most."""
+    """Shorten a name for a chart; a path keeps its end, the most informative part."""
     if len(name) <= limit:
         return name
     return "…" + name[1 - limit :] if "/" in name else name[: limit - 1] + "…"
 
 
 def tiled(figure: Any, width: int, count: int) -> list[Any]:
-    """Axes for small multiples: up to three beside each other, on a phone all under each other."""
+    """Return axes for small multiples: up to three per row, one on a phone."""
     columns = min(3, count) if width > NARROW else 1
     grid = figure.subplots(-(-count // columns), columns, squeeze=False).ravel()
     for axes in grid[count:]:
@@ -83,8 +83,7 @@ def place_labels(
     others: Sequence[tuple[float, float]] = (),
     size: float = 12,
 ) -> None:
-    """Write each (x, y, text) beside its point, where it covers neither a label nor any point; `others` are points
-    that have no label."""
+    """Place each (x, y, text) label beside its point, clear of labels and points. `others` are unlabelled points."""
     figure.draw_without_rendering()
     frame = axes.get_window_extent()
     spots = [axes.transData.transform((x, y)) for x, y, _ in labels]
@@ -111,7 +110,7 @@ def _places(x: float, y: float, width: float, height: float) -> list[Box]:
 
 
 def _cost(box: Box, taken: Sequence[Box], frame: Any) -> float:
-    """Area in common with what is there already, and far more for what would stand outside the frame."""
+    """Return the box's overlap with `taken`, plus a heavy penalty for its area outside the frame."""
 
     def common(a: Box, b: Box) -> float:
         return max(0.0, min(a[2], b[2]) - max(a[0], b[0])) * max(0.0, min(a[3], b[3]) - max(a[1], b[1]))

@@ -1,8 +1,8 @@
-"""The charts about models: what was gained and lost, how training went, how a grid came out.
+"""Charts about models: gains and losses, training curves and tuning grids.
 
-Each function takes numbers that are ready to be drawn (points are percentage points) and gives a `Drawing`, or None
-where matplotlib is not installed. `series` numbers a method alike in every chart: it stands for a colour, a marker and
-a dash, so that no method is told apart by colour alone.
+Each function takes numbers that are ready to plot (points are percentage points) and returns a `Drawing`, or None if
+matplotlib is not installed. `series` gives a method the same index in every chart. The index selects a colour, a marker
+and a dash, so methods never differ by colour alone.
 """
 
 import math
@@ -30,13 +30,13 @@ class Span:
 
     @property
     def arms(self) -> list[list[float]]:
-        """Distances to the ends, as matplotlib's error bars want them; 0 where an end is not drawn."""
+        """Distances to the interval's ends, in matplotlib's error bar format; 0 for an end that is not drawn."""
         distances = (self.value - self.low, self.high - self.value)
         return [[max(0.0, distance) if math.isfinite(distance) else 0.0] for distance in distances]
 
 
 def span(estimate: numbers.Interval | None) -> Span:
-    """A share or a change in percent; no end lies beyond ±100."""
+    """Convert a share or a change to percent, with the interval clipped to ±100."""
     if estimate is None:
         return Span(math.nan)
     value, low, high = (100 * numbers.number(part) for part in (estimate.value, estimate.low, estimate.high))
@@ -45,7 +45,7 @@ def span(estimate: numbers.Interval | None) -> Span:
 
 @dataclass(frozen=True)
 class Point:
-    """One method in a plane; `seeds` are its single training runs."""
+    """One method in the trade-off plot; `seeds` are its individual training runs."""
 
     name: str
     series: int
@@ -55,7 +55,7 @@ class Point:
 
 
 def tradeoff(points: Sequence[Point], margin: float) -> Drawing | None:
-    """Domain gain against general change. The base stands at the origin; left of -margin is shaded."""
+    """Plot domain gain against general change. The base is at the origin; the area left of -margin is shaded."""
 
     def draw(figure: Any, width: int) -> None:
         axes = figure.subplots()
@@ -85,7 +85,7 @@ def tradeoff(points: Sequence[Point], margin: float) -> Drawing | None:
 
 
 def marks(axes: Any, x: Sequence[Span], y: Sequence[Span], series: int, size: float) -> None:
-    """Points of one series with their intervals, as one artist: many single ones take seconds."""
+    """Draw a series' points and intervals as one artist; many separate artists take seconds."""
     style = {"color": color(series), "marker": marker(series), "markersize": size, "elinewidth": 1.5}
     arms = [[[span.arms[end][0] for span in spans] for end in (0, 1)] for spans in (y, x)]
     places = ([span.value for span in spans] for spans in (x, y))
@@ -94,7 +94,7 @@ def marks(axes: Any, x: Sequence[Span], y: Sequence[Span], series: int, size: fl
 
 @dataclass(frozen=True)
 class Dots:
-    """One row of a dot plot: a benchmark, and per series what it changed by."""
+    """One row of a dot plot: a benchmark and each series' change on it."""
 
     label: str
     spans: Sequence[tuple[int, Span]]
@@ -102,7 +102,7 @@ class Dots:
 
 
 def dots(rows: Sequence[Dots], series: Mapping[str, int], margin: float) -> Drawing | None:
-    """Change against the base per benchmark, one dot a method, with intervals; the margin band is shaded."""
+    """Plot the change from the base per benchmark, one dot per method, with intervals; the margin band is shaded."""
     height = 15 * len(series) + (34 if crowded(series) else 16)
     groups = 18 * len({row.group for row in rows})
     heights = (90 + height * len(rows) + groups, 105 + (height + 17) * len(rows) + groups)
@@ -112,7 +112,7 @@ def dots(rows: Sequence[Dots], series: Mapping[str, int], margin: float) -> Draw
         above = named or width <= NARROW
         axes.axvline(0, color=QUIET, linewidth=1)
         axes.axvspan(-margin, margin, color=SHADE, alpha=0.1, linewidth=0)
-        across, step = axes.get_yaxis_transform(), 1 / (len(series) + (2.2 if above else 1.2))  # from dot to dot
+        across, step = axes.get_yaxis_transform(), 1 / (len(series) + (2.2 if above else 1.2))  # spacing of dots
         places = _places_of(rows, 1.4 * step if above else 0.45)
         found: dict[int, list[tuple[Span, Span]]] = {}
         for row, place, opens in places:
@@ -146,7 +146,7 @@ def dots(rows: Sequence[Dots], series: Mapping[str, int], margin: float) -> Draw
 
 
 def _places_of(rows: Sequence[Dots], gap: float) -> list[tuple[Dots, float, bool]]:
-    """Each row, where it stands, and whether it opens a group; before a group is a gap, in heights of a row."""
+    """Return (row, position, whether it starts a group) for each row. `gap`, in row heights, precedes each group."""
     places, place = [], 0.0
     for number, row in enumerate(rows):
         opens = bool(row.group) and (number == 0 or rows[number - 1].group != row.group)
@@ -173,11 +173,11 @@ class Panel:
     curves: Sequence[Curve]
     log: bool = False
     share: bool = False
-    """Its values are between 0 and 1, and the axis shows all of that."""
+    """Whether the values are shares; the axis then spans 0 to 1."""
 
 
 def curves(panels: Sequence[Panel], series: Mapping[str, int]) -> Drawing | None:
-    """Small multiples over training steps, one panel a metric."""
+    """Small multiples over training steps, one panel per metric."""
 
     def draw(figure: Any, width: int) -> None:
         for axes, panel in zip(tiled(figure, width, len(panels)), panels, strict=True):

@@ -48,7 +48,7 @@ def funnel(bars: Sequence[Bar]) -> Drawing | None:
 
 
 def _write(axes: Any, x: float, y: float, kind: str, reason: str, n: int, pixels: float) -> None:
-    """The count, with the reason where there is room for both, on a plain patch of the bar's own colour."""
+    """Label a bar segment with its count, plus the reason if both fit, on an unhatched patch of its colour."""
     words = [f"{n:,} {reason}"] if reason != "ok" else []
     for text in [*words, f"{n:,}"]:
         if len(text) * 6.6 + 8 < pixels:
@@ -84,7 +84,7 @@ def _style(kind: str) -> dict[str, Any]:
 
 
 def _legend(figure: Any, parts: Iterable[tuple[str, str]], columns: int) -> None:
-    """(label, kind) each."""
+    """Draw the legend; `parts` are (label, kind) pairs."""
     from matplotlib.patches import Patch
 
     labels, kinds = zip(*parts, strict=True)

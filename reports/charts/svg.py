@@ -1,8 +1,8 @@
-"""From a matplotlib figure to an SVG element that lives inside the page: its colours, its font and its safety.
+"""Converts a matplotlib figure to an SVG element that is safe to inline and uses the page's colours and font.
 
-Charts are drawn in the stand-in colours below, which no one sees: here they become CSS variables, so that one drawing
-is legible in light, in dark and on paper. Text stays text in the page's own font. Ids are prefixed with the chart's,
-because several drawings share one document.
+Charts are drawn in the placeholder colours below, which become CSS variables, so that one drawing is legible in light
+mode, in dark mode and in print. Text stays text, in the page's font. Ids get the chart's id as a prefix, because
+several drawings share one document.
 """
 
 import io
@@ -16,18 +16,18 @@ from xml.etree import ElementTree
 from reports.blocks import Drawing
 
 INK, QUIET, RULE, PAPER, SHADE = "#010101", "#010102", "#010103", "#010104", "#010105"
-"""Text; secondary text and axes; grid lines; the page behind; a region that means something."""
+"""Text; secondary text and axes; grid lines; the page background; a highlighted region."""
 
 SERIES_COUNT = 8
 SERIES = tuple(f"#0202{number:02x}" for number in range(SERIES_COUNT))
-"""Told apart by every kind of colour vision (after Okabe and Ito); each also has its own marker in MARKERS."""
+"""A colour-blind-safe palette (after Okabe and Ito); each colour also has its own marker in MARKERS."""
 
 MARKERS = ("o", "s", "D", "^", "v", "P", "X", "p")
 DASHES = ("-", "--", "-.", ":", (0, (5, 1, 1, 1, 1, 1)), (0, (1, 1)), (0, (8, 2)), (0, (3, 3)))
 
 KINDS = ("kept", "changed", "created", "fell_back", "dropped")
 KIND_COLOR = {kind: f"#0303{number:02x}" for number, kind in enumerate(KINDS)}
-"""What became of a row; the last two also have a hatching in KIND_HATCH."""
+"""The colour of each row outcome; the last two are also hatched (KIND_HATCH)."""
 KIND_HATCH = {"fell_back": "//", "dropped": "xx"}
 
 VARIABLES = {INK: "--ink", QUIET: "--quiet", RULE: "--rule", PAPER: "--paper", SHADE: "--shade"}
@@ -81,8 +81,8 @@ def available() -> bool:
 
 
 def chart(draw: Callable[[Any, int], None], heights: tuple[int, int]) -> Drawing | None:
-    """`draw(figure, width)` draws on an empty figure, at both widths; `heights` are theirs, in pixels. None without
-    matplotlib."""
+    """Return a Drawing, or None without matplotlib. `draw(figure, width)` draws on an empty figure, once per width;
+    `heights` are the wide and the narrow height in pixels."""
 
     def both(name: str, title: str, description: str) -> str:
         wide = _drawing(f"{name}-wide", title, description, draw, WIDE, heights[0])
@@ -113,7 +113,7 @@ def _drawing(name: str, title: str, description: str, draw: Callable[[Any, int],
 def inline(svg: str, name: str, title: str, description: str) -> str:
     """The `<svg>` element of a matplotlib file, for use inside HTML."""
     ElementTree.register_namespace("", _SVG)
-    root = ElementTree.fromstring(svg)  # comments, which repeat every text, are left behind
+    root = ElementTree.fromstring(svg)  # drops the comments, which repeat every text
     used = set(re.findall(r'(?:url\(|href=")#([^")]+)', svg))
     _drop(root)
     for element in root.iter():
@@ -138,7 +138,7 @@ def inline(svg: str, name: str, title: str, description: str) -> str:
 
 
 def _drop(root: ElementTree.Element) -> None:
-    """Leave out the file's own metadata and its style sheet, which would reach the whole page from inside it."""
+    """Remove the file's metadata and its style sheet, which would apply to the whole page once inlined."""
     for parent in list(root.iter()):
         for child in list(parent):
             if child.tag.split("}")[-1] in ("metadata", "style"):

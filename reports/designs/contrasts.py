@@ -1,8 +1,8 @@
-"""Sweeps and factorial designs among trained methods: found by their settings, measured by paired contrasts.
+"""Finds sweeps and factorial designs among trained methods by their settings, and measures paired contrasts.
 
-A sweep is a set of methods that are equal in everything but one key. A design crosses two or three factors: every
-combination of their levels was trained, and nothing else differs. The effect of a factor is a contrast of cells,
-averaged over the other factors' levels; an interaction is a difference of differences against the first levels.
+A sweep is a set of methods that differ in only one key. A design crosses two or three factors: every combination of
+their levels was trained, and nothing else differs. The effect of a factor is a contrast of cells, averaged over the
+other factors' levels; an interaction is a difference of differences against the first levels.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from evals.stats import Mean
 
 RECIPE = "method"
-"""The factor that holds the method with the parameters that only it has."""
+"""The factor made of the method and its method-specific parameters."""
 
 
 @dataclass(frozen=True)
@@ -31,7 +31,7 @@ class Sweep:
 
     key: str
     cells: tuple[Cell, ...]
-    """In the order of the key's values where they are numbers, else in the spec's."""
+    """Sorted by the key's value if it is numeric, else in spec order."""
 
     @property
     def values(self) -> list[Any]:
@@ -43,7 +43,8 @@ class Sweep:
 
 
 def sweeps(cells: Sequence[Cell]) -> list[Sweep]:
-    """Every key that two or more methods differ in alone; of words, as of a number that may be none, three or more."""
+    """Find the sets of methods that differ in only one key. A sweep needs two or more values if all are numbers, and
+    three or more otherwise (such as strings, or numbers and None)."""
     keys = list(dict.fromkeys(key for cell in cells for key in cell.settings))
     found = []
     for key in keys:
@@ -70,7 +71,7 @@ class Design:
     factors: Mapping[str, tuple[str, ...]]
     """Factor to its levels, the reference first."""
     cells: Mapping[tuple[str, ...], Cell]
-    """Level of each factor, in their order, to the method that has them."""
+    """Maps a tuple of levels, in factor order, to the method trained with them."""
 
 
 @dataclass(frozen=True)
@@ -83,9 +84,9 @@ class Effect:
 
 
 def designs(cells: Sequence[Cell]) -> list[Design]:
-    """Full crossings of three factors, then of two that are in none of those; the largest first. Methods whose data
-    come through the same steps, and those of one recipe, are also looked at by themselves: others lack settings that
-    these may cross."""
+    """Find full crossings of three factors, then crossings of two that these do not contain; largest first. Methods
+    with the same data steps, and methods with the same recipe, are also searched as separate groups, since they may
+    cross settings that the others lack."""
     alike: dict[Hashable, list[Cell]] = {}
     for cell in cells:
         alike.setdefault(frozenset(key for key in cell.settings if "." in key), []).append(cell)
@@ -110,21 +111,21 @@ def _designs(cells: Sequence[Cell]) -> Iterator[Design]:
 
 
 def _levels(cell: Cell, cells: Sequence[Cell]) -> dict[str, str]:
-    """Setting to level. Keys that some methods lack go with the method: they are part of what it is."""
+    """Map each setting to its level. Keys that some methods lack count as part of the method factor."""
     shared = set.intersection(*(set(each.settings) for each in cells)) - {"method"}
     levels = {key: shown(cell.value(key)) for key in cell.settings if key in shared}
     return {RECIPE: _recipe(cell, cells, shared), **levels}
 
 
 def _recipe(cell: Cell, cells: Iterable[Cell], shared: Collection[str] = ()) -> str:
-    """Its method, and the settings in which others of that method differ, but for `shared` ones."""
+    """Return the cell's method and the settings that vary among cells of that method, except `shared` ones."""
     same = [other for other in cells if other.value("method") == cell.value("method")]
     own = [key for key in cell.settings if len({repr(other.value(key)) for other in same}) > 1 and key not in shared]
     return ", ".join([str(cell.value("method")), *(f"{key} {shown(cell.value(key))}" for key in own)])
 
 
 def _apart(keys: Sequence[str], table: Sequence[Mapping[str, str]]) -> list[str]:
-    """Without those that always go with another: a method's own learning rate is part of the method."""
+    """Drop keys that are confounded with an earlier key: a per-method learning rate is part of the method."""
     found: list[str] = []
     seen: set[tuple[int, ...]] = set()
     for key in keys:
@@ -137,7 +138,7 @@ def _apart(keys: Sequence[str], table: Sequence[Mapping[str, str]]) -> list[str]
 
 
 def _groups(factors: Sequence[str], keys: Sequence[str], table: Sequence[Mapping[str, str]]) -> list[list[int]]:
-    """Places in `table` that agree in every varying key but the factors."""
+    """Group the indices of `table` rows that agree in every varying key except the factors."""
     groups: dict[tuple[str, ...], list[int]] = {}
     for place, row in enumerate(table):
         groups.setdefault(tuple(row[key] for key in keys if key not in factors), []).append(place)
@@ -147,7 +148,7 @@ def _groups(factors: Sequence[str], keys: Sequence[str], table: Sequence[Mapping
 def _crossed(
     factors: Sequence[str], group: Sequence[int], table: Sequence[Mapping[str, str]], cells: Sequence[Cell]
 ) -> Design | None:
-    """The largest full crossing in the group, leaving out levels that are not crossed; None where there is none."""
+    """Return the group's largest full crossing, or None. With two factors, uncrossed levels are dropped."""
     there = {tuple(table[place][factor] for factor in factors): cells[place] for place in group}
     levels = [list(dict.fromkeys(combination[i] for combination in there)) for i in range(len(factors))]
     whole = [tuple(each) for each in levels]
@@ -161,7 +162,7 @@ def _crossed(
 
 
 def _shortened(design: Design) -> Design:
-    """Recipes by what tells them apart here: of a method that comes once, its name is enough."""
+    """Shorten recipe labels to what distinguishes them here; a method that occurs once needs only its name."""
     if RECIPE not in design.factors:
         return design
     at = list(design.factors).index(RECIPE)
@@ -187,7 +188,7 @@ def _rectangles(
 
 
 def missing(cells: Sequence[Cell]) -> list[tuple[str, str, Cell]]:
-    """What one more training would cross: (data, the methods crossed, the cell whose method lacks that data)."""
+    """Find crossings that lack one training run: (data, the methods crossed, a cell of the method that lacks it)."""
     by_method: dict[str, dict[str, Cell]] = {}
     for cell, row in zip(cells, (_levels(cell, cells) for cell in cells), strict=True):
         by_method.setdefault(row[RECIPE], {})[str(cell.value("data"))] = cell
@@ -200,8 +201,8 @@ def missing(cells: Sequence[Cell]) -> list[tuple[str, str, Cell]]:
 
 
 def effects(design: Design, notes: list[str]) -> list[Effect]:
-    """Main effects of every level against the factor's first, then interactions of two and of three factors. `notes`:
-    what `contrast` has to say."""
+    """Return the main effect of every level against its factor's first, then two- and three-factor interactions.
+    `contrast` appends its warnings to `notes`."""
     names = list(design.factors)
     found = []
     for size in range(1, len(names) + 1):
@@ -214,7 +215,7 @@ def effects(design: Design, notes: list[str]) -> list[Effect]:
 
 
 def _weight(design: Design, key: Sequence[str], wanted: Mapping[str, str]) -> float:
-    """A cell's share in an effect: the sign of its levels times the mean over what is not asked."""
+    """Return a cell's weight in an effect: signed by its levels, averaged over the factors not in `wanted`."""
     weight = 1.0
     for (name, levels), level in zip(design.factors.items(), key, strict=True):
         if name not in wanted:
@@ -227,8 +228,8 @@ def _weight(design: Design, key: Sequence[str], wanted: Mapping[str, str]) -> fl
 
 
 def contrast(weights: Sequence[tuple[Cell, float]], kind: str, notes: list[str]) -> Mean | None:
-    """A weighted sum of cells' means over the benchmarks of `kind`, paired by item and by the seeds that all have, by
-    item alone where there are none. None where cells were not measured on the same items, or not alike."""
+    """Return a weighted sum of the cells' means over the benchmarks of `kind`, paired by item and by any shared seeds.
+    Returns None if the cells were measured on different items or with incompatible settings."""
     from evals import stats
     from evals.compare.estimates import block
 
@@ -256,7 +257,7 @@ def contrast(weights: Sequence[tuple[Cell, float]], kind: str, notes: list[str])
 
 
 def _unlike(own: Sequence[tuple[Cell, float, Panel]]) -> str:
-    """What keeps the cells' scores on one benchmark from being compared; "" where nothing does."""
+    """Return why the cells' scores on one benchmark cannot be compared, or "" if they can."""
     (first, _, panel), *others = own
     for cell, _, other in others:
         if panel.like and other.like and (words := judge(other.like, panel.like).words):
@@ -265,7 +266,7 @@ def _unlike(own: Sequence[tuple[Cell, float, Panel]]) -> str:
 
 
 def differing(cells: Sequence[Cell], key: str) -> dict[str, str]:
-    """For each cell, by name, the settings in which it differs from the others, but for `key`."""
+    """Map each cell's name to the settings in which it differs from the others, ignoring `key`."""
     keys = dict.fromkeys(k for cell in cells for k in cell.settings if k != key)
     varying = [k for k in keys if len({repr(cell.value(k)) for cell in cells}) > 1]
     return {

@@ -1,4 +1,4 @@
-"""What was trained, as settings: so that a report finds by itself which methods differ in one key, or cross several."""
+"""Each trained method as a set of settings, so that a report can detect sweeps and factorial designs."""
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
@@ -11,7 +11,7 @@ from reports import numbers
 from reports.data import ReportData, behind, called, leaves, origin
 
 IGNORED = ("save_every", "report_to", "probe_every", "probe_prompts", "probe_rows", "micro_batch_size")
-"""Parameters that shape no weights."""
+"""Parameters that do not affect the weights."""
 
 ABSENT = "–"
 """The value of a key that a method does not have."""
@@ -19,16 +19,16 @@ ABSENT = "–"
 
 @dataclass(frozen=True)
 class Cell:
-    """One method of one spec: all that shaped its weights but the seed."""
+    """One method of one spec, with everything that affected its weights except the seed."""
 
     name: str
-    """The method's name; with the spec's before it where several specs are shown."""
+    """The method's name, prefixed with the spec's if several specs are shown."""
     method: str
     spec: str
     series: int
     settings: Mapping[str, Any]
-    """Setting to value: method, data, every training parameter, and, of several specs, model, source and the
-    parameters of the steps behind the data. Nested parameters by their dotted path."""
+    """Maps setting to value: method, data and every training parameter; with several specs also model, source and the
+    parameters of the steps that produce the data. Nested parameters use dotted paths."""
     result: MethodResult | None
     panels: Sequence[Panel]
 
@@ -66,13 +66,13 @@ def _settings(data: ReportData, name: str, params: Mapping[str, Any], several: b
 
 
 def _flat(params: Mapping[str, Any], path: str = "") -> dict[str, Any]:
-    """Lists as they are written."""
+    """Flatten nested parameters to dotted paths; a list stays one value."""
     found = leaves(params, path, into=dict)
     return {at: tuple(map(str, value)) if isinstance(value, list | tuple | set) else value for at, value in found}
 
 
 def shown(value: Any) -> str:
-    """A setting as a label of a chart or a table; a long text by its end, where prompts differ."""
+    """Format a setting as a chart or table label. A long text keeps its end, which is where prompts differ."""
     if isinstance(value, tuple):
         text = ", ".join(value) or "none"
     elif isinstance(value, bool) or value is None or isinstance(value, int | float):

@@ -1,8 +1,8 @@
-"""Blocks to one HTML file that needs nothing else: it fetches no font, no image and no address.
+"""Renders blocks as one self-contained HTML file, which fetches no fonts, images or URLs.
 
-The template page.html escapes every value. The page's content security policy allows one script, named
-by its digest, and no request, so a mistake in escaping still could not make a row's text act. Without the script
-everything can be read; with it tables can be sorted and filtered, items looked through, and colours chosen.
+The template page.html escapes every value. The content security policy allows one script, identified by its digest, and
+no requests, so even an escaping bug could not execute a row's text. Everything is readable without the script; it adds
+table sorting and filtering, the item browser and the theme switch.
 """
 
 import base64
@@ -25,7 +25,7 @@ POLICY = (
     "frame-src 'none'; object-src 'none'"
 )
 WIDE = 6
-"""Columns from which on a table may be wider than the text."""
+"""Tables with at least this many columns may be wider than the text."""
 _DARK = re.compile(r"@media screen and \(prefers-color-scheme: dark\) \{\s*:root \{(.*?)\}\s*\}", re.DOTALL)
 
 
@@ -34,13 +34,13 @@ def _file(name: str) -> str:
 
 
 def script() -> str:
-    """The page's one script, as it stands between its tags."""
+    """Return the page's only script, exactly as it appears between its tags."""
     return "\n" + _file("page.js")
 
 
 def colours() -> str:
-    """The part of a style sheet that names colours and typefaces. Dark ones are for readers who prefer them and for
-    those who choose them on the page."""
+    """Return the CSS for colours and typefaces. Dark colours apply if the reader's system prefers them or the reader
+    selects them on the page."""
     text = _file("colours.css")
     dark = _DARK.search(text)
     assert dark is not None
@@ -79,7 +79,7 @@ def render(title: str, lines: Sequence[str], blocks: Sequence[Block]) -> str:
 
 
 class Page:
-    """One document: it gives each heading and figure an id of its own."""
+    """The state of one document; gives each heading and figure a unique id."""
 
     def __init__(self) -> None:
         self.chapters: list[tuple[str, str]] = []
@@ -92,7 +92,7 @@ class Page:
         return str(_macros().sections(blocks, self))
 
     def open_section(self) -> str:
-        """The id of its heading."""
+        """Open a section and return the id of its heading."""
         self.in_section = True
         return self.chapters[-1][0]
 

@@ -1,7 +1,7 @@
 """A report's tables as LaTeX: one file to \\input, which needs the packages booktabs and graphicx.
 
-Nothing in a cell is LaTeX: row texts and names come from strangers, and every character that means something to it is
-written out. Characters beyond what pdflatex's usual fonts know are left to the document (utf8 input, or lualatex).
+Row texts and names are untrusted, so every special character in a cell is escaped. Characters outside pdflatex's usual
+fonts are left to the document (utf8 input, or lualatex).
 """
 
 import re
@@ -33,7 +33,7 @@ _FITTED = r"""\providecommand{\fitted}[1]{\sbox0{#1}%
 """
 """A table that is wider than the line is scaled down to it."""
 TITLE = 12
-"""Characters up to which a column's title is never broken; a longer one is where it is wider than the cells below."""
+"""Column titles up to this length never wrap; longer ones wrap if they are wider than their cells."""
 
 
 def render(title: str, blocks: Sequence[Block]) -> str:
@@ -43,7 +43,7 @@ def render(title: str, blocks: Sequence[Block]) -> str:
 
 
 def escape(text: str) -> str:
-    """Plain text that LaTeX sets as it stands, on one line."""
+    """Escape plain text so that LaTeX prints it literally, on one line."""
     return _ANY.sub(lambda found: _SPECIAL[found[0]], _one_line(text))
 
 
@@ -88,5 +88,5 @@ def _title(column: Column, below: int) -> str:
 
 
 def _guarded(cell: str) -> str:
-    """A bracket or star that opens a cell would be taken for an argument of the rule or row's end before it."""
+    """Guard a leading bracket or star, which LaTeX would parse as an argument of the preceding rule or row end."""
     return f"{{}}{cell}" if cell.startswith(("[", "*")) else cell

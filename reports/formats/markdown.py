@@ -1,4 +1,4 @@
-"""Blocks to Markdown (the GitHub kind). Charts become the tables they are drawn from."""
+"""Renders blocks as GitHub-flavoured Markdown. Charts are replaced by their data tables."""
 
 import re
 from collections.abc import Sequence
@@ -8,18 +8,18 @@ from reports.blocks import Block, See, Span, Strong, Table, Text, clean, slug, s
 
 _MARKUP = re.compile(r"[\\`*{}\[\]<>#|~$!@]|(?<![A-Za-z0-9])_|_(?![A-Za-z0-9])")
 _INTERVAL = re.compile(r"(\[[−+\d., ∞]+\](?![(\[:]))")
-"""Brackets around numbers, which no Markdown takes for a link."""
+"""Brackets around numbers, which Markdown does not parse as a link."""
 _URL = re.compile(r"(?i)\b(https?|ftp|www)([:.])")
 
 
 def render(title: str, lines: Sequence[str], blocks: Sequence[Block]) -> str:
-    """The document: a title, one line of facts each for `lines`, then the blocks."""
+    """Render the document: the title, one paragraph for each of `lines`, then the blocks."""
     parts = [f"# {escape(title)}", *(escape(line) for line in lines), *(block(b) for b in blocks)]
     return "\n\n".join(part for part in parts if part) + "\n"
 
 
 def escape(text: str) -> str:
-    """Plain text as Markdown that shows it: no markup, no HTML, no mention, no link, on one line."""
+    """Escape plain text so that Markdown shows it literally on one line: no markup, HTML, mentions or links."""
     parts = _INTERVAL.split(" ".join(clean(text).split()))
     text = "".join(part if number % 2 else _escaped(part) for number, part in enumerate(parts))
     return re.sub(r"^(\d+)([.)])(?=\s|$)|^([-+=])(?=\s|$|=|-)", lambda m: f"{m[1] or ''}\\{m[2] or m[3]}", text)
@@ -49,7 +49,7 @@ def _span(span: Span) -> str:
 
 
 def code_span(text: str) -> str:
-    """Fixed-width text within a line, whatever backticks it holds; a bar is escaped for tables."""
+    """Return an inline code span that is safe for any backticks in the text; `|` is escaped for tables."""
     text = " ".join(clean(text).split()).replace("|", "\\|")
     ticks = "`" * (max((len(run) for run in re.findall("`+", text)), default=0) + 1)
     pad = " " if text[:1] == "`" or text[-1:] == "`" or not text else ""

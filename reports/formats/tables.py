@@ -1,5 +1,4 @@
-"""A report's tables for programs, each with a name of its own: as CSV, and with the comparison's numbers in full as
-JSON."""
+"""A report's tables, each with a unique name, and the comparison's unrounded numbers, as CSV and JSON."""
 
 import csv
 import io
@@ -13,19 +12,19 @@ from reports.blocks import Block, Details, Explorer, Figure, Heading, Table, Tex
 from reports.data import ReportData
 
 LONGEST = 64
-"""Characters of a table's name."""
+"""Maximum length of a table's name."""
 
 NUMBERS = (
     "spec", "method", "kind", "benchmark", "quantity", "value", "low", "high", "p", "items", "seeds", "note",
     "detectable", "p_worse"
 )  # fmt: skip
-"""The columns of numbers.csv: one row an estimate, as fractions, nothing rounded. `detectable`: of a difference, the
-smallest true one that is found at 5% in four cases of five; `p_worse`: one-sided, of a loss of the margin or more."""
+"""The columns of numbers.csv: one row per estimate, as unrounded fractions. `detectable`: the smallest true difference
+detected at the 5% level with 80% power; `p_worse`: one-sided p for a loss of the margin or more."""
 
 
 @dataclass(frozen=True)
 class Named:
-    """A table, where it stands and what it is called."""
+    """A table with its name, section and title."""
 
     name: str
     """Lower-case letters, digits and hyphens; no two tables of a report share one."""
@@ -35,12 +34,12 @@ class Named:
 
 
 def tables(blocks: Sequence[Block]) -> list[Named]:
-    """Every table that has rows, those of figures and of closed details too, in their order."""
+    """Return every non-empty table in order, including those in figures and collapsed details."""
     found: dict[str, Named] = {}
     for section, near, table in _walk(blocks, "", ""):
         title = table.caption or near
         name = table.name or "-".join(filter(None, (slug(section), slug(title) if title != section else "")))
-        if len(name) > LONGEST:  # a caption that is a sentence: the section and a number
+        if len(name) > LONGEST:  # the caption is a sentence: use the section and a number
             name = numbered(slug(section)[: LONGEST - 3], found, 1)
         elif name in found:
             name = numbered(name, found)
@@ -65,7 +64,7 @@ def _walk(blocks: Sequence[Block], section: str, near: str) -> Iterator[tuple[st
 
 
 def json_of(title: str, facts: Sequence[str], blocks: Sequence[Block], reports: Sequence[ReportData]) -> dict[str, Any]:
-    """Everything a program may want, as plain data: the numbers in full and the tables as they are shown."""
+    """Return the report as plain data: the unrounded numbers, and the tables as displayed."""
     return {
         "title": title,
         "facts": list(facts),
@@ -112,7 +111,7 @@ def csv_files(blocks: Sequence[Block], reports: Sequence[ReportData]) -> dict[st
 
 
 def numbers(data: ReportData) -> Iterator[dict[str, Any]]:
-    """Every estimate of the comparison, by NUMBERS; what cannot be estimated has None for a value, and a note."""
+    """Yield every estimate of the comparison, keyed by NUMBERS. One that is not estimable has None and a note."""
     for name, kind, benchmark, effect in _effects(data.comparison) if data.comparison else ():
         for field in fields(effect):
             estimate: Estimate = getattr(effect, field.name)
@@ -127,8 +126,8 @@ def numbers(data: ReportData) -> Iterator[dict[str, Any]]:
 
 
 def _effects(comparison: Comparison) -> Iterator[tuple[str, str, str, Effect]]:
-    """(method, kind, benchmark, effect); a mean's benchmark is called "mean", and "centred mean" where benchmarks are
-    centred on chance, and "mean of ranked" and "mean of written" where there are both."""
+    """Yield (method, kind, benchmark, effect). Means use the benchmark names "mean", "centred mean" (benchmarks centred
+    on chance) and, if both kinds exist, "mean of ranked" and "mean of written"."""
     for name, method in comparison.methods.items():
         for kind, own, mean in (
             ("domain", method.domain, method.domain_mean),
@@ -153,7 +152,7 @@ def _csv(head: Sequence[str], rows: Sequence[Any]) -> str:
 
 
 def _guarded(cell: Any) -> Any:
-    """A spreadsheet runs what begins like a formula: such a text gets an apostrophe, a number does not."""
+    """Prefix an apostrophe to text that a spreadsheet would run as a formula; numbers are left alone."""
     if not isinstance(cell, str) or not cell:
         return "" if cell is None else cell
     runs = cell[0] in "=@\t\r" or (cell[0] in "+-" and not cell[1:2].isdigit())

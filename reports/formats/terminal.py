@@ -1,4 +1,4 @@
-"""Blocks in a terminal, and base and methods in one small table: at the end of a run and at the top of the report."""
+"""Renders blocks in a terminal, and builds the comparison table that ends a run and opens the report."""
 
 from collections.abc import Sequence
 from io import StringIO
@@ -14,13 +14,13 @@ from reports.blocks import Block, Bullets, Cells, Details, Heading, Mono, Paragr
 from reports.formats import markdown
 
 WIDE = 80
-"""Characters that a table in a terminal may take."""
+"""Maximum width of a table in the terminal, in characters."""
 
 STYLES = {"lead": "bold", "note": "dim", "warning": "yellow"}
 
 
 def draw(out: Console, blocks: Sequence[Block]) -> None:
-    """Tables without lines, with an empty line around each."""
+    """Print the blocks; tables have no borders and a blank line around them."""
     for number, one in enumerate(blocks):
         if number and (isinstance(one, Table) or isinstance(blocks[number - 1], Table)):
             out.print()
@@ -31,7 +31,7 @@ def draw(out: Console, blocks: Sequence[Block]) -> None:
             case Heading():
                 out.print(RichText(one.text, style="bold"), soft_wrap=True)
             case Paragraph():
-                whole = one.kind in ("lead", "warning")  # they hold names and commands, to be copied
+                whole = one.kind in ("lead", "warning")  # not hard-wrapped: names and commands must be copyable
                 out.print(RichText(_without_links(one.text), style=STYLES.get(one.kind, "")), soft_wrap=whole)
             case Bullets():
                 for item in one.items:
@@ -43,14 +43,14 @@ def draw(out: Console, blocks: Sequence[Block]) -> None:
 
 
 def text(blocks: Sequence[Block]) -> str:
-    """The same as text of 80 columns."""
+    """Render the blocks as plain text, 80 columns wide."""
     out = Console(file=StringIO(), width=WIDE)
     draw(out, blocks)
     return out.file.getvalue().rstrip("\n")  # type: ignore[attr-defined]
 
 
 def _drawn(one: Table, into: RichTable, *, wrap: bool) -> RichTable:
-    """`wrap`: whether numbers may break, too."""
+    """`wrap`: whether numeric columns may wrap too."""
     for column in one.columns:
         into.add_column(
             column.title, justify=column.align, no_wrap=column.align == "right" and not wrap, overflow="fold"
@@ -61,7 +61,7 @@ def _drawn(one: Table, into: RichTable, *, wrap: bool) -> RichTable:
 
 
 def _without_links(text: Text) -> str:
-    """A sentence without " (the section that says more)", which is not here."""
+    """Return the text without its " (section)" references, since the terminal does not show those sections."""
     words = "".join("\0" if isinstance(span, See) else plain(span) for span in spans(text))
     return words.replace(" (\0)", "").replace("\0", "")
 
@@ -77,7 +77,7 @@ ABOUT = {
     "Items": " Items: domain / general.",
     WORST: " Worst: the benchmark with the lowest change, in points.",
 }
-"""A column to what the note says of it."""
+"""Maps a column to its explanation in the table's note."""
 
 
 def in_order(comparison: Comparison) -> list[str]:
@@ -91,7 +91,7 @@ def comparison_table(comparison: Comparison) -> Table:
 
 
 def apart(comparison: Comparison) -> list[Table]:
-    """General skill by ranking and by writing beside the mean of all; nothing where there are not both."""
+    """Return a table of the general mean beside its ranked-choice and generation parts; empty unless both exist."""
     methods = [comparison.methods[name] for name in in_order(comparison)]
     shown = [method for method in methods if method.general_mean and method.general_apart]
     if not shown:
@@ -109,8 +109,8 @@ def apart(comparison: Comparison) -> list[Table]:
 
 
 def terminal_table(comparison: Comparison) -> RichTable:
-    """The same for a terminal: without damage recovered where no method has a figure of it, and with each method's
-    worst benchmark where that leaves the table narrow enough."""
+    """Return the comparison table for a terminal. It omits damage recovered if no method has an estimate, and adds each
+    method's worst benchmark if the table still fits."""
     rows = _rows(comparison)
     means = [method.general_mean for method in comparison.methods.values()]
     left_out = [] if any(mean and mean.damage_recovered.estimable for mean in means) else [RECOVERED]
@@ -164,7 +164,7 @@ def _worst(method: MethodResult) -> str:
 
 
 def _width(table: Table) -> int:
-    """The width of a table whose cells keep to one line; titles break between words."""
+    """Return the table's width if cells do not wrap and titles wrap between words."""
     titles = [max(map(len, column.title.split())) for column in table.columns]
     cells = zip(*([len(plain(cell)) for cell in row] for row in table.rows), strict=True)
     return sum(max(title, *below) + 3 for title, below in zip(titles, cells, strict=True)) + 1

@@ -1,4 +1,4 @@
-"""Read the items that the page lets one look through: what any method lost or gained against the base, with answers."""
+"""Reads the items for the page's item browser: those that any method lost or gained against the base, with answers."""
 
 import hashlib
 import math
@@ -15,11 +15,11 @@ from reports.blocks import Column, Explorer, Item, ItemSet, Mono, Table, Text, c
 from reports.data import ItemShown
 
 PER_BENCHMARK = 40
-"""Items of a benchmark on the page, at most."""
+"""Maximum items per benchmark on the page."""
 TEXT = 1500
-"""Characters of one prompt or answer."""
+"""Maximum characters of one prompt or answer."""
 BUDGET = 2_400_000
-"""Characters of all of them together; above it fewer items of each benchmark are shown."""
+"""Maximum characters of all texts together; above it, fewer items per benchmark are shown."""
 
 
 class Shown(NamedTuple):
@@ -27,15 +27,14 @@ class Shown(NamedTuple):
 
     checkpoint: str
     row: int
-    """Its place in the panels' values."""
+    """The run's row index in the panels' values."""
 
 
 def explorer(
     store: Store, panels: Sequence[Panel], base: Row | None, finals: Mapping[str, Sequence[Row]]
 ) -> Explorer | None:
-    """Of each benchmark some items that one training of a method changed, found by the digest of their ids: every
-    method's lost and gained ones in turn. The training is that of the first seed that all have, else each method's
-    first. None where nothing changed."""
+    """Pick changed items from each benchmark in order of id digest, alternating between every method's lost and gained
+    items. Uses the first seed that all methods share, else each method's first. Returns None if nothing changed."""
     seeds = {name: list(map(seed_of, rows)) for name, rows in finals.items()}
     shared = [seed for own in seeds.values() for seed in own if all(seed in each for each in seeds.values())]
     shown = {BASE: Shown(base["fingerprint"], 0)} if base else {}
@@ -59,14 +58,14 @@ def explorer(
 
 
 def _differences(panel: Panel, shown: Mapping[str, Shown]) -> np.ndarray:
-    """(arms but the base, items) score minus the base's; 0 where an arm was not measured."""
+    """Return scores minus the base's, shape (arms except the base, items); 0 if an arm was not measured."""
     base = panel.values[BASE][0]
     arms = {arm: run.row for arm, run in shown.items() if arm != BASE}
     return np.stack([panel.values[arm][row] - base if arm in panel.values else 0 * base for arm, row in arms.items()])
 
 
 def _chosen(panel: Panel, differences: np.ndarray) -> Iterator[int]:
-    """Positions of items, each once: the first that each method lost, that each gained, the second, and so on."""
+    """Yield item indices without repeats, round-robin over each method's lost and gained items."""
     order = sorted(np.flatnonzero(differences.any(0)).tolist(), key=lambda i: _digest(panel.items[i]))
     turns = [[i for i in order if sign * row[i] > 0] for row in differences for sign in (-1, 1)]
     taken: set[int] = set()
@@ -80,12 +79,12 @@ def _chosen(panel: Panel, differences: np.ndarray) -> Iterator[int]:
 
 
 def _digest(item: str) -> bytes:
-    """Items are shown in its order, so that nobody chooses them."""
+    """Sort key for items, so that they are not cherry-picked."""
     return hashlib.md5(item.encode()).digest()
 
 
 def _texts(store: Store, panel: Panel, shown: Mapping[str, Shown], names: Sequence[str]) -> dict[str, dict[str, Row]]:
-    """Item to arm to its texts, which stand with the primary metric alone."""
+    """Map item to arm to its texts, which are stored only with the primary metric."""
     sql = """SELECT item, prompt, target, response FROM samples
              WHERE benchmark = ? AND checkpoint = ? AND fingerprint = ? AND list_contains(?::VARCHAR[], item)
                AND prompt <> ''"""
@@ -119,7 +118,7 @@ def _cut(text: str) -> str:
 
 
 def _fitting(found: Mapping[str, Sequence[Item]]) -> int:
-    """How many items of each benchmark the page has room for."""
+    """Return how many items per benchmark fit in BUDGET."""
     for keep in (PER_BENCHMARK, 30, 20, 12, 8, 5, 3, 1):
         items = [item for each in found.values() for item in each[:keep]]
         if sum(len(i.prompt) + len(i.target) + sum(map(len, i.answers)) for i in items) <= BUDGET:
@@ -128,7 +127,7 @@ def _fitting(found: Mapping[str, Sequence[Item]]) -> int:
 
 
 def _counts(changes: Mapping[str, np.ndarray], shown: Mapping[str, Shown], sets: Sequence[ItemSet], note: str) -> Table:
-    """Lost and gained items, a row a method and a column a benchmark; then how many of them are here."""
+    """Tabulate lost and gained items by method (rows) and benchmark (columns), and how many the page shows."""
     rows: list[list[Text]] = []
     for place, name in enumerate(arm for arm in shown if arm != BASE):
         pairs = [((each[place] < 0).sum(), (each[place] > 0).sum()) for each in changes.values()]
@@ -153,8 +152,8 @@ ITEMS_SHOWN = 3
 def forgotten(
     store: Store, comparison: Comparison, panels: Sequence[Panel], base: Row, finals: Mapping[str, Sequence[Row]]
 ) -> list[ItemShown]:
-    """Of the general benchmark on which the baseline lost most: items that it forgot, first by the digest of their id.
-    Beside its answers stand those of the method that lost least."""
+    """Return items that the baseline forgot on the general benchmark where it lost most, in order of id digest. Each
+    also has the answer of the other method that lost least."""
     baseline = comparison.baseline
     general = [panel for panel in panels if panel.kind == "general" and baseline in panel.values]
     if not general:

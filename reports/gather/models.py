@@ -1,4 +1,4 @@
-"""Read what a report shows of trained models from the store: weights, scores, what was forgotten, tuning, stages."""
+"""Reads a report's data on trained models from the store: checkpoints, scores, forgetting, tuning, stages."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 def checkpoints(store: Store, spec: Spec, notes: list[str]) -> tuple[Row | None, dict[str, list[Row]]]:
     """The base, and for every method of the spec its final checkpoint of each seed."""
     complete = [row for row in store.checkpoints() if row["status"] == "complete"]
-    if spec.point.keys:  # of a matrix: other points have methods and seeds of the same names
+    if spec.point.keys:  # other points of a matrix have the same method names and seeds
         own = {cell["checkpoint"] for cell in store.cells(spec.point.id)}
         complete = [r for r in complete if r["role"] == "base" or r["method"] == ELSEWHERE or r["fingerprint"] in own]
     found: dict[str, list[Row]] = {}
@@ -45,7 +45,7 @@ def checkpoints(store: Store, spec: Spec, notes: list[str]) -> tuple[Row | None,
 
 
 def rewriters(store: Store, spec: Spec, steps: Mapping[str, str]) -> dict[str, tuple[Row, dict[str, dict[int, float]]]]:
-    """Of the spec's rewriters, those that are trained: checkpoint and metrics. `steps`: their fingerprints."""
+    """Return the checkpoint and metrics of each trained rewriter. `steps` maps step names to fingerprints."""
     found = {}
     for model in located(spec, steps).values() if spec.rewriters else ():
         row = store.checkpoint(Path(model.model).name)
@@ -55,7 +55,7 @@ def rewriters(store: Store, spec: Spec, steps: Mapping[str, str]) -> dict[str, t
 
 
 def metrics(store: Store, checkpoints: Sequence[str]) -> dict[str, dict[str, dict[int, float]]]:
-    """What each training logged: name to optimizer step to value."""
+    """Return each checkpoint's logged training metrics: name to optimizer step to value."""
     found: dict[str, dict[str, dict[int, float]]] = {checkpoint: {} for checkpoint in checkpoints}
     sql = "SELECT * FROM training_metrics WHERE list_contains(?::VARCHAR[], checkpoint) ORDER BY step, name"
     for row in store.query(sql, [checkpoints]):
@@ -66,7 +66,7 @@ def metrics(store: Store, checkpoints: Sequence[str]) -> dict[str, dict[str, dic
 def comparison(
     store: Store, spec: Spec, base: Row | None, finals: Mapping[str, Sequence[Row]], notes: list[str]
 ) -> tuple[list[Panel], Comparison | None]:
-    """Each method with all its seeds; two of them are paired on those that both have."""
+    """Compare the methods, each with all its seeds; two methods are paired on the seeds they share."""
     if base is None or not finals or spec.evaluate is None:
         return [], None
     arms = [arm(store, name, rows) for name, rows in {BASE: [base], **finals}.items()]
@@ -81,8 +81,8 @@ def comparison(
 
 
 def trials(store: Store, spec: Spec, finals: Mapping[str, Sequence[Row]]) -> list[Trial]:
-    """Grid points with a score on the validation split: of every tuned method those that differ from its final
-    checkpoint of that seed in nothing but the tuned parameters."""
+    """Return the grid points that have a validation score: the checkpoints that differ only in the tuned parameters
+    from their method's final checkpoint of the same seed."""
     tuned = spec.train.tune if spec.train else {}
     found = []
     like: dict[str, Score] = {}
@@ -99,18 +99,18 @@ def trials(store: Store, spec: Spec, finals: Mapping[str, Sequence[Row]]) -> lis
 
 
 def _alike(scores: Sequence[Score], like: dict[str, Score]) -> dict[str, Score]:
-    """Benchmark to its primary score, only where it was measured as the first one was, which `like` holds."""
+    """Map benchmark to primary score, keeping only scores comparable with the first one seen (cached in `like`)."""
     kept = [s for s in reversed(scores) if is_primary(s) and not judge(s, like.setdefault(s.benchmark, s)).refused]
     return {score.benchmark: score for score in kept}
 
 
 def _place(params: Mapping[str, Any], tuned: Mapping[str, Sequence[Any]]) -> list[int]:
-    """Where a point stands in the grid, as the spec writes it."""
+    """Return a point's indices in the grid, in spec order."""
     return [list(values).index(params[key]) if params[key] in values else len(values) for key, values in tuned.items()]
 
 
 def _without(row: Row, tuned: Mapping[str, Any]) -> list[Any]:
-    """What made a checkpoint, but for the tuned parameters."""
+    """Return what defines a checkpoint, excluding the tuned parameters."""
     params = {key: value for key, value in row["params"].items() if key not in tuned}
     return [row["method"], row["data_fingerprint"], row["base"], params]
 
@@ -119,7 +119,7 @@ def _without(row: Row, tuned: Mapping[str, Any]) -> list[Any]:
 
 
 def stages(store: Store, spec: Spec, base: Row | None) -> list[Staged]:
-    """One for each method of a spec with stages, where the base and any stage were scored; paired, item by item."""
+    """Return each method's staged results, paired by item, if the base and at least one stage were scored."""
     if base is None or spec.train is None or not spec.train.stages:
         return []
     from evals.compare.stages import matrices
@@ -142,7 +142,7 @@ def _staged(spec: Spec, matrix: Matrix) -> Staged:
 
 
 def _mean(panels: Sequence[Panel], *arms: str) -> Estimate | None:
-    """Of one arm's scores, or of the first arm's less the second's; None where one was not measured."""
+    """Estimate one arm's mean, or the first arm's minus the second's; None if an arm was not measured."""
     from evals.compare import estimates
 
     if not panels or any(arm not in panel.values for panel in panels for arm in arms):

@@ -1,5 +1,4 @@
-"""Read what a report shows from the store, once: what became of the rows here, what the models did in
-reports/gather/models.py."""
+"""Reads a report's data from the store, once. Row outcomes are read here, model results in reports/gather/models.py."""
 
 from collections.abc import Mapping, Sequence
 
@@ -16,7 +15,7 @@ from reports.gather.items import explorer, forgotten
 
 
 def gather(store: Store, spec: Spec) -> ReportData:
-    """Raises UserError where the spec has not been run on this store at all."""
+    """Read the report's data. Raises UserError if the spec has a source but none of its steps is in the store."""
     notes: list[str] = []
     steps = _steps(store, spec, notes)
     if not steps and spec.source:
@@ -49,7 +48,7 @@ def gather(store: Store, spec: Spec) -> ReportData:
 
 
 def _other_bases(spec: Spec, checkpoints: Mapping[str, Sequence[Row]]) -> list[str]:
-    """Notes on adapters that name another base than the one they were put on."""
+    """Return notes on adapters that declare a different base model than the one they were loaded on."""
     pairs = [(name, row["params"].get("trained_on")) for name, rows in checkpoints.items() for row in rows]
     return [f"{named_base(name, named, spec.model)}." for name, named in dict.fromkeys(pairs) if named]
 
@@ -58,7 +57,7 @@ def _other_bases(spec: Spec, checkpoints: Mapping[str, Sequence[Row]]) -> list[s
 
 
 def _steps(store: Store, spec: Spec, notes: list[str]) -> list[Step]:
-    """The sources and the graph's steps under their present fingerprints. Notes name steps that have not run."""
+    """Return the sources and steps under their current fingerprints. Adds a note for each step that has not run."""
     wanted = _fingerprints(store, spec, notes)
     rows = {name: store.step(fingerprint) for name, fingerprint in wanted.items()}
     notes += [f"The step {name} has not run as the spec now describes it." for name, row in rows.items() if not row]
@@ -77,8 +76,8 @@ def _steps(store: Store, spec: Spec, notes: list[str]) -> list[Step]:
 
 
 def _fingerprints(store: Store, spec: Spec, notes: list[str]) -> dict[str, str]:
-    """Step name to fingerprint, sources first. A source is not read again: of those in the store, the one counts that
-    was last read as the spec says."""
+    """Map step name to fingerprint, sources first. Sources are not re-read: each uses the latest stored read with the
+    spec's settings, or else the latest with its name."""
     source: dict[str, str] = {}
     stored = store.query("SELECT * FROM steps WHERE op = ? ORDER BY started_at DESC", [SOURCE])
     for name, described in spec.all_sources.items():
@@ -117,7 +116,7 @@ def _gate(store: Store, step: Step) -> Gate | None:
              FROM outcomes WHERE step = ? AND cosine IS NOT NULL ORDER BY position"""
     rows = store.query(sql, [step.fingerprint])
     threshold = step.row["params"]["min_cosine"]
-    if threshold is None:  # a quantile of the rows, which each row notes, or no lower bound at all
+    if threshold is None:  # a quantile, recorded in each row, or no lower bound at all
         threshold = next((row["used"] for row in rows if row["used"] is not None), None)
     return (
         Gate(step.name, float(threshold), [row["cosine"] for row in rows]) if rows and threshold is not None else None

@@ -1,4 +1,4 @@
-"""Tables of the papers, printed and ours."""
+"""The papers' tables, with published results and ours."""
 
 from refinery import old_names
 

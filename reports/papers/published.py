@@ -1,4 +1,4 @@
-"""The tables that papers print (published.yaml), to stand beside ours."""
+"""The papers' published tables (published.yaml), shown beside our results."""
 
 from collections.abc import Mapping
 from importlib.resources import files
@@ -19,7 +19,7 @@ class Published(NamedTuple):
     places: int = 1
     """Decimals, as printed."""
     general: bool = True
-    """Whether the table is about what was kept, so that the general mean of a spec of ours says something beside it."""
+    """Whether the table is about retention, so that our general mean is meaningful beside it."""
 
     @property
     def name(self) -> str:

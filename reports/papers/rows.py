@@ -1,5 +1,5 @@
-"""Our methods as rows of the papers' tables, and the figures of these rows that no comparison has: knowledge marked
-leniently, the length of answers, and what the base answers with the article before it."""
+"""Maps our methods to rows of the papers' tables, and computes the values that a comparison lacks: leniently graded
+knowledge, answer length, and the base's scores with the article in its prompt."""
 
 from collections.abc import Collection, Mapping, Sequence
 
@@ -9,12 +9,11 @@ from reports import numbers
 from reports.data import ReportData, behind
 from reports.papers.published import RAFT_1, RAFT_2, Published
 
-# ---- which row a method is
+# ---- matching methods to rows
 
 
 def arm(data: ReportData, name: str) -> str | None:
-    """What the papers call this method of ours, by what it is and what it learnt from; None where they have no such
-    thing."""
+    """Return the papers' name for our method, based on its recipe and data; None if they have no equivalent."""
     if data.spec.train is None or name not in data.spec.train.methods:
         return None
     described = data.spec.train.methods[name]
@@ -34,7 +33,7 @@ def arm(data: ReportData, name: str) -> str | None:
 
 
 def row_of(published: Published, ours: str) -> str:
-    """Our arm as this table calls it: both papers say SDFT and mean two things."""
+    """Return this table's name for our arm; the two papers use "SDFT" for different methods."""
     if published is RAFT_2:
         return {"SFT": "Raw + SFT"}.get(ours, ours)
     return "SDFT" if ours == ("SDFT-2024" if published is RAFT_1 else "SDFT-2026") else ours
@@ -49,7 +48,7 @@ Figures = dict[str, dict[str, str]]
 
 
 def figures(data: ReportData, names: Mapping[str, str], columns: Collection[str]) -> Figures:
-    """`names`: rows to our methods. What is not known is missing."""
+    """Return the extra values by row and column, omitting unknown ones. `names` maps rows to our methods."""
     if data.base is None:
         return {}
     arms = {"Base": [data.base], **{row: data.checkpoints[name] for row, name in names.items()}}
@@ -71,7 +70,7 @@ def figures(data: ReportData, names: Mapping[str, str], columns: Collection[str]
 def _mean(
     data: ReportData, benchmark: str, metric: str, runs: Sequence[Row], only: Collection[str] | None = None
 ) -> str:
-    """Over seeds and items, of these alone where some are named."""
+    """Format the mean over seeds and items, restricted to the items in `only` if given."""
     import numpy as np
 
     from evals import stats
@@ -91,7 +90,7 @@ def _mean(
 
 
 def _of_oracle(data: ReportData, benchmark: str) -> set[str]:
-    """The items of `knowledge_oracle`, which asks everything, that have a question of this benchmark."""
+    """Return the items of `knowledge_oracle`, which has all questions, whose question is also in `benchmark`."""
     from evals.benchmarks.knowledge import after_article
 
     assert data.base is not None
@@ -104,7 +103,7 @@ def _of_oracle(data: ReportData, benchmark: str) -> set[str]:
 
 
 def _tokens(data: ReportData, runs: Sequence[Row]) -> str:
-    """The mean length of answers to the domain's benchmarks, each of which counts equally."""
+    """Format the mean answer length over the domain benchmarks, weighted equally."""
     lengths: list[float] = []
     for benchmark in [panel.benchmark for panel in data.panels if panel.kind == "domain"]:
         scores = [score for run in runs for score in data.store.scores(run["fingerprint"], f"{ANSWERS}/{benchmark}")]

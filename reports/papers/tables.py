@@ -1,8 +1,8 @@
-"""The papers' tables with our runs in them: what they print, what we measured, and blanks where we have no run.
+"""The papers' tables with our runs added: published values, our measurements, and blanks where we have no run.
 
-A method of ours stands in a paper's row where it is that method on that kind of data; a benchmark of ours stands in a
-paper's column where it is that benchmark. Models and domains that the paper does not have get rows of their own, so
-that nothing is filled in by likeness.
+Our method fills a paper's row only if it is the same method on the same kind of data; our benchmark fills a column only
+if it is the same benchmark. Models and domains that the paper lacks get their own rows, so nothing is filled in from a
+merely similar run.
 """
 
 from collections.abc import Mapping, Sequence
@@ -31,18 +31,18 @@ BENCHMARKS = {
     "Strict": "knowledge_direct",
     "OOD": "knowledge_indirect",
 }
-"""A paper's column to our benchmark that is the same thing; dialogue_judged only in kind: no one knows how the paper
-sampled MS-Bench, which has no test split of its own."""
+"""Maps a paper's column to our equivalent benchmark. dialogue_judged is only the same kind of benchmark: MS-Bench has
+no test split, and how the paper sampled it is unknown."""
 
 DOMAIN = ("D-Acc", "New task", "Accuracy")
 """Columns that are the mean of the spec's domain benchmarks."""
 
 PRIOR = "Prior mean"
-"""The mean of the paper's own six: filled where exactly those are the spec's general benchmarks."""
+"""The mean of the paper's six benchmarks; filled only if the spec's general benchmarks are exactly those."""
 
 
 def tables(paper: str, reports: Sequence[ReportData]) -> list[Block]:
-    """Every table of the paper, each with ours in it."""
+    """Return every table of the paper with our results added."""
     if paper not in PAPERS:
         raise UserError(f'no paper "{paper}"{did_you_mean(paper, PAPERS)}; there are: {", ".join(PAPERS)}')
     blocks: list[Block] = [Heading(f"The tables of {paper.upper()}"), Paragraph(_HOW, "note")]
@@ -62,17 +62,17 @@ _HOW = (
 
 
 class Run(NamedTuple):
-    """One row's worth of ours."""
+    """Our results for one group of table rows."""
 
     model: str
     what: str
-    """What else names the row."""
+    """The rest of the group's label, after the model."""
     comparison: Comparison
     """With the paper's names for methods."""
     names: dict[str, str]
     """The paper's names to ours."""
     more: Figures
-    """What the comparison does not have."""
+    """Extra values that the comparison lacks."""
 
     @property
     def title(self) -> str:
@@ -80,7 +80,7 @@ class Run(NamedTuple):
 
 
 def _runs(published: Published, reports: Sequence[ReportData]) -> list[Run]:
-    """One a model for Table 1 of RAFT, which is a mean over domains; else one a spec."""
+    """Return one Run per model for RAFT's Table 1, which averages over domains; otherwise one per spec."""
     groups: dict[str, list[ReportData]] = {}
     for data in reports:
         if data.comparison is not None and data.spec.train is not None:
@@ -102,7 +102,7 @@ def _runs(published: Published, reports: Sequence[ReportData]) -> list[Run]:
 
 
 def _renamed(published: Published, group: Sequence[ReportData]) -> tuple[dict[str, Panels], dict[str, str]]:
-    """Panels with the paper's names for methods. Of several methods of ours that are one row, the first one's."""
+    """Return panels with the paper's method names. If several of our methods match one row, the first is used."""
     wanted = {row for _, row in published.rows}
     kept: dict[str, Panels] = {}
     names: dict[str, str] = {}
@@ -127,7 +127,7 @@ def _only(panel: Panel, own: Mapping[str, str]) -> Panel:
 
 
 def _table(published: Published, runs: Sequence[Run]) -> Table:
-    """A column that no run of ours has is left out, and the note names it."""
+    """Build the table. Our column is omitted if no run fills it, and the note names it."""
     rows: list[Cells] = []
     used = set()
     for (group, row), printed in published.rows.items():
@@ -160,7 +160,7 @@ def _row(
 
 
 def _lacking(published: Published, runs: Sequence[Run], empty: Sequence[str]) -> str:
-    """What the table has no run for, and what its last column is."""
+    """Return the note on which columns have no run, and what the last column averages."""
     if not runs:
         return "None of the specs given has a run for it."
     found = [f"No run of ours has {', '.join(empty)}."] if empty else []
@@ -171,13 +171,13 @@ def _lacking(published: Published, runs: Sequence[Run], empty: Sequence[str]) ->
 
 
 def _same_model(ours: str, group: str) -> bool:
-    """Whether our model is the paper's: its name begins with the paper's name for it, suffixes of tuning apart."""
+    """Whether our model's name equals the paper's, ignoring case, the owner prefix and an "-instruct" suffix."""
     name = ours.rpartition("/")[2].lower()
     return group.partition(",")[0].lower() in (name, name.removesuffix("-instruct"))
 
 
 def _ours(published: Published, run: Run, row: str) -> dict[str, str]:
-    """Column to our figure; what was not measured is missing. The base stands beside every method."""
+    """Map column to our value, omitting unmeasured ones. Base scores are read from any method's result."""
     methods = run.comparison.methods
     found = {}
     for column in (OWN, *published.columns):
@@ -205,7 +205,7 @@ def _effect(method: MethodResult, column: str, published: Published) -> Effect |
 
 
 def four_versions(column: str) -> dict[str, float | None]:
-    """Of the paper's Table 1, in percent: RAFT against SFT, as each of the four things that "improvement" may mean."""
+    """Return four readings of RAFT's "improvement" over SFT, in percent, computed from the paper's Table 1."""
     backbones = dict.fromkeys(group for group, _ in RAFT_1.rows)
     of = [[RAFT_1.rows[b, row][column] or 0.0 for row in ("Base", "SFT", "RAFT")] for b in backbones]
     damaged = all(base > sft for base, sft, _ in of)
@@ -218,7 +218,7 @@ def four_versions(column: str) -> dict[str, float | None]:
 
 
 def _headline(runs: Sequence[Run]) -> list[Block]:
-    """The abstract's three percentages, the four things that could be meant, and the same four of our runs."""
+    """Tabulate the abstract's three percentages, their four possible readings, and the same four for our runs."""
     titles = ("Score", "Abstract", "Mean relative gain", "Damage recovered", "Points", "Pooled gain")
     rows: list[list[str]] = []
     for name, printed in RAFT_HEADLINE.items():

@@ -1,4 +1,4 @@
-"""How the base and each method answered: the form of written answers, and how sure they were of ranked choices."""
+"""How the base and each method answered: the form of generated answers, and calibration on ranked choices."""
 
 from collections.abc import Mapping, Sequence
 from typing import NamedTuple
@@ -44,7 +44,7 @@ _CHOICES = (
 
 
 class _Shown(NamedTuple):
-    """One training's value with its interval, or the mean of several with the lowest and the highest."""
+    """One training run's value with its interval, or the mean of several runs with their minimum and maximum."""
 
     value: float
     low: float
@@ -73,7 +73,7 @@ def render(data: ReportData) -> list[Block]:
 
 
 def _rows(data: ReportData, benchmark: str, metrics: Mapping[str, str]) -> list[tuple[Text, Text, dict[str, _Shown]]]:
-    """(name, score, what is known) of the base and of each method that was measured as the base was."""
+    """Return (name, score, metrics) for the base and for each method that was evaluated with the same settings."""
     found: list[tuple[Text, Text, dict[str, _Shown]]] = []
     like = data.evaluation(benchmark)
     for name, runs in data.arms.items():
@@ -88,17 +88,17 @@ def _rows(data: ReportData, benchmark: str, metrics: Mapping[str, str]) -> list[
 
 
 def _over(scores: Sequence[Score], runs: int) -> _Shown | None:
-    """None where one of the trainings lacks it."""
+    """Summarise one metric over training runs; None if any run lacks it."""
     if not scores or len(scores) < runs:
         return None
     if len(scores) == 1:
-        return _Shown(scores[0].value, max(0.0, scores[0].low), scores[0].high)  # a t interval may go below
+        return _Shown(scores[0].value, max(0.0, scores[0].low), scores[0].high)  # a t interval may go below 0
     values = [score.value for score in scores]
     return _Shown(float(np.mean(values)), min(values), max(values), True)
 
 
 def _score(data: ReportData, name: str, benchmark: str, runs: Sequence[Row], like: str) -> Text:
-    """What it scored, as the other sections say it; where these compare nothing yet, a single training's score."""
+    """Format the score as the other sections do; if there is no comparison yet, use a single run's score."""
     for each in data.comparison.methods.values() if data.comparison else ():
         effect = {**each.domain, **each.general}.get(benchmark)
         if effect is not None and name in ("base", each.name):

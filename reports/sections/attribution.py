@@ -1,4 +1,4 @@
-"""Which training rows pushed a model towards what it lost, beside the lost items that they resemble."""
+"""The training rows that pushed a model towards forgetting, beside the lost items that they resemble."""
 
 from refinery.records import Example
 from refinery.store import costs
@@ -9,11 +9,11 @@ from reports.data import ReportData
 
 LISTED = 10
 READ = 3
-"""Of these also the texts."""
+"""How many of the listed rows are also shown with their texts."""
 
 
 def render(data: ReportData) -> list[Block]:
-    """Of each training that `refinery attribute` was asked about."""
+    """Render one part for each training run that `refinery attribute` has analysed."""
     blocks: list[Block] = []
     for name, rows in data.checkpoints.items():
         for row in rows:
@@ -59,7 +59,7 @@ def _cells(cost: Row, example: Example) -> Cells:
 
 
 def _beside(cost: Row, example: Example) -> Side:
-    """What was learnt, and the lost item that it resembles most."""
+    """Show a training row beside the lost item that it resembles most."""
     near = cost["near"][0]
     texts = {
         f"Row {example.id[:12]}": example.question,
@@ -72,6 +72,6 @@ def _beside(cost: Row, example: Example) -> Side:
 
 
 def _short(text: str) -> tuple[str, str]:
-    """A text, and what is said of its length."""
+    """Return the text, truncated if long, and a remark on how much was cut."""
     short, left = shorten(text, 1000)
     return (f"{short} […]", f"{numbers.count(left)} more characters") if left else (text, "")

@@ -1,4 +1,4 @@
-"""What it took: requests and tokens, time of steps, trainings and evaluations, energy and money where known."""
+"""Cost: requests and tokens, time spent on steps, training and evaluation, and energy and money if known."""
 
 import math
 from collections.abc import Iterable, Mapping, Sequence
@@ -12,7 +12,7 @@ from reports.data import ReportData, benchmarks
 
 
 class Answering(NamedTuple):
-    """What the benchmarks took of one model; NaN where one of them did not note it."""
+    """Time and tokens that one model spent on the benchmarks; NaN if any benchmark did not record them."""
 
     seconds: float
     tokens: float
@@ -27,7 +27,7 @@ def render(data: ReportData) -> list[Block]:
 
 
 def _whole(data: ReportData, answering: Mapping[str, Sequence[Answering]]) -> str:
-    """All of it in a sentence. What nobody measured is not called nothing."""
+    """Summarise all costs in a sentence. An unmeasured cost is never reported as zero."""
     parts = []
     if data.requests:
         prompt, written = (
@@ -51,7 +51,7 @@ def _whole(data: ReportData, answering: Mapping[str, Sequence[Answering]]) -> st
 
 
 def _requests(data: ReportData) -> Table:
-    """Each model that was asked, with the price that the spec gives for it."""
+    """Tabulate requests per model, priced as the spec says."""
     identities = {identity: name for step in data.steps for name, identity in (step.row["models"] or {}).items()}
     rows: list[Cells] = []
     for row in data.requests:
@@ -94,7 +94,7 @@ def _steps(data: ReportData) -> Table:
 
 
 def _trainings(data: ReportData) -> Table:
-    """A line a method: the mean over its seeds, and how it compares with the baseline or else the first."""
+    """One row per method: means over its seeds, and its time relative to the baseline (or the first method)."""
     times = {name: _mean(map(seconds_of, rows)) for name, rows in data.trained.items()}
     baseline = data.comparison.baseline if data.comparison else ""
     against = baseline if baseline in times else next(iter(times), "")
@@ -125,21 +125,21 @@ def _trainings(data: ReportData) -> Table:
 
 
 def evaluated(data: ReportData) -> dict[str, list[Answering]]:
-    """The base and every method, training by training; empty where nothing is known of any."""
+    """Return the evaluation cost of the base and of each method's runs; empty if none was recorded."""
     asked = list(benchmarks(data.spec))
     found = {name: [_answering(data, row["fingerprint"], asked) for row in rows] for name, rows in data.arms.items()}
     return found if any(numbers.known(run.seconds) for runs in found.values() for run in runs) else {}
 
 
 def _answering(data: ReportData, checkpoint: str, asked: Sequence[str]) -> Answering:
-    """Sums over the benchmarks; the newest evaluation of each counts."""
+    """Sum time and tokens over the benchmarks, using the newest evaluation of each."""
     scores = data.store.scores(checkpoint)
     newest = {score.benchmark: score.fingerprint for score in scores}
     seconds = tokens = 0.0
     for name in asked:
         own = {s.metric: s for s in scores if s.benchmark == f"{ANSWERS}/{name}" and s.fingerprint == newest.get(name)}
         seconds += own["seconds"].value if "seconds" in own else math.nan
-        if "empty" in own:  # it has written answers
+        if "empty" in own:  # the benchmark has generated answers
             tokens += own["tokens"].value * own["tokens"].n if "tokens" in own else math.nan
     return Answering(seconds, tokens)
 
@@ -161,7 +161,7 @@ def _evaluations(answering: Mapping[str, Sequence[Answering]]) -> Table:
 
 
 def seconds_of(row: Row) -> float | None:
-    """How long a training took, as its manifest says: the time from start to end counts pauses too."""
+    """Return a run's training time. Prefers the manifest's, since the time from start to end includes pauses."""
     found = (row["manifest"] or {}).get("seconds")
     if found is None and row["finished_at"]:
         found = (row["finished_at"] - row["started_at"]).total_seconds()
@@ -169,19 +169,19 @@ def seconds_of(row: Row) -> float | None:
 
 
 def _energy(data: ReportData, row: Row) -> float | None:
-    """In joules, where every step was measured."""
+    """Return a run's energy in joules, or None unless every step was measured."""
     logged = data.metrics[row["fingerprint"]]
     whole = logged.get("energy_joules", {}).keys() >= logged.get("step_seconds", {}).keys()
     return _summed(data, row, "energy_joules") if whole else None
 
 
 def _summed(data: ReportData, row: Row, key: str) -> float | None:
-    """The sum of what a training logged step by step; None where it did not."""
+    """Sum a metric over a run's steps; None if it was not logged."""
     logged = data.metrics[row["fingerprint"]].get(key)
     return sum(logged.values()) if logged else None
 
 
 def _mean(values: Iterable[float | None]) -> float:
-    """NaN where any is unknown: a mean of the rest would be of something else."""
+    """Return the mean, or NaN if any value is unknown: a mean of the rest would measure something else."""
     found = list(map(numbers.number, values))
     return sum(found) / len(found) if found else math.nan

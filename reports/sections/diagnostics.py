@@ -81,7 +81,7 @@ def _cosines(gate: Gate) -> Figure:
     low = min(0.0 if min(gate.cosines) >= 0 else -1.0, gate.threshold)
     first = np.floor(max(low, min(*gate.cosines, gate.threshold) - 0.02) * 40) / 40
     edges = np.round(np.arange(first, 1.0 + 1e-9, 0.025), 6)
-    edges = np.unique(np.append(edges, [gate.threshold, 1.0]))  # the threshold is an edge: no bin is on both sides
+    edges = np.unique(np.append(edges, [gate.threshold, 1.0]))  # an edge at the threshold: no bin straddles it
     counts = np.histogram(np.clip(gate.cosines, edges[0], 1.0), edges)[0].tolist()
     passed, n = sum(cosine >= gate.threshold for cosine in gate.cosines), len(gate.cosines)
     words = f"{numbers.part(passed, n)} of {numbers.count(n)} rows reach the threshold of {gate.threshold:g}."

@@ -1,4 +1,4 @@
-"""Rows side by side, and what forgetting looks like in single items."""
+"""Example rows side by side, and examples of forgotten benchmark items."""
 
 import json
 from collections.abc import Mapping
@@ -41,7 +41,7 @@ def _forgotten(items: list[ItemShown]) -> list[Block]:
 
 
 def _side(texts: Mapping[str, str]) -> Side:
-    """Each text, cut where it is very long, with a remark on its length."""
+    """Show the texts side by side, truncated if very long, each with a remark on its length."""
     columns = []
     for label, text in texts.items():
         short, left = shorten(text)

@@ -1,4 +1,4 @@
-"""What each part contributes: crossed settings, their main effects and how they act on each other."""
+"""What each factor contributes: crossed settings, their main effects and their interactions."""
 
 from collections.abc import Sequence
 
@@ -12,7 +12,7 @@ from reports.designs.settings import cells
 from reports.sections.sensitivity import KINDS, adjusted, score_of
 
 SHOWN = 4
-"""Designs, at most: the largest."""
+"""Maximum number of designs shown, largest first."""
 
 
 def render(data: ReportData) -> list[Block]:
@@ -20,7 +20,7 @@ def render(data: ReportData) -> list[Block]:
 
 
 def factorial(reports: Sequence[ReportData]) -> list[Block]:
-    """A figure and a table of effects for each full crossing; what is missing for one where there is none."""
+    """Return a figure and a table of effects for each full crossing; if there is none, list the missing runs."""
     known = [cell for cell in cells(reports) if score_of(cell, "general") or score_of(cell, "domain")]
     found = designs(known)
     gaps = [] if found else missing(known)[:3]

@@ -1,4 +1,4 @@
-"""Does a cheap measure foretell forgetting? What is measured on the trained model, and on its data before training."""
+"""Does a cheap measure predict forgetting? Covers measures of the trained model and of its data before training."""
 
 from __future__ import annotations
 

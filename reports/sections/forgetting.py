@@ -1,4 +1,4 @@
-"""Benchmark by benchmark: what each method changed against the base, and how sure that is."""
+"""Each method's change from the base on every benchmark, and its uncertainty."""
 
 from collections.abc import Sequence
 
@@ -90,11 +90,11 @@ def _change(name: Text, effect: Effect, general: bool) -> Cells:
 
 
 def _lost_gained(effect: Effect) -> str:
-    """Items, training by training."""
+    """Format the counts of lost and gained items for each training run."""
     return "; ".join(f"{lost} / {gained}" for lost, gained in zip(effect.lost, effect.gained, strict=True))
 
 
-# ---- how sure
+# ---- uncertainty
 
 
 def _certainty(methods: Sequence[MethodResult], margin: float) -> list[Block]:
@@ -127,7 +127,7 @@ def _certainty(methods: Sequence[MethodResult], margin: float) -> list[Block]:
 
 
 def _centred(methods: Sequence[MethodResult]) -> list[Block]:
-    """The general change on the scale from guessing to perfect, where a benchmark can be guessed."""
+    """Report the general change rescaled from chance to perfect, if any benchmark can be guessed."""
     found = {m.name: numbers.points_interval(m.general_centred.vs_base) for m in methods if m.general_centred}
     lead = "The general change with every benchmark centred on chance (0 guessing, 100 perfect), points: "
     return [Paragraph([lead, *said_of(found, Mono), "."])] if found else []

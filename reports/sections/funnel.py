@@ -30,8 +30,8 @@ def render(data: ReportData) -> list[Block]:
 
 
 def outcome(data: ReportData, final: Step) -> Paragraph:
-    """How many rows come out refined, and how many with the reference answer, in a sentence. Rows of other sources and
-    rows made on the way are counted apart."""
+    """Say in a sentence how many rows end up refined and how many keep the reference answer. Rows from other sources
+    and rows created by the graph are counted separately."""
     source = next((step for step in data.steps if step.name == SOURCE), None)
     sql = """SELECT count(*) FILTER (own AND fell_back) AS fell_back,
                     count(*) FILTER (own AND NOT fell_back AND NOT as_given) AS refined,
@@ -71,7 +71,7 @@ _ADDS_UP = "Every row has exactly one outcome at every step, so each step of the
 
 
 def _entered(data: ReportData, source: Step | None) -> int:
-    """Rows of the main source that are for training."""
+    """Count the main source's training rows."""
     if source is None:
         return next((step.total for step in data.steps if step.reads == [SOURCE]), 0)
     sql = "SELECT count(*) AS n FROM outcomes WHERE step = ? AND split = 'train'"

@@ -1,4 +1,4 @@
-"""Whether the teachers had anything to teach, as measured before the trainings (trainers/distill/teacher_check.py)."""
+"""Whether the teachers had anything to teach, as measured before training (trainers/distill/teacher_check.py)."""
 
 from refinery.store.store import Row
 from reports import numbers
@@ -49,7 +49,7 @@ def render(data: ReportData) -> list[Block]:
 
 
 def _measured(data: ReportData, checkpoint: Row) -> dict[str, Row]:
-    """Name to measure of the teacher of a training; empty where nothing was measured."""
+    """Return the measures of a training run's teacher, by name; empty if it was not measured."""
     sql = "SELECT * EXCLUDE (step) FROM diagnostics WHERE step = ? AND family = ?"
     found: dict[str, dict[str, Row]] = {}
     for row in data.store.query(sql, [checkpoint["data_fingerprint"], FAMILY]):

@@ -1,4 +1,4 @@
-"""Models that were evaluated elsewhere and brought in by `refinery import`, beside the base, where that is fair."""
+"""Models evaluated elsewhere and added by `refinery import`, compared with the base if they were measured alike."""
 
 from __future__ import annotations
 
@@ -74,7 +74,7 @@ def _scores(data: ReportData, runs: list[Row]) -> dict[str, list[float]]:
 
 
 def _remarks(name: str, compared: Compared | None, scores: Iterable[str]) -> list[Text]:
-    """Why a benchmark is not compared, and what is not known of one that is."""
+    """Return why a benchmark is not compared, and the caveats on those that are."""
     if compared is None:
         return [(Mono(name), ": the base has no scores here")]
     said = {each: compared.refused[each] for each in scores if each in compared.refused}

@@ -1,4 +1,4 @@
-"""Single benchmark items, base and methods side by side: what was lost and what was gained, to read."""
+"""Individual benchmark items that were lost or gained, with the answers of the base and the methods side by side."""
 
 from reports.blocks import Block, Heading, Paragraph
 from reports.data import ReportData

@@ -60,7 +60,7 @@ _READ = (
 
 
 def _measured(data: ReportData, runs: Sequence[Row], benchmark: str) -> dict[str, np.ndarray]:
-    """Metric to (seeds, items), where all seeds were measured alike on the items that all of them have."""
+    """Map metric to a (seeds, items) array of the items all seeds share, if all seeds were measured alike."""
     sql = """SELECT metric, item, checkpoint, value FROM samples
              WHERE benchmark = ? AND list_contains(?::VARCHAR[], checkpoint) AND fingerprint =
                  (SELECT fingerprint FROM scores WHERE benchmark = ? AND checkpoint = ? ORDER BY rowid DESC LIMIT 1)"""

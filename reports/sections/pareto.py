@@ -1,4 +1,4 @@
-"""What was gained against what was lost: every method in one plane, and which of them no other beats on both sides."""
+"""Domain gain against general loss: every method in one plot, and which methods are on the Pareto front."""
 
 from collections.abc import Mapping, Sequence
 from typing import Any
@@ -55,12 +55,12 @@ def _figure(data: ReportData, margin: float, measured: Sequence[Measured]) -> Fi
 
 
 def dominated(measured: Sequence[Measured]) -> dict[str, list[str]]:
-    """For each method those that beat it by their means."""
+    """Map each method to the methods that dominate it, judged by their means."""
     return beaten({one.name: (one.domain.score.value, one.general.score.value) for one in measured})
 
 
 def beaten(levels: Mapping[Any, tuple[float, float]]) -> dict[Any, list[Any]]:
-    """For each name those that are at least as good on both sides and better on one."""
+    """Map each name to those that are at least as good on both axes and better on one."""
     return {
         name: [other for other, its in levels.items() if its != own and its[0] >= own[0] and its[1] >= own[1]]
         for name, own in levels.items()
@@ -68,7 +68,7 @@ def beaten(levels: Mapping[Any, tuple[float, float]]) -> dict[Any, list[Any]]:
 
 
 def _front(measured: Sequence[Measured]) -> Paragraph:
-    """The front in a sentence, and how sure it is that the others are off it."""
+    """Describe the Pareto front in a sentence, and which methods are clearly off it."""
     better = dominated(measured)
     on = sorted((m for m in measured if not better[m.name]), key=lambda m: -m.domain.score.value)
     names = listed([m.name for m in on])
@@ -82,7 +82,7 @@ def _front(measured: Sequence[Measured]) -> Paragraph:
 
 
 def _apart(lower: Measured, upper: Measured) -> bool:
-    """On both sides the whole interval below the other's."""
+    """Whether both of `lower`'s intervals lie entirely below `upper`'s."""
     return all(getattr(lower, kind).score.high < getattr(upper, kind).score.low for kind in ("domain", "general"))
 
 

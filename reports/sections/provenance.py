@@ -1,4 +1,4 @@
-"""Everything needed to do it again, and to see what was done: spec, versions, digests, prompts, seeds, judges."""
+"""Everything needed to reproduce and audit the run: spec, versions, digests, prompts, seeds, judges."""
 
 import json
 import shlex
@@ -56,7 +56,7 @@ def _run(data: ReportData, run: Row) -> list[Block]:
 
 
 def repeat(data: ReportData, run: Row) -> str:
-    """A script: the libraries in their versions, the spec as it was run, the command, and what must come out."""
+    """Return a shell script that repeats the run: pinned libraries, the spec, the command and the expected digests."""
     file = f"{data.spec.name}.yaml"
     text, overrides = spec_and_overrides(run)
     end = f"SPEC_{digest(text, 8)}"
@@ -72,7 +72,7 @@ def repeat(data: ReportData, run: Row) -> str:
 
 
 def _expected(data: ReportData, run: Row) -> list[str]:
-    """What a repetition must find again, as comments."""
+    """Return the digests that a repeat run must reproduce, as shell comments."""
     found = [f"spec {run['spec_digest']}"]
     found += [f"source rows {step.fingerprint}" for step in data.steps if step.name == SOURCE]
     found += [f"model {model}" for model in sorted({m for step in data.steps for m in step.row["models"].values()})]
@@ -132,7 +132,7 @@ def _prompts(data: ReportData) -> list[Block]:
 
 
 def _judges(data: ReportData) -> list[Block]:
-    """Who scored texts, labelled as what it is."""
+    """List the judges that scored texts, each labelled with its kind."""
     items = [item for step in data.steps for item in _judges_of(step)]
     said = "None of these judges is a person, and a program’s verdict is no model’s opinion."
     return [Heading("Judges", 3), Paragraph(said), Bullets(items)] if items else []

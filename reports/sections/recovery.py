@@ -1,4 +1,4 @@
-"""How much of the baseline's damage each method did not do, and the other ratios that papers call improvement."""
+"""How much of the baseline's damage each method avoided, and the other ratios that papers call improvement."""
 
 from collections.abc import Sequence
 from dataclasses import replace
@@ -52,7 +52,7 @@ def _figure(comparison: Comparison) -> Figure | Table:
 
 
 def _dots(found: Sequence[Estimate]) -> list[Dot]:
-    """No interval reaches further than a picture can show, which holds every mark itself with room beside it."""
+    """Clip the intervals to a plottable range that contains every estimate with some padding."""
     first = min([-2.0, *(each.value - 0.5 for each in found)])
     last = max([3.0, *(each.value + 0.5 for each in found)])
     return [

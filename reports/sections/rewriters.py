@@ -1,4 +1,4 @@
-"""How rewriters were trained: rewards, penalties and kept answers over optimizer steps, and what they came to."""
+"""How rewriters were trained: rewards, penalties and kept answers over optimizer steps, and their final values."""
 
 from collections.abc import Mapping
 
@@ -36,13 +36,12 @@ MEASURES = {
     "rollout_length": ("tokens of a rewrite", False),
     "reference_kl": ("divergence from the start", False),
 }
-"""What is drawn, where it was logged: title, whether it is a share. Other parts of a reward stand behind, under their
-own names."""
+"""The metrics to plot, if logged: (title, whether it is a share). Other reward parts follow under their own names."""
 SHARES = {title for title, share in MEASURES.values() if share}
 
 FIFTHS = "Means over the first and the last fifth of the steps."
 SHORT = ("reward", "zero_variance", "rollout_length", "reference_kl")
-"""What the table beneath has of it."""
+"""The metrics shown in the table below the figure."""
 
 
 def render(data: ReportData) -> list[Block]:
@@ -53,7 +52,7 @@ def render(data: ReportData) -> list[Block]:
 
 
 def _held_out(data: ReportData) -> list[Block]:
-    """What matters most: whether the answers of rows that were not learnt from are still there."""
+    """Report the main result: how often rewrites of held-out rows keep the answer."""
     found: list[Block] = []
     for name, (row, metrics) in data.rewriters.items():
         if values := metrics.get("heldout/fidelity"):
@@ -88,14 +87,14 @@ def _figure(data: ReportData) -> Figure | None:
 
 
 def _by_title(metrics: Mapping[str, Values]) -> dict[str, Values]:
-    """What one training logged, as it is called here."""
+    """Return one training run's metrics, keyed by display title."""
     found = {title: metrics[name] for name, (title, _) in MEASURES.items() if name in metrics}
     others = [name for name in metrics if name.startswith("reward/") and name not in MEASURES]
     return {**found, **{name.removeprefix("reward/"): metrics[name] for name in others}}
 
 
 def _table(data: ReportData) -> Table:
-    """A reward that has not risen has made no difference to what was written."""
+    """Compare the start and end of training: if the reward did not rise, training did not change the rewrites."""
     rows: list[Cells] = [
         {
             "Rewriter": Mono(name),

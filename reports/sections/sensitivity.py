@@ -1,4 +1,4 @@
-"""Curves over every key in which methods differ alone: does the setting matter, and by more than chance?"""
+"""Curves for methods that differ in only one key: does the setting matter by more than chance?"""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ def render(data: ReportData) -> list[Block]:
 
 
 def sensitivity(reports: Sequence[ReportData]) -> list[Block]:
-    """One figure a key, with a curve for every set of methods that differ in it alone. Nothing where there is none."""
+    """Return one figure per swept key, with a curve for each set of methods that differ only in it; [] if none."""
     by_key: dict[str, list[Sweep]] = {}
     for sweep in sweeps(cells(reports)):
         if any(score_of(cell, "general") for cell in sweep.cells):
@@ -46,7 +46,7 @@ _HOW = (
 
 
 def _figure(key: str, found: Sequence[Sweep], notes: list[str]) -> Figure:
-    """Words stand along the axis in their order, numbers by their size, on a logarithmic axis where they ask for it."""
+    """Plot one key: categories in order; numbers by value, on a log axis if positive and spanning 20× or more."""
     places = {shown(value): value for sweep in found for value in sweep.values}
     log = False
     if all(sweep.numeric for sweep in found):
@@ -85,7 +85,7 @@ def score_of(cell: Cell, kind: str) -> Estimate | None:
 
 
 def _label(sweep: Sweep, found: Sequence[Sweep]) -> str:
-    """What tells a curve from the others of its key."""
+    """Label a curve with the settings that distinguish it from the key's other curves."""
     words = differing([other.cells[0] for other in found], sweep.key)
     return words[sweep.cells[0].name] or sweep.cells[0].name
 
@@ -116,7 +116,7 @@ def _against_first(sweep: Sweep, kind: str, notes: list[str]) -> list[Mean | Non
 
 
 def adjusted(changes: Sequence[Mean | None]) -> dict[int, float]:
-    """The id of each change to its p, adjusted by Holm."""
+    """Map each change's `id()` to its Holm-adjusted p-value."""
     from evals import stats
 
     known = [change for change in changes if change is not None]
@@ -124,7 +124,7 @@ def adjusted(changes: Sequence[Mean | None]) -> dict[int, float]:
 
 
 def _caption(changes: Changes, holm: dict[int, float]) -> str:
-    """Whether anything moved by more than chance."""
+    """Say whether any difference is significant."""
     if not holm:
         return "The values were not measured alike on the same items."
     moved = [title for kind, title in KINDS if any(c and holm[id(c)] < 0.05 for own in changes[kind] for c in own)]

@@ -1,4 +1,4 @@
-"""Learning in stages: what each stage left of every benchmark, and what later stages took from earlier ones."""
+"""Training in stages: every benchmark's score after each stage, and how much of earlier stages was forgotten."""
 
 from collections.abc import Sequence
 
@@ -58,7 +58,7 @@ def _caption(staged: Staged) -> str:
 
 
 def _curves(data: ReportData) -> list[Figure]:
-    """The domain benchmarks of every method on one scale; nothing where none was learnt."""
+    """Plot every method's domain benchmarks on a normalised scale; empty if none was learnt."""
     from evals.stats import normalised
 
     tasks = data.spec.evaluate.domain if data.spec.evaluate else []
@@ -95,7 +95,7 @@ def _curves(data: ReportData) -> list[Figure]:
 
 
 def _summary(stages: Sequence[Staged]) -> Table:
-    """The usual measures of continual learning (evals/stats/sequences.py), of stages with benchmarks of their own."""
+    """Tabulate the usual continual-learning metrics (evals/stats/sequences.py) if stages have their own benchmarks."""
     rows: list[Cells] = [
         {
             "Method": Mono(staged.matrix.method),
@@ -117,7 +117,7 @@ def _summary(stages: Sequence[Staged]) -> Table:
 
 
 def _forgetting(stages: Sequence[Staged]) -> Table:
-    """What every stage left of the benchmarks of those before it, by both definitions."""
+    """Tabulate forgetting of earlier stages' benchmarks after each stage, by both definitions."""
     rows: list[Cells] = [
         {
             "Method": Mono(matrix.method),

@@ -44,7 +44,7 @@ def in_plane(comparison: Comparison) -> list[Measured]:
 
 
 def _without_comparison(data: ReportData) -> list[Block]:
-    """What can be said of the rows, and why nothing is said of models."""
+    """Summarise the rows, and say why there is no comparison of models."""
     why = "nothing was trained" if not data.checkpoints else "no score of a method can be compared with one of the base"
     if data.spec.train is not None and not data.checkpoints:
         why = "no training is finished yet"
@@ -53,7 +53,7 @@ def _without_comparison(data: ReportData) -> list[Block]:
 
 
 def _cautions(data: ReportData) -> list[Block]:
-    """What would mislead if it were missed."""
+    """Return the caveats that the reader must not miss."""
     found = [*([LAB] if data.lab else []), *data.notes, *_no_room(data), *nothing_to_lose(data)]
     if data.comparison:
         found += few(data.comparison)
@@ -62,7 +62,7 @@ def _cautions(data: ReportData) -> list[Block]:
 
 
 def nothing_to_lose(data: ReportData) -> list[str]:
-    """General benchmarks on which the base has nothing right, mostly by too strict a check."""
+    """Warn about general benchmarks on which the base scores 0, usually because the check is too strict."""
     own = data.spec.evaluate.own if data.spec.evaluate else {}
     return [
         f"The base has no item of {panel.benchmark} right, so it can show no loss there."
@@ -73,7 +73,7 @@ def nothing_to_lose(data: ReportData) -> list[str]:
 
 
 def _no_room(data: ReportData) -> list[str]:
-    """Benchmarks that were not asked, or not answered, at the length that they have."""
+    """Warn about benchmarks whose prompts or answer limits were cut to fit the model's context."""
     known = {panel.benchmark: panel.like for panel in data.panels if panel.like}
     cut = [f"{name} {numbers.part(n, s.n)}" for name, s in known.items() if (n := s.settings.get("prompts_cut"))]
     short = [
@@ -88,7 +88,7 @@ def _no_room(data: ReportData) -> list[str]:
 
 
 def few(comparison: Comparison) -> list[str]:
-    """What so few trainings of a method cannot show."""
+    """Warn about methods with only one or two training runs."""
     trainings = {method.name: method.n_seeds for method in comparison.methods.values()}
     alone = [name for name, n in trainings.items() if n == 1]
     two = [name for name, n in trainings.items() if n == 2]
@@ -106,13 +106,13 @@ def few(comparison: Comparison) -> list[str]:
 
 
 def refusing(comparison: Comparison) -> list[Block]:
-    """Who refuses otherwise than the base: a mean over benchmarks hides it, and nobody may have meant it."""
+    """Report methods whose refusals differ from the base's: a benchmark mean hides this, and it may be unintended."""
     changed = {name: refuses for name, method in comparison.methods.items() if (refuses := refuses_otherwise(method))}
     return [Paragraph(["Refusals changed: ", *said_of(changed), "."], "lead")] if changed else []
 
 
 def refuses_otherwise(method: MethodResult) -> str:
-    """What is sure of it, in words; "" where nothing is."""
+    """Describe the method's significant changes in refusals; "" if there are none."""
     said = []
     for side, change in method.refusals.items():
         if change.low > 0 or change.high < 0:
@@ -122,7 +122,7 @@ def refuses_otherwise(method: MethodResult) -> str:
 
 
 def _writing(comparison: Comparison) -> list[Block]:
-    """Who writes worse without ranking worse: the general mean hides it."""
+    """Report methods that got worse at generation but not at ranked choices, which the general mean hides."""
     changes = {name: changed for name, method in comparison.methods.items() if (changed := writes_worse(method))}
     if not changes:
         return []
@@ -133,8 +133,7 @@ def _writing(comparison: Comparison) -> list[Block]:
 
 
 def writes_worse(method: MethodResult) -> tuple[Estimate, Estimate] | None:
-    """The changes of its written answers and of its ranked choices, where the first is a sure loss and the second is
-    none."""
+    """Return the changes in generated answers and ranked choices if only the first is a significant loss."""
     if not method.general_apart:
         return None
     written, ranked = (method.general_apart[how].vs_base for how in ("written", "ranked"))
@@ -142,7 +141,7 @@ def writes_worse(method: MethodResult) -> tuple[Estimate, Estimate] | None:
 
 
 def verdict(comparison: Comparison, measured: Sequence[Measured]) -> list[Block]:
-    """What was learnt, what was forgotten and how sure that is, a sentence each; then one sentence a method."""
+    """Return one sentence each on what was learnt, what was forgotten and the uncertainty; then one per method."""
     if not measured:
         said = [said for method in comparison.methods.values() if (said := in_a_sentence(method))]
         return [Bullets(said)] if said else []
@@ -161,7 +160,7 @@ def verdict(comparison: Comparison, measured: Sequence[Measured]) -> list[Block]
 
 
 def _learnt(comparison: Comparison, best: Measured, matching: int, gained: bool) -> Text:
-    """The method that lost least among those that provably match the best domain mean."""
+    """Describe the domain gain of the method that lost least among those that provably match the best domain mean."""
     margin = numbers.margin_points(comparison.margin)
     rest = f", one of the {matching} methods that are provably within {margin} points of the best domain accuracy"
     if matching == 1:
@@ -185,7 +184,7 @@ def _forgotten(comparison: Comparison, best: Measured, baseline: Measured | None
 
 
 def _sure(comparison: Comparison, best: Measured) -> Text:
-    """How much data stands behind it, and where the best method looks worst."""
+    """Say how much data supports the verdict, and name the best method's worst benchmark."""
     general, domain = best.general.vs_base, best.domain.vs_base
     alike = len({method.n_seeds for method in comparison.methods.values()}) == 1
     text = (
@@ -207,7 +206,7 @@ def _sure(comparison: Comparison, best: Measured) -> Text:
 
 
 def _difference(best: Measured) -> list[Span]:
-    """Method against baseline in general skill, as the interval allows it to be said."""
+    """Compare the method's general skill with the baseline's, claiming only what the interval supports."""
     change = best.general.vs_baseline
     if not change.estimable:
         return []
@@ -230,13 +229,13 @@ def _keeps(effect: Effect) -> str:
 
 
 def _changed(change: Estimate, what: str) -> str:
-    """The gain or loss that the interval proves; "" where it proves none."""
+    """Describe the gain or loss; "" if the interval includes 0."""
     verb = "gains" if change.low > 0 else "loses" if change.high < 0 else ""
     return f"{verb} {numbers.amount(change)} points {what}" if verb else ""
 
 
 def in_a_sentence(method: MethodResult) -> str:
-    """What changed and whether it forgot, with intervals; "" where neither was measured."""
+    """Describe what changed and whether the method forgot, with intervals; "" if neither was measured."""
     said = [_gains(method.domain_mean)] if method.domain_mean else []
     said += [_keeps(method.general_mean)] if method.general_mean else []
     if changes := writes_worse(method):
@@ -249,7 +248,7 @@ def in_a_sentence(method: MethodResult) -> str:
 
 
 def _sentence(comparison: Comparison, method: Measured) -> Text:
-    """Domain, general skill, and the verdict that the interval allows."""
+    """Describe the domain change, the general change, and the verdict that the interval supports."""
     general = method.general
     change = numbers.points_interval(general.vs_base)
     text: list[Span] = [
@@ -263,7 +262,7 @@ def _sentence(comparison: Comparison, method: Measured) -> Text:
 
 
 def _class(change: Estimate, within: bool, margin: str) -> str:
-    """What the interval of a general change allows to be said."""
+    """Return the verdict that the interval of a general change supports."""
     if change.low > 0:
         return "General skill rose."
     if within and change.high >= 0:

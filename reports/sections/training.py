@@ -27,7 +27,7 @@ METRICS = {
     "grad_norm": ("gradient norm", False),
     "gradient_cosine": ("cosine of the two gradients", False),
 }
-"""What is drawn, where a method logged it: title, logarithmic."""
+"""The metrics to plot, if a method logged them: (title, whether the axis is logarithmic)."""
 
 
 def render(data: ReportData) -> list[Block]:
@@ -89,12 +89,12 @@ def _table(data: ReportData) -> Table:
 
 
 def _noted(runs: Sequence[Row], key: str) -> str:
-    """A count of the manifests, which all seeds share."""
+    """Format a count from the runs' manifests; it is the same for all seeds."""
     return " ".join(sorted({numbers.count((row["manifest"] or {}).get(key)) for row in runs}))
 
 
 def _left_out(data: ReportData) -> list[Block]:
-    """Rows that a training could not use, by reason: they are missing from what it learned."""
+    """Warn about rows that training had to drop, by reason: the model did not learn from them."""
     alike: dict[str, list[str]] = {}
     for name, runs in data.checkpoints.items():
         dropped = (runs[0]["manifest"] or {}).get("rows_dropped") or {}

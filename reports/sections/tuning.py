@@ -1,4 +1,4 @@
-"""The grid that every method ran over: what settings cost and gave, and which were chosen."""
+"""The tuning grid of every method: what each setting gained and lost, and which were chosen."""
 
 import math
 from collections.abc import Mapping
@@ -68,7 +68,7 @@ def _figure(data: ReportData) -> Figure:
 
 
 def _front(data: ReportData) -> list[Trial]:
-    """The points that no other beats, most domain first."""
+    """Return the grid points on the Pareto front, best validation accuracy first."""
     means = {place: mean for place, trial in enumerate(data.trials) if (mean := _general(data, trial.scores))}
     levels = {place: (data.trials[place].scores[VALIDATION].value, mean[0].value) for place, mean in means.items()}
     best = [place for place, by in beaten(levels).items() if not by]
@@ -80,7 +80,7 @@ def _settings(trial: Trial) -> str:
 
 
 def _base(data: ReportData) -> tuple[Span, int] | None:
-    """The base's general mean on the same items, where grid points were chosen by what they kept."""
+    """Return the base's general mean on the same items, if grid points were selected by retention."""
     if data.base is None or not (data.spec.train and data.spec.train.select.keep):
         return None
     scores = data.store.scores(checkpoint=data.base["fingerprint"])
@@ -88,8 +88,8 @@ def _base(data: ReportData) -> tuple[Span, int] | None:
 
 
 def _general(data: ReportData, scores: Mapping[str, Score]) -> tuple[Span, int] | None:
-    """The unweighted mean of the general benchmarks and their items, where all were measured for this grid point. The
-    benchmarks are independent samples, so the distances to the ends add up as squares."""
+    """Return the unweighted mean of the general benchmarks and their item count, or None unless all were measured. The
+    benchmarks are independent samples, so the distances to the interval ends add in quadrature."""
     wanted = data.spec.evaluate.general if data.spec.evaluate else []
     if data.spec.train and data.spec.train.select.keep:
         wanted = [choosing(benchmark) for benchmark in wanted]

@@ -1,5 +1,5 @@
-"""The page of `refinery view`: what a store holds, to look through while a run goes on.
+"""The page of `refinery view`, for browsing a store, also during a run.
 
-server.py answers one browser on this machine. What it is asked about stands in a file each: rows.py, thresholds.py,
-items.py and space.py (the map of vectors). They read only, and leave counting, filtering and ordering to the engine.
+server.py serves one browser on this machine. Each kind of query has its own file: rows.py, thresholds.py, items.py and
+space.py (the embedding map). They only read, and leave counting, filtering and sorting to the database engine.
 """

@@ -1,4 +1,4 @@
-"""Benchmark items of any two checkpoints, of one run or of two: what the second lost and gained."""
+"""Compares any two checkpoints, from one run or two: the benchmark items that the second lost and gained."""
 
 import hashlib
 from collections.abc import Iterator, Mapping, Sequence
@@ -14,7 +14,7 @@ from reports.view.rows import PAGE, whole
 
 FIRST, SECOND = "the first", "the second"
 ROLES = ("base", "final", "stage", "imported", "rewriter")
-"""Of checkpoints that are evaluated."""
+"""The roles of checkpoints that are evaluated."""
 
 
 @dataclass(frozen=True)
@@ -22,14 +22,14 @@ class Checkpoint:
     store: Store
     fingerprint: str
     stamp: str
-    """Of the store as it is read: another one when it was written to."""
+    """The store's version stamp, which changes on every write."""
 
     def arm(self, name: str) -> Arm:
         return Arm(name, [Run(self.store, self.fingerprint)])
 
 
 def checkpoints(store: Store) -> list[Row]:
-    """Those with scores, the base first."""
+    """Return the checkpoints that have scores, the base first."""
     sql = """SELECT fingerprint, name, role, seed FROM checkpoints
              WHERE status = 'complete' AND list_contains(?::VARCHAR[], role)
                AND fingerprint IN (SELECT checkpoint FROM samples)
@@ -43,21 +43,21 @@ def _panels(first: Checkpoint, second: Checkpoint) -> Panels:
 
 
 def _found(first: Checkpoint, second: Checkpoint) -> dict[str, Panel]:
-    """Benchmark to the items of both."""
+    """Map benchmark to its panel, for the benchmarks on which both checkpoints can be compared."""
     panels = _panels(first, second).found
     return {p.benchmark: p for p in panels if SECOND in p.values and not is_movement(p.benchmark)}
 
 
 def _differences(panel: Panel) -> np.ndarray:
-    """Of each item, above 0 where the second is better."""
+    """Return each item's score difference, positive if the second checkpoint is better."""
     better = 1 if panel.like is None or panel.like.higher_is_better else -1
     found: np.ndarray = better * (panel.values[SECOND][0] - panel.values[FIRST][0])
     return found
 
 
 def changes(first: Checkpoint, second: Checkpoint) -> dict[str, Any]:
-    """{benchmarks, refused}: for each the means of both and how many items were lost and gained; and why others cannot
-    be compared."""
+    """Return {benchmarks, refused}: both means and the counts of lost and gained items for each benchmark, and why the
+    other benchmarks cannot be compared."""
     found = []
     for name, panel in _found(first, second).items():
         differences = _differences(panel)
@@ -70,8 +70,8 @@ def changes(first: Checkpoint, second: Checkpoint) -> dict[str, Any]:
 
 
 def items(first: Checkpoint, second: Checkpoint, asked: Mapping[str, str]) -> dict[str, Any]:
-    """{total, first, rows} of the items that were lost, then those gained, or, as `change` says, one of these; on one
-    `benchmark` or all; that hold the text `search`. The digest of their names orders them, so that nobody chooses."""
+    """Return {total, first, rows}: a page of lost items, then gained ones. Optional filters are `change` (lost or
+    gained), `benchmark` and `search` (text). Items are sorted by name digest, so that they are not cherry-picked."""
     signs = {"lost": [-1], "gained": [1]}.get(asked.get("change", ""), [-1, 1])
     panels = _found(first, second)
     wanted = [panel for name, panel in panels.items() if asked.get("benchmark") in (None, "", name)]
@@ -116,7 +116,7 @@ def _texts(first: Checkpoint, second: Checkpoint, panel: Panel, places: Sequence
 
 
 def _read(side: Checkpoint, arm: str, panel: Panel, which: str, names: Sequence[str], more: Any = None) -> list[Row]:
-    """Texts, which stand with the primary metric alone."""
+    """Read the items' texts, which are stored only with the primary metric."""
     sql = f"""SELECT item, prompt, target, response FROM samples
               WHERE checkpoint = $1 AND fingerprint = $2 AND prompt <> '' AND {which}"""
     return side.store.query(
@@ -126,6 +126,6 @@ def _read(side: Checkpoint, arm: str, panel: Panel, which: str, names: Sequence[
 
 _NAMED = "item IN (SELECT unnest($3::VARCHAR[]))"
 _ASKED = f"({_NAMED} OR prompt IN (SELECT unnest($4::VARCHAR[])))"
-"""Items that other tools named otherwise are known by their prompts."""
+"""Also matches by prompt, since other tools may name the items differently."""
 _HOLDING = f"""{_NAMED} AND (contains(lower(prompt), lower($4)) OR contains(lower(target), lower($4))
                OR contains(lower(response), lower($4)))"""

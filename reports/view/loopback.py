@@ -1,7 +1,7 @@
 """A server for one browser on this machine.
 
-It listens on the loopback interface alone. Its address holds a secret, and a request that names another host is
-refused, so that no web page open in the same browser can read it, or have it answer under a name of its own.
+It listens only on the loopback interface. Its URL contains a secret, and requests with a foreign Host header are
+refused, so other pages in the same browser can neither read it nor reach it under their own host name.
 """
 
 import secrets
@@ -18,7 +18,7 @@ class Loopback(ThreadingHTTPServer):
     daemon_threads = True
 
     def __init__(self, handler: type["Handler"], port: int = 0):
-        """UserError where the port is taken; 0 takes a free one."""
+        """Port 0 picks a free port. Raises UserError if the port is taken."""
         self.path = f"/{secrets.token_urlsafe(16)}/"
         try:
             super().__init__(("127.0.0.1", port), handler)
@@ -26,14 +26,14 @@ class Loopback(ThreadingHTTPServer):
             raise UserError(f"port {port}: {(error.strerror or str(error)).lower()}; 0 takes a free one") from None
 
     def serve(self, *, browser: bool) -> None:
-        """Answer until Ctrl-C. `browser`: open the page."""
+        """Serve until Ctrl-C. `browser`: open the page."""
         if browser:
             webbrowser.open(self.address)
         with self, suppress(KeyboardInterrupt):
             self.serve_forever()
 
     def handle_error(self, request: Any, client_address: Any) -> None:
-        """A browser that no longer waits for an answer is no error."""
+        """Ignore errors from a browser that closed the connection."""
         if not isinstance(sys.exception(), ConnectionError):
             super().handle_error(request, client_address)
 
@@ -46,7 +46,8 @@ class Handler(BaseHTTPRequestHandler):
     server: Loopback
 
     def asked(self, only: str | None = None) -> str | None:
-        """What stands behind the secret in the address, which must be `only`; None after a refusal was sent."""
+        """Return the URL path after the secret. Send 404 and return None if the host or the secret is wrong, or if
+        `only` is given and the path differs from it."""
         port = self.server.server_address[1]
         known = self.headers.get("Host") in (f"127.0.0.1:{port}", f"localhost:{port}")
         secret = self.server.path
@@ -58,7 +59,7 @@ class Handler(BaseHTTPRequestHandler):
         return None
 
     def send(self, code: int, body: str | bytes, kind: str = "text/plain; charset=utf-8", **headers: str) -> None:
-        """`headers`: with "_" for "-", over those that are sent always."""
+        """Send a response. `headers` use "_" for "-" and override the default headers."""
         data = body.encode("utf-8", "replace") if isinstance(body, str) else body
         always = {"Content_Type": kind, "Content_Length": str(len(data)), "Cache_Control": "no-store"}
         always |= {"X_Content_Type_Options": "nosniff", "X_Frame_Options": "DENY", "Referrer_Policy": "no-referrer"}
@@ -70,4 +71,4 @@ class Handler(BaseHTTPRequestHandler):
         self.wfile.write(data)
 
     def log_message(self, format: str, *args: Any) -> None:
-        """The address holds a secret: nothing of it is printed."""
+        """Log nothing, because the URL contains the secret."""

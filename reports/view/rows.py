@@ -1,4 +1,4 @@
-"""Rows of one step, a page at a time: filtered, counted and ordered by the engine, however many there are."""
+"""Pages through one step's rows, however many: the database engine filters, counts and sorts them."""
 
 import difflib
 import json
@@ -16,27 +16,27 @@ from reports.blocks import clean, shorten
 PAGE = 50
 """Rows that are sent at a time."""
 GLIMPSE = 220
-"""Characters of a text in a list."""
+"""Maximum characters of a text in a list."""
 TEXT = 20_000
-"""Characters of a text that is read as a whole."""
+"""Maximum characters of a text in the full view."""
 ID = 6
-"""Characters of a text from which on it may be the beginning of an id."""
+"""A search text of at least this length also matches id prefixes."""
 SAMPLED = 20_000
-"""Rows that are looked at to know which scores a step left, spread over all of them."""
+"""How many evenly spaced rows are sampled to find out which scores a step recorded."""
 BINS = 40
 BEHIND = 5
-"""Training rows that are shown with a lost item, at most."""
+"""Maximum training rows shown with a lost item."""
 _PATH = re.compile(r'\$(\."(?:[^"\\]|\\.)*"|\[\*\])+')
 COSTS = {"cost": "cost", "gain": "what it gained", "loss": "nats before training"}
-"""Columns of the table `costs`, which are scores at every step, to what they are called. A path: "cost CHECKPOINT"."""
+"""Labels of the columns of the table `costs`, which act as scores at every step. Their path is "cost CHECKPOINT"."""
 
 
 @dataclass(frozen=True)
 class Bound:
-    """What a score must be. Of a list, as those of several candidates, any will do."""
+    """A filter on a score. A list of scores, such as those of several candidates, matches if any element does."""
 
     path: str
-    """In the JSON of the scores, as `scores` gives it."""
+    """The score's JSON path, as returned by `scores`."""
     low: float | None = None
     high: float | None = None
     text: str | None = None
@@ -64,11 +64,11 @@ class _Scores:
     """All scores of a row at one path, in SQL."""
 
     texts: str
-    """A list."""
+    """A SQL expression for the list of scores."""
     given: list[str]
-    """Parameters, of `texts` or of `rows`, which stands behind it."""
+    """The query parameters of `texts` or of `rows`, which follows it in the query."""
     rows: str = "outcomes"
-    """The table in which `texts` is known."""
+    """The table expression that `texts` is selected from."""
 
     @property
     def numbers(self) -> str:
@@ -87,13 +87,13 @@ class _Scores:
 
 @dataclass(frozen=True)
 class Wanted:
-    """Which rows of a step; what is left empty does not matter."""
+    """A query for a step's rows; empty fields do not filter."""
 
     step: str
     action: str = ""
     reason: str = ""
     search: str = ""
-    """Text in the question, the reference, or the response as it came in or went out; or how an id begins."""
+    """Text to find in the question, the reference, or the step's input or output response; or an id prefix."""
     bounds: Sequence[Bound] = ()
     order: str = ""
     """Path of a score; empty for the order of the step."""
@@ -103,7 +103,7 @@ class Wanted:
 
     @classmethod
     def of(cls, asked: Mapping[str, str]) -> "Wanted":
-        """As an address says it."""
+        """Parse URL query parameters."""
         try:
             bounds = [Bound.of(each) for each in json.loads(asked.get("bounds") or "[]")]
             texts = {name: asked.get(name, "") for name in ("step", "action", "reason", "search", "order")}
@@ -113,7 +113,7 @@ class Wanted:
 
 
 def page(store: Store, steps: Sequence[Row], wanted: Wanted) -> dict[str, Any]:
-    """{total, first, rows}: PAGE rows from `first` on, their texts shortened, each with the `value` that orders it."""
+    """Return {total, first, rows}: PAGE rows starting at `first`, with shortened texts and their sort `value`."""
     step = named(steps, wanted.step)
     where, params = _where(step, wanted)
     scores = _Scores.at(wanted.order) if wanted.order else _Scores("[NULL]", [])
@@ -148,7 +148,7 @@ def _where(step: Row, wanted: Wanted) -> tuple[str, list[Any]]:
         params += given
     if text := wanted.search.lower():
         conditions.append(_SEARCH)
-        inside = json.dumps(text, ensure_ascii=False)[1:-1]  # a prompt is searched as its JSON stands
+        inside = json.dumps(text, ensure_ascii=False)[1:-1]  # prompts are searched in their JSON encoding
         begins = text if len(text) >= ID else "-"
         params += [[step["fingerprint"], *step["upstream"]], text, begins, text, inside]
     return " AND ".join(conditions), params
@@ -171,7 +171,7 @@ def _glimpse(row: Shown) -> dict[str, Any]:
 
 
 def behind(store: Store, steps: Sequence[Row], checkpoint: str, benchmark: str, item: str) -> list[dict[str, Any]]:
-    """{id, step, likeness, question, text} of the training rows that a lost item resembles, the likest first."""
+    """Return {id, step, likeness, question, text} of the training rows that resemble a lost item, closest first."""
     found = costs.behind(store, checkpoint, benchmark, item, BEHIND)
     if not found or (step := store.step(found[0]["step"])) is None:
         return []
@@ -186,7 +186,7 @@ def behind(store: Store, steps: Sequence[Row], checkpoint: str, benchmark: str, 
 
 
 def scores(store: Store, steps: Sequence[Row], name: str) -> list[dict[str, str]]:
-    """{path, name, kind} of every score that the step's rows have, and of what they cost; `kind` is number or text."""
+    """Return {path, name, kind} for every score and cost column of the step's rows; `kind` is number or text."""
     step = named(steps, name)["fingerprint"]
     (row,) = store.query(_STRUCTURE, [step, step])
     found = [
@@ -210,7 +210,7 @@ _STRUCTURE = f"""
 
 
 def _leaves(found: Any, path: str = "", words: str = "") -> Iterator[tuple[str, str, str]]:
-    """(path, name, kind) of what holds values in a structure as the engine tells it: types in objects and lists."""
+    """Yield (path, name, kind) for each leaf of the engine's JSON structure: type names nested in objects and lists."""
     if isinstance(found, dict):
         for key, inner in found.items():
             yield from _leaves(inner, f"{path}.{json.dumps(key, ensure_ascii=False)}", f"{words}.{key}")
@@ -223,7 +223,7 @@ def _leaves(found: Any, path: str = "", words: str = "") -> Iterator[tuple[str, 
 
 
 def distribution(store: Store, steps: Sequence[Row], name: str, path: str, kind: str) -> dict[str, Any]:
-    """Of numbers {low, high, bins}, rows in equal parts between them; of texts {values}, [text, rows] each."""
+    """Return {low, high, bins} for numbers (equal-width bins), or {values} as [text, rows] pairs for texts."""
     scores = _Scores.at(path)
     params = [*scores.given, named(steps, name)["fingerprint"]]
     if kind == "text":
@@ -248,15 +248,17 @@ def distribution(store: Store, steps: Sequence[Row], name: str, path: str, kind:
 
 @dataclass(frozen=True)
 class Beside:
-    """Two texts, each in parts: [is it in this one alone, text]."""
+    """A diff of two texts. Each is a list of parts: [whether only this side has it, text]."""
 
     raw: list[tuple[bool, str]] = field(default_factory=list)
     refined: list[tuple[bool, str]] = field(default_factory=list)
 
 
 def row(store: Store, steps: Sequence[Row], example_id: str, at: str = "") -> dict[str, Any]:
-    """One row's whole way through the graph, that of the rows it was made from before it, and what was made from it. At
-    the step `at`, or else the last, the reference stands `beside` the response, or beside the text that was given up.
+    """Return a row's full history through the graph, preceded by its ancestors', and the rows made from it.
+
+    `beside` diffs the reference against the response at the step `at` (default: the last), or against the rejected text
+    if the row fell back or was dropped there.
     """
     ways = history.history(store, steps, example_id)
     last = ways[-1].id
@@ -292,7 +294,7 @@ TEXTS = ("question", "reference", "before", "response", "detail")
 
 
 def whole(text: str | None) -> str:
-    """A text to be read, without characters that would reorder others; what is left out of a very long one is told."""
+    """Prepare a text for display: mask reordering characters; truncate it if very long, and say by how much."""
     short, left = shorten(clean(text or ""), TEXT)
     return f"{short} [{left:,} more characters]" if left else short
 
@@ -301,7 +303,7 @@ _WORD = re.compile(r"[\u3040-\u30ff\u3400-\u9fff]\s*|\w+\s*|[^\w\s]\s*|\s+")
 
 
 def marked(raw: str, refined: str) -> Beside:
-    """Word by word, white space aside."""
+    """Diff two texts word by word, ignoring whitespace."""
     words = [_WORD.findall(text) for text in (raw, refined)]
     before, after = ([word.strip() for word in side] for side in words)
     matcher = difflib.SequenceMatcher(None, before, after)

@@ -1,4 +1,4 @@
-"""The server of `refinery view`: one page, and answers about the stores that it shows, as JSON."""
+"""The server of `refinery view`: one page, and a JSON API over the stores that it shows."""
 
 from collections.abc import Mapping, Sequence
 from dataclasses import asdict, dataclass
@@ -27,7 +27,7 @@ POLICY = (
 
 @dataclass(frozen=True)
 class Run:
-    """A store to look into, with its spec where that is known."""
+    """A store to browse, with its spec if known."""
 
     name: str
     store: Store
@@ -39,7 +39,7 @@ class Run:
 
     @property
     def stamp(self) -> str:
-        """Another one whenever the store was written to, or a run began or ended."""
+        """A version stamp that changes whenever the store is written to, or a run starts or ends."""
         try:
             seen = self.store.path.stat()
         except OSError as error:
@@ -47,14 +47,14 @@ class Run:
         return f"{seen.st_mtime_ns}-{seen.st_size}-{(holder(self.store) or {}).get('pid', '')}"
 
     def state(self) -> dict[str, Any]:
-        """What `refinery status` has of it, which checkpoints have items to look at, and how many costs are known."""
+        """Return the data of `refinery status`, the checkpoints that have items, and the number of known costs."""
         status = status_of(self.store, [step["name"] for step in self.steps])
         steps = [{"rows": step.rows, **asdict(step)} for step in status.steps]
         known = {"evaluated": items.checkpoints(self.store), "costs": costs.count(self.store)}
         return {**asdict(status), "name": self.name, "steps": steps, **known}
 
     def written(self) -> tuple[str, str]:
-        """(text, file) of the spec: as it stands, or as the store's last run had it."""
+        """Return the spec's (text, file): from disk if the file exists, else from the store's last run."""
         if self.spec and self.spec._file and self.spec._file.exists():
             return self.spec._file.read_text("utf-8"), str(self.spec._file)
         last = next(iter(self.store.runs()), None)
@@ -65,19 +65,19 @@ Asked = Mapping[str, str]
 
 
 class Views(Loopback):
-    """`framed`: other pages, such as a notebook, may show it in a frame. They need its address for that."""
+    """`framed`: allow other pages, such as a notebook, to embed it in a frame. They still need its URL."""
 
     def __init__(self, runs: Sequence[Run], port: int = 0, *, framed: bool = False):
         self.runs, self.framed = list(runs), framed
         super().__init__(Viewing, port)
 
     def answer(self, what: str, asked: Asked) -> Any:
-        """None where nothing is new; UserError where there is nothing to say."""
+        """Answer an API request; None if the client's stamp is current. Raises UserError if there is no answer."""
         stamp = " ".join(run.stamp for run in self.runs) if what == "runs" else ""
         if stamp and stamp == asked.get("stamp"):
             return None
         run, name, param = self._run(asked.get("run", "")), asked.get("step", ""), asked.get("param", "")
-        with run.store.held():  # the file is opened once for all that is read of it
+        with run.store.held():  # open the file once for all reads
             store, steps = run.store, run.steps
             match what:
                 case "runs":
@@ -116,7 +116,7 @@ class Views(Loopback):
         return self.runs[int(number or 0)]
 
     def _checkpoint(self, asked: Asked, side: str) -> items.Checkpoint:
-        """Written as "run fingerprint"."""
+        """Parse the query parameter `side`, which has the form "run fingerprint"."""
         number, _, fingerprint = asked.get(side, "").partition(" ")
         run = self._run(number)
         return items.Checkpoint(run.store, fingerprint, run.stamp)
@@ -155,7 +155,7 @@ class Viewing(Handler):
         address = urlsplit(rest)
         try:
             found = self.server.answer(address.path, dict(parse_qsl(address.query)))
-        except UserError as error:  # a run that writes holds the file for a moment: the page asks again
+        except UserError as error:  # a writing run locks the file briefly; the page retries
             return self.send(503 if isinstance(error, Held) else 400, str(error), **headers)
         except ModuleNotFoundError as error:
             return self.send(400, f"this needs {error.name}, which is not installed", **headers)

@@ -1,6 +1,6 @@
-"""The map: answers as a sentence encoder saw them, raw and refined, on the two axes along which they differ most.
+"""The embedding map: raw and refined answers, projected onto their first two principal axes.
 
-Vectors are those that filters and diagnostics left in the store; none is computed here.
+It uses the sentence embeddings that filters and diagnostics left in the store, and computes none itself.
 """
 
 from collections.abc import Sequence
@@ -18,16 +18,19 @@ from reports.blocks import clean, shorten
 from reports.view.rows import GLIMPSE
 
 POINTS = 4000
-"""Rows on the map, at most: first those that have a cost, then those whose ids have the lowest hash."""
+"""Maximum rows on the map: those with a cost first, then those with the lowest id hash."""
 CLUSTERS = 8
 
 
 def space(store: Store, steps: Sequence[Row], name: str) -> dict[str, Any]:
-    """{rows, shown, points}: of the step's `rows` those whose texts have vectors, POINTS at most. Each has an id,
-    action, reason and question, its places `raw` and `refined` (raw null where the reference has no vector), the
-    `cosine` between them, a `cluster`, and where `refinery attribute` was asked about a training (`trained`, the last
-    one), its `place` among the costliest rows, from 0 to 1, and the benchmark of the `lost` item that it is most like.
-    `shown`: the share of all spread that the two axes hold."""
+    """Return {rows, shown, points}: the step's row count, the share of variance on the two axes, and up to POINTS rows
+    whose texts have embeddings.
+
+    Each point has an id, action, reason and question, the coordinates `raw` and `refined` (raw is null if the reference
+    has no embedding), the `cosine` between them and a `cluster`. If `refinery attribute` analysed a training run
+    (`trained` names the last), a point also has `place`, its cost rank from 0 to 1, and `lost`, the benchmark of the
+    lost item that it resembles most.
+    """
     step = named(steps, name)
     (all_rows,) = store.query("SELECT count(*) AS n FROM outcomes WHERE step = ?", [step["fingerprint"]])
     found: dict[str, Any] = {"rows": all_rows["n"], "shown": 0.0, "points": []}
@@ -61,7 +64,7 @@ def space(store: Store, steps: Sequence[Row], name: str) -> dict[str, Any]:
 
 
 def _costs(store: Store, step: str) -> tuple[str, dict[str, Row]]:
-    """(the training, by row its place and what it is like); nothing where none was asked about."""
+    """Return the last attributed run's name, and each row's cost rank and `lost` benchmark; empty if there is none."""
     asked = costs.attributed(store, step)
     if not asked:
         return "", {}
@@ -83,12 +86,12 @@ _WITH_VECTORS = f"""
         SELECT text FROM embeddings WHERE encoder = $2
     ) ORDER BY example_id NOT IN (SELECT example_id FROM costs), hash(example_id), example_id LIMIT {POINTS}
 """
-"""Of a row that the step gave up the text that came in. Texts go by the names that refinery/models/encoder.py gives."""
+"""Rows that fell back or were dropped use their input text. Texts are keyed as in refinery/models/encoder.py."""
 
 
 def on_two_axes(vectors: np.ndarray) -> tuple[np.ndarray, float]:
-    """(places (n, 2) on the two principal axes, the share of the variance that these hold). Each axis points to where
-    its longest component is positive, so that the map does not turn round from one look to the next."""
+    """Return the (n, 2) coordinates on the two principal axes, and their share of the variance. Each axis is oriented
+    so that its largest component is positive, which keeps the map from flipping between views."""
     centred = vectors.astype(np.float64) - vectors.mean(0)
     spread, axes = np.linalg.eigh(centred.T @ centred)
     axes = axes[:, ::-1][:, :2]

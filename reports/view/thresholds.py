@@ -1,4 +1,4 @@
-"""The thresholds of a graph: how many rows another value would let through, which ones, and the line that sets it."""
+"""A graph's thresholds: how many rows would pass at another value, which ones, and the spec line that sets it."""
 
 import math
 from collections.abc import Sequence
@@ -15,13 +15,13 @@ from refinery.store.store import Row, Store
 from reports.view.rows import GLIMPSE, whole
 
 STOPS = 160
-"""Values that a threshold can be moved to, about."""
+"""Approximate number of values that a threshold can be moved to."""
 NEAR = 4
 """Rows shown on either side."""
 
 
 def thresholds(store: Store, steps: Sequence[Row]) -> list[dict[str, Any]]:
-    """{step, op, param, at} of all that were set, can be moved, and have rows to decide on."""
+    """Return {step, op, param, at} for every threshold that is set, can be moved, and applies to some rows."""
     sql = "SELECT 1 AS one FROM outcomes WHERE step = ? AND json_extract(scores, ?) IS NOT NULL LIMIT 1"
     return [
         {"step": step["name"], "op": step["op"], "param": param, "at": at}
@@ -40,8 +40,8 @@ def _bounds(store: Store, steps: Sequence[Row], name: str, param: str) -> tuple[
 
 
 def threshold(store: Store, steps: Sequence[Row], name: str, param: str) -> dict[str, Any]:
-    """{at, score, rows, stops}: for each of the `stops` a value and how many rows it lets through, of `rows` on which
-    it decides."""
+    """Return {at, score, rows, stops}. `rows` counts the rows that the threshold applies to; each of `stops` is a value
+    and how many of them pass at it."""
     step, bounds = _bounds(store, steps, name, param)
     at, own = bounds[param]
     sql, params = deciding(step["fingerprint"], param, bounds)
@@ -55,7 +55,7 @@ def threshold(store: Store, steps: Sequence[Row], name: str, param: str) -> dict
     ordered = sorted(sign * value for value in values)
     (row,) = store.query(counted, [ordered, *params])
     passed = 0
-    for value in ordered:  # a bin holds what is above the one before it, up to its own value
+    for value in ordered:  # a bin covers (previous value, value]
         passed += row["bins"].get(value, 0)
         found["stops"].append([sign * value, passed])
     found["stops"].sort()
@@ -63,7 +63,7 @@ def threshold(store: Store, steps: Sequence[Row], name: str, param: str) -> dict
 
 
 def stops(low: float, high: float, at: float, *, whole_numbers: bool = False) -> list[float]:
-    """Round values from `low` to `high`, and `at`."""
+    """Return rounded, evenly spaced values from `low` to `high`, plus `at`."""
     low, high = min(low, at), max(high, at)
     rough = (high - low) / STOPS or 1e-3
     power = 10 ** math.floor(math.log10(rough))
@@ -76,7 +76,7 @@ def stops(low: float, high: float, at: float, *, whole_numbers: bool = False) ->
 
 
 def beside(store: Store, steps: Sequence[Row], name: str, param: str, at: float) -> dict[str, Any]:
-    """{passed, refused}: the rows nearest to that value on its two sides, nearest first."""
+    """Return {passed, refused}: the rows nearest to `at` on each side, nearest first."""
     step, bounds = _bounds(store, steps, name, param)
     own = bounds[param][1]
     sql, params = deciding(step["fingerprint"], param, bounds)
@@ -102,7 +102,7 @@ def _short(row: Row) -> Row:
 
 
 def setting(text: str, file: str, step: Row, param: str, value: str) -> dict[str, Any]:
-    """{file, line, text}: how the spec's line reads with that value. `instead`: what has to go for it."""
+    """Return {file, line, text, instead}: the spec line that sets `value`, and any parameter to remove for it."""
     path = ("graph", step["name"], param)
     nodes = parse(text, file, environment=False).nodes
     known = thresholds_of(step)
@@ -114,7 +114,7 @@ def setting(text: str, file: str, step: Row, param: str, value: str) -> dict[str
             line = start.text[: start.column - 1] + value + start.text[end.column - 1 :]
             return found | {"file": Path(file).name, "line": start.line, "text": line.strip()}
     written = nodes.get(path[:2])
-    if written is None:  # of another spec, or one point of a matrix
+    if written is None:  # the step comes from another spec, or from a matrix point
         return found | {"file": "", "line": 0, "text": f"{step['name']}: {{..., {param}: {value}}}"}
     place = written.start_mark
     if isinstance(written, yaml.MappingNode) and written.flow_style and written.end_mark.line == place.line:
