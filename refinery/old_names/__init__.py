@@ -1,6 +1,6 @@
-"""Names that were once somewhere else: they resolve, with a DeprecationWarning, or fail and name their successor.
+"""Names that have moved: they resolve with a DeprecationWarning, or fail with an error that names the successor.
 
-The other files here are adapters that keep old signatures. Only members.json leads to them.
+The other files here are adapters that keep old signatures. They are reached only through members.json.
 """
 
 import json
@@ -20,11 +20,11 @@ def _table(name: str) -> dict[str, str]:
 
 
 MODULES = _table("names.json")
-"""Old name to the modules that hold its names today, searched in this order."""
+"""Maps an old module to the modules that now hold its names, in search order."""
 MEMBERS = _table("members.json")
-"""Old function or class to the one that keeps its contract. Looked at before MODULES."""
+"""Maps an old function or class to the one that keeps its contract. Takes precedence over MODULES."""
 GONE = _table("gone.json")
-"""Old module, function or class to what to use instead."""
+"""Maps a removed module, function or class to its replacement."""
 
 
 def _member(old: str) -> Any:
@@ -41,7 +41,7 @@ def _refuse_gone(old: str) -> None:
 
 
 def names_of(old: str) -> Callable[[str], Any]:
-    """The `__getattr__` of a module that was once `old`."""
+    """Return the module-level `__getattr__` that resolves the old names of the module `old`."""
 
     def found(name: str) -> Any:
         own = f"{old}.{name}"
@@ -51,7 +51,7 @@ def names_of(old: str) -> Callable[[str], Any]:
             return import_module(own) if is_module else _member(own)
         if old in MODULES and not name.startswith("__"):
             targets = MODULES[old].split()
-            if find_spec(own):  # as `from package import module` asks: no reason to load the others
+            if find_spec(own):  # `from package import module`: no need to load the other targets
                 targets = [target for target in targets if target == own]
             for target in targets:
                 value = vars(import_module(target)).get(name, sys)
@@ -71,7 +71,7 @@ class Command(ModuleType):
 
 
 class Alike(type):
-    """For an adapter that subclasses today's class: what today's code makes still passes `isinstance` with it."""
+    """Metaclass for adapters that subclass a current class: instances of that class pass `isinstance` for them."""
 
     def __instancecheck__(cls, instance: object) -> bool:
         is_adapter = cls.__module__.startswith(__name__)
@@ -79,7 +79,7 @@ class Alike(type):
 
 
 def keep(name: str) -> None:
-    """Give a module the `__getattr__` of its old names. Type checkers do not see it, so they still find typos."""
+    """Give a module a `__getattr__` for its old names. Type checkers do not see it, so they still find typos."""
     module = sys.modules[name]
     vars(module)["__getattr__"] = names_of(name)
     if name in MEMBERS:
@@ -87,14 +87,14 @@ def keep(name: str) -> None:
 
 
 class Finder:
-    """Makes a module of an old name when one is imported."""
+    """Import hook that creates a module when an old module name is imported."""
 
     def find_spec(self, name: str, path: object = None, target: object = None) -> ModuleSpec | None:
         _refuse_gone(name)
         return ModuleSpec(name, self, is_package=True) if name in MODULES else None  # type: ignore[arg-type]
 
     def create_module(self, spec: ModuleSpec) -> None:
-        """The import system makes it."""
+        """Use the import system's default module creation."""
 
     def exec_module(self, module: ModuleType) -> None:
         keep(module.__name__)

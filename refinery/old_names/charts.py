@@ -1,4 +1,4 @@
-"""Old signatures for charts, which took their name, title and description. A Figure gives them these."""
+"""Old chart signatures, which took a name, title and description. A Figure now supplies these."""
 
 import math
 from collections.abc import Callable, Iterator, Mapping, Sequence
@@ -14,7 +14,7 @@ from reports.numbers import Interval
 
 @dataclass(frozen=True)
 class Drawn:
-    """A chart that is drawn already, as SVG for a page and for a phone."""
+    """An already rendered chart, as SVG for a page and for a phone."""
 
     wide: str
     narrow: str

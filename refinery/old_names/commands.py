@@ -49,7 +49,7 @@ refine, train, evaluate, report = (partial(_stage, name) for name in ("refine", 
 
 
 def run_stages(spec: Spec, spec_path: Path, stages: Sequence[str], overrides: Sequence[str] = ()) -> None:
-    if stages:  # none means all today
+    if stages:  # an empty list now means all stages
         named = spec.model_copy()
         named._file, named._overrides = spec_path, tuple(overrides)
         pipeline.run(named, stages, Display(), processes=1)
@@ -87,7 +87,7 @@ def data_lines(spec: Spec, store: Store) -> list[str]:
 
 
 def retry_rows(spec: Spec, path: Path, reasons: Sequence[str], overrides: Sequence[str]) -> None:
-    """A spec knows its own `path` and `overrides`."""
+    """`path` and `overrides` are ignored: the spec carries its own."""
     retry(spec, reasons, Display())
 
 
@@ -96,14 +96,14 @@ def going_on(spec: Spec) -> str:
 
 
 def spec_text(path: Path, overrides: Sequence[str]) -> str:
-    """The spec as it is run: the file, and its overrides as comments under it. A key never stands in either, as only
-    ${NAME} may be given for one; an override of one is left out all the same."""
+    """Return the spec file's text with its overrides appended as comments. API keys can only be given as ${NAME}, so
+    neither contains one; an `api_key` override is omitted anyway."""
     lines = [f"{OVERRIDE}{override}" for override in overrides if "api_key" not in override]
     return "\n".join([path.read_text("utf-8").rstrip("\n"), *lines, ""])
 
 
 def overrides_in(text: str) -> list[str]:
-    """Those that a run's spec stands with in the store."""
+    """Return the overrides recorded in a run's stored spec text."""
     return [line.removeprefix(OVERRIDE) for line in text.splitlines() if line.startswith(OVERRIDE)]
 
 
@@ -133,7 +133,7 @@ def show_diff(old_path: Path, new_path: Path | None, as_json: bool, overrides: S
 
 
 def _file_of(spec: Spec, successor: str) -> Path:
-    """Commands read a spec from its file, so that must still say the same."""
+    """Return the spec's file. Commands reload it, so raise UserError if it is missing or no longer matches."""
     if spec._file is None or load_spec(spec._file, spec._overrides).public() != spec.public():
         raise UserError(f"the spec is not what its file says: use {successor}")
     return spec._file
@@ -150,7 +150,7 @@ def show_preview(spec: Spec, choice: Choice, as_json: bool) -> None:
 
 @dataclass(frozen=True, slots=True)
 class Wanted:
-    """What the command line says; empty texts leave it open."""
+    """Export options from the command line; an empty string means unspecified."""
 
     format: str = ""
     split: str = ""

@@ -30,7 +30,7 @@ def imported(wanted: Asked) -> set[str]:
 
 
 def compare(wanted: Asked, accept: Sequence[str], gates: Sequence[Gate], as_json: bool) -> bool:
-    """True where no gate fails."""
+    """Print the comparison; return True if no gate fails."""
     found = compared(wanted, accept)
     judged, left_open = judge(gates, found, wanted.imported)
     if as_json:
@@ -63,7 +63,7 @@ def points(value: float) -> str:
 
 
 def interval(low: float, high: float, shares: bool) -> str:
-    """Of a difference, as the report shows it: that of two `shares` reaches no further than 100 points."""
+    """Format the interval of a difference as the report does. With `shares`, clip it to ±100 points."""
     if not math.isfinite(high - low):
         return "unknown"
     return f"[{points(max(low, -1.0))}, {points(min(high, 1.0))}]" if shares else f"[{points(low)}, {points(high)}]"

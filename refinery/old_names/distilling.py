@@ -17,7 +17,7 @@ from trainers.watch.loop import Loop
 
 @dataclass(frozen=True)
 class Manner:
-    """How the next token is chosen and when a row ends."""
+    """Sampling settings and stop conditions."""
 
     limit: int
     ends: Sequence[int]
@@ -34,7 +34,7 @@ class Manner:
 
 @torch.inference_mode()
 def sample(model: Any, prompts: Sequence[Sequence[int]], manner: Manner) -> list[list[int]]:
-    """The samples of `generate` under torch's seed, which draws for rows that have ended too."""
+    """Sample the same tokens as `generate` under torch's seed; like it, draw noise for finished rows too."""
     batch, live = Batch(model, prompts, manner.pad), list(range(len(prompts)))
     answers: list[list[int]] = [[] for _ in prompts]
     for step in range(manner.limit):
@@ -55,7 +55,7 @@ def sample(model: Any, prompts: Sequence[Sequence[int]], manner: Manner) -> list
 
 @dataclass(frozen=True)
 class Settings:
-    """What a trainer reads from its DistillParams today."""
+    """Settings that a trainer now reads from its DistillParams."""
 
     how: Divergence
     supervised: bool

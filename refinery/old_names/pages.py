@@ -21,7 +21,7 @@ from reports.gather.items import forgotten
 
 
 def policy() -> str:
-    """The content security policy: nothing but that script runs."""
+    """Return the content security policy, which allows only the page's own script."""
     return POLICY.format(base64.b64encode(hashlib.sha256(script().encode()).digest()).decode())
 
 

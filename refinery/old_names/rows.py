@@ -36,7 +36,7 @@ def read_jsonl(path: Path) -> Iterator[Raw]:
 
 
 def read_json(path: Path, head: int | None = None) -> Iterator[Raw]:
-    """`head` has no effect: the file is read only as far as its rows are taken."""
+    """`head` has no effect: the file is read lazily, as rows are consumed."""
     with readable(path):
         yield from json_rows.read_values(look(path))
 
@@ -74,7 +74,7 @@ def repetition(words: Sequence[str]) -> float | None:
 
 
 class Remembering:
-    """An encoder that encodes each text once: steps of one graph share most of their texts."""
+    """An encoder that caches each text's vector, since the steps of a graph share most of their texts."""
 
     def __init__(self, encoder: "Encoder"):
         self.identity = encoder.identity

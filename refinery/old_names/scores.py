@@ -51,7 +51,7 @@ class Paired:
 
     @property
     def clusters(self) -> list[str] | None:
-        """The prompts along which movement was measured are of several benchmarks."""
+        """Cluster labels of the items; the prompts used to measure movement come from several benchmarks."""
         in_parts = is_movement(self.like.benchmark) or bool(self.like.settings.get("parts"))
         return clusters(self.items, in_parts)
 
@@ -61,7 +61,7 @@ def listed(values: Sequence[object]) -> str:
 
 
 def pair_runs(first: Arm, second: Arm) -> tuple[list[tuple[Run, Run]], list[str]]:
-    """Pairs of runs, and what to say about them."""
+    """Return the pairs of runs, and notes on how they were paired."""
     for arm in (first, second):
         if not arm.runs:
             raise UserError(f"{arm.name} has no finished checkpoint")
@@ -89,7 +89,7 @@ def scores_of(run: Run) -> dict[str, list[Score]]:
 def side_by_side(
     name: str, first: Arm, second: Arm, shared: Sequence[tuple[Run, Run]], found: Scores, accept: Collection[str]
 ) -> Paired:
-    """UserError says why the two cannot be compared on the benchmark `name`."""
+    """Pair the two arms' scores on the benchmark `name`. Raises UserError if they cannot be compared."""
     other = second.name if second.name != first.name else f"the second {second.name}"
     arms = [Arm(first.name, [a for a, _ in shared]), Arm(other, [b for _, b in shared])]
     panel = items._panel(name, "other", arms, found, accept)

@@ -57,12 +57,12 @@ def override(document: Document, assignments: Sequence[str]) -> None:
 
 
 def encoder_folders(params: BaseModel) -> list[str]:
-    """The encoders that a step names by folder: what is in one shapes the step, and the store knows only its name."""
+    """Return the step's encoders that are folders: their contents affect the step, but only their name is stored."""
     return [encoder for _, encoder in marked(params, "encoder") if Path(encoder).is_dir()]
 
 
 def choice(known: Sequence[str]) -> str:
-    """What there is, for a word that is close to none of it."""
+    """List the valid names, for an error about a name with no close match."""
     if not known:
         return " (there are none)"
     more = f" and {len(known) - SHOWN} more" if len(known) > SHOWN else ""
@@ -70,7 +70,7 @@ def choice(known: Sequence[str]) -> str:
 
 
 def default_words(info: FieldInfo) -> str:
-    """As one writes it in YAML; empty for none, "required" where it must be given."""
+    """Return the field's default as YAML: "" if it is empty, "required" if the field must be given."""
     if info.is_required():
         return "required"
     value = info.get_default(call_default_factory=True, validated_data={})
@@ -116,7 +116,7 @@ def model_findings(spec: Spec, path: Path, prompts: Mapping[str, Longest]) -> It
 
 class Place(PlaceInLines, metaclass=Alike):
     def __new__(cls, file: str, line: int, column: int, text: str) -> Any:
-        """One of today's, so that it equals those that a spec's problems have."""
+        """Return a PlaceInLines, so that it compares equal to the locations in a spec's problems."""
         return PlaceInLines(file, line, column, [""] * (line - 1) + [text])
 
 

@@ -1,4 +1,4 @@
-"""Old signatures for the parts of training and evaluating, which took what a RunContext holds."""
+"""Old signatures for training and evaluation, which took the fields of a RunContext as separate arguments."""
 
 from collections.abc import Callable, Iterator, Mapping
 from typing import Any
@@ -33,7 +33,7 @@ def limit_answers(tasks: Mapping[str, Any], subject: Subject, settings: Evaluate
 
 
 class Cells:
-    """No subclass: `base` is a property today."""
+    """Wraps train.Cells instead of subclassing it, because `base` is now a property."""
 
     _context = RunContext
 
@@ -60,7 +60,7 @@ class PlannedCells(Cells):
 
 
 class Training:
-    """No subclass: `run` is the RunContext today."""
+    """Wraps train.Training instead of subclassing it, because `run` is now the RunContext."""
 
     def __init__(self, point: Point, store: Store, run_id: str, progress: Progress):
         self._training = own = train.Training(point, RunContext(store, run_id, progress), lambda: 1)

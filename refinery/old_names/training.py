@@ -34,11 +34,11 @@ class Before:
     def of(self, model: Any) -> AbstractContextManager[Any]:
         return self._teacher.active(model)
 
-    active = of  # as a Probe asks for it
+    active = of  # the name that a Probe calls
 
 
 def forward_kl(hidden: Tensor, head: Head, before: Tensor, head_before: Head) -> Tensor:
-    """(N,) KL(before || now) of next-token distributions, all words counted; gradients go to `hidden` and `head`."""
+    """(N,) KL(before || now) of the next token, over the full vocabulary; gradients go to `hidden` and `head`."""
     frozen = head_before.frozen(before.dtype)
 
     def per_chunk(logits: Tensor, rows: slice) -> tuple[Tensor, ...]:
@@ -56,13 +56,13 @@ def teaching(model: Any, adapter_off: bool = False) -> Iterator[None]:
 
 
 def frozen_copy(run: Run) -> Any:
-    """The weights before training once more; in bfloat16 where training runs in it, since they never change."""
+    """Return a frozen copy of the initial weights; in bfloat16 if training uses it, since they never change."""
     teacher = copy.deepcopy(run.model).requires_grad_(False).eval()
     return teacher.to(torch.bfloat16) if run.arguments["bf16"] else teacher
 
 
 def ending(tokenizer: Any) -> Ending:
-    if not getattr(tokenizer, "chat_template", None):  # Chat would give it one
+    if not getattr(tokenizer, "chat_template", None):  # Chat would supply a default template
         raise UserError(
             "the model's tokenizer has no chat template; use an instruct model, or save one with a template"
         )
@@ -78,7 +78,7 @@ def put_on(model: Any, adapter: str) -> Any:
 
 
 def forget_columns(cache: Any, spare: int) -> None:
-    """The first columns of every layer's keys and values, which are padding in all rows."""
+    """Drop the first `spare` positions of every layer's KV cache, which are padding in all rows."""
     for layer in cache.layers:
         layer.keys, layer.values = layer.keys[..., spare:, :], layer.values[..., spare:, :]
 
