@@ -1,21 +1,21 @@
-"""Rows in and out of files."""
+"""Read rows from files and write them to files."""
 
 from typing import Any, NamedTuple
 
 
 class Raw(NamedTuple):
-    """One row of a file as it stands there."""
+    """One row as read from a file, before conversion."""
 
     place: str
-    """For people: "data.jsonl:4"."""
+    """The location, for messages: "data.jsonl:4"."""
     values: dict[str, Any] | None
-    """The row, or None where `reason` says why it cannot be read."""
+    """The row, or None if it cannot be read; `reason` then says why."""
     reason: str = ""
-    """Of a row that was read: how, where its text left a choice."""
+    """For a readable row: how its text was interpreted, if it was ambiguous."""
     detail: str = ""
     note: str = ""
-    """On the file's first row: how the file was read, where there was a choice."""
+    """Set on the file's first row: how the file was interpreted, if it was ambiguous."""
     opened: tuple[str, ...] = ()
-    """Columns whose contents stand in columns of their own, too."""
+    """Columns whose contents were also unpacked into separate columns."""
     cause: str = ""
     """Shown in place of `detail`, which is part of a bad row's id and so cannot be reworded."""

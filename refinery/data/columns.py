@@ -1,8 +1,8 @@
-"""Which columns of a data set ask, and which answer.
+"""Find the prompt and answer columns of a data set.
 
-Templates in the spec come first; without them the names people use are understood, whatever their case, spaces and
-marks: messages, conversations, prompt/completion, instruction/input/output, question/answer, query/response and more,
-and beside any of them a system prompt, context, history, choices and tools.
+Templates in the spec take precedence. Without them, common names are recognized regardless of case, spaces and
+punctuation: messages, conversations, prompt/completion, instruction/input/output, question/answer, query/response and
+more. Any of these can come with a system prompt, context, history, choices and tools.
 """
 
 import re
@@ -16,24 +16,24 @@ from refinery.templates import same, variables
 CHAT_COLUMNS = ("messages", "conversations")
 PROMPTS = ("prompt", "instruction", "question", "query")
 ANSWERS = ("completion", "output", "answer", "response")
-"""Pairs that belong together stand at the same index; other combinations are tried after them, in this order."""
+"""Matching prompt and answer names share an index; other combinations are tried after them, in this order."""
 OTHER_PROMPTS = ("input", "problem", "user", "human")
 OTHER_ANSWERS = ("output", "solution", "assistant", "gpt", "chosen")
-"""Tried where those above are not there, in the same way."""
+"""Tried in the same way if the names above are absent."""
 OTHER_CHATS = ("conversation", "dialogue", "dialog", "chosen")
-"""Tried where no two columns ask and answer."""
+"""Tried if there is no pair of prompt and answer columns."""
 SYSTEM = ("system", "system_prompt", "system_message", "system_instruction")
 CONTEXT = ("context", "passage")
 CHOICES = ("choices", "options")
 LETTERS = re.compile("(option|choice|)([a-z])")
 UNSEEN = ("image", "images", "video", "videos", "audio", "audios")
 JUDGED = ("kto_tag", "label")
-"""Say of an answer whether it is wanted, where they hold true or false."""
+"""Boolean columns that mark an answer as desirable or not."""
 
 
 @dataclass(frozen=True, slots=True)
 class Shape:
-    """The names of the columns that have a meaning, as a data set writes them; None where there is none."""
+    """The recognized columns, spelled as in the data set; None if absent."""
 
     chat: str | None
     prompt: str | None
@@ -42,9 +42,9 @@ class Shape:
     history: str | None
     tools: str | None
     after: tuple[str, ...]
-    """Follow the prompt in the user's turn."""
+    """Columns appended to the prompt in the user turn."""
     choices: tuple[str, ...]
-    """One that holds them all, or one for each."""
+    """One column with all choices, or one column per choice."""
     unseen: tuple[str, ...]
     judged: str | None
 
@@ -84,13 +84,13 @@ def shape(columns: tuple[str, ...]) -> Shape:
 
 
 def tells(names: Sequence[str]) -> bool:
-    """Whether one of the names asks or answers."""
+    """Whether any name is a known prompt, answer or chat column."""
     found = shape(tuple(name.strip() for name in names))
     return bool(found.prompt or found.answer or found.chat)
 
 
 def choices(columns: Sequence[str]) -> tuple[str, ...]:
-    """The column that holds a question's choices, or the columns A, B, C, ... with one each; () where none does."""
+    """Return the column with a question's choices, or the columns A, B, C, ... with one each; () if there is none."""
     for name in columns:
         if same(name) in CHOICES:
             return (name,)
@@ -105,7 +105,7 @@ def choices(columns: Sequence[str]) -> tuple[str, ...]:
 
 
 def unreadable(source: SourceSpec, columns: Sequence[str]) -> str | None:
-    """Why prompt or answer cannot be told from the columns and the spec's templates, or None."""
+    """Return an error message if the columns and templates do not determine prompt and answer, else None."""
     found = shape(tuple(columns))
     if found.chat:
         return None
@@ -121,8 +121,8 @@ def unreadable(source: SourceSpec, columns: Sequence[str]) -> str | None:
 
 
 def of_row(columns: tuple[str, ...], own: tuple[str, ...]) -> tuple[str, ...]:
-    """The source's columns, or the row's `own` where it lacks those that ask and answer: the files of a folder may
-    differ."""
+    """Return the source's columns, or the row's `own` if it lacks the source's prompt and answer columns: the files of
+    a folder may differ."""
     found = shape(columns)
     needed = [found.chat] if found.chat else [found.prompt, found.answer]
     return own if shape(own).is_whole() and not any(name in own for name in needed) else columns

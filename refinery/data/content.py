@@ -1,4 +1,4 @@
-"""What a file's bytes are: unpacked, and decoded by what they say of themselves, whatever the file is called."""
+"""Decompress and decode a file based on its bytes, regardless of its name."""
 
 import bz2
 import codecs
@@ -17,9 +17,9 @@ from typing import Any, BinaryIO, TextIO
 from refinery.errors import UserError
 
 HEAD = 1 << 20
-"""Bytes looked at to tell what a file is."""
+"""Bytes read to detect a file's type."""
 GUESSED_FROM = 20_000
-"""Bytes of lines with other than ASCII that tell a code page."""
+"""Bytes of non-ASCII lines used to guess a code page."""
 MARKS = (
     (codecs.BOM_UTF8, "utf-8-sig"),
     (codecs.BOM_UTF32_LE, "utf-32"),
@@ -28,10 +28,10 @@ MARKS = (
     (codecs.BOM_UTF16_BE, "utf-16"),
 )
 PAGES = {"shift_jis": "cp932", "gb2312": "gb18030", "gbk": "gb18030", "euc_kr": "cp949", "big5": "cp950"}
-"""Code pages to what Windows writes under their name, which holds them whole."""
+"""Maps a code page to the superset that Windows writes under its name."""
 PAGES |= {page: page for page in ("cp932", "gb18030", "cp949", "cp950", "euc_jp", "cp1250", "cp1254", "cp1257")}
 WORDS = ("cp1251", "cp1253", "cp1255", "cp1256", "cp874", "koi8-r")
-"""Code pages of scripts whose words have no ASCII letters between theirs."""
+"""Code pages of scripts whose words contain no ASCII letters."""
 NO_DATA = {
     b"version https://git-lfs.github.com/spec/": "a Git LFS pointer, not the data itself: fetch it with `git lfs pull`",
     b"<!doctype html": "a web page, not data: download the file itself (on Hugging Face the address has /resolve/)",
@@ -52,7 +52,7 @@ PACKED = {b"\x1f\x8b": gzip.open, b"\x28\xb5\x2f\xfd": _open_zstd, b"BZh": bz2.o
 
 
 class Content:
-    """A file, unpacked. Its encoding is found when it is asked for, since not every file is text."""
+    """A decompressed file. Its encoding is detected lazily, since not every file is text."""
 
     def __init__(self, path: Path, head: bytes):
         self.path, self.head = path, head
@@ -64,20 +64,20 @@ class Content:
 
     @property
     def encoding(self) -> str:
-        """UserError where it cannot be told."""
+        """Raises UserError if the encoding cannot be detected."""
         return self._found[0]
 
     def is_plain(self) -> bool:
-        """Whether the file itself is UTF-8 without a mark."""
+        """Whether the file is uncompressed UTF-8 without a BOM."""
         with self.path.open("rb") as file:
             return self.encoding == "utf-8" and file.read(100) == self.head[:100]
 
     def beginning(self) -> str:
-        """The text of the head, without the mark and white space before it."""
+        """Return the decoded head, without the BOM and leading whitespace."""
         return self.head.decode(self.encoding, "ignore").lstrip("\ufeff \t\r\n")
 
     def note(self) -> str:
-        """What is to be said of a code page, which the bytes only suggest."""
+        """Return a warning if the encoding is a guessed code page, else ""."""
         said = f"{self.path}: no UTF-8, read as {self.encoding}; save it as UTF-8 if letters look wrong"
         return said if self._found[1] else ""
 
@@ -85,13 +85,13 @@ class Content:
         return _unpacked(self.path)
 
     def text(self) -> TextIO:
-        """As it stands, line ends too. A byte that the encoding lacks becomes half of a surrogate pair."""
+        """Open as text, with line endings unchanged. An undecodable byte becomes a lone surrogate."""
         return io.TextIOWrapper(self.bytes(), self.encoding, "surrogateescape", newline="")
 
 
 @contextmanager
 def readable(path: Path) -> Iterator[None]:
-    """UserError where the file cannot be read, or breaks off."""
+    """Raise UserError if the file cannot be read or is truncated."""
     try:
         yield
     except (UnicodeError, OSError, EOFError, lzma.LZMAError, zlib.error) as error:
@@ -99,7 +99,7 @@ def readable(path: Path) -> Iterator[None]:
 
 
 def look(path: Path) -> Content:
-    """UserError for a file that cannot be read, or is no data."""
+    """Read a file's head. Raises UserError if the file is unreadable or is not data."""
     with readable(path), _unpacked(path) as file:
         head = file.read(HEAD)
     start = head[:100].lstrip().lower()
@@ -109,7 +109,7 @@ def look(path: Path) -> Content:
 
 
 def text_of(path: Path) -> str:
-    """The whole text of a small file, its line ends as \\n. UserError where it is none."""
+    """Return the text of a small file, with \\n line endings. Raises UserError if it is not valid text."""
     content = look(path)
     with readable(path), content.text() as file:
         text = file.read()
@@ -133,7 +133,7 @@ def _encoding(path: Path, head: bytes) -> tuple[str, bool]:
     """(encoding, whether it is a guess)."""
     if marked := next((name for mark, name in MARKS if head.startswith(mark)), None):
         return marked, False
-    if b"\0" in head[:2]:  # the first character of data is ASCII nearly always
+    if b"\0" in head[:2]:  # data almost always starts with an ASCII character
         return ("utf-16-be" if head[0] == 0 else "utf-16-le"), False
     if head.isascii():
         return "utf-8", False
@@ -144,7 +144,7 @@ def _encoding(path: Path, head: bytes) -> tuple[str, bool]:
     text = decode("replace").decode(head, len(head) < HEAD)
     wrong = text.count("\ufffd")
     right = len(text) - len(text.encode("ascii", "ignore")) - wrong
-    if right >= wrong or wrong < 2:  # a stray byte is its own line's fault
+    if right >= wrong or wrong < 2:  # a stray byte invalidates only its own line
         return "utf-8", False
     odd = b"\n".join(line for line in head.splitlines() if not line.isascii())[:GUESSED_FROM]
     name = _code_page(odd)
@@ -156,7 +156,7 @@ def _encoding(path: Path, head: bytes) -> tuple[str, bool]:
 
 
 def _code_page(text: bytes) -> str:
-    """The likeliest of those that Windows and spreadsheets write, "" where several may be."""
+    """Return the most likely code page among those Windows and spreadsheets write, or "" if ambiguous."""
     import chardet
 
     found = chardet.detect(text)["encoding"]

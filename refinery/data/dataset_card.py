@@ -1,4 +1,4 @@
-"""The card of an exported data set, and what trainers of others need to read it.
+"""The card of an exported data set, and the configuration that third-party trainers need to read it.
 
 LLaMA-Factory: data/README.md, "OpenAI Format". axolotl: docs/dataset-formats/conversation.qmd, "chat_template".
 ms-swift: docs, "Custom Dataset", messages format.
@@ -18,7 +18,7 @@ from refinery.store.history import Funnel
 from refinery.store.store import Row
 
 MARK = "<!-- an export of Refinery -->"
-"""By which a folder is known as one that may be written over."""
+"""Marks a folder as an export, which may be overwritten."""
 TURNS = "STRUCT(role VARCHAR, content VARCHAR)[]"
 FIELDS = {
     "messages": (TURNS, "the conversation with the response as its last turn"),
@@ -39,15 +39,15 @@ FIELDS = {
     "refinery_scores": ("VARCHAR", "JSON: the numbers that decided"),
     "refinery_columns": ("VARCHAR", "JSON: the row's own columns"),
 }
-"""Of exported rows and of preference pairs: name to DuckDB type and meaning."""
+"""Columns of exported rows and preference pairs: name to (DuckDB type, description)."""
 
 
 @dataclass(frozen=True, slots=True)
 class About:
-    """What is said about the rows."""
+    """Metadata of the exported rows."""
 
     name: str
-    """Of the data set."""
+    """The data set's name."""
     step: str
     fingerprint: str = ""
     steps: list[Funnel] = field(default_factory=list)
@@ -55,7 +55,7 @@ class About:
     sources: dict[str, Row] = field(default_factory=dict)
     """Source name to its part of the spec."""
     spec: str = ""
-    """The spec as the run that made the step had it."""
+    """The spec text of the run that made the step."""
     license: str | None = None
     source_licenses: Mapping[str, str] = field(default_factory=dict)
 
@@ -65,7 +65,7 @@ def slug(name: str) -> str:
 
 
 def dataset_info(name: str, counts: Mapping[str, int]) -> dict[str, Any]:
-    """LLaMA-Factory's dataset_info.json: one entry a split, its name the key to give as `dataset`."""
+    """Build LLaMA-Factory's dataset_info.json: one entry per split, whose key is the value for `dataset`."""
     tags = {"role_tag": "role", "content_tag": "content"}
     tags |= {"user_tag": "user", "assistant_tag": "assistant", "system_tag": "system"}
     return {
@@ -87,10 +87,10 @@ def axolotl(folder: Path) -> str:
 
 
 def card(info: About, counts: Mapping[str, int], columns: Mapping[str, str], folder: Path) -> str:
-    """README.md: front matter for the hub, then what a person asks of a data set."""
+    """Build README.md: front matter for the hub, then the human-readable description."""
     front: dict[str, Any] = {"license": info.license} if info.license else {}
-    # No `configs`: where a card names its files, datasets caches them under that text, which is the same for every
-    # export, and hands out the rows of an earlier one. It finds the splits by the names of the files.
+    # No `configs`: if a card lists its files, datasets uses that text as the cache key. The text is the same for every
+    # export, so it would return an earlier export's rows. It finds the splits by file name.
     front |= {"tags": ["refinery"]}
     parts = [
         f"---\n{yaml.safe_dump(front, sort_keys=False, allow_unicode=True)}---\n{MARK}",
@@ -107,7 +107,7 @@ def card(info: About, counts: Mapping[str, int], columns: Mapping[str, str], fol
 
 
 def says_licences(text: str, license: str | None, source_licenses: Mapping[str, str]) -> bool:
-    """Whether a card says these licences, of the set and of each source that it lists."""
+    """Whether a card states these licences for the data set and for each source it lists."""
     found = re.findall(_SOURCE_LINE, text.partition("\n## How the rows came about")[0], re.MULTILINE)
     sources = all(licence == _licence(source_licenses.get(name)) for name, licence in found)
     return sources and f"\nLicence: {_licence(license)}.\n" in text
@@ -170,7 +170,7 @@ def _use(info: About, counts: Mapping[str, int], folder: Path) -> str:
 
 
 def fenced(text: str, language: str) -> str:
-    """A code block that no line of the text can end."""
+    """Wrap text in a code fence that none of its lines can close."""
     longest = max((len(run) for run in re.findall(r"`{3,}", text)), default=2)
     fence = "`" * max(3, longest + 1)
     return f"{fence}{language}\n{text.rstrip()}\n{fence}"
@@ -187,6 +187,6 @@ _LOGIN = re.compile(r"(\w+://)[^\s/@]+@")
 
 
 def redacted(text: str) -> str:
-    """Without what looks like a secret. Specs refuse keys that are written out, so this is a second net."""
+    """Redact anything that looks like a secret. This is a second safeguard: specs already reject literal keys."""
     text = _SECRET.sub(lambda found: f"{found[1]}(redacted)", text)
     return _LOGIN.sub(r"\1(redacted)@", _TOKEN.sub("(redacted)", text))

@@ -1,8 +1,8 @@
-"""A step's rows as files that other tools read: JSONL, Parquet, or a Hugging Face dataset folder with its card.
+"""Export a step's rows for other tools: as JSONL, Parquet, or a Hugging Face dataset folder with its card.
 
-Every row has the whole conversation (`messages`) and the same cut in two (`prompt`, `completion`); a preference pair
-has `prompt`, `chosen` and `rejected`. Where it comes from stands in columns that begin with "refinery_". Scores and the
-row's own columns are JSON text, because readers of such files want every column to be of one type.
+Every row has the full conversation (`messages`) and the same split in two (`prompt`, `completion`); a preference pair
+has `prompt`, `chosen` and `rejected`. Columns that begin with "refinery_" hold the provenance. Scores and the row's
+custom columns are JSON text, because readers of such files need a single type per column.
 """
 
 import json
@@ -30,12 +30,12 @@ SPLITS = ("train", "validation", "test")
 COLUMNS = {name: kind for name, (kind, _) in FIELDS.items() if name not in ("chosen", "rejected")}
 """Column to DuckDB type."""
 PAIRS = {name: kind for name, (kind, _) in FIELDS.items() if name not in ("messages", "completion")}
-"""The same of preference pairs, as TRL's DPOTrainer reads them."""
+"""The same for preference pairs, as TRL's DPOTrainer reads them."""
 
 
 def about(store: Store, fingerprint: str, called: Mapping[str, str] = MappingProxyType({})) -> About:
-    """What the store knows of a step and of all before it. `called`: fingerprint to the name that the spec has for it
-    now, where that is known: rows may have been made under another."""
+    """Collect the metadata of a step and all its upstream steps. `called` maps fingerprints to their current names in
+    the spec, if known: the rows may have been made under another name."""
     steps: dict[str, Row] = {}
     waiting = [fingerprint]
     while waiting:
@@ -52,7 +52,7 @@ def about(store: Store, fingerprint: str, called: Mapping[str, str] = MappingPro
 
 
 def record(outcome: Outcome, info: About, *, pairs: bool = False) -> dict[str, Any]:
-    """One row, its keys those of COLUMNS, or of PAIRS."""
+    """Build one exported row, with the keys of COLUMNS or PAIRS."""
     example = outcome.example
     assert example is not None
     prompt = [{"role": turn["role"], "content": turn["content"]} for turn in example.prompt]
@@ -88,12 +88,12 @@ def export(
     *,
     pairs: bool = False,
 ) -> dict[str, int]:
-    """Write the rows of these splits, and return how many of each there were. Dropped rows are skipped. `pairs`:
-    each is a preference pair (refinery/data/pairs.py) and is written as such.
+    """Write the rows of these splits and return the count per split. Dropped rows are skipped. `pairs`: write each row
+    as a preference pair (refinery/data/pairs.py).
 
-    `to` is the file (jsonl, parquet: rows of all the splits in their order) or the folder (hf: a file for each split).
-    What stood there is replaced once everything is written. UserError where it cannot be, where `to` is a file that
-    the rows were read from or a folder of something else, and where there is no row.
+    `to` is a file (jsonl, parquet: the rows of all splits, in order) or a folder (hf: one file per split). Existing
+    content is replaced once everything is written. Raises UserError if writing fails, if `to` is a source file or a
+    folder with other content, or if there are no rows.
     """
     check_target(to, kind, info)
     wanted = list(splits)
@@ -120,7 +120,7 @@ def export(
 
 
 def _written(outcomes: Iterable[Outcome], splits: Iterable[str], left: Counter[str]) -> Iterator[Outcome]:
-    """Those of rows of these splits; `left` counts the reasons of dropped ones."""
+    """Yield the outcomes in these splits; count dropped rows by reason in `left`."""
     for outcome in outcomes:
         if outcome.example is None:
             left[outcome.reason] += 1
@@ -129,7 +129,7 @@ def _written(outcomes: Iterable[Outcome], splits: Iterable[str], left: Counter[s
 
 
 def holds(file: Path, kind: Literal["jsonl", "parquet"]) -> str:
-    """Fingerprint of the step whose rows an exported file holds; empty where it is not such a file."""
+    """Return the fingerprint of the step that a file was exported from, or "" if it is not an export."""
     try:
         if kind == "parquet":
             first: Any = next(read_parquet(file, limit=1), {})
@@ -142,7 +142,7 @@ def holds(file: Path, kind: Literal["jsonl", "parquet"]) -> str:
 
 
 def check_target(to: Path, kind: Format, info: About) -> None:
-    """UserError where the rows must not be written there."""
+    """Raise UserError if the rows must not be written to `to`."""
     if re.match(r"(s3|gs):/", str(to)):
         raise UserError("export: writes to a disk; `output: s3://BUCKET/PATH` in the spec sends the rows to a bucket")
     read = [part.get("path") for part in info.sources.values()]
@@ -159,7 +159,7 @@ def check_target(to: Path, kind: Format, info: About) -> None:
 
 
 def licensed(folder: Path, license: str | None, source_licenses: Mapping[str, str]) -> bool:
-    """Whether the card of an exported folder says these licences, of the set and of each of its sources."""
+    """Whether an exported folder's card states these licences for the data set and each source."""
     return says_licences(_text(folder / "README.md"), license, source_licenses)
 
 
@@ -168,7 +168,7 @@ def _text(path: Path) -> str:
 
 
 def _write_jsonl(rows: Iterator[Outcome], folder: Path, info: About, *, apart: bool, pairs: bool) -> dict[str, int]:
-    """all.jsonl, or {split}.jsonl each; rows of each split."""
+    """Write all.jsonl, or one {split}.jsonl per split; return the row count per split."""
     counts: dict[str, int] = {}
     with ExitStack() as stack:
         files: dict[str, Any] = {}
@@ -184,7 +184,8 @@ def _write_jsonl(rows: Iterator[Outcome], folder: Path, info: About, *, apart: b
 
 
 def _write_folder(rows: Path, to: Path, counts: Mapping[str, int], info: About, *, pairs: bool) -> None:
-    """data/{split}.parquet, the card, and dataset_info.json for LLaMA-Factory, which reads pairs in another form."""
+    """Write data/{split}.parquet, the card, and LLaMA-Factory's dataset_info.json (not for pairs, which it reads in
+    another format)."""
     columns = PAIRS if pairs else COLUMNS
     (to / "data").mkdir(parents=True, exist_ok=True)
     for split in SPLITS:
@@ -203,7 +204,7 @@ def _write_folder(rows: Path, to: Path, counts: Mapping[str, int], info: About, 
 
 
 def push(folder: Path, repo: str, *, private: bool, kind: str = "dataset") -> str:
-    """Upload a folder to the hub, as a data set or a "model"; its address. UserError where the hub refuses it."""
+    """Upload a folder to the hub as a data set or a "model"; return its URL. Raises UserError if the hub refuses it."""
     with needed_by("pushing"):
         from huggingface_hub import HfApi
         from huggingface_hub.errors import HfHubHTTPError, HFValidationError

@@ -1,7 +1,7 @@
-"""Files of rows: which of them a path names, and what each is by its content.
+"""Find the data files that a path refers to, and detect each file's format from its content.
 
-Its name decides only where the content leaves a choice. `read_path(path)` yields the rows of any file: `Raw.values` is
-column to value, `Raw.place` says where it stands. A row that cannot be read is a row too.
+The file name matters only if the content is ambiguous. `read_path(path)` yields the rows of any file: `Raw.values` maps
+column to value, and `Raw.place` is the row's location. Unreadable rows are yielded too.
 """
 
 import json
@@ -25,7 +25,7 @@ SUFFIXES = (*JSON, ".csv", ".tsv", ".tab", ".parquet", *SHEETS, *YAML)
 KINDS = "JSON lines, a JSON array, CSV, TSV, Parquet, a workbook, a YAML list"
 PACKED = (".gz", ".zst", ".bz2", ".xz")
 PEEK = 100
-"""Rows looked at to learn which columns a file has, where it does not say."""
+"""Rows sampled to find the columns of a file that does not declare them."""
 SPLIT = re.compile(r"(?:^|[^a-z])(train|test|valid|validation|dev|eval)(?:[^a-z]|$)")
 OTHERS = {
     b"ARROW1": "an Arrow file: name the folder that save_to_disk wrote",
@@ -36,13 +36,13 @@ OTHERS = {
 
 
 def names_rows(text: str) -> bool:
-    """Whether a word names a file of rows, by its extension."""
+    """Whether a string has the extension of a data file."""
     return _suffix(Path(text)) in SUFFIXES
 
 
 def read_path(path: Path) -> Iterator[Raw]:
-    """The rows of a file, of the files of a folder or a pattern (parts/*.jsonl), or of a folder that save_to_disk
-    wrote. UserError where there is no such thing to read."""
+    """Iterate over the rows of a file, a folder, a glob pattern (parts/*.jsonl), or a save_to_disk folder. Raises
+    UserError if there is nothing to read."""
     if message := absent(path):
         raise UserError(message)
     path = path.expanduser()
@@ -54,8 +54,8 @@ def columns(path: Path) -> list[str]:
 
 
 def head(path: Path) -> tuple[list[tuple[str, ...]], list[str], set[str]]:
-    """(the columns that rows have, notes on how it is read, `Raw.opened`) of a readable path, from its first rows.
-    Reads no more than it must."""
+    """Return (the distinct column tuples, notes on how it is read, `Raw.opened`) from the first rows of a readable
+    path. Reads as little as possible."""
     path = path.expanduser()
     names: list[str] = []
     files, note = ([], "") if is_saved(path) else files_of(path)
@@ -88,7 +88,7 @@ def _each(path: Path) -> Iterator[Raw]:
 
 
 def files_of(path: Path) -> tuple[list[Path], str]:
-    """(the files that a path names, what was left out): itself, those of a folder, or those that a pattern finds."""
+    """Return (files, note on skipped files) for a file, a folder or a glob pattern."""
     path = path.expanduser()
     if path.is_file():
         return [path], ""
@@ -105,7 +105,7 @@ def files_of(path: Path) -> tuple[list[Path], str]:
 
 
 def _order(file: Path) -> list[str | int]:
-    """part-2 before part-10."""
+    """Natural sort key: part-2 before part-10."""
     return [int(part) if part.isdecimal() else part for part in re.split(r"(\d+)", str(file))]
 
 
@@ -115,7 +115,7 @@ def is_saved(path: Path) -> bool:
 
 
 def unreadable(path: Path, spec: Path | None = None) -> str | None:
-    """Why `path` cannot be a source, or None; looks at a file's beginning. `spec`: the file that names it."""
+    """Return why `path` cannot be a source, or None. Reads only a file's head. `spec`: the file that names it."""
     if message := absent(path, spec):
         return message
     try:
@@ -142,27 +142,27 @@ def absent(path: Path, spec: Path | None = None) -> str | None:
 
 
 def _suffix(path: Path) -> str:
-    """The extension below that of a packed file."""
+    """Return the file extension, ignoring a compression suffix."""
     name = path.name.lower()
     return Path(name.removesuffix(next((each for each in PACKED if name.endswith(each)), ""))).suffix
 
 
 class Opened(NamedTuple):
     kind: Literal["lines", "json", "table", "parquet"]
-    """lines: JSON lines that any program reads. table: all values are texts, and an empty one is none."""
+    """lines: plain JSON lines that any program can read. table: all values are strings, and "" means null."""
     rows: Iterator[Raw]
     note: str = ""
 
 
 def kind(path: Path) -> str:
-    """Of the first file that a path names. UserError where there is none."""
+    """Return the kind of the first file that a path refers to. Raises UserError if there is none."""
     if message := absent(path):
         raise UserError(message)
     return "json" if is_saved(path.expanduser()) else opened(files_of(path)[0][0]).kind
 
 
 def opened(path: Path) -> Opened:
-    """One file of rows. UserError where it is none."""
+    """Open one data file. Raises UserError if its format is not supported."""
     content, suffix = look(path), _suffix(path)
     head = content.head
     if head.startswith(b"PAR1"):

@@ -17,7 +17,7 @@ def _datasets() -> Any:
 
 
 def read_saved(path: Path) -> Iterator[Raw]:
-    """A Dataset saved to disk; of a DatasetDict its train split."""
+    """Yield the rows of a Dataset saved to disk, or of a DatasetDict's train split."""
     dataset = _datasets().load_from_disk(str(path))
     if isinstance(dataset, dict):
         if "train" not in dataset:
@@ -28,11 +28,11 @@ def read_saved(path: Path) -> Iterator[Raw]:
 
 
 def read_hub(id_: str, config: str | None, split: str, revision: str | None) -> Iterator[Raw]:
-    """A dataset of the hub, from the local cache where it is there. Never runs a dataset's own code."""
+    """Yield the rows of a hub dataset, from the local cache if present. Never runs a dataset's own code."""
     datasets = _datasets()
     try:
         dataset = datasets.load_dataset(id_, config, split=split, revision=revision)
-    except Exception as error:  # the hub's client raises a dozen kinds: none is ours, all are about this id
+    except Exception as error:  # the hub client raises many types; all concern this id, not our code
         first = (str(error).strip().splitlines() or ["no message"])[0]
         raise UserError(f"hub dataset {id_}: {type(error).__name__}: {first}") from None
     for number, values in enumerate(dataset, 1):

@@ -1,4 +1,4 @@
-"""JSON as rows: one object a line, an array, or objects one after another."""
+"""Read JSON as rows: one object per line, an array, or concatenated objects."""
 
 import json
 import re
@@ -18,7 +18,7 @@ CHUNK = 1 << 20
 """Characters read at a time."""
 SPACE = " \t\r\n"
 DEEPEST = 200
-"""Lists and objects within each other, at most: parts of a run could not write more."""
+"""Maximum nesting depth of lists and objects: parts of a run could not serialize deeper values."""
 SLIPS = {
     ("```",): "a Markdown fence",
     ("//", "/*", "#"): "a comment, which JSON does not allow",
@@ -31,7 +31,7 @@ _DECODER = json.JSONDecoder(parse_constant=lambda _: None)
 
 
 def begins(content: Content) -> bool:
-    """Whether a text that begins with a bracket is JSON as far as it was looked at."""
+    """Whether the head of a text that starts with a bracket is valid JSON, allowing for truncation."""
     text = content.beginning()
     try:
         _DECODER.raw_decode(text)
@@ -43,7 +43,7 @@ def begins(content: Content) -> bool:
 
 
 def is_lines(content: Content) -> bool:
-    """Whether the first line is a value of its own, and there is more than one."""
+    """Whether the first line is a separate value and more lines follow."""
     first, _, rest = content.beginning().partition("\n")
     if not rest.strip() or first.startswith("["):
         return False
@@ -73,24 +73,24 @@ def _items(value: dict[str, Any] | list[Any]) -> Iterable[Any]:
 
 
 def read_lines(content: Content) -> Iterator[Raw]:
-    """One object a line; blank lines are skipped. A line that is none is a bad row."""
+    """Yield one row per line; blank lines are skipped. A line that is not an object is a bad row."""
     path = content.path
     utf8 = content.encoding.startswith("utf-8")
     list_, object_ = (b"[", b"{") if utf8 else ("[", "{")
     with content.bytes() if utf8 else content.text() as file:
-        line: Any  # bytes, where the file is UTF-8
+        line: Any  # bytes if the file is UTF-8
         for number, line in enumerate(file, 1):
             place = f"{path}:{number}"
             if line.count(list_) + line.count(object_) > DEEPEST and _is_deep(line):
                 yield Raw(place, None, "bad_json", "nested too deeply")
                 continue
-            with suppress(orjson.JSONDecodeError):  # a third of the time; what it refuses is looked at more closely
+            with suppress(orjson.JSONDecodeError):  # 3x faster; lines that orjson rejects take the slow path
                 yield _row(place, exact(line, orjson.loads(line)))
                 continue
             try:
                 text = str(line, "utf-8-sig" if number == 1 else "utf-8") if isinstance(line, bytes) else line
                 text = text.strip()
-                while text:  # two objects, where the file before this one had no end of line
+                while text:  # two objects on a line, if a concatenated file lacked its final newline
                     value, end = _DECODER.raw_decode(text)
                     yield _row(place, value)
                     text = text[end:].lstrip()
@@ -101,7 +101,7 @@ def read_lines(content: Content) -> Iterator[Raw]:
 
 
 def _slip(error: Exception) -> str:
-    """What is wrong with a text that is nearly JSON, where that is a common slip; else ""."""
+    """Describe the error in almost-valid JSON if it is a common mistake; else return ""."""
     if not isinstance(error, json.JSONDecodeError):
         return ""
     before, rest = error.doc[: error.pos].rstrip()[-1:], error.doc[error.pos :]
@@ -111,9 +111,9 @@ def _slip(error: Exception) -> str:
 
 
 def read_values(content: Content) -> Iterator[Raw]:
-    """The objects of an array, or of a text of objects, in whatever lines; UserError where it breaks off being JSON.
+    """Yield the objects of an array, or concatenated objects, in any line layout. Raises UserError at invalid JSON.
 
-    One object that holds a list of rows (under "data"), or a list for each column, stands for these rows.
+    A single object that holds a list of rows (under "data"), or one list per column, is expanded into those rows.
     """
     with content.text() as file:
         found = _Values(content, file)
@@ -136,7 +136,7 @@ def read_values(content: Content) -> Iterator[Raw]:
 
 
 class _Values:
-    """(line, value) of each value of a text, read a piece at a time."""
+    """Iterates over (line, value) for each JSON value in a text, reading in chunks."""
 
     def __init__(self, content: Content, file: TextIO):
         self.path, self.file = content.path, file
@@ -150,7 +150,7 @@ class _Values:
                 self.had_array = inside = comma = True
                 self.at += 1
             elif mark == "]" and inside:
-                inside, comma = False, True  # another array may follow, where files were put together
+                inside, comma = False, True  # concatenated files: another array may follow
                 self.at += 1
             elif mark == "," and not comma:
                 comma = True
@@ -164,7 +164,7 @@ class _Values:
             raise self._wrong("the array has no end: the file may be cut")
 
     def _next(self) -> str:
-        """The next character that is no white space, "" at the end."""
+        """Return the next non-whitespace character, or "" at the end."""
         while True:
             while self.at < len(self.text) and self.text[self.at] in SPACE:
                 self.at += 1
@@ -187,7 +187,7 @@ class _Values:
         while True:
             try:
                 value, end = _DECODER.raw_decode(self.text, self.at)
-                if end < len(self.text) or not self._more(size):  # else a number may go on
+                if end < len(self.text) or not self._more(size):  # else a number may be truncated
                     break
             except (ValueError, RecursionError) as error:
                 said = getattr(error, "msg", str(error))
@@ -208,7 +208,7 @@ class _Values:
 
 
 def _inner(value: Mapping[str, Any]) -> tuple[list[Any] | None, str]:
-    """(rows, how they were found) where an object is a whole table."""
+    """Return (rows, how they were found) if the object is a whole table, else (None, "")."""
     lists = {key: each for key, each in value.items() if isinstance(each, list) and each and isinstance(each[0], dict)}
     key = "train" if "train" in lists else next(iter(lists), "")
     if key == "train" or (len(lists) == 1 and not _is_chat(key, lists[key][0])):
@@ -229,7 +229,7 @@ def _inner(value: Mapping[str, Any]) -> tuple[list[Any] | None, str]:
 
 
 def _is_chat(key: str, first: dict[str, Any]) -> bool:
-    """Whether a list in an object is one row's turns, and no list of rows."""
+    """Whether a list inside an object holds one row's turns rather than rows."""
     return key.lower() in ("messages", "conversations", "conversation") or ("role" in first and not tells(tuple(first)))
 
 

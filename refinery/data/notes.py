@@ -1,4 +1,4 @@
-"""What is to be said of sources before a run: columns that nothing uses, and files that can be read in two ways."""
+"""Warnings about sources before a run: unused columns, and files that can be read in two ways."""
 
 from collections.abc import Iterator, Mapping, Sequence, Set
 from itertools import islice
@@ -12,14 +12,14 @@ from refinery.errors import UserError
 from refinery.templates import same, variable, variables
 
 SHOWN = 12
-"""Columns named, at most."""
+"""Maximum number of columns listed in a note."""
 COSTS = {"messages", "row", "cost", "gain", "loss"}
 """The columns of the file that `refinery attribute` writes."""
 
 
 def source_notes(sources: Mapping[str, SourceSpec], spec: Mapping[str, Any]) -> list[str]:
-    """One line for each thing to say of each source. `spec`: all of the spec as plain data, whose steps and benchmarks
-    may name columns."""
+    """Return one line per warning about each source. `spec`: the whole spec as plain data, since its steps and
+    benchmarks may name columns."""
     found = []
     named = named_in(spec)
     for name, source in sources.items():
@@ -27,7 +27,7 @@ def source_notes(sources: Mapping[str, SourceSpec], spec: Mapping[str, Any]) -> 
         for file in named_files:
             try:
                 rows, notes, opened = files.head(Path(file))
-            except UserError:  # reading it says so
+            except UserError:  # reported when the source is read
                 continue
             found += [f"{name}: {note}" for note in notes]
             columns = tuple(dict.fromkeys(column for row in rows for column in row))
@@ -39,7 +39,7 @@ def source_notes(sources: Mapping[str, SourceSpec], spec: Mapping[str, Any]) -> 
 
 
 def unused(name: str, source: SourceSpec, columns: Sequence[str], named: Set[str]) -> list[str]:
-    """A note on the columns that neither the source nor the rest of the spec (`named`) uses; none where all are
+    """Return a note on the columns that neither the source nor the rest of the spec (`named`) uses, or [] if all are
     used."""
     left = [each for each in columns if each not in used(source, columns) and same(each) not in named]
     if not left or {*columns} == COSTS:
@@ -50,13 +50,13 @@ def unused(name: str, source: SourceSpec, columns: Sequence[str], named: Set[str
 
 
 def named_in(spec: Mapping[str, Any]) -> set[str]:
-    """Everything in a spec, outside its sources, that may be the name of a column."""
+    """Return every string in a spec, outside its sources, that could be a column name."""
     return {name for key, value in spec.items() if key not in ("source", "sources") for name in _named(value)}
 
 
 def _selected(source: SqlSource) -> list[str]:
-    """The columns that a query returns, found with its tables' first rows. None where it fails: running it will say
-    why."""
+    """Return a query's output columns, using the first rows of its tables. Empty if the query fails: the real run
+    reports why."""
     from refinery.data import sql
 
     try:
@@ -68,7 +68,7 @@ def _selected(source: SqlSource) -> list[str]:
 
 
 def _named(value: Any) -> Iterator[str]:
-    """Each text, and each name in a template, as `same` has it."""
+    """Yield each string and each template variable, normalized by `same`."""
     if isinstance(value, str):
         yield same(value)
         if "{" in value:

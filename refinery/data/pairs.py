@@ -1,6 +1,6 @@
-"""Preference pairs: of two answers to one prompt `chosen` is preferred to `rejected`.
+"""Preference pairs: two answers to one prompt, with `chosen` preferred to `rejected`.
 
-A row's response is the chosen one. The other stands in its column `rejected`, as text or as the turns of a chat.
+A row's response is the chosen answer. Its column `rejected` holds the other, as text or as chat turns.
 """
 
 import re
@@ -17,10 +17,10 @@ TURN = re.compile(r"(?:\A|\n\n)\s*(Human|Assistant):")
 
 
 def rejected(example: Example) -> str:
-    """The text that the response is preferred to.
+    """Return the text of the rejected answer.
 
-    RowError no_rejected, where there is none; same_text, where it is the response; other_prompt, where it answers
-    something else; and what the turns of a chat may have wrong.
+    Raises RowError: no_rejected if there is none, same_text if it equals the response, other_prompt if it answers
+    another prompt, or any error from parsing chat turns.
     """
     name = next((name for name in (REJECTED, *example.meta) if same(name) == REJECTED and example.meta.get(name)), None)
     if name is None:
@@ -35,7 +35,7 @@ def rejected(example: Example) -> str:
 
 def _last(example: Example, value: Any, column: str) -> str:
     found = parsed(value)
-    if isinstance(found, str) or (isinstance(value, str) and len(found) < 2):  # JSON that is an answer, and no chat
+    if isinstance(found, str) or (isinstance(value, str) and len(found) < 2):  # a JSON answer, not a chat
         return as_text(value, column)
     turns = turns_of(found, column)
     last = max((place for place, turn in enumerate(turns) if turn["role"] == "assistant"), default=None)
@@ -52,11 +52,11 @@ def _said(turns: list[Message]) -> list[Message]:
 
 
 def with_prompt(row: Mapping[str, Any], chosen: str) -> dict[str, Any]:
-    """A row whose columns `chosen` and `rejected` are texts that begin with the prompt, with chats in their place; any
-    other row as it is.
+    """Convert `chosen` and `rejected` to chats if they are texts that begin with the prompt; return other rows
+    unchanged.
 
-    A transcript's turns begin with "Human:" and "Assistant:". Of other texts the words that both begin with are the
-    prompt.
+    A transcript's turns begin with "Human:" and "Assistant:". For other texts, the prompt is their common prefix of
+    whole words.
     """
     other = next((name for name in row if same(name) == REJECTED), None)
     given = [row.get(chosen), row.get(other or "")]
@@ -74,7 +74,7 @@ def _transcript(text: str) -> list[Message]:
 
 
 def _split(one: str, other: str) -> list[list[Message]]:
-    """Two chats of one question and an answer each."""
+    """Split two texts into two chats with a shared question and one answer each."""
     shared = next((i for i, (a, b) in enumerate(zip(one, other, strict=False)) if a != b), min(len(one), len(other)))
     cut = max((space.end() for space in re.finditer(r"\s", one[:shared])), default=0)
     question = {"role": "user", "content": one[:cut].strip()}

@@ -13,7 +13,7 @@ BATCH = 1000
 
 
 def read_parquet(path: Path, limit: int | None = None) -> Iterator[dict[str, Any]]:
-    """The rows of a Parquet file, or the first `limit` of them, in its order. UserError where it cannot be read."""
+    """Yield a Parquet file's rows in order, up to `limit`. Raises UserError if it cannot be read."""
     try:
         with connected() as connection:
             connection.execute("SELECT * FROM read_parquet(?) LIMIT ?", [str(path), limit])
@@ -23,7 +23,7 @@ def read_parquet(path: Path, limit: int | None = None) -> Iterator[dict[str, Any
 
 
 def parquet_columns(path: Path) -> list[str]:
-    """The column names of a Parquet file, from its footer. UserError where it cannot be read."""
+    """Return the column names from a Parquet file's footer. Raises UserError if it cannot be read."""
     try:
         with connected() as connection:
             connection.execute("SELECT * FROM read_parquet(?) LIMIT 0", [str(path)])

@@ -1,4 +1,4 @@
-"""What a spec says of its rows: where they come from, and which of them are for training, choosing and testing."""
+"""A spec's data settings: where rows come from, and how they are split into train, validation and test."""
 
 from typing import Annotated, Any, Literal
 
@@ -8,11 +8,11 @@ from refinery.params import Name, Section, Template
 
 
 class SplitSpec(Section):
-    """Which rows the graph refines (train), choose settings (validation) and are the final test (test).
+    """How rows are split: the graph refines train, validation selects settings, and test is the final test.
 
-    Without any fraction: 0.7, 0.1 and 0.2. Of some, `train` left out is the rest and the others are 0. Rows that share
-    a value of the column `by` stay together, else equal rows do. A row held out whose prompt is also trained on is
-    counted as asked_in_train.
+    The default is 0.7, 0.1 and 0.2. If only some fractions are given, an omitted `train` takes the rest and other
+    omitted ones are 0. Rows with the same value in the column `by` stay in one split; without `by`, identical rows do.
+    A held-out row whose prompt also occurs in train is counted as asked_in_train.
     """
 
     train: float | None = Field(default=None, gt=0, le=1)
@@ -22,9 +22,9 @@ class SplitSpec(Section):
     test: float | None = Field(default=None, ge=0, lt=1)
     """Share of the rows."""
     by: str | None = None
-    """A column: rows of one value stay together."""
+    """A column name: rows with the same value stay in one split."""
     seed: int | None = None
-    """The spec's seed where it is left out."""
+    """Defaults to the spec's seed."""
 
     @model_validator(mode="after")
     def _sums_to_one(self) -> "SplitSpec":
@@ -44,7 +44,7 @@ class SplitSpec(Section):
 
 
 class HubSource(Section):
-    """A dataset on the Hugging Face hub; without `revision` its newest state is read and pinned by its content."""
+    """A dataset on the Hugging Face hub; without `revision`, the latest version is read and pinned by its content."""
 
     id: str
     revision: str | None = None
@@ -53,11 +53,11 @@ class HubSource(Section):
 
 
 class SqlSource(Section):
-    """A DuckDB query over files, each loaded as a table; the query itself reaches no file and no network."""
+    """A DuckDB query over files, each loaded as a table; the query itself cannot access files or the network."""
 
     query: str
     tables: dict[Name, str]
-    """Table name to a file of rows, as `path` takes them."""
+    """Table name to a file of rows, in any form that `path` accepts."""
 
 
 def _hub_id(value: Any) -> Any:
@@ -71,30 +71,30 @@ class SourceSpec(Section):
     need no templates, nor do context, history, choices, tools and system_prompt beside them. A template names the
     column "User question" as user_question.
 
-    Kept rows are counted by what looks wrong in them, or was left out: chat_markup (of a template, inside a text),
-    nan_as_answer, cut_by_excel (whose cells hold 32,767 characters), quotes_as_text, text_as_turns, end_token_left_out,
-    later_turns_left_out (after the last answer to learn), thoughts_left_out (a turn's reasoning_content or the like),
-    placeholder_left_out ("nan" or the like beside a prompt).
+    Kept rows are counted by what looks wrong in them or was left out: chat_markup (chat template markup inside a text),
+    nan_as_answer, cut_by_excel (Excel cells hold 32,767 characters), quotes_as_text, text_as_turns, end_token_left_out,
+    later_turns_left_out (turns after the last answer to train on), thoughts_left_out (a turn's reasoning_content or
+    similar), placeholder_left_out ("nan" or similar in a column that accompanies the prompt).
     """
 
     lab: str | None = None
     """A domain of the shipped small world."""
     path: str | None = None
-    """A file of rows: JSON lines, a JSON array, CSV, TSV, Parquet, a workbook, a YAML list, packed or not. Or a folder
-    or pattern (parts/*.jsonl) of such files, or a folder written by datasets' save_to_disk."""
+    """A file of rows: JSON lines, a JSON array, CSV, TSV, Parquet, a workbook, a YAML list, compressed or not. Or a
+    folder or pattern (parts/*.jsonl) of such files, or a folder written by datasets' save_to_disk."""
     hub: Annotated[HubSource, BeforeValidator(_hub_id)] | None = None
     sql: SqlSource | None = None
     prompt: Template | None = None
-    """The user turn, over the row's columns: "{{ question }}"."""
+    """The user turn, as a template over the row's columns: "{{ question }}"."""
     answer: Template | None = None
-    """The reference answer, over the row's columns."""
+    """The reference answer, as a template over the row's columns."""
     system: Template | None = None
     """A system turn before the user's."""
     on_bad_row: Literal["refuse", "drop"] = "refuse"
     """refuse stops and lists the bad rows; drop leaves them out, each counted with its reason."""
     split: SplitSpec = Field(default_factory=SplitSpec)
     limit: PositiveInt | None = None
-    """Only the first rows."""
+    """Read only the first N rows."""
 
     @model_validator(mode="after")
     def _exactly_one(self) -> "SourceSpec":

@@ -1,7 +1,7 @@
-"""From the spec's `source` to Outcome rows: read, understood, identified and split, or dropped with a reason.
+"""Turn the spec's `source` into Outcome rows: read, convert, assign ids and splits, or drop with a reason.
 
-A source is read once, in a stream, and kept on disk for as long as it is needed, so that memory does not grow with it:
-what an id or a split hangs on (equal rows before it, all groups) is 32 bytes a row.
+A source is streamed once and spooled to disk while it is needed, so that its rows do not fill memory. The data that ids
+and splits depend on (earlier identical rows, all groups) takes 32 bytes per row.
 """
 
 import datetime
@@ -29,11 +29,11 @@ from refinery.templates import same
 
 LAB_COLUMNS = ("question", "answer", "key", "case", "domain")
 SHOWN = 5
-"""Bad rows named in a refusal."""
+"""Bad rows listed in an error message."""
 VERSION = 2
 FOREIGN_VERSION = 3
-"""Of a source with another script in more than one row of a hundred: steps count its words, compare its answers and
-embed its texts otherwise than they once did."""
+"""The version of a source in which over 1% of rows use a FOREIGN script: steps count its words, compare its answers and
+embed its texts differently than under VERSION."""
 SPLITS = ("train", "validation", "test")
 
 
@@ -43,15 +43,15 @@ def read_source(source: SourceSpec, *, list_choices: bool = True) -> list[Outcom
 
 
 class Reading:
-    """A source, read: one outcome for each row, in order, "kept" with its Example, or "dropped" with reason and place.
+    """A parsed source: one outcome per row, in order, "kept" with its Example or "dropped" with reason and location.
 
-    The same content gives the same rows, ids and splits, wherever it stands. UserError where nothing can be read, where
-    no row is left, and, under on_bad_row: refuse, where any row is bad. Close it, or use it in a `with`.
+    The same content gives the same rows, ids and splits, wherever it is stored. Raises UserError if nothing can be
+    read, if no row is left, or, with on_bad_row: refuse, if any row is bad. Close it, or use it in a `with`.
     """
 
     def __init__(self, source: SourceSpec, name: str = "source", key: str | None = None, *, list_choices: bool = True):
-        """`key`: its `reading_key`, taken before it is read, so that a file edited later is another. `list_choices`:
-        whether a question's choices stand in its prompt."""
+        """`key`: the source's `reading_key`, computed before reading so that a later edit gives a different key.
+        `list_choices`: whether to list a question's choices in its prompt."""
         self.source, self.name, self.key, self.list_choices = source, name, key, list_choices
         self.rows = self.train_rows = 0
         raws = map(laid_open, islice(_raw_rows(source), source.limit))
@@ -59,7 +59,7 @@ class Reading:
             converted = stack.enter_context(Spool())
             if source.prompt is not None and source.answer is not None:
                 self._convert(converted, raws, ())
-            else:  # which columns ask and answer is known when all are
+            else:  # the prompt and answer columns can be chosen only once all columns are known
                 spool, columns = _spooled(raws)
                 with spool:
                     if columns and (message := unreadable_columns(source, columns)):
@@ -122,7 +122,7 @@ class Reading:
             self._splits[kept] = _assigned(np.frombuffer(groups, dtype="S16")[kept], split)
         train, prompts = self._splits == 0, np.frombuffer(asked, dtype=np.uint64)
         self._how = np.frombuffer(how, dtype=np.uint8).copy()
-        held, trained = np.flatnonzero(kept & ~train), np.sort(prompts[train])  # np.isin takes several copies
+        held, trained = np.flatnonzero(kept & ~train), np.sort(prompts[train])  # np.isin makes several copies
         again = trained.searchsorted(prompts[held], "right") > trained.searchsorted(prompts[held])
         self._how[held[again]] = words.setdefault("asked_in_train", len(words))
         self._words = list(words)
@@ -137,7 +137,7 @@ class Reading:
         return self._ids[10 * row : 10 * row + 10].hex()
 
     def outcomes(self) -> Iterator[Outcome]:
-        """One for each row, in order; may be called again."""
+        """Yield one outcome per row, in order. Can be called repeatedly."""
         for i, row in enumerate(self._converted):
             example_id = self._id(i)
             if len(row) == 2:
@@ -149,8 +149,8 @@ class Reading:
             yield Outcome(example_id, "kept", self._words[self._how[i]], example)
 
     def fingerprint(self) -> str:
-        """Digest of the rows, not of where they came from: after moving a file, or writing a template that gives the
-        same prompts, no step has to run again."""
+        """Return a digest of the rows, not of their origin. Moving a file, or writing a template that gives the same
+        prompts, reruns no step."""
         return self._fingerprint
 
 
@@ -159,8 +159,8 @@ def _is_foreign(text: str) -> bool:
 
 
 def reading_key(source: SourceSpec) -> str | None:
-    """Digest of the source's files and settings: equal keys give equal rows. None for the hub, where only reading
-    tells."""
+    """Return a digest of the source's files and settings: equal keys give equal rows. None for a hub source, whose
+    content is unknown until it is read."""
     named = [source.path] if source.path else list(source.sql.tables.values()) if source.sql else []
     read = [files.files_of(Path(name))[0] for name in named]
     if source.hub is not None or not all(read) or any(files.is_saved(Path(name)) for name in named):
@@ -171,7 +171,7 @@ def reading_key(source: SourceSpec) -> str | None:
 
 
 def _spooled(raws: Iterable[Raw]) -> tuple[Spool, list[str]]:
-    """All rows on disk, and all column names."""
+    """Spool all rows to disk; return the spool and all column names."""
     spool, columns = Spool(), dict[str, None]()
     try:
         for raw in raws:
@@ -184,7 +184,7 @@ def _spooled(raws: Iterable[Raw]) -> tuple[Spool, list[str]]:
 
 
 def peek(source: SourceSpec, spec: Path | None = None) -> tuple[list[str] | None, list[tuple[tuple[str, ...], str]]]:
-    """(columns, mistakes) as far as they show without reading the whole source; columns are None where unknown.
+    """Return (columns, mistakes) as far as known without reading the whole source; columns is None if unknown.
 
     A mistake is (path below `source`, message). `spec` is the file that the source is written in.
     """
@@ -235,7 +235,7 @@ def _raw_rows(source: SourceSpec) -> Iterator[Raw]:
 def _converted(
     source: SourceSpec, columns: tuple[str, ...], raw: Raw, list_choices: bool, told: list[str]
 ) -> tuple[Any, ...]:
-    """(prompt, answer, meta), or (reason, detail with the place) of a bad row. `told`: see `convert`."""
+    """Return (prompt, answer, meta), or (reason, detail with location) for a bad row. `told`: see `convert`."""
     try:
         if raw.values is None:
             raise RowError(raw.reason, raw.cause or raw.detail)
@@ -258,7 +258,8 @@ def _converted(
 
 
 def _ids(contents: bytes | bytearray) -> tuple[bytes, np.ndarray]:
-    """(10 bytes for each row: a digest of its content and of its number among equal rows, the first of these)."""
+    """Return (ids, index of the first row identical to each row). An id is 10 bytes: a digest of the row's content and
+    its number among identical rows."""
     keys = np.frombuffer(contents, dtype="S16")
     order = np.argsort(keys, kind="stable").astype(np.uint32)
     keys, places = keys[order], np.arange(len(keys), dtype=np.uint32)
@@ -274,7 +275,7 @@ def _ids(contents: bytes | bytearray) -> tuple[bytes, np.ndarray]:
 
 
 def plain(value: Any) -> Any:
-    """A value as JSON has it: dates as text, decimals as numbers, bytes as their text, or else their number."""
+    """Make a value JSON-compatible: dates become text, decimals numbers, bytes their UTF-8 text or their length."""
     if isinstance(value, str):
         return value
     if isinstance(value, Mapping):
@@ -286,7 +287,7 @@ def plain(value: Any) -> Any:
     if isinstance(value, datetime.date | datetime.time):
         return value.isoformat()
     if isinstance(value, bytes | bytearray):
-        with suppress(UnicodeDecodeError):  # as old Parquet files hold texts
+        with suppress(UnicodeDecodeError):  # old Parquet files store text as bytes
             return value.decode("utf-8")
         return {"bytes": len(value)}
     if isinstance(value, float) and (value != value or value in (float("inf"), float("-inf"))):
@@ -297,7 +298,7 @@ def plain(value: Any) -> Any:
 def _refusal(bad: list[Any], wrong: int, total: int) -> str:
     rest = f"; and {wrong - SHOWN} more" if wrong > SHOWN else ""
     cure = "mend them, or leave them out with on_bad_row: drop"
-    if any(reason == "missing_column" for reason, _ in bad):  # another row's columns may have been taken for all
+    if any(reason == "missing_column" for reason, _ in bad):  # the columns may have been inferred from other rows
         cure += """, or name the columns to read: prompt: "{{ column }}" and answer: "{{ column }}\""""
     return f"{wrong} of {total} rows are bad: {_shown(bad)}{rest} ({cure})"
 
@@ -310,10 +311,10 @@ def _shown(bad: Iterable[Any]) -> str:
 
 
 def assign(groups: Sequence[Any], split: SplitSpec) -> dict[str, str]:
-    """Digest of each group's value to its split.
+    """Map the digest of each group's value to its split.
 
-    Groups stand in the order of a hash of (seed, value) and fill train, validation and test one after another; a group
-    goes where its middle falls, so the shares are exact to half a group at each of the two cuts.
+    Groups are sorted by a hash of (seed, value) and fill train, validation and test in that order. A group goes to the
+    split that contains its midpoint, so the shares are exact to half a group at each of the two boundaries.
     """
     names = [digest(group) for group in groups]
     codes = _assigned(np.frombuffer(b"".join(map(bytes.fromhex, names)), dtype="S16"), split) if names else ()
@@ -321,7 +322,7 @@ def assign(groups: Sequence[Any], split: SplitSpec) -> dict[str, str]:
 
 
 def _assigned(groups: np.ndarray, split: SplitSpec) -> np.ndarray:
-    """(n,) index into SPLITS for each row, of (n,) digests of its group."""
+    """Return each row's index into SPLITS, shape (n,), given the (n,) digests of the rows' groups."""
     distinct, sizes = np.unique(groups, return_counts=True)
     ranks = bytearray()
     for key in distinct.view("V16"):

@@ -1,4 +1,4 @@
-"""Users' SQL, walled in: DuckDB in memory, over the tables it was given and nothing else.
+"""Sandboxed user SQL: an in-memory DuckDB that sees only the given tables.
 
 The declared files are loaded first; then access to files, network, extensions and Python's variables is switched off,
 the configuration is locked, and only then does the user's query run, which must be a single SELECT.
@@ -29,20 +29,20 @@ LOCKS = (
     "SET lock_configuration = true",
 )
 ROW_GROUP = 128_000_000
-"""Bytes of a Parquet row group before compression, about: writer and readers hold a whole one in memory."""
+"""Approximate uncompressed bytes per Parquet row group: writers and readers hold a whole group in memory."""
 MAX_OBJECT = 268_435_456
-"""Bytes of one row, at most."""
+"""Maximum bytes per row."""
 DETECTED = f"read_json(?, format='newline_delimited', records=true, sample_size=-1, maximum_object_size={MAX_OBJECT}, "
 DETECTED += "dateformat='\x01', timestampformat='\x01')"
-"""Texts stay texts, as where a file is read without SQL: 01/05/2024 and 007 may be answers. No date is written in a
-format of one control character, so none is found."""
+"""Strings stay strings, as when a file is read without SQL: 01/05/2024 and 007 may be answers. The date format is a
+single control character, which matches no date and so disables date detection."""
 ALSO_TEXTS = re.compile(r'"(?:[^"]|"")*"|\b(?:UUID|TIME)\b')
-"""Types that DuckDB finds in texts all the same, beside quoted names."""
+"""Matches the types that DuckDB still infers from strings, and quoted names (so they can be skipped)."""
 
 
 @dataclass(frozen=True, slots=True)
 class Rows:
-    """Rows at hand whose columns are of given DuckDB types, so that a text that looks like a date stays a text."""
+    """In-memory rows with explicit DuckDB column types, so that a string that looks like a date stays a string."""
 
     rows: Iterable[Mapping[str, Any]]
     types: Mapping[str, str]
@@ -52,10 +52,10 @@ Table = Path | Sequence[Mapping[str, Any]] | Rows
 
 
 def query(sql: str, tables: Mapping[str, Table]) -> list[dict[str, Any]]:
-    """The rows of one SELECT over `tables`: files, or rows at hand (whose values are as in JSON).
+    """Return the rows of one SELECT over `tables`: files, or in-memory rows of JSON values.
 
-    Without ORDER BY the order of rows is DuckDB's. Raises UserError with DuckDB's own words for a query that fails, is
-    not a single SELECT, or reaches for anything but the tables.
+    Without ORDER BY, DuckDB decides the row order. Raises UserError if the query fails (with DuckDB's message), is not
+    a single SELECT, or accesses anything but the tables.
     """
     with connected() as connection:
         for name, table in tables.items():
@@ -82,7 +82,7 @@ def _load(connection: duckdb.DuckDBPyConnection, name: str, table: Table) -> Non
             connection.execute(f"{create} read_parquet(?)", [[str(file) for file in files]])
             return
         if kind == "lines" and len(files) == 1:
-            with suppress(duckdb.Error):  # a tenth of the time; what DuckDB refuses is looked at more closely
+            with suppress(duckdb.Error):  # 10x faster; files that DuckDB rejects take the slow path
                 connection.execute(f"{create} {_detected(connection, files[0])}", [str(files[0])])
                 return
         with tempfile.TemporaryDirectory() as folder:
@@ -101,7 +101,7 @@ def _load(connection: duckdb.DuckDBPyConnection, name: str, table: Table) -> Non
 
 
 def _lines(path: Path, is_table: bool) -> Iterator[bytes]:
-    """The rows of a file as every other reader takes them; an empty cell of a table is NULL."""
+    """Yield a file's rows as JSON lines, parsed by the usual readers; an empty table cell is NULL."""
     for raw in rows_in.read_path(path):
         if raw.values is None:
             raise UserError(f"{raw.place}: {raw.reason}: {raw.detail}")
@@ -113,13 +113,13 @@ def _lines(path: Path, is_table: bool) -> Iterator[bytes]:
 
 
 def _at_hand(table: Rows | Sequence[Mapping[str, Any]]) -> Iterator[bytes]:
-    """A column without a name (an index that pandas wrote) stays behind, as SQL could not name it."""
+    """Yield JSON lines without the unnamed column (a pandas index), which SQL could not refer to."""
     for row in table.rows if isinstance(table, Rows) else table:
         yield json.dumps({name: row[name] for name in row if name}).encode() + b"\n"
 
 
 def _detected(connection: duckdb.DuckDBPyConnection, file: Path) -> str:
-    """read_json with the types that DuckDB finds in all rows, but texts as they stand."""
+    """Build a read_json call with the types that DuckDB infers from all rows, but keep strings as strings."""
     found = connection.execute(f"DESCRIBE FROM {DETECTED}", [str(file)]).fetchall()
     return _typed({name: ALSO_TEXTS.sub(_as_text, kind) for name, kind, *_ in found})
 
@@ -129,7 +129,7 @@ def _as_text(found: re.Match[str]) -> str:
 
 
 def _read_numbers(connection: duckdb.DuckDBPyConnection, target: str) -> None:
-    """Makes numbers of the columns whose every text is a number as it would be written again."""
+    """Convert a text column to numbers if every value survives the round trip to a number and back."""
     for name, *_ in connection.execute(f"DESCRIBE {target}").fetchall():
         column = '"' + name.replace('"', '""') + '"'
         for kind in ("BIGINT", "DOUBLE"):
@@ -140,14 +140,14 @@ def _read_numbers(connection: duckdb.DuckDBPyConnection, target: str) -> None:
 
 
 def _typed(types: Mapping[str, str]) -> str:
-    """read_json for a file whose columns are of these types; one without a name (an index that pandas wrote) stays
-    behind, as SQL could not name it."""
+    """Build a read_json call with these column types. Omits the unnamed column (a pandas index), which SQL could not
+    refer to."""
     columns = ", ".join(f"{quoted(name)}: {quoted(kind)}" for name, kind in types.items() if name)
     return f"read_json(?, format='newline_delimited', maximum_object_size={MAX_OBJECT}, columns={{{columns}}})"
 
 
 def write_parquet(rows: Path, target: Path, types: Mapping[str, str]) -> None:
-    """A .jsonl file of rows as Parquet, in its order, each column of the type given. UserError where it cannot be."""
+    """Convert a .jsonl file to Parquet with these column types, keeping row order. Raises UserError on failure."""
     with rows.open("rb") as lines:
         group = 1 + ROW_GROUP * sum(1 for _ in lines) // max(1, lines.tell())
     how = f"FORMAT parquet, COMPRESSION zstd, ROW_GROUP_SIZE {group}"

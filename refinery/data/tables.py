@@ -1,6 +1,6 @@
-"""Tables as rows: which separator a text has, which line is the header, and what its quotes hold.
+"""Read tables as rows: detect the separator and the header line, and parse quotes.
 
-Lines above the header, empty rows and columns, and a header that comes again (files put together) are no rows.
+Lines above the header, empty rows and columns, and repeated headers (concatenated files) are skipped.
 """
 
 import csv
@@ -21,17 +21,17 @@ from refinery.errors import UserError, one_line
 
 SEPARATORS = ",;\t|"
 LOOKED_AT = 100
-"""Rows that tell the separator and the header."""
+"""Rows sampled to detect the separator and the header."""
 MOST = 1 << 23
-"""Characters of a cell, at most, so that a quote that is never closed does not take a whole file into memory."""
+"""Maximum characters per cell, so that an unclosed quote does not pull the whole file into memory."""
 SPACED = re.compile(r'"[ \t]+(?=[,;|\r\n]|$)')
 
 Record = tuple[int, list[str] | None, str]
-"""(its number, cells, how they were read where there was a choice); no cells where its quotes make no sense."""
+"""(line or row number, cells, how ambiguous cells were read); cells is None if the quotes cannot be parsed."""
 
 
 def separated(content: Content, usual: str) -> Iterator[Raw]:
-    """The rows of a text, every value as text. `usual`: the separator that the file's name promises."""
+    """Yield the rows of a delimited file, every value as text. `usual`: the separator its name suggests."""
     separator, above, header = _layout(content, usual)
     spaced = len(header) > 1 and all(name.startswith(" ") for name in header[1:])
     csv.field_size_limit(MOST)
@@ -40,14 +40,14 @@ def separated(content: Content, usual: str) -> Iterator[Raw]:
 
 
 def is_table(content: Content) -> bool:
-    """Whether a text of any name has a separator, and a row of as many cells as its header: prose has commas too."""
+    """Whether a text has a separator and a row as wide as its header (prose has commas too)."""
     separator, above, header = _layout(content, ",")
     rows = _sample(content.head.decode(content.encoding, "replace"), separator)[above + 1 :]
     return len(header) > 1 and (not rows or any(len(row) == len(header) for row in rows))
 
 
 def sheet(path: Path) -> Iterator[Raw]:
-    """The rows of a workbook's first sheet with a table, every value as text."""
+    """Yield the rows of a workbook's first sheet with a table, every value as text."""
     import python_calamine as calamine
 
     try:
@@ -68,7 +68,7 @@ def sheet(path: Path) -> Iterator[Raw]:
 
 
 def _unmerged(sheet: Any) -> list[list[Any]]:
-    """A sheet's values. What spans several rows is in each of them."""
+    """Return a sheet's values, repeating a merged cell in each row that it spans."""
     rows: list[list[Any]] = sheet.to_python(skip_empty_area=False)
     for (top, left), (bottom, _) in sheet.merged_cell_ranges or ():
         for row in rows[top + 1 : bottom + 1]:
@@ -77,7 +77,7 @@ def _unmerged(sheet: Any) -> list[list[Any]]:
 
 
 def _cell(value: Any) -> str:
-    """As a spreadsheet writes it into a CSV file, but dates as ISO has them."""
+    """Format a cell as a spreadsheet's CSV export would, but with ISO dates."""
     if isinstance(value, bool):
         return str(value).upper()
     if isinstance(value, float):
@@ -103,11 +103,11 @@ def _sample(text: str, separator: str) -> list[list[str]]:
     rows: list[list[str]] = []
     with suppress(csv.Error):
         rows.extend(islice(csv.reader(StringIO(text, newline=""), delimiter=separator), LOOKED_AT))
-    return rows[:-1] if len(text) >= HEAD // 4 and 1 < len(rows) < LOOKED_AT else rows  # the last may be cut
+    return rows[:-1] if len(text) >= HEAD // 4 and 1 < len(rows) < LOOKED_AT else rows  # last may be truncated
 
 
 def _agreement(rows: Sequence[Sequence[str]]) -> tuple[bool, float]:
-    """(whether the header tells what columns are, share of the rows with as many cells); 0 for a single column."""
+    """(whether the header has known column names, share of rows as wide as the header); 0 for a single column."""
     above = _header(rows)
     width = len(rows[above]) if rows else 0
     if width < 2:
@@ -117,7 +117,7 @@ def _agreement(rows: Sequence[Sequence[str]]) -> tuple[bool, float]:
 
 
 def _header(rows: Sequence[Sequence[str]]) -> int:
-    """The first row that holds anything, or a fuller one under it whose names tell what they are."""
+    """Return the header's index: the first non-empty row, or a fuller row below it with known column names."""
     filled = [sum(bool(cell.strip()) for cell in row) for row in rows[:LOOKED_AT]]
     first = next((at for at, count in enumerate(filled) if count), 0)
     if not rows or tells(rows[first]):
@@ -150,7 +150,7 @@ def _rows(records: Iterable[Record], above: int, where: str) -> Iterator[Raw]:
         elif not cells[0].strip() and not "".join(cells).strip():
             continue
         elif cells[0] in again and {_name(cell) for cell in cells} - {""} == set(names).difference(nameless):
-            names, nameless = _names(cells, f"{where}{line}")  # of the next file, in an order of its own
+            names, nameless = _names(cells, f"{where}{line}")  # the next file's header; its order may differ
             continue
         values = dict(zip(names, cells, strict=True))
         for name in nameless:
@@ -165,7 +165,7 @@ def _name(cell: str) -> str:
 
 
 def _names(header: Sequence[str], place: str) -> tuple[list[str], list[str]]:
-    """(names of the columns, those of them that the file leaves out)."""
+    """Return (all column names, the names of the columns that the header leaves blank)."""
     names = [_name(cell) for cell in header]
     if doubled := sorted({name for name in names if name and names.count(name) > 1}):
         raise UserError(f"{place}: the column {doubled[0]!r} is there twice")
@@ -179,8 +179,8 @@ def _names(header: Sequence[str], place: str) -> tuple[list[str], list[str]]:
 
 
 def _records(lines: Iterator[str], separator: str, width: int, spaced: bool) -> Iterator[Record]:
-    """Yields the records of a text, `width` cells each. Where quotes do not pair, the record is repaired or given up,
-    and reading goes on with the next line, so that an open quote does not swallow other rows."""
+    """Yield the records of a text, `width` cells each. A record with unbalanced quotes is repaired or rejected, and
+    reading continues on the next line, so that an open quote does not swallow other rows."""
     line, waiting, taken = 1, deque[str](), list[str]()
     while True:
         reader = csv.reader(_fed(waiting, lines, taken), delimiter=separator, strict=True, skipinitialspace=spaced)
@@ -210,8 +210,8 @@ def _fed(waiting: deque[str], lines: Iterator[str], taken: list[str]) -> Iterato
 
 
 def _mended(taken: Sequence[str], separator: str, width: int) -> tuple[list[str] | None, int, str]:
-    """(cells, lines used, how) of a record that is not as CSV has them: \\" for a quote, white space behind a closing
-    one, or quotes that are text."""
+    """Repair a record that is not valid CSV; return (cells, lines used, how). Handles \\" for a quote, whitespace after
+    a closing quote, and literal quotes."""
     ways: list[tuple[Iterable[str], dict[str, Any], str]] = [
         ((SPACED.sub('"', line) for line in taken), {}, ""),
         (taken[:1], {"quoting": csv.QUOTE_NONE}, "quotes_as_text"),

@@ -1,7 +1,7 @@
-"""From one row of a data set to its prompt (a list of messages) and answer, in whichever form other tools wrote them.
+"""Convert a data set row to a prompt (a list of messages) and an answer, from the formats other tools write.
 
-Calls of tools and what the tools gave back are turns too. They are written as text, in the tags that Qwen and Hermes
-models learn: not every chat template takes them as anything else, nor does every service.
+Tool calls and tool results are turns too. They are written as text, in the tags that Qwen and Hermes models are trained
+on, because some chat templates and services accept them only as text.
 """
 
 import ast
@@ -24,21 +24,21 @@ ROLES = {
     **dict.fromkeys(("functioncall", "toolcall"), "call"),
     **dict.fromkeys(("tool", "function", "observation", "ipython", "toolresponse", "functionresponse"), "result"),
 }
-"""Roles as `same` writes them."""
+"""The keys are role names normalized by `same`."""
 TEXT = (None, "text", "input_text", "output_text")
-"""Types of the parts of a turn that are text."""
+"""Content part types that are text."""
 SAID = ("content", "value", "parts", "text")
 THOUGHT = ("reasoning_content", "reasoning", "thinking")
-"""Keys of a turn: what is said, and what a model thought before it."""
+"""Keys of a turn: its content (SAID), and the model's reasoning before it (THOUGHT)."""
 NOTHING = ("nan", "none", "null", "n/a", "<noinput>")
-"""What programs write into a cell that is empty."""
+"""Placeholders that programs write into empty cells."""
 ENDS = (
     *(f"<|{name}|>" for name in ("im_end", "endoftext", "end_of_text", "eot_id", "end", "return")),
     *("<end_of_turn>", "<eos>", "</s>"),
 )
-"""End tokens, which training writes itself."""
+"""End tokens; training appends its own."""
 MARKUP = re.compile(r"<\|\w+\|>|<(start|end)_of_turn>|\[/?INST\]")
-"""What chat templates write around turns."""
+"""Markup that chat templates put around turns."""
 
 
 def convert(
@@ -49,10 +49,10 @@ def convert(
     list_choices: bool = True,
     told: list[str] | None = None,
 ) -> tuple[list[Message], str]:
-    """(prompt messages, answer) of one row of a dataset with these columns, by default its own. Without `list_choices`
-    a question's choices are left out of its prompt.
+    """Return (prompt messages, answer) for one row of a dataset with these columns (default: the row's own). Without
+    `list_choices`, a question's choices are left out of its prompt.
 
-    `told` gets a word for each thing that looks wrong or was left out: settings.SourceSpec lists them.
+    Appends a label to `told` for each thing that looks wrong or was left out; settings.SourceSpec lists them.
 
     Raises RowError: missing_column, wrong_type, empty_prompt, empty_turn, empty_answer, no_answer (a chat without an
     assistant turn), unsupported_role, unwanted_answer (one that is marked as bad), template_error, invalid_text (half
@@ -65,7 +65,7 @@ def convert(
     if source.prompt is None or source.answer is None:
         _refuse(found, row)
         several = not found.chat and isinstance(said := row.get(found.answer or ""), list) and len(said) > 1
-        if chat := found.answer if several else found.chat:  # a preferred answer may come with all that was said before
+        if chat := found.answer if several else found.chat:  # a chosen answer may include the earlier turns
             prompt, answer = _chat(source, found, chat, row, told)
     if source.prompt is not None:
         prompt = [{"role": "user", "content": _render(source.prompt, row, "prompt")}]
@@ -98,11 +98,11 @@ def convert(
 def _chat(
     source: SourceSpec, found: Shape, column: str, row: Mapping[str, Any], told: list[str]
 ) -> tuple[list[Message], str | None]:
-    """(turns before the answer, answer). Where another column has the answer: (all turns, None)."""
+    """Return (turns before the answer, answer), or (all turns, None) if another column has the answer."""
     said = parsed(_get(row, column))
     learnt = len(said) if isinstance(said, list) else 0
     while learnt and isinstance(said[learnt - 1], Mapping) and said[learnt - 1].get("weight") == 0:
-        learnt -= 1  # in OpenAI's form an answer that is not to be learnt
+        learnt -= 1  # in OpenAI's format, weight 0 excludes an answer from training
     turns = turns_of(said[:learnt] if learnt else said, column)
     last = max((i for i, turn in enumerate(turns) if turn["role"] == "assistant"), default=None)
     apart = source.answer is not None or bool(found.answer and found.answer != column and row.get(found.answer))
@@ -118,7 +118,7 @@ def _chat(
 
 
 def without_end(text: str) -> str:
-    """Without the end tokens behind it."""
+    """Strip trailing end tokens."""
     if "<s>" in text or not text.rstrip().endswith(ENDS):
         return text
     while (text := text.rstrip()).endswith(ENDS):
@@ -127,7 +127,7 @@ def without_end(text: str) -> str:
 
 
 def _check_text(texts: list[str], row: Mapping[str, Any]) -> None:
-    """RowError for half of a surrogate pair, which no file can hold, or a byte that was no UTF-8."""
+    """Raise RowError for a lone surrogate, which no file can hold, or a byte that was not valid UTF-8."""
     try:
         for value in row.values():
             if type(value) is str:
@@ -149,7 +149,7 @@ def _refuse(found: Shape, row: Mapping[str, Any]) -> None:
             raise RowError("not_text", f"a text model cannot see what {name} holds{cure}")
     if found.judged and found.judged != found.answer:
         judged, tag = row.get(found.judged), same(found.judged) == "ktotag"
-        bad = ["false"] * (tag or same(found.answer or "") == "completion") + ["0"] * tag  # a table holds it as text
+        bad = ["false"] * (tag or same(found.answer or "") == "completion") + ["0"] * tag  # tables store it as text
         if judged is False or str(judged).lower() in bad:
             raise RowError("unwanted_answer", f"{found.judged} says that the answer is a bad one")
 
@@ -162,7 +162,7 @@ def _get(row: Mapping[str, Any], column: str) -> Any:
 
 
 def _beside(row: Mapping[str, Any], column: str | None, told: list[str]) -> str:
-    """The text of a column that a row may do without."""
+    """Return the text of an optional column."""
     text = _content(row.get(column), column) if column else ""
     if text.strip().lower() in NOTHING:
         told.append("placeholder_left_out")
@@ -208,7 +208,8 @@ def _answer(value: Any, column: str) -> str:
 def _with_system(
     source: SourceSpec, found: Shape, row: Mapping[str, Any], prompt: list[Message], told: list[str]
 ) -> list[Message]:
-    """The spec's template, else the row's own system turn, else its column `system`; then the tools it may call."""
+    """Set the system turn from the spec's template, else the row's system turn, else its column `system`; then append
+    the tool list."""
     tools = parsed(row.get(found.tools)) if found.tools else None
     if source.system is not None:
         text = _render(source.system, row, "system")
@@ -226,7 +227,7 @@ def _with_system(
 
 
 def chosen_from(row: Mapping[str, Any], columns: Sequence[str]) -> list[str]:
-    """The texts of a row's choices, without empty ones. RowError where its column holds something else."""
+    """Return a row's non-empty choices. Raises RowError if the column holds something else."""
     values = [row.get(name) for name in columns]
     if len(columns) == 1:
         found = parsed(values[0])
@@ -242,9 +243,9 @@ def chosen_from(row: Mapping[str, Any], columns: Sequence[str]) -> list[str]:
 
 
 def turns_of(value: Any, column: str) -> list[Message]:
-    """The turns of a chat, of pairs [question, answer], or of JSON text that holds either.
+    """Parse turns from a chat, a list of [question, answer] pairs, or JSON text of either.
 
-    RowError wrong_type or unsupported_role.
+    Raises RowError wrong_type or unsupported_role.
     """
     value = parsed(value)
     if not isinstance(value, list | tuple):
@@ -260,7 +261,7 @@ def turns_of(value: Any, column: str) -> list[Message]:
             turn = dict(zip(("user", "assistant"), turn, strict=True))
         for role, text in _said(turn, column):
             before = turns[-1]["content"] if turns else ""
-            if text.startswith(TOOL_RESULT) and before.startswith(TOOL_RESULT):  # templates want the roles in turn
+            if text.startswith(TOOL_RESULT) and before.startswith(TOOL_RESULT):  # templates need alternating roles
                 turns[-1]["content"] = f"{before}\n{text}"
             else:
                 turns.append({"role": role, "content": text})
@@ -268,7 +269,7 @@ def turns_of(value: Any, column: str) -> list[Message]:
 
 
 def parsed(value: Any) -> Any:
-    """A list or object that a table holds as text, in JSON or as Python prints it."""
+    """Parse a list or object stored as JSON or Python repr text; return other values unchanged."""
     if not isinstance(value, str) or not value.lstrip().startswith(("[", "{")):
         return value
     for read in (json.loads, ast.literal_eval):
@@ -280,7 +281,7 @@ def parsed(value: Any) -> Any:
 
 
 def as_text(value: Any, what: str) -> str:
-    """A text, or "" for null."""
+    """Return the string, or "" for null."""
     if value is None:
         return ""
     if not isinstance(value, str):
@@ -319,14 +320,14 @@ def _tagged(call: str) -> str:
 
 
 def _call(call: Any) -> str:
-    """JSON of a call's name and arguments, which OpenAI's form holds as JSON text."""
+    """Return a tool call's name and arguments as JSON. OpenAI's format stores the arguments as JSON text."""
     if not isinstance(call, Mapping):
         return str(call)
     return json.dumps({"name": call.get("name"), "arguments": parsed(call.get("arguments"))}, ensure_ascii=False)
 
 
 def _content(value: Any, what: str) -> str:
-    """Text, or parts of text joined. RowError for what a text model cannot see."""
+    """Return the text, or its joined text parts. Raises RowError for non-text parts."""
     if isinstance(value, Mapping) and "parts" in value:
         value = value["parts"]
     if isinstance(value, list | tuple) and all(isinstance(part, Mapping) for part in value):
@@ -348,8 +349,8 @@ TURN = re.compile(
 
 
 def laid_open(raw: Raw) -> Raw:
-    """Where no column asks or answers, give columns to what stands inside one: an annotation tool's object, a list of
-    turns, or the text of a chat template."""
+    """If a row has no prompt or answer column, unpack a nested one: an annotation tool's object, a list of turns, or
+    text rendered by a chat template."""
     row = raw.values
     if not row or tells(tuple(row)):
         return raw
@@ -366,7 +367,7 @@ def laid_open(raw: Raw) -> Raw:
 
 
 def _turns_in(text: str) -> list[Message]:
-    """The turns of a text that a chat template wrote; none where nothing is asked and answered."""
+    """Parse text rendered by a chat template into turns; [] unless it has both user and assistant turns."""
     for written, role in LLAMA2.items():
         text = text.replace(written, role)
     marks = list(TURN.finditer(text))

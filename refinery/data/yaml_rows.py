@@ -1,4 +1,4 @@
-"""A YAML list of rows. Its texts stay as they are typed: `no` is no truth value, 1.10 no number, as in a table."""
+"""Read a YAML list of rows. As in a table, values stay strings: `no` is not a boolean, 1.10 not a number."""
 
 from collections.abc import Iterator
 from pathlib import Path
