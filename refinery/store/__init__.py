@@ -1,3 +1,3 @@
-"""One DuckDB file that holds rows, answers, runs, trainings and scores."""
+"""One DuckDB file that holds rows, answers, runs, training runs and scores."""
 
 from refinery.store.store import ELSEWHERE, Row, Store, looked_at, now

@@ -1,4 +1,4 @@
-"""What models and encoders answered, as the store keeps it: refinery/models/cache.py says when an answer is reused."""
+"""Storage of model and encoder answers. refinery/models/cache.py describes when an answer is reused."""
 
 from collections.abc import Iterable, Mapping, Sequence
 from pathlib import Path
@@ -11,14 +11,14 @@ from refinery.store.database import Database, Row, quoted
 GENERATION_KEYS = ("digest", "max_tokens")
 LIKELIHOOD_KEYS = ("digest",)
 ANSWERS = {"generations": GENERATION_KEYS, "likelihoods": LIKELIHOOD_KEYS}
-"""The tables of what models answered, each with the columns that name an answer."""
+"""The tables of model answers, each with its key columns."""
 LOOKUP_BATCH = 2000
 NAMED = {"generations": "digest", "likelihoods": "digest", "embeddings": "text"}
-"""The tables of answers, each with the column that names what was asked."""
+"""The tables of answers, each with the column that identifies the request."""
 
 
 def reusable(rows: Iterable[Mapping[str, Any]], max_tokens: int) -> Mapping[str, Any] | None:
-    """The stored answer, of one digest's, that asking again with `max_tokens` would give; None where there is none."""
+    """Of one digest's stored answers, return the one that a request with `max_tokens` would reproduce, or None."""
     for row in rows:
         if row.get("max_tokens", max_tokens) == max_tokens:  # a likelihood has no limit
             return row
@@ -34,11 +34,11 @@ def shortened(names: Sequence[str]) -> np.ndarray:
 
 
 class StoredAnswers(Database):
-    """The part of a Store (refinery/store/store.py) that answers requests."""
+    """The part of a Store (refinery/store/store.py) that caches answers."""
 
     def answers(self, table: str, digests: Sequence[str], *, whole: bool = False) -> dict[str, list[Row]]:
-        """The stored rows of `generations` or `likelihoods` for each digest that has any; several where it was asked
-        with several max_tokens. `whole`: with what was asked."""
+        """Map each stored digest to its rows in `generations` or `likelihoods`, one per max_tokens it was requested
+        with. `whole`: include the request."""
         found: dict[str, list[Row]] = {}
         columns = "*" if whole else "* EXCLUDE (model, request, created_at)"
         sql = f"SELECT {columns} FROM {table} WHERE digest IN (SELECT unnest(?::VARCHAR[]))"
@@ -47,11 +47,11 @@ class StoredAnswers(Database):
         return found
 
     def has_answers(self, model: str) -> bool:
-        """Whether any answer of the model of that identity is stored."""
+        """Whether any generation by the model with this identity is stored."""
         return bool(self.query("SELECT 1 AS found FROM generations WHERE model = ? LIMIT 1", [model]))
 
     def known(self, table: str) -> np.ndarray:
-        """What is answered in that table, each name `shortened`, in no order."""
+        """Return the `shortened` names of all requests answered in this table, unordered."""
         with self._open(write=False) as connection:
             sql = f"SELECT ('0x' || left({NAMED[table]}, 16))::UBIGINT AS short FROM {table}"
             return np.asarray(connection.execute(sql).fetchnumpy()["short"], dtype=np.uint64)
@@ -60,25 +60,25 @@ class StoredAnswers(Database):
         return int(self.query(f"SELECT count(*) AS n FROM {table}")[0]["n"])
 
     def copy_answers(self, path: Path, models: Sequence[str]) -> None:
-        """Make a store at `path` that knows what the models of these identities answered, and no more."""
+        """Create a store at `path` that holds only the answers of the models with these identities."""
         type(self)(path)
         with self._open(write=False) as connection:
             connection.execute(f"ATTACH {quoted(path)} AS apart")
             try:
                 for table in ANSWERS:
-                    rows = f"SELECT * REPLACE (NULL AS request) FROM {table}"  # which takes most of the room
+                    rows = f"SELECT * REPLACE (NULL AS request) FROM {table}"  # requests take the most space
                     sql = f"INSERT INTO apart.{table} {rows} WHERE list_contains(?::VARCHAR[], model)"
                     connection.execute(sql, [list(models)])
             finally:
                 connection.execute("DETACH apart")
 
     def add_embeddings(self, encoder: str, texts: Sequence[str], vectors: np.ndarray) -> None:
-        """(n, d) float32 for the n digests of texts (refinery/models/encoder.py)."""
+        """Store (n, d) float32 vectors for n text digests (refinery/models/encoder.py)."""
         rows = [{"encoder": encoder, "text": t, "vector": v.tolist()} for t, v in zip(texts, vectors, strict=True)]
         self.replace("embeddings", rows, ["encoder", "text"])
 
     def embeddings(self, encoder: str, texts: Sequence[str]) -> dict[str, np.ndarray]:
-        """Of these digests of texts, those that are here, each with its (d,) float32 vector."""
+        """Map each stored text digest in `texts` to its (d,) float32 vector."""
         found: dict[str, np.ndarray] = {}
         sql = "SELECT text, vector FROM embeddings WHERE encoder = ? AND text IN (SELECT unnest(?::VARCHAR[]))"
         if not texts:
@@ -89,7 +89,7 @@ class StoredAnswers(Database):
             found[text] = np.asarray(vector, dtype=np.float32)
         return found
 
-    # ---- names of the first release, for programs that were written for it
+    # ---- names from the first release, kept for compatibility
 
     def add_generations(self, rows: Sequence[Mapping[str, Any]]) -> None:
         self.replace("generations", rows, GENERATION_KEYS)

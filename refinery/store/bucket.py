@@ -1,6 +1,6 @@
-"""The spec's `output`: whole files in object storage or a folder, by Arrow's file systems.
+"""The spec's `output`: whole files in object storage or a folder, through Arrow's file systems.
 
-Credentials come from where each cloud's own tools find them, on every machine, and never from the spec.
+On every machine, credentials come from each cloud's standard locations, never from the spec.
 """
 
 import os
@@ -18,7 +18,7 @@ CHUNK = 1 << 23
 
 
 class Bucket:
-    """Files below one address. Every method raises UserError, in one line, where the storage refuses."""
+    """Files under one address. Every method raises a one-line UserError if the storage refuses."""
 
     def __init__(self, address: str):
         self.address = address.rstrip("/")
@@ -26,7 +26,7 @@ class Bucket:
             self._files, self._root = _file_system(self.address)
 
     def put(self, name: str, content: Path | bytes) -> None:
-        """A reader sees the whole file or none."""
+        """Write a file atomically."""
         from pyarrow.fs import copy_files
 
         target = draft = f"{self._root}/{name}"
@@ -43,7 +43,7 @@ class Bucket:
                 self._files.move(draft, target)
 
     def get(self, name: str, path: Path) -> bool:
-        """Copy a file to `path`; False where there is none."""
+        """Copy a file to `path`; return False if it does not exist."""
         with self._explained("read"):
             if not self.has(name):
                 return False
@@ -70,7 +70,7 @@ class Bucket:
             self._files.delete_file(f"{self._root}/{name}")
 
     def remove(self, folder: str) -> None:
-        """A folder with all of its files."""
+        """Delete a folder and all its files."""
         with self._explained("delete"), suppress(FileNotFoundError):
             self._files.delete_dir(f"{self._root}/{folder}")
 
@@ -85,13 +85,13 @@ class Bucket:
 
 
 def _file_system(address: str) -> tuple[Any, str]:
-    """Arrow's, and the path of `address` in it."""
+    """Return the Arrow file system for `address`, and the path within it."""
     from pyarrow import fs
 
     if "://" not in address:
         return fs.LocalFileSystem(), str(Path(address).expanduser().absolute())
     endpoint = os.environ.get("AWS_ENDPOINT_URL_S3") or os.environ.get("AWS_ENDPOINT_URL")
-    if address.startswith("s3://") and endpoint:  # AWS is not asked for the region of a bucket that is not its own
+    if address.startswith("s3://") and endpoint:  # do not ask AWS for the region of a non-AWS bucket
         region = os.environ.get("AWS_REGION") or os.environ.get("AWS_DEFAULT_REGION") or "us-east-1"
         return fs.S3FileSystem(endpoint_override=endpoint, region=region), address.removeprefix("s3://")
     return fs.FileSystem.from_uri(address)

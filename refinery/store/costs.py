@@ -1,4 +1,4 @@
-"""What each training row cost, as `refinery attribute` found it: kept here, and shown wherever rows are."""
+"""Store and query the per-row costs that `refinery attribute` computes; they are shown wherever rows are."""
 
 from collections.abc import Mapping, Sequence
 from pathlib import Path
@@ -12,24 +12,25 @@ TEXTS = ("prompt", "target", "response")
 
 
 def proof_file(store: Path, checkpoint: str) -> Path:
-    """Holds the verdict of the last training without the costliest rows, whose scores are in a store of their own."""
+    """Return the file with the verdict of the last training run without the costliest rows. That run's scores are in a
+    separate store."""
     return store.with_name(f"proof-{checkpoint}.txt")
 
 
 def keep(store: Store, checkpoint: str, step: str, rows: Sequence[Mapping[str, Any]], *, learnt: bool) -> None:
-    """`rows`: the other columns of the table `costs`. They replace what it had of that training."""
+    """Replace the checkpoint's stored costs for this value of `learnt`. `rows`: the other columns of `costs`."""
     own = [{"checkpoint": checkpoint, "learnt": learnt, "step": step, **row} for row in rows]
     store.replace("costs", own, ["checkpoint", "learnt"])
 
 
 def kept(store: Store, inputs: str) -> list[Row]:
-    """The costs that were computed of these inputs, the highest first."""
+    """Return the costs computed from these inputs, highest first."""
     return store.query("SELECT * FROM costs WHERE inputs = ? ORDER BY place", [inputs])
 
 
 def of_rows(store: Store, example_ids: Sequence[str]) -> dict[str, list[Row]]:
-    """Example id to its costs, one for each training that was asked about: the table's columns, `method` and `seed`,
-    `among` how many rows it has its place, and with each of `near` what was asked, expected and answered since."""
+    """Map example id to its costs, one per attributed training run. Each has the table's columns, `method`, `seed` and
+    `among` (the number of rows it is ranked among); each item in `near` gets its prompt, target and response."""
     by_id: dict[str, list[Row]] = {}
     for row in _found(store, "list_contains(?::VARCHAR[], c.example_id)", list(example_ids)):
         by_id.setdefault(row["example_id"], []).append(row)
@@ -37,7 +38,7 @@ def of_rows(store: Store, example_ids: Sequence[str]) -> dict[str, list[Row]]:
 
 
 def costliest(store: Store, checkpoint: str, most: int) -> list[tuple[Row, Example]]:
-    """Of the rows that a training learnt from the first, as `of_rows` has them, each with what was learnt."""
+    """Return the `most` costliest training rows of a checkpoint, in the format of `of_rows`, each with its example."""
     found = _found(store, "c.checkpoint = ? AND c.learnt AND c.place <= ?", checkpoint, most)
     steps = list({row["step"] for row in found})
     ids = [row["example_id"] for row in found]
@@ -47,8 +48,9 @@ def costliest(store: Store, checkpoint: str, most: int) -> list[tuple[Row, Examp
 
 
 def summary(store: Store, checkpoint: str) -> Row | None:
-    """Of what a training learnt from: `rows`, lost `items` behind their costs, how many rows are `sure` to have a cost
-    above 0, and of all push towards what was lost the share of the costliest `tenth`. None where it was not asked."""
+    """Summarize the costs of a checkpoint's training rows, or return None if it has none. `rows`: their number.
+    `items`: lost items behind the costs. `sure`: rows whose cost is significantly above 0. `tenth`: the costliest
+    tenth's share of the total positive cost."""
     sql = """SELECT count(*) AS rows, max(items) AS items, count(*) FILTER (cost > error) AS sure,
                     sum(greatest(cost, 0)) FILTER (place <= greatest(1, among // 10)) / sum(greatest(cost, 0)) AS tenth
              FROM (SELECT *, count(*) OVER () AS among FROM costs WHERE checkpoint = ? AND learnt)"""
@@ -57,7 +59,7 @@ def summary(store: Store, checkpoint: str) -> Row | None:
 
 
 def attributed(store: Store, step: str) -> list[Row]:
-    """Checkpoint, method and seed of each training for which rows of that step (its fingerprint) have costs."""
+    """Return checkpoint, method and seed of each training run with costs for rows of `step` (a fingerprint)."""
     sql = """SELECT fingerprint AS checkpoint, name AS method, seed FROM checkpoints
              WHERE fingerprint IN (SELECT c.checkpoint FROM costs c SEMI JOIN outcomes o
                                    ON o.step = ? AND o.example_id = c.example_id)
@@ -66,7 +68,7 @@ def attributed(store: Store, step: str) -> list[Row]:
 
 
 def behind(store: Store, checkpoint: str, benchmark: str, item: str, most: int) -> list[Row]:
-    """example_id, step and likeness of the rows that a lost item resembles, of those that the training learnt from."""
+    """Return example_id, step and likeness of the training rows that most resemble a lost item."""
     near = """from_json(near, '[{"benchmark": "VARCHAR", "item": "VARCHAR", "likeness": "DOUBLE"}]')"""
     sql = f"""SELECT example_id, step, near.likeness AS likeness
               FROM (SELECT example_id, step, unnest({near}) AS near FROM costs WHERE checkpoint = ? AND learnt)

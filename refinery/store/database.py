@@ -1,12 +1,11 @@
 """A DuckDB file that many processes use in turn.
 
-DuckDB lets one process write, and while it holds the file no other may even read it. So the file is not kept: each
-call attaches it to an engine in memory, works and detaches it (1 ms; an engine of its own for each call took 20), and
-whoever finds the file taken tries again for some seconds. Reports and `refinery show` therefore work while a run goes
-on. Within a process, calls from several threads take turns.
+DuckDB allows one writing process, and no other may even read while it holds the file. So the file is not kept open:
+each call attaches it to an in-memory engine, works, and detaches it (1 ms, against 20 ms for a new engine per call). A
+caller that finds the file locked retries for some seconds. Reports and `refinery show` therefore work during a run.
+Within a process, calls from several threads take turns.
 
-Writes of rows that exist already replace them, so writing the same batch twice (as replaying a journal may) changes
-nothing.
+Writes replace existing rows, so writing the same batch twice (as a journal replay may) changes nothing.
 """
 
 import logging
@@ -35,21 +34,21 @@ from refinery.versions import needed_by
 Result = TypeVar("Result")
 Row = dict[str, Any]
 Part = tuple[str, Sequence[Mapping[str, Any]], Sequence[str]]
-"""(table, rows, keys): rows to write, each over any that has the same keys; no keys where the table surely has none."""
+"""(table, rows, keys): each row replaces any with the same keys. keys is empty if the rows are known to be new."""
 
 READ_PATIENCE = 4.0
 """Seconds a reader keeps trying while another process holds the file."""
 WRITE_PATIENCE = 600.0
-"""Seconds a writer keeps trying; longer, because a lost reader costs a message and a lost writer a run."""
+"""Seconds a writer keeps trying. Longer, because a failed read costs an error message but a failed write a run."""
 TELL = 10.0
-"""Seconds after which a writer says whom it waits for."""
+"""Seconds after which a writer logs which process it is waiting for."""
 GLANCE = 0.5
 """Seconds to wait for the file when the work is optional or can be done later."""
 
 ENGINE: dict[str, str | bool | int | float | list[str]] = {
     "memory_limit": "1GB",
     "threads": 2,
-    # what a large file took goes back to the system with it, but not the table of a small join: that took 10 ms each
+    # return a large file's memory to the OS, but not a small join's table: that took 10 ms each time
     "allocator_bulk_deallocation_flush_threshold": "8MB",
     "pandas_analyze_sample": 0,  # a column of Python values is text, whatever its first values look like
     "autoinstall_known_extensions": False,
@@ -57,10 +56,10 @@ ENGINE: dict[str, str | bool | int | float | list[str]] = {
 }
 
 SCAN = "160MB"
-"""The engine's memory during `Database.scan`."""
+"""The engine's memory limit during `Database.scan`."""
 
 NAMES = 100_000
-"""Names of examples that are read at a time."""
+"""Example digests fetched at a time."""
 
 PAGE = 2000
 """Rows with texts that pass through the engine at a time, so that its memory does not grow with the data set."""
@@ -72,11 +71,11 @@ class _Turn:
 
     lock: threading.RLock = field(default_factory=threading.RLock)
     connection: Any = None
-    """That of the thread that holds the lock, while its block runs: nested calls use it."""
+    """The lock holder's connection while its block runs; nested calls reuse it."""
     writing: bool = False
     """Whether this connection is in a transaction."""
     gigabytes: int = 1
-    """What the engine may take for this file: more where its rows are long."""
+    """The engine's memory limit for this file; raised if its rows are long."""
 
     @property
     def limit(self) -> str:
@@ -87,33 +86,33 @@ class _Turn:
 STORAGE = "v1.4.0"
 """The format of new files: one that every DuckDB version allowed by pyproject.toml can read."""
 GROUP = 4096
-"""Rows in a row group. Every write stores the last group again, which with DuckDB's default of 122,880 rows would be
-most of the table."""
+"""Rows per row group. Every write rewrites the last group, which at DuckDB's default of 122,880 rows would be most of
+the table."""
 
 _turns: dict[Path, _Turn] = {}
 
 _types: dict[str, dict[str, str]] = {}
 
 _idle: list[tuple[Path, Any]] = []
-"""Engines of this process that have no file now, each with the file that it spills beside."""
+"""This process's idle engines, each with the file that its temp directory is next to."""
 
 
 class Held(UserError):
-    """Another process has the file, and has had it for as long as the caller would wait."""
+    """Another process held the file for longer than the caller would wait."""
 
 
 class Database:
-    """Rows in and out of one file.
+    """Reads and writes rows in one file.
 
-    `read_only` only says that a missing file is an error rather than made, and refuses writes; it does not change
-    how reads work. Every method raises UserError, in one line, where the file cannot be used: held by another
-    process for longer than READ_PATIENCE or WRITE_PATIENCE, not writable, disk full, not a store, made by a newer
-    Refinery, or given text that is not valid Unicode.
+    `read_only` refuses writes and makes a missing file an error instead of creating it; it does not change how reads
+    work. Every method raises a one-line UserError if the file cannot be used: it is held by another process for longer
+    than READ_PATIENCE or WRITE_PATIENCE, not writable, on a full disk, not a store, or from a newer Refinery, or the
+    given text is not valid Unicode.
     """
 
     def __init__(self, path: Path | str, *, read_only: bool = False, glances: bool = False, engine: Any = None):
-        """`glances`: for a look into a store that is another's: UserError where its layout is an older one, or a
-        process holds it for longer than GLANCE. Any `engine` says the same; it is deprecated."""
+        """`glances`: for reading another spec's store; raise UserError if its schema is older or a process holds it for
+        longer than GLANCE. `engine` is deprecated; passing one has the same effect."""
         self.path, self.read_only, self._glances = Path(path).absolute(), read_only, glances or engine is not None
         self._turn = _turns.setdefault(self.path, _Turn())
         self._bodies = Names()
@@ -132,20 +131,20 @@ class Database:
             raise UserError(f"{path}: the layout is an older Refinery's")
         if not current:
             lock = self.path.with_name(self.path.name + ".lock")
-            # a layout does not change under a run of another version, which would write rows in its own
+            # do not migrate while another version is running: it would write rows in its own schema
             alone = exclusive(lock, f"the store {self.path.name}") if self.path.exists() else nullcontext()
             with alone, self._open(write=True) as connection:
                 self._pending(connection)
                 migrate(connection)
 
     def query(self, sql: str, params: Sequence[Any] = ()) -> list[Row]:
-        """Rows of a SELECT of ours (never a user's text; see sql.py), JSON columns decoded."""
+        """Return the rows of an internal SELECT (never user SQL; see sql.py), with JSON columns decoded."""
         with self._open(write=False) as connection:
             return self._with_room(connection, lambda: _rows(connection.execute(sql, list(params))))
 
     def _with_room(self, connection: Any, read: Callable[[], Result]) -> Result:
-        """Read again with twice the memory until it is enough, or is half of the machine's. DuckDB holds 2,048 rows at
-        a time, however long they are."""
+        """Retry `read` with twice the memory until it succeeds, up to half of the machine's RAM. DuckDB holds 2,048
+        rows at a time, however long they are."""
         while not self._turn.writing:  # running out of memory would end the transaction
             try:
                 return read()
@@ -157,8 +156,8 @@ class Database:
         return read()
 
     def scan(self, sql: str, params: Sequence[Any] = ()) -> list[Row]:
-        """`query` for a count or a sum over the short columns of a whole table, in little memory. DuckDB keeps every
-        block that it reads until it reaches its limit, and a scan reads none twice."""
+        """A low-memory `query` for counts or sums over the short columns of a whole table. DuckDB caches every block it
+        reads up to its memory limit, but a scan never reads a block twice."""
         with self._open(write=False) as connection:
             if not self._turn.writing:  # running out of memory would end the transaction
                 try:
@@ -170,19 +169,19 @@ class Database:
             return self.query(sql, params)
 
     def df(self, sql: str, params: Sequence[Any] = ()) -> Any:
-        """What a SELECT finds, as a pandas data frame."""
+        """Return the result of a SELECT as a pandas data frame."""
         with needed_by("a data frame"):
             import_module("pandas")  # DuckDB loads it by itself
         with self._open(write=False) as connection:
             return self._with_room(connection, lambda: connection.sql(sql, params=list(params)).df())
 
     def execute(self, sql: str, params: Sequence[Any] = ()) -> None:
-        """One statement of ours that writes."""
+        """Run one internal write statement."""
         with self.together() as connection:
             connection.execute(sql, list(params))
 
     def replace(self, table: str, rows: Sequence[Mapping[str, Any]], keys: Sequence[str]) -> None:
-        """Write `rows`, each over any that has the same `keys`, in one transaction. Keys are unique within `rows`."""
+        """Write `rows` in one transaction, replacing rows with the same `keys`. Keys must be unique within `rows`."""
         self.replace_all([(table, rows, keys)])
 
     def replace_all(self, parts: Sequence[Part]) -> None:
@@ -191,7 +190,7 @@ class Database:
             return
         with self.together() as connection:
             for table, rows, keys in parts:
-                if table == "examples":  # named by their content, so those that stand are equal
+                if table == "examples":  # content-addressed, so existing rows are identical
                     rows = self._new_examples(connection, rows)
                 elif rows and keys:
                     self._delete(connection, table, rows, keys)
@@ -199,12 +198,12 @@ class Database:
                     self._insert(connection, table, rows[start : start + PAGE])
 
     def write_file(self, path: Path, table: str, rows: Sequence[Mapping[str, Any]]) -> None:
-        """`rows` of that table as a Parquet file; the database is left as it is."""
+        """Write `rows` of this table to a Parquet file, without changing the database."""
         with self._open(write=False) as connection, self._given(connection, table, rows, list(rows[0])) as given:
             connection.execute(f"COPY ({given}) TO {quoted(path)} (FORMAT parquet)")
 
     def add_file(self, path: Path, table: str, keys: Sequence[str]) -> None:
-        """`replace` with the rows of a file that `write_file` made, which do not pass through Python."""
+        """Like `replace`, for a file from `write_file`; the rows do not pass through Python."""
         rows, which, names = f"read_parquet({quoted(path)})", "", []
         with self.together() as connection:
             if table == "examples":
@@ -220,14 +219,14 @@ class Database:
 
     @contextmanager
     def held(self, *, write: bool = True) -> Iterator[None]:
-        """Keep the file open for the block, which is faster for many small calls. Other processes wait meanwhile;
-        without `write`, which is for a block that only reads, other readers do not."""
+        """Keep the file open during the block, which speeds up many small calls. Other processes wait meanwhile. Pass
+        write=False if the block only reads; other readers then need not wait."""
         with self._open(write=write and not self.read_only):
             yield
 
     @contextmanager
     def _open(self, *, write: bool, patience: float | None = None) -> Iterator[Any]:
-        """A connection to the file for the block, opened when this process and any other are done with it."""
+        """Yield a connection to the file, once other threads and processes have released it."""
         with self._turn.lock, self._explained():
             if self._turn.connection is not None:
                 yield self._turn.connection
@@ -247,7 +246,7 @@ class Database:
 
     @contextmanager
     def _explained(self) -> Iterator[None]:
-        """Turn errors of the file or the machine into a UserError of one line."""
+        """Turn file and system errors into a one-line UserError."""
         try:
             yield
         except (duckdb.OperationalError, duckdb.FatalException) as error:  # disk full, gone, memory capped
@@ -286,7 +285,7 @@ class Database:
             raise UserError(f"{self.path} {error}") from error
 
     def _columns(self, connection: Any, table: str) -> dict[str, str]:
-        """Column name to DuckDB type, which every store that is written to has alike."""
+        """Map column name to DuckDB type; the same for every writable store."""
         if table not in _types:
             sql = "SELECT column_name, data_type FROM duckdb_columns() WHERE table_name = ? ORDER BY column_index"
             _types[table] = dict(connection.execute(sql, [table]).fetchall())
@@ -297,8 +296,8 @@ class Database:
             connection.execute(f"INSERT INTO {table} ({', '.join(rows[0])}) {given}")
 
     def _new_examples(self, connection: Any, rows: Sequence[Mapping[str, Any]]) -> list[Mapping[str, Any]]:
-        """The rows that the table lacks. `_bodies` has the names of those that it holds. The names are read again when
-        their number is wrong: another process has written, or a transaction was rolled back."""
+        """Return the rows not yet in `examples`. `_bodies` caches the stored digests. It is reloaded if its size
+        differs from the table's: another process has written, or a transaction was rolled back."""
         [(count,)] = connection.execute("SELECT count(*) FROM examples").fetchall()
         if count != len(self._bodies):
             self._bodies = Names()
@@ -317,9 +316,8 @@ class Database:
     def _given(
         self, connection: Any, table: str, rows: Sequence[Mapping[str, Any]], names: Sequence[str]
     ) -> Iterator[str]:
-        """A SELECT of those columns of `rows`, typed as in the table. The engine reads arrays of texts in place, which
-        is a hundred times faster than executemany, takes a quarter of what lists as parameters do, and needs no
-        pyarrow."""
+        """Yield a SELECT of these columns of `rows`, typed as in the table. The engine reads string arrays in place,
+        which is 100x faster than executemany, costs a quarter as much as list parameters, and needs no pyarrow."""
         types = self._columns(connection, table)
         texts = {n: np.array(as_texts([row[n] for row in rows], types[n]), dtype=object) for n in names}
         connection.register("given", texts)
@@ -328,8 +326,8 @@ class Database:
 
 
 def as_texts(values: Iterable[Any], kind: str) -> list[str | None]:
-    """Values of a column of that type as the texts that the engine makes them of. UnicodeEncodeError for text that is
-    not valid Unicode, which some engines do not survive."""
+    """Serialize a column's values to strings that the engine casts back to `kind`. Raises UnicodeEncodeError for
+    invalid Unicode, which crashes some engines."""
     if kind in ("JSON", "VARCHAR[]"):
         return [None if value is None else as_json(value) for value in values]
     if kind.endswith("[]"):
@@ -342,14 +340,14 @@ def _valid(text: str) -> str:
 
 
 def _typed(name: str, kind: str) -> str:
-    """The column `name` of texts as one of that type."""
+    """Build the SQL that casts the string column `name` to `kind`."""
     value = f"from_json({name}, '[\"VARCHAR\"]')" if kind == "VARCHAR[]" else f"{name}::{kind}"
     return f"{value} AS {name}"
 
 
 def _engine(path: Path) -> Any:
-    """One without a file, which spills beside this one."""
-    with suppress(IndexError, duckdb.Error):  # all are in use; it has spilled beside another
+    """Return an engine with no file attached, whose temp directory is next to `path`."""
+    with suppress(IndexError, duckdb.Error):  # none is idle, or it already spilled elsewhere
         beside, engine = _idle.pop()
         if beside != path:
             engine.execute(f"SET temp_directory = {quoted(f'{path}.tmp')}")
@@ -359,7 +357,7 @@ def _engine(path: Path) -> Any:
 
 @contextmanager
 def _attached(path: Path, write: bool, patience: float) -> Iterator[Any]:
-    """An engine that has the file under the name `store`."""
+    """Yield an engine with the file attached as `store`."""
     engine = _engine(path)
     _attach(engine, path, write, patience)
     try:
@@ -367,14 +365,14 @@ def _attached(path: Path, write: bool, patience: float) -> Iterator[Any]:
     finally:
         try:
             engine.execute("DETACH store")
-        except duckdb.Error:  # after a fatal error an engine answers nothing more
+        except duckdb.Error:  # an engine is unusable after a fatal error
             engine.close()
         else:
             _idle.append((path, engine))
 
 
 def quoted(text: object) -> str:
-    """As SQL writes a text."""
+    """Quote as a SQL string literal."""
     return "'" + str(text).replace("'", "''") + "'"
 
 
@@ -387,7 +385,7 @@ def _attach(engine: Any, path: Path, write: bool, patience: float) -> None:
             engine.execute(f"ATTACH {place} AS store ({how})")
             return
         except duckdb.Error as error:
-            # "already attached": another engine of this process is still letting go of the file
+            # "already attached": another engine of this process is still detaching the file
             if not any(words in str(error) for words in ("Could not set lock", "already attached")):
                 raise UserError(_why(path, error)) from error
             waited, pid = time.monotonic() - began, re.search(r"PID (\d+)", str(error))

@@ -1,4 +1,4 @@
-"""Large sets of names, each 32 hexadecimal digits, in sixteen bytes a name."""
+"""Large sets of 32-digit hexadecimal names, at 16 bytes per name."""
 
 from collections.abc import Sequence
 
@@ -6,8 +6,8 @@ import numpy as np
 
 
 class Names:
-    """A set that only grows. It is kept in sorted arrays, each more than twice as long as the next, so that adding a
-    batch moves little and looking for one takes few searches."""
+    """A grow-only set, stored as sorted arrays that are each more than twice as long as the next. Adding a batch then
+    moves little data, and a lookup needs few searches."""
 
     def __init__(self) -> None:
         self._sorted: list[np.ndarray] = []
@@ -16,7 +16,7 @@ class Names:
         return sum(map(len, self._sorted))
 
     def add(self, names: Sequence[str]) -> list[bool]:
-        """For each whether it is new. ValueError for what is no name."""
+        """Add the names and return whether each was new. Raises ValueError for a malformed name."""
         if not names:
             return []
         if any(len(name) != 32 for name in names):

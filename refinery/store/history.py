@@ -1,5 +1,5 @@
-"""Looking at a store: its funnel, its rows and their ways. Plain data for `refinery show` and reports; reads only, so
-it works while a run goes on."""
+"""Inspect a store: its funnel, its rows and their histories. Returns plain data for `refinery show` and reports.
+Read-only, so it works during a run."""
 
 import json
 from collections import Counter
@@ -14,12 +14,12 @@ from refinery.store.store import Row, Store
 
 ACTIONS: tuple[Action, ...] = ("kept", "changed", "fell_back", "dropped", "created")
 ANCESTORS = 50
-"""Rows that a made row came from, at most, whose histories are shown with its own."""
+"""Maximum number of ancestors whose histories are shown with a created row's."""
 
 
 @dataclass(frozen=True, slots=True)
 class Funnel:
-    """One step's rows by what became of them."""
+    """One step's row counts by outcome."""
 
     name: str
     op: str
@@ -27,10 +27,10 @@ class Funnel:
     upstream: list[str]
     """Fingerprints."""
     status: str
-    """running or complete, as the store has it: whether a process is at it, the lock says (refinery/store/runs.py)."""
+    """running or complete, as stored. Only the lock shows if a process is working on it (refinery/store/runs.py)."""
     actions: dict[str, int]
     reasons: list[Row]
-    """Rows of action, reason, transient and rows; the most first, "ok" included."""
+    """Rows of (action, reason, transient, rows), largest count first, "ok" included."""
 
     @property
     def rows(self) -> int:
@@ -38,12 +38,12 @@ class Funnel:
 
     @property
     def retry(self) -> int:
-        """Rows that failed for a reason that may pass."""
+        """Number of rows with a transient failure."""
         return sum(part["rows"] for part in self.reasons if part["transient"])
 
 
 def latest(store: Store, names: Iterable[str] = ()) -> list[Row]:
-    """Of each name the step that the last run had, each after what it reads; only of `names`, where any are given."""
+    """Return the last run's step for each name, in dependency order; only those in `names`, if given."""
     wanted = set(names)
     waiting = [row for row in store.last_steps() if not wanted or row["name"] in wanted]
     there = {row["fingerprint"] for row in waiting}
@@ -57,7 +57,7 @@ def latest(store: Store, names: Iterable[str] = ()) -> list[Row]:
 
 
 def funnel(store: Store, steps: Sequence[Row]) -> list[Funnel]:
-    """`steps` as `latest` gives them."""
+    """Count the outcomes of `steps`, as returned by `latest`."""
     sql = """SELECT step, action, reason, transient, count(*) AS rows FROM outcomes
              WHERE list_contains(?::VARCHAR[], step) GROUP BY ALL ORDER BY rows DESC, action, reason"""
     parts = store.query(sql, [[step["fingerprint"] for step in steps]])
@@ -90,25 +90,25 @@ class Shown:
     question: str | None
     reference: str | None
     before: str | None
-    """The response that came in; None for a row that was made here."""
+    """The input response; None for a row that this step created."""
     response: str | None
-    """The response after the step; None where it was dropped."""
+    """The response after the step; None if the row was dropped."""
     candidates: list[str]
     parents: list[str]
 
 
 @dataclass(frozen=True, slots=True)
 class Wanted:
-    """Which rows of a step to show; what is left empty does not matter."""
+    """A filter on a step's rows; empty fields match everything."""
 
     action: str = ""
     reason: str = ""
     search: str = ""
-    """Text in the row's question, reference or any response at any step, in any case."""
+    """Case-insensitive text to find in the row's question, reference or response at any step."""
 
 
 def rows(store: Store, steps: Sequence[Row], name: str, wanted: Wanted, limit: int) -> tuple[int, list[Shown]]:
-    """(how many there are, the first `limit` of them) of the step of that name, in its order."""
+    """Return (number of matching rows, the first `limit` of them) for the named step, in its order."""
     step = named(steps, name, f" in {store.path.name}")
     where, params = ["o.step = ?"], [step["fingerprint"]]
     if wanted.action:
@@ -129,7 +129,7 @@ def rows(store: Store, steps: Sequence[Row], name: str, wanted: Wanted, limit: i
 
 
 def fates(store: Store, steps: Sequence[Row], wanted: Wanted, limit: int) -> tuple[int, list[Shown]]:
-    """`rows` over all steps: each row where it was last seen, or, with an action or reason, wherever that is so."""
+    """Like `rows`, over all steps: each row at its last step or, given an action or reason, at every match."""
     if wanted.reason:
         _check_reason(store, steps, wanted.reason)
     if wanted.action or wanted.reason:
@@ -147,8 +147,7 @@ def fates(store: Store, steps: Sequence[Row], wanted: Wanted, limit: int) -> tup
 
 
 def history(store: Store, steps: Sequence[Row], prefix: str) -> list[Shown]:
-    """What every step did to the one row whose id starts with `prefix`, and before it, where it was made from others,
-    to those."""
+    """Return the history of the one row whose id starts with `prefix`, preceded by those of its ancestors."""
     known = [step["fingerprint"] for step in steps]
     sql = """SELECT DISTINCT example_id FROM outcomes
              WHERE list_contains(?::VARCHAR[], step) AND starts_with(example_id, ?) ORDER BY example_id LIMIT 4"""
@@ -171,7 +170,7 @@ def history(store: Store, steps: Sequence[Row], prefix: str) -> list[Shown]:
 
 
 def way(store: Store, steps: Sequence[Row], example_id: str) -> list[Shown]:
-    """What every step did to the row of that id."""
+    """Return what each step did to the row with this id."""
     known = [step["fingerprint"] for step in steps]
     sql = """SELECT o.* FROM outcomes o WHERE o.example_id = ? AND list_contains(?::VARCHAR[], o.step)
              ORDER BY list_position(?::VARCHAR[], o.step)"""
@@ -179,7 +178,7 @@ def way(store: Store, steps: Sequence[Row], example_id: str) -> list[Shown]:
 
 
 def made_from(store: Store, steps: Sequence[Row], example_id: str) -> list[str]:
-    """Ids of the rows that were made from this one, directly."""
+    """Return the ids of the rows created directly from this one."""
     sql = """SELECT DISTINCT o.example_id, o.position FROM outcomes o JOIN examples e USING (body)
              WHERE list_contains(?::VARCHAR[], o.step) AND list_contains(e.parents, ?) AND o.action = 'created'
              ORDER BY o.position"""
@@ -188,7 +187,7 @@ def made_from(store: Store, steps: Sequence[Row], example_id: str) -> list[str]:
 
 
 def named(steps: Sequence[Row], name: str, where: str = "") -> Row:
-    """The step of that name. UserError, with the names there are, where there is none."""
+    """Return the step with this name. Raises UserError, listing the known names, if there is none."""
     by_name = {step["name"]: step for step in steps}
     check_known("step", name, by_name, where)
     return by_name[name]
@@ -200,7 +199,7 @@ def _check_reason(store: Store, steps: Sequence[Row], reason: str) -> None:
 
 
 def _matching(store: Store, steps: Sequence[Row], text: str) -> list[str]:
-    """Ids of the rows that hold `text` at any of the steps. A prompt is searched as its JSON stands."""
+    """Return the ids of the rows that contain `text` at any of the steps. Prompts are searched as raw JSON."""
     inside = json.dumps(text, ensure_ascii=False)[1:-1]
     sql = """SELECT DISTINCT o.example_id FROM outcomes o LEFT JOIN examples e USING (body)
              WHERE list_contains(?::VARCHAR[], o.step) AND (contains(lower(o.response), lower(?))
@@ -210,8 +209,8 @@ def _matching(store: Store, steps: Sequence[Row], text: str) -> list[str]:
 
 
 def shown(store: Store, steps: Sequence[Row], found: Sequence[Row]) -> list[Shown]:
-    """Rows of `outcomes` with the texts that came in, which is all there is to show of a dropped one."""
-    by_print = {step["fingerprint"]: step for step in reversed(steps)}  # of equal steps the first gives the name
+    """Add the input texts to rows of `outcomes`; a dropped row has no other text to show."""
+    by_print = {step["fingerprint"]: step for step in reversed(steps)}  # identical steps take the first name
     upstream = sorted({up for row in found for up in by_print[row["step"]]["upstream"]})
     ids = [row["example_id"] for row in found]
     came = (
@@ -250,28 +249,28 @@ def _view(step: Row, row: Row, earlier: dict[tuple[str, str], Example]) -> Shown
 # ---- a few rows of each outcome
 
 ROWS_SHOWN = 3
-"""Refined rows among them. Of rows that fell back or were dropped there is one for each reason."""
+"""Refined rows in the sample. It also has one row per reason for falling back or being dropped."""
 
 
 @dataclass(frozen=True)
 class RowShown:
-    """One row, from its question to what the methods learn."""
+    """One row, from its question to the response that the methods train on."""
 
     id: str
     question: str
     answer: str
     rejected: str
-    """The text that a step refused, where one did."""
+    """The text that a step rejected, if any."""
     response: str
     what: str
-    """What became of it, in words: "refined", "fell back at close: below_threshold"."""
+    """The outcome in words: "refined", "fell back at close: below_threshold"."""
     scores: dict[str, Any]
-    """Step to the scores by which it decided."""
+    """Step name to the scores behind its decision."""
 
 
 def sample_rows(store: Store, steps: Sequence[Row]) -> list[RowShown]:
-    """Rows that the last of `steps` hands on refined, and rows for each reason to give one up on the way to it; the
-    digest of their ids chooses them."""
+    """Sample the refined output rows of the last of `steps`, plus rows for each reason for falling back or being
+    dropped along the way. Rows are picked by the digest of their ids."""
     names = {step["fingerprint"]: step["name"] for step in steps}
     sql = """SELECT example_id, step, action, reason FROM outcomes
              WHERE list_contains(?::VARCHAR[], step) AND reason <> 'fell_back_earlier'

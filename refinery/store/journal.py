@@ -1,9 +1,9 @@
-"""The journal: what was answered since the store was last written, so that a killed run loses nothing answered.
+"""A write-ahead log of answers not yet in the store, so that a killed run loses none.
 
-Each row is appended to a JSONL file beside the store and reaches the kernel before `append` returns; once a second, or
-where much has gathered, one thread writes it to the store in one transaction and deletes the file it stood in. A run
-first replays whatever files a killed one left. A row that stands in both is written over itself, so replaying twice
-changes nothing. (A power cut may lose the last rows: they are not forced to disk one by one. They are asked again.)
+Each row is appended to a JSONL file next to the store and reaches the kernel before `append` returns. Once a second, or
+when many rows are waiting, one thread writes them to the store in one transaction and deletes their file. A run first
+replays any files that a killed run left. A row already in the store is overwritten, so replaying twice changes nothing.
+(Rows are not fsynced one by one, so a power cut may lose the last few. They are requested again.)
 """
 
 import contextlib
@@ -29,21 +29,21 @@ from refinery.store.outcomes import outcome_parts
 from refinery.store.store import Store
 
 KEYS = {**ANSWERS, "outcomes": ("step", "example_id")}
-"""The tables that are journaled, and what makes a row of each the same row."""
+"""The journaled tables, each with its key columns."""
 
 _Noted = tuple[Row, bool]
-"""A row, and whether the store surely has none of its key."""
+"""A row, and whether its key is known to be absent from the store."""
 
 REPLAY_BATCH = 5000
 MUCH = 4000
-"""Rows that are written to the store before the second is over, so that memory does not grow with the pace."""
+"""This many waiting rows trigger an early flush, so that memory does not grow with throughput."""
 BACKLOG = 256_000_000
-"""Bytes of rows that may gather. Beyond them, whoever notes a row waits for the write that is under way."""
+"""Maximum bytes of waiting rows. Above this, appending blocks until the current write finishes."""
 
 
 class _Digests:
-    """Which digests the store may hold, by their first 64 bits: a first run need not open it for each to find none.
-    Eight bytes each, in sorted arrays of which each is longer than the next; only the latest stand in a set."""
+    """The first 64 bits of the digests that the store may hold, so that a first run need not open it for every miss.
+    Eight bytes each, in sorted arrays of decreasing length; only the latest are in a set."""
 
     LATEST = 8192
 
@@ -54,7 +54,7 @@ class _Digests:
             self.add(name)
 
     def was_there(self, old: np.ndarray) -> None:
-        """Those the store held at first, uint64."""
+        """Add the digests that the store held initially, as uint64."""
         self._sorted = [_in_order(old), *self._sorted]
 
     def add(self, name: str) -> None:
@@ -63,7 +63,7 @@ class _Digests:
             found, rest = np.fromiter(self._latest, dtype=np.uint64), self._sorted
             while rest and len(rest[-1]) <= 2 * len(found):
                 found, rest = np.concatenate([np.asarray(rest[-1]), found]), rest[:-1]
-            self._sorted = [*rest, _in_order(found)]  # before the set is emptied: another thread may look
+            self._sorted = [*rest, _in_order(found)]  # before clearing the set: another thread may be reading
             self._latest = set()
 
     def __contains__(self, name: str) -> bool:
@@ -72,7 +72,7 @@ class _Digests:
 
 
 def _in_order(numbers: np.ndarray) -> "array[int]":
-    """As an array, in which `bisect` is four times as fast as NumPy for a single number."""
+    """Sort into an array: for a single number, `bisect` on it is four times as fast as NumPy."""
     return array("Q", np.sort(numbers).tobytes())
 
 
@@ -82,11 +82,11 @@ def _holds(numbers: "array[int]", number: int) -> bool:
 
 
 class Journal:
-    """`with Journal(store) as journal:` replays, then writes every `every` seconds, or MUCH rows, until the block ends.
+    """`with Journal(store) as journal:` replays, then flushes every `every` seconds or MUCH rows during the block.
 
-    Use it under `store.run_lock()`: there is one journal a store. Any thread may append. Where the store cannot be
-    written (disk full, held by another program), the next `append` raises that UserError; its row and
-    all before it stay in the journal for the next run.
+    Use it under `store.run_lock()`: a store has one journal. Any thread may append. If the store cannot be written
+    (disk full, held by another program), the next `append` raises that UserError; its row and all earlier ones stay in
+    the journal for the next run.
     """
 
     def __init__(self, store: Store, *, every: float = 1.0):
@@ -94,7 +94,7 @@ class Journal:
         self._rows, self._writing = _nothing(), _nothing()
         self._sure = True
         self._counts: dict[str, int] = {}
-        """Rows of the tables whose digests are known, as of the last write. One may be added while a flush counts."""
+        """Row counts, as of the last write, of tables whose digests are loaded. May gain a table during a flush."""
         self._lock = threading.Lock()
         self._flushing = threading.Lock()
         self._digests: dict[str, _Digests] = {}
@@ -121,36 +121,36 @@ class Journal:
             self.flush(None if error is None else database.GLANCE)
         except UserError:
             if error is None:
-                raise  # else the block's own error says more, and the rows wait in the journal
+                raise  # else the block's error is more useful, and the rows stay in the journal
         finally:
             if self._file:
                 self._file.close()
 
     def append(self, table: str, row: Mapping[str, Any]) -> None:
-        """Note a row of `generations` or `likelihoods`, every column present and JSON-able.
+        """Log a row of `generations` or `likelihoods`. Every column must be present and JSON-serializable.
 
-        RowError invalid_text where it holds text that is not valid Unicode.
+        Raises RowError invalid_text if it contains invalid Unicode.
         """
         row = dict(row)
         new = table in self._counts and row["digest"] not in self._digests[table]
         self._append(table, tuple(row[key] for key in KEYS[table]), row, row, new)
 
     def outcome(self, step: str, position: int, outcome: Outcome, *, new: bool = False) -> None:
-        """Note what the step of that fingerprint did to its example at `position`. RowError as for `append`. `new`
-        where the store surely has no outcome of it, so that none is looked for."""
+        """Log the outcome of `step` (a fingerprint) for the example at `position`. Raises RowError like `append`.
+        `new`: the store is known to have no outcome for it, so skip the lookup."""
         line = {"step": step, "position": position, "outcome": outcome}
         self._append("outcomes", (step, outcome.example_id), line, {"triple": (step, position, outcome)}, new)
 
     def find(self, table: str, key: tuple[Any, ...]) -> Row | None:
-        """A row that is noted but may not be in the store yet. Ask here before asking the store."""
+        """Return a logged row that may not be in the store yet. Check here before querying the store."""
         with self._lock:
             noted = self._rows[table].get(key) or self._writing[table].get(key)
             return noted[0] if noted else None
 
     def may_be_stored(self, table: str, digest: str) -> bool:
-        """False where the store surely has no row of that digest: neither found there at first nor noted since."""
+        """Return False if the digest is certainly not stored: it was neither there initially nor logged since."""
         if table not in self._digests:
-            with self._lock:  # what is noted from here on is added, so that what is flushed meanwhile is not missed
+            with self._lock:  # track rows from here on, so that a concurrent flush hides none
                 self._digests[table] = _Digests(key[0] for key in (*self._rows[table], *self._writing[table]))
             known = self.store.known(table)
             self._digests[table].was_there(known)
@@ -158,8 +158,8 @@ class Journal:
         return digest in self._digests[table]
 
     def flush(self, patience: float | None = None) -> None:
-        """Write what has gathered to the store. On UserError nothing is lost: it is written by the next flush. Held, as
-        `Database.together` has it."""
+        """Write the waiting rows to the store. After a UserError nothing is lost: the next flush writes them. Raises
+        Held like `Database.together`."""
         with self._flushing:
             with self._lock:
                 if not any(self._rows.values()) and not any(self._writing.values()):
@@ -173,7 +173,7 @@ class Journal:
                     self._file.close()
                     self._file = None
             with self.store.together(patience):
-                sure, self._sure = self._sure and self._alone(), False  # what fails may have been done all the same
+                sure, self._sure = self._sure and self._alone(), False  # a failed write may still have committed
                 self.store.replace_all(noted_parts(self._writing, sure))
                 self._counts |= {table: self.store.count(table) for table in list(self._counts)}
             self._sure = sure
@@ -184,16 +184,16 @@ class Journal:
                     path.unlink(missing_ok=True)
 
     def forget(self) -> None:
-        """Somebody else has written answers to the store: which ones it holds is to be looked up anew."""
+        """Drop the cached digests after another writer has added answers to the store."""
         with self._flushing, self._lock:
             self._digests, self._counts = {}, {}
 
     def _alone(self) -> bool:
-        """Whether nobody else (a preview beside the run) has written to the tables whose digests are known."""
+        """Whether no other writer (such as a concurrent preview) has changed the tables whose digests are loaded."""
         return all(self.store.count(table) == n for table, n in list(self._counts.items()))
 
     def replay(self) -> int:
-        """Write what a killed run left to the store; the number of rows. A torn line (its last) is skipped."""
+        """Write what a killed run left to the store; return the row count. A truncated last line is skipped."""
         return replay(self.store, self._files())
 
     def _append(self, table: str, key: tuple[Any, ...], line: Row, row: Row, new: bool) -> None:
@@ -202,7 +202,7 @@ class Journal:
         except UnicodeEncodeError as error:
             raise RowError("invalid_text", str(error)) from None
         with self._lock:
-            self._rows[table][key] = row, new  # the store may have room where the journal has none
+            self._rows[table][key] = row, new  # the store may have space even if the journal has none
             self._gathered += 1
             self._bytes += len(text)
             if self._gathered == MUCH:
@@ -246,7 +246,7 @@ class Journal:
 
 
 def replay(store: Store, paths: Sequence[Path]) -> int:
-    """Write the rows of these journals to the store and delete the files; the number of rows."""
+    """Write the rows of these journals to the store and delete the files; return the row count."""
     count = 0
     rows = _nothing()
     for table, key, row in (found for path in paths for found in lines(path)):
@@ -266,12 +266,12 @@ def _nothing() -> dict[str, dict[Any, _Noted]]:
 
 
 def lines(path: Path) -> Iterator[tuple[str, tuple[Any, ...], Row]]:
-    """(table, key, row) of each line of a journal but those that were torn off."""
+    """Iterate over (table, key, row) for each line of a journal, skipping truncated lines."""
     return filter(None, map(_parsed, path.read_bytes().splitlines()))
 
 
 def _write_whole(file: FileIO, line: bytes) -> None:
-    """All of it or, where the disk is full, nothing: a line behind a torn one would be lost with it."""
+    """Write the whole line or, if the disk is full, nothing: a partial line would also corrupt the next one."""
     left = memoryview(line)
     try:
         while left:
@@ -283,7 +283,7 @@ def _write_whole(file: FileIO, line: bytes) -> None:
 
 
 def noted_parts(noted: dict[str, dict[Any, _Noted]], sure: bool = True) -> list[Part]:
-    """What is noted as new apart from what may be there. Unless `sure`, nothing is taken for new."""
+    """Group the logged rows into parts, separating new rows from possibly stored ones. Unless `sure`, none is new."""
     parts: list[Part] = []
     for table, rows in noted.items():
         for new in (False, True):
@@ -296,7 +296,7 @@ def noted_parts(noted: dict[str, dict[Any, _Noted]], sure: bool = True) -> list[
 
 
 def _parsed(line: bytes) -> tuple[str, tuple[Any, ...], Row] | None:
-    """(table, key, row) of a journal line; None for one that was torn off."""
+    """Parse a journal line into (table, key, row); None if it is truncated."""
     try:
         table, row = orjson.loads(line)
         if table != "outcomes":

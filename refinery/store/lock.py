@@ -1,4 +1,4 @@
-"""One run a store: an advisory lock beside the database, released by the kernel however the process ends."""
+"""One run per store: an advisory lock next to the database, released by the kernel however the process ends."""
 
 import fcntl
 import json
@@ -14,10 +14,10 @@ from refinery.errors import UserError
 
 @contextmanager
 def exclusive(path: Path, what: str) -> Iterator[None]:
-    """Hold `path` for as long as the block runs. A second holder gets a UserError with the first one's pid and start.
+    """Lock `path` during the block. Raises UserError with the holder's pid and start time if it is already locked.
 
-    The file stays behind (removing it would let two processes lock two files of one name); its content is only
-    for that message. kill -9 releases the lock.
+    The file is never removed, since two processes could then lock different files of the same name. Its content is only
+    for the error message. kill -9 releases the lock.
     """
     try:
         descriptor = os.open(path, os.O_RDWR | os.O_CREAT, 0o644)
@@ -41,7 +41,7 @@ def exclusive(path: Path, what: str) -> Iterator[None]:
 
 
 def last_holder(path: Path) -> dict[str, Any] | None:
-    """{"pid", "started"} of the process that took the lock last, whether it still has it or not."""
+    """Return {"pid", "started"} of the process that last took the lock, whether or not it still holds it."""
     try:
         held = json.loads(path.read_text())
         return {"pid": int(held["pid"]), "started": held["started"]}

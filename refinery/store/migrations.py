@@ -1,8 +1,8 @@
-"""Brings a store's layout up to date with the SQL files in layout/, in the order of their numbers.
+"""Migrate a store's schema with the SQL files in layout/, in numeric order.
 
-A released file is never edited: a change of layout is a new one. Each is recorded in the table `migrations` when it is
-applied; a store that records a name which is not here was made by a newer Refinery and is refused. Every table and
-column has its meaning as a COMMENT.
+A released file is never edited: a schema change gets a new file. Applied files are recorded in the table `migrations`.
+A store that records an unknown name was made by a newer Refinery and is refused. Every table and column is documented
+by a COMMENT.
 
 No table has a primary key or an index: an index makes small appends slower as the table grows, and every large lookup
 here is a scan that DuckDB prunes by the min/max of its row groups.
@@ -20,7 +20,7 @@ MIGRATIONS = {
 
 
 def pending(connection: Any) -> list[str]:
-    """The migrations this store still lacks; ValueError says why it is not a store that this Refinery can use."""
+    """Return the migrations that the store lacks. Raises ValueError if this Refinery cannot use the store."""
     tables = {row[0] for row in connection.execute("SELECT table_name FROM duckdb_tables()").fetchall()}
     if tables and "migrations" not in tables:
         raise ValueError(f"is a DuckDB database but not a Refinery store (it holds a table {sorted(tables)[0]!r})")
@@ -31,7 +31,7 @@ def pending(connection: Any) -> list[str]:
 
 
 def migrate(connection: Any) -> None:
-    """Apply what is missing, in order, each with its record in one transaction."""
+    """Apply the pending migrations in order, each in one transaction with its record."""
     for name in pending(connection):
         connection.execute("BEGIN")
         connection.execute(MIGRATIONS[name])

@@ -1,8 +1,7 @@
-"""The stores of other specs: what one of them asked, another need not ask again.
+"""Reuse answers from the stores of other specs, so that a request is not sent twice.
 
-Unless they say otherwise, specs have their stores at runs/NAME/refinery.duckdb, so that each finds the others beside
-it. The others are only read. Locked stores and stores of another layout version are skipped: requests that only they
-have answered are sent again.
+By default a spec's store is runs/NAME/refinery.duckdb, so each store can find its siblings. They are only read. Locked
+stores and stores with another schema version are skipped: requests that only they have answered are sent again.
 """
 
 import threading
@@ -28,7 +27,7 @@ Found = TypeVar("Found")
 
 
 class Beside:
-    """Answers in the stores beside the one at `path`, which itself need not be there."""
+    """Answers in the sibling stores of `path`, which itself need not exist."""
 
     def __init__(self, path: Path):
         self.path = path.absolute()
@@ -36,7 +35,7 @@ class Beside:
         alike = runs.glob(f"*/{FILE}") if (runs.name, self.path.name) == (FOLDER, FILE) else ()
         self.paths = sorted(set(alike) - {self.path})
         self.taken: Counter[str] = Counter()
-        """Answers found so far, by the folder that had them: "runs/first"."""
+        """Number of answers found so far, by store folder: "runs/first"."""
         self._known: dict[tuple[Path, str], np.ndarray] = {}
         self._lock = threading.Lock()
         self._lookups: dict[str, Batcher[Asked, Mapping[str, Any] | None]] = {
@@ -44,7 +43,7 @@ class Beside:
         }
 
     async def answer(self, table: str, name: str, max_tokens: int = 0) -> Mapping[str, Any] | None:
-        """The whole row of that digest in `generations` or `likelihoods`, where a store has one that serves."""
+        """Return a reusable full row for this digest from `generations` or `likelihoods`, if any store has one."""
         return await self._lookups[table]((name, max_tokens)) if self.paths else None
 
     def embeddings(self, encoder: str, texts: Sequence[str]) -> dict[str, np.ndarray]:

@@ -1,4 +1,4 @@
-"""Steps, and what each did to its rows, as the store keeps them."""
+"""Storage of steps and their row outcomes."""
 
 import hashlib
 from collections.abc import Iterable, Iterator, Mapping, Sequence
@@ -11,14 +11,14 @@ from refinery.store.database import Database, Part, Row, only
 from refinery.store.migrations import now
 
 BATCH = 2000
-"""Rows of one write."""
+"""Rows per write."""
 READ_PAGE = 4000
-"""Rows with texts that are read at a time: of a store of millions, opening it takes longer than reading a thousand."""
+"""Rows with texts per read: opening a store of millions of rows takes longer than reading a thousand."""
 PAGE_TEXT = 256_000_000
-"""Characters of a write or a read, about. Long rows, such as reasoning traces, come in smaller pages. No less:
-DuckDB unpacks 2,048 rows for each read, and packs its last row group again for each write."""
+"""Approximate characters per write or read, so long rows such as reasoning traces get smaller pages. Do not lower it:
+DuckDB decompresses 2,048 rows on each read and recompresses its last row group on each write."""
 FIRST_PAGE = 250
-"""Rows that are read before their length is known."""
+"""Rows in the first page, read before their length is known."""
 SPANS = 50
 """Pages whose texts are located by one query."""
 
@@ -32,18 +32,18 @@ class StoredRows(Database):
         return only(self.query("SELECT * FROM steps WHERE fingerprint = ?", [fingerprint]))
 
     def last_step(self, name: str) -> Row | None:
-        """The step that the last run had under that name, whatever its fingerprint."""
+        """Return the last run's step with this name, whatever its fingerprint."""
         return next((row for row in self.last_steps() if row["name"] == name), None)
 
     def last_steps(self) -> list[Row]:
-        """For each step name the step that the last run used, oldest first. Several names may share a step; the name it
-        was made under comes first."""
+        """Return the last run's step for each name, oldest first. If several names share a step, the name it was
+        created under comes first."""
         sql = """SELECT s.* REPLACE (n.name AS name) FROM names n JOIN steps s ON s.fingerprint = n.step
                  ORDER BY s.started_at, n.name <> s.name, n.name"""
         return self.query(sql)
 
     def name_step(self, name: str, fingerprint: str) -> None:
-        """Note that a run uses this finished step under that name."""
+        """Record that a run uses this finished step under this name."""
         row = {"name": name, "step": fingerprint}
         if not self.query("SELECT 1 AS found FROM names WHERE name = ? AND step = ?", [name, fingerprint]):
             self.replace("names", [row], ["name"])
@@ -59,7 +59,7 @@ class StoredRows(Database):
         upstream: Sequence[str],
         models: Mapping[str, str],
     ) -> None:
-        """Mark a step as running. Outcomes it already has stay: a step is resumed row by row."""
+        """Mark a step as running. Its existing outcomes are kept, so it resumes row by row."""
         row: Row = {"fingerprint": fingerprint, "run_id": run_id, "name": name, "op": op, "version": version}
         row |= {"params": dict(params), "upstream": list(upstream), "models": dict(models)}
         row |= {"status": "running", "started_at": now(), "finished_at": None}
@@ -83,11 +83,11 @@ class StoredRows(Database):
             self._delete(connection, "outcomes", rows, ["step", "example_id"])
 
     def drop_outcomes(self, fingerprint: str) -> None:
-        """All of a step's."""
+        """Delete all outcomes of a step."""
         self.execute("DELETE FROM outcomes WHERE step = ?", [fingerprint])
 
     def rename_outcomes(self, draft: str, fingerprint: str) -> None:
-        """Give the outcomes of `draft` to the step; those that it had are deleted."""
+        """Replace the step's outcomes with those of `draft`."""
         with self.together():
             self.drop_outcomes(fingerprint)
             self.execute("UPDATE outcomes SET step = ? WHERE step = ?", [fingerprint, draft])
@@ -97,11 +97,11 @@ class StoredRows(Database):
         return [found for _, found in self.stream(fingerprint)]
 
     def examples(self, fingerprint: str) -> list[Example]:
-        """The examples a step hands on, in order. Its name, as the last run had it, will do for its fingerprint."""
+        """Return a step's output examples, in order. Accepts a fingerprint or the step's name in the last run."""
         return [found.example for _, found in self.stream(self.called(fingerprint)) if found.example is not None]
 
     def df(self, what: str, params: Sequence[Any] = ()) -> Any:
-        """A pandas data frame: of a step's rows, dropped ones included, by its name; or of what a SELECT finds, as in
+        """Return a pandas data frame, given a step name (its rows, dropped ones included) or a SELECT, as in
         `store.df("FROM scores")`."""
         return super().df(what, params) if " " in what.strip() else super().df(_ROWS, [self.called(what)])
 
@@ -116,10 +116,10 @@ class StoredRows(Database):
     def stream(
         self, fingerprint: str, *, split: str | None = None, todo: str | None = None
     ) -> Iterator[tuple[int, Outcome]]:
-        """(position, outcome) in the step's order. Read page by page; between pages other processes may use the file.
+        """Yield (position, outcome) in step order. Reads page by page; other processes can use the file in between.
 
         `split`: only rows of that split; a dropped row has none. `todo`: only rows that this row step (a fingerprint)
-        has not done yet. A row step keeps positions, so its outcomes are searched in the same page alone.
+        has not processed yet. A row step keeps positions, so only the same page of its outcomes is searched.
         """
         where = "o.step = ? AND o.position BETWEEN ? AND ?"
         more: list[Any] = []
@@ -144,7 +144,7 @@ class StoredRows(Database):
                     near = max((low for at, (low, _) in spans.items() if at < start), default=0)
                     spans, located = self._spans(fingerprint, start, size, SPANS, near), start + size * SPANS
                 rows = self.query(_PAGE.format(where), [*spans.get(start, [0, -1]), *wanted])
-                if any(row["body"] is not None and row["prompt"] is None for row in rows):  # written since
+                if any(row["body"] is not None and row["prompt"] is None for row in rows):  # written meanwhile
                     rows = self.query(_PAGE.format(where), [*self._spans(fingerprint, start, size, 1)[start], *wanted])
             start += size
             if (fitting := _page_size(rows, size)) != size:
@@ -154,15 +154,14 @@ class StoredRows(Database):
             del rows  # before the next page is read
 
     def with_examples(self, rows: Sequence[Row]) -> list[Row]:
-        """Rows of `outcomes`, each completed by its row of `examples`. Not a join: DuckDB would read every text in the
-        store for it."""
+        """Merge each row of `outcomes` with its row of `examples`. A SQL join would read every text in the store."""
         bodies = list({row["body"] for row in rows} - {None})
         known = {row.pop("body"): row for row in self.picked("examples", "body", bodies)}
         return [{**row, **known.get(row["body"], _DROPPED)} for row in rows]
 
     def picked(self, table: str, column: str, names: Sequence[str], where: str = "true", *params: Any) -> list[Row]:
-        """Rows of a table whose `column` is in `names`. A first query finds their range of rowids by that column alone:
-        DuckDB reads all columns of the rows it scans."""
+        """Return the rows of a table whose `column` is in `names`. A first query finds their rowid range from that
+        column alone, because DuckDB reads all columns of the rows it scans."""
         if not names:
             return []
         among = f"FROM {table} WHERE {column} IN (SELECT unnest(?::VARCHAR[])) AND {where}"
@@ -172,8 +171,8 @@ class StoredRows(Database):
             return self.query(f"SELECT * {among} AND rowid BETWEEN ? AND ?", [list(names), *params, *ends])
 
     def _spans(self, fingerprint: str, start: int, size: int, pages: int, near: int = 0) -> dict[int, list[int]]:
-        """First position of each page to the range of rowids in `examples` where its texts are. They mostly follow the
-        rowid `near`; only where they do not, all names in `examples` are scanned."""
+        """Map each page's first position to the rowid range of its texts in `examples`. The texts usually come right
+        after the rowid `near`; all of `examples` is scanned only if they do not."""
         which = [fingerprint, start, start + pages * size - 1]
         found = self.query(_SPANS, [start, size, *which, near, near + 2 * pages * size])
         if sum(row["n"] for row in found) != self.query(_WITH_TEXTS, which)[0]["n"]:
@@ -181,7 +180,7 @@ class StoredRows(Database):
         return {row["page"]: [row["low"], row["high"]] for row in found}
 
     def reading(self, key: str) -> str | None:
-        """The fingerprint of the source that was read under this key (sources.reading_key), where it is here."""
+        """Return the fingerprint of the source read under this key (sources.reading_key), or None."""
         row = only(self.query("SELECT fingerprint FROM readings WHERE key = ?", [key]))
         return row["fingerprint"] if row else None
 
@@ -196,13 +195,13 @@ class StoredRows(Database):
         return sorted(pairs, key=lambda pair: list(steps).index(pair[0]["fingerprint"]))
 
     def funnel(self, fingerprint: str) -> list[Row]:
-        """Counts of a step: rows of action, reason, transient, n."""
+        """Return a step's outcome counts, as rows of action, reason, transient, n."""
         sql = "SELECT action, reason, transient, count(*) AS n FROM outcomes WHERE step = ? GROUP BY ALL ORDER BY ALL"
         return self.scan(sql, [fingerprint])
 
 
 _DROPPED: Row = {"prompt": None, "answer": None, "parents": None, "meta": None}
-"""What there is of an example that did not pass a step."""
+"""The example columns of a dropped row."""
 
 _OUTCOMES = """
     SELECT o.*, e.prompt, e.answer, e.parents, e.meta
@@ -216,8 +215,8 @@ _SPANS = """
 """
 _WITH_TEXTS = "SELECT count(body) AS n FROM outcomes WHERE step = ? AND position BETWEEN ? AND ?"
 _PAGE = _OUTCOMES.replace("JOIN examples e", "JOIN (SELECT * FROM examples WHERE rowid BETWEEN ? AND ?) e")
-"""The texts of a page are neighbours in `examples`, which is written in the order of rows. The range of rowids says so
-to DuckDB, which would read the whole table otherwise."""
+"""A page's texts are adjacent in `examples`, which is written in row order. The rowid range keeps DuckDB from reading
+the whole table."""
 _ROWS = """
     SELECT o.example_id AS id,
            [turn.content FOR turn IN from_json(e.prompt, '[{"role": "VARCHAR", "content": "VARCHAR"}]')
@@ -225,14 +224,14 @@ _ROWS = """
            e.answer, o.response, o.split, o.action, o.reason, o.detail, o.scores, e.prompt, e.meta
     FROM outcomes o LEFT JOIN examples e USING (body) WHERE o.step = ? ORDER BY o.position
 """
-"""For `Store.df`. Of a dropped row there is an action and a reason, but no text."""
+"""For `Store.df`. A dropped row has an action and a reason, but no text."""
 
 
 # ---- an Outcome as rows of the tables
 
 
 def batches(rows: Iterable[tuple[int, Outcome]]) -> Iterator[list[tuple[int, Outcome]]]:
-    """(position, outcome) pairs in lists of BATCH, or fewer where they are long."""
+    """Yield (position, outcome) pairs in lists of BATCH, or fewer if the rows are long."""
     rest = iter(rows)
     while batch := next_page(rest, BATCH):
         yield batch
@@ -250,7 +249,7 @@ def next_page(rows: Iterator[tuple[int, Item]], most: int) -> list[tuple[int, It
 
 
 def _page_size(last: Sequence[Row], size: int) -> int:
-    """Rows of the next page, by the length of the last one's. READ_PAGE is halved, so that sizes seldom change."""
+    """Size the next page from the last page's row lengths. Sizes are halvings of READ_PAGE, so they rarely change."""
     if not last:
         return min(2 * size, READ_PAGE)
     sample = last[:: 1 + len(last) // 100]
@@ -267,8 +266,8 @@ def _characters(row: Example | Outcome) -> int:
 
 
 def outcome_parts(rows: Sequence[tuple[str, int, Outcome]], *, new: bool = False) -> list[Part]:
-    """(step, position, outcome) triples, as `Store.replace_all` takes them. Of several outcomes of an example at a step
-    the last is kept. `new`: the store has none of them."""
+    """Convert (step, position, outcome) triples to input for `Store.replace_all`. If an example has several outcomes at
+    a step, the last wins. `new`: the store has none of them."""
     bodies: dict[str, Row] = {}
     found: dict[tuple[str, str], Row] = {}
     for step, position, outcome in rows:
@@ -293,7 +292,7 @@ def outcome_parts(rows: Sequence[tuple[str, int, Outcome]], *, new: bool = False
 def _name(body: Row) -> str:
     try:
         return hashlib.sha256(json_bytes(body)).hexdigest()[:32]
-    except UnicodeEncodeError:  # the store will refuse it, and say so
+    except UnicodeEncodeError:  # the store will reject it with an error message
         return digest(body)
 
 

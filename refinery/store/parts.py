@@ -1,9 +1,9 @@
-"""What other machines did to a part of a step's rows, on its way into the store.
+"""Move the results of other machines into the store, one part of a step's rows at a time.
 
-Every run has a folder beside the store, which all machines see. While a machine works on a part, each answer is noted
-there in a journal of the part's own; when the part is done, all of it is written once as Parquet, a file for each
-table, in a folder named by what the part is made of. The run takes that into the store and deletes it. What a killed
-worker leaves, its successor goes on with; what a killed run leaves, the next one takes over.
+Every run has a folder next to the store, shared by all machines. While a machine works on a part, it logs each answer
+to that part's journal there. A finished part is written once as Parquet, one file per table, in a folder named after
+the part's contents. The run imports that folder into the store and deletes it. A killed worker's successor resumes its
+part; the next run imports what a killed run left.
 """
 
 import os
@@ -26,26 +26,26 @@ from refinery.store.other_stores import Beside
 from refinery.store.store import Store
 
 TABLES = {"examples": ("body",), **KEYS, "embeddings": ("encoder", "text")}
-"""Those that a part may have rows of, and what makes a row of each the same row."""
+"""The tables that a part may have rows of, each with its key columns."""
 ANSWERS = ".answers"
-"""Ends the name of a part's journal."""
+"""Suffix of a part's journal."""
 OVER = ".over"
-"""Ends the name of a folder whose run has ended."""
+"""Suffix of a folder whose run has ended."""
 UNDONE = ".tmp"
-"""Ends the name of a part's folder while it is being written."""
+"""Suffix of a part's folder while it is being written."""
 
 
 def folder(store: Store, run_id: str) -> Path:
-    """Where the machines of a run leave what they did."""
+    """Return the folder in which a run's machines leave their results."""
     return store.path.with_name(f"{store.path.name}.parts") / run_id
 
 
 class Known(Store):
-    """A copy of what a store had when a step began, to be read by a worker. Vectors that it makes are kept until a part
-    takes them along."""
+    """A worker's read-only snapshot of the store from the start of a step. New embeddings are buffered until they are
+    written with a part."""
 
     def __init__(self, path: Path, store: Path):
-        """`store`: the one that it is a copy of, where the stores of other specs lie beside it."""
+        """`store`: the path of the original, used to find the stores of other specs."""
         super().__init__(path, read_only=True)
         self.beside = Beside(store)
         self._names: dict[str, np.ndarray] = {}
@@ -63,17 +63,17 @@ class Known(Store):
             self._vectors += rows
 
     def take_vectors(self) -> list[dict[str, Any]]:
-        """Those that no part has taken yet, each once."""
+        """Remove and return the buffered embeddings, without duplicates."""
         with self._turn_of_vectors:
             taken, self._vectors = self._vectors, []
         return list({(row["encoder"], row["text"]): row for row in taken}.values())
 
 
 class PartJournal(Journal):
-    """What is answered for one part: it begins with what workers noted that were killed at it."""
+    """The journal of one part. It starts with the answers logged by workers that were killed on this part."""
 
     def __init__(self, known: Known, place: Path):
-        """`place`: the folder that the part will be."""
+        """`place`: the folder that the part will be written to."""
         super().__init__(known)
         self.known, self.place = known, place
         self._own = uuid.uuid4().hex[:8]
@@ -83,7 +83,7 @@ class PartJournal(Journal):
                 self._rows[table][key] = row, False
 
     def outcome(self, step: str, position: int, outcome: Outcome, *, new: bool = False) -> None:
-        """Kept until the part is written: made again, it costs no request."""
+        """Buffer the outcome until the part is written: recomputing it needs no request."""
         try:
             json_bytes(outcome)
         except UnicodeEncodeError as error:
@@ -91,13 +91,13 @@ class PartJournal(Journal):
         self._outcomes.append((step, position, outcome))
 
     def append(self, table: str, row: Mapping[str, Any]) -> None:
-        """As Journal.append. UserError where the run is over: its folder is gone, and nobody waits for the part."""
+        """Like Journal.append. Raises UserError if the run has ended: its folder is gone and nobody needs the part."""
         super().append(table, row)
         if self._file and not os.fstat(self._file.fileno()).st_nlink:
             raise UserError(f"{self.place.parent}: the run has ended")
 
     def write(self) -> None:
-        """The whole part, in its place at once; its journals go."""
+        """Write the part atomically, then delete its journals."""
         for step, position, each in self._outcomes:
             self._rows["outcomes"][step, each.example_id] = {"triple": (step, position, each)}, False
         parts = [*noted_parts(self._rows, sure=False), ("embeddings", self.known.take_vectors(), ())]
@@ -111,7 +111,7 @@ class PartJournal(Journal):
                 fresh.rename(self.place)
             except OSError:
                 shutil.rmtree(fresh)
-                if not self.place.exists():  # else a worker that was taken for dead has written it
+                if not self.place.exists():  # else a worker presumed dead has written it
                     raise
         except OSError as error:
             raise UserError(f"{self.place.parent}: cannot write there ({error.strerror})") from error
@@ -132,27 +132,27 @@ class PartJournal(Journal):
 
 
 def take(store: Store, place: Path, *, new: bool = False) -> Counter[tuple[str, str]]:
-    """Write a part to the store and delete its files; (action, reason) to rows. `new`: the store has no outcome of
-    these rows, so that none is looked for, which among millions takes longer than writing."""
+    """Import a part into the store and delete its files; return row counts by (action, reason). `new`: the store has no
+    outcomes for these rows, so skip the lookup, which at millions of rows is slower than the write."""
     with store.together() as connection:
         for table, keys in TABLES.items():
             if (file := place / f"{table}.parquet").exists():
                 store.add_file(file, table, () if new and table == "outcomes" else keys)
         sql = f"SELECT action, reason, count(*) FROM read_parquet({quoted(place / 'outcomes.parquet')}) GROUP BY ALL"
         counts = Counter({(action, reason): n for action, reason, n in connection.execute(sql).fetchall()})
-    taken = place.rename(place.with_name(place.name + UNDONE))  # half of a folder is never taken for a part
+    taken = place.rename(place.with_name(place.name + UNDONE))  # so a half-deleted folder never looks like a part
     shutil.rmtree(taken)
     return counts
 
 
 def take_left(store: Store) -> None:
-    """Write to the store what machines did for runs that are over, and delete their folders."""
+    """Import the results left by runs that have ended, and delete their folders."""
     for run in folder(store, "").glob("*"):
-        if run.suffix != OVER:  # a worker that has not heard of the end finds its folder gone, and stops
+        if run.suffix != OVER:  # a worker that is still running finds its folder gone and stops
             run = run.rename(run.with_name(run.name + OVER))
         for place in [path for path in run.iterdir() if path.is_dir() and path.suffix != UNDONE]:
             take(store, place)
         replay(store, sorted(run.glob(f"*{ANSWERS}")))
         shutil.rmtree(run)
-    with suppress(OSError):  # there is none, or the next run has begun
+    with suppress(OSError):  # it does not exist, or the next run has begun
         folder(store, "").rmdir()

@@ -1,4 +1,4 @@
-"""Parts (parts.py) between machines that share no folder: each works in its own, and a bucket carries the files.
+"""Transfer parts (parts.py) through a bucket, between machines that share no folder and each work in their own.
 
 .parts/RUN/FILE                  what workers know when they begin, and what they have spent
 .parts/RUN/PART/PART.N.answers   a part's journal, piece by piece: objects cannot be appended to
@@ -19,13 +19,13 @@ PARTS = ".parts"
 
 
 class Relay:
-    """One machine's end of it, for one run."""
+    """One machine's end of the relay, for one run."""
 
     def __init__(self, bucket: Bucket, folder: Path):
-        """`folder`: the run's on this machine, named by its id."""
+        """`folder`: the run's local folder, named after the run id."""
         self.bucket, self.folder, self._run = bucket, folder, f"{PARTS}/{folder.name}"
         self._sent: dict[Path, int] = {}
-        """Bytes of each journal that the bucket has."""
+        """Bytes of each journal already uploaded."""
         self._collecting = threading.Lock()
         folder.mkdir(parents=True, exist_ok=True)
 
@@ -36,7 +36,7 @@ class Relay:
         return self.bucket.get(f"{self._run}/{file.name}", file)
 
     def unsent(self, part: str) -> dict[Path, bytes]:
-        """The whole lines of a part's journals that the bucket lacks; "*" is every part."""
+        """Return the complete lines of a part's journals that are not uploaded yet; "*" means every part."""
         found = {}
         for path in self.folder.glob(f"{part}.*{parts.ANSWERS}"):
             with suppress(FileNotFoundError), path.open("rb") as file:  # its part was finished meanwhile
@@ -46,14 +46,14 @@ class Relay:
         return found
 
     def send_answers(self, part: str) -> bool:
-        """Whether there were new ones."""
+        """Upload a part's new answers; return whether there were any."""
         for path, lines in (new := self.unsent(part)).items():
             self.bucket.put(f"{self._run}/{part}/{part}.{uuid.uuid4().hex}{parts.ANSWERS}", lines)
             self._sent[path] = self._sent.get(path, 0) + len(lines)
         return bool(new)
 
     def send_part(self, part: str) -> None:
-        """A finished one, which leaves this machine."""
+        """Upload a finished part and delete the local copy."""
         packed = Path(shutil.make_archive(str(self.folder / part), "zip", self.folder / part))
         self.bucket.put(f"{self._run}/{part}/{packed.name}", packed)
         packed.unlink()
@@ -62,7 +62,7 @@ class Relay:
             del self._sent[path]
 
     def fetch_part(self, part: str) -> None:
-        """The finished part, or else what was answered for it."""
+        """Download the finished part or, if there is none, its journals."""
         packed, draft = self.folder / f"{part}.zip", self.folder / f"{part}.{uuid.uuid4().hex}{parts.UNDONE}"
         if (self.folder / part).exists():
             return
@@ -83,14 +83,14 @@ class Relay:
 
     def collect_all(self) -> None:
         """Move what is left of the run to this machine."""
-        with self._collecting:  # a cancelled `collect` goes on in its thread
+        with self._collecting:  # a cancelled `collect` keeps running in its thread
             for part in {Path(name).parent.name for name in self.bucket.names(self._run)} - {self.folder.name}:
                 self.fetch_part(part)
             self.bucket.remove(self._run)
 
 
 def collect_left(store: Store, bucket: Bucket) -> None:
-    """Move what this store's runs left in the bucket beside the store, for `parts.take_left`. Other stores may use the
-    same bucket."""
+    """Download what this store's runs left in the bucket, for `parts.take_left`, and delete it there. Other stores may
+    use the same bucket."""
     for run in {name.split("/")[1] for name in bucket.names(PARTS)} & {row["id"] for row in store.runs()}:
         Relay(bucket, parts.folder(store, run)).collect_all()

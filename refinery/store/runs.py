@@ -1,4 +1,4 @@
-"""The runs of a store: which there were, whether one goes on, and what they left. Reads only."""
+"""Read-only queries on a store's runs: which exist, whether one is active, and what they produced."""
 
 import fcntl
 import os
@@ -13,17 +13,17 @@ from refinery.store.lock import last_holder
 from refinery.store.store import Row, Store
 
 OVERRIDE = "# --set "
-"""Begins a line under the text of a run's spec, for each override that it was run with."""
+"""Prefix of the lines appended to a run's spec text, one per override."""
 
 
 @dataclass(frozen=True, slots=True)
 class Status:
-    """Where a project stands."""
+    """A project's current status."""
 
     store: str
     bytes: int
     run: Row | None
-    """The newest run: id, name, status, started_at, finished_at. `status` is killed where its process is gone."""
+    """The newest run: id, name, status, started_at, finished_at. `status` is killed if its process is gone."""
     running: Row | None
     """{"pid", "started"} of the process that holds the store's lock now."""
     steps: list[Funnel]
@@ -53,7 +53,7 @@ def status_of(store: Store, names: Iterable[str] = ()) -> Status:
 
 
 def runs_of(store: Store, running: Row | None = None) -> list[Row]:
-    """Every run, newest first. One that the store has as running while no process holds its lock was killed."""
+    """Return every run, newest first. A run stored as running is reported as killed if it does not hold the lock."""
     running = running or holder(store)
     sql = "SELECT id, name, status, started_at, finished_at, spec_digest FROM runs ORDER BY started_at DESC"
     found = store.query(sql)
@@ -64,15 +64,15 @@ def runs_of(store: Store, running: Row | None = None) -> list[Row]:
 
 
 def holder(store: Store) -> Row | None:
-    """{"pid", "started"} of the process that runs on this store now, None where there is none.
+    """Return {"pid", "started"} of the process now running on this store, or None.
 
-    The lock is tried, for an instant, only where the process that last held it is still alive.
+    The lock is probed briefly, and only if its last holder is still alive.
     """
     path = store.path.with_name(store.path.name + ".lock")
     if (held := last_holder(path)) is None:
         return None
     try:
-        with suppress(PermissionError):  # alive, of another user
+        with suppress(PermissionError):  # alive, but another user's
             os.kill(held["pid"], 0)
         with path.open() as file:
             fcntl.flock(file, fcntl.LOCK_SH | fcntl.LOCK_NB)
@@ -84,16 +84,17 @@ def holder(store: Store) -> Row | None:
 
 
 RUNS = Path("runs")
-"""Where specs have their stores unless they say otherwise: a run may go by its folder's name there."""
+"""The default location of stores. A run can be referred to by its folder's name there."""
 
 
 def stores(folder: Path) -> list[Path]:
-    """The stores in `folder` and the folders in it."""
+    """Return the stores in `folder` and its direct subfolders."""
     return sorted([*folder.glob("*.duckdb"), *folder.glob("*/*.duckdb")])
 
 
 def only_store(folder: Path, called: str = "") -> Path | None:
-    """The one store of a run's folder, None where there is none. UserError, under what it was `called`, of several."""
+    """Return the store in a run's folder, or None. Raises UserError, naming the folder `called`, if there are
+    several."""
     found = stores(folder)
     if len(found) > 1:
         raise UserError(f"{called or folder}: holds {len(found)} stores, name one: {', '.join(map(str, found[:4]))}")
@@ -101,7 +102,7 @@ def only_store(folder: Path, called: str = "") -> Path | None:
 
 
 def store_in(folder: Path) -> Path:
-    """The one store of a run's folder. UserError where there is none or several."""
+    """Return the store in a run's folder. Raises UserError unless there is exactly one."""
     found = only_store(folder)
     if found is None:
         raise UserError(f"{folder}: holds no store of a run; name the spec, or a folder with refinery.duckdb in it")
@@ -109,7 +110,7 @@ def store_in(folder: Path) -> Path:
 
 
 def spec_and_overrides(run: Row) -> tuple[str, list[str]]:
-    """The text of a run's spec, and what it was run with."""
+    """Return a run's spec text and its overrides."""
     lines = run["spec"].rstrip("\n").split("\n")
     overrides = [line.removeprefix(OVERRIDE) for line in lines if line.startswith(OVERRIDE)]
     return "\n".join(line for line in lines if not line.startswith(OVERRIDE)), overrides

@@ -20,23 +20,23 @@ if TYPE_CHECKING:
     from refinery.store.other_stores import Beside
 
 ELSEWHERE = "elsewhere"
-"""The method of weights that Refinery did not train."""
+"""The `method` value of weights that Refinery did not train."""
 
 __all__ = ["ELSEWHERE", "Row", "Store", "now"]
 
 
 class Store(StoredRows, StoredAnswers):
-    """Typed reads and writes on one store file: runs, trainings and scores here, the graph's rows and the answers of
-    models in the two classes it is made of. refinery/store/database.py says how the file is shared and what it
-    raises."""
+    """Typed reads and writes on one store file. This class handles runs, training runs and scores; its two base classes
+    handle the graph's rows and the models' answers. refinery/store/database.py describes how the file is shared and
+    which errors are raised."""
 
     def run_lock(self) -> AbstractContextManager[None]:
-        """Held by whatever runs or trains on this store; the second gets a UserError naming the first."""
+        """Return the lock for running or training on this store. A second taker gets a UserError naming the first."""
         return exclusive(self.path.with_name(self.path.name + ".lock"), f"the store {self.path.name}")
 
     @cached_property
     def beside(self) -> "Beside":
-        """What the stores of other specs can answer."""
+        """The answers in the stores of other specs."""
         from refinery.store.other_stores import Beside
 
         return Beside(self.path)
@@ -44,7 +44,7 @@ class Store(StoredRows, StoredAnswers):
     # ---- runs
 
     def start_run(self, name: str, spec_text: str, spec_digest: str, versions: Mapping[str, Any]) -> str:
-        """Record a run and return its id. `spec_text` must not hold a key."""
+        """Record a run and return its id. `spec_text` must not contain an API key."""
         run: Row = {"id": uuid.uuid4().hex, "name": name, "spec": spec_text, "spec_digest": spec_digest}
         run |= {"versions": dict(versions), "status": "running", "started_at": now(), "finished_at": None}
         self.replace("runs", [run], ["id"])
@@ -56,7 +56,7 @@ class Store(StoredRows, StoredAnswers):
 
     @contextmanager
     def finishing(self, run_id: str) -> Iterator[None]:
-        """The run ends with the block, as the block ends."""
+        """Finish the run when the block exits, with a status that reflects how it exited."""
         status = "failed"
         try:
             yield
@@ -97,12 +97,12 @@ class Store(StoredRows, StoredAnswers):
         self.execute(sql, [status, as_json(dict(manifest)), now(), fingerprint])
 
     def fail_checkpoint(self, fingerprint: str, detail: Mapping[str, Any]) -> None:
-        """Its training could not go on; `detail` stands where the manifest would. The next run takes it up again."""
+        """Mark a training run as failed, storing `detail` in place of the manifest. The next run retries it."""
         self.finish_checkpoint(fingerprint, detail, "failed")
 
     def mark_final(self, fingerprints: Sequence[str], stages: Sequence[str] = ()) -> None:
-        """Exactly these checkpoints are what the spec now asks for, and `stages` what it trains on the way to them;
-        others that were so become "former"."""
+        """Mark these checkpoints as the spec's final ones and `stages` as its intermediate ones. Others that had those
+        roles become "former"."""
         named = "UPDATE checkpoints SET role = ? WHERE list_contains(?::VARCHAR[], fingerprint)"
         with self.together():
             sql = "UPDATE checkpoints SET role = 'former' WHERE role IN ('final', 'stage') AND method <> ?"
@@ -111,7 +111,7 @@ class Store(StoredRows, StoredAnswers):
             self.execute(named, ["final", list(fingerprints)])
 
     def keep_elsewhere(self, fingerprints: Sequence[str]) -> None:
-        """Of the weights trained elsewhere exactly these are what the spec now names; others become "former"."""
+        """Mark externally trained weights as "former", except these, which the spec still names."""
         sql = """UPDATE checkpoints SET role = 'former'
                  WHERE method = ? AND NOT list_contains(?::VARCHAR[], fingerprint)"""
         self.execute(sql, [ELSEWHERE, list(fingerprints)])
@@ -120,30 +120,31 @@ class Store(StoredRows, StoredAnswers):
         return only(self.query("SELECT * FROM checkpoints WHERE fingerprint = ?", [fingerprint]))
 
     def checkpoints(self, run_id: str | None = None) -> list[Row]:
-        """Of one run, or all; oldest first."""
+        """Return the checkpoints of one run, or of all; oldest first."""
         sql = "SELECT * FROM checkpoints WHERE run_id = coalesce(?, run_id) ORDER BY started_at, fingerprint"
         return self.query(sql, [run_id])
 
     def set_cells(self, rows: Sequence[Mapping[str, Any]]) -> None:
-        """What the spec trains now, in place of what it trained before."""
+        """Replace the stored cells with those that the spec trains now."""
         with self.together():
             self.execute("DELETE FROM cells")
             self.replace("cells", rows, ())
 
     def cells(self, point: str | None = None) -> list[Row]:
-        """Of one point of the matrix, or all."""
+        """Return the cells of one matrix point, or of all."""
         return self.query("SELECT * FROM cells WHERE point = coalesce(?, point) ORDER BY point, method, seed", [point])
 
     def cell_scores(self) -> list[Row]:
-        """Every score of every cell: rows of point, keys (what the matrix set), method, seed and the table `scores`;
-        of one cell and benchmark in the order of writing."""
+        """Return every score of every cell, as rows of point, keys (the values set by the matrix), method, seed and the
+        columns of `scores`. Within a cell and benchmark, rows are in write order."""
         sql = """SELECT c.point, c.keys, c.method, c.seed, s.* FROM cells c JOIN scores s USING (checkpoint)
                  ORDER BY c.point, c.method, c.seed, s.benchmark, s.rowid"""
         return self.query(sql)
 
     def add_training_metrics(self, checkpoint: str, rows: Sequence[tuple[int, str, float]]) -> None:
-        """(step, name, value) triples; a resumed training logs over what it had logged. Raises Held at once where
-        another process has the store: keep the rows and try again later, so that a reader never stops a training."""
+        """Store (step, name, value) triples; a resumed training run overwrites its earlier values. Raises Held almost
+        at once if another process holds the store: keep the rows and retry later, so that a reader never blocks
+        training."""
         values = {(step, name): value for step, name, value in rows}
         with self.together(GLANCE):
             self.replace(
@@ -160,12 +161,12 @@ class Store(StoredRows, StoredAnswers):
     # ---- evaluation and diagnostics
 
     def add_scores(self, scores: Sequence[Score]) -> None:
-        """Those that stand already are written anew, which makes them the newest of their benchmark."""
+        """Store scores. Existing ones are rewritten, which makes them the newest of their benchmark."""
         rows = [asdict(score) for score in scores]
         self.replace("scores", rows, ["checkpoint", "benchmark", "metric", "fingerprint"])
 
     def scores(self, checkpoint: str | None = None, benchmark: str | None = None) -> list[Score]:
-        """Of one checkpoint and benchmark in the order of writing: of several evaluations the newest stands last."""
+        """Return scores in write order per checkpoint and benchmark, so the newest evaluation comes last."""
         return [Score(**row) for row in self._of("scores", checkpoint, benchmark, "checkpoint, benchmark, rowid")]
 
     def add_samples(self, samples: Sequence[Sample]) -> None:
@@ -181,8 +182,8 @@ class Store(StoredRows, StoredAnswers):
         return self.query(f"SELECT * FROM {table} WHERE {where} ORDER BY {order}", [checkpoint, benchmark])
 
     def add_diagnostics(self, step_fingerprint: str, rows: Sequence[Mapping[str, Any]], against: str = "") -> None:
-        """Rows of family, name, value, n, low, high, detail; they replace all that the families had. `against`: the
-        fingerprint of the step that the measures compare with, empty for the reference answers."""
+        """Store rows of family, name, value, n, low, high, detail, replacing the earlier rows of those families.
+        `against`: the fingerprint of the step that the measures compare with, empty for the reference answers."""
         rows = [{"step": step_fingerprint, "against": against, **row} for row in rows]
         self.replace("diagnostics", rows, ["step", "against", "family"])
 
@@ -192,7 +193,7 @@ class Store(StoredRows, StoredAnswers):
         return self.query(sql, [step_fingerprint, against])
 
     def add_preferences(self, rows: Sequence[Mapping[str, Any]]) -> None:
-        """Judgements with every column of the table; a rater's later one in the same order replaces the earlier."""
+        """Store judgements, given with all columns. A new one replaces the rater's earlier one in the same order."""
         self.replace("preferences", rows, ["step", "against", "example_id", "rater", "kind", "first"])
 
     def preferences(self, step_fingerprint: str, against: str = "") -> list[Row]:
@@ -202,7 +203,7 @@ class Store(StoredRows, StoredAnswers):
 
 @contextmanager
 def looked_at(path: Path) -> Iterator[Store]:
-    """The store at `path`, or an empty one in its place: a look makes none."""
+    """Yield the store at `path`, or a temporary empty one if it is missing, so that inspecting creates no store."""
     from refinery.store.other_stores import Beside
 
     with TemporaryDirectory() as folder:
