@@ -1,7 +1,7 @@
-"""Run the steps of a spec, and say which of them stand.
+"""Run the steps of a spec, and report which are up to date.
 
-`resolved(spec, store)` gives a `Resolved`: the sources and steps with their `fingerprints` by name. Find it once a run
-and hand it on; `run_graph(..., known=it)` takes it too, and each result of a run has its `fingerprint`.
+`resolved(spec, store)` returns a `Resolved`: the sources and steps, with their `fingerprints` by name. Compute it once
+per run and pass it on, including to `run_graph(..., known=it)`. Each result of a run has its `fingerprint`.
 """
 
 from refinery import old_names

@@ -1,8 +1,8 @@
-"""Sources on their way into the store: a thread writes them, while the first step already asks about their rows.
+"""Load sources into the store: a thread writes them while the first step already sends requests for their rows.
 
-A source is read and identified as a whole before anything is asked (a bad row must not be found when half is paid for).
-Writing it takes longer than that, and hinders nobody: a step that starts afresh takes the rows as they were read, and
-any other waits until those that it reads are in the store.
+A source is fully read and given ids before any request, so that a bad row is not found after half the run is paid for.
+Writing takes longer, but runs in the background: a step that starts from scratch takes the rows directly from the
+reader, and any other step waits until its inputs are stored.
 """
 
 import asyncio
@@ -22,40 +22,40 @@ from refinery.store.outcomes import batches
 from refinery.store.store import Store
 
 HELD = 0.25
-"""Seconds for which others that want to use the store wait for it, at most, while a source is written."""
+"""Maximum seconds that other users of the store wait while a source is written."""
 PAUSE = 0.001
-"""Seconds for which the store is let go of between two transactions, for whoever waits for it."""
+"""Seconds for which the store is released between transactions, so that waiting users get a turn."""
 AHEAD = 1000
 """Rows that a step takes before the writing begins, so that its first requests need not wait for the store."""
 
 
 @dataclass(slots=True)
 class Arrival:
-    """One source that the store had not."""
+    """A source that was not in the store yet."""
 
     reading: Reading
     begin: Event
-    """Set when it may be written."""
+    """Set when writing may begin."""
     written: "Future[None]" = field(init=False)
     rows_written: int = 0
 
     @property
     def rows(self) -> int:
-        """That go on to the graph."""
+        """Number of train rows, which enter the graph."""
         return self.reading.train_rows
 
     def wait(self) -> None:
-        """Until all of it is in the store; raises what went wrong there."""
+        """Wait until the source is stored; re-raises any write error."""
         self.begin.set()
         self.written.result()
 
     def train(self) -> Iterator[tuple[int, Example]]:
-        """(position, example) of the rows that go on, as `Store.stream` gives them once they are stored."""
+        """Yield (position, example) for the train rows, as `Store.stream` would once they are stored."""
         for position, outcome in enumerate(self.reading.outcomes()):
             if position and position % AHEAD == 0:
                 self.begin.set()
                 if self.written.done():
-                    self.written.result()  # so that a store that cannot be written is known before the end
+                    self.written.result()  # raise write errors early
             if outcome.example is not None and outcome.example.split == "train":
                 yield position, outcome.example
         self.begin.set()
@@ -66,19 +66,19 @@ class Arrivals:
     """A run's sources."""
 
     fingerprints: Mapping[str, str]
-    """Of every source by its name in the spec."""
+    """Source name in the spec to fingerprint."""
     coming: Mapping[str, Arrival]
-    """Those that the store had not, by fingerprint."""
+    """The sources that were not in the store yet, by fingerprint."""
 
     def wait(self, fingerprints: Iterable[str]) -> None:
-        """Until these sources are in the store."""
+        """Wait until these sources are stored."""
         for fingerprint in fingerprints:
             if fingerprint in self.coming:
                 self.coming[fingerprint].wait()
 
     async def stored(self, fingerprints: Iterable[str], progress: Callback) -> None:
-        """Wait until these sources are in the store, and tell how far they are: of a million rows that takes longer
-        than a step that asks nothing."""
+        """Wait until these sources are stored, and report progress: for a million rows, storing takes longer than a
+        step that sends no requests."""
         for arrival in [self.coming[each] for each in fingerprints if each in self.coming]:
             arrival.begin.set()
             written = asyncio.wrap_future(arrival.written)
@@ -92,9 +92,9 @@ class Arrivals:
 def arriving(
     spec: Spec, store: Store, run_id: str, known: Mapping[str, str] | None = None, *, ahead: bool = True
 ) -> Iterator[Arrivals]:
-    """Read all sources and begin to store all rows of all splits, bad ones included, each as a step that made them.
-    What is not stored when the block ends with an error is left for the next run. Without `ahead` all is stored before
-    the block begins, so that steps get what the store keeps (a preview's keeps few rows)."""
+    """Read all sources and start storing each as a step, with all rows of all splits, bad ones included. If the block
+    raises, unstored rows are left for the next run. Without `ahead`, everything is stored before the block begins, so
+    that steps see only what the store keeps (a preview's store keeps few rows)."""
     begin, stop = Event(), Event()
     with ExitStack() as stack:
         read = stack.enter_context(readings(spec, store, known))
@@ -111,7 +111,7 @@ def arriving(
                 arrival.written = writer.submit(_write, store, fingerprint, arrival, stop)
             store.name_step(name, fingerprint)
             if not isinstance(each, str) and each.key:
-                store.add_reading(each.key, fingerprint)  # which counts once the rows are complete
+                store.add_reading(each.key, fingerprint)  # used only once the rows are complete
         arrivals = Arrivals(found, coming)
         arrivals.wait(() if ahead else coming)
         yield arrivals if ahead else Arrivals(found, {})
@@ -119,7 +119,7 @@ def arriving(
 
 
 def _write(store: Store, fingerprint: str, arrival: Arrival, stop: Event) -> None:
-    """In few transactions, which for many rows takes half of what one for each batch does."""
+    """Store a source in few transactions; for many rows this takes half the time of one transaction per batch."""
     arrival.begin.wait()
     new = not store.funnel(fingerprint)  # else a run was killed while it wrote them
     coming = batches(enumerate(arrival.reading.outcomes()))

@@ -1,4 +1,4 @@
-"""The refined rows in the spec's `output`: a Parquet file for each step that no other step reads."""
+"""Write the refined rows to the spec's `output`: one Parquet file for each step that no other step reads."""
 
 import uuid
 from collections.abc import Iterator, Mapping
@@ -13,12 +13,12 @@ from refinery.store.relay import PARTS, collect_left
 from refinery.store.store import Store
 
 WRITTEN = ".written"
-"""Holds, for each file, an empty one named by the checksum of its rows."""
+"""Folder with an empty marker per output file, named after the checksum of its rows."""
 _CHECKSUM = "SELECT bit_xor(hash(o)) AS sum, count(body) AS n FROM outcomes o WHERE step = ?"
 
 
 def opened(address: str, store: Store) -> Bucket:
-    """The bucket, tried before anything is paid for. What killed runs left there comes to the store's folder."""
+    """Open the bucket and test it before any paid request. Moves what killed runs left there to the store's folder."""
     bucket, trial = Bucket(address), f"{PARTS}/{uuid.uuid4().hex}"
     bucket.put(f"{trial}/trial", b"")
     bucket.remove(trial)
@@ -33,7 +33,7 @@ def write(bucket: Bucket, store: Store, point: Point, fingerprints: Mapping[str,
         name, fingerprint = f"{point.folder}/{step}.parquet" if point.keys else f"{step}.parquet", fingerprints[step]
         (found,) = store.query(_CHECKSUM, [fingerprint])
         if not found["n"]:
-            if bucket.names(f"{WRITTEN}/{name}"):  # an earlier run's rows would pass for this one's
+            if bucket.names(f"{WRITTEN}/{name}"):  # else an earlier run's rows would look current
                 bucket.remove_file(name)
                 bucket.remove(f"{WRITTEN}/{name}")
             yield f"{step}: no row is left for {bucket.address}/{name}"

@@ -1,4 +1,4 @@
-"""What a run tells of its steps: while they are under way, and when they are done."""
+"""Progress and results that a run reports for its steps."""
 
 from collections import Counter
 from collections.abc import Callable
@@ -7,25 +7,25 @@ from dataclasses import dataclass, field
 from refinery.models.cache import Counts
 
 EVERY = 0.1
-"""Seconds between calls of the progress callback, at least."""
+"""Minimum seconds between calls of the progress callback."""
 BEAT = 1.0
-"""Seconds after which it is called though no row is done: requests may be under way for minutes."""
+"""Seconds after which the callback is called even if no row has finished: requests can take minutes."""
 
 
 @dataclass(slots=True)
 class StepProgress:
-    """A step under way. One object a step, updated in place: read it in the callback, do not keep it."""
+    """A running step. One object per step, updated in place: read it in the callback, do not keep it."""
 
     name: str
     op: str
     total: int
-    """Rows that go in."""
+    """Number of input rows."""
     done: int = 0
     """Rows with an outcome, those of earlier runs included."""
     counts: Counter[tuple[str, str]] = field(default_factory=Counter)
-    """(action, reason) to rows."""
+    """(action, reason) to row count."""
     usage: Counts = field(default_factory=Counts)
-    """Requests sent and answered from the store, and tokens of the sent ones, in this step of this run."""
+    """Requests sent, cache hits, and tokens of the sent requests, for this step in this run."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -37,14 +37,14 @@ class StepResult:
     fingerprint: str
     rows: int
     counts: dict[tuple[str, str], int]
-    """(action, reason) to rows."""
+    """(action, reason) to row count."""
     transient: int
-    """Rows to be asked again by the next run."""
+    """Rows that the next run will retry."""
     ran: int
-    """Rows worked on by this run; 0 for a step that stood."""
+    """Rows processed by this run; 0 if the step was up to date."""
     usage: Counts
     failed: dict[str, int] = field(default_factory=dict)
-    """Of the rows worked on by this run, those that could not be processed, by reason."""
+    """Rows that failed in this run, by reason."""
 
     def count(self, action: str) -> int:
         return sum(n for (each, _), n in self.counts.items() if each == action)
@@ -54,5 +54,5 @@ Callback = Callable[[StepProgress], None]
 
 
 def since(before: Counts, after: Counts) -> Counts:
-    """What was asked between two counts."""
+    """Return the usage between two counts."""
     return Counts(*(getattr(after, name) - getattr(before, name) for name in Counts.__slots__))

@@ -1,7 +1,7 @@
-"""What became of the rows: how many of a source's the last step hands on refined, and how many came in beside them.
+"""Row totals: how many of a source's rows the last step outputs refined, and how many other rows were added.
 
-A step's own rows are those of its trunk, the source that one comes to by following the first step that each step reads.
-Rows of other sources (replay, mixed in) and rows that a step made are counted apart: nobody refined them.
+A step's own rows are those of its trunk: the source reached by following each step's first input. Rows from other
+sources (replay, mixed in) and rows that a step created are counted separately, since they were not refined.
 """
 
 from collections import Counter
@@ -16,23 +16,23 @@ from refinery.store.store import Row, Store
 
 @dataclass(frozen=True, slots=True)
 class Fate:
-    """The rows of one step by what became of them. of = refined + unchanged + fell_back + held_out + dropped."""
+    """One step's row counts by outcome. of = refined + unchanged + fell_back + held_out + dropped."""
 
     step: str
     of: int
     """Train rows of the trunk."""
     refined: int = 0
-    """Handed on with another response than the reference."""
+    """Output with a response that differs from the reference."""
     unchanged: int = 0
-    """Handed on with the reference as response, though no step gave up."""
+    """Output with the reference as response, though no step fell back."""
     fell_back: int = 0
     held_out: int = 0
     """Moved to validation or test, by this step or one before it."""
     dropped: int = 0
     made: int = 0
-    """Rows made on the way: written, whatever after, or copied from the trunk's."""
+    """Rows created along the way: newly written (from any source), or copied from the trunk's rows."""
     mixed_in: dict[str, int] = field(default_factory=dict)
-    """Other source to its rows, copies among them."""
+    """Other source to its row count, copies included."""
 
     def words(self) -> str:
         """ "60 of 70 rows refined (4 unchanged, 3 fell back, 3 dropped), 25 mixed in from general"."""
@@ -47,16 +47,16 @@ class Fate:
 
 @dataclass(frozen=True, slots=True)
 class Origins:
-    """Where a step's rows can be from."""
+    """The possible origins of a step's rows."""
 
     trunk: str
     """Fingerprint of a source."""
     others: dict[str, str]
     """Fingerprint to name of the other sources that it reads, directly or not."""
     copies: dict[str, str]
-    """Ids of made rows all of whose ancestors are of one other source, to its name."""
+    """Id to source name, for created rows whose ancestors all come from one other source."""
     written: set[str]
-    """Those of them that are no copies but new text, or copies of such."""
+    """The ids in `copies` that are new text, or copies of new text."""
     chain: list[str]
     """Fingerprints of the step and of all that it reads, directly or not."""
 
@@ -76,7 +76,7 @@ def final_steps(spec: Spec) -> list[str]:
 
 
 def fates(store: Store, spec: Spec, steps: Sequence[Row]) -> list[Fate]:
-    """Of the spec's final steps that are complete; `steps` as looking.latest gives them."""
+    """Return the fate of each complete final step; `steps` as returned by history.latest."""
     known = {row["name"]: row for row in steps if row["status"] == "complete"}
     return [fate(store, known[name]) for name in final_steps(spec) if name in known]
 
@@ -106,7 +106,7 @@ def fate(store: Store, step: Row) -> Fate:
 
 
 def _held_before(store: Store, fingerprint: str, found: Origins) -> int:
-    """How many of the trunk's rows an earlier step moved to another split, so that this one never got them."""
+    """Count the trunk's rows that an earlier step moved to another split, so that this step never got them."""
     steps = [each for each in found.chain if each not in (fingerprint, found.trunk, *found.others)]
     if not store.scan(_MOVES, [steps]):
         return 0
@@ -114,7 +114,7 @@ def _held_before(store: Store, fingerprint: str, found: Origins) -> int:
 
 
 def _copies(store: Store, fingerprint: str, found: Origins) -> list[tuple[str, int]]:
-    """How many of a step's train rows are copies of another source's, by its name."""
+    """Count a step's train rows that are copies from another source, by source name."""
     copies = {example_id: name for example_id, name in found.copies.items() if example_id not in found.written}
     if not copies:
         return []
@@ -124,7 +124,7 @@ def _copies(store: Store, fingerprint: str, found: Origins) -> list[tuple[str, i
 
 
 def origins(store: Store, fingerprint: str) -> Origins:
-    """Of a step (or of a source, which is its own trunk)."""
+    """Return the origins of a step, or of a source (which is its own trunk)."""
     chain: dict[str, Row] = {}
     waiting = [fingerprint]
     while waiting:
@@ -167,7 +167,7 @@ def _rooted_elsewhere(
 
 
 def _line(example_id: str, parents: Mapping[str, Any]) -> set[str]:
-    """Ids of the row and of all rows from which it comes, back to those that were not made, or made from nothing."""
+    """Return the ids of the row and all its ancestors, back to source rows or rows created without parents."""
     waiting, seen = [example_id], set()
     while waiting:
         current = waiting.pop()
@@ -191,7 +191,7 @@ _OWN = """
     SELECT ? AS source, split = 'train' AS train, fell_back, as_given AS same, count(*) AS n
     FROM outcomes WHERE step = ? AND split IS NOT NULL GROUP BY ALL
 """
-"""Where all rows are of the trunk: `_COUNTS` without a join of ids, which takes memory with their number."""
+"""Replaces `_COUNTS` if all rows are from the trunk. Avoids the join on ids, whose memory grows with the rows."""
 _MAKES = "SELECT 1 AS one FROM outcomes WHERE list_contains(?::VARCHAR[], step) AND action = 'created' LIMIT 1"
 _TRAIN = "SELECT count(*) AS n FROM outcomes WHERE step = ? AND split = 'train'"
 _MOVES = "SELECT 1 AS one FROM outcomes WHERE list_contains(?::VARCHAR[], step) AND split <> 'train' LIMIT 1"

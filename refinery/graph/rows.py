@@ -1,4 +1,4 @@
-"""What a row step does to its rows, in this process or on another machine: one outcome for each, a window at a time."""
+"""Apply a row step to its rows, in this process or on another machine: one outcome per row, a window at a time."""
 
 import asyncio
 from collections import Counter
@@ -19,9 +19,9 @@ from refinery.store.outcomes import next_page
 from refinery.store.store import Store
 
 FEW = 5
-"""Failures from which on the limit holds at the end of a step, however few rows it had."""
+"""Minimum number of failures for the limit to apply at the end of a step, however few rows it had."""
 SHOWN = 3
-"""Failures that are quoted where a run stops for too many of them."""
+"""Failures quoted in the error when a run stops because too many rows failed."""
 
 Result = TypeVar("Result")
 
@@ -31,14 +31,14 @@ Row = tuple[int, Example]
 
 @dataclass(slots=True)
 class Failures:
-    """Rows of one step in one run that could not be processed, and when they are too many (`limits` of a spec)."""
+    """Counts one step's failed rows in one run and checks them against the spec's `limits`."""
 
     step: str
     limits: LimitsSpec
     counts: Counter[str] = field(default_factory=Counter)
     """By reason."""
     quoted: list[str] = field(default_factory=list)
-    """The first that differ."""
+    """The first distinct error messages."""
 
     def add(self, error: RowError) -> None:
         self.counts[error.reason] += 1
@@ -46,17 +46,17 @@ class Failures:
             self.quoted.append(str(error))
 
     def join(self, others: "Failures") -> None:
-        """Those of another part of the step's rows."""
+        """Add the failures from another part of the step's rows."""
         self.counts += others.counts
         self.quoted = list(dict.fromkeys([*self.quoted, *others.quoted]))[:SHOWN]
 
     def check(self, tried: int, what: str) -> None:
-        """UserError where there are too many among the first ones tried."""
+        """Raise UserError if too many of those tried so far have failed."""
         if tried >= self.limits.after and self._too_many(tried):
             raise self._error(f"the first {tried} {what}")
 
     def at_end(self, total: int) -> UserError | None:
-        """What a step that had `total` rows is to stop with."""
+        """Return the error to raise if too many of a finished step's `total` rows failed, else None."""
         return self._error(f"{total} rows") if self.counts.total() >= FEW and self._too_many(total) else None
 
     def _too_many(self, tried: int) -> bool:
@@ -77,10 +77,10 @@ class RowWork:
     ctx: Context
     failures: Failures
     note: Callable[[int, Outcome], None]
-    """Told each row's position and outcome. RowError where the outcome holds text that cannot be stored."""
+    """Called with each row's position and outcome. Raises RowError if the outcome's text cannot be stored."""
 
     async def all(self, rows: Iterator[Row], most: int) -> None:
-        """Every row, `most` of them side by side. On any error that is not a row's own the other rows are stopped."""
+        """Process every row, up to `most` concurrently. Any error other than a row's own stops the other rows."""
         coming = _Prefetched(rows)
         await side_by_side(self._one_by_one(coming) for _ in range(max(1, min(self.ctx.window, most))))
 
@@ -116,7 +116,7 @@ class RowWork:
 
 
 class _Prefetched:
-    """Rows of a stream, read in a thread, a page ahead of what is asked for."""
+    """Reads a stream of rows in a thread, one page ahead."""
 
     PAGE = 500
 
@@ -154,7 +154,7 @@ class _Prefetched:
 
 @dataclass(frozen=True, slots=True)
 class Task:
-    """All that another process needs in order to work on a step's rows as this one would."""
+    """Everything another process needs to process a step's rows as this one would."""
 
     step: Step
     seed: int
@@ -162,13 +162,13 @@ class Task:
     """Rows in flight in one process."""
     limits: LimitsSpec
     models: Mapping[str, ModelSpec]
-    """The run's, by name; where one has a key, it is in here."""
+    """The run's models by name, including any API keys."""
     identities: Mapping[str, str]
-    """Of models whose own entry does not say what they are asked as."""
+    """Identities of the models whose spec entry does not determine one."""
     prepared: Any
-    """What the op's `prepare` found in all rows."""
+    """The result of the op's `prepare` over all rows."""
     output: str = ""
-    """The bucket through which parts pass, where the spec has one."""
+    """The bucket that transfers parts, if the spec has one."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -176,17 +176,17 @@ class Part:
     """Some rows of a step that are done and stored."""
 
     counts: Counter[tuple[str, str]]
-    """(action, reason) to rows."""
+    """(action, reason) to row count."""
     failures: Failures
     usage: Mapping[str, Counts]
-    """What each model was asked for them."""
+    """Each model's usage for these rows."""
 
 
 class Cluster(Protocol):
     """Other machines (refinery/graph/cluster/driver.py)."""
 
     def check(self, models: Mapping[str, ModelSpec]) -> None:
-        """UserError where one of these models, by name, has no room there or lacks its program."""
+        """Raise UserError if the cluster lacks the GPUs or the program for one of these models (by name)."""
         ...
 
     def sees(self, path: Path) -> bool:
@@ -196,13 +196,13 @@ class Cluster(Protocol):
     def work(
         self, task: Task, rows: Iterator[Row], total: int, store: Store, run_id: str, spent: Mapping[str, float]
     ) -> AsyncGenerator[Part, None]:
-        """Each part of the rows as it is done. `total`: how many rows there are. `spent`: USD that the run has spent on
-        each model. UserError where the work cannot go on; what was answered until then is in the store."""
+        """Yield each part of the rows as it finishes. `total`: the number of rows. `spent`: USD that the run has spent
+        on each model. Raises UserError if the work cannot continue; the answers so far are in the store."""
         ...
 
     def each(
         self, function: Callable[..., Result], given: Any, calls: Sequence[tuple[Any, ...]]
     ) -> Iterator[tuple[int, Result]]:
-        """`function(given, *call)` for every call, in a process of any machine: on a GPU of its own where there are
-        some, else on a processor. The call's number and what came of it, as they end."""
+        """Run `function(given, *call)` for every call, on any machine: on a dedicated GPU if the cluster has GPUs, else
+        on a CPU. Yields (call index, result) in order of completion."""
         ...

@@ -1,10 +1,10 @@
-"""Run a spec's graph: skip what stands, ask for what is missing, store what came out.
+"""Run a spec's graph: skip what is up to date, compute what is missing, and store the results.
 
-Steps run one after another (run_step.py), the rows of a row step side by side: as many are in flight as keep its models
-busy, and a row that is done makes room for the next at once. Rows stream from the store and back, so that
-memory does not grow with their number. Every outcome is noted in the journal as it comes and written to the store
-within about a second, so that a killed run goes on row by row. Rows that fell back earlier pass every later row step.
-A table step sees all rows at once and is done as a whole (refinery/graph/table_step.py).
+Steps run one after another (run_step.py). The rows of a row step run concurrently: enough are in flight to keep its
+models busy, and a new row starts as soon as one finishes. Rows stream from and to the store, so memory does not grow
+with their number. Every outcome is journaled immediately and written to the store within about a second, so a killed
+run resumes row by row. Rows that fell back earlier pass through every later row step. A table step sees all rows at
+once and runs as a whole (refinery/graph/table_step.py).
 """
 
 import gc
@@ -50,17 +50,17 @@ def run_graph(
     known: Resolved | None = None,
     cluster: Cluster | None = None,
 ) -> dict[str, StepResult]:
-    """Bring every step of the graph up to date; the result by step name, the sources first. Each result has its
-    fingerprint, so that nobody needs to resolve the spec again.
+    """Bring every step of the graph up to date; return the results by step name, sources first. Each result has its
+    fingerprint, so callers need not resolve the spec again.
 
-    `known`: what this run has resolved before; sources that it names are not read again. With `run_id` the caller holds
-    the store's lock and finishes the run; without, the graph is a run of its own. `provider` stands in for the spec's
+    `known`: what this run has already resolved; its sources are not read again. With `run_id`, the caller holds the
+    store's lock and finishes the run; without it, the graph is recorded as its own run. `provider` replaces the spec's
     models and encoders (models/services.py) and is not closed. Without `writes` (a preview), steps that write files
-    pass their rows and write none, and all sources are stored first. `cluster`: works on the rows of row steps.
+    only pass their rows through, and all sources are stored first. `cluster` runs the row steps.
 
-    Rows with a transient failure (a server that was overloaded) are asked again, and so is what later steps made of
-    them. Raises UserError where the run cannot go on (no server at the address, too many rows fail); what was answered
-    until then is kept, as it is after KeyboardInterrupt, which is raised on.
+    Rows with a transient failure (an overloaded server) are retried, and later steps redo them. Raises UserError if the
+    run cannot continue (no server at the address, too many failed rows). The answers so far are kept, also after
+    KeyboardInterrupt, which is re-raised.
     """
     tell, read = progress or (lambda _: None), known.sources if known else {}
 
@@ -70,7 +70,7 @@ def run_graph(
             steps = resolve(spec, sources.fingerprints, fetch=True)
             found = Resolved(sources.fingerprints, steps).fingerprints
             identities = {name: each for step in steps for name, each in step.models.items() if spec.models[name].from_}
-            if cluster:  # before anything is paid for
+            if cluster:  # before any paid request
                 check_tables(steps, store, {name: each.rows for name, each in sources.coming.items()})
                 there = [step for step in steps if not step.is_table and not stands(store, step.fingerprint)]
                 cluster.check({name: spec.models[name] for step in there for name in step.models})
@@ -93,8 +93,8 @@ def run_graph(
 
 @contextmanager
 def _few_collections() -> Iterator[None]:
-    """Rows leave hardly a cycle behind; looking for some among all that is imported takes a sixth of the time. What a
-    caller has frozen already stays so."""
+    """Make garbage collection rare: rows create few cycles, and scanning all imported objects for them takes a sixth of
+    the run time. Objects that the caller has frozen stay frozen."""
     before, frozen = gc.get_threshold(), gc.get_freeze_count() > 0
     if not frozen:
         gc.freeze()

@@ -1,5 +1,5 @@
-"""Run one step, or find that it stands: the rows that have no outcome yet are done side by side, or all at once in a
-table step."""
+"""Run one step unless it is up to date. Rows without an outcome are processed concurrently; a table step processes all
+rows at once."""
 
 import asyncio
 import time
@@ -36,7 +36,7 @@ from refinery.store.journal import Journal
 from refinery.store.store import Store
 
 WINDOW = 256
-"""Rows in flight in one step, at least; four for each request that a model takes at a time, where that is more."""
+"""Minimum rows in flight per step; raised to four times a model's concurrency if that is more."""
 
 
 @dataclass(slots=True)
@@ -56,19 +56,19 @@ class Runner:
     before: Counts = field(init=False)
     failures: Failures = field(init=False)
     fresh: bool = False
-    """Whether the step had no outcome when its rows began."""
+    """Whether the step had no outcomes when processing began."""
     ran: int = 0
     items: int = 0
-    """Of a table step, worked on side by side."""
+    """Items that a table step has processed concurrently."""
     told: float = 0.0
     cluster: Cluster | None = None
-    """That works on the rows of row steps, where this process does not."""
+    """The cluster that runs row steps; None if this process does."""
 
     def __post_init__(self) -> None:
         self.failures = Failures(self.step.name, self.spec.limits)
 
     async def bring_up(self) -> StepResult:
-        """Work on the rows that have no outcome yet or a transient one."""
+        """Process the rows that have no outcome yet or a transient one."""
         step = self.step
         arrival = self._arrival()
         if arrival is None:
@@ -90,8 +90,8 @@ class Runner:
             try:
                 if step.is_table:
                     self.ran = total
-                    self._tell(last=True)  # reading its rows may leave no turn to the beat
-                    if not hasattr(step.module, "requests_in_all"):  # there a refused draw is part of the search
+                    self._tell(last=True)  # reading rows may starve the heartbeat
+                    if not hasattr(step.module, "requests_in_all"):  # for such ops, rejected samples are normal
                         self.ctx.note = self._note_item
                     await run_table(step, self.store, self.run_id, self.ctx, self._table_progress)
                     self.state.done = total
@@ -104,7 +104,7 @@ class Runner:
             with self.store.held():
                 known = self._check(total)
                 if error := self.failures.at_end(total):
-                    ask_again(self.store, step.fingerprint, list(self.failures.counts))  # else it would pass next time
+                    ask_again(self.store, step.fingerprint, list(self.failures.counts))  # else the next run passes
                     raise error
                 self.store.finish_step(step.fingerprint)
         usage = since(self.before, self._counts())
@@ -121,7 +121,8 @@ class Runner:
         )
 
     def _arrival(self) -> Arrival | None:
-        """The source whose rows the step can take as they were read: it takes no other, and has no outcome yet."""
+        """Return the source if the step can take rows straight from its reader: it is the only input, and the step has
+        no outcomes yet."""
         step = self.step
         found = self.sources.coming.get(step.reads[0]) if len(step.reads) == 1 and not step.needs_all else None
         return None if found is None or self.store.funnel(step.fingerprint) else found
@@ -130,7 +131,7 @@ class Runner:
         return self.services.counts() if hasattr(self.services, "counts") else Counts()
 
     def _check(self, total: int) -> Tally:
-        """What the step has; RuntimeError where a row was lost: every row that goes in has exactly one outcome."""
+        """Return the step's tally. Raises RuntimeError unless every input row has exactly one outcome."""
         known = tally(self.store, self.step.fingerprint)
         outcomes = known.rows - sum(n for (action, _), n in known.counts.items() if action == "created")
         accounted = answered(self.store, self.step)
@@ -168,7 +169,7 @@ class Runner:
             await RowWork(self.step, self.ctx, self.failures, self._note).all(rows, todo)
 
     async def _work_elsewhere(self, cluster: Cluster, todo: int, rows: Iterator[Row]) -> None:
-        """On other machines, which store what they did to a part of the rows at a time."""
+        """Process the rows on other machines; their results are stored one part at a time."""
         step, services, ctx = self.step, self.services, self.ctx
         limits, output = self.spec.limits, self.spec.output
         task = Task(step, ctx.seed, ctx.window, limits, services.specs, services.identities, ctx.prepared, output)
@@ -183,7 +184,7 @@ class Runner:
             self.journal.forget()
 
     def _rest(self) -> Iterator[Row]:
-        """The stored rows that the step has not answered yet."""
+        """Yield the stored input rows that have no outcome at this step yet."""
         for position, outcome in self.store.stream(self.step.reads[0], split="train", todo=self.step.fingerprint):
             if outcome.example is not None:
                 yield position, outcome.example
@@ -193,7 +194,7 @@ class Runner:
         self._count({(outcome.action, outcome.reason): 1})
 
     def _count(self, counts: Mapping[tuple[str, str], int]) -> None:
-        """Rows that are done, by action and reason."""
+        """Record finished rows, by action and reason."""
         done = sum(counts.values())
         self.ran += done
         self.state.done += done
@@ -202,7 +203,7 @@ class Runner:
         self.failures.check(self.ran, "rows")
 
     def _note_item(self, error: RowError | None) -> None:
-        """One item of a table step's `Context.map`."""
+        """Record one item of a table step's `Context.map`."""
         self.items += 1
         if error is not None:
             self.failures.add(error)

@@ -1,8 +1,8 @@
-"""The steps of a spec with their fingerprints, and what the store has of each: which rows are done, which wait to be
-asked again, and which later steps depend on them.
+"""A spec's steps with their fingerprints, and their state in the store: which rows are done, which await a retry, and
+which later steps depend on them.
 
-`resolved` finds the sources and steps of a spec with their fingerprints. That reads files and digests weights: do it
-once a run and hand the result on.
+`resolved` computes the fingerprints of a spec's sources and steps. It reads files and hashes weights, so call it once
+per run and pass the result on.
 """
 
 import functools
@@ -51,12 +51,12 @@ class Step:
 
     @property
     def columns(self) -> list[str]:
-        """Those that a row step adds."""
+        """The columns that a row step adds."""
         return catalog.added_columns(self.op, self.params)
 
     @property
     def needs_all(self) -> bool:
-        """Whether one row's outcome hangs on the others: then all rows are done again when any is."""
+        """Whether a row's outcome depends on the other rows; if so, redoing any row redoes all."""
         return self.is_table or (hasattr(self.module, "needs_all") and self.module.needs_all(self.params))
 
 
@@ -71,25 +71,25 @@ class Resolved:
 
     @functools.cached_property
     def fingerprints(self) -> dict[str, str]:
-        """Of every source and step, by name."""
+        """Name to fingerprint, for every source and step."""
         return {**self.sources, **{step.name: step.fingerprint for step in self.steps}}
 
 
 def resolved(spec: Spec, store: Store, *, fetch: bool = False) -> Resolved:
-    """Reads sources that the store does not know; see `resolve` for the rest."""
+    """Resolve a spec's sources and steps. Reads sources that are not stored yet; see also `resolve`."""
     found = source_fingerprints(spec, store)
     return Resolved(found, resolve(spec, found, fetch=fetch))
 
 
 def step_fingerprints(spec: Spec, store: Store) -> dict[str, str]:
-    """`resolved(spec, store).fingerprints`, for who needs no more."""
+    """Shorthand for `resolved(spec, store).fingerprints`."""
     return resolved(spec, store).fingerprints
 
 
 @contextmanager
 def readings(spec: Spec, store: Store, known: Mapping[str, str] | None = None) -> Iterator[dict[str, Reading | str]]:
-    """Source name to what was read, or to the fingerprint where the store has the rows already. `known`: fingerprints
-    that this run has found before; their files are not looked at again."""
+    """Map each source name to its Reading, or to its fingerprint if the rows are already stored. `known`: fingerprints
+    computed earlier in this run; their files are not read again."""
     with ExitStack() as stack:
         found: dict[str, Reading | str] = {}
         for name, source in spec.all_sources.items():
@@ -106,7 +106,7 @@ def readings(spec: Spec, store: Store, known: Mapping[str, str] | None = None) -
 
 
 def source_fingerprints(spec: Spec, store: Store) -> dict[str, str]:
-    """Source name to fingerprint; reads what the store has not read."""
+    """Map source name to fingerprint, reading the sources that are not stored yet."""
     with readings(spec, store) as found:
         return {name: each if isinstance(each, str) else each.fingerprint() for name, each in found.items()}
 
@@ -114,9 +114,9 @@ def source_fingerprints(spec: Spec, store: Store) -> dict[str, str]:
 def resolve(spec: Spec, source: Mapping[str, str], *, fetch: bool = False) -> list[Step]:
     """The spec's steps in running order, given the sources' fingerprints.
 
-    A hub model that is not on this machine goes by its name; `fetch` downloads it, so that it goes by its weights as
-    it will from then on. UserError for a step that reads more or fewer steps than its op takes, or that asks a server
-    for likelihoods which it does not give.
+    A hub model that is not on this machine is identified by its name. `fetch` downloads it, so that it is identified by
+    its weights, as it will be from then on. Raises UserError if a step has the wrong number of inputs for its op, or
+    needs likelihoods from a server that does not provide them.
     """
     identity = functools.partial(models.identity, fetch=fetch)
     known = fingerprints(spec, identity, source)
@@ -134,7 +134,7 @@ def resolve(spec: Spec, source: Mapping[str, str], *, fetch: bool = False) -> li
 
 
 def _check_scoring(name: str, module: ModuleType, params: BaseModel, spec: Spec) -> None:
-    """Not every model gives likelihoods: said before hours of rewriting, not after."""
+    """Raise UserError if the step needs likelihoods that its model cannot give, before hours of rewriting are spent."""
     for model in module.scored_by(params) if hasattr(module, "scored_by") else []:
         if not spec.models[model].scores_text:
             raise UserError(
@@ -144,10 +144,10 @@ def _check_scoring(name: str, module: ModuleType, params: BaseModel, spec: Spec)
             )
 
 
-# --- rewriters: trained by refinery/pipeline/rewriters.py, asked by steps
+# --- rewriters: trained by refinery/pipeline/rewriters.py, used by steps
 
-# A rewriter is known by the digest of what shapes it (spec.rewriter_identity) before it is trained. A file of that name
-# beside the checkpoints says which of them is its own.
+# A rewriter is identified before training by a digest of its inputs (spec.rewriter_identity). A file with that name,
+# next to the checkpoints, records which checkpoint is the rewriter's.
 
 
 def _checkpoint_note(spec: Spec, identity: str) -> Path:
@@ -155,7 +155,7 @@ def _checkpoint_note(spec: Spec, identity: str) -> Path:
 
 
 def remember(spec: Spec, identity: str, checkpoint: Path) -> None:
-    """These weights are that rewriter's."""
+    """Record `checkpoint` as the weights of the rewriter with this identity."""
     path = _checkpoint_note(spec, identity)
     path.parent.mkdir(parents=True, exist_ok=True)
     fresh = path.with_suffix(".tmp")
@@ -174,8 +174,8 @@ def weights(spec: Spec, identity: str) -> Path | None:
 
 
 def located(spec: Spec, steps: Mapping[str, str]) -> dict[str, ModelSpec]:
-    """The spec's models, of which those that are trained rewriters are folders like any other. `steps`: fingerprints of
-    the steps and sources, of those at least that rewriters learn from."""
+    """Return the spec's models, with trained rewriters resolved to their weight folders. `steps`: fingerprints of steps
+    and sources, at least of those that rewriters are trained on."""
     identity = functools.partial(models.identity, fetch=True)
     found = dict(spec.models)
     for name, model in spec.models.items():
@@ -187,7 +187,7 @@ def located(spec: Spec, steps: Mapping[str, str]) -> dict[str, ModelSpec]:
     return found
 
 
-# --- what the store has of a step
+# --- a step's state in the store
 
 
 @dataclass(frozen=True, slots=True)
@@ -196,9 +196,9 @@ class Tally:
 
     rows: int
     transient: int
-    """Rows with a transient failure, to be asked again."""
+    """Rows with a transient failure, to be retried."""
     counts: Counter[tuple[str, str]]
-    """(action, reason) to rows."""
+    """(action, reason) to row count."""
 
 
 def tally(store: Store, fingerprint: str) -> Tally:
@@ -212,17 +212,17 @@ def tally(store: Store, fingerprint: str) -> Tally:
 
 HANDED_ON = """SELECT example_id, position FROM outcomes
                WHERE list_contains(?::VARCHAR[], step) AND split = 'train'"""
-"""The rows that later steps get: of the train split, not dropped. Positions are the source's own in row steps, whatever
-was dropped on the way, so that a row that comes back has its old place."""
+"""The rows that later steps get: train rows that were not dropped. Row steps keep the source's positions even when rows
+are dropped, so that a row that comes back has its old position."""
 
 
 def handed_on(store: Store, fingerprints: Sequence[str]) -> int:
-    """How many distinct rows the steps hand on together."""
+    """Count the distinct rows that these steps pass on."""
     return _count(store, fingerprints, "")
 
 
 def answered(store: Store, step: Step) -> int:
-    """Rows handed on to the step that have an outcome, transient or not."""
+    """Count the step's input rows that have an outcome, transient or not."""
     if (given := _alike(store, step)) is not None:
         return given
     sql = "WHERE example_id IN (SELECT example_id FROM outcomes WHERE step = ? AND action <> 'created')"
@@ -230,7 +230,7 @@ def answered(store: Store, step: Step) -> int:
 
 
 def not_done(store: Store, step: Step) -> int:
-    """Rows handed on to the step that have no outcome yet, or a transient one."""
+    """Count the step's input rows that have no outcome yet, or a transient one."""
     known = tally(store, step.fingerprint)
     if not known.rows:
         return handed_on(store, step.reads)
@@ -248,8 +248,8 @@ def _count(store: Store, fingerprints: Sequence[str], which: str, *params: str) 
 
 
 def _alike(store: Store, step: Step) -> int | None:
-    """How many rows the step is given, where its outcomes are of exactly these; None where they are not, or where it
-    reads several steps. Sums of hashes tell it, which take no memory, as a join of ids would."""
+    """Return the step's input row count if its outcomes cover exactly those rows; None if not, or if it has several
+    inputs. Compares sums of hashes, which unlike a join on ids needs no memory."""
     if len(step.reads) != 1:
         return None
     sums = "SELECT count(*) AS n, sum(hash(example_id)) AS hashes FROM"
@@ -259,7 +259,7 @@ def _alike(store: Store, step: Step) -> int | None:
 
 
 def again(store: Store, step: Step) -> list[str]:
-    """Ids of the step's outcomes that cannot stay: transient ones, and those of rows it is not given any more."""
+    """Return the ids of the step's stale outcomes: transient ones, and those of rows no longer in its input."""
     known = tally(store, step.fingerprint)
     if not known.rows or (not known.transient and _alike(store, step) is not None):
         return []
@@ -269,7 +269,7 @@ def again(store: Store, step: Step) -> list[str]:
 
 
 def ask_again(store: Store, fingerprint: str, reasons: Sequence[str]) -> None:
-    """Have the next run ask for the step's rows with one of these reasons, as if those might pass."""
+    """Mark the step's rows with one of these reasons as transient, so that the next run retries them."""
     sql = """SELECT * FROM outcomes WHERE step = ? AND NOT transient AND action <> 'created'
              AND list_contains(?::VARCHAR[], reason)"""
     found = store.query(sql, [fingerprint, list(reasons)])
@@ -277,7 +277,7 @@ def ask_again(store: Store, fingerprint: str, reasons: Sequence[str]) -> None:
 
 
 def lost(step: Step) -> list[str]:
-    """What a step that writes files no longer finds (an op's `missing`): it must run again, finished or not."""
+    """Return a step's missing output files (the op's `missing`). If there are any, even a finished step reruns."""
     return step.module.missing(step.params, step.reads) if hasattr(step.module, "missing") else []
 
 
@@ -287,14 +287,14 @@ def is_complete(store: Store, fingerprint: str) -> bool:
 
 
 def stands(store: Store, fingerprint: str) -> bool:
-    """Whether the step is complete and no row of it waits to be asked again."""
+    """Whether the step is complete and none of its rows awaits a retry."""
     return is_complete(store, fingerprint) and not tally(store, fingerprint).transient
 
 
 def forget_downstream(store: Store, fingerprint: str, example_ids: Iterable[str]) -> None:
-    """Before rows of a step are made anew: delete what every later step in the store made of them, of other specs
-    too, and mark those steps as running, so that they ask for these rows again and never pass for complete. What a
-    table step made of them stays until it runs: it does all of its rows again."""
+    """Invalidate downstream results before these rows of a step are redone. Deletes their outcomes in every later step
+    in the store, including those of other specs, and marks those steps as running, so that they redo the rows and do
+    not look complete. A table step keeps its outcomes until it runs, since it redoes all its rows."""
     ids = list(dict.fromkeys(example_ids))
     if not ids:
         return
@@ -305,14 +305,14 @@ def forget_downstream(store: Store, fingerprint: str, example_ids: Iterable[str]
         stale |= later
         grew = bool(later)
     for row in rows:
-        if row["fingerprint"] in stale - {fingerprint}:  # without outcomes of these rows, too: it may get them now
+        if row["fingerprint"] in stale - {fingerprint}:  # even if it never had these rows: it may get them now
             store.replace("steps", [{**row, "status": "running", "finished_at": None}], ["fingerprint"])
             if not _is_table(row["op"]):
                 store.delete_outcomes(row["fingerprint"], ids)
 
 
 def start(store: Store, step: Step, run_id: str) -> None:
-    """Mark the step as running; what it has stays."""
+    """Mark the step as running; its outcomes are kept."""
     version, params = catalog.version(step.op, step.params), recorded(step)
     store.start_step(step.fingerprint, run_id, step.name, step.op, version, params, step.reads, step.models)
 
@@ -322,13 +322,13 @@ def _is_table(op: str) -> bool:
 
 
 def data_fingerprint(store: Store, fingerprint: str) -> str:
-    """Digest of the rows a step hands on: ids, prompts and responses in order. It changes where a step's fingerprint
-    does not: when rows that a server failed to answer are asked again."""
+    """Return a digest of a step's output rows: ids, prompts and responses in order. Unlike the step's fingerprint, it
+    changes when rows that a server failed to answer are retried."""
     return handed_digest(store.examples(fingerprint))
 
 
 def recorded(step: Step) -> dict[str, Any]:
-    """What the store notes of a step's parameters: every one, defaults included."""
+    """Return the step's parameters as the store records them: all of them, defaults included."""
     return step.params.model_dump(mode="json")
 
 

@@ -1,4 +1,4 @@
-"""Run one table step: all rows in, all outcomes out, and only what differs from before is redone further down."""
+"""Run one table step: all rows in, all outcomes out. Later steps redo only the rows that changed."""
 
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import replace
@@ -12,14 +12,14 @@ from refinery.store.outcomes import batches
 from refinery.store.store import Store
 
 DRAFT = "+"
-"""Put behind a step's fingerprint while its outcomes are being written: they take their place all at once."""
+"""Suffix of a step's fingerprint while its outcomes are being written; they then replace the old ones atomically."""
 
 
 async def run_table(step: Step, store: Store, run_id: str, ctx: Context, progress: Callable[[int], None]) -> None:
     """Run `apply_all` and store its outcomes in their order.
 
-    A row that is not what it was (or stands elsewhere) makes later row steps do it again; the others stand.
-    RuntimeError, a bug in the op, where a row is answered for twice.
+    Later row steps redo a row whose content or position changed, and keep the others. Raises RuntimeError (a bug in the
+    op) if a row gets two outcomes.
     """
     start(store, step, run_id)
     draft = step.fingerprint + DRAFT
@@ -36,7 +36,7 @@ async def run_table(step: Step, store: Store, run_id: str, ctx: Context, progres
 
 
 def without_writing(step: Step) -> Step:
-    """The step as it is, or, where it writes files (an op with `missing`), one that passes its rows and writes none."""
+    """Replace a step that writes files (an op with `missing`) by a pass-through; return other steps unchanged."""
     if not hasattr(step.module, "missing"):
         return step
 

@@ -1,12 +1,11 @@
-"""Rows on many machines: the row steps of a spec on a Ray cluster, with the same operations, answers and outcomes.
+"""Run a spec's row steps on a Ray cluster, with the same operations, answers and outcomes as on one machine.
 
-The driver (driver.py) cuts a step's rows into parts and hands them to one worker a machine (worker.py), which does with
-them what a run on one machine does (graph/rows.py). What comes of a part goes through a folder that all machines share
-(store/parts.py), or a bucket (store/relay.py), into the run's own store, so that everything else works as ever. Ray
-starts the workers, brings them the rows, and makes a new one where one dies. Sources and table steps stay with the
-driver.
+The driver (driver.py) splits a step's rows into parts and sends them to one worker per machine (worker.py), which
+processes them as a single-machine run does (graph/rows.py). A part's results reach the run's store through a shared
+folder (store/parts.py) or a bucket (store/relay.py), so everything else works unchanged. Ray starts the workers,
+delivers their rows, and replaces dead workers. Sources and table steps run on the driver.
 
-Ray is imported when a cluster is asked for, and not before.
+Ray is imported only when a cluster is requested.
 """
 
 import logging
@@ -22,18 +21,18 @@ from refinery.errors import UserError, one_line
 from refinery.graph.rows import Cluster
 
 HERE = "ray"
-"""Stands for a cluster of this machine alone, which lives as long as the run."""
+"""The address of a single-machine cluster that lives as long as the run."""
 ALONE = "RAY_ENABLE_WINDOWS_OR_OSX_CLUSTER"
-"""Set to 0, Ray listens on 127.0.0.1 alone, on any system: else other machines could reach a cluster of this one."""
+"""If 0, Ray listens only on 127.0.0.1, on any OS. Otherwise other machines could reach the local cluster."""
 PATIENCE = 10.0
 """Seconds in which a cluster must answer."""
 
 
 @contextmanager
 def connected(address: str) -> Iterator[Cluster | None]:
-    """The Ray cluster at `address` for as long as the block runs, None where it is empty. `address`: "ray", or what
-    ray.init takes: ray://HOST:10001 from anywhere, HOST:6379 or auto on a machine of the cluster. UserError where it
-    cannot be reached."""
+    """Yield the Ray cluster at `address` during the block, or None if `address` is empty. `address`: "ray", or what
+    ray.init takes: ray://HOST:10001 from anywhere, HOST:6379 or auto on a machine of the cluster. Raises UserError if
+    the cluster cannot be reached."""
     if not address:
         yield None
         return
@@ -41,12 +40,12 @@ def connected(address: str) -> Iterator[Cluster | None]:
     os.environ.setdefault("RAY_USAGE_STATS_ENABLED", "0")
     if address == HERE:
         os.environ[ALONE] = "0"  # read when ray is imported
-        os.environ.setdefault("RAY_worker_niceness", "0")  # Ray's 15 leaves workers what other programs do not take
+        os.environ.setdefault("RAY_worker_niceness", "0")  # at Ray's default of 15, workers get only spare CPU
     import ray
 
     from refinery.graph.cluster.driver import RayCluster
 
-    if ray.is_initialized():  # by a program that runs a spec
+    if ray.is_initialized():  # by the calling program
         yield RayCluster()
         return
     handler = signal.getsignal(signal.SIGTERM)
@@ -56,11 +55,11 @@ def connected(address: str) -> Iterator[Cluster | None]:
             ray.init("local", include_dashboard=False, **quiet)
         else:
             ray.init(address, **quiet)
-    except Exception as error:  # of any kind, and none of ours
+    except Exception as error:  # Ray raises many types, none from our code
         raise UserError(f"--on {address}: {one_line(error)}") from error
     finally:
         if threading.current_thread() is threading.main_thread():
-            signal.signal(signal.SIGTERM, handler)  # Ray has put its own there
+            signal.signal(signal.SIGTERM, handler)  # Ray installed its own handler
     try:
         yield RayCluster()
     finally:
@@ -68,7 +67,7 @@ def connected(address: str) -> Iterator[Cluster | None]:
 
 
 def _knock(address: str) -> None:
-    """UserError for what is no address, and where nothing listens there: Ray would take half a minute to say so."""
+    """Raise UserError if the address is invalid or nothing listens there; Ray would take half a minute to fail."""
     host, _, port = address.removeprefix("ray://").rpartition(":")
     if address in (HERE, "auto"):
         return

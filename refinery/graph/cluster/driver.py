@@ -1,4 +1,4 @@
-"""Cuts a step's rows into parts, has the workers of a Ray cluster do them, and takes what comes into the store."""
+"""Split a step's rows into parts, run them on the workers of a Ray cluster, and import the results into the store."""
 
 import asyncio
 import logging
@@ -30,40 +30,40 @@ from refinery.store.store import Store
 from refinery.versions import versions
 
 AT_ONCE = 2
-"""Parts that a worker has at a time: while one comes to its end, the other keeps its models busy."""
+"""Concurrent parts per worker: while one finishes, the other keeps the models busy."""
 SECONDS = 5.0
-"""That a part should take: what a worker answers is shown, and counted against `limits`, when its part is done."""
+"""Target seconds per part: a worker's answers are shown, and counted against `limits`, only when its part is done."""
 MOST = 4000
-"""Rows of a part where workers are many."""
+"""Maximum rows per part when there are many workers."""
 OUT = 24_000
-"""Rows that few workers share. Their parts are larger: the larger a store, the dearer each write to it."""
+"""Total rows in flight when there are few workers. Their parts are larger, since writes slow down as a store grows."""
 DEATHS = 5
-"""Workers that may die at one part, or while they start, before the run stops."""
+"""The run stops after this many worker deaths on one part, or during startup."""
 
 
 @dataclass(slots=True)
 class _Parts:
-    """The rows of a step, cut as they are asked for. What a dead worker had, another is given."""
+    """A step's rows, split into parts on demand. A dead worker's part goes to another worker."""
 
     rows: Twins
     left: int
-    """Rows that are not cut yet, about."""
+    """Approximate number of rows not yet in a part."""
     slots: int
     """Parts that are worked on at a time."""
     least: int
-    """Rows of a part, at least: as many as keep the models busy."""
+    """Minimum rows per part: enough to keep the models busy."""
     done: "asyncio.Queue[Part | None]" = field(default_factory=asyncio.Queue)
-    """None when there are no more."""
+    """Finished parts; None marks the end."""
     pace: float = 0.0
-    """Rows a second that the last part made."""
+    """Throughput of the last part, in rows per second."""
     _out: int = 0
     _again: list[list[Row]] = field(default_factory=list)
     _deaths: Counter[str] = field(default_factory=Counter)
     _change: asyncio.Condition = field(default_factory=asyncio.Condition)
 
     async def next(self) -> list[Row]:
-        """Small ones at first, and towards the end, so that no worker waits long for the last. Empty at the end, which
-        is when no worker has one that may come back."""
+        """Return the next part. Parts are small at the start and near the end, so that no worker waits long for the
+        last one. Returns [] once no rows are left and no part in progress could be requeued."""
         async with self._change:
             while not (rows := self._again.pop() if self._again else await asyncio.to_thread(self._cut)):
                 if not self._out:
@@ -80,14 +80,14 @@ class _Parts:
         return rows
 
     async def end(self, part: Part) -> None:
-        """One is done."""
+        """Record a finished part."""
         async with self._change:
             self.done.put_nowait(part)
             self._out -= 1
             self._change.notify_all()
 
     async def back(self, name: str, rows: list[Row], error: RayActorError) -> None:
-        """The worker that had it died. UserError where too many did."""
+        """Requeue a part whose worker died. Raises UserError if too many workers died on it."""
         async with self._change:
             self._deaths[name] += 1
             if self._deaths[name] == DEATHS:
@@ -102,7 +102,7 @@ class RayCluster:
 
     def __init__(self) -> None:
         self._workers: dict[tuple[Machine, int], Any] = {}
-        """By their place, and their number there."""
+        """Keyed by (machine, index on that machine)."""
 
     def check(self, models: Mapping[str, ModelSpec]) -> None:
         nodes = _nodes()
@@ -121,7 +121,7 @@ class RayCluster:
     async def work(
         self, task: Task, rows: Iterator[Row], total: int, store: Store, run_id: str, spent: Mapping[str, float]
     ) -> AsyncGenerator[Part, None]:
-        asks = bool(task.step.models) and not task.step.columns  # columns: a row's place in the store would be far off
+        asks = bool(task.step.models) and not task.step.columns  # columns: a deferred row would be stored far away
         cost = dict(spent)
         with ExitStack() as spools:
             for number in range(ROUNDS):
@@ -147,7 +147,7 @@ class RayCluster:
             await asyncio.to_thread(relay.send, place.known)
         least = max(1, task.window // 4)
         workers = self._staff(_machines(task)[: max(1, total // least)])
-        given = ray.put(_sharing(task, len(workers), spent))  # Ray keeps a note of each call, and it may hold keys
+        given = ray.put(_sharing(task, len(workers), spent))  # Ray records each call; this may hold API keys
         parts = _Parts(rows, total, AT_ONCE * len(workers), least)
         serving = (_serve(worker, task, given, place, store, parts, relay) for worker in workers)
         work = asyncio.create_task(side_by_side(serving))
@@ -157,17 +157,17 @@ class RayCluster:
             while (part := await parts.done.get()) is not None:
                 yield part
             if work.done():
-                work.result()  # raises what ended it; it goes on while a worker has no machine
+                work.result()  # re-raise its error; it keeps running while a worker has no machine
             ended = True
         finally:
             work.cancel()
             if relay:
                 (shared / f"unsent{ANSWERS}").write_bytes(_unsent(workers))
             if not ended:
-                self._dismiss(self._workers)  # they are at work
+                self._dismiss(self._workers)  # they are still busy
             await asyncio.gather(work, return_exceptions=True)
             if relay:
-                with suppress(UserError):  # what the bucket keeps now, the next run collects
+                with suppress(UserError):  # the next run collects what stays in the bucket
                     await asyncio.to_thread(relay.collect_all)
             await asyncio.to_thread(take_left, store)
 
@@ -175,7 +175,7 @@ class RayCluster:
         self, function: Callable[..., Result], given: Any, calls: Sequence[tuple[Any, ...]]
     ) -> Iterator[tuple[int, Result]]:
         room = {"num_gpus": 1, "num_cpus": 0} if any(gpus for _, gpus in _nodes()) else {"num_cpus": 1}
-        task = ray.remote(_called).options(max_retries=0, **room)  # Ray alone would try for ever where memory is short
+        task = ray.remote(_called).options(max_retries=0, **room)  # Ray would retry forever when out of memory
         shared, deaths = ray.put(given), Counter[int]()  # as in _round
         waiting = {task.remote(function, [shared], *call): number for number, call in enumerate(calls)}
         try:
@@ -198,8 +198,8 @@ class RayCluster:
                 ray.cancel(left, force=True)
 
     def _staff(self, places: Sequence[Machine]) -> list[Any]:
-        """A worker for each place, those of earlier steps where they are. Others that have a GPU make room where a new
-        one needs some: until then their engines wait for the next step."""
+        """Return a worker for each place, reusing those of earlier steps. Other GPU workers are stopped only if a new
+        worker needs GPUs; until then their engines stay up for later steps."""
         wanted = [(place, places[:number].count(place)) for number, place in enumerate(places)]
         if any(gpus for (_, gpus), _ in {*wanted} - self._workers.keys()):
             self._dismiss([key for key in self._workers if key not in wanted and key[0][1]])
@@ -226,7 +226,7 @@ class RayCluster:
 async def _serve(
     worker: Any, task: Task, given: Any, place: Place, store: Store, parts: _Parts, relay: Relay | None
 ) -> None:
-    """Part after part until none is left."""
+    """Send parts to the worker until none is left."""
 
     async def slot() -> None:
         while rows := await parts.next():
@@ -253,7 +253,7 @@ async def _serve(
 
 
 def _unsent(workers: Sequence[Any]) -> bytes:
-    """Journal lines of the answers that workers have and the bucket has not. Dead workers have none."""
+    """Return the journal lines that workers have not uploaded yet. Dead workers return none."""
     found = b""
     for call in ray.wait([worker.leave.remote() for worker in workers], num_returns=len(workers), timeout=SECONDS)[0]:
         with suppress(RayError):
@@ -262,7 +262,7 @@ def _unsent(workers: Sequence[Any]) -> bytes:
 
 
 async def _ready(worker: Any, place: Place) -> None:
-    """When the worker can begin. UserError where it never will."""
+    """Wait until the worker is ready. Raises UserError if it never will be."""
     deaths = 0
     while True:
         try:
@@ -270,7 +270,7 @@ async def _ready(worker: Any, place: Place) -> None:
                 raise UserError(lacking)
             return
         except ActorUnavailableError:
-            pass  # Ray makes another, as soon as a machine has room for it
+            pass  # Ray restarts it as soon as a machine has capacity
         except RayActorError as error:
             deaths += 1
             if deaths == DEATHS:
@@ -279,7 +279,7 @@ async def _ready(worker: Any, place: Place) -> None:
 
 
 async def _answer(called: Any) -> Any:
-    """What a worker's method returns. What it raises is a bug."""
+    """Await a worker method's result. Any exception that the method raises is a bug."""
     return await asyncio.wrap_future(called.future())
 
 
@@ -307,9 +307,9 @@ def _why(found: Done, task: Task) -> str:
 
 
 def _machines(task: Task) -> list[Machine]:
-    """Where the workers run, and what each takes: one a machine. Where the step's models run in the workers, only
-    machines with GPUs have some, if there are any: one for each GPU, or for all of a machine's where vLLM shares them
-    out, or for each of an engine's `replicas`."""
+    """Return each worker's machine and GPU count; by default one worker per machine. If the step's models run inside
+    the workers, only GPU machines are used, if any exist: one worker per GPU, one per machine if vLLM distributes its
+    GPUs, or one per engine with `replicas`."""
     models = {name: task.models[name] for name in task.step.models}
     if placed := engines(models, _nodes()):
         return placed
@@ -326,7 +326,7 @@ def _on(node: str) -> NodeAffinitySchedulingStrategy:
 
 
 def _nodes() -> list[Machine]:
-    """Every machine that may be worked on, with all of its GPUs."""
+    """Return every usable machine with its GPU count."""
     alive = [(node["NodeID"], node["Resources"]) for node in ray.nodes() if node["Alive"]]
     found = [(node, int(has.get("GPU", 0))) for node, has in alive if has.get("CPU", 0) >= 1]
     if not found:
@@ -335,7 +335,7 @@ def _nodes() -> list[Machine]:
 
 
 def _sharing(task: Task, workers: int, spent: Mapping[str, float]) -> Task:
-    """The task of one of so many workers, each with its share of what is left of the models' budgets."""
+    """Return the task for one of `workers` workers, with an equal share of each model's remaining budget."""
     models = dict(task.models)
     for name, model in task.models.items():
         if model.budget:

@@ -1,7 +1,7 @@
-"""Where the engines of vLLM run that a spec asks for by number (`replicas`).
+"""Place the vLLM engines that a spec requests with `replicas` on the cluster's machines.
 
-Each has a worker of its own, which starts it on the loopback of its machine (refinery/models/vllm.py) and holds the
-GPUs that it takes.
+Each engine has its own worker, which starts it on the machine's loopback interface (refinery/models/vllm.py) and
+reserves its GPUs.
 """
 
 import math
@@ -19,13 +19,13 @@ Machine = tuple[str, int]
 """A node's id, and how many of its GPUs a worker takes."""
 
 PARALLEL = re.compile(r"(?<!\S)(?:--(?:tensor|pipeline|data)[-_]parallel[-_]size|-[tpd]p)[= ]*(\d+)")
-"""Arguments of `vllm serve` that say on how many GPUs it runs: their product."""
+"""The `vllm serve` arguments whose product is the number of GPUs it uses."""
 
 
 def engines(models: Mapping[str, ModelSpec], nodes: Sequence[Machine]) -> list[Machine]:
-    """The machine of each worker for a step that asks these models, of which those with `replicas` decide; none where
-    none has. Several of one step share their worker's GPUs, as they do on one machine. UserError where `nodes`, each
-    with all of its GPUs, have no room."""
+    """Return each worker's machine for a step that uses these models. Only models with `replicas` count; [] if there
+    are none. Several models in one step share their worker's GPUs, as on a single machine. Raises UserError if `nodes`
+    (each listed with all its GPUs) have too few GPUs."""
     counted = {name: model for name, model in models.items() if model.replicas}
     if not counted:
         return []
@@ -40,12 +40,12 @@ def engines(models: Mapping[str, ModelSpec], nodes: Sequence[Machine]) -> list[M
 
 
 def gpus_of(model: ModelSpec) -> int:
-    """That one engine takes."""
+    """Return the number of GPUs that one engine uses."""
     return math.prod(int(size) for size in PARALLEL.findall(" ".join(model.args)))
 
 
 def lacking_program(current: Path, command: str) -> str:
-    """What this machine lacks to start an engine; empty where it lacks nothing."""
+    """Return why this machine cannot start an engine, or "" if it can."""
     with suppress(OSError):
         os.chdir(current)
     if program(command):

@@ -1,4 +1,4 @@
-"""Table steps run on the driver and keep something of every row in its memory: one that cannot is refused at once."""
+"""Table steps run on the driver and use memory for every row. Refuse one up front if it may not fit."""
 
 import os
 from collections.abc import Mapping, Sequence
@@ -10,12 +10,13 @@ from refinery.graph.steps import Step, handed_on, is_complete
 from refinery.store.store import Store
 
 ROW_BYTES = 500
-"""Of a table step without `row_bytes`: sample, split, mix and join peak at 340 to 460."""
+"""Bytes per row for a table step without `row_bytes`: sample, split, mix and join peak at 340 to 460."""
 
 
 def check_tables(steps: Sequence[Step], store: Store, coming: Mapping[str, int]) -> None:
-    """UserError for the first table step that may get more rows than fit. `coming`: rows of the sources that are not
-    stored yet, by fingerprint. A step that has not run hands on all of its rows, unless it has `most_rows`."""
+    """Raise UserError for the first table step that may get more rows than fit in memory. `coming`: row counts of the
+    sources not stored yet, by fingerprint. A step that has not run is assumed to pass on all its rows, unless it
+    defines `most_rows`."""
     rows, there = dict(coming), memory()
     for step in (each for each in steps if not is_complete(store, each.fingerprint)):
         given = sum(rows[read] if read in rows else handed_on(store, [read]) for read in step.reads)
@@ -30,7 +31,7 @@ def check_tables(steps: Sequence[Step], store: Store, coming: Mapping[str, int])
 
 
 def memory() -> int:
-    """Bytes of this machine, or of its container."""
+    """Return the RAM of this machine or its container, in bytes."""
     found = os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE")
     with suppress(OSError, ValueError):  # no container, or "max"
         return min(found, int(Path("/sys/fs/cgroup/memory.max").read_text("ascii")))

@@ -1,4 +1,4 @@
-"""Rows that ask what a row of another part asks: they wait for the next round, which knows the answer."""
+"""Defer rows that duplicate a request from another part to the next round, when the answer is cached."""
 
 from collections.abc import Iterator
 from typing import Any
@@ -9,12 +9,12 @@ from refinery.store.digest_set import Names
 from refinery.store.outcomes import next_page
 
 ROUNDS = 3
-"""In the last one all answers are known."""
+"""By the last round all answers are cached."""
 
 
 class Twins:
-    """The rows of one round, without those whose question (in the second round: whose question and answers) another
-    part has had. One process needs none of this: there two equal requests are sent once."""
+    """The rows of one round, minus those whose prompt (in the second round: prompt, answer and response) occurred in an
+    earlier part. A single process does not need this, since it sends identical requests only once."""
 
     def __init__(self, rows: Iterator[Row], number: int, *, apart: bool):
         """`apart`: whether twins are to be held back at all."""
@@ -22,22 +22,22 @@ class Twins:
         self._seen = Names()
         self.later = Spool()
         self.waiting = 0
-        """Rows of the next round."""
+        """Number of rows deferred to the next round."""
 
     def take(self, most: int) -> list[Row]:
-        """Rows of one part, some at least while there are any."""
+        """Return the rows of the next part; empty only if no rows are left."""
         while rows := next_page(self._rows, most):
             if found := self._first(rows) if self._apart else rows:
                 return found
         return []
 
     def _first(self, rows: list[Row]) -> list[Row]:
-        """Without twins of earlier parts; those within this part stay together."""
+        """Defer the twins of rows in earlier parts and return the rest; twins within this part stay together."""
         names = [digest(self._asked(example)) for _, example in rows]
         new = {name for name, is_new in zip(names, self._seen.add(names), strict=True) if is_new}
         found = []
         for name, row in zip(names, rows, strict=True):
-            if name in new or row[1].fell_back:  # who fell back asks nothing
+            if name in new or row[1].fell_back:  # rows that fell back send no requests
                 found.append(row)
             else:
                 self.later.add(row)

@@ -30,49 +30,49 @@ from refinery.store.relay import Relay
 from refinery.versions import versions
 
 SPENDING = ".spending"
-"""Ends the name of a file that says what one worker's models were asked."""
+"""Suffix of the file that records one worker's model usage."""
 MOST = 1 << 20
-"""Bytes of it."""
+"""Maximum bytes read from that file."""
 EVERY = 1.0
-"""Seconds between two pieces of a journal in a bucket: a death costs the answers of so long."""
+"""Seconds between journal uploads to a bucket. A worker that dies loses this many seconds of answers."""
 
 
 @dataclass(frozen=True, slots=True)
 class Place:
-    """Where a run is at home."""
+    """The locations of a run's files."""
 
     folder: Path
-    """Which all machines share."""
+    """The folder that all machines share."""
     known: Path
-    """In it: what the store knew when these parts were handed out, under a name of its own."""
+    """A uniquely named file in `folder`: a snapshot of the store's answers when these parts were handed out."""
     store: Path
     output: str = ""
-    """The bucket that carries the folder's files, where machines do not share it."""
+    """The bucket that transfers the folder's files if the machines do not share the folder."""
 
 
 @dataclass(frozen=True, slots=True)
 class Done:
-    """What the driver is told of a part whose outcomes are in the shared folder."""
+    """A worker's report to the driver on a part whose outcomes are in the shared folder."""
 
     failures: Failures
     usage: Mapping[str, Counts]
-    """What each model was asked since the last part."""
+    """Each model's usage since the last part."""
     taken: Counter[str]
-    """Answers that the stores of other specs had, by their folder."""
+    """Number of answers reused from the stores of other specs, by folder."""
     error: str = ""
-    """Why the run cannot go on."""
+    """Why the run cannot continue."""
     spent: str = ""
-    """The model whose budget is the reason."""
+    """The model whose exhausted budget caused the error."""
 
 
 class Worker:
-    """A Ray actor, for all steps of a run. Where it dies Ray makes another, which is given the same parts again."""
+    """A Ray actor for all steps of a run. If it dies, Ray starts another, which is given the same parts again."""
 
     def __init__(self, current: Path, name: str):
-        """`current`: the folder from which the spec's paths are seen. `name`: no other worker's but those in whose
-        place this one is."""
+        """`current`: the folder that the spec's paths are relative to. `name`: unique, except that a restarted worker
+        keeps its predecessor's."""
         self._name = name
-        os.environ.pop("OMP_NUM_THREADS", None)  # Ray's limit of one: there is one worker a machine
+        os.environ.pop("OMP_NUM_THREADS", None)  # undo Ray's one-thread limit: there is one worker per machine
         with suppress(OSError):
             os.chdir(current)
         gc.freeze()
@@ -81,13 +81,12 @@ class Worker:
         self._step: _StepWork | None = None
 
     async def ready(self, place: Place, version: str) -> str:
-        """What this machine lacks to work for a driver of that version; empty where it lacks nothing."""
+        """Return why this machine cannot work for a driver of that version, or "" if it can."""
         return lacking(place, version)
 
     async def work(self, task: Sequence[Any], place: Place, name: str, rows: Sequence[Row]) -> Done:
-        """Leave the part of that name in the shared folder. Several are worked on at the same time, so that the models
-        have enough to do while one comes to its end. `task`: a Ray reference to it, in a list so that it is read once
-        and not for each part."""
+        """Process the named part and write it to the shared folder. Several parts run concurrently, to keep the models
+        busy while one finishes. `task`: a Ray reference, wrapped in a list so that it is fetched once, not per part."""
         async with self._turn:
             if self._step is None or self._step.place.known.name != place.known.name:
                 given, kind = await task[0], _RelayedWork if place.output else _StepWork
@@ -100,12 +99,12 @@ class Worker:
         return await step.work(name, rows)
 
     async def leave(self) -> bytes:
-        """When a step's parts are over: delete this machine's own files. Returns the answers that no bucket has."""
+        """Delete this machine's local files after a step's last part. Returns the answers not yet uploaded."""
         return self._step.leave() if isinstance(self._step, _RelayedWork) else b""
 
 
 class _StepWork:
-    """A worker's models and what it knows, for one step."""
+    """A worker's models and cached answers for one step."""
 
     def __init__(self, task: Task, place: Place, worker: str):
         self.task, self.place = task, place
@@ -114,8 +113,8 @@ class _StepWork:
         self._spending = os.open(_spending(place, worker), os.O_RDWR | os.O_CREAT)
 
     async def begin(self, before: "_StepWork | None") -> None:
-        """With the models of the step before that this one asks too (one that asks none leaves all for the next), and
-        with what is left of the budget where a dead worker had begun."""
+        """Take over the previous step's models that this step also uses (a step that uses none keeps all for the next).
+        If this worker replaces a dead one, restore its usage, so that only the remaining budget is spent."""
         if before:
             await before.close(self._services, self.task.step.models or self.task.models)
             self._told = self._asked()
@@ -125,7 +124,7 @@ class _StepWork:
             self._told = told
 
     def _note(self) -> None:
-        """What the models were asked, and how much of that the driver knows."""
+        """Record the models' usage, and how much of it was reported to the driver."""
         os.pwrite(self._spending, orjson.dumps([self._asked(), self._told]) + b"\n", 0)
 
     async def work(self, name: str, rows: Sequence[Row]) -> Done:
@@ -133,9 +132,9 @@ class _StepWork:
         step, place = self.task.step, self.place.folder / name
         failures = Failures(step.name, self.task.limits)
         error = ""
-        if not place.exists():  # else a worker died when all was done
+        if not place.exists():  # else a worker finished the part before dying
             journal = PartJournal(self._known, place)
-            self._part.set(journal)  # for the tasks that begin here
+            self._part.set(journal)  # inherited by the tasks started here
             try:
                 if self._spent():
                     raise UserError("nothing is left of the budget")
@@ -192,10 +191,10 @@ class _StepWork:
 
 
 class _RelayedWork(_StepWork):
-    """The same in a folder of the worker's own, whose files a bucket carries."""
+    """A _StepWork that uses a local folder and transfers its files through a bucket."""
 
     def __init__(self, task: Task, place: Place, worker: str):
-        """UserError where this machine cannot use the bucket."""
+        """Raises UserError if this machine cannot use the bucket."""
         bucket, own = Bucket(place.output), _scratch() / place.folder.name
         place = replace(place, folder=own, known=own / place.known.name)
         self._relay, self._account = Relay(bucket, own), _spending(place, worker)
@@ -203,7 +202,7 @@ class _RelayedWork(_StepWork):
             raise UserError(f"output {place.output}: the run's files are not there; all machines must reach the same")
         self._relay.fetch(self._account)
         super().__init__(task, place, worker)
-        self._relay.send(self._account)  # a machine that may not write pays for nothing
+        self._relay.send(self._account)  # check write access before any paid request
 
     async def work(self, name: str, rows: Sequence[Row]) -> Done:
         done = Done(Failures(self.task.step.name, self.task.limits), {}, Counter())
@@ -218,7 +217,7 @@ class _RelayedWork(_StepWork):
         return done
 
     async def _during(self, name: str, work: Awaitable[None]) -> None:
-        """Send the answers while they come."""
+        """Upload the answers as they arrive."""
         ended = asyncio.Event()
 
         async def rows() -> None:
@@ -243,7 +242,7 @@ class _RelayedWork(_StepWork):
 
 
 def _scratch() -> Path:
-    """A new folder of this process. Those that killed workers left on this machine are deleted."""
+    """Create a temporary folder for this process, and delete those that killed workers left on this machine."""
     prefix = f"refinery-worker-{socket.gethostname()}-"
     for left in Path(tempfile.gettempdir()).glob(f"{prefix}*"):
         try:
@@ -283,7 +282,7 @@ def lacking(place: Place, version: str) -> str:
 
 
 class _Current:
-    """The journal of the part that the asking row is of."""
+    """A proxy for the journal of the current row's part."""
 
     def __init__(self, part: ContextVar[PartJournal], noted: Callable[[], None]):
         """`noted` is called after each answer."""
