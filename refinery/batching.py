@@ -1,4 +1,4 @@
-"""Calls that arrive one by one, run together: for a model's forward pass, an encoder, a query of the store."""
+"""Batch async calls that arrive one at a time: for a model's forward pass, an encoder or a store query."""
 
 import asyncio
 import threading
@@ -15,28 +15,28 @@ Result = TypeVar("Result")
 
 @dataclass(slots=True, eq=False)
 class Call(Generic[Item]):
-    """One caller's item, and where its answer goes."""
+    """One caller's item and the future that receives its result."""
 
     item: Item
     _loop: asyncio.AbstractEventLoop
     _future: "asyncio.Future[Any]"
 
     def answer(self, result: Any) -> None:
-        """From any thread; an exception is raised to the caller."""
+        """Deliver the result from any thread; an exception is raised in the caller."""
         answer([self], [result])
 
     @property
     def gone(self) -> bool:
-        """Nobody waits for the answer any more."""
+        """Whether the caller has stopped waiting."""
         return self._future.done()
 
 
 class Feed(Generic[Item]):
-    """`await feed(item)` answers with what `run` gives that item.
+    """`await feed(item)` returns the result that `run` gives that item.
 
-    `run(take)` is called in one thread of the feed's own, never twice at a time, when the event loop has nothing new to
-    add, or `most` calls wait. `take(n)` hands it up to n of them; it answers each when it will, and returns when none
-    is left. An exception that it raises goes to every caller that waits for an answer.
+    `run(take)` is called in a dedicated thread, never concurrently, once the event loop adds no more calls or `most`
+    calls are waiting. `take(n)` gives it up to n calls; it may answer them at any time, and returns when none is left.
+    An exception from `run` is raised in every waiting caller.
     """
 
     def __init__(self, run: Callable[[Callable[[int], list[Call[Item]]]], None], *, most: int = 1, name: str = "feed"):
@@ -62,11 +62,11 @@ class Feed(Generic[Item]):
         return await call._future
 
     def close(self) -> None:
-        """Let what is under way end and drop the thread."""
+        """Wait for running work to finish and shut down the thread."""
         self._thread.shutdown(wait=True, cancel_futures=True)
 
     def _start(self, seen: int) -> None:
-        """Unless calls have arrived since there were `seen`: then look again when the loop has gone round."""
+        """Start the worker, or check again next loop iteration if over `seen` but under `most` calls are waiting."""
         assert self._loop is not None
         if seen < len(self._waiting) < self.most:
             self._loop.call_soon(self._start, len(self._waiting))
@@ -102,10 +102,10 @@ class Feed(Generic[Item]):
 
 
 class Batcher(Feed[Item], Generic[Item, Result]):
-    """`await batcher(item)` answers with the item's result of `run(items)`, which has at most `max_batch` of them.
+    """`await batcher(item)` returns the item's result from `run(items)`, which gets at most `max_batch` items.
 
-    `run` returns one result for each item, in order; one that is an exception is raised to that item's caller alone. An
-    exception that it raises goes to every caller of the batch.
+    `run` returns one result per item, in order. A result that is an exception is raised in that item's caller only. An
+    exception that `run` raises goes to every caller of the batch.
     """
 
     def __init__(
@@ -123,7 +123,7 @@ class Batcher(Feed[Item], Generic[Item, Result]):
 
 
 def answer(calls: Sequence[Call[Any]], results: Sequence[Any]) -> None:
-    """Give calls of one loop their results, from any thread. ValueError where there are more of one than the other."""
+    """Deliver results to calls of one event loop, from any thread. Raises ValueError if the lengths differ."""
     pairs = list(zip(calls, results, strict=True))
     if pairs:
         with suppress(RuntimeError):  # the loop is closed

@@ -1,4 +1,4 @@
-"""Two kinds of failure a person meets, kept apart.
+"""The two kinds of expected failure.
 
 A `UserError` is something the user can fix: one clear line, exit code 2, no traceback. A `RowError` is a row that
 could not be processed: it is caught where rows are run and stored as that row's outcome, never raised further.
@@ -12,12 +12,12 @@ from collections.abc import Collection, Iterable, Sequence
 
 
 class UserError(Exception):
-    """A mistake the user can fix. The message is one line that names the place, what is wrong and the cure."""
+    """A mistake the user can fix. The message is one line with the location, the problem and the fix."""
 
 
 class Bug(str):
-    """A line on a part that failed by a bug while the others went on. It keeps the words of the traceback and not the
-    exception, which would hold the part's model in memory."""
+    """A one-line message for a part that failed with a bug while the others continued. It keeps the traceback as text,
+    because the exception would hold the part's model in memory."""
 
     traceback: str
 
@@ -29,11 +29,11 @@ class Bug(str):
 
 
 class Bugs(Exception):
-    """Parts of a run failed, one at least by a bug: their tracebacks and lines, exit code 1."""
+    """Parts of a run failed, at least one with a bug. Holds their tracebacks and messages; exit code 1."""
 
 
 def together(head: str, lines: Sequence[str]) -> Exception:
-    """One error for the parts that failed."""
+    """Combine the failed parts into one error: Bugs if any is a bug, else UserError."""
     text = "\n".join([head, *lines])
     traces = [line.traceback for line in lines if isinstance(line, Bug)]
     return Bugs("\n".join([*traces, text])) if traces else UserError(text)
@@ -42,8 +42,8 @@ def together(head: str, lines: Sequence[str]) -> Exception:
 class RowError(Exception):
     """One row failed. `reason` is a fixed snake_case word that is stored and counted; `detail` is for people.
 
-    `transient` rows (a server that was overloaded) are tried again when the same command is run again; the others
-    (a prompt longer than the context) would fail in the same way and stand as they are.
+    `transient` rows (an overloaded server) are retried when the command is run again. The others (a prompt longer than
+    the context) would fail the same way and are not retried.
     """
 
     def __init__(self, reason: str, detail: str = "", *, transient: bool = False):
@@ -52,13 +52,13 @@ class RowError(Exception):
 
 
 def one_line(error: BaseException, most: int = 300) -> str:
-    """A library's message without its line breaks: the first line alone often ends in a colon."""
+    """Return the error's message on one line, truncated to `most`. Its first line alone often ends in a colon."""
     text = " ".join(str(error).split())
     return text if len(text) <= most else f"{text[: most - 4]} ..."
 
 
 def closest(word: str, known: Iterable[str]) -> str:
-    """The known word that is most like it, whatever the case and width of its letters; "" where none is close."""
+    """Return the most similar known word, ignoring case and character width; "" if none is close."""
     names = {_folded(each): str(each) for each in known}
     close = difflib.get_close_matches(_folded(word), names, n=1, cutoff=0.6)
     return names[close[0]] if close else ""
@@ -69,12 +69,12 @@ def _folded(word: object) -> str:
 
 
 def check_known(what: str, name: str, known: Collection[str], where: str = "") -> None:
-    """UserError for a name that is not among the `known`: which of them may be meant, and all there are."""
+    """Raise UserError if `name` is not in `known`. The message suggests a close match and lists all names."""
     if name not in known:
         there = f"there are: {', '.join(known)}" if known else "there are none"
         raise UserError(f'no {what} "{name}"{where}{did_you_mean(name, known)}; {there}')
 
 
 def did_you_mean(word: str, known: Iterable[str]) -> str:
-    """' (did you mean "x"?)' where a known word is close, else ''."""
+    """Return ' (did you mean "x"?)' if a known word is close, else ''."""
     return f' (did you mean "{found}"?)' if (found := closest(word, known)) else ""

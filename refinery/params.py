@@ -1,4 +1,4 @@
-"""Markers for the parameters of operations and methods, so that the spec checker knows what a string stands for.
+"""Markers for the parameters of operations and methods, which tell the spec checker what a string refers to.
 
 A field `judge: ModelName = "self"` is checked against the names under `models:`, a field `prompt: Template` against
 the columns that exist, both before anything runs. They work inside lists and optionals too: `list[ModelName]`,
@@ -15,18 +15,18 @@ from pydantic import BaseModel, ConfigDict, Field
 
 @dataclass(frozen=True, slots=True)
 class Marker:
-    """What a string parameter names, or what the fingerprint should know of it."""
+    """What a string parameter refers to, or how the fingerprint treats a parameter."""
 
     kind: Literal["model", "template", "encoder", "step", "replay", "check", "later"]
 
     def __get_pydantic_json_schema__(self, core: Any, handler: Callable[[Any], dict[str, Any]]) -> dict[str, Any]:
-        """An editor says by the title what the text is."""
+        """Add a title, so that an editor shows what kind of string this is."""
         schema = handler(core)
         return {**schema, "title": TITLES[self.kind]} if self.kind in TITLES and "type" in schema else schema
 
 
 TITLES = {"model": "model's name", "template": "template", "encoder": "encoder's name", "step": "step's name"}
-"""What a string with the marker is, in words."""
+"""Readable name of each marker kind."""
 
 
 ModelName = Annotated[str, Marker("model")]
@@ -38,21 +38,21 @@ Template = Annotated[str, Marker("template")]
 EncoderName = Annotated[str, Marker("encoder")]
 """A sentence encoder: the packaged name all-MiniLM-L6-v2, a local folder, or a hub id such as org/name."""
 StepName = Annotated[str, Marker("step")]
-"""For a training method: a step or source of the spec whose train rows come along (`replay: general`). What is in the
-fingerprint is those rows, not the name."""
+"""For a training method: a step or source whose train rows are also used (`replay: general`). The fingerprint covers
+those rows, not the name."""
 ReplayName = Annotated[StepName, Marker("replay")]
 """A StepName that may also be EARLIER."""
 EARLIER = "earlier"
-"""The train rows of all stages before the one that is trained (`train.stages`); none in the first."""
+"""The train rows of all stages before the current one (`train.stages`); none in the first stage."""
 Later = Marker("later")
-"""For a parameter added to an op that people have run: `Annotated[int, Later] = 0` stays out of the fingerprint while
-it has its default, so that steps that stand keep standing. Only a changed VERSION says that they do not."""
+"""Marks a parameter added to an op already in use: `Annotated[int, Later] = 0` stays out of the fingerprint while it
+has its default, so cached steps stay valid. Only a new VERSION invalidates them."""
 
 Name = Annotated[str, Field(pattern=r"^[A-Za-z0-9][A-Za-z0-9_.-]*$", max_length=80)]
-"""A name that can stand in a path and a table: letters, digits, "_", "-" and "."."""
+"""A name that is safe in a path and a table: letters, digits, "_", "-" and "."."""
 
 ENV_KEY = r"\$\{[A-Z_][A-Z0-9_]*(?::-(?:EMPTY)?)?\}"
-"""How a spec names a key: a variable of the environment, with no key as its default. A regular expression."""
+"""Regular expression for an API key in a spec: an environment variable whose default is not a real key."""
 
 
 class Section(BaseModel):
@@ -69,15 +69,15 @@ class OpParams(BaseModel):
     model_config = ConfigDict(extra="forbid", validate_default=True, allow_inf_nan=False, protected_namespaces=())
 
     def refuse_unused(self, unused: bool, where: str, *names: str) -> None:
-        """For validators, where other parameters leave these without an effect: ValueError if any of them is not at its
-        default, as in "judges has no effect without by: judge"."""
+        """For validators: raise ValueError if `unused` is true and any of `names` is not at its default, as in "judges
+        has no effect without by: judge"."""
         written = [name for name in names if not is_default(self, name)]
         if unused and written:
             raise ValueError(f"{' and '.join(written)} {'has' if len(written) == 1 else 'have'} no effect {where}")
 
 
 def varied(params: BaseModel, values: Mapping[str, Any]) -> Any:
-    """`params` with other values, as if they had been written beside what was: a preset fills what neither says."""
+    """Return `params` with `values` applied as if the user had written them; a preset fills what is still unset."""
     return type(params).model_validate({**params.model_dump(exclude_unset=True), **values})
 
 
@@ -98,7 +98,7 @@ def _fields(params: type[BaseModel], kind: str) -> dict[str, bool]:
 
 
 def added_later(params: BaseModel) -> set[str]:
-    """The parameters marked Later that have their default: what a fingerprint leaves out."""
+    """Return the parameters marked Later that are at their default; fingerprints omit them."""
     fields = type(params).model_fields
     return {name for name, field in fields.items() if Later in field.metadata and is_default(params, name)}
 
@@ -113,7 +113,7 @@ def _mentions(annotation: Any, marker: Marker) -> bool:
 
 
 def _strings(value: Any, path: tuple[str | int, ...], kind: str, own: bool) -> Iterator[tuple[Any, str]]:
-    """Strings in `value` where they are marked themselves (`own`), and marked ones of models nested in it."""
+    """Yield the strings in `value` if it is marked itself (`own`), and the marked strings of nested models."""
     if isinstance(value, str):
         if own:
             yield path, value

@@ -1,6 +1,6 @@
 """The few types that flow through Refinery: `Example` in, `Outcome` per step, `Score` and `Sample` per checkpoint.
 
-Their JSON and digests too, and a place on disk for more rows than memory holds.
+Also their JSON and digests, and a disk spool for rows that do not fit in memory.
 """
 
 import hashlib
@@ -20,10 +20,10 @@ Message = dict[str, str]
 """One chat turn: {"role": "system" | "user" | "assistant", "content": text}."""
 
 SOURCE = "source"
-"""What `from:` and `data:` of a spec call the rows as they were read."""
+"""The name of the unprocessed source rows in a spec's `from:` and `data:`."""
 
 TOOL_RESULT = "<tool_response>"
-"""Begins a user turn that holds what a tool gave back (refinery/data/turns.py)."""
+"""Prefix of a user turn that holds a tool's result (refinery/data/turns.py)."""
 
 Action = Literal["kept", "changed", "fell_back", "dropped", "created"]
 
@@ -32,10 +32,10 @@ _canonical = json.JSONEncoder(sort_keys=True, separators=(",", ":"), ensure_asci
 
 
 def canonical(value: Any) -> bytes:
-    """JSON with sorted keys and no spaces, in ASCII; what JSON lacks as its `str`.
+    """Return ASCII JSON with sorted keys and no spaces; non-JSON types are written as their `str`.
 
-    Digests hang on these bytes, so that none may ever change. orjson writes the same in a fifth of the time where
-    `_same_for_orjson` holds and no character needs a \\u that it would not write.
+    Digests depend on these bytes, so they must never change. orjson gives the same bytes in a fifth of the time if
+    `_same_for_orjson` holds and no character needs a \\u escape that orjson would not write.
     """
     if _same_for_orjson(value):
         try:
@@ -48,7 +48,7 @@ def canonical(value: Any) -> bytes:
 
 
 def _same_for_orjson(value: Any) -> bool:
-    """Plain types alone, keys of text, and no float that is written with an exponent."""
+    """Whether `value` has only plain types, string keys, and no float that is written with an exponent."""
     kind = type(value)
     if kind is str or kind is bool or kind is int or value is None:
         return True
@@ -66,7 +66,7 @@ def _same_for_orjson(value: Any) -> bool:
 
 
 def digest(value: Any, length: int = 32) -> str:
-    """Hex SHA-256 prefix of the canonical JSON of `value`, so that equal means equal."""
+    """Hex SHA-256 prefix of the canonical JSON of `value`; equal values have equal digests."""
     return hashlib.sha256(canonical(value)).hexdigest()[:length]
 
 
@@ -77,7 +77,7 @@ def file_digest(path: Path) -> str:
 
 
 def from_json(text: str) -> Any:
-    """As json.loads has it, in a fifth of its time."""
+    """Parse like json.loads, in a fifth of the time."""
     try:
         return exact(text, orjson.loads(text))
     except orjson.JSONDecodeError:
@@ -85,7 +85,7 @@ def from_json(text: str) -> Any:
 
 
 def exact(text: str | bytes, found: Any) -> Any:
-    """What orjson made of a JSON text, but integers of more than 64 bits, of which it makes floats, as they stand."""
+    """Return orjson's result `found`, or reparse `text` if orjson may have turned integers over 64 bits into floats."""
     return json.loads(text) if _has_huge(found) else found
 
 
@@ -100,8 +100,8 @@ def _has_huge(value: Any) -> bool:
 
 
 def differences(old: Mapping[str, Any], new: Mapping[str, Any], path: str = "") -> Iterator[tuple[str, Any, Any]]:
-    """(dotted key, old value, new value) of everything that differs in nested mappings, in the order of the new one;
-    None where there is no value."""
+    """Yield (dotted key, old value, new value) for each difference between nested mappings, in the order of `new`. A
+    missing value is None."""
     for key in dict.fromkeys([*new, *old]):
         before, after = old.get(key), new.get(key)
         if isinstance(before, Mapping) and isinstance(after, Mapping):
@@ -116,8 +116,8 @@ def as_json(value: Any) -> str:
 
 
 def json_bytes(value: Any, how: int = 0) -> bytes:
-    """JSON in UTF-8, NaN and infinities as null, a dataclass as an object; `how`: options of orjson. UnicodeEncodeError
-    for text that is not valid Unicode."""
+    """Return UTF-8 JSON, with NaN and infinities as null and dataclasses as objects. `how` holds orjson options. Raises
+    UnicodeEncodeError if a text is not valid Unicode."""
     try:
         return orjson.dumps(value, default=_plain, option=orjson.OPT_NON_STR_KEYS | how)
     except TypeError:  # an integer over 64 bits, or half of a surrogate pair
@@ -148,7 +148,7 @@ class Example:
     answer: str
     """The reference answer, never changed by a step."""
     response: str
-    """The supervision as it stands: what a method trained on this step would learn to say."""
+    """The current training target: what a method trained on this step would learn to generate."""
     candidates: tuple[str, ...] = ()
     """Several samples for `response`: a filter drops those that fail, and the best of the rest becomes `response`."""
     fell_back: bool = False
@@ -160,7 +160,7 @@ class Example:
     """The source row's columns, for templates, grouping and checks."""
 
     def __reduce__(self) -> tuple[Any, ...]:
-        """For pickle, which carries rows to a cluster: a frozen dataclass's own way is several times slower."""
+        """Fast pickling for sending rows to a cluster; a frozen dataclass's default is several times slower."""
         return type(self), tuple([getattr(self, name) for name in self.__match_args__])
 
     def with_response(self, response: str, candidates: tuple[str, ...] = ()) -> "Example":
@@ -171,19 +171,19 @@ class Example:
 
     @property
     def question(self) -> str:
-        """The last turn in which the user says something, as text."""
+        """The text of the last user turn that is not a tool result."""
         said = (m["content"] for m in reversed(self.prompt) if m["role"] == "user")
         return next((text for text in said if not text.startswith(TOOL_RESULT)), "")
 
     def fields(self) -> dict[str, Any]:
-        """What a prompt template may name: the source columns, then question, answer, response, candidates and id over
-        them."""
+        """Return the template variables: the source columns, overridden by question, answer, response, candidates and
+        id."""
         own = {"question": self.question, "answer": self.answer, "response": self.response, "id": self.id}
         return {**self.meta, **own, "candidates": list(self.candidates)}
 
 
 def handed_digest(examples: Iterable[Example]) -> str:
-    """Of the rows that a step hands on, in order."""
+    """Digest of the rows that a step passes on, in order."""
     return digest([[e.id, e.prompt, e.response, e.split] for e in examples])
 
 
@@ -200,9 +200,9 @@ class Outcome:
     """Every number that decided the outcome: {"cosine": 0.83, "cosines": [0.83, 0.79]}."""
     detail: str = ""
     transient: bool = False
-    """True where running the same step again may succeed; such rows are asked again by the next run."""
+    """True if running the step again may succeed; the next run retries such rows."""
     failed: bool = field(default=False, compare=False)
-    """The row could not be processed, which `limits.failed` counts; of a row that was decided against False. Not
+    """True if the row could not be processed (counted by `limits.failed`), False if it was only rejected. Not
     stored."""
 
 
@@ -221,7 +221,7 @@ class Score:
     """Digest of everything that must be equal for two scores to be comparable (see evals/harness/score.py)."""
     higher_is_better: bool = True
     settings: dict[str, Any] = field(default_factory=dict)
-    """What the fingerprint digests, readable."""
+    """The fingerprint's inputs in readable form."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -240,7 +240,7 @@ class Sample:
 
 
 class Spool:
-    """Rows kept on disk for a while, in order, a hundred at a time, in a file that has no name."""
+    """Rows kept in order in an anonymous temporary file, written a hundred at a time."""
 
     CHUNK = 100
 
@@ -269,7 +269,7 @@ class Spool:
         self._waiting = []
 
     def __iter__(self) -> Iterator[Any]:
-        """May be gone through several times at once, in several threads, when all rows are added."""
+        """Once all rows are added, several iterations may run at once, also from several threads."""
         at = 0
         while True:
             with self._turn:

@@ -2,7 +2,7 @@
 
 A template cannot reach Python objects, files or the network, and renders the same text every time (no random
 filter). An unknown variable is an error, never an empty string; a column whose value is null renders as nothing, a list
-or an object as JSON. Column names compare without case, spaces and marks: {{ user_question }} is "User question".
+or an object as JSON. Column names ignore case, spaces and punctuation: {{ user_question }} is "User question".
 As in chat templates, a block tag on its own line leaves no blank line, and one newline at the very end is dropped.
 """
 
@@ -21,12 +21,12 @@ from refinery.errors import RowError, UserError
 
 class _Environment(ImmutableSandboxedEnvironment):
     def getattr(self, obj: Any, attribute: str) -> Any:
-        """A key before a method of the same name: a column `values` is what its row holds."""
+        """Prefer a dict key to a method of the same name, so that a column called `values` gives the row's value."""
         return obj[attribute] if isinstance(obj, dict) and attribute in obj else super().getattr(obj, attribute)
 
 
 def _written(value: Any) -> Any:
-    """What stands in the text for a value: nothing for null, JSON for a list or an object, never Python's own form."""
+    """Return how a value is rendered: nothing for null, JSON for a list or an object, never Python's repr."""
     if value is None:
         return ""
     if isinstance(value, str | int | float | Undefined):
@@ -63,30 +63,30 @@ def _compile(template: str) -> Template:
 
 @lru_cache(maxsize=10_000)
 def same(name: str) -> str:
-    """Equal for names that differ in case, spaces and marks alone."""
+    """Normalize a name so that case, spaces and punctuation do not matter."""
     return re.sub(r"[\W_]+", "", unicodedata.normalize("NFKC", name).casefold()) or name
 
 
 def variable(name: str) -> str:
-    """How a template names a column: User_question for "User question"."""
+    """Return a column's name as a template variable: User_question for "User question"."""
     return re.sub(r"\W+", "_", name.strip())
 
 
 def missing(template: str, names: Iterable[str]) -> set[str]:
-    """What the template needs and none of these columns is. UserError where it is malformed."""
+    """Return the required variables that match none of `names`. Raises UserError if the template is malformed."""
     lost = required(template).difference(names)
     return {name for name in lost if same(name) not in {same(each) for each in names}} if lost else set()
 
 
 def render(template: str, fields: Mapping[str, Any]) -> str:
-    """`template` filled from `fields`. RowError("template_error") where it fails on these fields (a variable that
-    is missing, a wrong type); UserError where the template itself is malformed, which `check` finds beforehand."""
+    """Fill `template` from `fields`. Raises RowError("template_error") if it fails on these fields (a missing variable,
+    a wrong type), and UserError if the template is malformed, which `check` finds beforehand."""
     parts = _plain(template)
     if parts is not None:
         try:
             return "".join([text if name is None else _text(fields[name]) for name, text in parts])
         except (KeyError, TypeError):
-            pass  # Jinja says what is wrong
+            pass  # let Jinja report the error
     try:
         if lost := variables(template).difference(fields):
             known = {same(name): value for name, value in fields.items()}
@@ -102,8 +102,8 @@ def _text(value: Any) -> str:
 
 @lru_cache(maxsize=512)
 def _plain(template: str) -> tuple[tuple[str | None, str], ...] | None:
-    """(variable, "") and (None, text) in turn for a template that only puts values between texts, as most do: joining
-    them is a tenth of the work of Jinja. None for any other, UserError for a malformed one."""
+    """Split a template that only substitutes variables, as most do, into (variable, "") and (None, text) parts; joining
+    them takes a tenth of Jinja's time. None for other templates. Raises UserError for a malformed one."""
     _compile(template)
     parts: list[tuple[str | None, str]] = []
     for node in _ENV.parse(template).body:
@@ -120,7 +120,7 @@ def _plain(template: str) -> tuple[tuple[str | None, str], ...] | None:
 
 
 def check(template: str) -> str | None:
-    """What is wrong with the template's syntax, or None."""
+    """Return the template's syntax error, or None."""
     try:
         _compile(template)
     except UserError as error:
@@ -130,15 +130,15 @@ def check(template: str) -> str | None:
 
 @lru_cache(maxsize=512)
 def variables(template: str) -> frozenset[str]:
-    """Every name the template looks up. UserError where it is malformed."""
+    """Return every name the template looks up. Raises UserError if it is malformed."""
     _compile(template)
     return frozenset(meta.find_undeclared_variables(_ENV.parse(template)))
 
 
 @lru_cache(maxsize=512)
 def required(template: str) -> frozenset[str]:
-    """The names without which rendering fails: `variables` less those that the template itself guards
-    with `is defined` or `default(...)`. UserError where it is malformed."""
+    """Return the names that rendering needs: `variables` minus those guarded with `is defined` or `default(...)`.
+    Raises UserError if the template is malformed."""
     _compile(template)
     tree = _ENV.parse(template)
     guarded = {

@@ -1,4 +1,4 @@
-"""What is installed: the versions that a result was made with, and which extra brings what is not."""
+"""Installed library versions, recorded with results, and the extra that provides each optional library."""
 
 import platform
 from collections.abc import Iterator
@@ -8,12 +8,12 @@ from functools import cache
 from refinery.errors import UserError
 
 DISTRIBUTION = "refinery-llm"
-"""Our name among installed packages: `refinery` on the package index is another project."""
+"""Our distribution name: `refinery` on the package index is another project."""
 LIBRARIES = (
     "torch", "transformers", "tokenizers", "trl", "peft", "accelerate", "lm-eval", "sentence-transformers", "duckdb",
     "numpy", "bitsandbytes",
 )  # fmt: skip
-"""Those that shape results."""
+"""The libraries that affect results."""
 
 EXTRAS = {
     **dict.fromkeys(("torch", "transformers", "tokenizers", "safetensors", "trl", "peft", "accelerate"), "train"),
@@ -27,12 +27,12 @@ EXTRAS = {
     **dict.fromkeys(("ray", "pyarrow"), "ray"),
     "bitsandbytes": "quantization",
 }
-"""Module to the extra that brings it."""
+"""Maps a module to the extra that installs it."""
 
 
 @cache
 def versions() -> dict[str, str]:
-    """Of Python, Refinery and the libraries that are installed."""
+    """Return the versions of Python, Refinery and the installed LIBRARIES."""
     from importlib.metadata import PackageNotFoundError, version
 
     found = {"python": platform.python_version()}
@@ -45,12 +45,12 @@ def versions() -> dict[str, str]:
 
 
 class NotInstalled(UserError):
-    """A library that is optional is missing."""
+    """An optional library is missing."""
 
 
 @contextmanager
 def needed_by(what: str) -> Iterator[None]:
-    """Around the import of an optional library: NotInstalled, which names the extra, where it is missing."""
+    """Wrap the import of an optional library. Raises NotInstalled, naming the extra, if it is missing."""
     try:
         yield
     except ModuleNotFoundError as error:
