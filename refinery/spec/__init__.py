@@ -1,7 +1,7 @@
-"""The spec: one YAML file, checked as a whole, ordered and fingerprinted. Needs no model, no store and no data read.
+"""The spec: one YAML file, validated as a whole, ordered and fingerprinted. Needs no model, store or data read.
 
-`load_spec` reports every mistake at once, each with its place in the file (`SpecErrors`). A spec that names neither
-graph, train nor evaluate gets all three as the paper has them; one that names any of them gets only what it names.
+`load_spec` reports every mistake at once, each with its position in the file (`SpecErrors`). A spec without graph,
+train and evaluate gets the paper's defaults for all three; a spec with any of them gets only those it has.
 """
 
 from refinery.data.settings import HubSource, SourceSpec, SplitSpec, SqlSource

@@ -1,4 +1,4 @@
-"""What there is to choose from: an op, a method, a benchmark and a report section is a file, found by its name."""
+"""Look up ops, methods, benchmarks and report sections by name; each is one file."""
 
 import importlib
 import importlib.util
@@ -22,9 +22,9 @@ NEEDED = {
     BENCHMARKS: {"task": "def task(name, *, settings, **_)"},
     SECTIONS: {"render": "def render(data)"},
 }
-"""What a file must define, by any of the names, and how it is written."""
+"""What a file must define: the accepted names, and the definition to show in the error message."""
 KINDS: dict[str, Callable[[Any], bool]] = {"Params": lambda found: hasattr(found, "model_fields")}
-"""Whether what has the name is what it should be, where that is easily mistaken."""
+"""Type checks for definitions that are easy to get wrong."""
 
 
 def names(package: str) -> list[str]:
@@ -40,7 +40,7 @@ def _names(package: str) -> tuple[str, ...]:
 
 
 def module(package: str, name: str) -> ModuleType:
-    """The module. UserError where it lacks what its kind needs; any other error inside it keeps its traceback."""
+    """Import the module. Raises UserError if it lacks a required definition; other errors keep their traceback."""
     found = importlib.import_module(f"{package}.{name}")
     for needed, written in NEEDED.get(package, {}).items() if not name.startswith("_") else ():
         there = [each for each in needed.split() if hasattr(found, each)]
@@ -50,18 +50,18 @@ def module(package: str, name: str) -> ModuleType:
 
 
 def added_columns(op: str, params: object) -> list[str]:
-    """Those that a row operation adds to its rows."""
+    """Return the columns that a row operation adds to its rows."""
     found = module(OPS, op)
     return found.columns(params) if hasattr(found, "columns") and not hasattr(found, "apply_all") else []
 
 
 def version(op: str, params: object) -> int:
-    """Of an operation's results: its VERSION (or what its `version` makes of the parameters), and that of how the check
-    among them reads an answer."""
+    """Return the version of an op's results: its VERSION (or `version(params)`), combined with the version of the
+    answer check that its parameters name."""
     found = module(OPS, op)
     own: int = found.version(params) if hasattr(found, "version") else found.VERSION
     if added_columns(op, params):
-        own += 1  # rows that fell back have them, too
+        own += 1  # rows that fell back get the columns too
     check = getattr(params, "kind" if op == "check_answer" else "check", None)
     if not isinstance(check, str):
         return own
@@ -71,7 +71,7 @@ def version(op: str, params: object) -> int:
 
 
 def wrong_reads(module: ModuleType, op: str, given: int) -> str | None:
-    """What is wrong with the number of steps that an op reads, or None."""
+    """Return an error message if the op cannot read `given` steps, else None."""
     low, high = getattr(module, "READS", (1, 1))
     if given < low:
         return f"op {op} reads {low} steps or more, not {given}"
@@ -81,13 +81,13 @@ def wrong_reads(module: ModuleType, op: str, given: int) -> str | None:
 
 
 def suites() -> dict[str, tuple[str, ...]]:
-    """Every suite's name and the benchmarks it stands for."""
+    """Map each suite's name to its benchmarks."""
     return dict(module(BENCHMARKS, "_suites").SUITES)
 
 
 @lru_cache(maxsize=1)
 def benchmarks() -> dict[str, str]:
-    """Every benchmark's name and the module of evals/benchmarks that provides it; one with several has `names()`."""
+    """Map each benchmark's name to its module in evals/benchmarks. A module with several defines `names()`."""
     found: dict[str, str] = {}
     for file in names(BENCHMARKS):
         provider = module(BENCHMARKS, file)

@@ -1,6 +1,6 @@
-"""What sources, models and steps ask of one another: names that exist, no cycles, templates over known columns.
+"""Cross-checks of sources, models and steps: names exist, there are no cycles, templates use known columns.
 
-What comes after them is checked in check_stages.py.
+The later stages are checked in check_stages.py.
 """
 
 import re
@@ -38,13 +38,13 @@ BACKENDS: dict[str, tuple[str, ...]] = {
     **dict.fromkeys(("adapter", "dtype"), OWN),
     **dict.fromkeys(("device", "batch_size"), ("transformers",)),
 }
-"""Key of an entry under `models` to the backends that look at it; what is not listed means something to all."""
+"""Maps a key of a `models` entry to the backends that use it; unlisted keys apply to all backends."""
 Columns = dict[str, list[str] | None]
-"""Source or step to the columns that templates over its rows may name, None while they are unknown."""
+"""Maps a source or step to the columns that templates over its rows may use; None if they are unknown."""
 
 
 def check(draft: Draft) -> Columns:
-    """Add a problem to the draft's document for everything that is wrong between sources, models and steps."""
+    """Report every inconsistency between sources, models and steps to the draft; return their columns."""
     _names(draft)
     _models(draft)
     columns: Columns = {SOURCE: _source(draft, ("source",), draft.spec.source) if draft.spec.source else None}
@@ -73,7 +73,7 @@ def _together(parts: Iterable[list[str] | None]) -> list[str] | None:
 
 
 def unknown_model(draft: Draft, name: str) -> str | None:
-    """What is wrong with the name of a model under `models`, or None."""
+    """Return an error message if `name` is not under `models`, else None."""
     known = list(dict.fromkeys([*draft.spec.models, *draft.names("models")]))
     if name in known:
         return None
@@ -116,7 +116,7 @@ def _names(draft: Draft) -> None:
 
 
 def _places(draft: Draft) -> None:
-    """Where results go."""
+    """Check the `store` and `output` paths."""
     for key in ("store", "output"):
         if left := re.search(r"\{[^}]*\}?", getattr(draft.spec, key)):
             draft.add((key,), f"only {{name}} is filled in here, not {left.group()}")
@@ -160,7 +160,7 @@ def _base_model(draft: Draft, path: KeyPath, model: str, *, trained: bool = Fals
 
 
 def _switches(draft: Draft, path: KeyPath, model: str, revision: str | None, switches: dict[str, Any]) -> None:
-    """Report switches that the model's chat template does not know. Only where the model is on this machine."""
+    """Report switches that the model's chat template does not know. Skipped unless the model is on this machine."""
     if not switches or not model or not draft.files or draft.is_broken(*path, "model"):
         return
     place = folder_here(model, revision)
@@ -203,7 +203,7 @@ def _trained(draft: Draft, path: KeyPath, model: ModelSpec) -> None:
 
 
 def _mistaken(model: ModelSpec) -> Iterator[tuple[str, str]]:
-    """(key, message) for keys that do not go with the entry's other keys, or name missing files."""
+    """Yield (key, message) for keys that conflict with the entry's other keys or name missing files."""
     if model.adapter and not (Path(model.adapter).expanduser() / "adapter_config.json").is_file():
         yield "adapter", f"there is no adapter_config.json in {model.adapter}"
     if model.backend == "transformers" and model.extra_body.keys() - {"chat_template_kwargs"}:
@@ -218,7 +218,7 @@ def _mistaken(model: ModelSpec) -> Iterator[tuple[str, str]]:
 
 
 def _source(draft: Draft, path: KeyPath, source: SourceSpec) -> list[str] | None:
-    """The columns that templates may name, None while they are unknown."""
+    """Check a source; return the columns that templates may use, or None if they are unknown."""
     if draft.is_broken(*path) or path[0] not in draft.data or not draft.files:
         return None
     columns, mistakes = sources.peek(source, Path(draft.document.file))
@@ -239,7 +239,7 @@ def _source(draft: Draft, path: KeyPath, source: SourceSpec) -> list[str] | None
 def check_template(
     draft: Draft, path: KeyPath, template: str, columns: Iterable[str] | None, others: Iterable[str] = ()
 ) -> None:
-    """Syntax, and where the columns are known, that it uses only them and the `others`."""
+    """Check the template's syntax and, if the columns are known, that it uses only them and `others`."""
     if message := templates.check(template):
         return draft.add(path, message)
     names = [templates.variable(name) for name in dict.fromkeys([*others, *(columns or ())])]
@@ -251,7 +251,7 @@ def check_template(
 
 
 def _graph(draft: Draft) -> list[str]:
-    """The steps, each after those that it reads. Cycles are reported and broken."""
+    """Return the steps in topological order. Cycles are reported and broken."""
     edges: dict[str, list[str]] = {}
     rows = draft.rows
     inner = draft.spec.graph.keys() - draft.spec.all_sources.keys()
@@ -280,7 +280,7 @@ def _graph(draft: Draft) -> list[str]:
 
 
 def _unfit(draft: Draft, step: StepSpec) -> str | None:
-    """Why an operation cannot read this step (by its own `unfit`), or None."""
+    """Return why the op cannot read its upstream step (from the op's `unfit`), or None."""
     module = catalog.module(catalog.OPS, step.op)
     for name in step.upstream if hasattr(module, "unfit") else ():
         above = draft.spec.graph.get(name)
@@ -292,7 +292,7 @@ def _unfit(draft: Draft, step: StepSpec) -> str | None:
 def check_params(
     draft: Draft, path: KeyPath, owner: str, params: BaseModel, columns: list[str] | None, variables: Iterable[str]
 ) -> None:
-    """The models, encoders and template variables that the parameters of a step or method name."""
+    """Check the models, encoders, steps and template variables that the parameters of a step or method name."""
     for where, model in marked(params, "model"):
         if (wrong := unknown_model(draft, model)) and not draft.is_broken(*path, *where):
             draft.add((*path, *where), f"{owner}: {wrong}")

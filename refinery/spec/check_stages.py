@@ -1,5 +1,5 @@
-"""What training, evaluation and report ask of the rest of a spec: steps, models and benchmarks that exist, values that
-a grid's methods accept, files that are there."""
+"""Cross-checks of training, evaluation and report: the steps, models, benchmarks and files they name exist, and the
+methods accept the grid's values."""
 
 from collections.abc import Iterator
 from pathlib import Path
@@ -30,15 +30,14 @@ from refinery.spec.words import hint, key_hint
 from refinery.spec.yaml import KeyPath
 
 SERVED = "models."
-"""Before the name of a served model among `checkpoints`."""
+"""Prefix of a served model's name under `checkpoints`."""
 
 HERE = ("transformers", "vllm")
-"""The backends of `evaluate.backend` that are no names under `models`."""
+"""The values of `evaluate.backend` that do not refer to an entry under `models`."""
 
 
 def check(draft: Draft, columns: Columns) -> None:
-    """Add a problem to the draft's document for everything that is wrong there; `columns` as check_rows.check gives
-    them."""
+    """Report every mistake in these sections to the draft. `columns` comes from check_rows.check."""
     _checkpoints(draft)
     _rewriters(draft, columns)
     if draft.spec.train:
@@ -51,7 +50,7 @@ def check(draft: Draft, columns: Columns) -> None:
 
 
 def _checkpoints(draft: Draft) -> None:
-    """What was trained elsewhere."""
+    """Check the checkpoints trained elsewhere."""
     spec = draft.spec
     for name, paths in spec.checkpoints.items():
         if spec.train and name in spec.train.methods:
@@ -183,7 +182,7 @@ def _evaluate(draft: Draft) -> None:
 
 
 def _evaluate_options(draft: Draft, evaluate: EvaluateSpec, used: set[str]) -> None:
-    """The keys beside the benchmarks: files that must be there, names that must be used."""
+    """Check the other `evaluate` keys: their files must exist, and their names must be known or in use."""
     modules = [catalog.module(catalog.BENCHMARKS, file) for file in catalog.names(catalog.BENCHMARKS)]
     known = sorted({module.DATA for module in modules if hasattr(module, "DATA")})
     for name in evaluate.data if isinstance(evaluate.data, dict) else ():
@@ -206,7 +205,7 @@ def _evaluate_options(draft: Draft, evaluate: EvaluateSpec, used: set[str]) -> N
 
 
 def _benchmark(draft: Draft, name: str) -> str | None:
-    """What is wrong with a benchmark's name. One that no file lists may still be a task of the installed lm-eval."""
+    """Return why the benchmark cannot be used, or None. A name outside the catalog may still be an lm-eval task."""
     evaluate, known = draft.spec.evaluate, catalog.benchmarks()
     assert evaluate is not None
     builtin = catalog.module(catalog.BENCHMARKS, "builtin")
@@ -228,7 +227,7 @@ def _benchmark(draft: Draft, name: str) -> str | None:
 
 
 def _files(evaluate: EvaluateSpec, name: str, module: Any) -> str | None:
-    """What is wrong with where a benchmark's own files are to be."""
+    """Return what is wrong with the location of a benchmark's data files, or None."""
     if not hasattr(module, "DATA"):
         return None
     try:
@@ -259,8 +258,8 @@ def through(spec: Spec) -> ModelSpec | None:
 
 
 def _servers(spec: Spec) -> Iterator[tuple[KeyPath, str]]:
-    """(key, what is wrong with it): names that are no servers, weights that a server cannot run, and likelihoods that
-    it is not said to give."""
+    """Yield (key, message) for names that are not servers, weights that a server cannot run, and benchmarks that need
+    likelihoods from a server not configured to return them."""
     listed = [(name, number, path) for name, paths in spec.checkpoints.items() for number, path in enumerate(paths)]
     asked = []
     for name, number, path in listed:
@@ -288,7 +287,7 @@ def _servers(spec: Spec) -> Iterator[tuple[KeyPath, str]]:
 
 
 def scores_prompts(entry: ModelSpec) -> bool:
-    """An adapter on vLLM does too: it is merged first."""
+    """Whether the model can return prompt likelihoods. An adapter on vLLM can too, because it is merged first."""
     return entry.backend != "openai" or entry.likelihood is not None
 
 
@@ -303,7 +302,7 @@ def _no_server(spec: Spec, place: KeyPath, name: str) -> Iterator[tuple[KeyPath,
 
 
 def ranks(evaluate: EvaluateSpec, name: str) -> bool:
-    """Whether a benchmark is known to go by likelihoods; lm-eval's own and those of files show when they are loaded."""
+    """Whether a benchmark is known to use likelihoods. For lm-eval tasks and task files this shows only on loading."""
     if name in evaluate.own:
         return bool(catalog.module(catalog.BENCHMARKS, "own").ranks(evaluate.own[name]))
     known = catalog.benchmarks()

@@ -1,4 +1,4 @@
-"""A spec while it is checked: a mistake does not hide the others."""
+"""A spec during validation, kept in a form in which one mistake does not hide the others."""
 
 from collections.abc import Callable, Collection
 from dataclasses import dataclass, field
@@ -23,13 +23,13 @@ class Draft:
     data: dict[str, Any]
     """What was written, with the defaults for whole sections that were left out."""
     files: bool = True
-    """Whether the files of rows and of benchmarks that it names must be there."""
+    """Whether the data and benchmark files that the spec names must exist."""
     spec: Spec = field(init=False)
     broken: set[KeyPath] = field(default_factory=set)
-    """Where a mistake has been reported already, so that nothing more is said of what follows from it."""
+    """Paths with a reported mistake; follow-up errors there are suppressed."""
 
     def add(self, path: KeyPath, message: str, *, key: bool = False) -> None:
-        """Report a mistake, unless its value could not even be read as YAML, which has been said."""
+        """Report a mistake, unless the value was already reported as unreadable YAML."""
         if not any(path[: len(unread)] == unread for unread in self.document.unread):
             self.document.add(path, message, key=key)
         self.broken.add(path)
@@ -46,8 +46,8 @@ class Draft:
         place: Callable[[KeyPath], KeyPath],
         repair: Callable[[dict[str, Any], KeyPath], None],
     ) -> Model | None:
-        """`data` as the model, each mistake in it reported where `place` says and repaired. None where that is not
-        enough."""
+        """Validate `data` as `model`; report each mistake at the path given by `place`, then repair it. Return None if
+        the repairs are not enough."""
         for _ in range(8):
             earlier = set(self.broken)
             try:
@@ -61,8 +61,8 @@ class Draft:
         return None
 
     def follows(self, path: KeyPath, message: str, earlier: set[KeyPath]) -> bool:
-        """Was something inside `path` taken out earlier? What is said of the whole then follows from that; so it does
-        where the whole is called empty because what it holds is mistaken."""
+        """Whether this is a follow-up error: something inside `path` was removed earlier, or `path` is reported as
+        empty because its contents are invalid."""
         inside = self.broken if message == EMPTY else earlier
         return any(len(broken) > len(path) and broken[: len(path)] == path for broken in inside)
 

@@ -1,6 +1,6 @@
-"""From a YAML document to a Spec: the paper's defaults, the parameters of each step, and errors in plain words.
+"""Build a Spec from a YAML document: the paper's defaults, each step's parameters, and readable errors.
 
-A mistake does not hide the others: the value it stands on is taken out and the rest is checked as if it were not there.
+One mistake does not hide the others: the invalid value is removed and the rest is checked without it.
 """
 
 import copy
@@ -31,18 +31,18 @@ PAPER_METHODS: dict[str, dict[str, Any]] = {
 
 
 def load_spec(path: Path | str, overrides: Sequence[str] = (), *, files: bool = True) -> Spec:
-    """The spec of a YAML file, with `key.path=value` overrides put over it.
+    """Load a spec from a YAML file and apply `key.path=value` overrides.
 
-    Of a spec with a matrix it is the first point's, with the others under `points`. Without `files`
-    its files of rows and benchmarks need not be there: for who reads the store alone. Raises SpecErrors with every
-    mistake, and UserError where the file cannot be read.
+    With a matrix, return the first point's spec, with all points under `points`. With `files=False` the data and
+    benchmark files need not exist, for callers that only read the store. Raises SpecErrors with every mistake, and
+    UserError if the file cannot be read.
     """
     path = Path(path)
     return checked(yaml.read(path, overrides), path, overrides, files)
 
 
 def checked(document: Document, path: Path, overrides: Sequence[str] = (), files: bool = True) -> Spec:
-    """`load_spec` of what was read already; commands that the spec advises name it by this `path`."""
+    """Like `load_spec`, for a parsed document. Suggested commands refer to the spec by `path`."""
     if document.data is None and not document.problems:
         document.problems.append(Problem(Place(str(path), 1, 1, ""), "the file is empty; a spec needs a source"))
     elif document.data is not None and not isinstance(document.data, dict):
@@ -74,7 +74,7 @@ def _varied(keys: dict[str, list[Any]], points: list[Point]) -> Spec:
 
 
 def build(document: Document, stem: str, files: bool = True) -> Draft:
-    """Validate everything that one part of the spec can be judged on alone; problems go to `document`."""
+    """Validate each part of the spec in isolation; problems are added to `document`."""
     draft = Draft(document, _with_defaults(document.data, stem), files)
     data = copy.deepcopy(draft.data)
     train = _mapping(data, "train")
@@ -125,7 +125,7 @@ def _with_defaults(written: dict[str, Any], stem: str) -> dict[str, Any]:
 
 
 def _paper_general(model: Any) -> list[str]:
-    """IFEval, as in the paper; the lab's own skills for the lab's models, which can follow no such instruction."""
+    """Return IFEval, as in the paper, or the lab's skills for lab models, which cannot follow IFEval's instructions."""
     from refinery.lab import MODELS, SKILLS
 
     return [f"lab_{skill}" for skill in SKILLS] if model in list(MODELS) else ["ifeval"]
@@ -145,7 +145,7 @@ def _split(
         written = _put_right(draft, written, path, other, {*catalog.module(package, name).Params.model_fields, kind})
     kept = {key: written[key] for key in (kind, other) if key in written}
     if not isinstance(name, str):
-        return kept  # the outer model says what is wrong with it
+        return kept  # the outer model reports the error
     if name not in known:
         draft.add((*path, kind), f'there is no {kind} "{name}"{hint(name, known)}')
         return kept
@@ -167,7 +167,7 @@ def _split(
 def _put_right(
     draft: Draft, written: dict[str, Any], path: KeyPath, word: str, others: Collection[str]
 ) -> dict[str, Any]:
-    """Where the key `word` is missing, look for a misspelt one: report it and use its value."""
+    """If the key `word` is missing, look for a misspelling of it; report that and use its value."""
     for key in written if word not in written else ():
         if key not in others and meant(key, [word]):
             draft.add((*path, key), f'unknown key "{key}" (did you mean "{word}"?)', key=True)

@@ -1,12 +1,12 @@
-"""`matrix:` in a spec: every combination of its values, each a spec of its own on the same store.
+"""`matrix:` in a spec: each combination of its values becomes a separate spec on the same store.
 
     matrix:
       model: [lab, ./other]
       source: [clinic, {lab: workshop}]      # a name under sources:, or what stands under source:
       methods.raft.temperature: [1, 1.5]     # any key of the spec by its path; methods. is train.methods.
 
-gives 2 x 2 x 2 points. What points have in common is done once: refined steps and trainings go by their fingerprints.
-A mistake in a value is reported at its place in the matrix.
+gives 2 x 2 x 2 points. Shared work is done once, because steps and training runs are cached by fingerprint. A mistake
+in a value is reported at its position in the matrix.
 """
 
 import itertools
@@ -21,12 +21,12 @@ KEY = "matrix"
 ROOTS = ("model", "revision", "source", "seed", "models", "graph", "methods", "train")
 """What a matrix may vary; evaluation and report stay the same, so that points can be compared."""
 MOST = 1000
-"""Points of one matrix: more is a slip of the pen."""
+"""Maximum points in one matrix; more is probably a mistake."""
 
 
 def documents(document: Document) -> Iterator[tuple[dict[str, Any], Document]]:
-    """The keys of each point and the document as if they stood in it, without the matrix. Nothing where the matrix
-    itself is mistaken, which is reported."""
+    """Yield each point's keys and the document with those keys applied and the matrix removed. If the matrix itself is
+    invalid, report that and yield nothing."""
     matrix = document.data[KEY]
     if not _sound(document, matrix):
         return

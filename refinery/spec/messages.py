@@ -1,4 +1,4 @@
-"""What pydantic says of a spec, in the words and at the places of its YAML."""
+"""Translate pydantic errors into messages that use the terms and paths of the spec's YAML."""
 
 import json
 import re
@@ -21,10 +21,10 @@ def explain(
     model: type[BaseModel],
     typed: Callable[[KeyPath], str | None] = lambda _: None,
 ) -> list[tuple[KeyPath, str, bool]]:
-    """(path in the YAML, message, place it at the key?) of each error; later list items first, for removing them.
-    `typed` gives a value as it was written.
+    """Return (YAML path, message, whether to point at the key) for each error. Later list items come first, so they can
+    be removed in order. `typed` returns a value as it was written.
 
-    What pydantic adds to a path for unions and keys is taken off; the alternatives of one value become one message.
+    Path parts that pydantic adds for unions and keys are dropped; a union's errors are merged into one message.
     """
     found: dict[KeyPath, tuple[list[str], bool]] = {}
     for error in errors:
@@ -118,7 +118,7 @@ def has(data: Any, part: str | int) -> bool:
 
 
 def show(value: Any) -> str:
-    """A short form of a value for a message, without what stands under api_key in it."""
+    """Return a short form of a value for a message, with any api_key masked."""
     if value is None:
         return "nothing"
     text = json.dumps(_masked(value), ensure_ascii=False, default=str)
@@ -147,7 +147,7 @@ def _fields(annotation: Any) -> Iterator[tuple[Any, Any]]:
 
 
 def _inside(annotation: Any) -> Iterator[Any]:
-    """The annotation and every one that it is made of."""
+    """Yield the annotation and, recursively, its type arguments."""
     yield annotation
     for part in get_args(annotation):
         yield from _inside(part)

@@ -1,4 +1,4 @@
-"""What a person should know of a spec before anything runs, its steps' own notes aside."""
+"""Notes on a spec to show before a run, apart from the steps' own notes."""
 
 from refinery.data.notes import named_in, source_notes
 from refinery.spec.spec import Spec, train_notes
@@ -6,7 +6,7 @@ from refinery.templates import same
 
 
 def spec_notes(spec: Spec) -> list[str]:
-    """One line each: columns and models that nothing uses, rows that steps do not get, grids that look at one side."""
+    """Return one line per note: unused columns and models, rows that steps do not get, grids that ignore forgetting."""
     plain = spec.public()
     found = source_notes(spec.all_sources, plain)
     if spec.source and "split" not in spec.source.model_fields_set:

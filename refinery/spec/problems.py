@@ -1,4 +1,4 @@
-"""A mistake in a spec and the place where it stands: `file:line:column: message`, the line, a caret."""
+"""A mistake in a spec and its position, shown as `file:line:column: message`, the line and a caret."""
 
 import re
 import unicodedata
@@ -24,7 +24,7 @@ class Place:
     line: int
     column: int
     lines: Sequence[str] = field(default=(), repr=False, compare=False)
-    """All of the source."""
+    """All lines of the source."""
 
     @property
     def text(self) -> str:
@@ -32,7 +32,7 @@ class Place:
         return self.lines[self.line - 1] if self.line <= len(self.lines) else ""
 
     def find(self, word: str) -> "Place":
-        """Where `word` stands first from here on; here, where it does not."""
+        """Return the first position of `word` at or after this one; this position if it is not found."""
         for line in range(self.line, len(self.lines) + 1):
             column = self.lines[line - 1].find(word, self.column - 1 if line == self.line else 0)
             if column >= 0:

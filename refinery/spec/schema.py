@@ -1,8 +1,8 @@
-"""The JSON Schema (draft 2020-12) of a whole spec, with which an editor completes and checks it as it is typed.
+"""The JSON Schema (draft 2020-12) of a spec, for completion and validation in editors.
 
-It is made from the same models that `load_spec` validates with: a step's parameters follow its `op`, a method's its
-`method`, and names that are files (ops, methods, benchmarks, sections) are listed. What one part asks of another, and
-whether a template's columns exist, only `refinery validate` sees.
+It is generated from the models that `load_spec` validates with: a step's parameters depend on its `op`, a method's on
+its `method`, and the available ops, methods, benchmarks and sections are listed. Only `refinery validate` checks
+references between parts and whether a template's columns exist.
 """
 
 import ast
@@ -48,7 +48,7 @@ def json_schema() -> Json:
 
 
 class Described(GenerateJsonSchema):
-    """Each field has the docstring under it as its description, and no title that is made of its name."""
+    """Uses each field's docstring as its description and omits titles derived from field names."""
 
     def model_schema(self, schema: Any) -> Json:
         found, model = super().model_schema(schema), schema["cls"]
@@ -69,7 +69,7 @@ class Described(GenerateJsonSchema):
 
 
 def _either(base: Json, key: str, package: str, choices: dict[str, Json]) -> Json:
-    """A step or method: its own keys, and beside them the parameters that go with the value of `key`."""
+    """Return the schema of a step or method: its own keys plus the parameters for the value of `key`."""
     own = {name: value for name, value in base["properties"].items() if name != "params"}
     own[key] = {**own[key], "enum": list(choices)}
     branches = []
@@ -87,7 +87,7 @@ def _either(base: Json, key: str, package: str, choices: dict[str, Json]) -> Jso
 
 
 def _shorthands(definitions: dict[str, Json]) -> None:
-    """What the loader accepts or demands beyond the models' types."""
+    """Add what the loader accepts or requires beyond the models' types."""
     from refinery.lab import CALIBRATION, DOMAINS
 
     source = definitions["SourceSpec"]
@@ -111,7 +111,7 @@ def _shorthands(definitions: dict[str, Json]) -> None:
 
 
 def _grids(train: Json, methods: list[Json]) -> None:
-    """`defaults` has the parameters of any method, `tune` lists of those that all have."""
+    """Let `defaults` take the parameters of any method, and `tune` lists of those that all methods have."""
     every: Json = {}
     for properties in methods:
         every = {**properties, **every}
@@ -152,11 +152,11 @@ COMMON = {
     "warmup_ratio": "Share of the steps over which the learning rate rises.",
     "weight_decay": "AdamW's.",
 }
-"""What a parameter of that name means wherever no docstring of its own says it."""
+"""Default descriptions by parameter name, for fields without a docstring."""
 
 
 def meanings(model: type[BaseModel]) -> dict[str, str]:
-    """Field name to what it means, from the class and those it inherits from."""
+    """Map each field name to its description, from the class and its bases."""
     texts = {name: COMMON[name] for name in model.model_fields if name in COMMON}
     for cls in reversed([c for c in model.__mro__ if issubclass(c, BaseModel) and c is not BaseModel]):
         texts |= field_docstrings(cls)
@@ -164,13 +164,13 @@ def meanings(model: type[BaseModel]) -> dict[str, str]:
 
 
 def field_docstrings(cls: type) -> dict[str, str]:
-    """Field name to the string literal that follows it in the class body, on one line."""
+    """Map each field name to the string literal that follows it in the class body, on one line."""
     (tree,) = ast.parse(textwrap.dedent(inspect.getsource(cls))).body
     return literals(tree.body)  # type: ignore[attr-defined]
 
 
 def literals(body: list[ast.stmt]) -> dict[str, str]:
-    """Name of an assignment to the string literal that follows it, on one line."""
+    """Map each assigned name to the string literal that follows it, on one line."""
     found = {}
     for statement, text in itertools.pairwise(body):
         target = statement.targets[0] if isinstance(statement, ast.Assign) else getattr(statement, "target", None)
@@ -179,14 +179,14 @@ def literals(body: list[ast.stmt]) -> dict[str, str]:
     return found
 
 
-# -- types and defaults in the words of somebody who writes YAML -------------------------------------------------------
+# -- types and defaults in YAML terms ----------------------------------------------------------------------------------
 
 PLAIN = {"boolean": "true or false", "integer": "whole number", "number": "number", "string": "text"}
 BOUNDS = {"minimum": "≥", "exclusiveMinimum": ">", "maximum": "≤", "exclusiveMaximum": "<"}
 
 
 def type_words(schema: Mapping[str, Any], link: Callable[[str], str]) -> str:
-    """Of one property, with its bounds; `link` says what a definition is called."""
+    """Describe a property's type and bounds; `link` returns the text for a referenced definition."""
     match schema:
         case {"$ref": ref}:
             return link(ref.rpartition("/")[2])
@@ -206,7 +206,7 @@ def type_words(schema: Mapping[str, Any], link: Callable[[str], str]) -> str:
 
 
 def yaml_words(value: Any) -> str:
-    """A value as one writes it, nothing for None; a text by itself without quotes."""
+    """Format a value as YAML: empty for None, and a top-level string without quotes."""
     match value:
         case None:
             return ""
@@ -222,6 +222,6 @@ def yaml_words(value: Any) -> str:
 
 
 def _item(value: Any) -> str:
-    """Inside a list or mapping: text is quoted unless it is words alone."""
+    """Format an item of a list or mapping; a string is quoted unless it consists of plain words."""
     bare = not isinstance(value, str) or re.fullmatch(r"[\w' -]+", value)
     return yaml_words(value) if bare else json.dumps(value, ensure_ascii=False)

@@ -1,4 +1,4 @@
-"""The parts of a spec that say what becomes of the rows: steps, training, evaluation, report, limits."""
+"""The spec's sections for steps, training, evaluation, report and limits."""
 
 from typing import Annotated, Any, Literal
 
@@ -18,7 +18,7 @@ from refinery.params import Name, OpParams, Section, Template
 
 
 class StepSpec(Section):
-    """One node of the graph. In YAML the parameters stand beside `op` and `from`, not under `params`."""
+    """One node of the graph. In YAML the parameters go next to `op` and `from`, not under `params`."""
 
     op: str
     from_: str | list[str] = Field(alias="from", min_length=1)
@@ -35,19 +35,19 @@ class SelectSpec(Section):
     check: Kind = "contains"
     """The rule that compares a validation answer with the reference."""
     of: Template | None = None
-    """What the answer must agree with, over the row's columns; the reference answer where it is left out."""
+    """What the answer must agree with, as a template over the row's columns. Default: the reference answer."""
     limit: PositiveInt | None = None
-    """Only this many validation items."""
+    """Use only this many validation items."""
     within: float = Field(default=0.0, ge=0, lt=1)
-    """The first setting of the grid whose validation score is at most this far below the best is taken. 0.03 with the
-    gentlest learning rate first gives up three points of accuracy for a model that was changed less."""
+    """Take the first setting of the grid whose validation score is at most this far below the best. With the lowest
+    learning rate first, 0.03 trades three points of accuracy for a model that changed less."""
     keep: Literal["general"] | None = None
-    """general: of the settings that are `within` the best validation score, or where that is 0 inside its 95% interval,
-    the one that keeps most general skill is taken, not the first. A quarter of each general benchmark's items, 250 at
-    most, is set aside for this choice and left out of the final scores, without a grid too."""
+    """general: among the settings `within` the best validation score (inside its 95% interval if `within` is 0), take
+    the one that keeps most general skill instead of the first. A quarter of each general benchmark's items, at most
+    250, is set aside for this choice and left out of the final scores, even without a grid."""
     floor: float | None = Field(default=None, ge=-1, le=1)
-    """With `keep`: the least mean change of the general benchmarks against the base, -0.02 for two points lost. What is
-    below it is not taken while there is anything else."""
+    """With `keep`: the lowest acceptable mean change of the general benchmarks against the base, -0.02 for two points
+    lost. A setting below it is taken only if there is no other."""
 
     @model_validator(mode="after")
     def _floor_of_what(self) -> "SelectSpec":
@@ -57,16 +57,16 @@ class SelectSpec(Section):
 
 
 class GateSpec(Section):
-    """Before a method whose teacher is shown something: does that help the teacher at all
-    (trainers/distill/teacher_check.py)? Answers are judged as `select` says. The training goes on either way; where it
-    does not help, one line warns."""
+    """For methods whose teacher gets extra context: check before training whether the context helps the teacher
+    (trainers/distill/teacher_check.py). Answers are judged as `select` says. If it does not help, a one-line warning is
+    shown; training continues either way."""
 
     rows: PositiveInt = 64
-    """Train rows that are asked, with and without what the teacher is shown."""
+    """Number of train rows that the teacher answers, with and without the context."""
     min_lift: float = Field(default=0.05, ge=-1, le=1)
-    """Share of right answers that the context must add, below which it is warned."""
+    """Warn if the context raises the share of right answers by less than this."""
     max_tokens: PositiveInt = 256
-    """Of an answer; the method's max_completion_length where that is fewer."""
+    """Token limit of an answer; the method's max_completion_length is used if it is lower."""
 
 
 def _gate(value: Any) -> Any:
@@ -79,77 +79,77 @@ def _or_off(schema: dict[str, Any]) -> None:
 
 
 class MethodSpec(Section):
-    """One training method. In YAML its parameters stand beside `method` and `data`, not under `params`.
+    """One training method. In YAML its parameters go next to `method` and `data`, not under `params`.
 
-    Under `train.methods` it trains the spec's model; under `rewriters` one that writes data for it.
+    Under `train.methods` it trains the spec's model; under `rewriters` it trains a model that writes data for it.
     """
 
     method: str
     data: str = ""
-    """A step's name, or "source"; `train.data` where it is left out, and "source" under `rewriters`."""
+    """A step's name, or "source". Default: `train.data`, or "source" under `rewriters`."""
     params: SerializeAsAny[BaseModel] = Field(default_factory=OpParams)
 
 
 class StageSpec(Section):
-    """One of several trainings in a row, each going on from the weights of the one before."""
+    """One of several consecutive training runs, each continuing from the weights of the previous one."""
 
     name: Name | None = None
-    """How its checkpoint is called: method@name; the name of its data where it is left out."""
+    """Names its checkpoint: method@name. Default: the name of its data."""
     data: str
     """A step's name, or "source"."""
     method: str | None = None
-    """Under `methods`: whose method and parameters this stage takes; each method its own where it is left out."""
+    """A name under `methods`: this stage uses that entry's method and parameters. Default: each method uses its own."""
 
 
 class TrainSpec(Section):
-    """What is learnt of a row is its answer, given the prompt before it: of a dialogue the last assistant turn, or with
-    `turns: all` every one of them. Method cpt learns the whole text."""
+    """The model learns each row's answer given its prompt: in a dialogue the last assistant turn, or every assistant
+    turn with `turns: all`. Method cpt learns the whole text."""
 
     data: str = ""
-    """The step whose rows the methods learn from, or "source"; the graph's last step where it is left out."""
+    """The step whose rows the methods train on, or "source". Default: the graph's last step."""
     seeds: list[int] = Field(default=[0], min_length=1)
-    """Every method is trained once for each."""
+    """Every method is trained once per seed."""
     tune: dict[str, list[Any]] = {}
-    """A grid that every method runs over on the first seed; the best validation score decides, or `select`."""
+    """A grid that every method is tuned over on the first seed. The best validation score wins, or as `select` says."""
     select: SelectSpec = Field(default_factory=SelectSpec)
     gate: Annotated[GateSpec | None, BeforeValidator(_gate)] = Field(
         default_factory=GateSpec, json_schema_extra=_or_off
     )
-    """What is measured before a method that relies on what its teacher is shown; off measures nothing."""
+    """The check before training a method that relies on its teacher's extra context; off skips it."""
     defaults: dict[str, Any] = {}
     """Parameters of every method that has them; a method's own value wins."""
     methods: dict[Name, MethodSpec] = Field(min_length=1)
-    """Name to method, as the report will call it."""
+    """The methods, by the names that the report uses."""
     stages: list[StageSpec] = []
-    """Data to be learnt one after the other (continual learning): every method goes through them in this order, and the
-    checkpoint of every stage is evaluated. A method's own `data` is not used then."""
+    """Data sets to learn in sequence (continual learning): every method trains on them in this order, and every stage's
+    checkpoint is evaluated. A method's own `data` is then ignored."""
 
 
 class OwnBenchmark(Section):
-    """A file of rows as a benchmark: written answers that a rule compares, or the likeliest of several choices."""
+    """A file of rows as a benchmark: generated answers checked by a rule, or multiple choice scored by likelihood."""
 
     path: str
-    """A file of rows: JSON, CSV, TSV, Parquet, a workbook. One with columns of choices (choices, or A, B, C, D) needs
-    nothing else: the likeliest is taken."""
+    """A file of rows: JSON, CSV, TSV, Parquet, a workbook. A file with choice columns (choices, or A, B, C, D) needs no
+    other setting: the most likely choice is taken."""
     prompt: Template | None = None
-    """The user turn, over the row's columns; where the columns have the usual names it can be left out."""
+    """The user turn, as a template over the row's columns. Optional if the columns have the usual names."""
     answer: Template | None = None
-    """The reference. With choices: the right one as it stands, its letter, or its number, from 0 or from 1."""
+    """The reference answer. With choices: the right choice's text, its letter, or its number (from 0 or from 1)."""
     system: Template | None = None
     """A system turn before the user's."""
     choices: str | list[Template] | None = None
-    """A column that holds a list of choices, or a template for each: the likeliest after the prompt is taken."""
+    """A column that holds a list of choices, or one template per choice. The most likely after the prompt is taken."""
     check: Kind | Literal["judge"] = "exact"
-    """How a written answer agrees with the reference; judge asks the model under evaluate.judge."""
+    """How a generated answer is compared with the reference; judge uses the model under evaluate.judge."""
     chat_template: bool | None = None
-    """Whether the model's chat template is used; where it is left out, for written answers alone."""
+    """Whether to use the model's chat template. Default: only for generated answers."""
     max_tokens: PositiveInt | None = None
-    """Of a written answer; evaluate.max_tokens where it is left out."""
+    """Token limit of a generated answer. Default: evaluate.max_tokens."""
     cluster: str | None = None
-    """A column: rows of one value (one document, one table) are not independent, and intervals know it. With one or two
-    values there is none."""
+    """A column that groups dependent rows (one document, one table); intervals account for these clusters. With only
+    one or two distinct values there is no interval."""
     limit: PositiveInt | None = None
-    """Only the first rows."""
+    """Use only this many rows, from the start."""
 
 
 class EvaluateSpec(Section):
@@ -160,46 +160,46 @@ class EvaluateSpec(Section):
     general: list[str] = []
     """What should not be forgotten."""
     backend: str = "transformers"
-    """What is asked: transformers runs the weights in this process; vllm serves one checkpoint after the other by a
-    `vllm serve` of its own; a name under models takes that entry's settings: of backend vllm for serving them, of
-    backend openai for asking the base, all `checkpoints` being served too. Scores of different backends are not
-    compared."""
+    """How checkpoints are run: transformers runs the weights in this process; vllm starts its own `vllm serve` for each
+    checkpoint in turn. A name under models uses that entry's settings: with backend vllm to serve the checkpoints, with
+    backend openai to query the base model (all `checkpoints` must then be served too). Scores from different backends
+    are not compared."""
     batch_size: PositiveInt = 64
-    """Items that are run together; a server decides that by itself."""
+    """Items per batch; a server does its own batching."""
     max_tokens: PositiveInt = 512
-    """Of a written answer, where its benchmark has no limit of its own."""
+    """Token limit of a generated answer, unless its benchmark has its own."""
     limit: PositiveInt | None = None
-    """Only the first items of each benchmark."""
+    """Use only this many items of each benchmark, from the start."""
     allow_code: bool = False
     """Lets task files run the Python code they name."""
     run_code: bool | Literal["unsandboxed"] = False
-    """Lets benchmarks run the programs that the model writes, in a sandbox (evals/sandbox); unsandboxed runs
-    them where no sandbox can be made, with all the rights that you have."""
+    """Lets benchmarks run the programs that the model writes, in a sandbox (evals/sandbox). unsandboxed runs them with
+    all your permissions if no sandbox is available."""
     dtype: str = "auto"
     data: str | dict[str, str] | None = None
-    """Local files in place of the hub's: a folder with a folder for each data set (hellaswag, mmlu, ...), or data set
-    to its folder or file. The benchmarks' descriptions name the files."""
+    """Local files instead of the hub's: a folder with one subfolder per data set (hellaswag, mmlu, ...), or a mapping
+    from data set to its folder or file. The benchmarks' descriptions name the files."""
     own: dict[Name, OwnBenchmark] = {}
     """Your files as benchmarks, by the name that domain and general then use."""
     shots: dict[str, NonNegativeInt] = {}
-    """Benchmark to worked examples in its prompt, where it should not be as many as it has by itself."""
+    """Number of few-shot examples per benchmark, overriding its default."""
     samples: dict[str, PositiveInt] = {}
-    """Benchmark of written answers to how many are sampled for each item (temperature 1, top_p 0.95), for pass@k."""
+    """Answers sampled per item (temperature 1, top_p 0.95) for pass@k, per generative benchmark."""
     lengths: dict[str, PositiveInt] = {}
-    """Benchmark of written answers to the most tokens of one, where it should not be as many as it has by itself
-    (ifeval has 1,280). Scores of different lengths are not compared."""
+    """Token limit of an answer per generative benchmark, overriding its default (ifeval has 1,280). Scores with
+    different limits are not compared."""
     movement: NonNegativeInt = 32
-    """On how many items of domain and general each, answered in words, is measured how far a checkpoint is from the
-    base (evals/measures/movement.py); 0 measures nothing."""
+    """Number of items with generated answers, from domain and from general each, on which a checkpoint's distance from
+    the base is measured (evals/measures/movement.py); 0 turns this off."""
     judge: str | None = None
-    """A name under models: who grades the benchmarks that need a judge. Best of another family than the model's."""
+    """A name under models: the grader for benchmarks that need a judge. Preferably from another model family."""
 
 
 class ReportSpec(Section):
     baseline: str | None = None
-    """The method others are compared with; the first one where it is left out."""
+    """The method that the others are compared with. Default: the first."""
     sections: list[str] = []
-    """Which sections, in this order; where it is left out all there are, in the order of reports/report.py."""
+    """The sections to show, in this order. Default: all, in the order of reports/report.py."""
     margin: NonNegativeFloat = Field(default=0.05, lt=1)
     """A general score that provably drops by less than this counts as not forgotten."""
 
@@ -208,6 +208,6 @@ class LimitsSpec(Section):
     """When to stop a run early rather than spend more on it."""
 
     failed: float = Field(default=0.5, gt=0, le=1)
-    """Share of a step's rows that may fail (not: be decided against) before the run stops; 1 never stops it."""
+    """Share of a step's rows that may fail before the run stops; rejected rows do not count. 1 never stops it."""
     after: PositiveInt = 50
-    """Rows of the step that must have run first. At its end five failures are enough."""
+    """Rows that a step must process before this limit applies. At the step's end, five failures are enough."""

@@ -30,7 +30,7 @@ class Point:
     """One combination of a matrix (refinery/spec/matrix.py)."""
 
     keys: dict[str, Any]
-    """Key to value, as the matrix writes them; empty where there is no matrix."""
+    """The point's keys and values as written in the matrix; empty if there is no matrix."""
     spec: "Spec"
 
     @property
@@ -39,12 +39,12 @@ class Point:
 
     @property
     def label(self) -> str:
-        """ "model=lab source=clinic"; empty where there is no matrix."""
+        """ "model=lab source=clinic"; empty if there is no matrix."""
         return " ".join(f"{key.removeprefix('methods.')}={shown(value)}" for key, value in self.keys.items())
 
     @property
     def folder(self) -> str:
-        """A folder's name for it: the label, in letters that every file system takes."""
+        """The point's folder name: its label, in characters that every file system accepts."""
         return "".join(c if c.isalnum() or c in "._=-" else "_" for c in self.label)[:100] + f"_{self.id[:6]}"
 
 
@@ -53,7 +53,7 @@ def point_id(keys: dict[str, Any]) -> str:
 
 
 def shown(value: Any) -> str:
-    """A value in a label: of a source where its rows come from, else as it is."""
+    """Format a value for a label; a source is shown by where its rows come from."""
     if isinstance(value, dict):
         found = next((value[kind] for kind in ("lab", "path", "hub", "id") if kind in value), None)
         return shown(found) if found is not None else digest(value)[:8]
@@ -64,61 +64,61 @@ class Spec(Section):
     """A checked spec: every default is filled in, and what it names exists."""
 
     name: Name = ""
-    """The YAML file's name where it is left out; runs are kept under it."""
+    """Runs are stored under this name. Default: the YAML file's name."""
     seed: int = 0
     model: str = "lab"
-    """The base model that is trained and judged: a hub id, a folder, a GGUF file, "smollm2" (SmolLM2-135M-Instruct of
-    the hub, which a laptop can train), or a shipped one ("lab", "lab-small", "lab-large"), which knows its own small
-    world alone."""
+    """The base model to train and evaluate: a hub id, a folder, a GGUF file, "smollm2" (SmolLM2-135M-Instruct from the
+    hub, which a laptop can train), or a shipped model ("lab", "lab-small", "lab-large"), which knows only its own small
+    world."""
     revision: str | None = None
     trust_remote_code: bool = False
     chat_template_kwargs: dict[str, Any] = Field(default_factory=dict)
-    """Switches of the base model's chat template: {enable_thinking: false} for Qwen3 and SmolLM3. They hold wherever it
-    is written: when text is made, in training with its rollouts and teachers, in evaluation, and in what is trained,
-    which is saved with them."""
+    """Switches of the base model's chat template: {enable_thinking: false} for Qwen3 and SmolLM3. They apply wherever
+    the template is used: in generation, in training (rollouts and teachers too) and in evaluation. Trained checkpoints
+    are saved with them."""
     models: dict[Name, ModelSpec] = Field(default_factory=dict)
-    """Who writes text. "self", the base model in this process, is there unless it is given."""
+    """The models that generate text. "self" defaults to the base model, run in this process."""
     rewriters: dict[Name, MethodSpec] = Field(default_factory=dict)
-    """Models that are trained to write data for this one (methods dart and rewriting_agent), beginning at its weights,
-    on the train rows of a step or source. Steps ask one by its name, as any other under `models`, and run after it is
-    trained; `plan` says which those are."""
+    """Models trained to write data for the base model (methods dart and rewriting_agent), starting from its weights, on
+    the train rows of a step or source. Steps use one by name, like any entry under `models`, and run after it is
+    trained; `plan` shows which steps those are."""
     source: SourceSpec | None = None
-    """The rows that steps refine and methods train on. Only a spec that evaluates `checkpoints` can do without."""
+    """The rows that steps refine and methods train on. Optional only in a spec that just evaluates `checkpoints`."""
     sources: dict[Name, SourceSpec] = Field(default_factory=dict)
-    """Further data sets, by the names under which steps read them: general data to mix in, test items to keep out.
-    All of their rows are for training unless they say how to split."""
+    """Additional data sets, by the names that steps read them under: general data to mix in, test items to keep out.
+    All their rows are train rows unless they set a split."""
     graph: dict[Name, StepSpec] = Field(default_factory=dict)
     train: TrainSpec | None = None
     checkpoints: dict[Name, list[str]] = Field(default_factory=dict)
-    """Weights trained elsewhere from `model`, to be evaluated and compared like a method of `train`: by name, the
-    folder (or hub id, or GGUF file) of each seed's full weights or LoRA adapter; models.NAME is one that is served, as
-    `models` has it."""
+    """Weights trained elsewhere from `model`, evaluated and compared like a method of `train`. Each name lists one
+    folder (or hub id, or GGUF file) per seed, with full weights or a LoRA adapter; models.NAME refers to a served model
+    under `models`."""
     evaluate: EvaluateSpec | None = None
     report: ReportSpec = Field(default_factory=ReportSpec)
     limits: LimitsSpec = Field(default_factory=LimitsSpec)
     matrix: dict[str, list[Any]] = Field(default_factory=dict)
-    """Keys of the spec (model, source, graph.close.min_cosine, methods.raft.temperature, ...) to lists of values: every
-    combination is refined, trained and evaluated on the same store, and what they share is done once."""
+    """Maps spec keys (model, source, graph.close.min_cosine, methods.raft.temperature, ...) to lists of values. Every
+    combination is refined, trained and evaluated on the same store, and shared work is done once."""
     store: str = "runs/{name}/refinery.duckdb"
-    """The database, relative to the current folder; checkpoints stand beside it. What the stores of other specs under
-    the same `runs` have answers to is not asked again: they are copied into this one."""
+    """The database, relative to the current folder; checkpoints are stored next to it. Answers already in the stores of
+    other specs under the same `runs` are copied into this one instead of being requested again."""
     output: str = ""
-    """A bucket (s3://bucket/run, gs://bucket/run) or a folder. The rows of each last step land there as STEP.parquet.
-    On a cluster the workers' answers pass through it, so that the machines need no shared folder. Credentials come from
-    each machine's environment; AWS_ENDPOINT_URL names another S3 service than Amazon's."""
+    """A bucket (s3://bucket/run, gs://bucket/run) or a folder. The rows of each final step are written there as
+    STEP.parquet. On a cluster the workers' answers pass through it, so the machines need no shared folder. Credentials
+    come from each machine's environment; AWS_ENDPOINT_URL selects an S3 service other than Amazon's."""
 
     _file: Path | None = PrivateAttr(None)
     """The file that it was read from."""
     _overrides: Sequence[str] = PrivateAttr(())
-    """What was put over it, as `key.path=value`."""
+    """The overrides applied to it, as `key.path=value`."""
     _home: Path | None = PrivateAttr(None)
-    """Where checkpoints are, in a preview, whose store is elsewhere."""
+    """In a preview, whose store is temporary: the real store's folder, which holds the checkpoints."""
     _points: list[Point] = PrivateAttr(default_factory=list)
     _point: Point | None = PrivateAttr(None)
 
     @model_validator(mode="after")
     def _fill(self) -> "Spec":
-        """Defaults that depend on another part."""
+        """Fill in the defaults that depend on other parts."""
         self.models = {"self": self.models.get("self", ModelSpec()), **self.models}
         for name, rewriter in self.rewriters.items():
             rewriter.data = rewriter.data or SOURCE
@@ -146,7 +146,7 @@ class Spec(Section):
         return self
 
     def command(self, verb: str, *options: str) -> str:
-        """The command line that does this to the spec as it is, overrides included, quoted for a shell."""
+        """Return the shell-quoted command line that runs `verb` on this spec, overrides included."""
         overrides = (part for each in self._overrides for part in ("--set", each))
         return shlex.join(["refinery", verb, str(self._file or "SPEC"), *options, *overrides])
 
@@ -156,32 +156,32 @@ class Spec(Section):
 
     @property
     def weights_folder(self) -> Path:
-        """The folder of all weights that are trained."""
+        """The folder that holds all trained weights."""
         return (self._home or self.store_path.parent) / "checkpoints"
 
     @property
     def compared(self) -> list[str]:
-        """Names of what stands beside the base: methods, then weights trained elsewhere."""
+        """Names of what is compared with the base: methods, then weights trained elsewhere."""
         return [*(self.train.methods if self.train else ()), *self.checkpoints]
 
     @property
     def all_sources(self) -> dict[str, SourceSpec]:
-        """By the names that `from:` and `data:` call them; the main one first."""
+        """All sources by their names in `from:` and `data:`, the main one first."""
         return {**({SOURCE: self.source} if self.source else {}), **self.sources}
 
     def served_teacher(self, name: str) -> ModelSpec | None:
-        """The entry under `models` that `teacher: {model: NAME}` names, where that is a server."""
+        """Return the entry under `models` that `teacher: {model: NAME}` names, or None unless it is a server."""
         entry = self.models.get(name)
         return None if entry is None or entry.backend == "transformers" else entry
 
     @property
     def points(self) -> list[Point]:
-        """What the matrix makes of this spec, in its order; this spec alone where there is none."""
+        """The matrix's points in order; only this spec if there is no matrix."""
         return self._points or [self.point]
 
     @property
     def point(self) -> Point:
-        """Which of a matrix this spec is; its keys are empty where it is of none."""
+        """The matrix point that this spec is; its keys are empty if it is not one."""
         return self._point or Point({}, self)
 
     def public(self) -> dict[str, Any]:
@@ -205,13 +205,13 @@ class Spec(Section):
 
 
 def needs(spec: Spec, step: StepSpec) -> list[str]:
-    """What must stand before a step runs: what it reads, and what the rewriters that it asks learn from."""
+    """Return the step's dependencies: the steps it reads, and those that its rewriters are trained on."""
     asked = (spec.models[name].from_ for _, name in marked(step.params, "model") if name in spec.models)
     return [*step.upstream, *(spec.rewriters[name].data for name in asked if name in spec.rewriters)]
 
 
 def step_notes(spec: Spec, name: str) -> list[str]:
-    """An op's own notes on the step, and what it warns of where no later step checks the answers (its `unchecked`)."""
+    """Return the op's notes on the step, plus its `unchecked` warnings if no later step checks the answers."""
     step = spec.graph[name]
     module = catalog.module(catalog.OPS, step.op)
     found = list(module.notes(step.params)) if "notes" in vars(module) else []
@@ -221,7 +221,7 @@ def step_notes(spec: Spec, name: str) -> list[str]:
 
 
 def train_notes(spec: Spec) -> list[str]:
-    """What a served teacher must be able to tell, and what a grid gives up where only one side of it counts."""
+    """Return notes on what a served teacher must support, and on a grid that ignores general skill."""
     found = []
     for name, method in spec.train.methods.items() if spec.train else ():
         server = spec.served_teacher(getattr(getattr(method.params, "teacher", None), "model", ""))
@@ -250,7 +250,7 @@ def _checks(spec: Spec, name: str) -> bool:
 
 
 def asking(spec: Spec, kind: str) -> dict[str, list[str]]:
-    """Each model (encoder) that steps name, to those steps: "step close (semantic_filter)"."""
+    """Map each model or encoder (`kind`) that steps name to those steps: "step close (semantic_filter)"."""
     found: dict[str, list[str]] = {}
     for step, node in spec.graph.items():
         for name in dict.fromkeys(name for _, name in marked(node.params, kind)):
@@ -259,12 +259,12 @@ def asking(spec: Spec, kind: str) -> dict[str, list[str]]:
 
 
 def asked(spec: Spec) -> list[str]:
-    """The models that steps ask, as `model` of their entries names them."""
+    """Return the `model` value of each entry that steps use."""
     return list(dict.fromkeys(spec.models[name].model for name in asking(spec, "model")))
 
 
 def trainings(spec: Spec) -> int:
-    """How many there are, at most: every method with every seed, and a grid's points on one of them."""
+    """Return the maximum number of training runs: each method with each seed, plus the grid's points on one seed."""
     if spec.train is None:
         return 0
     points = prod(map(len, spec.train.tune.values())) if spec.train.tune else 0
@@ -272,7 +272,7 @@ def trainings(spec: Spec) -> int:
 
 
 def order(spec: Spec) -> list[str]:
-    """The steps, each after everything it needs; otherwise as written. ValueError for a cycle."""
+    """Return the steps in dependency order, otherwise as written. Raises ValueError if there is a cycle."""
     waiting = {name: needs(spec, step) for name, step in spec.graph.items()}
     done: list[str] = []
     while waiting:
@@ -285,8 +285,8 @@ def order(spec: Spec) -> list[str]:
 
 
 def fingerprints(spec: Spec, identity: Callable[[ModelSpec], str], sources: str | Mapping[str, str]) -> dict[str, str]:
-    """Step name to the digest of everything that shapes its rows; sources have theirs from `sources` (a text is that
-    of the main one).
+    """Map each step's name to the digest of everything that determines its rows. `sources` gives the sources'
+    fingerprints (a string is the main source's).
 
     That is the op and its VERSION, its parameters with every default, the identity of each model it names (not the
     name, nor an address), the seed, and the fingerprints it reads from. A step's own name is not part of it.
@@ -301,7 +301,7 @@ def fingerprints(spec: Spec, identity: Callable[[ModelSpec], str], sources: str 
                 known[model] = model_identity(spec, model, identity, found)
             _put(params, path, known[model])
         for path, encoder in marked(step.params, "encoder"):
-            if Path(encoder).is_dir():  # a name stands for the same weights, a folder for what is in it
+            if Path(encoder).is_dir():  # a name always means the same weights; a folder's contents may change
                 _put(params, path, identity(ModelSpec(model=encoder)))
         found[name] = digest(
             {
@@ -316,8 +316,8 @@ def fingerprints(spec: Spec, identity: Callable[[ModelSpec], str], sources: str 
 
 
 def rewriter_identity(spec: Spec, name: str, identity: Callable[[ModelSpec], str], steps: Mapping[str, str]) -> str:
-    """Digest of everything that shapes a rewriter's weights, known before it is trained: method, parameters, seed, the
-    weights it begins at, and the step it learns from, of which `steps` has the fingerprint."""
+    """Digest of everything that determines a rewriter's weights, known before training: method, parameters, seed,
+    initial weights, and the step it trains on, whose fingerprint is in `steps`."""
     rewriter = spec.rewriters[name]
     method = catalog.module(catalog.METHODS, rewriter.method)
     params: Any = rewriter.params
@@ -335,7 +335,7 @@ def rewriter_identity(spec: Spec, name: str, identity: Callable[[ModelSpec], str
 
 
 def model_identity(spec: Spec, name: str, identity: Callable[[ModelSpec], str], steps: Mapping[str, str]) -> str:
-    """What a model of the spec is asked as: `identity` of its entry, and of a rewriter also what its weights are."""
+    """Return a model's identity: `identity` of its entry, plus the identity of the weights for a rewriter."""
     model = spec.models[name]
     if model.from_ is None:
         return identity(model)

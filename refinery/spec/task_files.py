@@ -16,7 +16,7 @@ ALLOW = "a spec lets it with evaluate.allow_code: true"
 
 
 def mistakes(path: Path, allow_code: bool) -> list[str]:
-    """What is wrong with a task file and those it includes, each as one line with its place."""
+    """Return the mistakes in a task file and the files it includes, one line each, with the position."""
     return list(_mistakes(path, allow_code, set()))
 
 
@@ -83,8 +83,8 @@ def _unsafe(key: yaml.Node, value: yaml.Node) -> str | None:
 
 
 def _reaches(template: str) -> bool:
-    """Does it name an attribute that begins with an underscore, in any spelling that the syntax tree shows? (The
-    harness renders in a sandbox as well; this is to say so before anything runs.)"""
+    """Whether the template names an attribute that begins with an underscore, in any form visible in the syntax tree.
+    The harness also renders in a sandbox; this check reports it before anything runs."""
     try:
         tree = Environment().parse(template)
     except TemplateError:

@@ -53,7 +53,7 @@ OTHERS = {
     "num_generations": "group_size n_generations rollout_n num_return_sequences",
     "beta": "kl_coef kl_coeff kl_loss_coef kl_penalty init_kl_coef",
     "preset": "recipe template_name",
-    # what is asked of a model, and where it is
+    # model requests and servers
     "max_tokens": "max_new_tokens max_completion_tokens max_output_tokens max_gen_toks num_predict n_predict",
     "max_completion_length": "max_new_tokens max_response_length response_length max_tokens",
     "samples": "n num_samples num_return_sequences num_generations best_of",
@@ -78,11 +78,11 @@ OTHERS = {
     "shots": "num_fewshot fewshot few_shot n_shot",
     "domain": "tasks benchmarks benchmark task",
 }
-"""Our word to others' words for it. `lora.rank` is the key rank under lora."""
+"""Maps our name to other tools' names for it. `lora.rank` is the key rank under lora."""
 
 
 def meant(word: object, known: Iterable[object]) -> str:
-    """The one of the `known` words that somebody who writes `word` means; "" where there is none."""
+    """Return the `known` word that `word` probably means; "" if there is none."""
     names = [str(each) for each in known]
     plain = re.sub(r"\W+", "_", unicodedata.normalize("NFKC", str(word)).casefold()).strip("_")
     for ours, others in OTHERS.items():
@@ -97,7 +97,7 @@ def key_hint(key: object, known: Iterable[object]) -> str:
 
 
 def hint(word: object, known: Iterable[object]) -> str:
-    """' (did you mean "x"?)', or what there is where no known word is meant."""
+    """Return ' (did you mean "x"?)', or list the known words if none matches."""
     names = [str(each) for each in known]
     if found := meant(word, names):
         outer, _, inner = found.partition(".")
@@ -107,4 +107,4 @@ def hint(word: object, known: Iterable[object]) -> str:
 
 
 SHOWN = 20
-"""Names listed where none is meant."""
+"""How many names are listed if none matches."""

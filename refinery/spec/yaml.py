@@ -1,11 +1,11 @@
-"""YAML in which every key and value knows its place, read as people mean it.
+"""A YAML reader that records the position of every key and value and avoids YAML's common surprises.
 
 Differences from PyYAML's safe loader:
 - Only true and false are booleans (`no` is text) and 2e-5 is a number, as in YAML 1.2. Python's None is null.
 - A key written twice is an error, and no tag constructs anything.
-- `${NAME}` in a value is the environment variable NAME (upper case; an error where it is not set; `${NAME:-default}`
-  has a default, `$${NAME}` is the text itself), and a value that begins with ~/ is in the home folder.
-- Quotes, spaces, colons and dashes that word processors and web pages put in the place of YAML's own are named.
+- `${NAME}` in a value is the environment variable NAME (upper case; an error if it is not set; `${NAME:-default}` has a
+  default, `$${NAME}` is the literal text), and a value that begins with ~/ is in the home folder.
+- Lookalike quotes, spaces, colons and dashes from word processors and web pages are reported by name.
 """
 
 import json
@@ -22,14 +22,14 @@ from refinery.errors import UserError
 from refinery.spec.problems import Place, Problem
 
 KeyPath = tuple[str | int, ...]
-"""Where a value stands in the document: ("graph", "close", "from", 0)."""
+"""A value's path in the document: ("graph", "close", "from", 0)."""
 
 MAX_NODES = 50_000
-"""After expansion of aliases, which may repeat a node."""
+"""Counted after expanding aliases, which may repeat a node."""
 
 _BREAK = re.compile("\r\n|[\n\r\x85\u2028\u2029]")
 _FENCES = re.compile(r"\A(\s*)```.*|^```(?=\s*\Z)", re.MULTILINE)
-"""Of Markdown, around a spec that was copied with them."""
+"""Markdown code fences that were copied along with a spec."""
 _INT = re.compile(r"[-+]?[0-9]+|0o[0-7]+|0x[0-9a-fA-F]+")
 _FLOAT = re.compile(r"[-+]?(\.[0-9]+|[0-9]+(\.[0-9]*)?)([eE][-+]?[0-9]+)?")
 _ENV = re.compile(r"\$?\$\{([A-Z_][A-Z0-9_]*)(?::-([^}]*))?\}")
@@ -38,7 +38,7 @@ _SAFE_TAGS = {"plain", *(f"tag:yaml.org,2002:{kind}" for kind in ("str", "seq", 
 
 
 class _Loader(yaml.SafeLoader):
-    """Its marks are Places. What an unquoted scalar means is left to `plain_value`."""
+    """A loader whose marks are Places. It leaves unquoted scalars to `plain_value`."""
 
     def __init__(self, text: str, file: str, before: str):
         self.file, self.lines, self.shift = file, _BREAK.split(before + text), len(before)
@@ -52,7 +52,7 @@ class _Loader(yaml.SafeLoader):
 
 
 def plain_value(text: str) -> Any:
-    """What an unquoted scalar means: YAML 1.2's core schema."""
+    """Parse an unquoted scalar by YAML 1.2's core schema."""
     if text in ("", "~", "null", "Null", "NULL", "None"):
         return None
     if text.lower() in ("true", "false") and text in (text.lower(), text.title(), text.upper()):
@@ -65,17 +65,17 @@ def plain_value(text: str) -> Any:
 
 
 class Document:
-    """Plain data, the place of each key and value in it, and everything that is wrong with it."""
+    """Plain data, the position of each key and value in it, and all problems found."""
 
     def __init__(self, file: str, root: yaml.Node | None = None, *, environment: bool = True):
         self.file, self.root, self.environment = file, root, environment
         self.data: Any = None
         self.nodes: dict[KeyPath, yaml.Node] = {}
-        """Of each value. Its `start_mark` is its Place."""
+        """Each value's node; its `start_mark` is its Place."""
         self.keys: dict[KeyPath, Place] = {}
         self.problems: list[Problem] = []
         self.unread: set[KeyPath] = set()
-        """Values that stand for nothing, because a problem with their YAML has been reported."""
+        """Paths of values that could not be read; their YAML problem has been reported."""
         self._open: list[yaml.Node] = []
         self._count = 0
         if root is not None:
@@ -85,7 +85,7 @@ class Document:
                 self.problems.append(Problem(Place(file, 1, 1, root.start_mark.lines), TOO_DEEP))
 
     def place(self, path: KeyPath, *, key: bool = False) -> Place:
-        """Where the value (or its key) stands; of a path that is not written, its nearest written parent's key."""
+        """Return the position of the value (or its key); for a missing path, that of its nearest parent's key."""
         if path in self.nodes and not (key and path in self.keys):
             return self.nodes[path].start_mark  # type: ignore[no-any-return]
         while path and path not in self.keys and path not in self.nodes:
@@ -95,7 +95,7 @@ class Document:
         return self.nodes[path].start_mark if path in self.nodes else Place(self.file, 1, 1)  # type: ignore[no-any-return]
 
     def typed(self, path: KeyPath) -> str | None:
-        """A text or number as it stands in the file."""
+        """Return a scalar as it is written in the file, or None."""
         node = self.nodes.get(path)
         return node.value if isinstance(node, yaml.ScalarNode) else None
 
@@ -148,7 +148,7 @@ class Document:
     def _scalar(self, node: yaml.ScalarNode, path: KeyPath) -> Any:
         text = node.value
         if node.tag == "plain":
-            text = text.strip()  # of spaces that YAML does not know as such
+            text = text.strip()  # Unicode spaces that YAML does not strip
             below = path in self.keys and self.keys[path].line < node.start_mark.line
             if (text[:1] in _QUOTES or (below and _NO_KEY.match(text))) and (wrong := lookalike(text)):
                 return self._unreadable(node.start_mark, path, wrong)
@@ -185,7 +185,7 @@ def _entries(node: yaml.MappingNode) -> Iterator[tuple[yaml.Node, yaml.Node]]:
                 yield key, value
 
 
-# -- characters that stand in the place of YAML's own ------------------------------------------------------------------
+# -- lookalikes of YAML's syntax characters ----------------------------------------------------------------------------
 
 _QUOTES = tuple("“”„‟＂‘’‚‛＇")
 _MEANT = {
@@ -197,11 +197,11 @@ _MEANT = {
     "，": "a comma",
 }
 _NO_KEY = re.compile(r"[\w.-]+\s*(：|:[^\S ])|[–—•]\s")
-"""How a value begins that was meant as keys or as a list."""
+"""Matches the start of a value that was meant as a mapping or a list."""
 
 
 def lookalike(text: str) -> str:
-    """The first character in `text` that looks like one of YAML's own, and what to type; "" where there is none."""
+    """Describe the first lookalike of a YAML character in `text` and what to type instead; "" if there is none."""
     found = next((c for c in text if c in _MEANT), None)
     if found is None:
         return ""
@@ -215,14 +215,14 @@ TOO_DEEP = "nested or repeated too deeply"
 
 
 class Unreadable(Exception):
-    """Not YAML, or not to be put where it should go."""
+    """The text is not YAML, or a value cannot be inserted at its path."""
 
     def __init__(self, place: Place, message: str):
         self.problem = Problem(place, message)
 
 
 def read(path: Path, overrides: Sequence[str] = ()) -> Document:
-    """`parse` of a file. UserError where there is no such file."""
+    """Read and `parse` a file. Raises UserError if it cannot be read."""
     try:
         raw = path.read_bytes()
     except OSError as error:
@@ -238,8 +238,8 @@ def read(path: Path, overrides: Sequence[str] = ()) -> Document:
 
 
 def parse(text: str, file: str, overrides: Sequence[str] = (), *, environment: bool = True) -> Document:
-    """The document with each `key.path=value` (the value is YAML) put over it, and everything wrong with it as YAML (in
-    `problems`); data is None where it cannot be read. Without `environment` its variables stay as they are written."""
+    """Parse the text and apply each `key.path=value` override (the value is YAML). YAML errors go to `problems`; `data`
+    is None if the text is unreadable. With `environment=False`, variables are not expanded."""
     problems: list[Problem] = []
     root = None
     try:
@@ -257,7 +257,7 @@ def parse(text: str, file: str, overrides: Sequence[str] = (), *, environment: b
 
 
 def _composed(text: str, file: str, before: str = "") -> yaml.Node | None:
-    """Parse a text into nodes. `before`: what stands before it on its first line."""
+    """Parse a text into nodes. `before` is the text that precedes it on its first line."""
     try:
         return _Loader(text, file, before).get_single_node()  # type: ignore[no-any-return]
     except yaml.MarkedYAMLError as error:
@@ -276,7 +276,7 @@ def _at(file: str, index: int, text: str) -> Place:
 
 
 def path_of(key: str) -> KeyPath:
-    """Of a key written as graph.close.from.0."""
+    """Split a dotted key such as graph.close.from.0 into a path."""
     return tuple(int(part) if part.isdigit() else part for part in key.strip().split("."))
 
 
@@ -289,8 +289,7 @@ def _overridden(root: yaml.Node, text: str) -> yaml.Node:
 
 
 def put(node: yaml.Node | None, path: KeyPath, new: yaml.Node | None, place: Place) -> yaml.Node:
-    """A copy of `node` with another node at `path`. Keys that are missing on the way are made, with `place` as
-    theirs."""
+    """Return a copy of `node` with `new` at `path`. Missing keys on the path are created, with position `place`."""
     if not path:
         return new or yaml.ScalarNode("plain", "", place)
     if isinstance(node, yaml.SequenceNode):
@@ -314,15 +313,15 @@ _BEGINS_WRONG = {
     "while scanning a quoted scalar": "this quote is never closed",
     "while scanning a simple key": 'a key without ": " behind it',
 }
-"""What is wrong where the thing begins, and not where YAML gives up on it."""
+"""Errors reported where the construct begins instead of where the parser gives up."""
 
 
 def _plainly(error: yaml.MarkedYAMLError, place: Place) -> tuple[Place, str]:
-    """(place, message) of what PyYAML says."""
+    """Turn a PyYAML error into (position, readable message)."""
     problem, context = error.problem or "not YAML", error.context or ""
     above = place.moved(lines=-1)
     if _NO_KEY.match(above.text.strip()) and (wrong := lookalike(above.text)):
-        return above, wrong  # which took the line below for more of its text
+        return above, wrong  # YAML read the next line as a continuation of this one
     if place.text[max(0, place.column - 2) : place.column] == "${":
         return place.moved(columns=-1), 'inside { } or [ ] an environment variable is written in quotes: "${NAME}"'
     if context in _BEGINS_WRONG:
