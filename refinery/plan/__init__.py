@@ -1,4 +1,4 @@
-"""What a run would do, before it. The package can be called: `refinery.plan(spec)`."""
+"""Show what a run would do before running it. The package is callable: `refinery.plan(spec)`."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ if TYPE_CHECKING:
 
 class Plan(ModuleType):
     def __call__(self, spec: Spec) -> list[StepPlan]:
-        """What a run would do with each source and step, and why. Asks no model and makes no store."""
+        """Return what a run would do with each source and step, and why. Calls no model and creates no store."""
         from refinery.plan.plan import plan
         from refinery.store.store import looked_at
 

@@ -1,4 +1,4 @@
-"""What differs between two specs, or between a spec and its store, and what that makes run again. Asks no model."""
+"""Compare two specs, or a spec and its store, and work out what must run again. Calls no model."""
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
@@ -16,12 +16,12 @@ from refinery.spec.spec import Spec
 from refinery.store.store import Row, Store
 
 SHORT = 24
-"""Characters to which a changed value is cut where it is named."""
+"""A changed value is truncated to this many characters for display."""
 
 
 @dataclass(frozen=True, slots=True)
 class Change:
-    """One key that differs; `old` or `new` is None where it is not there."""
+    """One key that differs; `old` or `new` is None if the key is absent there."""
 
     key: str
     """graph.rewritten.temperature"""
@@ -31,7 +31,7 @@ class Change:
 
     @property
     def lines(self) -> list[str]:
-        """Of two texts with several lines: a unified diff without its head; else nothing."""
+        """A unified diff without headers if both values are strings and one is multi-line; otherwise empty."""
         if not (isinstance(self.old, str) and isinstance(self.new, str)) or "\n" not in self.old + self.new:
             return []
         found = unified_diff(self.old.splitlines(), self.new.splitlines(), lineterm="", n=1)
@@ -45,7 +45,7 @@ class Effect:
     name: str
     what: Literal["stands", "runs", "is gone"]
     how: Literal["", "directly", "indirectly"] = ""
-    """A step that runs, directly: by its own op, parameters, models, `from` or seed; indirectly: by what those are."""
+    """Why it runs. directly: its own op, parameters, models, `from` or seed changed; indirectly: what they refer to."""
     why: list[str] = field(default_factory=list)
 
 
@@ -57,8 +57,8 @@ class Difference:
 
 
 def difference(old: Spec, new: Spec, before: Mapping[str, Row], sources: Mapping[str, str]) -> Difference:
-    """Compare two specs. `before`: steps and sources of the old one, by name, from the store or from `rows_of`.
-    `sources`: fingerprints of the new one's sources. A step, model or method that is new or gone is a single change."""
+    """Compare two specs. `before`: the old spec's steps and sources by name, from the store or `rows_of`. `sources`:
+    the fingerprints of the new spec's sources. An added or removed step, model or method is a single change."""
     changes = [
         Change(key, "added" if then is None else "removed" if now is None else "changed", then, now)
         for key, then, now in differences(old.public(), new.public())
@@ -83,7 +83,7 @@ def difference(old: Spec, new: Spec, before: Mapping[str, Row], sources: Mapping
 
 
 def rows_of(spec: Spec, sources: Mapping[str, str]) -> dict[str, Row]:
-    """Steps and sources of a spec that never ran, by name, in the form in which a store has them."""
+    """Return the steps and sources of a spec that never ran, by name, in the form of store rows."""
     found: dict[str, Row] = {}
     for name, fingerprint in sources.items():
         made = {"op": SOURCE, "version": 0, "params": spec.all_sources[name].model_dump(mode="json")}
@@ -95,8 +95,8 @@ def rows_of(spec: Spec, sources: Mapping[str, str]) -> dict[str, Row]:
 
 
 def _methods(old: Spec, new: Spec, called: Mapping[str, list[str]], after: Mapping[str, str]) -> Iterator[Effect]:
-    """Which methods are trained again, because their rows or settings differ. They are not in the end where a step
-    makes the same rows again."""
+    """Yield whether each method is retrained because its rows or settings differ. The run still skips retraining if a
+    step reproduces the same rows."""
     before = old.train.methods if old.train else {}
     for name, method in new.train.methods.items() if new.train else ():
         if name not in before or old.train is None or new.train is None:
@@ -126,8 +126,8 @@ def _methods(old: Spec, new: Spec, called: Mapping[str, list[str]], after: Mappi
 
 
 def why_source(spec: Spec, name: str, last: Row | None, version: int = 0) -> list[str]:
-    """Why a source is read again. `last`: the stored source of that name; `version`: that of today's reader
-    (refinery/data/sources.py)."""
+    """Return why a source is read again. `last`: the stored source of that name; `version`: the current reader's
+    version (refinery/data/sources.py)."""
     if last is None:
         return ["new"]
     if last.get("version", version) < version:
@@ -157,8 +157,8 @@ def why_step(step: Step, same: Row | None, last: Row | None, store: Store, runni
 def _differing(
     step: Step, last: Row, called: Callable[[str], list[str]], seed: bool | None
 ) -> tuple[list[str], list[str]]:
-    """(what differs in the step itself, what differs in the steps and rewriters that it uses), compared with the last
-    step of its name. `called`: the names that a fingerprint had. `seed`: whether the seed differs; None if unknown."""
+    """Compare a step with the last step of its name; return (changes in the step itself, changes in the steps and
+    rewriters it uses). `called`: a fingerprint's former names. `seed`: whether the seed differs; None if unknown."""
     direct = ["seed"] if seed else []
     if last["op"] != step.op:
         direct.append(f"op: {last['op']} -> {step.op}")
@@ -186,7 +186,7 @@ def _differing(
 
 
 def _version(op: str, params: BaseModel, then: int) -> list[str]:
-    """Whether the operation has a new version, and what changed in it, where its file lists that (CHANGES)."""
+    """Describe the op's version change, if any, with the matching entries of its CHANGES."""
     now, own = catalog.version(op, params), catalog.module(catalog.OPS, op).VERSION
     told = getattr(catalog.module(catalog.OPS, op), "CHANGES", {})
     why = "; ".join(what for version, what in told.items() if own - (now - then) < version <= own)
@@ -194,14 +194,14 @@ def _version(op: str, params: BaseModel, then: int) -> list[str]:
 
 
 def _names(store: Store, fingerprint: str) -> list[str]:
-    """All names that a stored step had, the one of its first run first."""
+    """Return all names that a stored step has had, the original one first."""
     made = store.query("SELECT name FROM steps WHERE fingerprint = ?", [fingerprint])
     later = store.query("SELECT name FROM names WHERE step = ? ORDER BY name", [fingerprint])
     return list(dict.fromkeys(row["name"] for row in [*made, *later]))
 
 
 def changed_keys(old: Row, new: Row) -> list[str]:
-    """ "key: old -> new" for each difference; "key changed" where both look the same once shortened."""
+    """ "key: old -> new" for each difference; "key changed" if both look the same once shortened."""
     cut = [(key, _short(before), _short(after)) for key, before, after in differences(old, new)]
     return [f"{key} changed" if before == after else f"{key}: {before} -> {after}" for key, before, after in cut]
 

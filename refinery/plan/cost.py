@@ -1,4 +1,4 @@
-"""What the requests of a plan may cost, from what answers like them took so far."""
+"""Estimate the cost of a plan's requests from similar stored answers."""
 
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
@@ -14,15 +14,14 @@ from refinery.store.store import Row, Store
 
 @dataclass(frozen=True, slots=True)
 class Estimate:
-    """Of one step's requests that are still to be sent; None is unknown.
+    """Estimate for one step's unsent requests; None means unknown.
 
-    Tokens are those of a mean request of the step's models with the step's temperature and max_tokens, of those models
-    alone where none was asked like that yet. `cost` is in USD; `low_cost` is that of
-    StepPlan.at_least.
+    Token counts use the mean stored request to the step's models with the step's temperature and max_tokens, or with
+    any settings if there is no such request yet. `cost` is in USD; `low_cost` is the cost of StepPlan.at_least.
     """
 
     measured: int
-    """Stored answers that the means are over."""
+    """Number of stored answers behind the means."""
     prompt_tokens: float | None = None
     completion_tokens: float | None = None
     cost: float | None = None
@@ -36,7 +35,7 @@ class Estimate:
 
 
 def estimate(spec: Spec, store: Store, plans: Sequence[StepPlan]) -> dict[str, Estimate]:
-    """For each step that will ask something. Each model's means are weighted by how often it was asked."""
+    """Return an estimate for each step that will send requests. Each model's means are weighted by request count."""
     known = store.query(_MEANS)
     return {each.name: _step(spec, each, known) for each in plans if each.requests and each.name in spec.graph}
 
@@ -63,7 +62,7 @@ def _step(spec: Spec, plan: StepPlan, known: Sequence[Row]) -> Estimate:
 
 
 def _cost(spec: Spec, names: dict[str, str], rows: Sequence[Row], measured: int) -> float | None:
-    """Of a mean request; None where a model has no price."""
+    """Return the mean cost of a request; None if a model has no price."""
     total = 0.0
     for row in rows:
         name = next(name for name, identity in names.items() if identity == row["model"])

@@ -1,6 +1,6 @@
-"""What a run needs, checked before it: servers, keys, models, context lengths, encoders, libraries, disk.
+"""Check a run's requirements beforehand: servers, keys, models, context lengths, encoders, libraries, disk.
 
-Asks no model for anything but a server's list of what it serves. Keys are only ever said to be there or not.
+The only request sent is for a server's list of models. API keys are only reported as present or missing.
 """
 
 import os
@@ -22,11 +22,11 @@ from refinery.store.runs import holder
 from refinery.store.store import Store, looked_at
 
 LITTLE, SCARCE = 5e9, 5e8
-"""Free bytes under which disk space is warned of, and under which a run should not begin."""
+"""Free bytes below which the disk check warns (LITTLE) and fails (SCARCE)."""
 
 
 def checkup(spec: Spec, path: Path) -> Iterator[Finding]:
-    """Findings in the order in which a run would meet what they are about."""
+    """Yield findings in the order in which a run would hit them."""
     steps, methods = len(spec.graph), len(spec.train.methods) if spec.train else 0
     yield Finding("ok", "spec", f"valid ({steps} steps, {methods} methods)")
     needed, missing, cure = libraries(spec)
@@ -36,7 +36,7 @@ def checkup(spec: Spec, path: Path) -> Iterator[Finding]:
         yield Finding("ok", "libraries", f"installed: {', '.join(needed)}")
     yield from _storage(spec)
     probed = Probed()
-    if spec.source is not None:  # else weights from elsewhere are evaluated, and no row is read
+    if spec.source is not None:  # otherwise only outside checkpoints are evaluated, and no row is read
         try:
             probed = probe(spec)
             said = f"{probed.rows:,} rows to refine" if probed.rows else "no rows to refine"
@@ -120,7 +120,7 @@ def _shares(spec: Spec) -> Iterator[Finding]:
     with looked_at(spec.store_path) as store:
         try:
             steps = plan(spec, store)
-        except UserError:  # of the source or the models, which is said elsewhere
+        except UserError:  # a source or model error, reported elsewhere
             return
     for step in steps:
         if step.stops:

@@ -1,6 +1,6 @@
-"""What `refinery doctor` finds of models, their servers and encoders: whether they are there and take the prompts.
+"""The `refinery doctor` checks of models, servers and encoders: are they available, and do the prompts fit?
 
-Keys are only ever said to be there or not. A cure names the steps that ask what it is about.
+API keys are only reported as present or missing. Each hint names the steps affected.
 """
 
 import json
@@ -36,14 +36,14 @@ from refinery.spec.spec import Spec, asking
 
 Level = Literal["ok", "warn", "fail"]
 Chats = Mapping[tuple[str, ...], tuple[int, list[Message]]]
-"""As Probed.chats has them."""
+"""Same form as Probed.chats."""
 NONE: Chats = MappingProxyType({})
 FOLD = (
     "write the system text into the user's turn, for example source: {prompt: \"{{ messages[0].content }} "
     '{{ messages[1].content }}", answer: "{{ messages[2].content }}"}'
 )
 SECONDS = 5.0
-"""Until a server's list of models counts as not coming."""
+"""Timeout for a server's list of models."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -55,7 +55,7 @@ class Finding:
 
 
 def model_findings(spec: Spec, path: Path, probed: Probed) -> Iterator[Finding]:
-    """Of the models that steps ask, with the longest prompt of each, then of the one that is trained and judged."""
+    """Check the models that steps use, each with its longest prompt, then the model that is trained and evaluated."""
     keys = _keys(path)
     asked = asking(spec, "model")
     for method, each in spec.train.methods.items() if spec.train else ():
@@ -74,7 +74,7 @@ def model_findings(spec: Spec, path: Path, probed: Probed) -> Iterator[Finding]:
 
 
 def _with_steps(findings: Iterable[Finding], steps: list[str]) -> Iterator[Finding]:
-    """Who asks, added to the cures that do not say so already; to the message where there is no cure."""
+    """Append "needed by <steps>" to each hint that names none of them, or to the message if there is no hint."""
     for each in findings:
         needed = f"needed by {', '.join(steps)}"
         if each.level == "ok" or any(step in each.cure for step in steps):
@@ -90,7 +90,7 @@ def in_bytes(size: float) -> str:
 
 
 def _keys(path: Path) -> dict[str, str]:
-    """Model name to the environment variable that its api_key is written as."""
+    """Map each model name to the environment variable in its api_key."""
     try:
         written = yaml.safe_load(path.read_text("utf-8"))["models"]
         found = {name: re.match(r"\$\{(\w+)", str(model.get("api_key") or "")) for name, model in written.items()}
@@ -117,7 +117,7 @@ def _servers(what: str, model: ModelSpec, variable: str | None, longest: Longest
 def _server(
     what: str, model: ModelSpec, url: str, key: str, variable: str | None
 ) -> tuple[list[dict[str, Any]], Finding]:
-    """(what the server at `url` lists, whether it can be asked)."""
+    """Return (the models that the server at `url` lists, a finding on whether it is usable)."""
     try:
         listed = _listed(url, key)
     except urllib.error.HTTPError as error:
@@ -140,7 +140,7 @@ def _server(
 
 
 def _listed(base_url: str, key: str) -> list[dict[str, Any]]:
-    """What GET /models says. ValueError where that is no list of models."""
+    """Return the models from GET /models. Raises ValueError if the response is not a list of models."""
     headers = {"Authorization": f"Bearer {key}"} if key else {}
     request = urllib.request.Request(address(base_url, "/models"), headers=headers)
     near = urlsplit(base_url).hostname in ("localhost", "127.0.0.1", "::1")
@@ -155,7 +155,7 @@ def _listed(base_url: str, key: str) -> list[dict[str, Any]]:
 def _local(
     what: str, model: ModelSpec, longest: Longest | None, chats: Chats = MappingProxyType({})
 ) -> Iterator[Finding]:
-    """`chats`: those that it is trained on."""
+    """Check a local model. `chats`: the chats it is trained on."""
     if model.backend == "vllm" and program(model.command) is None:
         cure = 'pip install "refinery-llm[vllm]", or name the program: command: PATH'
         yield Finding("fail", what, f"there is no program {model.command}", cure)
@@ -183,7 +183,7 @@ def _local(
         yield Finding("warn", what, "no GPU found: a model of this size is slow on a processor", "serve it elsewhere")
     if not (template := template_in(place)):
         cure = "take the instruction-tuned model, or put its chat_template.jinja into the folder"
-        level: Level = "warn" if what == "model" else "fail"  # it can be trained and scored without one, and not asked
+        level: Level = "warn" if what == "model" else "fail"  # training and scoring work without one; steps do not
         yield Finding(level, what, f"{model.model} has no chat template", cure)
     elif refused := list(_refused(template, chats)):
         total = sum(rows for rows, _ in chats.values())
@@ -197,8 +197,8 @@ def _local(
 
 
 def _refused(template: str, chats: Chats) -> Iterator[tuple[int, tuple[str, ...], str]]:
-    """(rows, roles of their turns, why) of each kind of chat to which the template says no. It is rendered as
-    transformers does, which takes seconds to load."""
+    """Yield (row count, roles, reason) for each kind of chat that the template rejects. Renders like transformers
+    without importing it, which takes seconds."""
 
     class Refused(Exception):
         pass
@@ -215,13 +215,13 @@ def _refused(template: str, chats: Chats) -> Iterator[tuple[int, tuple[str, ...]
         except Refused as error:
             yield rows, roles, str(error)
         except (jinja2.TemplateError, TypeError, ValueError):
-            continue  # it knows more than this environment: the run will tell
+            continue  # it needs features that this environment lacks; the run will show
 
 
 def _context(
     what: str, limit: int | None, longest: Longest | None, cure: str, place: Path | None = None
 ) -> Iterator[Finding]:
-    """The longest prompt against the context; a row that does not fit fails alone, as prompt_too_long."""
+    """Check the longest prompt against the context length. A row that does not fit fails alone, as prompt_too_long."""
     if longest is None:
         return
     tokens, about = longest.tokens(place)

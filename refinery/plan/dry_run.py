@@ -1,7 +1,7 @@
-"""Run steps without asking: answers come from the store, and those that are not there are counted.
+"""Run steps without sending requests: answers come from the store, and missing ones are counted.
 
-A row whose request is not answered yet has an unknown outcome; later row steps cannot know what they would ask for it
-and count what they may ask at most. A table step that reads an unknown row is unknown as a whole.
+A row with an unanswered request has an unknown outcome, so later row steps count an upper bound on its requests. A
+table step that reads an unknown row is unknown as a whole.
 """
 
 import asyncio
@@ -40,24 +40,24 @@ class Guess:
     rows: int
     at_least: int = 0
     more: int = 0
-    """Requests that may follow, at most."""
+    """Upper bound on further requests."""
     answered: int = 0
     stops: str = ""
-    """What the run will stop at here, as it would say it."""
+    """The error message with which the run will stop at this step."""
     stops_if: str = ""
-    """The condition that this hangs on; empty where it is sure."""
+    """The condition under which it stops; empty if it is certain."""
 
 
 @dataclass(slots=True)
 class _Row:
-    """What is known of the row that is being worked on."""
+    """State of the row being processed."""
 
     missing: set[Asked] = field(default_factory=set)
     found: int = 0
     blind: bool = False
-    """True where something else than a request is not known, such as an embedding."""
+    """True if something other than a request is unknown, such as an embedding."""
     stands: bool = False
-    """The row has an outcome that stays: what of it has no answer failed for good and is not asked again."""
+    """The row's stored outcome is final: its unanswered requests failed permanently and are not sent again."""
 
 
 _row: contextvars.ContextVar[_Row] = contextvars.ContextVar("row")
@@ -84,22 +84,22 @@ class DryRun:
         self.copy = Store(folder / "dry.duckdb")
         self._here: set[str] = set()
         self._unknown: dict[str, int] = {}
-        """Step fingerprint to rows whose outcome is not known."""
+        """Maps a step's fingerprint to its number of rows with an unknown outcome."""
         self._lost: dict[str, int] = {}
-        """Fingerprint of a step that is unknown as a whole to the rows that it may hand on."""
+        """Maps the fingerprint of a wholly unknown step to the number of rows it may pass on."""
         self._unbounded: set[str] = set()
-        """Those of them that may hand on more: table steps make rows."""
+        """The steps in `_lost` that may pass on more rows than that, because table steps can create rows."""
         self._asked: dict[str, set[int]] = {}
-        """Each request that some step will send, with its max_tokens: another step's equal one finds it answered."""
+        """Requests that some step will send, with their max_tokens; an equal request in a later step is a cache hit."""
         self._answers = {table: set(store.known(table).tolist()) for table in ANSWERS}
         self._made = {row["fingerprint"] for row in store.query("SELECT fingerprint FROM steps")}
 
     def add_source(self, fingerprint: str, reading: Reading) -> None:
-        """A source that the store does not have."""
+        """Add a source that is not in the store."""
         self._add(fingerprint, enumerate(reading.outcomes()))
 
     async def run(self, step: Step) -> Guess:
-        """What the step would ask, given what the steps before it came to."""
+        """Estimate the step's requests from the results of the steps before it."""
         if any(reads in self._lost for reads in step.reads):
             return self._lose(step)
         for reads in step.reads:
@@ -119,13 +119,13 @@ class DryRun:
         return Guess(rows, more=self._in_all(step, rows), stops=stops, stops_if=condition)
 
     def _most(self, fingerprint: str) -> int:
-        """The largest number of rows that the step can hand on."""
+        """The largest number of rows that the step can pass on."""
         lost = self._lost.get(fingerprint)
         return handed_on(self._place(fingerprint), [fingerprint]) if lost is None else lost
 
     def _shortfall(self, step: Step, most: list[int]) -> tuple[str, str]:
-        """(what the operation would say if it got too few rows, under which condition). Steps that are not known yet
-        may hand on fewer rows than `most`."""
+        """Return (the op's error if it gets too few rows, the condition for it). Steps with unknown outcomes may pass
+        on fewer rows than `most`."""
         if not hasattr(step.module, "shortfall") or self._unbounded & set(step.reads):
             return "", ""
         said, first = step.module.shortfall(step.upstream, most, step.params), step.reads[0]
@@ -146,7 +146,7 @@ class DryRun:
         self._here.add(fingerprint)
 
     async def _rows(self, step: Step) -> Guess:
-        """A row step: every row is worked on. Rows that are done already find their answers in the store."""
+        """Dry-run a row step on every row. Finished rows find their answers in the store."""
         guess = Guess(handed_on(self.copy, step.reads))
         lookup = _Lookup(step, self.store, self._answers)
         ctx = Context(step.name, self.spec.seed, lookup, min(WINDOW, guess.rows))
@@ -231,7 +231,7 @@ class DryRun:
 
 
 def candidates(spec: Spec, name: str) -> int:
-    """How many a row of the step has, at most."""
+    """Return the maximum number of candidates per row of the step."""
     step = spec.graph.get(name)
     if step is None or step.op == "fuse":
         return 1
@@ -242,11 +242,11 @@ def candidates(spec: Spec, name: str) -> int:
 
 
 def _per_row(step: Step, texts: int) -> int:
-    """Requests for a row with so many candidates, at most."""
+    """Return the maximum number of requests for a row with `texts` candidates."""
     module, params = step.module, step.params
     if not hasattr(module, "requests"):
         return 0
-    if isinstance(most := getattr(params, "most", None), int):  # candidates are looked at
+    if isinstance(most := getattr(params, "most", None), int):  # the op examines up to `most` candidates
         params = params.model_copy(update={"most": min(most, texts)})
     return int(module.requests(params)) * (texts if hasattr(module, "EACH_CANDIDATE") else 1)
 
@@ -269,7 +269,7 @@ async def _dry(step: Step, example: Example, ctx: Context, state: _Row) -> Outco
 
 
 class _Lookup:
-    """A Provider whose models and encoders only know what the store and those beside it hold."""
+    """A Provider whose models and encoders only look up results in the store and its sibling stores."""
 
     def __init__(self, step: Step, store: Store, known: Mapping[str, set[int]]):
         self.step, self.store, self.known = step, store, known
@@ -290,7 +290,7 @@ class _Lookup:
         raise _blind()
 
     async def answer(self, table: str, name: str, max_tokens: int = 0) -> Mapping[str, Any]:
-        """UserError where there is none."""
+        """Return the stored answer. Raises RowError if there is none."""
         rows = await self.lookups[table](name) if int(name[:16], 16) in self.known[table] else ()
         row = reusable(rows or (), max_tokens) or await self.store.beside.answer(table, name, max_tokens)
         if row is None:

@@ -19,7 +19,7 @@ from refinery.versions import EXTRAS, NotInstalled, needed_by
 
 @contextmanager
 def all_libraries(spec: Spec) -> Iterator[None]:
-    """Where a library turns out to be missing, the error names all that the spec needs: one command installs them."""
+    """If a library is missing, raise one error that names all the spec lacks, so that one command installs them."""
     try:
         with needed_by("this"):
             yield
@@ -31,7 +31,7 @@ def all_libraries(spec: Spec) -> Iterator[None]:
 
 
 def libraries(spec: Spec) -> tuple[list[str], list[str], str]:
-    """(those that the spec needs, those of them that are not installed, the command that installs these)."""
+    """Return (libraries that the spec needs, the missing ones, the command that installs those)."""
     needed: dict[str, list[str]] = {}
     for names, owners in _needs(spec):
         for name in names if owners else ():

@@ -1,5 +1,4 @@
-"""What rows are like, and what the steps would ask: ops run on source rows with a model that answers at once and notes
-its prompts."""
+"""Probe the source rows and the steps' prompts: ops run on source rows with a stub model that records its prompts."""
 
 import asyncio
 import heapq
@@ -19,11 +18,11 @@ from refinery.spec.spec import Spec
 from refinery.store.store import looked_at
 
 ROWS = 32
-"""The longest rows of the source, on which the ops are tried."""
+"""The ops are tried on this many of the longest source rows."""
 CHARACTERS = 4
-"""In a token, about, where there is no tokenizer to count."""
+"""Approximate characters per token, used if there is no tokenizer."""
 AROUND = 8
-"""Tokens that a chat template puts around a turn, about."""
+"""Approximate tokens that a chat template adds per turn."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -37,7 +36,7 @@ class Longest:
     max_tokens: int
 
     def tokens(self, place: Path | None) -> tuple[int, str]:
-        """(tokens, "" or "about "): counted with the tokenizer in the folder `place` where it has one."""
+        """Return (tokens, "" or "about "), using the tokenizer in the folder `place` if there is one."""
         around = AROUND * self.turns
         if place is not None and (place / "tokenizer.json").exists():
             try:
@@ -51,21 +50,21 @@ class Longest:
 
 @dataclass(slots=True)
 class Probed:
-    """The train split of the main source, and what steps make of it."""
+    """What `probe` found about the main source's train split and the steps' prompts."""
 
     rows: int = 0
     chats: dict[tuple[str, ...], tuple[int, list[Message]]] = field(default_factory=dict)
-    """The roles of a prompt's turns to how many rows have them, and the prompt of one."""
+    """Maps a prompt's sequence of roles to (number of rows with it, one such prompt)."""
     longest: dict[str, Longest] = field(default_factory=dict)
     """Model name to its longest prompt."""
     wrong: str = ""
-    """What is wrong with the steps."""
+    """The error from resolving the steps, if any."""
 
 
 def probe(spec: Spec) -> Probed:
-    """Reads the sources; UserError where they cannot be read.
+    """Read the sources and try the steps on the longest rows. Raises UserError if a source cannot be read.
 
-    A row's answer stands for whatever earlier steps make of it. Table steps are skipped.
+    A row's answer substitutes for the output of earlier steps. Table steps are skipped.
     """
     found = Probed()
     with looked_at(spec.store_path) as store, readings(spec, store) as read:
@@ -109,7 +108,7 @@ async def _try(step: Any, rows: list[Example], ctx: Context, notes: "_Notes") ->
 
 
 class _Notes:
-    """A Provider whose one model notes the longest prompt by name, and answers with what reads as a middling grade."""
+    """A stub Provider that records the longest prompt per model name and replies with a middling grade."""
 
     def __init__(self, longest: dict[str, Longest]) -> None:
         self.step = self.op = ""

@@ -1,7 +1,7 @@
-"""What a run would do, without doing it: which steps stand, why the others would run, and how much they would ask.
+"""Plan a run without doing it: which steps are up to date, why the others would run, and how many requests they need.
 
-Steps that would run are run, on a copy of what they read, with models that only look up answers
-(refinery/plan/dry_run.py): a request that is not answered yet is counted, and what hangs on its answer has a bound.
+Pending steps run on a copy of their input, with models that only look up stored answers (refinery/plan/dry_run.py).
+Unanswered requests are counted, and requests that depend on their answers get an upper bound.
 """
 
 import tempfile
@@ -29,20 +29,20 @@ class StepPlan:
     fingerprint: str
     status: Literal["stands", "runs"]
     why: list[str]
-    """What made it necessary: "min_cosine: 0.8 -> 0.7", "upstream close changed", "new", "12 rows to retry"."""
+    """Why it runs: "min_cosine: 0.8 -> 0.7", "upstream close changed", "new", "12 rows to retry"."""
     rows: int | None
-    """Rows to work on; an upper bound where an upstream step asks for something and may then drop some."""
+    """Rows to process; an upper bound if an upstream step still has requests to send and may then drop rows."""
     requests: int = 0
     """Requests that will be sent, at most; a search that stops early, or a row that falls back, needs fewer."""
     at_least: int = 0
-    """Requests that will surely be sent. Equal to `requests` where nothing hangs on answers not yet given."""
+    """Requests that will certainly be sent. Equal to `requests` if nothing depends on pending answers."""
     answered: int = 0
-    """Requests of these rows that the store answers."""
+    """Requests for these rows that are already answered in the store."""
     notes: list[str] = field(default_factory=list)
     stops: str = ""
-    """What the run will stop at here, as it would say it."""
+    """The error message with which the run will stop at this step."""
     stops_if: str = ""
-    """The condition that this hangs on; empty where it is sure."""
+    """The condition under which it stops; empty if it is certain."""
 
     def __str__(self) -> str:
         why = f" ({'; '.join(self.why)})" if self.why else ""
@@ -50,13 +50,13 @@ class StepPlan:
 
 
 def stop_words(step: StepPlan) -> str:
-    """ "the run will stop here: ...", or on which condition."""
+    """Return "the run will stop here: ...", or "the run may stop here, if ..." with the condition."""
     may = f"may stop here, if {step.stops_if}" if step.stops_if else "will stop here"
     return f"the run {may}: {step.stops}"
 
 
 def plan(spec: Spec, store: Store) -> list[StepPlan]:
-    """The plan of every step, the sources first. Reads the sources, digests local models' weights, asks no model."""
+    """Return the plan of every step, sources first. Reads the sources and hashes local weights; calls no model."""
     with tempfile.TemporaryDirectory() as folder, readings(spec, store) as read:
         dry = DryRun(spec, store, Path(folder))
         plans: dict[str, StepPlan] = {}

@@ -1,8 +1,7 @@
-"""A few rows through the whole graph, to look at before a run. Only the request cache is kept.
+"""Run a few rows through the whole graph, for inspection before a run. Only the request cache is kept.
 
-The graph runs on a store of its own, which is thrown away; its request cache is the real store's. The steps have the
-fingerprints and the rows the ids that they have in a real run, so each request is the one that the run would make, and
-the run finds it answered.
+The graph runs on a temporary store that shares the real store's request cache. Step fingerprints and row ids are those
+of a real run, so the real run makes the same requests and finds them cached.
 """
 
 import tempfile
@@ -30,7 +29,7 @@ from refinery.store.store import Store
 
 @dataclass(frozen=True, slots=True)
 class Choice:
-    """Which rows: the one whose id starts with `row`, else `n` of the train split, the first or, by `seed`, any."""
+    """The rows to preview: the one whose id starts with `row`, else `n` train rows (the first, or random by `seed`)."""
 
     n: int = 5
     row: str = ""
@@ -38,7 +37,7 @@ class Choice:
 
 
 class _Picked:
-    """The chosen rows of one source, gathered while all of them pass."""
+    """Collects the chosen rows of one source while all its rows stream past."""
 
     def __init__(self, choice: Choice, *, by_id: bool):
         self.choice, self.by_id = choice, by_id and bool(choice.row)
@@ -55,7 +54,7 @@ class _Picked:
         return pair[0] if self.choice.seed is None else share_order(self.choice.seed, pair[1].example_id)
 
     def rows(self) -> list[tuple[int, Outcome]]:
-        """In the source's order. UserError where the row that was asked for is not there once, or is not refined."""
+        """Return the rows in source order. Raises UserError unless a requested id matches just one row, a train row."""
         if self.by_id:
             if len(self._rows) != 1:
                 count = len(self._rows) or "no"
@@ -107,18 +106,18 @@ class _Sampled(Store):
 @dataclass(frozen=True, slots=True)
 class Preview:
     rows: list[list[Shown]]
-    """The way of each row of the source through every step, then those of rows of other sources that a step took or
-    left, and of rows that were made."""
+    """The history of each source row through every step, followed by those of other sources' rows that a step kept or
+    dropped, and of created rows."""
     asked: int
     cached: int
     failed: int
-    """Requests without an answer, which are not kept."""
+    """Requests that got no answer; they are not cached."""
     tokens: int
     notes: list[str]
 
 
 def preview(spec: Spec, choice: Choice, progress: Callable[[StepProgress], None] | None = None) -> Preview:
-    """Raises UserError as a run does, but not for rows that fail, and where no row is as `choice` wants it."""
+    """Run the preview. Raises UserError as a run does (except for failed rows), and if no row matches `choice`."""
     if not spec.graph:
         raise UserError("the spec has no graph: there is nothing to look at before training")
     real = Store(spec.store_path)
