@@ -1,8 +1,8 @@
-"""Does a written answer agree with a reference? Rules on text, used by gates, judges and validation selection.
+"""Text rules that check whether an answer agrees with a reference; used by gates, judges and validation selection.
 
-Every rule reads one comparable value out of each text (`value_of`) and compares the two. A text in which a rule finds
-nothing (no number, no box, no single letter) agrees with nothing, an empty reference included: not knowing is never
-taken for agreement. What each rule cannot see is written beside it.
+Every rule extracts one comparable value from each text (`value_of`) and compares the two. If a rule finds nothing in a
+text (no number, no box, no single letter), that text agrees with nothing, not even an empty reference. Each rule's
+limits are listed with it.
 """
 
 from collections.abc import Callable, Hashable, Mapping
@@ -20,17 +20,17 @@ Rule = Literal[
 ]
 """The rules that need nothing but the two texts."""
 Kind = Annotated[Rule, Marker("check")]
-"""For a parameter that names one."""
+"""The type of a parameter that names a rule."""
 KINDS: tuple[str, ...] = get_args(Rule)
 
 LIBRARIES = {"math": "math_verify", "regex": "regex"}
 """Rule to the optional library that it needs."""
 
 READINGS = dict.fromkeys(("contains", "number", "numbers", "choice", "boxed", "math", "tool_call", "judge"), 2)
-"""The version of how a rule reads, 1 where it is not named: scores by two versions are not to be compared."""
+"""Each rule's version, 1 if it is not listed. Scores from different versions are not comparable."""
 
 WITH_OPTIONS = ("regex", "json_schema")
-"""The rules that need a pattern or a schema besides."""
+"""The rules that also need a pattern or a schema."""
 
 SLOW = ("math", "json_schema", "regex")
 """Rules that may take up to their time limit; call `compare` in a thread for them."""
@@ -46,17 +46,17 @@ class Check:
     schema: dict[str, Any] | None = None
     """json_schema."""
     choices: str = texts.LETTERS
-    """choice. The letters there are to choose from."""
+    """choice. The option letters."""
     tolerance: float = 0.0
-    """number, numbers. Largest difference, as a share of the number that is looked for."""
+    """number, numbers. Largest allowed difference, relative to the expected number."""
     min_recall: float = 1.0
-    """numbers, entities. Share of what the reference holds that the candidate must hold."""
+    """numbers, entities. Share of the reference's items that the candidate must contain."""
     min_precision: float = 0.0
-    """numbers, entities. Share of what the candidate holds that the reference must hold."""
+    """numbers, entities. Share of the candidate's items that the reference must contain."""
 
     @classmethod
     def of_params(cls, params: Mapping[str, Any]) -> "Check | None":
-        """From check_answer's parameters, as a step or the store has them; None for judge, which is no rule on text."""
+        """Build a Check from check_answer's parameters (from a step or the store); None for judge, not a text rule."""
         if params["kind"] not in (*KINDS, *WITH_OPTIONS):
             return None
         names = {field.name: field.name for field in fields(cls)} | {"schema": "json_schema"}
@@ -66,26 +66,26 @@ class Check:
 
 @dataclass(frozen=True, slots=True)
 class Finding:
-    """`agrees` is None where the rule could not tell; `unknown` then says why (timed_out, crashed)."""
+    """`agrees` is None if the rule could not decide; `unknown` then gives the reason (timed_out, crashed)."""
 
     agrees: bool | None
     scores: dict[str, float | None] = field(default_factory=dict)
-    """recall and precision, for numbers and entities; None where there is nothing to divide by."""
+    """recall and precision, for numbers and entities; None if the denominator is zero."""
     unknown: str = ""
     detail: str = ""
-    """Of a model that was asked and is not understood: what it said."""
+    """A judge model's reply, if it could not be parsed."""
 
 
 def agrees(kind: str, candidate: str, reference: str) -> bool:
-    """True where `candidate` gives the answer that `reference` gives, under the rule `kind` (one of `KINDS`).
+    """Return whether `candidate` gives the same answer as `reference` under the rule `kind` (one of `KINDS`).
 
-    A comparison that ran out of time is no agreement. Raises ValueError for a kind that does not exist.
+    A timeout counts as disagreement. Raises ValueError for an unknown kind.
     """
     return compare(Check(kind), candidate, reference).agrees is True
 
 
 def compare(check: Check, candidate: str, reference: str) -> Finding:
-    """The finding of one rule on one candidate.
+    """Apply one rule to one candidate.
 
     All rules are symmetric but these: `contains` looks for the whole reference inside the candidate, `boxed` and
     `regex` take a reference without a box or match as the bare value, `math` reads an assignment x = 5 in the candidate
@@ -116,13 +116,13 @@ def compare(check: Check, candidate: str, reference: str) -> Finding:
 
 
 def _shares(check: Check, recall: float | None, precision: float | None, readable: bool) -> Finding:
-    """With nothing to find in the reference nothing is missing, with nothing in the candidate nothing is made up."""
+    """Apply the recall and precision thresholds; an undefined value (nothing to find) passes."""
     enough = (recall is None or recall >= check.min_recall) and (precision is None or precision >= check.min_precision)
     return Finding(readable and enough, {"recall": recall, "precision": precision})
 
 
 def reference_value(check: Check | str, reference: str) -> Hashable | None:
-    """What `value_of` a candidate must equal (hold, for `contains`); None where nothing can agree with `reference`."""
+    """Return what a candidate's value must equal (contain, for `contains`); None if nothing can agree."""
     check = Check(check) if isinstance(check, str) else check
     if check.kind == "boxed" and "\\boxed" not in reference:
         return texts.box_value(reference)
@@ -131,10 +131,10 @@ def reference_value(check: Check | str, reference: str) -> Hashable | None:
 
 
 def value_of(check: Check | str, text: str) -> Hashable | None:
-    """The value that a rule compares, or None where `text` holds none.
+    """Return the value that a rule compares, or None if `text` has none.
 
     last_word    the last word, casefolded, without the punctuation around it: "It is **Paris**." gives "paris"
-    exact        the text with runs of white space made one space; case and punctuation count
+    exact        the text with white space collapsed to single spaces; case and punctuation count
     contains     the words as a sequence; whole words only, but "it is not Paris" does contain "Paris", and so does
                  "Paris-based"
     number       (value, is_percent) of the last number; `60%` is neither 60 nor 0.6, units and currency are ignored
@@ -142,16 +142,16 @@ def value_of(check: Check | str, text: str) -> Hashable | None:
     choice       one letter A to E (`choices`); several different letters, or "B or C" after "answer", give None
     math         the last expression, as math-verify prints it; what counts as equal is decided by `compare`
     tool_call    the function calls, in order (refinery/checks/calls.py)
-    numbers      all numbers; the empty set is a value too, None only where the text is blank
+    numbers      all numbers; the empty set is a value too, None only if the text is blank
     entities     all proper names and quoted texts (refinery/checks/names.py); the empty set is a value too
-    regex        the last match of the pattern, with runs of white space made one space; raises TimeoutError
+    regex        the last match of the pattern, with white space collapsed; raises TimeoutError
     json_schema  the text, which is not compared with anything
 
-    Chinese, Japanese, Thai, Lao, Khmer and Burmese have no spaces between words. There `contains` compares characters,
-    and `last_word` asks whether one text ends with the other, less closing words such as "it is": 答えは赤です ends
-    with 赤.
+    Chinese, Japanese, Thai, Lao, Khmer and Burmese have no spaces between words. For them `contains` compares
+    characters, and `last_word` checks whether one text ends with the other, ignoring closing words such as "it is":
+    答えは赤です ends with 赤.
 
-    Raises ValueError for a kind that does not exist.
+    Raises ValueError for an unknown kind.
     """
     check = Check(check) if isinstance(check, str) else check
     if check.kind not in _READERS:

@@ -1,10 +1,10 @@
-"""Function calls written in a text, in whichever of the usual notations, as values that can be compared.
+"""Parse the function calls in a text, in any of the usual notations, into comparable values.
 
     JSON       {"name": "f", "arguments": {...}}, OpenAI's tool_calls, lists of them, <tool_call>...</tool_call>
     Python     f(a=1, b=["x"]), module.f(...), several one below the other or in a list; parsed, never evaluated
     ReAct      Action: f / Action Input: {...}, as ToolAlpaca writes them (arXiv:2306.05301)
 
-A whole text that is nothing but calls is read as such, else its tags or fenced blocks, else what stands in the prose.
+The whole text is tried as calls first, then its tags or fenced blocks, then calls embedded in prose.
 """
 
 import ast
@@ -18,18 +18,18 @@ from fractions import Fraction
 from typing import Any
 
 UNREAD = "#unread"
-"""The name of a call that could not be read, beside others that could: it equals no call of a function."""
+"""Name given to an unparsable call next to parsable ones; it matches no real function call."""
 
 Call = tuple[str, tuple[tuple[str, Hashable], ...]]
 """(name, (argument, value) pairs sorted by argument). A positional argument is called "#0", "#1", ..."""
 
 Found = tuple[tuple[int, int], Call]
-"""A call and where it stands."""
+"""A call's (start, end) span, and the call."""
 
 NAMES = ("name", "function", "tool", "tool_name", "Action", "action")
 ARGUMENTS = ("arguments", "parameters", "args", "input", "Action_Input", "Action Input", "action_input")
 STARTS, SPAN = 500, 4000
-"""Places in running prose where a Python call is tried, and characters that one may have."""
+"""Limits for prose: how many start positions are tried, and the length of one Python call in characters."""
 
 _FENCED = re.compile(r"```[\w+-]*[ \t]*\n(.*?)```", re.DOTALL)
 _TAGGED = re.compile(r"<tool_call>((?:(?!</?tool_call>).)*)(</tool_call>)?", re.DOTALL)
@@ -46,13 +46,13 @@ _DOTTED = re.compile(r"[A-Za-z_]\w*(?:\.[A-Za-z_]\w*)*")
 
 
 def read(text: str) -> tuple[Call, ...] | None:
-    """The calls of `text` in the order they are written, or None where there is none.
+    """Return the calls in `text` in order, or None if there are none.
 
-    Arguments may come in any order, a repeated one keeps all its values, 1 equals 1.0 but not "1" or true, a list
-    equals a tuple. A value that is no literal (a variable, <placeholder>, a sum) is compared as code, an Action Input
-    that is no JSON as text. In running prose a call counts where it has named arguments, literal ones or none, and the
-    same call written twice counts once. A positional argument is not matched with a named one. Beside calls that were
-    read, one that was begun and cannot be read is a call too, of no function (`UNREAD`).
+    Argument order does not matter, a repeated argument keeps all its values, 1 equals 1.0 but not "1" or true, and a
+    list equals a tuple. A non-literal value (a variable, <placeholder>, a sum) is compared as code, a non-JSON Action
+    Input as text. In prose a call counts only if it has named arguments, literal ones or none, and duplicates count
+    once. A positional argument never matches a named one. If some calls were parsed, an unparsable one also counts as a
+    call, named `UNREAD`.
     """
     if whole := _whole(text):
         return tuple(whole)
@@ -70,20 +70,20 @@ def read(text: str) -> tuple[Call, ...] | None:
 
 
 def _unread(text: str, spans: list[tuple[int, int]]) -> tuple[Call, ...]:
-    """Blocks in call tags, and lines `Action: ...`, that could not be read (`spans` are those that were): each counts
-    as a call. A tag that never closes counts only if something like a call follows."""
+    """Return an UNREAD call for each call tag or `Action: ...` line outside the parsed `spans`. An unclosed tag counts
+    only if something like a call follows."""
     blocks = [each for each in _TAGGED.finditer(text) if each[1].strip() and (each[2] or _CALL_LIKE.search(each[1]))]
     ends = [end for _, end in spans]
     left = []
     for match in (*blocks, *_ACTION_LINE.finditer(text)):
-        first = bisect_right(ends, match.start())  # the first span that ends behind its start
+        first = bisect_right(ends, match.start())  # the first span that ends after the match starts
         if first == len(spans) or spans[first][0] >= match.end():
             left.append((UNREAD, (("#raw", " ".join(match[0].split())),)))
     return tuple(left)
 
 
 def _whole(text: str) -> list[Call] | None:
-    """The calls of a text that holds nothing else."""
+    """Return the calls if the text consists only of calls, else None."""
     text = text.strip().strip("`").strip()
     if text[:1] in ("{", "["):
         value = _json(text) or _guarded(lambda: _plain(ast.literal_eval(text)))
@@ -94,7 +94,7 @@ def _whole(text: str) -> list[Call] | None:
 
 
 def _guarded(parse: Callable[[], Any]) -> Any:
-    """What a parser of Python gives, None where it gives up: code of a model may be anything."""
+    """Run a Python parser; return None if it fails, since model output can be anything."""
     try:
         with warnings.catch_warnings():
             warnings.simplefilter("ignore")
@@ -121,14 +121,14 @@ def _json(text: str) -> Any:
 
 
 def _plain(value: Any) -> Any:
-    """A Python literal, as its JSON would have been read."""
+    """Convert a Python literal to the form that `_json` returns."""
     if isinstance(value, dict):
         return _Pairs((str(key), _plain(item)) for key, item in value.items())
     return [_plain(item) for item in value] if isinstance(value, list | tuple) else value
 
 
 def _from_json(value: Any) -> list[Call] | None:
-    """The calls that a JSON value stands for; None where any part of it is no call."""
+    """Return the calls in a JSON value; None if any part of it is not a call."""
     if isinstance(value, list):
         parts = [_from_json(item) for item in value]
         return [call for part in parts for call in part or ()] if parts and all(parts) else None
@@ -174,7 +174,7 @@ def _scalar(value: Any) -> Hashable:
 
 
 def _embedded(text: str) -> Iterator[Found]:
-    """JSON calls that stand in prose."""
+    """Yield the JSON calls embedded in prose."""
     decoder, at = json.JSONDecoder(object_pairs_hook=_Pairs), 0
     for _ in range(STARTS):
         start = min((i for i in (text.find("{", at), text.find("[", at)) if i >= 0), default=-1)
@@ -207,7 +207,7 @@ def _actions(text: str) -> Iterator[Found]:
 
 
 def _statements(body: list[ast.stmt]) -> list[Call] | None:
-    """Every statement is a call, an assignment of one, or a list of them; else None."""
+    """Return the calls if every statement is a call, an assignment of one, or a list of them; else None."""
     found: list[Call] = []
     for statement in body:
         value = statement.value if isinstance(statement, ast.Expr | ast.Assign) else None
@@ -265,12 +265,12 @@ def _in_prose(text: str) -> Iterator[Found]:
 
 
 def _is_certain(node: ast.Call) -> bool:
-    """Not "the configuration(s)": a call in prose has named arguments, literal ones or none."""
+    """Whether a call in prose is real: it has named arguments, literal ones or none, unlike "the configuration(s)"."""
     return bool(node.keywords) or all(isinstance(argument, ast.Constant) for argument in node.args)
 
 
 def _closing(text: str, at: int) -> int:
-    """The place after the parenthesis that closes one opened before `at`; 0 where none does within SPAN."""
+    """Return the index after the parenthesis that closes the one opened before `at`; 0 if none does within SPAN."""
     depth, quote = 1, ""
     limit = min(len(text), at + SPAN)
     while at < limit:

@@ -1,7 +1,7 @@
-"""Rules that a spec writes itself: a pattern whose group is the answer, a JSON Schema (draft 2020-12) that it follows.
+"""Rules that a spec defines: a regex whose group is the answer, or a JSON Schema (draft 2020-12) for the answer.
 
-A server may be told to follow a schema and still not do it, and a model in this process is told by its prompt alone; so
-what comes back is parsed and validated all the same. Nothing is repaired: a comma too many is no JSON.
+A server may ignore a requested schema, and an in-process model sees it only in its prompt, so every reply is parsed and
+validated. Nothing is repaired: an extra comma makes the JSON invalid.
 """
 
 import json
@@ -18,14 +18,14 @@ from refinery.errors import RowError
 from refinery.versions import needed_by
 
 LIMIT = 1.0
-"""Seconds that a pattern may take on one text: one like (a+)+b takes years on some."""
+"""Seconds that a pattern may take on one text; a pattern like (a+)+b can take years."""
 
 
 def last_match(pattern: str, text: str) -> str | None:
-    """The last match's group `answer`, else its first group, else the whole of it, white space made one space.
+    """Return the last match's group `answer`, else its first group, else the whole match, with white space collapsed.
 
-    None where nothing matches or the group is empty. TimeoutError after `LIMIT` seconds, UserError where the library is
-    missing.
+    None if nothing matches or the group is empty. Raises TimeoutError after `LIMIT` seconds, and UserError if the regex
+    library is missing.
     """
     found = None
     for match in compiled(pattern).finditer(text, timeout=LIMIT, concurrent=True):
@@ -36,14 +36,14 @@ def last_match(pattern: str, text: str) -> str | None:
 
 @lru_cache(maxsize=256)
 def compiled(pattern: str) -> Any:
-    """The pattern by the `regex` library, whose searches can be given a time limit. regex.error for a wrong one."""
+    """Compile with the `regex` library, which supports timeouts. Raises regex.error if the pattern is invalid."""
     with needed_by("a pattern"):
         import regex
     return regex.compile(pattern)
 
 
 def pattern_mistake(pattern: str) -> str | None:
-    """What is wrong with a pattern, None where nothing is or the library is missing."""
+    """Return the pattern's error; None if it is valid or the regex library is missing."""
     if find_spec("regex") is None:
         return None
     import regex
@@ -56,15 +56,15 @@ def pattern_mistake(pattern: str) -> str | None:
 
 
 def follows(text: str, schema: dict[str, Any]) -> tuple[bool | None, dict[str, float | None], str]:
-    """(whether the whole of `text` is JSON that follows `schema`, no scores, why that is unknown).
+    """Return (whether all of `text` is JSON that follows `schema`, no scores, the reason if that is unknown).
 
-    A code fence or a word around the JSON, a key that stands twice, NaN and Infinity are refused.
+    A code fence or other text around the JSON, duplicate keys, NaN and Infinity are rejected.
     """
     return timed.ask("schema", text, json.dumps(schema, sort_keys=True))
 
 
 def schema_mistake(schema: dict[str, Any]) -> str | None:
-    """What is wrong with a schema (draft 2020-12), or None. Another document that it refers to would be fetched."""
+    """Return the schema's error (draft 2020-12), or None. External references are errors: they would be fetched."""
     from jsonschema import Draft202012Validator, SchemaError
 
     try:
@@ -97,22 +97,22 @@ def _without(mistake: Callable[[Any], str | None]) -> Callable[[Any], Any]:
 check_schema = _without(schema_mistake)
 Pattern = Annotated[str, AfterValidator(_without(pattern_mistake))]
 Schema = Annotated[dict[str, Any], AfterValidator(check_schema)]
-"""For parameters."""
+"""Validated types for parameters."""
 
 
 def parse_json(text: str) -> Any:
-    """The one JSON value that is the whole text, or stands in a single code fence that is. ValueError otherwise, for a
-    key that is there twice too, and for NaN and Infinity, which JSON does not have."""
+    """Parse a text that is one JSON value, optionally inside a single code fence. Raises ValueError for anything else,
+    including duplicate keys, NaN and Infinity."""
     return strict_json(without_fence(text))
 
 
 def strict_json(text: str) -> Any:
-    """The same without a fence."""
+    """Like `parse_json`, but a code fence is not allowed."""
     return json.loads(text, object_pairs_hook=_unique, parse_constant=_refuse)
 
 
 def without_fence(text: str) -> str:
-    """What stands in the one code fence that is the whole text, else the text."""
+    """Return the fence's content if the whole text is one code fence, else the text."""
     fenced = re.fullmatch(r"```(?:json)?\s*\n(.*?)\n\s*```", text.strip(), re.DOTALL | re.IGNORECASE)
     return (fenced[1] if fenced else text).strip()
 
@@ -129,7 +129,7 @@ def _refuse(constant: str) -> None:
 
 
 def conforming(text: str, schema: dict[str, Any]) -> Any:
-    """The value of a JSON answer. RowError bad_json, or schema_mismatch with the first place that does not fit."""
+    """Parse and validate a JSON answer. Raises RowError: bad_json, or schema_mismatch with the first failing path."""
     from jsonschema import Draft202012Validator
     from referencing.exceptions import Unresolvable
 

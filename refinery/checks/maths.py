@@ -1,8 +1,8 @@
-"""Are two mathematical answers equal? Asked of the math-verify library, in a process that can be stopped.
+"""Compare two mathematical answers with the math-verify library, in a process that can be killed.
 
-What it takes as equal, and some may not: decimals that agree to six places (0.333333 and 1/3), a percentage with its
-fraction and with its bare number (60% with 0.6 and with 60), x = 5 with 5, a set in any order, 2ab with 2 (letters
-that may be a unit are dropped).
+It treats these as equal, which may surprise: decimals that agree to six places (0.333333 and 1/3), a percentage and its
+fraction or bare number (60% and 0.6 or 60), x = 5 and 5, sets in any order, 2ab and 2 (letters that may be a unit are
+dropped).
 """
 
 from importlib.util import find_spec
@@ -12,13 +12,13 @@ from refinery.versions import NotInstalled
 
 
 def same(candidate: str, reference: str) -> tuple[bool | None, dict[str, float | None], str]:
-    """(whether the last expression of each is the same, no scores, why that is unknown: timed_out or crashed)."""
+    """Return (whether the texts' last expressions are equal, no scores, the reason if unknown: timed_out, crashed)."""
     _installed()
     return timed.ask("math", candidate, reference)
 
 
 def read(text: str) -> str | None:
-    """The expression found, in sympy's notation; None where there is none, or none could be read in time."""
+    """Return the expression found, in sympy's notation; None if there is none or parsing timed out."""
     _installed()
     return timed.ask("read", text)[0]
 

@@ -1,12 +1,12 @@
-"""Proper names and quoted texts, by a plain rule made for English, to see whether a rewrite kept them.
+"""Find proper names and quoted texts with a simple English heuristic, to check whether a rewrite kept them.
 
-- A quoted text is what stands between “ ”, " ", « », „ “ or backticks on one line, up to 100 characters.
-- A name is a run of capitalised words; of, de, von and the like may stand inside it. A function word that opens the
-  run ("In Paris", "The Hague") is not part of it. A single word that opens a sentence or line is a name only where it
-  has a capital or digit inside (NASA, GPT-4) or stands capitalised within a sentence elsewhere in the text.
+- A quoted text is up to 100 characters on one line between “ ”, " ", « », „ “ or backticks.
+- A name is a run of capitalised words, which may contain of, de, von and the like. A function word that opens the run
+  ("In Paris", "The Hague") is not part of it. A single word that opens a sentence or line is a name only if it has a
+  capital or digit inside (NASA, GPT-4) or is capitalised mid-sentence elsewhere in the text.
 
-So a one-word name that only ever opens sentences is missed, a headline in Title Case counts as one long name, German
-nouns all count, and scripts without capitals have quoted texts alone.
+So a one-word name that only ever opens sentences is missed, a headline in Title Case counts as one long name, all
+German nouns count, and scripts without capitals yield only quoted texts.
 """
 
 import re
@@ -31,8 +31,8 @@ def read(text: str) -> frozenset[tuple[str, ...]]:
 
 
 def shares(candidate: str, reference: str) -> tuple[float | None, float | None]:
-    """(recall, precision): the share of one text's names whose words stand in a row, in any case, in the other text;
-    None where it has none."""
+    """Return (recall, precision): the share of one text's names that occur in the other as consecutive words, ignoring
+    case; None if the text has no names."""
     return _share(reference, candidate), _share(candidate, reference)
 
 
@@ -74,7 +74,7 @@ def _runs(text: str) -> list[tuple[list[str], bool]]:
     for match in _WORD.finditer(text):
         word, gap = match.group(), text[end : match.start()]
         starts = end == 0 or marked or any(mark in gap for mark in "\n.!?:") or gap[-1:] in '“"«„*'
-        marked = starts and word.isdigit()  # "1) Cost of living": the number of a list opens nothing
+        marked = starts and word.isdigit()  # "1) Cost of living": the word after a list number opens the sentence
         if run and (starts or gap.strip()):
             runs.append((run, opens))
             run, waiting = [], []

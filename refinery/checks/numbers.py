@@ -1,4 +1,4 @@
-"""Numbers in running text, exact."""
+"""Parse numbers in running text, exactly."""
 
 import re
 from bisect import bisect_left
@@ -39,7 +39,7 @@ def last_number(text: str) -> Number | None:
 
 
 def places(text: str, wanted: Number) -> list[tuple[int, int]]:
-    """(start, end) of each number in `text` that is `wanted`, however it is written: 1,200 and 1200 are one."""
+    """Return (start, end) of each number in `text` that equals `wanted`, in any notation: 1,200 equals 1200."""
     found = [match for match in NUMBER.finditer(text.replace("−", "-")) if _number(match) == wanted]
     return [(match.end() - len(match[0].lstrip()), match.end()) for match in found]
 
@@ -48,18 +48,18 @@ _LIST_MARK = re.compile(r"^[ \t]*[0-9]{1,3}[.)](?=\s)", re.MULTILINE)
 
 
 def all_numbers(text: str) -> set[Number]:
-    """Every number as `last_number` reads it; the marks of a numbered list ("2. ") are layout and left out."""
+    """Return every number, parsed as in `last_number`, except the markers of a numbered list ("2. ")."""
     plain = _LIST_MARK.sub("", text.replace("−", "-"))
     return {number for match in NUMBER.finditer(plain) if (number := _number(match))}
 
 
 def near(found: Number, wanted: Number, tolerance: float) -> bool:
-    """Equal, or no further apart than `tolerance` times the wanted value; a percentage is near percentages alone."""
+    """Whether the values differ by at most `tolerance` times the wanted one. A percentage matches only percentages."""
     return found[1] == wanted[1] and abs(found[0] - wanted[0]) <= Fraction(tolerance) * abs(wanted[0])
 
 
 def shares(candidate: str, reference: str, tolerance: float) -> tuple[float | None, float | None]:
-    """(recall, precision) of the different numbers of `candidate` against those of `reference`; None for x/0."""
+    """Return (recall, precision) of the distinct numbers in `candidate` against those in `reference`; None for x/0."""
     found, wanted = all_numbers(candidate), all_numbers(reference)
     return _share(wanted, found, tolerance), _share(found, wanted, tolerance)
 

@@ -1,7 +1,7 @@
-"""Whether a text holds a phrase: as whole words, whatever their case and the white space between them.
+"""Find a phrase in a text as whole words, ignoring case and the amount of white space between them.
 
-In languages without spaces (refinery/checks/words.py) a phrase may stand anywhere between two characters. In Korean
-particles may follow it.
+In languages without spaces (refinery/checks/words.py) a phrase may start and end at any character. In Korean, particles
+may follow it.
 """
 
 import re
@@ -10,20 +10,20 @@ from functools import lru_cache
 from refinery.checks.words import UNSPACED, is_unspaced, marks
 
 OTHER_LETTERS = "\u0130\u0131\u017f\u212a"
-"""Dotted and dotless i, long s and the Kelvin sign, which regular expressions take for i, s and k in any case."""
+"""Dotted and dotless i, long s and the Kelvin sign, which case-insensitive regexes match as i, s and k."""
 
 
 def holds(phrase: str, text: str) -> bool:
     if phrase.isascii() and (lower := _lower(text)) is not None:
         if not all(word in lower for word in phrase.lower().split()):
-            return False  # as nearly always, and at a hundredth of the price of the search
+            return False  # the usual case, at a hundredth of the regex search's cost
     before, words, after = _pattern(phrase, is_unspaced(text))
     return re.search(before + words + after, text, re.IGNORECASE) is not None
 
 
 def begins(phrase: str, text: str, after: str = r"\W*") -> bool:
-    """`after`: a pattern for what may stand before it, marks and white space where nothing is said. A phrase may end in
-    a mark: "Answer:" begins Answer:42."""
+    """Whether `text` begins with `phrase`. `after` is a pattern for what may precede it, by default punctuation and
+    white space. A phrase may end in punctuation: "Answer:" begins Answer:42."""
     _, words, end = _pattern(phrase, is_unspaced(text))
     return re.match(after + words + (end if re.search(r"\w\s*$", phrase) else ""), text, re.IGNORECASE) is not None
 
@@ -35,7 +35,7 @@ def _lower(text: str) -> str | None:
 
 @lru_cache(1024)
 def _pattern(phrase: str, unspaced: bool) -> tuple[str, str, str]:
-    """(no word goes on before it, its words, nor behind it) as regular expressions."""
+    """Return regexes for (the word boundary before the phrase, its words, the word boundary after it)."""
     words = phrase.split()
     letter = rf"[^\W{UNSPACED}]" if unspaced else r"\w"
     before = "" if is_unspaced(words[0][0]) else f"(?<!{letter})"

@@ -1,4 +1,4 @@
-"""Rules on the surface of a text: its words, its last \\boxed{...}, the option letter it settles on."""
+"""Surface rules on a text: its words, its last \\boxed{...}, the option letter it chooses."""
 
 import re
 import unicodedata
@@ -12,12 +12,12 @@ from refinery.checks.words import CHARACTER, UNSPACED, is_unspaced, marks
 
 _PHRASES = re.compile(r"[\s—–]+")
 _LABEL = re.compile(r"(?<=[^\W\d_]{2})[:=](?=[-\w])")
-"""The mark behind "Answer" in Answer:42."""
+"""Matches the separator after "Answer" in Answer:42."""
 _TENS = re.compile(r"(?:twen|thir|for|fif|six|seven|eigh|nine)ty-\w+")
 
 
 def bare_words(text: str) -> list[str]:
-    """Casefolded words split at white space and long dashes, bare of punctuation and symbols at both ends.
+    """Return casefolded words, split at white space and long dashes, with punctuation and symbols stripped off.
 
     A minus sign before a digit and a percent sign after one belong to the word: -5 is not 5, and 60% is not 60. A
     sentence of a language without spaces is one word here; `pieces` takes it apart.
@@ -31,8 +31,8 @@ words = bare_words  # the released name; checks.words.words is another rule
 
 @cache
 def _glue(accents: str) -> re.Pattern[str]:
-    """Marks between words that no space separates: Paris-based, and/or, London,Paris. Not those in 3.5, 12:30 or it's,
-    nor accents."""
+    """Regex for punctuation that joins words without a space: Paris-based, and/or, London,Paris. It does not match in
+    3.5, 12:30 or it's, nor accents."""
     letter, mark = r"[^\W\d_]", rf"[^\w\s'’.\-{accents}]"
     return re.compile(
         rf"(?<={letter}){mark}(?=\w)|(?<=\w){mark}(?={letter})|(?<=\w)-(?={letter})"
@@ -41,8 +41,8 @@ def _glue(accents: str) -> re.Pattern[str]:
 
 
 def pieces(text: str) -> list[str]:
-    """The words with compounds taken apart (Paris-based, but not twenty-five), and single characters of Chinese,
-    Japanese, Korean, Thai and the like, where what belongs to a word is not separated from it."""
+    """Return the words with compounds split (Paris-based, but not twenty-five). Chinese, Japanese, Korean, Thai and the
+    like are split into characters, each with the signs that belong to it."""
     found = []
     for word in bare_words(text):
         glue = _glue("" if word.isascii() else marks())
@@ -81,8 +81,8 @@ def _is_mark(char: str) -> bool:
 
 
 def exact(text: str) -> str | None:
-    """The text in NFC with runs of white space made one space; None where nothing is left. Beside a character of a
-    language without spaces there is none: a line break in Chinese separates nothing."""
+    """Return the text in NFC with white space collapsed; None if nothing is left. Spaces next to a character of a
+    language without spaces are removed: a line break in Chinese separates nothing."""
     plain = " ".join(unicodedata.normalize("NFC", text).split())
     if is_unspaced(plain):
         plain = re.sub(rf"(?<=[{UNSPACED}])[ \u200b]+|[ \u200b]+(?=[{UNSPACED}])", "", plain)
@@ -90,7 +90,7 @@ def exact(text: str) -> str | None:
 
 
 def is_within(wanted: tuple[str, ...], found: tuple[str, ...]) -> bool:
-    """Do the words `wanted` stand in a row in `found`?"""
+    """Whether the words `wanted` occur consecutively in `found`."""
     size = len(wanted)
     return any(found[i : i + size] == wanted for i in range(len(found) - size + 1))
 
@@ -102,14 +102,14 @@ _CLOSING = re.compile(
     r"|[的了吧啊呢哦呀]$|(?:입니다|이에요|예요|이다|이었습니다|였습니다)$"
     r"|(?:นะ)?(?:ครับ|ค่ะ|คะ|จ้ะ|จ้า)$|(?:ဖြစ်ပါတယ်|ဖြစ်ပါသည်|ဖြစ်သည်|ပါတယ်)$"
 )
-"""How a sentence ends behind its last word in Japanese, Chinese, Korean, Thai and Burmese: "it is", "sir"."""
+"""Sentence endings that follow the last content word in Japanese, Chinese, Korean, Thai and Burmese: "it is", "sir"."""
 _NOT = ("不", "没", "沒", "非", "无", "無", "未", "ไม่", "ບໍ່", "មិន", "မ")
-"""What turns a word into its opposite when it stands in front of it."""
+"""Negation prefixes."""
 
 
 def last_word(text: str) -> str | None:
-    """The last word, less the closing words of a polite sentence. Where no spaces show where it begins, all that stands
-    in front of it up to a mark goes with it; `same_ending` compares such texts."""
+    """Return the last word, without polite sentence endings. In a language without spaces, return everything after the
+    preceding punctuation; `same_ending` compares such texts."""
     found = bare_words(text)
     if not found or not _is_glued(found[-1]):
         return found[-1] if found else None
@@ -118,8 +118,8 @@ def last_word(text: str) -> str | None:
 
 
 def same_ending(found: str, wanted: str) -> bool:
-    """Do two values of `last_word` name the same? Without spaces: does one end with the other, and not with its
-    opposite?"""
+    """Whether two `last_word` values match. In languages without spaces: whether one ends with the other, with no
+    negation before it."""
     if found == wanted or not (is_unspaced(found) or is_unspaced(wanted)):
         return found == wanted
     short, long = sorted((_units(found), _units(wanted)), key=len)
@@ -131,7 +131,7 @@ def same_ending(found: str, wanted: str) -> bool:
 
 
 def last_box(text: str) -> str | None:
-    """The content of the last \\boxed{...} with balanced braces; None without one, or where the last never closes."""
+    """Return the content of the last \\boxed{...} with balanced braces; None if there is none or it never closes."""
     opens = list(re.finditer(r"\\boxed\s*\{", text))
     if not opens:
         return None
@@ -148,7 +148,8 @@ def last_box(text: str) -> str | None:
 
 
 def box_value(content: str) -> Hashable | None:
-    """The content without layout, as (value, is_percent) where it is one number; 1\\frac{1}{2} and 1 1/2 are 3/2."""
+    """Strip formatting from a box's content; return (value, is_percent) if it is one number. 1\\frac{1}{2} and 1 1/2
+    are 3/2."""
     text = re.sub(r"\\(?:left|right|displaystyle|,|!|;|:)|\$", "", content).replace("\\dfrac", "\\frac")
     text = re.sub(r"\\(?:text|mathrm|mathbf)\{([^{}]*)\}", r"\1", text)
     text = re.sub(r"\\frac\s*([0-9])\s*([0-9])", r"\\frac{\1}{\2}", text)
@@ -170,9 +171,9 @@ _NOT_WRONG = r"(?![)\].:*]*\s+is\s+(?:wrong|incorrect|false|not)\b)"
 
 @lru_cache(maxsize=64)
 def _letter_rules(letters: str) -> tuple[re.Pattern[str], re.Pattern[str], re.Pattern[str], re.Pattern[str]]:
-    """(after "answer", at the start, standing alone, another one beside it) for these letters.
+    """Return regexes for an option letter: (after "answer", at the start, standalone, a second one next to it).
 
-    "A" and "I" before a small word are the article and the pronoun, not options.
+    "A" and "I" before a lowercase word are the article and the pronoun, not options.
     """
     words = "".join(letter for letter in letters if letter in "AI")
     plain = "".join(letter for letter in letters if letter not in words)
@@ -188,18 +189,18 @@ def _letter_rules(letters: str) -> tuple[re.Pattern[str], re.Pattern[str], re.Pa
 
 
 def letter_places(text: str, letter: str, letters: str = LETTERS) -> list[tuple[int, int]]:
-    """(start, end) of each place where `letter` stands alone in `text`; the article in "A remedy" does not."""
+    """Return (start, end) of each standalone `letter` in `text`; the article in "A remedy" does not count."""
     return [match.span(1) for match in _letter_rules(letters)[2].finditer(text) if match[1] == letter]
 
 
 def choice_letter(text: str, letters: str = LETTERS) -> str | None:
-    """The one option among `letters` that `text` settles on, or None.
+    """Return the one option among `letters` that `text` chooses, or None.
 
-    In this order: the text is a letter ("b", "(B)"); the last "answer is B", "answer: B", \\boxed{B} or
-    <answer>B</answer>; a leading "B)" or "B."; a letter that is the only one standing alone. The last two leave out
-    what "is wrong". Where a second letter stands beside the one found ("the answer is B or C"), nothing was settled.
-    Where several letters lead lines or sentences, the options are gone through: then counts what comes after the last
-    of them, if it names one letter, else the only one that "is right".
+    Tried in this order: the text is a letter ("b", "(B)"); the last "answer is B", "answer: B", \\boxed{B} or
+    <answer>B</answer>; a leading "B)" or "B."; the only standalone letter. The last two skip a letter that "is wrong".
+    A second letter next to the one found ("the answer is B or C") gives None. If several letters lead lines or
+    sentences, the text is reviewing the options: the result is the single letter named after the last of them, else the
+    only one that "is right".
     """
     alone = text.strip().strip("()[]{}*.:$ ")
     if len(alone) == 1 and alone.upper() in letters:
@@ -220,7 +221,7 @@ def choice_letter(text: str, letters: str = LETTERS) -> str | None:
 
 @lru_cache(maxsize=64)
 def _list_rules(letters: str) -> tuple[re.Pattern[str], re.Pattern[str]]:
-    """(a letter that leads a line or a sentence, one that is said to be right)."""
+    """Return regexes for (a letter that leads a line or sentence, a letter that is called right)."""
     lead = rf"(?:^|(?<=[.!?])\s)[ \t]{{0,20}}[-•(\[*]*(?P<letter>[{letters}])[)\].:*]"
     right = (
         rf"(?<![\w'’])(?<!\bor )(?<!\bnor )(?<!\band )([{letters}])[)\].:*]*\s+is\s+(?:the\s+)?(?:right|correct)"
@@ -230,7 +231,7 @@ def _list_rules(letters: str) -> tuple[re.Pattern[str], re.Pattern[str]]:
 
 
 def _conclusion(text: str, after: int, letters: str) -> str | None:
-    """What a text that goes through the options settles on; the last of them begins before `after`."""
+    """Return the choice of a text that reviews the options; the last option begins before `after`."""
     end = re.compile(r"\n|[.!?](?=\s|$)").search(text, after)
     named = set(_letter_rules(letters)[2].findall(text, end.end())) if end else set()
     named = named or set(_list_rules(letters)[1].findall(text))

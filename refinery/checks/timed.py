@@ -1,8 +1,8 @@
-"""Work with a time limit, wherever it is asked from: done in helper processes that are killed when time is up.
+"""Run checks with a time limit, from any thread, in helper processes that are killed on timeout.
 
-Signals only reach the main thread and a thread cannot be stopped, while a comparison of two expressions, or a schema's
-pattern on a text, can take for ever. A helper (refinery/checks/worker.py) starts when first asked, is kept, and ends
-with this process.
+Signals only reach the main thread and threads cannot be stopped, but comparing two expressions or matching a schema's
+pattern can take forever. A helper (refinery/checks/worker.py) starts on first use, is reused, and exits with this
+process.
 """
 
 import json
@@ -14,7 +14,7 @@ from multiprocessing.connection import wait
 from typing import Any
 
 LIMIT = 10.0
-"""Seconds for one question. A question that takes longer has no answer, and none is guessed."""
+"""Seconds per request. A slower request gets no answer, and none is guessed."""
 START = 120.0
 """Seconds for a helper to start."""
 HELPERS = max(1, min(4, os.cpu_count() or 1))
@@ -25,9 +25,9 @@ _free = threading.BoundedSemaphore(HELPERS)
 
 
 def ask(work: str, *texts: str) -> tuple[Any, dict[str, float | None], str]:
-    """(answer, {}, "") or (None, {}, reason) where there is none: timed_out, crashed (out of memory, too deep).
+    """Return (answer, {}, ""), or (None, {}, reason) on failure: timed_out, crashed (out of memory, too deep).
 
-    Blocks; safe from several threads, `HELPERS` of which are served at a time.
+    Blocks. Thread-safe; up to `HELPERS` calls run at a time.
     """
     with _free:
         with _lock:
@@ -73,5 +73,5 @@ class _Helper:
         return found["answer"], found["reason"]
 
     def _line(self, limit: float) -> str | None:
-        """The next line, "" where the helper ended, None where it does not come in time."""
+        """Return the next line; "" if the helper exited, None on timeout."""
         return self.process.stdout.readline() if wait([self.process.stdout], limit) else None

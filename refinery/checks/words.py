@@ -18,7 +18,7 @@ _BLOCKS = ((0x0E00, 0x0EFF), (0x1000, 0x109F), (0x1780, 0x17FF), (0xA9E0, 0xA9FF
 _BEFORE = "\u0e40-\u0e44\u0ec0-\u0ec4"
 """Vowels that are written before the consonant they belong to."""
 _BEHIND = "\u0e30\u0e32\u0e33\u0e45\u0eb0\u0eb2\u0eb3\u0ebd"
-"""Vowels behind it that Unicode has as letters."""
+"""Trailing vowels that Unicode classes as letters."""
 _HAN_KANA = "\u3005-\u3007\u3041-\u3096\u309d-\u309f\u30a1-\u30fa\u30fc-\u30ff\u3105-\u312f\u31f0-\u31ff"
 _HAN_KANA += "\u3400-\u4dbf\u4e00-\u9fff\uf900-\ufaff\uff66-\uff9d\U00020000-\U000323af"
 _NUMERALS = "〇零一二三四五六七八九十百千万萬亿億兆两兩"
@@ -32,12 +32,12 @@ def _of_kind(kind: str, left_out: str = "") -> str:
 _SIGNS = _of_kind("M") + _BEHIND + "\u3099\u309a\uff9e\uff9f\ufe00-\ufe0f"
 _LETTERS = _HAN_KANA + _of_kind("L", _BEHIND + "เแโใไເແໂໃໄ")
 UNSPACED = _BEFORE + _LETTERS + _SIGNS
-"""All characters of these languages' words, as they stand between the brackets of a regular expression."""
+"""All word characters of these languages, as the contents of a regex character class."""
 CHARACTER = rf"(?:[{_NUMERALS}]+|[{_BEFORE}]?[{_LETTERS}](?:[\u1039\u17d2][{_LETTERS}]|[{_SIGNS}])*)"
-"""A regular expression for one word of them."""
+"""A regex for one word of these languages."""
 
 FOREIGN = re.compile("[\u0900-\u1dff\u2e80-\ud7ff\uf900-\ufaff\U00020000-\U000323af]")
-"""A character of a script of Asia east of Arabia or of Africa: what was made for English has no word of it."""
+"""Matches a character of an African script or an Asian one east of Arabia; tools made for English miss such words."""
 _PLAIN = re.compile(r"\w+")
 
 
@@ -54,13 +54,13 @@ def words(text: str) -> list[str]:
 
 
 def count(text: str) -> int:
-    """How many words there are: what stands between white space and, where there are no spaces, the characters."""
+    """Count the words, split at white space; in languages without spaces each character counts as one."""
     return len(_pattern("counted").findall(text)) if is_unspaced(text) else len(text.split())
 
 
 @cache
 def marks() -> str:
-    """Accents and vowel signs that are characters of their own, as ranges of a regular expression."""
+    """Return the combining accents and vowel signs as regex ranges."""
     kinds = "".join(unicodedata.category(chr(code))[0] for code in range(0x10000))
     return "".join(f"{chr(run.start())}-{chr(run.end() - 1)}" for run in re.finditer("M+", kinds))
 
@@ -70,7 +70,7 @@ def _pattern(name: str) -> re.Pattern[str]:
     """Compiled when first needed: most runs see no such text."""
     match name:
         case "unspaced":
-            return re.compile(f"[{_BEFORE}{_LETTERS}]")  # not their signs: one of them follows an emoji
+            return re.compile(f"[{_BEFORE}{_LETTERS}]")  # not their signs: one of those also follows emoji
         case "spaced":
             return re.compile(rf"\w[\w{marks()}]*")
         case "mixed":
@@ -100,25 +100,25 @@ def common_subsequence(a: Words, b: Words) -> int:
 
 
 def rouge_l(raw: Words, refined: Words) -> float:
-    """F1 of the longest common subsequence; 0 where a side has no word, NaN where neither has."""
+    """F1 of the longest common subsequence; 0 if one side has no words, NaN if neither has."""
     if not raw and not refined:
         return float("nan")
     return 2 * common_subsequence(raw, refined) / (len(raw) + len(refined))
 
 
 def overlap(raw: Words, refined: Words, n: int) -> float:
-    """F1 of shared n-grams with multiplicity; NaN where a side has none."""
+    """F1 of shared n-grams with multiplicity; NaN if a side has none."""
     a, b = Counter(ngrams(raw, n)), Counter(ngrams(refined, n))
     return 2 * (a & b).total() / (a.total() + b.total()) if a and b else float("nan")
 
 
 def copied(raw: Words, refined: Words, n: int) -> float:
-    """Share of refined's n-grams that occur anywhere in raw; NaN where a side has none."""
+    """Share of refined's n-grams that occur anywhere in raw; NaN if a side has none."""
     known, found = set(ngrams(raw, n)), list(ngrams(refined, n))
     return sum(g in known for g in found) / len(found) if known and found else float("nan")
 
 
 def repeated(text: Words, n: int) -> float:
-    """rep-n: 1 - (different n-grams) / (n-grams); NaN where there is none (unlikelihood training, arXiv:1908.04319)."""
+    """rep-n: 1 - (distinct n-grams) / (n-grams); NaN if there are none (unlikelihood training, arXiv:1908.04319)."""
     found = list(ngrams(text, n))
     return 1 - len(set(found)) / len(found) if found else float("nan")

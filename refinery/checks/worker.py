@@ -1,4 +1,4 @@
-"""The helper process behind refinery/checks/timed.py: one question a line on stdin, one answer a line on stdout."""
+"""The helper process of refinery/checks/timed.py: one request per line on stdin, one answer per line on stdout."""
 
 import json
 import logging
@@ -14,18 +14,18 @@ from refinery.checks.formats import strict_json
 from refinery.checks.texts import last_box
 
 MEMORY = 4 << 30
-"""Bytes of address space, so that 9^9^9 fails here and not on the whole machine."""
+"""Address-space limit in bytes, so that 9^9^9 fails in this process instead of exhausting the machine."""
 
 _DELIMITED = re.compile(r"\$|\\\(|\\\[|\\begin")
 _FUNCTION = re.compile(r"(?<![\\A-Za-z])(sin|cos|tan|cot|sec|csc|arcsin|arccos|arctan|sinh|cosh|tanh|log|ln|exp)(?=\W)")
 _WORDS = re.compile(r"(?<![\\A-Za-z])[A-Za-z]{3,}|\s[A-Za-z]{2,}")
-"""Words of a language or units, that is: no product of symbols."""
+"""Matches natural-language words or units, as opposed to products of symbols."""
 _PLAIN = re.compile(r"[A-Za-z][A-Za-z .,'-]{2,}")
 
 
 def main() -> None:
     logging.disable(logging.CRITICAL)
-    for library in ("math_verify", "jsonschema"):  # now, and not on the time of the first question
+    for library in ("math_verify", "jsonschema"):  # import now, outside the first request's time limit
         if find_spec(library):
             import_module(library)
     _limit_memory()
@@ -54,7 +54,7 @@ def _limit_memory() -> None:
 
 
 def same(candidate: str, reference: str) -> bool:
-    """`reference` first, as the library asks: it reads x = 5 in a candidate as 5 where the reference is 5."""
+    """Pass `reference` first, as the library requires: it reads x = 5 in a candidate as 5 if the reference is 5."""
     from math_verify import verify
 
     found, wanted = _expressions(candidate), _expressions(reference)
@@ -67,10 +67,10 @@ def read(text: str) -> str | None:
 
 
 def _expressions(text: str) -> list[Any]:
-    """What math-verify reads in the last box, else after the last "####", else in the text.
+    """Parse the last box, else the text after the last "####", else the whole text, with math-verify.
 
-    It looks for delimiters; a bare expression, as answer columns hold it, is given them, unless it has words in it,
-    which would be read as products of their letters.
+    math-verify looks for delimiters, so a bare expression (as in answer columns) is wrapped in them, unless it contains
+    words, which would be read as products of their letters.
     """
     from math_verify import parse
 
