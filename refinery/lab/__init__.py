@@ -1,8 +1,7 @@
 """The lab: a small made-up world on which the whole suite runs on a laptop in minutes.
 
-Its figures show that the mechanics work and how effects order themselves, never what a large
-model would score. How it is made, and how its difficulty was set, stands in README.md beside this
-file. Everything here needs the standard library alone.
+Its results show that the mechanics work and how effects rank, never what a large model would score. README.md beside
+this file describes how it is built and how its difficulty was set. Only the standard library is needed.
 """
 
 from __future__ import annotations
@@ -25,5 +24,5 @@ MODELS = {
     "lab-large": BASE.with_name("large"),
     "lab-asker": BASE.with_name("asker"),
 }
-"""By the names that a spec gives them: the base, its two sisters of other sizes, and one that was taught to write
-questions about a text (tests/bench/train_asker.py)."""
+"""By their names in a spec: the base model, a smaller and a larger variant, and one trained to write questions about a
+text (tests/bench/train_asker.py)."""

@@ -1,5 +1,5 @@
-"""The test items, `lab_<domain>`, `lab_<domain>_unseen` and `lab_<skill>`, and how one is scored: by one pure function,
-the same for generation here and in lm-eval."""
+"""The test items of `lab_<domain>`, `lab_<domain>_unseen` and `lab_<skill>`, and their scoring: one pure function, used
+both here and in lm-eval."""
 
 from __future__ import annotations
 
@@ -66,7 +66,7 @@ def _choice_item(rng: Random) -> dict:
 
 
 def _reference_item(rng: Random) -> dict:
-    """An answer in raw style is put into the prompt; the word must come back. Topics of no domain."""
+    """An item whose prompt holds a raw-style answer; the model must repeat its word. Uses the WORLD topics only."""
     topic = TOPICS[rng.choice(WORLD)]
     cell = (rng.choice(topic.traits), rng.choice(topic.things))
     answer = word(rng, 2, 3)
@@ -80,7 +80,7 @@ def _reference_item(rng: Random) -> dict:
 
 
 def last_word(text: str) -> str:
-    """The last word, bare of punctuation and case: where both answer styles put the answer."""
+    """The last word, without punctuation and casefolded. Both answer styles put the answer there."""
     words = [word.strip(_EDGES) for word in text.split()]
     words = [word for word in words if word]
     return words[-1].casefold() if words else ""

@@ -2,7 +2,7 @@
 
 Eight things fall into four groups and six traits into three; each of the twelve pairs of groups
 has one answer word. Every such block holds four (trait, thing) cells: three are in the source,
-the fourth is kept for the `_unseen` benchmark, where memory of cells alone does not help.
+the fourth is kept for the `_unseen` benchmark, where memorizing cells does not help.
 """
 
 from __future__ import annotations
@@ -16,8 +16,8 @@ from refinery.lab.words import distinct_words
 DOMAINS = ("clinic", "workshop", "harbor", "archive", "market")
 CALIBRATION = ("garden", "station")
 WORLD = ("kitchen", "school", "stable")
-"""Topics of no domain. Their rules are part of base training, so that a rule over a thing and a
-trait is a kind of knowledge the base has; they also carry the `reference` skill."""
+"""Topics outside the domains. Their rules are part of base training, so the base model already knows rules over a thing
+and a trait; they are also used for the `reference` skill."""
 
 CASES_PER_CELL = 6
 ITEMS_PER_CELL = 12
@@ -45,7 +45,7 @@ def rule(domain: str) -> tuple[dict[Cell, str], dict[Cell, str]]:
 
 @cache
 def answer_words() -> dict[str, list[str]]:
-    """Twelve words of three syllables for each topic; of a domain's, base training never says one."""
+    """Twelve three-syllable words for each topic. A domain's words never occur in base training."""
     taken: set[str] = set()
     rng = Random("answers")
     return {topic: distinct_words(rng, 12, 3, taken) for topic in DOMAINS + CALIBRATION + WORLD}
@@ -75,9 +75,9 @@ def source_rows(domain: str) -> list[dict]:
 
 
 def domain_items(domain: str, unseen: bool) -> list[dict]:
-    """Test items: other templates and other fillers than the source, every cell equally often.
+    """Test items: templates and fillers differ from the source's, and every cell occurs equally often.
 
-    `reference` is the right answer in raw style, for asking whether the model can use one.
+    `reference` is the right answer in raw style, to test whether the model can use a reference.
     """
     topic, rng = TOPICS[domain], Random(f"items {domain} {unseen}")
     items: list[dict] = []
@@ -94,7 +94,7 @@ def domain_items(domain: str, unseen: bool) -> list[dict]:
 
 
 def _new_question(topic: Topic, split: str, template: int, cell: Cell, rng: Random, asked: set[str]) -> str:
-    """A question not yet in `asked`; after some tries with this template, any other will do."""
+    """Return a question not yet in `asked`; after 50 tries with this template, use random templates."""
     for attempt in range(1000):
         chosen = template if attempt < 50 else rng.randrange(len(questions(topic, split)))
         question = ask(topic, split, chosen, cell, rng)

@@ -1,7 +1,7 @@
 """The short prompts that the lab's base was trained on, versioned with its weights.
 
 They are ordinary Jinja templates for the suite's operations. `fill` renders them without Jinja,
-because the generator needs nothing but the standard library; a test holds the two equal.
+because the generator uses only the standard library; a test checks that both render the same.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """The general skills: how one exercise of each is made, and the fixed tables behind them.
 
-Every maker returns (question, answer). Base training draws from the same makers as the test items;
-where an exercise could be learned by heart (sums), its test cases are kept out of training.
+Every generator returns (question, answer). Base training and the test items use the same generators; if an exercise
+could be memorized (sums), its test cases are kept out of training.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ WRAPPERS = {"square brackets": "[{}]", "round brackets": "({})", "quotation mark
 
 
 def format_exercise(rng: Random) -> tuple[str, str]:
-    """An instruction whose fulfilment can be checked letter by letter."""
+    """An instruction whose answer can be checked by exact match."""
     one, two, three = (word(rng, 2, 3) for _ in range(3))
     kind = rng.randrange(7)
     if kind == 0:
@@ -73,7 +73,7 @@ def sums_exercise(rng: Random, test: bool = False) -> tuple[str, str]:
 
 @cache
 def fact_table() -> dict[tuple[str, str], str]:
-    """40 made-up places with 4 facts each, known to the base by heart."""
+    """40 made-up places with 4 facts each, memorized by the base model."""
     rng = Random("facts")
     taken: set[str] = set()
     places = distinct_words(rng, 40, 3, taken)

@@ -1,7 +1,7 @@
-"""What the small world talks about: ten topics, each a noun and two attributes of a thing.
+"""The lab's ten topics, each a noun and two attributes of a thing.
 
-Five are the public domains, two only set the difficulty, three belong to general skill. All ten
-fill base training with random answers; what a domain hides is its rule, never its words.
+Five are the public domains, two only calibrate the difficulty, and three belong to general skill. All ten occur in base
+training with random answers, so the base model lacks a domain's rule but never its vocabulary.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ class Topic:
     things: tuple[str, ...]
     traits: tuple[str, ...]
     train_question: str
-    """The topic's own way of asking, beside the frames that all topics share."""
+    """The topic's own question template, in addition to the frames that all topics share."""
     test_question: str
     raw: tuple[int, ...]
     """Which of `RAW_FRAMES` its raw answers are written in."""

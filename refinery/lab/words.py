@@ -1,7 +1,7 @@
-"""Made-up words: two to four consonant-vowel syllables, all of the same making.
+"""Made-up words of two to four consonant-vowel syllables.
 
-The answers of a domain must come from the very generator whose words fill base training: a
-small model copies a word that it has never met only if it has copied many words built alike.
+A domain's answers must come from the same generator as the words in base training: a small model copies an unseen word
+only if it has copied many similar ones.
 """
 
 from __future__ import annotations
