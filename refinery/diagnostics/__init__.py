@@ -1,12 +1,12 @@
-"""What a step did to the answers as a body of text: one side ("raw") against the other ("refined"), row by row.
+"""Measure how a step changed the answers, by comparing one side ("raw") with the other ("refined") row by row.
 
-A family of measures is a file here with a `VERSION`, the tools it NEEDS and those it USES where they are given, the
-LIBRARIES of the extra `diagnose` that it uses, `MEANINGS` (name of a measure -> what it is called, how to read it) and
-`measure(pairs, <tools>) -> rows`. A row is a dict of family, name, value, n, low, high (a 95% interval, or None) and
-detail (histograms, p values, notes). Adding a family is adding a file.
+A family of measures is one file here. It defines `VERSION`, the tools it NEEDS, the optional tools it USES, the
+LIBRARIES it uses from the extra `diagnose`, `MEANINGS` (measure name -> label, how to read it) and `measure(pairs,
+<tools>) -> rows`. A row is a dict of family, name, value, n, low, high (a 95% interval, or None) and detail
+(histograms, p values, notes). To add a family, add a file.
 
-Tools: encoder (sentence vectors), tokenizer, own (the base model's free answers), likelihoods (of both sides under the
-base model), check (how answers are compared), gates (what filters decided), labels (who preferred what).
+Tools: encoder (sentence vectors), tokenizer, own (the base model's unaided answers), likelihoods (of both sides under
+the base model), reference (how answers are compared), gates (what filters decided), labels (who preferred what).
 """
 
 from collections.abc import Mapping, Sequence
@@ -34,10 +34,10 @@ TITLES = {
     "quality": "Right or wrong",
     "preference": "Preference",
 }
-"""Family to what it is called, in the order in which people read them."""
+"""Each family's title, in display order."""
 
 AFTER_REFINE = ("embedding", "length", "ngram")
-"""The families that a run takes of every step by itself; `refinery diagnose` takes all."""
+"""The families that a run computes automatically for every step; `refinery diagnose` computes all."""
 
 
 def run(
@@ -49,16 +49,16 @@ def run(
     pairs: Pairs | None = None,
     **tools: Any,
 ) -> list[Row]:
-    """Measure the step stored under `fingerprint`, keep the rows in the store and return all that it now holds of it.
+    """Measure the step stored under `fingerprint`, store the results and return all of the step's diagnostics.
 
     The raw side is each row's reference answer, or the response of the step `against` (a fingerprint) for rows that
-    both steps have. `pairs` may be given where they have been read already.
+    both steps have. Pass `pairs` if they are already loaded.
 
-    Each measure is taken twice: over the step's train rows that were not dropped (detail "subset": "all"), and over
-    those of them that did not fall back to the reference answer ("subset": "refined", name ending in REFINED_ONLY),
-    since rows that fell back are equal by construction and hide what rewriting did. A value is None where no row is
-    left to measure. A family without its tools is left out. What is stored already for the same rows, the same
-    version of the family and the same tools is not computed again. UserError for a step that is not in the store.
+    Each measure is computed twice: over the step's train rows that were not dropped (detail "subset": "all"), and over
+    those that also did not fall back to the reference answer ("subset": "refined", name ending in REFINED_ONLY), since
+    rows that fell back are equal by construction and hide what rewriting did. A value is None if no row is left to
+    measure. A family is skipped if a tool it needs is missing. Results already stored for the same rows, family version
+    and tools are reused. Raises UserError if a step is not in the store.
     """
     for wanted in (fingerprint, *([against] if against != RAW else [])):
         if store.step(wanted) is None:
@@ -83,13 +83,13 @@ def all_families() -> list[str]:
 
 
 def missing_libraries() -> list[str]:
-    """What to say of each library that measures need and that is not here."""
+    """Return a message for each library that measures need and that is not installed."""
     needed = {library for name in names(PACKAGE) for library in module(PACKAGE, name).LIBRARIES}
     return sorted(filter(None, map(missing_extra, needed)))
 
 
 def meaning(family: str, name: str) -> tuple[str, str] | None:
-    """(what a measure is called, how to read it) for those that a person should look at first."""
+    """Return (label, how to read it) for a headline measure; None for the others."""
     if family not in names(PACKAGE):
         return None
     known = module(PACKAGE, family).MEANINGS
@@ -98,8 +98,8 @@ def meaning(family: str, name: str) -> tuple[str, str] | None:
 
 
 def to_read(rows: Mapping[str, Mapping[str, Any]], family: str) -> tuple[list[str], list[str]]:
-    """(the measures of a family that a person should look at, as it lists their meanings; of style those apart that are
-    on neither side). `rows` by name."""
+    """Return (the family's headline measures in MEANINGS order, the style measures omitted because neither side has the
+    marker). `rows` is keyed by name."""
     order = {name: place for place, name in enumerate(module(PACKAGE, family).MEANINGS)}
     own = [name for name, row in rows.items() if row["family"] == family and not name.endswith(REFINED_ONLY)]
     known = sorted((n for n in own if meaning(family, n)), key=lambda name: (order[name.split(":")[0]], name))

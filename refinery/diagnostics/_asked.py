@@ -1,5 +1,5 @@
-"""What only a model can say of two sets: its own free answers, and how likely each side is to it. Cached like every
-request, so that what was answered is not asked again."""
+"""Diagnostics inputs that need a model: its unaided answers, and the likelihood it gives each side. These requests are
+cached like all others."""
 
 from collections import Counter
 from collections.abc import Awaitable, Callable, Sequence
@@ -19,7 +19,7 @@ from refinery.store.store import Store
 
 Result = TypeVar("Result")
 TEMPERATURE = 1.0
-"""The model's answers as they come: its own distribution, neither sharpened nor flattened."""
+"""Sample from the model's own distribution, neither sharpened nor flattened."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -30,13 +30,13 @@ class Own:
     texts: dict[str, str] = field(repr=False)
     """By example id."""
     cut: int
-    """How many were cut at the token limit."""
+    """How many were truncated at the token limit."""
     identity: str
 
 
 @dataclass(frozen=True, slots=True)
 class Likelihoods:
-    """Token log-probabilities (nats) of both sides of a sample of pairs, told the question alone."""
+    """Token log-probabilities (nats) of both sides of a sample of pairs, given only the question."""
 
     model: str
     logprobs: dict[str, tuple[list[float], list[float]]] = field(repr=False)
@@ -46,9 +46,9 @@ class Likelihoods:
 def ask_model(
     spec: Spec, store: Store, pairs: Pairs, prompts: dict[str, list[Message]], model: str, rows: int, max_tokens: int
 ) -> tuple[Own, Likelihoods | None, dict[str, int]]:
-    """(own answers, likelihoods or None where the model is a server, reason -> rows that failed).
+    """Return (own answers, likelihoods or None if the model is a server, reason -> number of failed rows).
 
-    `prompts` by example id. Needs the store's run lock, as every request does.
+    `prompts` is keyed by example id. Needs the store's run lock, as every request does.
     """
 
     failures: Counter[str] = Counter()
@@ -67,7 +67,7 @@ def ask_model(
             return sides[0].logprobs, sides[1].logprobs
 
         async def each(function: Callable[[Pair], Awaitable[Result]]) -> dict[str, Result]:
-            """By example id; rows that failed are counted and left out."""
+            """Return the results by example id; failed rows are counted and left out."""
             results = await ctx.map(function, chosen)
             failures.update(refusals(results))
             pairs = zip(chosen, results, strict=True)
@@ -92,7 +92,7 @@ def ask_model(
 
 
 def prompts_of(store: Store, step: str, ids: Sequence[str]) -> dict[str, list[Message]]:
-    """Example id to the chat before the answer."""
+    """Map each example id to its prompt messages."""
     sql = """SELECT o.example_id, e.prompt FROM outcomes o JOIN examples e USING (body)
              WHERE o.step = ? AND list_contains(?::VARCHAR[], o.example_id)"""
     return {row["example_id"]: row["prompt"] for row in store.query(sql, [step, list(ids)])}

@@ -1,4 +1,4 @@
-"""What the thresholds of a graph decided: every row's score at each gate, what it let through, what lies beside it."""
+"""Analyse a graph's thresholds: each row's score at each gate, which rows passed, and which were borderline."""
 
 import bisect
 from collections.abc import Mapping, Sequence
@@ -16,9 +16,9 @@ from refinery.store.store import Row, Store
 from refinery.templates import render
 
 POINTS = 41
-"""Thresholds of a sweep, over the range of the scores."""
+"""Number of thresholds in a sweep over the score range."""
 CHECKED = 2000
-"""Rows of a gate that a checker is run on, at most."""
+"""Maximum number of a gate's rows that a checker is run on."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -33,19 +33,19 @@ class Reference:
         return digest([repr(self.check), self.of])
 
     def target(self, columns: dict[str, Any]) -> str:
-        """Empty where the template fails on these columns: nothing agrees with an empty reference."""
+        """Render the reference; empty if the template fails on these columns, so that nothing agrees with it."""
         try:
             return render(self.of, columns)
         except RowError:
             return ""
 
     def agrees(self, candidate: str, reference: str) -> bool | None:
-        """None where the rule cannot tell."""
+        """None if the rule cannot decide."""
         return compare(self.check, candidate, reference).agrees
 
 
 def reference_of(steps: Sequence[Row], spec: Spec | None) -> Reference | None:
-    """How a graph's answers are checked: by its first check_answer, else as validation answers are."""
+    """Return how the graph's answers are checked: by its first check_answer step, else like validation answers."""
     for step in steps:
         if step["op"] == "check_answer" and (check := Check.of_params(step["params"])):
             return Reference(check, step["params"]["of"])
@@ -61,15 +61,15 @@ class Gate:
     op: str
     fingerprint: str
     reads: str
-    """Fingerprint of the step it reads, whose texts it decided on; empty where that is not known, or where the step
-    decided on a text of its own."""
+    """Fingerprint of the upstream step whose texts were scored; empty if unknown, or if the step scored a text that it
+    generated itself."""
     param: str
     path: str
-    """In the scores of its rows: every candidate's (refinery/ops/_row.py)."""
+    """JSON path of the candidates' scores within an outcome's scores (refinery/ops/_row.py)."""
     threshold: float
     values: list[tuple[float, str]] = field(repr=False)
-    """(score, example id) of every row on which this threshold decides, lowest first: the best score among candidates
-    that the step's other rules let through. Rows that those refuse, or that pass unscored, are not there."""
+    """(score, example id) of every row that this threshold decides, lowest first. The score is the best among
+    candidates that pass the step's other rules. Rows rejected by those rules, or passed unscored, are omitted."""
 
     @property
     def score(self) -> str:
@@ -80,7 +80,7 @@ class Gate:
         return [value for value, _ in self.values]
 
     def passed(self, threshold: float) -> int:
-        """Rows that a threshold would let through."""
+        """Return how many rows a threshold would let through."""
         if self.param.startswith("max"):
             return bisect.bisect_right(self.scores, threshold)
         return len(self.scores) - bisect.bisect_left(self.scores, threshold)
@@ -101,7 +101,7 @@ class Gate:
 
 
 def find_gates(store: Store, steps: Sequence[Row]) -> list[Gate]:
-    """The thresholds of `steps` (rows of the table) that their outcomes tell enough of to be moved."""
+    """Return the thresholds of `steps` (store rows) whose outcomes hold enough scores to try other values."""
     found = []
     for step in steps:
         bounds = bounds_of(store, step)
@@ -116,25 +116,25 @@ def find_gates(store: Store, steps: Sequence[Row]) -> list[Gate]:
 
 
 Bounds = Mapping[str, tuple[float, Threshold]]
-"""Of a step: parameter to its value and what the scores say of it."""
+"""Maps each threshold parameter of a step to (its value, where its scores are recorded)."""
 
 
 def bounds_of(store: Store, step: Row) -> Bounds:
-    """The thresholds that were set and can be moved."""
+    """Return the step's thresholds that are set and can be swept."""
     known = {param: each for param, each in thresholds_of(step).items() if isinstance(each, Threshold)}
     set_at = {param: _set_at(store, step, param, each) for param, each in known.items()}
     return {param: (value, known[param]) for param, value in set_at.items() if value is not None}
 
 
 def thresholds_of(step: Row) -> dict[str, Threshold | str]:
-    """What the step's op says of its parameters."""
+    """Return the THRESHOLDS of the step's op; empty if it has none."""
     known = step["op"] in catalog.names(catalog.OPS)
     return dict(getattr(catalog.module(catalog.OPS, step["op"]), "THRESHOLDS", {})) if known else {}
 
 
 def _set_at(store: Store, step: Row, param: str, threshold: Threshold) -> float | None:
-    """The threshold that was used: the parameter's value, else what the outcomes record (of a quantile), else what null
-    means."""
+    """Return the threshold that was used: the parameter's value, else the value recorded in the outcomes (for a
+    quantile), else the op's default for null."""
     if step["params"].get(param) is not None:
         return float(step["params"][param])
     sql = "SELECT max((scores->>?)::DOUBLE) AS used FROM outcomes WHERE step = ?"
@@ -143,7 +143,7 @@ def _set_at(store: Store, step: Row, param: str, threshold: Threshold) -> float 
 
 
 def texts_of(store: Store, step: Row, bounds: Bounds) -> str:
-    """`Gate.reads`: scores are those of candidates, which came in, where they are listed."""
+    """Return `Gate.reads`: the upstream step if the scores are lists, since those score the incoming candidates."""
     if not bounds or len(step["upstream"]) != 1:
         return ""
     sql = """SELECT json_type(to_json(json_extract(scores, $2))) AS kind FROM outcomes
@@ -154,8 +154,8 @@ def texts_of(store: Store, step: Row, bounds: Bounds) -> str:
 
 
 def deciding(fingerprint: str, param: str, bounds: Bounds) -> tuple[str, list[Any]]:
-    """A SELECT and its parameters: example_id and score (`value`) of each row whose fate depends on `param`. Rows that
-    the step's other rules refuse, or that pass whatever `param` is, are left out."""
+    """Return a SELECT and its parameters: example_id and score (`value`) of each row whose outcome depends on `param`.
+    Rows that the step's other rules reject, or that pass for any `param`, are left out."""
     own, place = bounds[param][1], list(bounds).index(param)
     limits: list[Any] = []
     met = []
@@ -163,7 +163,7 @@ def deciding(fingerprint: str, param: str, bounds: Bounds) -> tuple[str, list[An
         if other != param:
             met.append(f"coalesce(s{number}[i] {'<=' if other.startswith('max') else '>='} ?, true)")
             limits.append(limit)
-    if any(each.reason for _, each in bounds.values()):  # else the scores list none
+    if any(each.reason for _, each in bounds.values()):  # otherwise the scores hold no reasons
         met.append("(coalesce(len(why), 0) = 0 OR why[i] IS NULL OR list_contains(?::VARCHAR[], why[i]))")
         limits.append([each.reason for _, each in bounds.values()])
     left = f"[s{place}[i] FOR i IN range(1, len(s{place}) + 1) IF {' AND '.join(met)}]" if met else f"s{place}"
@@ -182,7 +182,7 @@ def deciding(fingerprint: str, param: str, bounds: Bounds) -> tuple[str, list[An
 
 
 _LISTED = "CASE json_type({0}) WHEN 'ARRAY' THEN {0}::DOUBLE[] ELSE [{0}::DOUBLE] END"
-"""Every candidate's score, or that of the one text."""
+"""SQL for a list of every candidate's score, or of the single text's score."""
 
 
 def _listed(found: Any) -> list[float | None]:
@@ -190,7 +190,7 @@ def _listed(found: Any) -> list[float | None]:
 
 
 def judged(store: Store, gate: Gate, reference: Reference) -> list[tuple[bool, bool]]:
-    """(accepted, right) for every candidate of the gate's rows (CHECKED of them at most) that the rule can tell of."""
+    """Return (accepted, right) for each candidate that the rule can judge, from at most CHECKED of the gate's rows."""
     ids = [example_id for _, example_id in sorted(gate.values, key=lambda value: digest(value[1]))[:CHECKED]]
     found = []
     for row in rows_at(store, gate, ids):
@@ -202,7 +202,7 @@ def judged(store: Store, gate: Gate, reference: Reference) -> list[tuple[bool, b
 
 
 def rows_at(store: Store, gate: Gate, ids: Sequence[str]) -> list[Row]:
-    """What the gate decided on, for these rows in their order: the scores `found`, and the texts as they came in."""
+    """Return the gate's scores (`found`) and input texts for these rows, in the order of `ids`."""
     sql = """SELECT g.example_id, to_json(json_extract(g.scores, ?)) AS found, o.response, o.candidates, o.body
              FROM outcomes g JOIN outcomes o ON o.step = ? AND o.example_id = g.example_id
              WHERE g.step = ? AND g.example_id IN (SELECT unnest(?::VARCHAR[])) AND o.body IS NOT NULL"""
@@ -217,13 +217,13 @@ def _candidates(row: Row) -> list[str]:
 
 
 AGAINST_WRONG = (("semantic_filter", "min_cosine"), ("judge", "min_score"))
-"""(op, parameter) of the gates that are there to refuse wrong texts. Upper bounds of nearness refuse copies, which are
-right, and a length says nothing of that."""
+"""(op, parameter) of the gates meant to reject wrong texts. Upper bounds on similarity reject copies, which are right,
+and length says nothing about correctness."""
 
 
 @dataclass(frozen=True)
 class Judged:
-    """What a rule says of each gate's decisions: (step, parameter, threshold, verdicts as `judged` gives them)."""
+    """A rule's verdicts on each gate's decisions: (step, parameter, threshold, verdicts from `judged`)."""
 
     judged: list[tuple[str, str, float, list[tuple[bool, bool]]]]
 
@@ -245,8 +245,8 @@ EXAMPLES = 3
 def examples_near(
     store: Store, gate: Gate, reference: Reference | None, count: int = EXAMPLES
 ) -> tuple[list[Row], list[Row]]:
-    """The rows just below and just above the threshold, nearest first: id, score, question, reference, candidate, and
-    whether a rule says that they agree (None where it cannot or there is none)."""
+    """Return the rows just below and just above the threshold, nearest first: id, score, question, reference,
+    candidate, and whether they agree by the rule (None if there is no rule or it cannot decide)."""
     below, above = gate.nearest(count)
     return described(store, gate, below, reference), described(store, gate, above, reference)
 
@@ -254,7 +254,7 @@ def examples_near(
 def described(
     store: Store, gate: Gate, near: Sequence[tuple[float, str]], reference: Reference | None = None
 ) -> list[Row]:
-    """Some of a gate's `values` as `examples_near` gives them."""
+    """Describe some of a gate's `values` in the format of `examples_near`."""
     scores = {example_id: score for score, example_id in near}
     return [_example(row, scores[row["example_id"]], reference) for row in rows_at(store, gate, list(scores))]
 
@@ -273,7 +273,7 @@ def _example(row: Row, score: float, reference: Reference | None) -> Row:
 
 @dataclass(frozen=True)
 class Swept:
-    """A threshold, and the rows that a small change of it would decide otherwise (see `examples_near`)."""
+    """A threshold and the rows whose outcome a small change of it would flip (see `examples_near`)."""
 
     gate: Gate
     below: list[Row]

@@ -1,4 +1,4 @@
-"""Blind pairwise judgements: what is asked of whom, in which order, and how an answer becomes a row of the store."""
+"""Blind pairwise judgements: which pairs are shown, in which order, and how a verdict becomes a store row."""
 
 import re
 from collections.abc import Iterable, Sequence
@@ -33,20 +33,20 @@ _REPLY = re.compile(r"\W*(?:answer\s+)?(a|b|tie)\W*", re.IGNORECASE)
 
 @dataclass(frozen=True, slots=True)
 class Item:
-    """One row to judge, in one order; who made which text is not in it."""
+    """One row to judge, in one order. It does not reveal which text is which side."""
 
     id: str
     question: str
     a: str
     b: str
     turn: int
-    """0 for the first time a row is shown, 1 for the second, with the answers changed round."""
+    """0 the first time a row is shown; 1 the second time, with the answers swapped."""
 
 
 def differing(pairs: Pairs, rows: int, seed: int) -> list[Pair]:
-    """At most `rows` pairs that differ, drawn by their ids: equal texts are nobody's to prefer."""
+    """Return at most `rows` pairs whose texts differ, sampled by id; identical texts need no judgement."""
     size = rows
-    while True:  # most pairs differ, so that a sample little larger than asked for is mostly enough
+    while True:  # most pairs differ, so a slightly larger sample usually suffices
         found = [pair for pair in pairs.sample(size, seed) if pair.raw != pair.refined]
         if len(found) >= rows or size >= len(pairs):
             return found[:rows]
@@ -54,14 +54,13 @@ def differing(pairs: Pairs, rows: int, seed: int) -> list[Pair]:
 
 
 def first_side(example_id: str, seed: int, turn: int) -> str:
-    """Which side stands as A: by a digest of the row, so that the page need not know; the other one the second time."""
+    """Return the side shown as A. It follows from a digest, so the page need not know it, and flips on turn 1."""
     is_raw = int(digest(["order", seed, example_id], 8), 16) % 2 == 0
     return "raw" if is_raw != (turn == 1) else "refined"
 
 
 def items(pairs: Sequence[Pair], questions: dict[str, str], seed: int, *, both: bool = True) -> list[Item]:
-    """Every pair once in an order by chance, then (with `both`) once more with the answers changed round, in another
-    order by chance."""
+    """Return every pair once in random order, then (with `both`) again with the answers swapped, in another order."""
     found = []
     for turn in (0, 1) if both else (0,):
         for pair in sorted(pairs, key=lambda p, t=turn: digest(["place", seed, t, p.id])):  # type: ignore[misc]
@@ -73,7 +72,7 @@ def items(pairs: Sequence[Pair], questions: dict[str, str], seed: int, *, both: 
 
 @dataclass(frozen=True, slots=True)
 class Sheet:
-    """What is judged: two steps, and the seed of the orders."""
+    """What is judged: two steps, and the seed that sets the order."""
 
     step: str
     against: str
@@ -82,13 +81,13 @@ class Sheet:
 
     @property
     def name(self) -> str:
-        """Names exactly these texts in these orders, so that answers to another sheet are refused."""
+        """Digest of these texts and their order, so that answers to another sheet are rejected."""
         return digest(
             [self.step, self.against, self.seed, sorted([p.id, p.raw, p.refined] for p in self.pairs.values())]
         )
 
     def row(self, answer: Any, rater: str, kind: str = "human", model: str = "") -> Row:
-        """A judgement {id, turn, choice: a, b or tie} as the store keeps it. UserError for anything else."""
+        """Convert a judgement {id, turn, choice: a, b or tie} to a store row. Raises UserError for anything else."""
         wanted = {"id": str, "turn": int, "choice": str}
         if not isinstance(answer, dict) or any(not isinstance(answer.get(k), t) for k, t in wanted.items()):
             raise UserError(f"a judgement has id, turn and choice, not {str(answer)[:80]}")
@@ -105,7 +104,7 @@ class Sheet:
 async def judge(
     ctx: Context, model: str, identity: str, sheet: Sheet, asked: Iterable[Item]
 ) -> tuple[list[Row], dict[str, int]]:
-    """(judgements by the model of that name, reason -> requests that gave none). Each item is one request."""
+    """Return (the model's judgements, reason -> number of failed requests). Each item is one request."""
 
     async def one(item: Item) -> Row:
         prompt = PROMPT.format(question=item.question, a=item.a, b=item.b)

@@ -1,4 +1,4 @@
-"""What every family of measures shares: a row, intervals for means, shares and ratios, a histogram, p by exchange."""
+"""Shared by all families of measures: result rows, intervals, histograms and permutation p values."""
 
 import math
 from collections.abc import Sequence
@@ -10,7 +10,7 @@ import numpy as np
 Row = dict[str, Any]
 Interval = tuple[float | None, float | None]
 Meanings = dict[str, tuple[str, str]]
-"""Name of a measure to (what it is called, a sentence on how to read it)."""
+"""Maps a measure's name to (its label, a sentence on how to read it)."""
 
 BINS = 20
 PERMUTATIONS = 1000
@@ -20,7 +20,7 @@ _Z = 1.959963985
 
 
 def row(family: str, name: str, value: float | None, n: int, interval: Interval = (None, None), **detail: Any) -> Row:
-    """One measure as the store keeps it; None stands for "cannot be said from these rows" (`detail["note"]` why)."""
+    """Build one measure's store row. A value of None means undefined for these rows; `detail["note"]` says why."""
     low, high = interval
     return {
         "family": family,
@@ -42,8 +42,8 @@ def mean_row(family: str, name: str, values: np.ndarray, **detail: Any) -> Row:
 
 
 def fraction_row(family: str, name: str, values: np.ndarray, **detail: Any) -> Row:
-    """As mean_row, of a number from 0 to 1 per pair, which the interval does not leave. Where every pair has 0 or 1 it
-    is that of a share: equal values alone would leave it no width."""
+    """Like mean_row for values in [0, 1], with the interval clipped to that range. If every value is 0 or 1, use the
+    Wilson interval, because equal values would give a t interval of zero width."""
     known = values[~np.isnan(values)]
     if len(known) and np.isin(known, (0, 1)).all():
         return share_row(family, name, known == 1, **detail)
@@ -117,7 +117,7 @@ def quantiles(values: np.ndarray, at: Sequence[float] = (0.05, 0.25, 0.5, 0.75, 
 
 
 def histogram(values: np.ndarray, low: float, high: float) -> dict[str, list[float] | list[int]]:
-    """Counts in BINS equal bins from `low` to `high`; what lies outside counts in the first or last bin."""
+    """Counts in BINS equal bins from `low` to `high`; values outside count in the first or last bin."""
     counts, edges = np.histogram(np.clip(values, low, high), bins=BINS, range=(low, high))
     return {"edges": [round(float(e), 6) for e in edges], "counts": counts.tolist()}
 
@@ -132,12 +132,12 @@ def exchanges(n: int, seed: int, times: int = PERMUTATIONS) -> np.ndarray:
 
 
 def p_value(observed: float, under_exchange: np.ndarray) -> float:
-    """Share of exchanges at least as extreme as observed, the observed one counted among them (never 0)."""
+    """Permutation p value: the share of swaps at least as extreme as `observed`, counting itself (so never 0)."""
     at_least = int(np.sum(under_exchange >= observed - 1e-12 * max(1.0, abs(observed))))
     return (1 + at_least) / (1 + len(under_exchange))
 
 
 def missing_extra(library: str) -> str:
-    """What to say where a library of the extra `diagnose` is missing; empty where it is there."""
+    """Return an install hint if a library of the extra `diagnose` is missing, else ""."""
     name = {"sklearn": "scikit-learn"}.get(library, library)
     return "" if find_spec(library) else f'needs {name}: pip install "refinery-llm[diagnose]"'

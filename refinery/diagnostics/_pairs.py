@@ -13,7 +13,7 @@ from refinery.store.outcomes import batches
 from refinery.store.store import Store
 
 RAW = ""
-"""Stands for the raw side where it is not a step: each row's own reference answer."""
+"""Value of `against` that uses each row's reference answer as the raw side instead of a step."""
 
 
 class Pair(NamedTuple):
@@ -28,9 +28,9 @@ class Pair(NamedTuple):
 class Pairs:
     """Pairs of texts, iterated in the step's order as often as needed.
 
-    `digest` names the texts: equal digests mean the same pairs, in whatever order. `left_out` counts the rows of the
-    step that the other step does not have (made later, or dropped there), `mixed_in` those that other sources gave and
-    that stayed as they were read: they are no pairs, as nobody refined them.
+    `digest` identifies the texts: equal digests mean the same pairs, in any order. `left_out` counts the step's rows
+    that the other step lacks (created later, or dropped there). `mixed_in` counts unchanged rows from other sources,
+    which are not pairs because they were never refined.
     """
 
     def __init__(self, spool: Spool, keys: np.ndarray, fell_back: np.ndarray, name: str):
@@ -47,7 +47,7 @@ class Pairs:
 
     @property
     def is_part(self) -> bool:
-        """True where the pairs that fell back are left out."""
+        """True if the pairs that fell back are left out."""
         return self._keep is not None
 
     @property
@@ -62,8 +62,8 @@ class Pairs:
         return part
 
     def sample(self, limit: int, seed: int = 0) -> list[Pair]:
-        """At most `limit` pairs in their order, drawn by a digest of their ids: the same rows at every step that has
-        them, so that texts need not be encoded or asked about again, and a smaller sample is part of a larger one."""
+        """Return at most `limit` pairs in order, sampled by a digest of their ids. Every step that has these rows gets
+        the same ones, so cached embeddings and answers are reused, and a smaller sample is a subset of a larger one."""
         if (limit, seed) not in self._samples:
             wanted = np.ones(len(self._keys), dtype=bool) if self._keep is None else self._keep.copy()
             if wanted.sum() > limit:
@@ -75,14 +75,14 @@ class Pairs:
 
 
 def paired(raw: Sequence[str], refined: Sequence[str], fell_back: Sequence[bool] | None = None) -> Pairs:
-    """Pairs of texts in memory, their places standing for ids."""
+    """Build Pairs from texts in memory, with their indices as ids."""
     fell_back = fell_back or [False] * len(raw)
     pairs = [Pair(str(i), a, b, a, f) for i, (a, b, f) in enumerate(zip(raw, refined, fell_back, strict=True))]
     return spooled(pairs)
 
 
 def spooled(pairs: Iterable[Pair]) -> Pairs:
-    """Pairs as they come, put aside on disk."""
+    """Build Pairs by streaming `pairs` to disk."""
     spool, keys, fell_back, total = Spool(), bytearray(), bytearray(), 0
     for pair in pairs:
         keys += hashlib.blake2b(pair.id.encode("utf-8", "replace"), digest_size=8).digest()
@@ -97,9 +97,9 @@ def spooled(pairs: Iterable[Pair]) -> Pairs:
 def read_pairs(
     store: Store, step: str, against: str = RAW, reference: Callable[[dict[str, Any]], str] | None = None
 ) -> Pairs:
-    """The train rows that both steps hand on (fingerprints; `against` RAW: the rows' reference answers), by id.
+    """Pair the train rows that both steps pass on, by id. Steps are fingerprints; RAW means the reference answers.
 
-    `reference` makes of a row's columns (and question, answer) what its answer is checked against.
+    `reference` maps a row's columns (and question, answer) to the text that its answer is checked against.
     """
     mixed = _mixed_in(store, step) if against == RAW else set()
     pairs = spooled(pair for pair in _pages(store, step, against, reference) if pair.id not in mixed)
@@ -110,8 +110,7 @@ def read_pairs(
 
 
 def _mixed_in(store: Store, step: str) -> set[str]:
-    """Ids of train rows (and of their copies) that come from another source than the step's main one and were not
-    changed."""
+    """Return the ids of unchanged train rows (and their copies) from sources other than the step's main one."""
     found = origins(store, step)
     if not found.others:
         return set()
@@ -136,7 +135,7 @@ def _pages(store: Store, step: str, against: str, reference: Callable[[dict[str,
 
 
 def _mixed(keys: np.ndarray, seed: int) -> np.ndarray:
-    """Keys in an order of their own for each seed (the finaliser of splitmix64)."""
+    """Hash the keys so that each seed orders them differently (the finaliser of splitmix64)."""
     with np.errstate(over="ignore"):
         z = keys + np.uint64((seed * 0x9E3779B97F4A7C15) % 2**64)
         z = (z ^ (z >> np.uint64(30))) * np.uint64(0xBF58476D1CE4E5B9)

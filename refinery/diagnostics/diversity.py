@@ -14,10 +14,10 @@ NEEDS, USES, LIBRARIES = (), (), ("sacrebleu",)
 
 LIMIT = 10_000
 BLEU_LIMIT = 100
-"""Answers compared with each other by self-BLEU, whose cost grows with their square."""
+"""Number of answers compared by self-BLEU, whose cost is quadratic."""
 BLOCKS = 10
 EDGE = 3
-"""Words of an opening or an ending."""
+"""Length of an opening or an ending in words."""
 
 MEANINGS: Meanings = {
     "openings_raw": ("raw answers with the commonest first three words", "High: answers open alike."),

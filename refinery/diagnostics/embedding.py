@@ -39,7 +39,7 @@ MEANINGS: Meanings = {
 }
 
 LIMIT = 2000
-"""Pairs encoded and compared at most, drawn at random: two cores encode 46 to 78 answers of 100 words a second."""
+"""Maximum pairs encoded and compared, sampled at random: two cores encode 46 to 78 100-word answers per second."""
 
 FRECHET_EXCHANGES = 5
 
@@ -52,10 +52,10 @@ def measure(pairs: Pairs, *, encoder: Any, own: Any = None, seed: int = 0) -> li
 
     cosine_* of each pair (mean with t interval, quantiles, histogram); centroid_shift, the cosine distance of the two
     mean vectors; mmd2, the unbiased squared maximum mean discrepancy; frechet, the Fréchet distance of two Gaussians;
-    map, the share of the spread that two principal axes hold, with the pairs' places on them in its detail. With the
-    base model's `own` answers (example id -> text): mmd2 and cosine of each side with them (own_*).
+    map, the share of variance on the first two principal axes, with the pairs' coordinates in its detail. With the base
+    model's `own` answers (example id -> text): mmd2 and cosine of each side with them (own_*).
     A pair with an empty text has no cosine: it is left out of every measure and counted in `detail["empty"]`.
-    `encoder` is a refinery.encoder.Encoder, or anything whose encode(texts) gives one unit vector per text.
+    `encoder` is a refinery.models.encoder.Encoder, or anything whose encode(texts) gives one unit vector per text.
     """
     chosen = pairs.sample(LIMIT, seed)
     x, y, empty = _vectors([p.raw for p in chosen], [p.refined for p in chosen], encode=encoder.encode)
@@ -76,7 +76,7 @@ def _own(chosen: list[Pair], own: Any, encoder: Any, seed: int) -> list[Row]:
 
 
 def _map(x: np.ndarray, y: np.ndarray) -> Row:
-    """Both sets on the two principal axes of both together: [[raw x, raw y, refined x, refined y], ...]."""
+    """Project both sets onto their two joint principal axes: [[raw x, raw y, refined x, refined y], ...]."""
     x, y = x[:POINTS], y[:POINTS]
     n = len(x)
     if n < 3 or x.shape[1] < 2:
@@ -84,14 +84,14 @@ def _map(x: np.ndarray, y: np.ndarray) -> Row:
     both = np.vstack([x, y])
     both -= both.mean(0)
     left, size, _ = np.linalg.svd(both, full_matrices=False)
-    left *= np.sign(left[np.abs(left).argmax(0), range(left.shape[1])])  # an axis has no direction of its own
+    left *= np.sign(left[np.abs(left).argmax(0), range(left.shape[1])])  # an axis's sign is arbitrary: fix it
     at = np.round(left[:, :2] * size[:2], 4)
     share = float(np.sum(size[:2] ** 2) / max(np.sum(size**2), 1e-300))
     return row("embedding", "map", share, n, points=np.hstack([at[:n], at[n:]]).tolist())
 
 
 def _vectors(*sides: list[str], encode: Callable[[Sequence[str]], np.ndarray]) -> Any:
-    """(n, d) float64 for each side without the rows of which one vector is zero, and the number of those."""
+    """Return (n, d) float64 for each side, without rows that have a zero vector, and the number of such rows."""
     if not sides[0]:
         return *(np.zeros((0, 1)) for _ in sides), 0
     distinct = list(dict.fromkeys(text for side in sides for text in side))
@@ -113,7 +113,7 @@ def _cosines(x: np.ndarray, y: np.ndarray, empty: int) -> list[Row]:
 
 
 def _centroid_shift(x: np.ndarray, y: np.ndarray, seed: int) -> Row:
-    """1 - cos(mean of raw, mean of refined), with p of a shift this large if raw and refined could change places."""
+    """1 - cos(mean of raw, mean of refined), with a p value from swapping raw and refined within pairs."""
     n = len(x)
     if n < 2:
         return row("embedding", "centroid_shift", None, n, note="needs two pairs")
@@ -155,8 +155,8 @@ def _frechet(x: np.ndarray, y: np.ndarray, seed: int) -> Row:
     """|mean difference|² + tr(A + B - 2 (A B)^½) of the two covariances A and B.
 
     A covariance of d dimensions from few rows is mostly noise, so the distance is not given for fewer than 2 d pairs.
-    Above that it is still biased upwards; `detail["exchanged"]` is its mean when raw and refined swap at random, the
-    level to read it against.
+    Above that it is still biased upwards; compare it with `detail["exchanged"]`, its mean when raw and refined are
+    swapped at random.
     """
     n, d = x.shape
     if n < 2 * d:

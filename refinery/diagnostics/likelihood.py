@@ -1,4 +1,4 @@
-"""How natural the answers are to the base model: the likelihood it gives them, told the question and nothing else."""
+"""How natural the answers are to the base model: their likelihood given only the question."""
 
 from typing import Any
 
@@ -11,7 +11,7 @@ VERSION = 1
 NEEDS, USES, LIBRARIES = ("likelihoods",), (), ()
 
 RARE = 0.01
-"""A token of less probability than this is one that the model would hardly say."""
+"""A token with a lower probability than this counts as rare."""
 
 MEANINGS: Meanings = {
     "nll_raw": (
@@ -29,10 +29,10 @@ MEANINGS: Meanings = {
 
 
 def measure(pairs: Pairs, *, likelihoods: Any) -> list[Row]:
-    """Rows of the family "likelihood" over the pairs that `likelihoods.logprobs` (id -> one list of natural-log token
-    probabilities for each side) knows: per-token NLL as the mean over answers of each answer's mean (t interval), its
-    paired change, the share of tokens below RARE (interval of a ratio over rows) and the 95th percentile over tokens.
-    An answer without a token is left out with its pair."""
+    """Rows of the family "likelihood", over the pairs in `likelihoods.logprobs` (id -> one list of natural-log token
+    probabilities per side): per-token NLL as the mean of the answers' means (t interval), its paired change, the share
+    of tokens below RARE (interval of a ratio over rows) and the 95th percentile over tokens. A pair is left out if one
+    of its answers has no tokens."""
     found = (likelihoods.logprobs.get(pair.id) for pair in pairs)
     known = [both for both in found if both is not None and all(both)]
     sides = [[-np.asarray(both[side]) for both in known] for side in (0, 1)]

@@ -28,22 +28,22 @@ MEANINGS: Meanings = {
 }
 
 LIMIT = 10_000
-"""Pairs compared at most, drawn by their ids."""
+"""Maximum pairs compared, sampled by id."""
 
 BLOCKS, EXCHANGES = 10, 199
-"""Parts of the sample that an interval for `distinct` rests on; exchanges behind the p of `unigram_js`."""
+"""Sample blocks for the interval of `distinct`; permutations for the p value of `unigram_js`."""
 
 
 def measure(pairs: Pairs, *, seed: int = 0) -> list[Row]:
     """Rows of the family "ngram".
 
-    identical: share of pairs that are equal as texts. rouge_l: F1 on the longest common subsequence of words.
-    overlap_1 to overlap_4: F1 on shared n-grams, counted with multiplicity (ROUGE-n). copied_4: share of the refined
-    text's 4-grams that its raw text holds. A pair of which a side has no n-gram of that length is left out (n says
-    how many count). Then each side as one corpus: distinct_<k> (see `distinct`; its _change is the mean over blocks of
-    rows, with their t interval), type_token_ratio (mean per text of its different words over its words), and
-    unigram_js, the Jensen-Shannon divergence of the two word distributions in bits (0 equal, 1 no word in common) with
-    the p of one as large where raw and refined change places.
+    identical: share of pairs that are equal as texts. rouge_l: F1 on the longest common subsequence of words. overlap_1
+    to overlap_4: F1 on shared n-grams, counted with multiplicity (ROUGE-n). copied_4: share of the refined text's
+    4-grams that occur in its raw text. A pair is left out if a side has no n-gram of that length (n says how many
+    count). Then each side as one corpus: distinct_<k> (see `distinct`; its _change is the mean over blocks of rows,
+    with their t interval), type_token_ratio (mean per text of distinct words over words), and unigram_js, the
+    Jensen-Shannon divergence of the two word distributions in bits (0 equal, 1 no word in common), with a p value from
+    swapping raw and refined.
 
     Words are runs of letters, digits and underscores in lower case, and single characters where a language is written
     without spaces (refinery/checks/words.py).
@@ -75,7 +75,7 @@ def _distinct_rows(x: Sequence[Words], y: Sequence[Words], k: int, seed: int) ->
 
 
 def _unigram_js(x: Sequence[Words], y: Sequence[Words], seed: int) -> Row:
-    """Blocks of rows swap sides, not single rows: the word counts of 64 blocks hold all that an exchange needs."""
+    """The permutation test swaps blocks of rows, not single rows, so it needs only the word counts of 64 blocks."""
     value = jensen_shannon(x, y)
     if value is None or len(x) < 8:
         return row("ngram", "unigram_js", value, len(x))
@@ -96,10 +96,10 @@ def _unigram_js(x: Sequence[Words], y: Sequence[Words], seed: int) -> Row:
 
 
 def distinct(raw: Sequence[Words], refined: Sequence[Words], k: int, seed: int) -> tuple[list[float | None], int]:
-    """([different k-grams over k-grams of raw, of refined], k-grams counted on each side).
+    """Return ([share of distinct k-grams in raw, in refined], k-grams counted on each side).
 
-    The share falls as a corpus grows, so that longer answers would look less varied for their length alone: both
-    sides are read in one random order of rows up to the number of k-grams that the smaller one has.
+    The share falls as a corpus grows, so longer answers would look less varied just for their length. Both sides are
+    therefore read in the same random row order and truncated to the smaller side's number of k-grams.
     """
     order = np.random.default_rng(seed).permutation(len(raw))
     sides = [[g for i in order for g in ngrams(texts[i], k)] for texts in (raw, refined)]
@@ -108,7 +108,7 @@ def distinct(raw: Sequence[Words], refined: Sequence[Words], k: int, seed: int) 
 
 
 def jensen_shannon(raw: Sequence[Words], refined: Sequence[Words]) -> float | None:
-    """Jensen-Shannon divergence in bits of the two corpora's word distributions; None where a side has no word."""
+    """Jensen-Shannon divergence in bits of the two corpora's word distributions; None if a side has no words."""
     a, b = (Counter(word for text in side for word in text) for side in (raw, refined))
     if not a or not b:
         return None
@@ -117,7 +117,7 @@ def jensen_shannon(raw: Sequence[Words], refined: Sequence[Words]) -> float | No
 
 
 def _divergence(a: np.ndarray, b: np.ndarray) -> float:
-    """Of two arrays of counts, in bits."""
+    """Jensen-Shannon divergence of two arrays of counts, in bits."""
     p, q = a / a.sum(), b / b.sum()
     middle = (p + q) / 2
     return max(0.0, float(sum(np.sum(s[s > 0] * np.log2(s[s > 0] / middle[s > 0])) for s in (p, q)) / 2))

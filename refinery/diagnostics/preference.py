@@ -1,6 +1,6 @@
-"""Who prefers which side, asked blind: raw against refined, the order hidden and turned round, ties allowed.
+"""Blind preferences between raw and refined answers: the order is hidden and swapped, and ties are allowed.
 
-What people said and what models said are never added up: a model's preference is a model's.
+Human and model judgements are never pooled.
 """
 
 from collections import Counter, defaultdict
@@ -32,7 +32,7 @@ MEANINGS: Meanings = {
 
 
 def texts_digest(raw: str, refined: str) -> str:
-    """Names what was judged, so that a judgement of texts that have changed since does not count."""
+    """Digest of the judged texts, so that a judgement is ignored once they change."""
     return digest([raw, refined])
 
 
@@ -46,12 +46,13 @@ class Labels:
 
 
 def measure(pairs: Pairs, *, labels: Labels) -> list[Row]:
-    """Rows of the family "preference", human_... and model_... where there are any.
+    """Rows of the family "preference": human_... and model_..., each if there are such judgements.
 
-    A rater's verdict on a row is what both orders agree on, a tie where they differ, or the one order's choice where
-    only one was judged; several raters' verdicts make the row's by majority. wins: of rows decided, the share for
-    refined, Wilson interval. ties: share of rows. consistency: of rows a rater judged in both orders, the share judged
-    alike. kappa: Cohen's for two raters, Fleiss's for more, on the rows that all of them judged; bootstrap interval.
+    A rater's verdict on a row is the choice that both orders agree on, a tie if they differ, or the single choice if
+    only one order was judged. The row's verdict is the raters' majority. wins: the share of decided rows won by
+    refined, Wilson interval. ties: share of rows. consistency: the share judged alike among rows that a rater judged in
+    both orders. kappa: Cohen's for two raters, Fleiss's for more, on the rows that all of them judged; bootstrap
+    interval.
     """
     wanted = {label["example_id"] for label in labels.rows}
     texts = {pair.id: texts_digest(pair.raw, pair.refined) for pair in pairs if pair.id in wanted}
@@ -89,7 +90,7 @@ def _kind_rows(kind: str, labels: Sequence[Mapping[str, Any]]) -> list[Row]:
 
 
 def majority(verdicts: Sequence[str]) -> str:
-    """The side with more votes; a tie where neither has."""
+    """Return the side with more votes, or a tie if the votes are equal."""
     votes = Counter(verdicts)
     if votes["raw"] == votes["refined"]:
         return "tie"
@@ -109,8 +110,8 @@ def _kappa_row(kind: str, verdicts: Mapping[str, Mapping[str, str]], raters: Seq
 
 
 def kappa(table: np.ndarray) -> float | None:
-    """Of (rows, raters) with the index of each choice: Cohen's (1960) for two raters, Fleiss's (1971) for more. None
-    where chance alone would agree always, or there is no row."""
+    """Kappa of a (rows, raters) table of choice indices: Cohen's (1960) for two raters, Fleiss's (1971) for more. None
+    if chance agreement is 1 or there are no rows."""
     n, raters = table.shape
     if not n:
         return None

@@ -1,4 +1,5 @@
-"""Is what refining made still right? Answers, numbers and names against the reference, and what gates let through."""
+"""Are the refined answers still right? Checks answers, numbers and names against the reference, and gates'
+decisions."""
 
 from typing import Any
 
@@ -14,7 +15,7 @@ NEEDS, USES, LIBRARIES = (), ("reference", "gates"), ()
 LIMIT = 5000
 """Pairs checked at most."""
 SLOW_LIMIT = 2000
-"""The same for rules that may take their time (refinery/checks)."""
+"""The same limit for slow rules (refinery/checks)."""
 
 MEANINGS: Meanings = {
     "fell_back": ("rows that fell back to the raw answer", "Many: the writer or the gates are too strict for it."),
@@ -33,12 +34,11 @@ MEANINGS: Meanings = {
 def measure(pairs: Pairs, *, reference: Any = None, gates: Any = None, seed: int = 0) -> list[Row]:
     """Rows of the family "quality".
 
-    fell_back. numbers_kept, numbers_made_up, names_kept, names_made_up: mean shares over the pairs that
-    have any (refinery/checks says what counts as a number or a name). With a `reference` (the spec's way to check an
-    answer): the share of either side that agrees with it, and the paired change. With `gates` (thresholds against
-    wrong texts): of each one's candidates, false_accepts:<step> (wrong ones among those let through) and
-    false_rejects:<step> (right ones among those refused), where right is what the reference rule says. fell_back and
-    gates are of all rows only.
+    fell_back. numbers_kept, numbers_made_up, names_kept, names_made_up: mean shares over the pairs that have any
+    (refinery/checks defines numbers and names). With a `reference` (the spec's answer check): the share of each side
+    that agrees with it, and the paired change. With `gates` (thresholds meant to reject wrong texts), over each gate's
+    candidates: false_accepts:<step> (wrong among the accepted) and false_rejects:<step> (right among the rejected), as
+    judged by the reference rule. fell_back and the gate measures are computed only over all rows.
     """
     rows = []
     if not pairs.is_part:

@@ -1,6 +1,6 @@
-"""Can a classifier tell the sides apart? A two-sample test that needs no idea of what differs (Lopez-Paz, Oquab 2017).
+"""Can a classifier tell the sides apart? A two-sample test for any kind of difference (Lopez-Paz, Oquab 2017).
 
-Area under the ROC curve of a logistic regression on words and word pairs, cross-validated: 0.5 means that it cannot.
+Cross-validated area under the ROC curve of a logistic regression on words and word pairs: 0.5 means that it cannot.
 """
 
 from collections.abc import Sequence
@@ -18,7 +18,7 @@ NEEDS, USES, LIBRARIES = (), ("own",), ("sklearn",)
 LIMIT = 1000
 FOLDS = 5
 LEAST = 20
-"""Pairs below which a classifier has nothing to learn from."""
+"""Minimum number of pairs for training the classifier."""
 
 MEANINGS: Meanings = {
     "raw_refined": ("AUC, raw against refined", "0.5 cannot tell them apart, 1 always can."),
@@ -30,9 +30,9 @@ MEANINGS: Meanings = {
 def measure(pairs: Pairs, *, own: Any = None, seed: int = 0) -> list[Row]:
     """Rows of the family "separability": raw_refined and, with the base model's `own` answers, own_raw, own_refined.
 
-    Both texts of a pair stand in the same fold, so that a shared subject is no clue. The value is the mean of the
-    folds' areas; its interval takes pairs as the independent units (the influence function of the area, DeLong et al.
-    1988, summed within pairs). The words that weigh most for each side are in the detail.
+    Both texts of a pair are in the same fold, so that their shared subject gives no clue. The value is the mean AUC
+    over folds; its interval treats pairs as the independent units (the AUC's influence function, DeLong et al. 1988,
+    summed within pairs). The detail lists the highest-weighted words for each side.
     """
     chosen = pairs.sample(LIMIT, seed)
     rows = [_row("raw_refined", [p.raw for p in chosen], [p.refined for p in chosen], seed)]
@@ -59,16 +59,16 @@ def _row(name: str, zeros: list[str], ones: list[str], seed: int) -> Row:
     value, influence = areas(*scores, fold)
     half = t_975(n - 1) * float(np.std(influence, ddof=1)) / n**0.5
     interval = (max(0.0, value - half), min(1.0, value + half))
-    if half < 1e-9:  # told apart every time: no spread to estimate from, but not certainty either
+    if half < 1e-9:  # perfect separation: zero variance, but not certainty
         interval = wilson(value * n, n)
     return row("separability", name, value, n, interval, words=words)
 
 
 def areas(zeros: np.ndarray, ones: np.ndarray, fold: np.ndarray) -> tuple[float, np.ndarray]:
-    """(mean area over folds, each pair's influence on it) of scores (n,) of the two sides and their folds (n,).
+    """Return (mean AUC over folds, each pair's influence on it) from both sides' scores (n,) and their folds (n,).
 
-    Within a fold the area is the share of (zero, one) combinations in order, ties counted half; a pair moves it by the
-    shares that its own two scores are part of, centred.
+    Within a fold the AUC is the share of correctly ordered (zero, one) combinations, with ties counted half. A pair's
+    influence is the sum of those shares for its own two scores, centred.
     """
     influence, total = np.zeros(len(zeros)), 0.0
     for each in np.unique(fold):
@@ -96,7 +96,7 @@ def _features(texts: Sequence[str]) -> tuple[Any, Any]:
 
 
 def _tokens(text: str) -> list[str]:
-    """Words of two letters or more; a single character is one where a language is written without spaces."""
+    """Return words of two letters or more, and single characters of languages written without spaces."""
     return [word for word in words(text) if len(word) > 1 or is_unspaced(word)]
 
 
@@ -115,7 +115,7 @@ def _scores(zeros: list[str], ones: list[str], fold: np.ndarray) -> tuple[np.nda
 
 
 def _telling(zeros: list[str], ones: list[str]) -> list[list[str]]:
-    """The eight words or word pairs that weigh most for each side."""
+    """Return the eight highest-weighted words or word pairs for each side."""
     from sklearn.linear_model import LogisticRegression
 
     vectorizer, features = _features([*zeros, *ones])

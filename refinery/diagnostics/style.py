@@ -1,4 +1,4 @@
-"""How the answers are written: mark-up, lists, code, worked steps, hedges, who speaks. English words, any mark-up."""
+"""The answers' style: mark-up, lists, code, worked steps, hedges, first person. Word markers are English only."""
 
 import re
 
@@ -40,7 +40,7 @@ MARKERS = {
     "questions": ("questions", r"\?(?=\s|$)"),
     "exclamations": ("exclamation marks", r"!(?=\s|$)"),
 }
-"""Name to what it marks, and a pattern of it."""
+"""Maps each marker's name to (description, regex)."""
 
 MEANINGS: Meanings = {
     f"{name}_change": (f"answers with {words}, change", "Above 0: the model will learn to do it more.")
