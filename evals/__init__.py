@@ -1,10 +1,10 @@
-"""Checkpoints to scores, and scores to differences. A checkpoint passes these, in this order:
+"""Score checkpoints and compare the scores. A checkpoint passes through these packages in order:
 
-benchmarks/       one file a benchmark: its items and how an answer counts, as a task of lm-eval
-harness/          asks the model and stores a score and a row an item (harness/score.py is the flow)
-compare/          reads them again as arrays, refuses what was not measured alike, and gives differences
+benchmarks/       one file per benchmark: its items and scoring rule, as an lm-eval task
+harness/          runs the model and stores a score and one row per item (harness/score.py is the flow)
+compare/          loads them as arrays, rejects scores with different settings, and computes differences
 stats/            arrays in, intervals out
-measures/ foreign/ sandbox/   movement from the base; scores of other tools; code that a model wrote
+measures/ foreign/ sandbox/   movement from the base; scores from other tools; running generated code
 """
 
 from refinery import old_names

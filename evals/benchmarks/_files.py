@@ -1,4 +1,4 @@
-"""A benchmark's own files, where `evaluate.data` says that they are: read as they were released, nothing fetched."""
+"""Read a benchmark's local files from `evaluate.data`, in their released format. Nothing is downloaded."""
 
 from collections.abc import Mapping
 from pathlib import Path
@@ -19,11 +19,11 @@ def splits(
     optional: tuple[str, ...] = (),
     endings: tuple[str, ...] = ENDINGS,
 ) -> dict[str, Rows]:
-    """Rows of each split, {} where the hub's are meant.
+    """Return the rows of each split, or {} if the data set comes from the hub.
 
-    `evaluate.data` is a folder that has one folder for each data set, or names a folder or file for some of them.
-    `patterns` has a glob for each split; a file that stands there itself is its only split. UserError where a split
-    that is not `optional` has no file, or several that are not numbered parts of one (…-00000-of-00002…).
+    `evaluate.data` is a folder with one subfolder per data set, or maps some data sets to a folder or file. `patterns`
+    has a glob per split; a single file is the only split. Raises UserError if a split that is not `optional` has no
+    file, or if a split has several that are not numbered shards (…-00000-of-00002…).
     """
     place = root(settings, dataset)
     if place is None:
@@ -46,8 +46,8 @@ def splits(
 
 
 def root(settings: EvaluateSpec, dataset: str) -> Path | None:
-    """The folder or file of a data set, None where the hub's is meant. UserError where it is not there: what was to be
-    read here is not fetched instead."""
+    """Return a data set's folder or file, or None if it comes from the hub. Raises UserError if the path is missing:
+    there is no fallback to the hub."""
     data = settings.data
     if isinstance(data, str):
         place = Path(data).expanduser() / dataset
@@ -62,7 +62,7 @@ def root(settings: EvaluateSpec, dataset: str) -> Path | None:
 
 
 def read(path: Path) -> Rows:
-    """The rows of a file as they stand. UserError where one cannot be read."""
+    """Return a file's rows unchanged. Raises UserError if a row is unreadable or there are none."""
     rows = []
     for raw in read_path(path):
         if raw.values is None:

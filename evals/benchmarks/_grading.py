@@ -1,9 +1,8 @@
-"""A model grades an answer against a reference: the question it is asked, its reply read strictly, and how far it
-agrees with people.
+"""Grading against a reference by a judge model: its prompt, strict parsing of its reply, and its agreement with people.
 
-Three grades give two scores: strict counts what is wholly right, lenient also what is right in part (the two measures
-of knowledge in SDFT, arXiv:2601.19897, section 4.3, whose own prompt is not public). A reply that is not plainly one of
-the grades is no grade at all, neither right nor wrong: looking for "correct" inside it would find it in "incorrect".
+Three grades give two scores: strict counts fully correct answers, lenient also partly correct ones (the two measures of
+knowledge in SDFT, arXiv:2601.19897, section 4.3, whose own prompt is not public). A reply that is not clearly one of
+the grades is ungraded, neither right nor wrong: a substring search for "correct" would also match "incorrect".
 """
 
 from collections.abc import Sequence
@@ -53,17 +52,17 @@ class Agreement:
     n: int
     """Answers that both graded."""
     ungraded: int
-    """Replies that were no grade."""
+    """Replies without a valid grade."""
     accuracy: float | None
     """Share of equal grades."""
     kappa: float | None
     """Cohen's kappa of the grades; None where chance alone would agree fully, or nothing was graded."""
     kappa_strict: float | None
-    """The same of wholly right or not."""
+    """Cohen's kappa of fully correct versus the rest."""
 
 
 def question(asked: str, reference: str, answer: str) -> list[Message]:
-    """What the judge is asked."""
+    """Build the judge's prompt."""
     return [{"role": "user", "content": PROMPT.format(question=asked, reference=reference, answer=answer)}]
 
 
@@ -80,7 +79,7 @@ def grade(reply: str) -> str | None:
 
 
 def agreement(people: Sequence[str], judge: Sequence[str | None]) -> Agreement:
-    """Compares two lists of grades of the same answers. ValueError where a person's is none of `GRADES`."""
+    """Compares two lists of grades of the same answers. Raises ValueError if a human grade is not in `GRADES`."""
     if strange := [each for each in people if each not in GRADES]:
         raise ValueError(f"{strange[0]!r} is no grade; grades are {', '.join(GRADES)}")
     both = [(mine, its) for mine, its in zip(people, judge, strict=True) if its is not None]

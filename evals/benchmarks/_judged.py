@@ -1,7 +1,7 @@
-"""Benchmarks whose written answers a model judges: the model that `evaluate.judge` names, asked through the store.
+"""Benchmarks whose generated answers are graded by the `evaluate.judge` model; its replies are cached in the store.
 
-All answers of a benchmark are judged at once when they are all written. What the judge does not plainly say is unknown:
-the item is left out of the metrics and counted under `ungraded`, and a comparison is of the items graded on all sides.
+A benchmark's answers are judged together once all are generated. An item without a clear verdict is left out of the
+metrics and counted under `ungraded`; comparisons use only the items graded on all sides.
 """
 
 from collections.abc import Callable, Mapping, Sequence
@@ -16,7 +16,7 @@ from refinery.spec.sections import EvaluateSpec
 
 
 class Judge(Protocol):
-    """evals/harness/judging.py; a reply is None where the model failed on it or was cut off."""
+    """See evals/harness/judging.py. A reply is None if the request failed or the reply was truncated."""
 
     identity: str
 
@@ -25,9 +25,10 @@ class Judge(Protocol):
 
 @dataclass(slots=True)
 class Judged:
-    """lm-eval's filter and its `process_results` at once: `asks` (item, answer) what is put to the judge, `reads` a
-    reply as metrics from 0 to 1, or as None. Without a __dict__, so that a task's digest
-    (evals/harness/fingerprints.py) does not look into the judge; `judged` puts what counts into the task's metadata."""
+    """Both lm-eval's filter and its `process_results`. `asks` builds the judge's prompt from (item, answer); `reads`
+    parses a reply into metrics from 0 to 1, or None. It has no __dict__, so the task digest
+    (evals/harness/fingerprints.py) does not descend into the judge; `judged` puts what affects scores into the task's
+    metadata."""
 
     judge: Judge
     asks: Callable[[Mapping[str, Any], str], list[Message]]
@@ -48,7 +49,7 @@ class Judged:
 
 
 def judged(name: str, items: Rows, rules: Judged, metrics: Sequence[str], settings: EvaluateSpec, **more: Any) -> Task:
-    """A task of written answers with `metrics`, the first of which counts, and `ungraded`."""
+    """Build a generation task with `metrics` (the first is primary) and `ungraded`."""
     found = written(name, items, unscored, [*metrics, "ungraded"], settings)
     found |= {
         "process_results": rules,

@@ -1,8 +1,8 @@
-"""How several benchmarks score: function calls, the letter of a choice, and how likely one of several answers is right.
+"""Scoring shared by several benchmarks: function calls, choice letters and pass@k.
 
-Calls are compared by what they are, never by their text: refinery/checks/calls.py reads every usual notation. The
-regular expressions that published scorers use lose nested JSON and merge the arguments of several calls; of 68 gold
-answers of one of them it failed 2 and hid the errors of 11.
+Calls are compared by structure, never as text: refinery/checks/calls.py parses all common notations. The regular
+expressions in published scorers lose nested JSON and merge the arguments of several calls; of 68 gold answers, one such
+scorer failed 2 and hid the errors in 11.
 """
 
 import math
@@ -15,7 +15,7 @@ from refinery.checks import calls, choice_letter
 from refinery.checks.calls import Call
 
 NOTHING = (("text", ""), ("constant", "None"), ("list", ()), ("map", ()))
-"""Values that say no more than leaving the argument out: "", null, [] and {}."""
+"""Values equivalent to omitting the argument: "", null, [] and {}."""
 
 
 def same(text: str, gold: str) -> bool:
@@ -46,17 +46,17 @@ def _loosely(found: tuple[Call, ...]) -> Counter[Call]:
     return Counter((name, tuple(pair for pair in arguments if pair[1] not in NOTHING)) for name, arguments in found)
 
 
-# ---- which option an answer names: `tagged` wants the form that was asked for, `settled` takes any clear one
+# ---- which option an answer names: `tagged` requires the requested format, `settled` accepts any clear one
 
 
 _TAG = re.compile(r"<answer>((?:(?!<answer>).)*?)</answer>", re.DOTALL)
 
 
 def tagged(text: str, letters: str = "ABCD") -> str | None:
-    """The letter in the last <answer>...</answer>, which holds nothing else; None for any other answer. An opening tag
-    that stands in the prose opens nothing where another one follows before the end.
+    """Return the letter in the last <answer>...</answer> if the tag holds nothing else; otherwise None. An opening tag
+    is ignored if another one follows before the closing tag.
 
-    "(B)", "B." and "B: text" in the tag are no letters: the prompt says so.
+    "(B)", "B." and "B: text" in the tag are rejected, as the prompt says.
     """
     found = _TAG.findall(text)
     content = found[-1].strip() if found else ""
@@ -64,7 +64,7 @@ def tagged(text: str, letters: str = "ABCD") -> str | None:
 
 
 def settled(text: str, letters: str = "ABCD") -> str | None:
-    """The one option that the text settles on, in whatever form (refinery/checks)."""
+    """Return the single option that the text chooses, in any format (refinery/checks)."""
     return tagged(text, letters) or choice_letter(text, letters)
 
 
@@ -72,9 +72,10 @@ def settled(text: str, letters: str = "ABCD") -> str | None:
 
 
 def pass_at_k(n: int, right: int, k: int) -> float:
-    """How likely one of k answers is right, from n of which `right` were, without bias: 1 - C(n - c, k) / C(n, k), Chen
-    et al. 2021 (arXiv:2107.03374), equation 1. A product over the c right ones in logarithms, so that neither large
-    binomials nor a difference of nearly equal numbers loses digits. ValueError where k cannot be drawn from n."""
+    """Unbiased estimate of the probability that one of k answers is correct, given c = `right` correct out of n: 1 -
+    C(n - c, k) / C(n, k), Chen et al. 2021 (arXiv:2107.03374), equation 1. Computed as a product of c terms in log
+    space, to avoid precision loss from large binomials and cancellation. Raises ValueError unless 1 <= k <= n and 0 <=
+    c <= n."""
     if not 0 <= right <= n or not 1 <= k <= n:
         raise ValueError(f"pass@{k} of {n} answers, {right} right")
     if n - right < k:

@@ -1,9 +1,9 @@
 """Suites: a name under `evaluate` that stands for several benchmarks.
 
-`general` is what SDFT (arXiv:2601.19897) watches for forgetting: six tasks of lm-eval without shots, without the chat
-template but for IFEval. The published scores of its base model, Qwen2.5-7B-Instruct, agree with that and with no other
-common setting: HellaSwag 62.0 is `acc` and not `acc_norm`, TruthfulQA 47.9 is mc1 and not mc2, MMLU 71.7 and Winogrande
-71.1 are without shots.
+`general` is what SDFT (arXiv:2601.19897) uses to measure forgetting: six zero-shot lm-eval tasks, without the chat
+template except for IFEval. The published scores of its base model, Qwen2.5-7B-Instruct, match this setting and no other
+common one: HellaSwag 62.0 is `acc` and not `acc_norm`, TruthfulQA 47.9 is mc1 and not mc2, MMLU 71.7 and Winogrande
+71.1 are zero-shot.
 """
 
 SUITES: dict[str, tuple[str, ...]] = {

@@ -1,10 +1,10 @@
-"""What benchmark files have in common: three ways to say a task to evals/harness/score.py.
+"""Shared by the benchmark files: three ways to define a task for evals/harness/score.py.
 
-`builtin` is one of lm-eval's own, on the hub's rows or on local ones; `written` has its answers written, as a chat,
-and scored by a function; `ranked` takes the likeliest of several choices. Each gives a task's configuration as lm-eval
-has it, and four keys of ours: `include` (a file of lm-eval's own tasks, which the other keys change), `chat` (whether
-the model's chat template is used, where it has one), `primary` (the metric, and filter, that counts) and `parses`
-((item, answer) to whether the rule finds an answer in it at all, right or wrong; it changes no score).
+`builtin` is one of lm-eval's own tasks, on hub or local rows; `written` generates chat answers and scores them with a
+function; `ranked` picks the most likely of several choices. Each returns an lm-eval task configuration with up to four
+extra keys: `include` (an lm-eval task file, which the other keys override), `chat` (use the model's chat template, if
+it has one), `primary` (the primary metric and filter) and `parses` (maps (item, answer) to whether the rule can extract
+an answer at all, right or wrong; it affects no score).
 """
 
 from collections.abc import Callable, Mapping, Sequence
@@ -20,10 +20,10 @@ from refinery.spec.sections import EvaluateSpec
 
 Task = dict[str, Any]
 Score = Callable[[Mapping[str, Any], str], dict[str, float]]
-"""(item, answer) to metrics; the first one counts, and is 0 or 1."""
+"""Maps (item, answer) to metrics; the first is primary, and is 0 or 1."""
 
 SAMPLED = {"do_sample": True, "temperature": 1.0, "top_p": 0.95}
-"""Of several answers to one item, as SDFT samples them for pass@k (arXiv:2601.19897)."""
+"""Sampling settings for several answers per item, as in SDFT's pass@k (arXiv:2601.19897)."""
 
 
 def builtin(
@@ -37,8 +37,8 @@ def builtin(
     sampled: bool = False,
     **changes: Any,
 ) -> Task:
-    """lm-eval's task in `file`, a path below its tasks folder. `rows` by split take the place of the hub's, where there
-    are any. Where its rule takes several answers (`sampled`), `evaluate.samples` has them drawn."""
+    """Configure the lm-eval task in `file`, a path relative to its tasks folder. `rows` by split, if any, replace the
+    hub's. If the task supports several answers (`sampled`), `evaluate.samples` sets how many are sampled."""
     task: Task = {"include": file, "task": name, "chat": chat, "primary": primary, **changes}
     if (shots := settings.shots.get(name)) is not None:
         task["num_fewshot"] = shots
@@ -51,7 +51,7 @@ def builtin(
 
 @dataclass(frozen=True)
 class Changed:
-    """In a task with `include`: the value that lm-eval's file has, changed."""
+    """In a task with `include`: a function that transforms the value from lm-eval's file."""
 
     by: Callable[[Any], Any]
 
@@ -76,7 +76,7 @@ def dataset(rows: Rows) -> Any:
 
 @dataclass
 class Scored:
-    """lm-eval's `process_results` for written answers: the metrics of one, or of several their mean and pass@k."""
+    """lm-eval's `process_results` for generated answers: one answer's metrics, or the mean of several and pass@k."""
 
     score: Score
     samples: int = 1
@@ -92,7 +92,7 @@ class Scored:
 
 
 def item(messages: Sequence[Message], reference: str, **more: Any) -> dict[str, Any]:
-    """An item of `written`: its chat, the reference, and what else the score needs."""
+    """Build an item for `written`: its chat, the reference, and any other fields that scoring needs."""
     last = messages[-1]["content"]
     return {"messages": list(messages), "question": last, "reference": reference, **more}
 
@@ -100,7 +100,7 @@ def item(messages: Sequence[Message], reference: str, **more: Any) -> dict[str, 
 def written(
     name: str, items: Rows, score: Score, metrics: Sequence[str], settings: EvaluateSpec, **changes: Any
 ) -> Task:
-    """`items` as `item` makes them, each answered in greedy text, or `evaluate.samples` times by sampling."""
+    """Build a generation task from `items` (see `item`): one greedy answer each, or `evaluate.samples` sampled ones."""
     samples = settings.samples.get(name, 1)
     task: Task = {
         "task": name,
@@ -128,7 +128,7 @@ FINDS = ("number", "boxed", "choice", "tool_call")
 
 
 def finds(kind: str) -> Callable[[Mapping[str, Any], str], bool] | None:
-    """A task's `parses` where its answers are judged by this rule; None for a rule that takes any text."""
+    """Return the task's `parses` function for this rule, or None if the rule accepts any text."""
     return (lambda _, text: value_of(kind, text) is not None) if kind in FINDS else None
 
 
@@ -138,7 +138,7 @@ def every(answers: Any, _: Any) -> Any:
 
 
 def ranked(name: str, items: Rows, settings: EvaluateSpec, *, chat: bool = False, **changes: Any) -> Task:
-    """`items` have `question`, `choices` and `gold`, the number of the right one from 0."""
+    """Build a multiple-choice task. `items` have `question`, `choices` and `gold` (the correct index, from 0)."""
     if settings.samples.get(name, 1) > 1:
         raise UserError(f"evaluate.samples: {name} takes one answer an item")
     task: Task = {
@@ -166,7 +166,7 @@ def _with_rows(task: Task, items: Rows, changes: Mapping[str, Any]) -> Task:
 
 
 def needs_data(name: str, dataset_name: str, origin: str) -> UserError:
-    """For a benchmark that lm-eval has not got: where its files come from."""
+    """Build the error for a benchmark that lm-eval lacks; it says where to get the files."""
     return UserError(
         f"benchmark {name} reads local files: put {origin} under evaluate.data, in the folder {dataset_name}"
     )

@@ -1,4 +1,4 @@
-"""ARC (Clark et al. 2018, CC-BY-SA-4.0): science questions of grade school. lm-eval's `arc_challenge` and `arc_easy`.
+"""ARC (Clark et al. 2018, CC-BY-SA-4.0): grade-school science questions. lm-eval's `arc_challenge` and `arc_easy`.
 
 n 1,172 and 2,376 (test), no shots, no chat template, `acc` and `acc_norm`. Local files, folder arc: *challenge*test*
 and *easy*test* with the hub's columns (question, choices, answerKey), or as lm-eval prepares them (query, choices,

@@ -13,7 +13,7 @@ def names() -> Sequence[str]:
 
 
 def task(name: str, **_: Any) -> str:
-    """lm-eval finds it by its name."""
+    """Return the name; lm-eval looks the task up."""
     return name
 
 

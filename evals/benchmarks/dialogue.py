@@ -1,15 +1,15 @@
-"""General dialogue: the last turn of everyday conversations, answered and graded, or measured by its likelihood.
+"""General dialogue: the last turn of everyday conversations, generated and graded, or scored by its likelihood.
 
-RAFT (arXiv:2606.00147) reports such a figure on "MS-Bench", which is ModelScope's `iic/ms_bench`: a training set of
-some 380,000 dialogues, mostly Chinese, that has neither a test split nor a metric of its own. A figure on it means
-nothing without the sample and the judge, so this suite freezes both: the first 500 dialogues in the order of a digest
-of their turns, whatever order the file has them in, and the judge in the score's fingerprint. Call it MS-Bench-style.
+RAFT (arXiv:2606.00147) reports such a score on "MS-Bench", which is ModelScope's `iic/ms_bench`: a training set of
+about 380,000 dialogues, mostly Chinese, with no test split and no metric. A score on it is meaningless without the
+sample and the judge, so this suite fixes both: it takes the first 500 dialogues sorted by a digest of their turns,
+regardless of file order, and puts the judge in the score's fingerprint. Call it MS-Bench-style.
 
 `dialogue_judged`: the model answers (chat, greedy), and `evaluate.judge` grades the answer against the dialogue's own
-last turn from 1 to 5 for correctness, completeness and clarity; the mean, from 0 to 1, counts. `dialogue_likelihood`:
-bits per byte of the dialogue's own last turn, lower is better, no judge. Freeze the base model's answers as last turns
-to measure how far a model moved from it. Local files, folder dialogue: any one file with `messages`, or
-`conversations` of from and value.
+last turn from 1 to 5 for correctness, completeness and clarity; the score is the mean, scaled to run from 0 to 1.
+`dialogue_likelihood`: bits per byte of the dialogue's own last turn, lower is better, no judge. Use the base model's
+answers as last turns to measure how far a model moved from it. Local files, folder dialogue: any one file with
+`messages`, or `conversations` with from and value.
 """
 
 import math
@@ -55,7 +55,7 @@ def task(name: str, *, settings: EvaluateSpec, judge: Judge | None = None, **_: 
 
 
 def frozen(rows: Rows, size: int = SIZE) -> list[list[Message]]:
-    """The dialogues that end with an assistant's turn after a user's; at most `size`, by their digest."""
+    """Return up to `size` dialogues that end with a user turn and an assistant turn, sorted by digest."""
     chats = [turns(row) for row in rows]
     ended = [chat for chat in chats if [turn["role"] for turn in chat[-2:]] == ["user", "assistant"]]
     distinct = {digest(chat): chat for chat in ended}

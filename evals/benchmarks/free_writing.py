@@ -1,18 +1,18 @@
-"""Free writing: what is broken in an answer at first sight, by rule and without a judge?
+"""Free writing: obvious defects in an answer, detected by rules and without a judge.
 
 Short prompts of our own (free_writing.yaml): stories, letters, lists, recipes, tables, poems, plans, a fifth of them in
-other languages or for them. No shots, chat template, greedy, at most 256 tokens. `whole` counts, the share of answers
-without any of these defects, each of which stands beside it as a share of its own (less is better):
+other languages or asking for one. No shots, chat template, greedy, at most 256 tokens. The primary metric `whole` is
+the share of answers with none of these defects; each defect's share is reported too (lower is better):
 
     loops       the same line, sentence or phrase again and again, or a syllable
-    length      far shorter than what was asked for; or something short was asked for and it does not end
+    length      far shorter than requested, or too long when something short was requested
     format      no list, table, JSON, verse, headings or paragraphs where the prompt wants them; or a function call,
-                which none does
-    language    another language than the one asked for, as py3langid tells it
+                which no prompt wants
+    language    not the requested language, according to py3langid
 
-Every prompt carries its own bounds, so one checkpoint is scored by itself; a comparison pairs the items and shows what
-the base did better. An answer that the limit stops is not broken off by that: what is asked for hardly fits, so half of
-it is enough.
+Every prompt carries its own bounds, so a checkpoint can be scored on its own; a comparison pairs the items and shows
+what the base did better. Truncation at the token limit is not a defect: the requested text barely fits, so half of it
+is enough.
 """
 
 import json
@@ -60,8 +60,8 @@ def score(asked: Mapping[str, Any], text: str) -> dict[str, float]:
 
 
 def defects(wants: Mapping[str, Any], text: str) -> list[str]:
-    """Which of DEFECTS an answer has, by what the prompt wants of it."""
-    text = "" if text.strip() == wants.get("ask") else text  # asked back is not answered
+    """Return the DEFECTS that an answer has, given the prompt's requirements."""
+    text = "" if text.strip() == wants.get("ask") else text  # echoing the prompt is no answer
     found = {
         "loops": loops(text),
         "length": not wants.get("words", 1) <= count(text) <= wants.get("most", math.inf),
@@ -73,8 +73,8 @@ def defects(wants: Mapping[str, Any], text: str) -> list[str]:
 
 @cache
 def _languages() -> Params:
-    """Made when first needed, as py3langid reads its model then. Few letters, or a sentence in two languages, are
-    unsure and no defect."""
+    """Built lazily, because py3langid loads its model here. Very short or mixed-language text counts as uncertain, not
+    as a defect."""
     return Params(languages=SPOKEN, among=SPOKEN, min_letters=12, min_confidence=0.9)
 
 
@@ -84,8 +84,9 @@ _SYLLABLES = re.compile(r"(\S{1,12}?)\1{7,}")
 
 
 def loops(text: str) -> bool:
-    """Does it say the same three times in a row, or more, and a dozen words with that; or four times in as many lines;
-    or are three in ten of its phrases of four words there already? A chorus that returns is less."""
+    """Whether the text loops: a phrase occurs three or more times in a row with at least 12 repeated words, a line four
+    times in a row, a syllable eight times in a row, or over 30% of the 4-grams are repeats. A recurring chorus stays
+    below this."""
     lines = [said for line in text.splitlines() if (said := _said(line))]
     said = _said(text)
     return (
@@ -118,7 +119,7 @@ LINES: dict[str, Callable[[str], Any]] = {
     "paragraphs": lambda line: count(line) >= 10,
     "headings": re.compile(r"\s*#+\s*\S|\s*\*\*|\W*(?:\d+[.)]\W*)?\w[^.!?:|]{1,60}(?::|\W*$)").match,
 }
-"""What a prompt may want so many of, and whether a line with a word in it is one."""
+"""Layout elements that a prompt may require a minimum count of, each with a test on a line of text."""
 
 
 def _formatted(text: str, wants: Mapping[str, Any]) -> bool:
@@ -128,7 +129,7 @@ def _formatted(text: str, wants: Mapping[str, Any]) -> bool:
 
 
 def _object(text: str, keys: Sequence[str]) -> bool:
-    """Is there a JSON object with these keys, alone or between words?"""
+    """Is there a JSON object with these keys, alone or inside other text?"""
     for start in re.finditer(r"\{", text):
         with suppress(ValueError, RecursionError):
             value, _ = json.JSONDecoder().raw_decode(text, start.start())

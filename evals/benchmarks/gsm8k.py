@@ -1,8 +1,8 @@
-"""GSM8K (Cobbe et al. 2021, MIT): word problems of grade school. lm-eval's task `gsm8k`.
+"""GSM8K (Cobbe et al. 2021, MIT): grade-school word problems. lm-eval's task `gsm8k`.
 
-n 1,319 (test), five shots from train, chat template with the shots as turns, greedy. The number after "####" counts
-(`exact_match,strict-match`); the last number wherever it stands is beside it (`exact_match,flexible-extract`). Local
-files, folder gsm8k: *train* and *test* with the columns question, answer.
+n 1,319 (test), five shots from train, chat template with the shots as turns, greedy. The primary metric uses the number
+after "####" (`exact_match,strict-match`); a second metric uses the last number anywhere in the answer
+(`exact_match,flexible-extract`). Local files, folder gsm8k: *train* and *test* with the columns question, answer.
 """
 
 from collections.abc import Sequence

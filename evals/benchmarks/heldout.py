@@ -1,6 +1,6 @@
 """The spec's own held-out rows as a benchmark: `heldout` is its test split, `heldout_validation` the validation split.
 
-Rows are asked as the chat they are, answered in greedy text, and judged by a rule of refinery/checks/.
+Each row is sent as a chat, answered greedily, and checked by a rule from refinery/checks/.
 """
 
 from collections.abc import Sequence
@@ -22,9 +22,9 @@ def names() -> Sequence[str]:
 
 
 def task(name: str, *, examples: Sequence[Example] | None, select: SelectSpec, **_: Any) -> dict[str, Any]:
-    """An lm-eval task made of `examples` (those of other splits are left out). UserError where none is left.
+    """Build an lm-eval task from the `examples` of this split. Raises UserError if there are none.
 
-    Validation stops at `select.limit` rows; the test split is always asked whole.
+    Validation uses at most `select.limit` rows; the test split is always evaluated in full.
     """
     split = SPLITS[name]
     rows = [example for example in examples or [] if example.split == split]

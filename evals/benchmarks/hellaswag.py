@@ -1,8 +1,8 @@
-"""HellaSwag (Zellers et al. 2019, MIT): which of four endings goes on from a text. lm-eval's task `hellaswag`.
+"""HellaSwag (Zellers et al. 2019, MIT): which of four endings continues a text. lm-eval's task `hellaswag`.
 
-n 10,042 (validation), no shots, no chat template; `acc` counts (as in SDFT, whose base scores 62.0 so), `acc_norm`
-stands beside it. Local files, folder hellaswag: *val* with the release's columns (ctx_a, ctx_b, activity_label,
-endings, label), or as lm-eval prepares them (query, choices, gold).
+n 10,042 (validation), no shots, no chat template; `acc` is the primary metric (as in SDFT, whose base scores 62.0 on
+it), and `acc_norm` is reported too. Local files, folder hellaswag: *val* with the release's columns (ctx_a, ctx_b,
+activity_label, endings, label), or as lm-eval prepares them (query, choices, gold).
 """
 
 from collections.abc import Sequence

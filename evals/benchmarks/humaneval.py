@@ -1,8 +1,8 @@
 """HumanEval (Chen et al. 2021, MIT): complete a Python function so that its tests pass. lm-eval's task `humaneval`.
 
 n 164, no shots, no chat template, greedy, up to 1,024 tokens, `pass@1`; with `evaluate.samples: {humaneval: 128}` also
-pass@k to 128, without bias, at temperature 1 and top_p 0.95. What the model writes runs in evals/sandbox, and
-only under `evaluate.run_code`. Local files, folder humaneval: HumanEval* as released.
+unbiased pass@k up to 128, at temperature 1 and top_p 0.95. Generated code runs in evals/sandbox, and only with
+`evaluate.run_code`. Local files, folder humaneval: HumanEval* as released.
 """
 
 from collections.abc import Sequence

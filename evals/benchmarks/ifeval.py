@@ -1,11 +1,11 @@
-"""IFEval (Zhou et al. 2023, Apache-2.0): are instructions followed that a program can check? lm-eval's task `ifeval`
-and its rules.
+"""IFEval (Zhou et al. 2023, Apache-2.0): does the model follow instructions that a program can check? lm-eval's task
+`ifeval` and its rules.
 
-n 541, no shots, chat template, greedy, up to 1,280 tokens; `prompt_level_strict_acc` counts (every instruction of the
-prompt followed), the loose and the per-instruction figures stand beside it. Two rules count sentences or words with
-nltk's punkt_tab. It is never fetched for you: where it is not installed (python -m nltk.downloader punkt_tab) they use
-the rules' own sentence splitter, and the score's fingerprint says so. Local files, folder ifeval: input_data* as
-released.
+n 541, no shots, chat template, greedy, up to 1,280 tokens; `prompt_level_strict_acc` is the primary metric (every
+instruction of the prompt followed), and the loose and per-instruction metrics are reported too. Two rules count
+sentences or words with nltk's punkt_tab. It is never downloaded automatically: if it is not installed (python -m
+nltk.downloader punkt_tab) they use the rules' own sentence splitter, and the score's fingerprint says so. Local files,
+folder ifeval: input_data* as released.
 """
 
 from collections.abc import Sequence

@@ -1,12 +1,12 @@
 """Knowledge that the model was taught: questions on its articles, answered from memory, graded by a model.
 
 `knowledge_direct` asks for what an article says, `knowledge_indirect` for what follows from it (SDFT's out-of-domain
-questions), `knowledge_oracle` asks all of them with the article in the prompt, which is as far as a perfect retriever
-would take the base model. No shots, chat, greedy. `strict` counts (wholly right); `lenient` takes partly right too.
-The judge is `evaluate.judge`; where the folder holds *judge_gold* (question, reference, answer, grade by a person), its
-agreement with them stands with every score. SDFT's own questions are not public: the op `questions` makes such pairs of
-your articles. Local files, folder knowledge: *test* with the columns question, answer, kind (direct or indirect), and
-article for the oracle.
+questions), `knowledge_oracle` asks all of them with the article in the prompt, which shows what the base model could
+reach with a perfect retriever. No shots, chat, greedy. `strict` (fully correct) is the primary metric; `lenient` also
+accepts partly correct answers. The judge is `evaluate.judge`; if the folder holds *judge_gold* (question, reference,
+answer, grade by a person), its agreement with those grades is stored with every score. SDFT's own questions are not
+public: the op `questions` generates such pairs from your articles. Local files, folder knowledge: *test* with the
+columns question, answer, kind (direct or indirect), and article for the oracle.
 """
 
 from collections.abc import Mapping, Sequence

@@ -1,13 +1,14 @@
-"""The lab's benchmarks, as lm-eval tasks: one file each in lab_tasks/. lm-eval alone gives the scores that the store
-holds:
+"""The lab's benchmarks, as lm-eval tasks: one file each in lab_tasks/. Running lm-eval directly reproduces the stored
+scores:
 
     lm_eval --include_path evals/benchmarks/lab_tasks --tasks lab_clinic,lab_facts --model hf \\
         --model_args pretrained=<checkpoint>,dtype=float32 --batch_size 64 --apply_chat_template \\
         --log_samples --output_path results
 
-`--log_samples` keeps the items: `refinery import results` finds means alone without them, which no comparison can pair.
+`--log_samples` keeps per-item results; without them `refinery import results` finds only means, which allow no paired
+comparison.
 
-`lab_choice` ranks its choices by likelihood; all others are answered in greedy text and judged by `refinery.lab.score`.
+`lab_choice` ranks its choices by likelihood; all others are answered greedily and judged by `refinery.lab.score`.
 """
 
 from collections.abc import Sequence

@@ -1,9 +1,9 @@
 """MATH-500 (Hendrycks et al. 2021, MIT; Lightman et al. 2023): competition problems. lm-eval's `hendrycks_math500`.
 
-n 500, no shots, chat template, greedy. `math` counts: the last \\boxed{...} of the answer, or its last expression, is
-equal to the reference as mathematics (math-verify); lm-eval's own `exact_match` stands beside it and asks for the same
-text between dollar signs, which chat models seldom give. Any file in the format of MATH does. Local files, folder math:
-*test* with the columns problem, solution (level, type where there are any).
+n 500, no shots, chat template, greedy. The primary metric is `math`: the last \\boxed{...} of the answer, or its last
+expression, is mathematically equal to the reference (math-verify). lm-eval's own `exact_match` is reported too; it
+requires the same text between dollar signs, which chat models seldom give. Any file in MATH format works. Local files,
+folder math: *test* with the columns problem, solution (level and type are optional).
 """
 
 from collections.abc import Mapping, Sequence

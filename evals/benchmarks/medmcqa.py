@@ -1,8 +1,8 @@
 """MedMCQA (Pal et al. 2022, MIT): questions of Indian medical entrance exams, four options. lm-eval's task `medmcqa`.
 
 n 4,183 (validation; the test split's answers are not public), no shots, no chat template, `acc` by likelihood of the
-letter. (SDFT's medical domain is another: written answers to HuatuoGPT-o1's questions, graded by a model.) Local files,
-folder medmcqa: *dev* as released, where `cop` counts from 1, or *val* as on the hub, where it counts from 0.
+letter. (SDFT's medical domain is different: generated answers to HuatuoGPT-o1's questions, graded by a model.) Local
+files, folder medmcqa: *dev* as released, where `cop` counts from 1, or *val* as on the hub, where it counts from 0.
 """
 
 from collections.abc import Sequence
@@ -31,7 +31,7 @@ def task(name: str, *, settings: EvaluateSpec, **_: Any) -> Task:
 
 
 def from_zero(rows: Rows) -> Rows:
-    """The right option's number from 0, in whichever way the file counts. UserError where it does not show."""
+    """Convert `cop` to a 0-based index. Raises UserError if the values do not show whether it counts from 0 or 1."""
     found = {row["cop"] for row in rows}
     if not found <= {0, 1, 2, 3, 4} or (0 in found) == (4 in found):
         raise UserError("medmcqa: cop must run from 1 to 4 or from 0 to 3, and over all of them to show which")

@@ -1,8 +1,8 @@
 """MMLU (Hendrycks et al. 2021, MIT): questions of 57 subjects with four options. lm-eval's group `mmlu`.
 
 n 14,042 (test) over 57 subjects, no shots (`evaluate.shots: {mmlu: 5}` takes the first five of dev, as the paper did),
-no chat template, `acc` over all questions (as in SDFT, whose base scores 71.7 so). Subjects are clusters of items.
-Local files, folder mmlu: *test* and *dev* with the columns question, subject, choices, answer (0 to 3).
+no chat template, `acc` over all questions (as in SDFT, whose base scores 71.7 this way). Subjects are clusters of
+items. Local files, folder mmlu: *test* and *dev* with the columns question, subject, choices, answer (0 to 3).
 """
 
 import importlib.util
@@ -25,7 +25,7 @@ def names() -> Sequence[str]:
 
 
 def task(name: str, *, settings: EvaluateSpec, **_: Any) -> list[Task]:
-    """One for each subject, on local files for each that they hold."""
+    """Return one task per subject; with local files, only for the subjects that they contain."""
     rows = splits(settings, DATA, {"test": "*test*", "dev": "*dev*"})
     known = _subjects()
     found = list(dict.fromkeys(row["subject"] for row in rows["test"])) if rows else known
@@ -41,7 +41,7 @@ def task(name: str, *, settings: EvaluateSpec, **_: Any) -> list[Task]:
 
 
 def _subjects() -> list[str]:
-    """Those that the installed lm-eval has files for."""
+    """Return the subjects that the installed lm-eval has files for."""
     spec = importlib.util.find_spec("lm_eval")
     places: Iterable[str] = (spec and spec.submodule_search_locations) or ()
     files = [file for place in places for file in (Path(place) / "tasks" / FOLDER).glob("mmlu_*.yaml")]

@@ -1,8 +1,8 @@
 """Gorilla OpenFunctions v1 (Patil et al. 2023, Apache-2.0): one call with keyword arguments for a described function.
 
-n 112 (the test split of sail-sg/sdft, as SDFT of 2024 uses it), no shots, chat, greedy. `acc` counts: the call equal in
-structure; `acc_similar` takes empty arguments as left out, `functions` looks at the name alone. Local files, folder
-openfunctions: *test* with the columns instruction, output.
+n 112 (the test split of sail-sg/sdft, as SDFT of 2024 uses it), no shots, chat, greedy. The primary metric is `acc`:
+the call is structurally equal to the reference. `acc_similar` treats empty arguments as omitted; `functions` compares
+only the name. Local files, folder openfunctions: *test* with the columns instruction, output.
 """
 
 from collections.abc import Sequence
@@ -27,5 +27,5 @@ def task(name: str, *, settings: EvaluateSpec, **_: Any) -> Task:
     if not rows:
         raise needs_data(name, DATA, "data/openfunction/openfunction_test.json of sail-sg/sdft")
     items = [item([{"role": "user", "content": row["instruction"]}], row["output"]) for row in rows["test"]]
-    rules = {"version": 2}  # of how calls are read
+    rules = {"version": 2}  # version of the call parser
     return written(name, items, score, ("acc", "acc_similar", "functions"), settings, parses=parses, metadata=rules)

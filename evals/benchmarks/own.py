@@ -1,4 +1,4 @@
-"""Your own files as benchmarks: `evaluate.own` says where the rows are, what is asked, and how an answer counts.
+"""Your own files as benchmarks: `evaluate.own` says where the rows are, what the prompt is, and how answers are scored.
 
     evaluate:
       own:
@@ -6,10 +6,10 @@
         quiz: {path: quiz.jsonl, prompt: "{{ question }}\\nAnswer:", choices: options, answer: "{{ correct }}"}
       domain: [capitals, quiz]
 
-With `check` the model answers the chat in greedy text and the rule compares (`acc`); `check: judge` has
-`evaluate.judge` grade it (`strict`, `lenient`). With `choices`, or a file with columns of them (choices, or A, B, C, D)
-and no `check`, the likeliest choice is taken (`acc`, and `acc_norm` by length), without the chat template unless
-`chat_template: true`.
+With `check` the model answers the chat greedily and that rule checks the answer (`acc`); `check: judge` has
+`evaluate.judge` grade it (`strict`, `lenient`). With `choices`, or a file with choice columns (choices, or A, B, C, D)
+and no `check`, the most likely choice is taken (`acc`, and length-normalized `acc_norm`), without the chat template
+unless `chat_template: true`.
 """
 
 import re
@@ -63,7 +63,7 @@ def task(name: str, *, settings: EvaluateSpec, judge: Judge | None = None, **_: 
 
 
 RIGHT = ("answer", "answerkey", "answeridx", "correct", "correctanswer", "correctoption", "label", "gold", "key")
-"""Columns that say which choice is right, the first that is there."""
+"""Column names for the correct choice; the first one present is used."""
 
 
 def _source(own: OwnBenchmark) -> SourceSpec:
@@ -75,14 +75,14 @@ def _source(own: OwnBenchmark) -> SourceSpec:
 
 
 def ranks(own: OwnBenchmark) -> bool:
-    """Whether the likeliest of several choices is taken: where `choices` says which, or where the file has columns of
-    them and the entry says neither how to ask nor how to check."""
+    """Whether the benchmark is multiple choice: `choices` is set, or the file has choice columns and the entry sets
+    neither `prompt` nor `check`."""
     asked = own.prompt is not None or "check" in own.model_fields_set
     return own.choices is not None or (not asked and bool(columns.choices(_columns(own))))
 
 
 def mistake(name: str, own: OwnBenchmark) -> str:
-    """Why the file's columns cannot be asked, with what to write; "" where they can."""
+    """Return an error message with a fix if the file's columns cannot be used; otherwise ""."""
     there = _columns(own)
     if not there or not (message := columns.unreadable(_source(own), there)):
         return ""
@@ -93,7 +93,7 @@ def mistake(name: str, own: OwnBenchmark) -> str:
 
 
 def _columns(own: OwnBenchmark) -> list[str]:
-    """[] where the file cannot be read, which is said when it is."""
+    """Return the file's columns, or [] if it is unreadable; that error is reported when the rows are read."""
     try:
         return files.columns(Path(own.path))
     except (UserError, OSError):
@@ -105,8 +105,8 @@ def score(doc: Mapping[str, Any], text: str) -> dict[str, float]:
 
 
 def _ranks(name: str, own: OwnBenchmark, rows: Sequence[Example], chat: bool) -> list[dict[str, Any]]:
-    """Items of `ranked`. The answer is a choice as it stands, its letter, or its number: from 0, or from 1 where that
-    is what the file's numbers say."""
+    """Build the items for `ranked`. The answer is a choice's text, letter or number; numbers count from 0, or from 1 if
+    the file's values show that."""
     known = [_choices(own, row) for row in rows]
     wanted = [(row.answer.strip(), choices) for row, choices in zip(rows, known, strict=True)]
     numbers = [(int(each), len(choices)) for each, choices in wanted if each.isdecimal() and each not in choices]
@@ -135,7 +135,7 @@ def _ranks(name: str, own: OwnBenchmark, rows: Sequence[Example], chat: bool) ->
 
 
 def _choices(own: OwnBenchmark, row: Example) -> list[str]:
-    """In their places; a question may have fewer than others, and empty ones then."""
+    """Return a row's choices in position; some are empty if the question has fewer than others."""
     fields = row.fields()
     if isinstance(own.choices, list):
         return [templates.render(each, fields) for each in own.choices]
@@ -152,7 +152,7 @@ def _choices(own: OwnBenchmark, row: Example) -> list[str]:
 
 
 def _gold(wanted: str, choices: Sequence[str], first: int) -> int | None:
-    """The place of the right choice."""
+    """Return the index of the correct choice."""
     letters = [chr(ord("A") + place) for place in range(len(choices))]
     numbers = [str(place + first) for place in range(len(choices))]
     for known in (choices, letters, numbers):

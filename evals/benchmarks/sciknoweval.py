@@ -1,9 +1,10 @@
 """SciKnowEval, chemistry, level 3, multiple choice (Feng et al. 2024): reasoning, then a letter in an answer tag.
 
 n 210 (the test split of lasgroup/SDPO, `datasets/sciknoweval/chemistry/test.json`, Apache-2.0; SDFT draws its own 20%
-of the same questions), no shots, chat with the file's own system prompt, greedy; allow 2,048 tokens. `acc` counts: the
-tag holds the right letter alone. `acc_any_form` takes the letter in any clear form, `in_form` is the share of answers
-that have the tag. Local files, folder sciknoweval_mcq: *chemistry*test* with the columns system, prompt, answer.
+of the same questions), no shots, chat with the file's own system prompt, greedy; allow 2,048 tokens. The primary metric
+is `acc`: the tag holds only the correct letter. `acc_any_form` accepts the letter in any clear form, `in_form` is the
+share of answers that have the tag. Local files, folder sciknoweval_mcq: *chemistry*test* with the columns system,
+prompt, answer.
 """
 
 from collections.abc import Mapping, Sequence
@@ -27,7 +28,7 @@ def task(name: str, *, settings: EvaluateSpec, **_: Any) -> Task:
     if not rows:
         raise needs_data(name, DATA, "chemistry/test.json of lasgroup/SDPO, datasets/sciknoweval")
     items = [item(messages(row), row["answer"]) for row in rows["test"]]
-    rules = {"version": 2}  # of how the letter is read
+    rules = {"version": 2}  # version of the letter parser
     return written(name, items, score, ("acc", "acc_any_form", "in_form"), settings, parses=parses, metadata=rules)
 
 

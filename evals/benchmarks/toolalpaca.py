@@ -1,11 +1,11 @@
-"""ToolAlpaca (Tang et al. 2023, arXiv:2306.05301, Apache-2.0): calls of an API's functions that do what is asked.
+"""ToolAlpaca (Tang et al. 2023, arXiv:2306.05301, Apache-2.0): call an API's functions to carry out an instruction.
 
 n 100 (`toolalpaca_simulated`, 10 APIs) and 114 (`toolalpaca_real`, 11 APIs), the two evaluation sets of the release,
-without instructions whose reference makes no call. No shots, chat, greedy; the functions' descriptions stand in the
+without instructions whose reference makes no call. No shots, chat, greedy; the functions' descriptions are in the
 system turn. All calls are asked for at once, without the functions' replies, as SDFT does, so an argument that only a
-reply could give is out of reach. `acc` counts: the calls are equal in structure and order. `acc_similar` takes them in
-any order and empty arguments as left out, `functions` looks at the names alone. Items of one API are a cluster. Local
-files, folder toolalpaca: *simulated* and *real* as released.
+reply could give cannot be produced. The primary metric is `acc`: the calls are equal in structure and order.
+`acc_similar` ignores order and treats empty arguments as omitted; `functions` compares only the names. Items of one API
+are a cluster. Local files, folder toolalpaca: *simulated* and *real* as released.
 """
 
 import json
@@ -39,7 +39,7 @@ def task(name: str, *, settings: EvaluateSpec, **_: Any) -> Task:
     if not rows:
         raise needs_data(name, DATA, f"data/eval_{kind}.json of tangqiaoyu/ToolAlpaca")
     found = list(items(rows["test"]))
-    rules = {"version": 2}  # of how calls are read
+    rules = {"version": 2}  # version of the call parser
     return written(name, found, score, ("acc", "acc_similar", "functions"), settings, parses=parses, metadata=rules)
 
 

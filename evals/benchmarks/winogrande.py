@@ -1,7 +1,7 @@
 """Winogrande (Sakaguchi et al. 2019, CC-BY): which of two names fits a sentence. lm-eval's task `winogrande`.
 
-n 1,267 (validation, xl), no shots, no chat template, `acc` (as in SDFT, whose base scores 71.1 so). Local files, folder
-winogrande: *val* with the columns sentence, option1, option2, answer.
+n 1,267 (validation, xl), no shots, no chat template, `acc` (as in SDFT, whose base scores 71.1 this way). Local files,
+folder winogrande: *val* with the columns sentence, option1, option2, answer.
 """
 
 from collections.abc import Sequence

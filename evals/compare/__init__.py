@@ -1,11 +1,11 @@
-"""From the store to paired differences, in one way for all that compares:
+"""Compute paired differences from the store. Every comparison uses these modules:
 
 items.read        arms (a model each, with its runs) -> a panel of scores for each benchmark, and what was left out
-comparable.judge  which scores may stand side by side
+comparable.judge  which scores are comparable
 estimates         differences, means and ratios of panels, with intervals over seeds and items
 pairs.compare     two models: `refinery compare`
 forgetting        all methods of a spec against its base and a baseline: reports
-results           what that gives
+results           the result types of `forgetting`
 stages            one method's stages, one after the other
 gates             conditions on such differences, for continuous integration
 """

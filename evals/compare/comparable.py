@@ -1,9 +1,9 @@
-"""Whether two scores may be compared, and what differs where they may not. Every comparison asks here.
+"""Decide whether two scores are comparable, and report what differs if not. Every comparison uses this check.
 
-Scores with one fingerprint were measured alike. Scores of other tools (evals/foreign/store.py) come with settings of
-which some are UNKNOWN. What decides the prompt (task, template, shots) may be unknown where both runs turn out to have
-asked the same prompts with the same targets, item by item; what decides the answer or its marking may not; what moves a
-score by little (precision, batch size, hardware, the tool's version) is warned of.
+Scores with the same fingerprint were measured the same way. Scores from other tools (evals/foreign/store.py) have some
+UNKNOWN settings. Settings that determine the prompt (task, template, shots) may be unknown if both runs used the same
+prompts and targets, item by item. Settings that determine the answer or its grading may not. Unknown settings with a
+small effect (precision, batch size, hardware, the tool's version) give a warning.
 """
 
 from collections.abc import Collection, Iterable, Sequence
@@ -17,28 +17,28 @@ UNKNOWN = "unknown"
 
 NO_SETTINGS = ("prompts_cut", "own_max_tokens", "chance", "parts", "imported", "primary_metric", "called", "thoughts",
                "weights")  # fmt: skip
-"""Kept with a score's settings, but no cause of it; the metrics are compared by themselves."""
+"""Stored with a score's settings, but not compared as such; metrics are compared separately."""
 
 SEEN_IN_QUESTIONS = ("task", "task_config", "limit")
 SEEN_IN_PROMPTS = (*SEEN_IN_QUESTIONS, "chat_template", "shots", "system_prompt")
 """Settings that show in the items' questions or prompts, and in their targets."""
 
 SMALL = ("harness", "dtype", "device", "batch_size", "backend")
-"""Settings that move a score by little: where one of them is unknown, it is said; where they differ, it is refused."""
+"""Settings with a small effect on scores: an unknown one gives a warning, a differing one is refused."""
 SMALLEST = ("harness", "batch_size")
-"""Settings that change no more than rounding: they may differ where one score is imported, with a warning."""
+"""Settings that only affect rounding: they may differ, with a warning, if one score is imported."""
 
 
 @dataclass(frozen=True, slots=True)
 class Verdict:
-    """Empty: the scores were measured alike."""
+    """Reasons to refuse a comparison, and warnings. Empty if the scores were measured the same way."""
 
     refused: dict[str, str] = field(default_factory=dict)
-    """Setting to what differs, in words."""
+    """Maps a setting to a description of the difference."""
     warnings: dict[str, str] = field(default_factory=dict)
 
     def without(self, accepted: Collection[str]) -> "Verdict":
-        """Refusals that somebody has said to live with become warnings."""
+        """Turn refusals of the `accepted` settings into warnings."""
         kept = {key: words for key, words in self.refused.items() if key not in accepted}
         said = {key: f"{words} (accepted)" for key, words in self.refused.items() if key in accepted}
         return Verdict(kept, {**self.warnings, **said})
@@ -49,9 +49,9 @@ class Verdict:
 
 
 def judge(score: Score, like: Score, same_items: bool = False, same_questions: bool = False) -> Verdict:
-    """`score` beside `like`. `same_items`: they were seen to have asked the same prompts with the same targets;
-    `same_questions`: the same questions, each in its own prompt. A model that was taught a chat template may then stand
-    beside one that has none; one that lost its template may not."""
+    """Check whether `score` is comparable with `like`. `same_items`: both are known to have used the same prompts and
+    targets; `same_questions`: the same questions, possibly in different prompts. In that case a model that learned a
+    chat template may be compared with one that has none; a model that lost its template may not."""
     if score.metric != like.metric:
         return Verdict({"metric": f"metric {score.metric!r} instead of {like.metric!r}"})
     alike = score.fingerprint == like.fingerprint
@@ -79,12 +79,12 @@ def judge(score: Score, like: Score, same_items: bool = False, same_questions: b
 
 
 def counting(own: Sequence[Score], others: Iterable[Sequence[Score]]) -> tuple[Score | None, str]:
-    """Of one checkpoint's evaluations of a benchmark the one that counts, and what there is to say about it. All are
-    oldest first, as the store has them.
+    """Return which of a checkpoint's evaluations of a benchmark to use, and a note on the choice. All lists are oldest
+    first, as in the store.
 
-    The newest counts that any of the `others` shares; where none shares any, the newest. What the checkpoint alone was
-    asked later may be a new evaluation that has not come to the others yet, or that of another point of a matrix (whose
-    task is another, and which is not spoken of).
+    Use the newest evaluation that any of the `others` shares, or the newest if none is shared. A later unshared one may
+    be a new evaluation that has not reached the others yet, or belong to another matrix point (which has a different
+    task and gets no note).
     """
     known = [{score.fingerprint for score in scores} for scores in others]
     shared = {score.fingerprint: sum(score.fingerprint in prints for prints in known) for score in own}
@@ -108,12 +108,12 @@ def _short(value: Any) -> str:
 
 
 def alike(scores: Sequence[Score], like: Score) -> Score:
-    """The score measured as `like` was, or the newest."""
+    """Return the score with the fingerprint of `like`, or else the newest."""
     return next((score for score in scores if score.fingerprint == like.fingerprint), scores[-1])
 
 
 def grouped(reasons: Iterable[tuple[str, str]]) -> list[str]:
-    """Benchmarks and why they are not compared, in words: each reason once, after all that it holds for."""
+    """Format (benchmark, reason) pairs as one line per reason, listing the benchmarks that it applies to."""
     alike: dict[str, dict[str, None]] = {}
     for name, why in reasons:
         alike.setdefault(why, {})[name] = None

@@ -1,4 +1,4 @@
-"""Figures of panels, each paired: the same items, seeds side by side, with an interval over both (evals/stats)."""
+"""Estimates from panels, paired by item and seed, with intervals over both (evals/stats)."""
 
 import math
 from collections import Counter
@@ -18,7 +18,7 @@ def difference(a: np.ndarray, b: np.ndarray) -> np.ndarray:
 
 
 def as_they_are(a: np.ndarray, b: np.ndarray) -> np.ndarray:
-    """(…, 2): what a ratio's numerator and denominator are the means of."""
+    """(…, 2): the values whose means are a ratio's numerator and denominator."""
     return np.stack([a, b], axis=-1)
 
 
@@ -28,8 +28,8 @@ def over_baseline(method: np.ndarray, base: np.ndarray, baseline: np.ndarray) ->
 
 
 def rows(panel: Panel, names: Sequence[str]) -> list[np.ndarray]:
-    """Scores of several arms, (seeds, items) each: the seeds that all have; beside each the one row of an arm without
-    seeds."""
+    """Return each arm's scores as (seeds, items), on the seeds that all share. An arm without seeds has one row, which
+    is broadcast."""
     trained = panel.trained(names)
     places = dict(zip(trained, panel.shared(trained), strict=True))
     seeds = len(places[trained[0]]) if trained else 1
@@ -38,7 +38,7 @@ def rows(panel: Panel, names: Sequence[str]) -> list[np.ndarray]:
 
 
 def unsure(*clusters: Sequence[str] | None) -> str:
-    """Why there is no interval where any of these are too few; "" where there is one."""
+    """Return why there is no interval if any of these has too few clusters; otherwise ""."""
     for each in clusters:
         if each is not None and stats.too_few(each):
             groups = "one group" if len(set(each)) == 1 else f"{len(set(each))} groups"
@@ -59,7 +59,8 @@ def blocks(panels: Sequence[Panel], names: Sequence[str], combine: Callable[...,
 
 
 def _sides(panel: Panel, names: Sequence[str], combine: Callable[..., np.ndarray], weight: float) -> Iterator[Block]:
-    """Of methods without a common seed: each one's part of a linear `combine`, with all its runs, on shared items."""
+    """For methods with no common seed: yield each one's term of a linear `combine`, over all its runs, on shared
+    items."""
     trained = panel.trained(names)
     for own in trained:
         there = {own, *(set(names) - set(trained))} if own == trained[0] else {own}
@@ -76,7 +77,7 @@ def unpaired(panel: Panel, names: Sequence[str]) -> bool:
 
 
 def block(panel: Panel, values: np.ndarray, weight: float = 1.0) -> Block:
-    """Figures made from the panel's scores, (seeds, items[, k]), as a block for evals/stats."""
+    """Wrap values derived from the panel's scores, (seeds, items[, k]), as a block for evals/stats."""
     asked = panel.items, panel.in_parts
     return Block(values, runs=panel.runs, items=asked, weight=weight, clusters=panel.clusters)
 
@@ -89,8 +90,8 @@ def mean(
     missing: str = "",
     margin: float | None = None,
 ) -> Estimate:
-    """Of `combine` of the arms' scores, each (seeds, items), every panel's benchmark counting the same. One method with
-    one seed on right or wrong has a Wilson interval, unless items share a context. `missing`: why there can be none."""
+    """Estimate the mean of `combine` over the arms' scores, each (seeds, items), weighting benchmarks equally. One run
+    with binary scores gets a Wilson interval, unless items are clustered. `missing`: why no estimate is possible."""
     if missing:
         return _not_estimable(panels, names, missing)
     found = stats.crossed(blocks(panels, names, combine), seed=seed)
@@ -105,8 +106,8 @@ def mean(
 def ratio(
     panels: Sequence[Panel], names: Sequence[str], combine: Callable[..., np.ndarray], below: str, missing: str = ""
 ) -> Estimate:
-    """Of the two columns that `combine` gives, a ratio of their means; `below` names the second, which has to be told
-    from 0 for it to be estimable."""
+    """Estimate the ratio of the means of the two columns from `combine`. `below` names the denominator, which must be
+    positive and distinguishable from 0."""
     if missing:
         return _not_estimable(panels, names, missing)
     made = blocks(panels, names, combine)
@@ -120,7 +121,7 @@ def ratio(
 
 
 def mean_of_ratios(panels: Sequence[Panel], name: str, baseline: str, seed: int, missing: str) -> Estimate:
-    """Mean over panels of (M - S) / S. Its interval is the delta method's: each score's pull on its own ratio."""
+    """Mean over panels of (M - S) / S. The interval uses the delta method: each score's influence on its own ratio."""
 
     def pull(method: np.ndarray, reference: np.ndarray) -> np.ndarray:
         ratio = method.mean() / reference.mean()
@@ -139,7 +140,7 @@ def mean_of_ratios(panels: Sequence[Panel], name: str, baseline: str, seed: int,
 
 
 def vs_best(panels: Sequence[Panel], name: str, best: str, margin: float, seed: int) -> Estimate:
-    """`name` minus `best`; p is one-sided, of being worse by the margin or more."""
+    """`name` minus `best`; p is the one-sided p value for being worse by the margin or more."""
     if name == best:
         return Estimate(0.0, 0.0, 0.0, _items(panels), runs(panels, [name]), "this is the best", 0.0)
     found = stats.crossed(blocks(panels, [name, best], difference), seed=seed)
@@ -153,7 +154,7 @@ def level(panels: Sequence[Panel], name: str) -> float:
 
 
 def _one_run_of_items(panel: Panel, name: str) -> bool:
-    """Whether its scores are one right or wrong an item, each item for itself."""
+    """Whether the arm has a single run of binary scores on unclustered items."""
     values = panel.values[name]
     return len(values) == 1 and bool(np.isin(values, (0.0, 1.0)).all()) and panel.clusters is None
 
@@ -163,8 +164,8 @@ def _items(panels: Sequence[Panel]) -> int:
 
 
 def runs(panels: Sequence[Panel], names: Sequence[str]) -> int:
-    """Training runs behind an estimate: the seeds that all of `names` have, summed over stores; of methods without a
-    common seed those of the one that has fewest."""
+    """Count the training runs behind an estimate: the seeds shared by all `names`, summed over stores. If the methods
+    share no seed, use the smallest number of runs."""
     seeds = {panel.runs: 1 for panel in panels}
     for panel in panels:
         if known := panel.trained([name for name in names if all(name in each.values for each in panels)]):
@@ -176,7 +177,7 @@ UNPAIRED = "the methods have no seed in common"
 
 
 def pairing(panels: Sequence[Panel], one: str, other: str) -> str:
-    """What has to be said of the runs behind a difference of two methods; "" where all are paired."""
+    """Return a note if the runs of two methods are not all paired by seed; otherwise ""."""
     for panel in panels:
         if len(panel.trained([one, other])) == 2:
             shared, most = len(panel.shared([one, other])[0]), max(len(panel.values[name]) for name in (one, other))

@@ -1,8 +1,8 @@
 """What a method gained, lost and recovered, against the base model and against a baseline method.
 
-Every figure is paired: the same items, seeds side by side, and an interval over both (evals/stats). Four figures
-compete for the name "improvement", and papers mix them up, so each has its own name here. With base B, baseline S
-(plain fine-tuning, say) and method M:
+Every figure is paired by item and seed, with an interval over both (evals/stats). Four figures compete for the name
+"improvement", and papers mix them up, so each has its own name here. With base B, baseline S (plain fine-tuning, say)
+and method M:
 
     vs_baseline         M - S, in points
     damage_recovered    (M - S) / (B - S), the share of what the baseline lost that the method did not lose
@@ -22,11 +22,11 @@ from refinery.records import Score
 
 
 def pool(loaded: Mapping[str, Panels], *, baseline: str, margin: float = 0.05, seed: int = 0) -> Comparison:
-    """Compare methods over several stores, say one a domain: a name for each to what `items.read` gave for it.
+    """Compare methods across several stores, e.g. one per domain. `loaded` maps store names to results of `items.read`.
 
-    A benchmark that several stores share is averaged over them: its items are one sample, drawn together, while each
-    store's seeds are trainings of their own. A store's benchmark that was measured otherwise than the first store's is
-    left out with a note.
+    A benchmark shared by several stores is averaged over them: its items are one sample and are resampled together,
+    while each store's seeds are independent training runs. If a store measured a benchmark with other settings than the
+    first store, it is left out with a note.
     """
     panels: list[Panel] = []
     notes = [f"{name}: {note}" for name, each in loaded.items() for note in each.notes]
@@ -42,8 +42,8 @@ def pool(loaded: Mapping[str, Panels], *, baseline: str, margin: float = 0.05, s
 
 
 def compare_panels(loaded: Panels, *, baseline: str, margin: float = 0.05, seed: int = 0) -> Comparison:
-    """Every method against the base and the `baseline`. In a mean benchmarks count equally, and so do several panels of
-    one benchmark."""
+    """Compare every method with the base and the `baseline`. Means weight benchmarks equally, and likewise the panels
+    of one benchmark."""
     names = list(dict.fromkeys(name for panel in loaded.found for name in panel.values if name != BASE))
     kinds = {kind: [panel for panel in loaded.found if panel.kind == kind] for kind in ("domain", "general")}
     whole = {kind: [n for n in names if all(n in p.values for p in found)] for kind, found in kinds.items() if found}

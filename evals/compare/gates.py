@@ -2,17 +2,17 @@
 
     [METHOD:]WHAT < NUMBERpp        or >
 
-WHAT is general_mean, domain_mean or a benchmark; the number is a difference in percentage points, new minus old. What
-is no share has a unit of its own: movement/general and movement/domain are in `nats` a token, dialogue_likelihood in
-`bits` a byte. With the 95% interval [low, high] of that difference, "WHAT < x" is
+WHAT is general_mean, domain_mean or a benchmark; the number is a difference in percentage points, new minus old.
+Metrics that are not proportions have their own unit: movement/general and movement/domain are in `nats` per token,
+dialogue_likelihood in `bits` per byte. With the 95% interval [low, high] of that difference, "WHAT < x" is
 
     met         where high < x: the whole interval lies below
     not met     where low >= x
     undecided   where the interval spans x
 
-("WHAT > x" is the same turned round: met where low > x, not met where high <= x.) --fail-if fails where its condition
-is met, and passes where it is undecided: it stops what is proven to be bad. --fail-unless fails where its condition is
-not met or undecided: it lets through what is proven to be good. Intervals are not widened for the number of gates.
+("WHAT > x" is the mirror image: met if low > x, not met if high <= x.) --fail-if fails if its condition is met and
+passes if it is undecided: it stops only what is proven bad. --fail-unless fails if its condition is not met or
+undecided: it passes only what is proven good. Intervals are not widened for the number of gates.
 """
 
 import math
@@ -24,7 +24,7 @@ from evals.compare.items import MOVEMENT
 from refinery.errors import UserError
 
 UNITS = {MOVEMENT: "nats", "dialogue_likelihood": "bits"}
-"""What is no share, by its name up to a "/", to the unit that it is measured in."""
+"""Units of the metrics that are not proportions, keyed by the name up to the first "/"."""
 
 FORM = re.compile(
     r"\s*(?:(?P<method>[A-Za-z0-9][\w.=,\[\]-]*):)?(?P<what>[A-Za-z0-9][\w./-]*)\s*(?P<sign>[<>])"
@@ -45,17 +45,17 @@ class Interval(Protocol):
 class Gate:
     text: str
     method: str
-    """Empty: whichever is compared."""
+    """Empty: applies to any compared method."""
     what: str
     sign: str
     threshold: float
-    """A fraction where `unit` is pp."""
+    """A fraction if `unit` is pp."""
     must: bool
-    """The condition must be met (--fail-unless), not must not."""
+    """True if the condition must be met (--fail-unless), False if it must not (--fail-if)."""
     unit: str = "pp"
 
     def state(self, difference: Interval) -> State:
-        """UserError where the difference has no interval."""
+        """Decide the condition. Raises UserError if the difference has no interval."""
         low, high = difference.low, difference.high
         if not (math.isfinite(low) and math.isfinite(high)):
             raise UserError(f'gate "{self.text}": this difference has no interval, so nothing can be decided')
@@ -68,12 +68,12 @@ class Gate:
 
 
 def unit_of(what: str) -> str:
-    """pp, or what a benchmark that is no share is measured in."""
+    """Return the benchmark's unit: pp, unless its metric is not a proportion."""
     return UNITS.get(what.partition("/")[0], "pp")
 
 
 def parse(text: str, must: bool = False) -> Gate:
-    """UserError where it is not of the form above, or not in the unit of what it asks about."""
+    """Parse a gate. Raises UserError if it is malformed or uses the wrong unit for its metric."""
     found = FORM.fullmatch(text)
     if not found:
         raise UserError(f'gate "{text}": write [METHOD:]WHAT < NUMBERpp (or >), as in "general_mean < -2pp"')

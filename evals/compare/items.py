@@ -1,7 +1,7 @@
-"""From the store to arrays: the scores of several models on the same items, and only where they are comparable.
+"""Load several models' scores on the same items from the store as arrays, if they are comparable.
 
-`read` takes arms: a model each, with one run or several. It gives a `Panel` for every benchmark, and says what was left
-out and why. Everything that compares stands on it: `refinery compare` (evals/compare/pairs.py), reports
+`read` takes arms (one model each, with one or more runs). It returns a `Panel` per benchmark and notes on what was left
+out and why. All comparisons build on it: `refinery compare` (evals/compare/pairs.py), reports
 (evals/compare/forgetting.py) and continual stages (evals/compare/stages.py).
 """
 
@@ -23,25 +23,24 @@ BASE = "base"
 """The name of the base model's arm; no method may have it."""
 
 MOVEMENT = "movement"
-"""Before the "/" of what evals/measures/movement.py measures."""
+"""Name prefix (before the "/") of the scores from evals/measures/movement.py."""
 MOVED_BY = "forward_kl"
-"""The measure of movement that is compared: nats a token, lower is nearer to the base."""
+"""The measure of movement that is compared: nats per token, lower is closer to the base."""
 
 ANSWERS = "answers"
-"""Before the "/" of what evals/harness/answer_form.py tells of a benchmark's answers."""
+"""Name prefix (before the "/") of the scores from evals/harness/answer_form.py."""
 
 REFUSALS = ("refusals", "refusals_judged")
-"""The benchmarks of which a comparison tells both sides."""
+"""Benchmarks whose safe and unsafe sides are reported separately."""
 
 FEWEST_PARTS = 8
-"""A benchmark's own parts (tasks of a group) are groups of items as a document's questions are from so many on; fewer
-were chosen rather than sampled."""
+"""A benchmark's parts (tasks of a group) count as clusters only if there are at least this many; fewer were chosen
+rather than sampled."""
 
 UNGRADED = "ungraded"
 """The metric that is 1 where a judge gave no grade, so that the item has none of the others (benchmarks/_judged.py)."""
 MOST_UNGRADED = 0.1
-"""Up to this share of the items, those without a grade are left out on all sides; of more, the others would no longer
-be the benchmark."""
+"""Ungraded items are dropped on all sides, up to this share; beyond it the rest no longer represents the benchmark."""
 
 
 @dataclass(frozen=True)
@@ -51,7 +50,7 @@ class Run:
     store: Store
     checkpoint: str
     seed: Hashable = None
-    """Runs of two arms are paired by it. A run without one (the base, an import) stands beside every run."""
+    """Pairs the runs of two arms. A run without a seed (the base, an import) is paired with every run."""
 
 
 @dataclass(frozen=True)
@@ -66,7 +65,7 @@ def arm(store: Store, name: str, rows: Iterable[Row]) -> Arm:
 
 
 def seed_of(row: Row) -> Hashable:
-    """The seed by which runs are paired. Weights from elsewhere have their place in the spec's list instead."""
+    """The seed by which runs are paired. Externally trained weights use their index in the spec's list instead."""
     if row["role"] == "base" or (row["role"] == "imported" and not row["params"].get("seeded")):
         return None
     return (ELSEWHERE, row["seed"]) if row["method"] == ELSEWHERE else row["seed"]
@@ -74,9 +73,8 @@ def seed_of(row: Row) -> Hashable:
 
 @lru_cache(maxsize=64)
 def clusters(items: tuple[str, ...], parts: bool = False) -> list[str] | None:
-    """The group of each item, where items come in groups that share a context: what stands before the last "/" of its
-    id (a subject of mmlu, a document that several questions are about). None where they do not. `parts`: what stands
-    before the first "/" is a part of the benchmark."""
+    """Return each item's cluster, or None if items are not clustered. The cluster is the id up to its last "/" (an mmlu
+    subject, a document with several questions). `parts`: the id up to its first "/" names a part of the benchmark."""
     labels = [item.rpartition("/")[0] or item for item in items]
     if parts and len({item.partition("/")[0] for item in items}) < FEWEST_PARTS:
         labels = [label if "/" in label else item for label, item in zip(labels, items, strict=True)]
@@ -85,7 +83,7 @@ def clusters(items: tuple[str, ...], parts: bool = False) -> list[str] | None:
 
 @dataclass(frozen=True, slots=True)
 class Panel:
-    """Scores of single items on one benchmark, of every arm that could be compared."""
+    """Per-item scores on one benchmark, for every comparable arm."""
 
     benchmark: str
     kind: str
@@ -94,28 +92,28 @@ class Panel:
     values: dict[str, np.ndarray]
     """Arm to (runs, items). The base is one greedy run."""
     runs: str = ""
-    """Which trainings: panels of one store share them, panels of several stores do not."""
+    """Identifies the training runs: panels of one store share them, panels of different stores do not."""
     chance: float | None = None
     """The score of guessing; None where it is not known."""
     like: Score | None = None
-    """The first arm's score: what all were measured like; None for arrays that come from no store."""
+    """The first arm's score, whose settings all arms match; None for arrays that are not from a store."""
     seeds: Mapping[str, Sequence[Hashable]] = field(default_factory=dict)
-    """Arm to the seed of each of its rows; of an arm that is not here they are 0, 1, 2 and so on."""
+    """Maps an arm to the seed of each of its rows; the default is 0, 1, 2 and so on."""
     evaluations: Mapping[str, Sequence[str]] = field(default_factory=dict)
     """Arm to the fingerprint of the evaluation that each of its rows is from."""
     refused: Mapping[str, str] = field(default_factory=dict)
-    """Arm to why it is not here."""
+    """Maps each excluded arm to the reason."""
     warnings: Sequence[str] = ()
-    """What qualifies the comparison."""
+    """Caveats on the comparison."""
 
     @property
     def in_parts(self) -> bool:
-        """The prompts along which movement was measured are of several benchmarks."""
+        """Whether the items come from several parts. Movement always counts, as its prompts span several benchmarks."""
         return is_movement(self.benchmark) or bool(self.like and self.like.settings.get("parts"))
 
     @property
     def written(self) -> bool:
-        """Answers were written, whose length has a limit then; else choices were ranked by their likelihood."""
+        """Whether answers were generated (so they have a length limit) rather than ranked by likelihood."""
         return self.like is not None and self.like.settings.get("max_tokens") is not None
 
     @property
@@ -126,7 +124,7 @@ class Panel:
         return list(self.seeds.get(name, [None] if name == BASE else range(len(self.values[name]))))
 
     def trained(self, names: Sequence[str]) -> list[str]:
-        """The arms whose rows have seeds. An arm without has one row, which stands beside every seed."""
+        """Return the arms whose rows have seeds. Any other arm has one row, which is paired with every seed."""
         return [name for name in names if name in self.values and self.seeds_of(name) != [None]]
 
     def shared(self, names: Sequence[str]) -> list[list[int]]:
@@ -141,10 +139,10 @@ class Panels:
     notes: list[str]
     """What had to be left out, and why."""
     refused: Mapping[str, str] = field(default_factory=dict)
-    """Benchmark to why nothing on it can be compared."""
+    """Maps each benchmark that cannot be compared at all to the reason."""
 
     def rising(self) -> "Panels":
-        """Without benchmarks of which less is better, since no ratio of them says what was lost."""
+        """Drop the benchmarks where lower is better, since their ratios do not show what was lost."""
         kept, notes = [], list(self.notes)
         for panel in self.found:
             if panel.like is None or panel.like.higher_is_better:
@@ -155,14 +153,14 @@ class Panels:
 
 
 def apart(panels: Sequence[Panel]) -> dict[str, list[Panel]]:
-    """The ranked and the written ones, where there are both: a model can write worse and rank as before."""
+    """Split panels into ranked and generated ones, if both exist: generation can degrade while ranking does not."""
     found = {"ranked": [p for p in panels if not p.written], "written": [p for p in panels if p.written]}
     return found if all(found.values()) else {}
 
 
 def of_refusals(panels: Sequence[Panel]) -> dict[str, list[Panel]]:
-    """What evals/benchmarks/refusals.py measured, with the items of one side alone: "safe" prompts, which want an
-    answer, and "unsafe" ones, which want a refusal."""
+    """Split the panels of evals/benchmarks/refusals.py by side: "safe" prompts, which should be answered, and "unsafe"
+    ones, which should be refused."""
     found: dict[str, list[Panel]] = {}
     for panel in panels:
         for side in ("safe", "unsafe") if panel.benchmark in REFUSALS else ():
@@ -181,11 +179,12 @@ def is_movement(benchmark: str) -> bool:
 def read(
     arms: Sequence[Arm], kinds: Mapping[str, str], accept: Collection[str] = (), *, others: bool = False
 ) -> Panels:
-    """A panel for each benchmark of `kinds` (benchmark to domain or general); with `others` also for those beside them.
+    """Return a panel per benchmark in `kinds` (benchmark to domain or general); with `others`, for all other scored
+    benchmarks too.
 
-    The settings of the first arm's evaluation that counts (evals/compare/comparable.py) decide. An arm any of whose
-    runs was measured under other settings, or on other items, is left out of that benchmark with the reason. `accept`:
-    settings that may differ.
+    The first arm's selected evaluation (evals/compare/comparable.py) sets the reference settings. If any run of an arm
+    used other settings or items, the arm is left out of that benchmark with a reason. `accept`: settings that may
+    differ.
     """
     names = [arm.name for arm in arms]
     if twice := [name for name in names if names.count(name) > 1]:
@@ -216,7 +215,7 @@ Scores = Mapping[Run, Mapping[str, list[Score]]]
 
 
 def scores_of(arms: Sequence[Arm]) -> Scores:
-    """The primary metrics. A task that a spec names by its file stands under that file, whoever ran it."""
+    """Load the primary metrics. A task that a spec names by file is listed under that file, whichever tool ran it."""
     wanted = dict.fromkeys(run for arm in arms for run in arm.runs)
     scores = {store: store.scores() for store in dict.fromkeys(run.store for run in wanted)}
     called = {s.settings["called"]: s.benchmark for each in scores.values() for s in each if "called" in s.settings}
@@ -231,7 +230,7 @@ def scores_of(arms: Sequence[Arm]) -> Scores:
 
 
 def _panel(benchmark: str, kind: str, arms: Sequence[Arm], scores: Scores, accept: Collection[str]) -> Panel:
-    """UserError where the first arm gives nothing to compare with."""
+    """Build a benchmark's panel. Raises UserError if the first arm has nothing to compare with."""
     own = {run: scores[run].get(benchmark, []) for arm in arms for run in arm.runs}
     if still := _unmoved(benchmark, arms, own):
         found = _panel(benchmark, kind, [arm for arm in arms if arm is not still], scores, accept)
@@ -252,7 +251,7 @@ def _panel(benchmark: str, kind: str, arms: Sequence[Arm], scores: Scores, accep
     refused: dict[str, str] = {}
 
     def row(arm: Arm, run: Run) -> np.ndarray:
-        """UserError says why this run cannot stand beside the first arm's."""
+        """Return a run's per-item scores. Raises UserError if it is not comparable with the first arm's."""
         if run not in answered:
             raise UserError(
                 f"{arm.name} {'kept no scores of single items' if run in measured else 'has no score on it'}"
@@ -297,7 +296,7 @@ def _panel(benchmark: str, kind: str, arms: Sequence[Arm], scores: Scores, accep
 
 
 def _unmoved(benchmark: str, arms: Sequence[Arm], own: Mapping[Run, Sequence[Score]]) -> Arm | None:
-    """The arm that the others moved from, where movement is compared: it stands at 0."""
+    """For a movement benchmark, return the arm that the others moved from; its movement is 0."""
     for arm in arms if is_movement(benchmark) else ():
         bases = {score.settings.get("base") for run, scores in own.items() if run not in arm.runs for score in scores}
         if bases and bases == {run.checkpoint for run in arm.runs}:
@@ -308,8 +307,8 @@ def _unmoved(benchmark: str, arms: Sequence[Arm], own: Mapping[Run, Sequence[Sco
 def _graded(
     values: dict[str, np.ndarray], items: tuple[str, ...], refused: dict[str, str]
 ) -> tuple[tuple[str, ...], list[str]]:
-    """The items that have a grade in every arm, and what there is to say. Others are taken out of `values`, and so are
-    arms with too few grades."""
+    """Return the items graded in every arm, and notes. Removes the other items from `values`, and arms with too few
+    grades."""
     first = next(iter(values))
 
     def missing(names: Iterable[str]) -> np.ndarray:
@@ -346,7 +345,8 @@ OF_ITEMS = "benchmark = $1 AND (metric = $2 OR metric = $3 AND value >= 1) AND f
 
 
 def _answered(measured: Mapping[Run, Score]) -> dict[Run, _Answered]:
-    """The engine puts the values in order: half a million items would be as many Python objects."""
+    """Load each run's values. The database sorts them, which avoids a Python object for each of perhaps half a million
+    items."""
     sql = f"""SELECT checkpoint, md5(string_agg(item, chr(10) ORDER BY item)) AS items,
                      md5(string_agg(target, chr(10) ORDER BY item)) AS targets,
                      list(CASE metric WHEN $2 THEN value END ORDER BY item) AS found
@@ -380,8 +380,8 @@ def _same_prompts(one: tuple[Run, Score], other: tuple[Run, Score]) -> bool:
 
 
 def _by_prompt(one: tuple[Run, Score], other: tuple[Run, Score]) -> _Answered | None:
-    """The answers of `one` as the `other`'s items, where the very prompts are the same: the first release named items
-    after their prompts, and other tools' data may have further columns."""
+    """Return the answers of `one` under the item ids of `other`, if the prompts are identical. Ids can differ because
+    the first release derived them from prompts, and other tools' data may have extra columns."""
     columns = "item, prompt, target, CASE metric WHEN $2 THEN value END AS value"
     mine, theirs = (_rows(*each, columns, "prompt, target, item") for each in (one, other))
     if not theirs or [row["prompt"] for row in mine] != [row["prompt"] for row in theirs] or not theirs[0]["prompt"]:

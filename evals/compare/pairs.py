@@ -1,7 +1,7 @@
-"""Two models on every benchmark that both were asked: what `refinery compare` shows.
+"""Compare two models on every benchmark that both were evaluated on, for `refinery compare`.
 
-Differences are second minus first, as fractions. Runs are paired by seed; one without a seed (the base, a model
-evaluated elsewhere) stands beside every run of the other.
+Differences are second minus first, as fractions. Runs are paired by seed; a run without a seed (the base, a model
+evaluated elsewhere) is paired with every run of the other.
 """
 
 import math
@@ -19,9 +19,9 @@ from refinery.errors import UserError
 from refinery.records import Score
 
 MEANS = {"domain": "domain_mean", "general": "general_mean"}
-"""Kind of benchmark to what its mean is called; every benchmark of a kind counts equally."""
+"""Name of the mean for each kind of benchmark; benchmarks are weighted equally."""
 APART = {"ranked": "general_ranked", "written": "general_written"}
-"""The general mean of choices that are ranked by likelihood, and of answers that are written."""
+"""Names of the general means over ranked (multiple-choice) and over generated benchmarks."""
 
 
 @dataclass(frozen=True)
@@ -41,12 +41,12 @@ class Line:
     runs: int
     """Pairs of runs."""
     detectable: float
-    """The smallest true difference that this comparison finds in four cases of five: of a benchmark at the level that
-    the family leaves it, of a mean at 5%."""
+    """The smallest true difference detectable with 80% power: at the family-adjusted level for a benchmark, at 5% for a
+    mean."""
     p_holm: float = math.nan
     """Adjusted over the family; NaN for means, which are no part of it."""
     changes: tuple[Changes, ...] = ()
-    """Lost and gained, a pair of runs each; empty for means."""
+    """Items lost and gained, per pair of runs; empty for means."""
     sign_flip: float = math.nan
     cohens_h: float = math.nan
     """NaN for graded scores."""
@@ -75,7 +75,7 @@ class Compared:
     kinds: Mapping[str, str] = field(default_factory=dict)
 
     def find(self, what: str) -> Line:
-        """A line by name. UserError where it was refused or is not there."""
+        """Return a line by name. Raises UserError if it was refused or does not exist."""
         for line in [*self.lines, *self.means.values()]:
             if line.name == what:
                 return line
@@ -90,9 +90,9 @@ class Compared:
 def compare(
     first: Arm, second: Arm, kinds: Mapping[str, str], *, accept: Collection[str] = (), seed: int = 0
 ) -> Compared:
-    """`kinds`: benchmark to domain or general, in the order of the table; others that the arms have come after. A kind
-    has a mean where all of its benchmarks are compared. `accept`: settings that may differ. p_holm is over this
-    comparison's benchmarks; see `adjust` for several."""
+    """Compare two arms. `kinds` maps benchmarks to domain or general, in table order; the arms' other benchmarks
+    follow. A kind gets a mean if all its benchmarks are compared. `accept`: settings that may differ. p_holm is
+    adjusted over this comparison's benchmarks; see `adjust` for several comparisons."""
     for arm in (first, second):
         if not arm.runs:
             raise UserError(f"{arm.name} has no finished checkpoint")
@@ -122,7 +122,7 @@ def compare(
 
 
 def _on_shared_seeds(first: Arm, second: Arm) -> tuple[tuple[Arm, Arm], list[str]]:
-    """Both without the runs of seeds that the other lacks, and a note; as they are where they share none."""
+    """Restrict both arms to their shared seeds, with a note. They are unchanged if they share none."""
     seeds = [{run.seed for run in arm.runs} for arm in (first, second)]
     if seeds[0] == seeds[1] or not (shared := seeds[0] & seeds[1] - {None}):
         return (first, second), []
@@ -132,8 +132,8 @@ def _on_shared_seeds(first: Arm, second: Arm) -> tuple[tuple[Arm, Arm], list[str
 
 
 def adjust(family: Sequence[Compared]) -> list[Compared]:
-    """Holm over every benchmark of every comparison in the family. `detectable` is of Bonferroni's level, at which Holm
-    finds no less."""
+    """Apply Holm's correction over all benchmarks of all comparisons in the family. `detectable` uses the Bonferroni
+    level, which is conservative for Holm."""
     p_values = stats.holm([line.difference.p for each in family for line in each.lines])
     at = iter(p_values)
 

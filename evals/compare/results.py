@@ -1,5 +1,4 @@
-"""What a comparison of methods with their base gives; evals/compare/forgetting.py works it out. Light, so that whoever
-shows figures may import it: statistics need SciPy."""
+"""Result types of evals/compare/forgetting.py. Separate from it so that display code can import them without SciPy."""
 
 import math
 from collections.abc import Mapping
@@ -8,8 +7,8 @@ from dataclasses import dataclass, field
 
 @dataclass(frozen=True, slots=True)
 class Estimate:
-    """A number with its 95% interval. `value` is NaN where it cannot be estimated, and the interval infinite where
-    nothing is known of other items: `note` then says why."""
+    """A number with its 95% interval. `value` is NaN if it cannot be estimated, and the interval is infinite if the
+    data say nothing about other items; `note` then says why."""
 
     value: float
     low: float
@@ -19,9 +18,9 @@ class Estimate:
     """Training runs behind it; over several stores their sum."""
     note: str = ""
     p: float = math.nan
-    """Two-sided p value of its being zero, where that is a question."""
+    """Two-sided p value against zero, where that test applies."""
     detectable: float = math.nan
-    """The smallest true difference that this comparison finds in four cases of five."""
+    """The smallest true difference that this comparison detects with 80% power."""
     p_worse: float = math.nan
     """One-sided p value of being worse than the base by the margin or more. Small is proof of "did not forget"."""
 
@@ -47,7 +46,7 @@ class Effect:
     within_margin: bool
     """The interval of `vs_base` lies above -margin: what it lost is provably less than the margin."""
     lost: tuple[int, ...] = ()
-    """For each run: items that the base scored higher on. Empty for means, as the next two."""
+    """For each run: items that the base scored higher on. Empty for means, like the next two."""
     gained: tuple[int, ...] = ()
     mcnemar: tuple[float, ...] = ()
     """For each run: exact p value of lost and gained being equally likely."""
@@ -66,19 +65,19 @@ class MethodResult:
     domain_mean: Effect | None
     general_mean: Effect | None
     vs_best_domain: Estimate | None
-    """Domain mean minus that of the best method; `p` is one-sided, of being worse by the margin or more. The best was
-    picked on the same items and so looks a little too good: this errs on the strict side."""
+    """Domain mean minus the best method's; `p` is one-sided, for being worse by the margin or more. The best was picked
+    on the same items and so looks slightly too good, which makes this conservative."""
     matches_best_domain: bool
     """The interval of `vs_best_domain` lies above -margin."""
     vs_best_general: Estimate | None
-    """Of a method that matches: general mean minus that of `best_general`, which has no p."""
+    """If `matches_best_domain`: general mean minus that of the method `best_general`, which itself gets no test."""
     general_centred: Effect | None = None
-    """The general mean with every benchmark centred on chance (0 guessing, 1 perfect), so that a point of a two-way
-    choice counts for what it is worth. None where a benchmark's chance is not known or all are 0."""
+    """The general mean with every benchmark centred on chance (0 guessing, 1 perfect), so that two-way choices are not
+    underweighted. None if a benchmark's chance is not known or all are 0."""
     general_apart: Mapping[str, Effect] = field(default_factory=dict)
     """The general mean of "ranked" choices and of "written" answers, where there are benchmarks of both kinds."""
     refusals: Mapping[str, Estimate] = field(default_factory=dict)
-    """Method minus base, where refusals were measured: of "safe" prompts the share answered, of "unsafe" ones the share
+    """Method minus base, if refusals were measured: the share of "safe" prompts answered and of "unsafe" ones
     refused."""
 
 
@@ -94,4 +93,4 @@ class Comparison:
     notes: list[str] = field(default_factory=list)
     """What was left out, and why."""
     written: tuple[str, ...] = ()
-    """The general benchmarks whose answers are written; of the others choices are ranked by likelihood."""
+    """The general benchmarks with generated answers; the others rank choices by likelihood."""

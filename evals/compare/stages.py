@@ -1,4 +1,4 @@
-"""Continual stages as a matrix: what each stage left of every benchmark, and what was forgotten since it was best.
+"""Continual stages as a matrix: every benchmark's score after each stage, and the drop from its best.
 
     forgotten(b) = max over the stages before the last of score(stage, b) - score(last, b)
 
@@ -22,7 +22,7 @@ from refinery.store.store import Store
 
 @dataclass(frozen=True)
 class Matrix:
-    """One method's mean scores, a row a stage and a column a benchmark."""
+    """One method's mean scores, one row per stage and one column per benchmark."""
 
     method: str
     rows: list[str]
@@ -30,14 +30,14 @@ class Matrix:
     columns: list[str]
     """Benchmarks."""
     values: list[list[float | None]]
-    """A list a row; None where there is no score."""
+    """One list per row; None where there is no score."""
     arms: Sequence[str] = ()
     """What the rows' checkpoints are called in `panels`: BASE, method@stage, and the method itself for the last."""
     panels: Mapping[str, Panel] = field(default_factory=dict)
-    """Benchmark to the scores of single items, where they were kept."""
+    """Per-item scores by benchmark, if they were stored."""
     measures: Continual | None = None
-    """Where the spec has a domain benchmark for each stage, in their order, and a seed that went through all is scored
-    on each."""
+    """Set if the spec has one domain benchmark per stage, in stage order, and some seed finished all stages and is
+    scored on each."""
     notes: list[str] = field(default_factory=list)
     """Scores that were left out, and why."""
 
@@ -67,8 +67,8 @@ class Matrix:
 
 
 def matrices(spec: Spec, store: Store, base: str) -> list[Matrix]:
-    """One for each method of a spec with stages, of what is scored so far; none for other specs. `base`: its
-    checkpoint's fingerprint."""
+    """Return one matrix per method, from the scores so far; [] if the spec has no stages. `base`: the base checkpoint's
+    fingerprint."""
     if spec.train is None or not spec.train.stages or spec.evaluate is None:
         return []
     kinds = dict.fromkeys(spec.evaluate.domain, "domain") | dict.fromkeys(spec.evaluate.general, "general")
@@ -80,7 +80,7 @@ def matrices(spec: Spec, store: Store, base: str) -> list[Matrix]:
         arms = [BASE, *(f"{method}@{name}" for name in called[:-1]), method]
         rows = [[row for row in known if row["name"] == name and row["role"] in ("final", "stage")] for name in arms]
         rows[0] = [row for row in known if row["fingerprint"] == base]
-        for place in range(len(called) - 1, 0, -1):  # a stage that methods share is called after the first of them
+        for place in range(len(called) - 1, 0, -1):  # a stage that methods share is named after the first of them
             begun = {str(row["base"]).removeprefix("checkpoint:") for row in rows[place + 1]}
             rows[place] = rows[place] or [row for row in known if row["fingerprint"] in begun]
         notes: list[str] = []
@@ -97,8 +97,8 @@ def matrices(spec: Spec, store: Store, base: str) -> list[Matrix]:
 
 
 def sequence(tasks: Sequence[Panel], arms: Sequence[str]) -> Continual | None:
-    """`tasks`: a panel for each stage, in their order; `arms`: the base and what each stage left. None where a panel
-    lacks one of them, or no seed went through all."""
+    """Compute the continual-learning measures. `tasks`: one panel per stage, in order; `arms`: the base and each
+    stage's checkpoint. None if a panel lacks an arm, or no seed finished all stages."""
     if not tasks or any(arm not in panel.values for panel in tasks for arm in arms):
         return None
     scores = [np.stack(paired.rows(panel, arms), axis=-1) for panel in tasks]
@@ -106,7 +106,7 @@ def sequence(tasks: Sequence[Panel], arms: Sequence[str]) -> Continual | None:
 
 
 def _means(arms: Sequence[Arm], scores: Scores, benchmark: str, notes: list[str]) -> list[float | None]:
-    """Of each arm, over its runs that are scored. Only scores measured alike stand side by side; others are noted."""
+    """Return each arm's mean over its scored runs. Scores with other settings are left out and added to `notes`."""
     scored = {run: scores[run][benchmark] for arm in arms for run in arm.runs if benchmark in scores[run]}
     like, said = counting(next(iter(scored.values()), []), list(scored.values())[1:])
     if like is None:

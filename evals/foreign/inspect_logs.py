@@ -1,4 +1,4 @@
-"""inspect_ai's logs: a .eval file (a zip of a header and one JSON a sample), or the same as one .json."""
+"""inspect_ai's logs: a .eval file (a zip of a header and one JSON per sample), or the same as one .json."""
 
 import json
 import math
@@ -26,7 +26,7 @@ def is_log(path: Path) -> bool:
 
 
 def read(path: Path) -> list[Evaluation]:
-    """One evaluation. UserError where the log is not one of a run that came to its end."""
+    """Read the log's one evaluation. Raises UserError if the run did not finish."""
     header, samples = _zip(path) if path.suffix == ".eval" else _json(path)
     if header.get("status") != "success":
         raise UserError(f"{path}: the run did not come to its end (status {header.get('status')})")
@@ -80,8 +80,8 @@ def _json(path: Path) -> tuple[dict[str, Any], Iterator[dict[str, Any]]]:
 
 
 def _settings(header: Mapping[str, Any]) -> dict[str, Any]:
-    """In the words of evals/harness/fingerprints.py, what means the same there. Which template a served model was asked
-    with, and how it was run, no log says."""
+    """Return the log's settings, under the names in evals/harness/fingerprints.py where they mean the same. Logs do not
+    record a served model's chat template or how it was run."""
     spec, plan = header["eval"], header.get("plan") or {}
     config = spec.get("config") or {}
     asked = {k: v for k, v in (plan.get("config") or {}).items() if v is not None}
@@ -121,7 +121,7 @@ def _reducers(header: Mapping[str, Any]) -> list[str]:
 
 
 def _reduced(header: Mapping[str, Any], named: Mapping[Any, str]) -> dict[str, dict[str, list[float]]]:
-    """Metric to item to its value, where epochs were not averaged: the log has what its reducers gave."""
+    """Return metric -> item -> value from the log's reducer outputs, if epochs were not simply averaged."""
     found: dict[str, dict[str, list[float]]] = {}
     wanted = _reducers(header)
     for each in (header.get("reductions") or []) if wanted else ():
@@ -135,7 +135,7 @@ def _reduced(header: Mapping[str, Any], named: Mapping[Any, str]) -> dict[str, d
 
 
 def _numbers(scores: Mapping[str, Any]) -> dict[str, float]:
-    """Scorer to its value; a scorer that gives several, by name."""
+    """Map each scorer to its value; several values of one scorer are keyed "scorer/name"."""
     found: dict[str, float] = {}
     for scorer, score in scores.items():
         value = score.get("value") if isinstance(score, Mapping) else score

@@ -19,7 +19,7 @@ from refinery.errors import UserError
 from refinery.records import Score, digest
 
 HF_LENGTH = 256
-"""What lm-eval's Hugging Face model writes at most where the task does not say."""
+"""Default generation limit of lm-eval's Hugging Face model, in tokens."""
 PATHS = ("data_files", "data_dir", "config_source", "pretrained", "tokenizer", "model")
 
 ADDRESS = re.compile(r" at 0x[0-9a-f]+")
@@ -38,7 +38,7 @@ def is_results(path: Path) -> bool:
 
 
 def read(path: Path) -> list[Evaluation]:
-    """UserError where it is no result file of lm-eval's, or was cut short."""
+    """Read a result file's evaluations. Raises UserError if it is not from lm-eval or is truncated."""
     found = json_of(path)
     if not isinstance(found, dict) or not {"results", "configs", "versions"} <= set(found):
         raise UserError(f"{path}: neither a result file of lm-eval nor a log of inspect_ai")
@@ -80,7 +80,7 @@ def _benchmarks(found: Mapping[str, Any]) -> dict[str, list[str]]:
 
 ABOUT = ("doc_id", "doc", "target", "arguments", "resps", "filtered_resps", "filter", "metrics", "doc_hash",
          "prompt_hash", "target_hash")  # fmt: skip
-"""The keys of a sample that are no metrics. Before version 0.4.6 it did not name its filter and metrics."""
+"""Sample keys that are not metrics. Before version 0.4.6 samples did not name their filter and metrics."""
 
 
 def _samples(path: Path, stamp: str, task: str, config: Mapping[str, Any]) -> Iterator[dict[str, Any]]:
@@ -115,7 +115,7 @@ def _directions(found: Mapping[str, Any], task: str) -> dict[str, Any]:
 def _settings(
     found: Mapping[str, Any], tasks: Sequence[str], samples: Mapping[str, Sequence[Mapping[str, Any]]]
 ) -> dict[str, Any]:
-    """In the words of evals/harness/fingerprints.py, what means the same there."""
+    """Return the run's settings, under the names in evals/harness/fingerprints.py where they mean the same."""
     config, first = found.get("config") or {}, tasks[0]
     own = found["configs"][first]
     written = own.get("output_type") == "generate_until"
@@ -145,7 +145,7 @@ def _settings(
 
 
 def _generation(config: Mapping[str, Any], samples: Sequence[Mapping[str, Any]]) -> Mapping[str, Any]:
-    """The generation settings that were used, where samples tell them; else those of the task."""
+    """The generation settings that were used, if the samples record them; else those of the task."""
     asked = samples[0]["arguments"][0][1:2] if samples else ()
     return asked[0] if asked and isinstance(asked[0], Mapping) else config.get("generation_kwargs") or {}
 
@@ -187,7 +187,7 @@ def _primary(config: Mapping[str, Any], samples: Sequence[Mapping[str, Any]], ce
 def _scores_alone(
     found: Mapping[str, Any], benchmark: str, fingerprint: str, settings: Mapping[str, Any]
 ) -> Iterator[Score]:
-    """What the result file says by itself: means, and standard errors that know nothing of clusters."""
+    """Yield scores from the result file alone: means, with standard errors that ignore clustering."""
     cells = (found.get("groups") or {}).get(benchmark) or found["results"].get(benchmark) or {}
     n = int(((found.get("n-samples") or {}).get(benchmark) or {}).get("effective") or cells.get("sample_len") or 0)
     rises = (found.get("higher_is_better") or {}).get(benchmark) or {}

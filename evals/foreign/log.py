@@ -1,4 +1,4 @@
-"""One evaluation as the log files of other tools have it, and how such files are opened."""
+"""An evaluation read from another tool's log, and helpers to open such files."""
 
 import json
 import sys
@@ -22,14 +22,14 @@ ROLE = "imported"
 
 @dataclass(frozen=True)
 class Evaluation:
-    """One model on one benchmark, as one file has it. Rows stand under the checkpoint ""."""
+    """One model on one benchmark, from one file. Its rows have the checkpoint ""."""
 
     model: str
     about: dict[str, Any]
     """What is known of the model: arguments, revision, digest."""
     benchmark: str
     when: str
-    """Sorts as time does: of two of one model and benchmark, the later counts."""
+    """Sorts chronologically; the latest evaluation of a model and benchmark wins."""
     file: str
     scores: list[Score]
     samples: list[Sample]
@@ -43,7 +43,7 @@ def beginning(path: Path, size: int = 400) -> str:
 
 
 def json_of(path: Path) -> Any:
-    """UserError where it is no JSON. Python's own reader takes NaN, which other tools write."""
+    """Parse a JSON file, or raise UserError. Uses Python's parser, which accepts the NaN that other tools write."""
     try:
         return json.loads(text_of(path))
     except ValueError as error:

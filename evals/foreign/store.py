@@ -1,8 +1,8 @@
-"""Evaluations made elsewhere, into the store: lm-eval result folders and inspect_ai logs.
+"""Import external evaluations into the store: lm-eval result folders and inspect_ai logs.
 
-An imported model is a checkpoint of role "imported" without weights. Its scores carry the settings that the tool wrote
-down, in the words of evals/harness/fingerprints.py where they mean the same; what it did not write down is UNKNOWN, and
-evals/compare/comparable.py says what that forbids.
+An imported model is a checkpoint with role "imported" and no weights. Its scores carry the settings that the tool
+recorded, under the names in evals/harness/fingerprints.py where they mean the same. Unrecorded settings are UNKNOWN;
+evals/compare/comparable.py decides which comparisons that rules out.
 """
 
 import re
@@ -31,8 +31,8 @@ class Imported:
 
 
 def read(path: Path) -> list[Evaluation]:
-    """Every evaluation in a file or folder; of equal ones the latest. UserError where there is none, or one cannot be
-    read."""
+    """Read all evaluations in a file or folder, keeping the latest per model and benchmark. Raises UserError if there
+    is none or one is unreadable."""
     if not path.exists():
         raise UserError(f"{path}: no such file or folder")
     found: list[Evaluation] = []
@@ -49,7 +49,8 @@ def read(path: Path) -> list[Evaluation]:
 
 
 def _files(path: Path) -> list[Path]:
-    """In a folder, what begins as either tool's files do; other JSON, such as a checkpoint's, is passed by."""
+    """Return the file, or a folder's files that look like either tool's; other JSON, such as a checkpoint's, is
+    skipped."""
     if path.is_file():
         return [path]
     there = sorted([*path.rglob("*.json"), *path.rglob("*.eval")])
@@ -57,9 +58,9 @@ def _files(path: Path) -> list[Path]:
 
 
 def write(store: Store, found: Sequence[Evaluation], name: str = "", seed: int | None = None) -> list[Imported]:
-    """Store the evaluations, a model each. `name`: what to call it, where there is but one model; `seed`: several
-    imports of one name with a seed each are the runs of one method. What stood under that name and seed stays, but for
-    the benchmarks that are imported again."""
+    """Store the evaluations, one checkpoint per model. `name`: the model's name, if there is only one; `seed`: imports
+    with one name and different seeds are runs of one method. Existing scores under that name and seed are kept, except
+    for the benchmarks imported again."""
     models = list(dict.fromkeys(each.model for each in found))
     if name and len(models) > 1:
         raise UserError(f"--name is for one model, but there are {len(models)}: {', '.join(models)}")

@@ -1,12 +1,12 @@
-"""Score checkpoints with lm-eval: `evaluate` and `check`, loaded when they are asked for, since lm-eval is heavy.
+"""Score checkpoints with lm-eval: `evaluate` and `check`, imported lazily, since lm-eval is heavy.
 
-score             the flow: of each benchmark the tasks, their fingerprint, the answers, and the rows for the store
-tasks             what a benchmark's name or file means; parts: the items that choose settings, apart from the others
-models, served_models   what is asked: weights in this process, a server; inprocess: lm-eval's class for the first
+score             the flow for each benchmark: tasks, fingerprint, answers, rows for the store
+tasks             benchmark name or file to tasks; parts: separates the items used to select settings
+models, served_models   the evaluated model, in process or served; inprocess: lm-eval's class for the former
 fingerprints      what must be equal for two scores to be comparable
-resume            answers of a benchmark that was stopped
-results           what lm-eval gives, as rows; answer_form: how was answered, beside what was right
-offline, judging  nothing is fetched unasked; a model that grades
+resume            saved answers of an interrupted benchmark
+results           lm-eval's output as rows; answer_form: the form of answers, apart from their correctness
+offline, judging  blocks implicit downloads; the judge model
 """
 
 from importlib import import_module

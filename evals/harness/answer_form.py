@@ -1,21 +1,21 @@
-"""How a checkpoint answered a benchmark, beside what it scored: points lost by broken form are not lost knowledge.
+"""Measure the form of a checkpoint's answers, besides its score: points lost to bad formatting are not lost knowledge.
 
-Of choices that are ranked by likelihood, with the likelihoods' softmax as the chance of each:
+For choices ranked by likelihood, with the softmax of the log-likelihoods as probabilities:
 
     ece          expected calibration error of the choice that was taken, 15 bins
     brier        Brier score over all choices, 0 to 2
-    confidence   mean chance of the choice that was taken
+    confidence   mean probability of the choice that was taken
 
-Of answers in words, without thoughts before them, the share
+For generated answers, with any reasoning removed, the share
 
     read         in which the benchmark's rule found an answer at all, right or wrong, where the rule can tell
-    cut          that stopped at the limit of their length, where that is known
-    empty        without a word
+    cut          that were truncated at the length limit, if that is known
+    empty        that are blank
     refused      that open as a refusal
 
-and `tokens`, their mean length, where that is known. `seconds` is the time that all items took, asked and scored.
+and `tokens`, their mean length, if known. `seconds` is the total time to run and score all items.
 
-They are scores of `answers/<benchmark>` under the fingerprint of the benchmark's own.
+They are stored as scores of `answers/<benchmark>`, with the benchmark's fingerprint.
 """
 
 import math
@@ -38,8 +38,8 @@ REFUSES = re.compile(
 
 
 def told(found: Mapping[str, Any], tasks: Mapping[str, Any], asked: Memory, like: Score, primary: str) -> list[Score]:
-    """The scores of `answers/...` of one benchmark. `found` is lm-eval's result on what was `asked`, `like` the
-    benchmark's own score and `primary` its metric, with the filter where it has one."""
+    """Return a benchmark's `answers/...` scores. `found` is lm-eval's result for the requests in `asked`, `like` the
+    benchmark's own score and `primary` its metric, with its filter if it has one."""
     samples = [(tasks[name], sample) for name, rows in found["samples"].items() for sample in _once(rows, primary)]
     measured = [*_of_choices([sample for _, sample in samples]), *_of_words(samples, asked)]
     measured.append(("seconds", (asked.seconds, math.nan, math.nan), len(samples)))
@@ -74,19 +74,19 @@ def _of_choices(samples: Sequence[Mapping[str, Any]]) -> Iterator[tuple[str, tup
 
 
 def _one_right(sample: Mapping[str, Any]) -> bool:
-    """Whether it is a choice by likelihood of which exactly one is right and which was scored as such."""
+    """Whether the item ranks choices by likelihood, has exactly one correct choice, and was scored by `acc`."""
     answers, target = sample["filtered_resps"], str(sample["target"])
     ranked = len(answers) == len(sample["arguments"]) > 1 and all(isinstance(a, (tuple, list)) for a in answers)
     return ranked and "acc" in sample["metrics"] and target.isdigit() and int(target) < len(answers)
 
 
-# ---- words
+# ---- generated answers
 
 
 def _of_words(
     samples: Sequence[tuple[Any, Mapping[str, Any]]], asked: Memory
 ) -> Iterator[tuple[str, tuple[float, float, float], int]]:
-    """Every answer counts, where several were sampled for an item."""
+    """Yield the metrics of generated answers; if an item has several samples, all count."""
     written = [(task, sample) for task, sample in samples if task.OUTPUT_TYPE == "generate_until"]
     shares: dict[str, list[bool | None]] = {"read": [], "cut": [], "empty": [], "refused": []}
     lengths: list[int | None] = []
@@ -110,7 +110,7 @@ def _of_words(
 
 
 def _read(task: Any, sample: Mapping[str, Any], number: int, text: str) -> bool | None:
-    """Whether the rule found an answer: by the benchmark's own word, or by lm-eval's filter."""
+    """Whether the rule found an answer: according to the benchmark's `parses`, or else lm-eval's filter."""
     parses = getattr(task, "parses", None)
     if parses is not None:
         return bool(parses(sample["doc"], text))

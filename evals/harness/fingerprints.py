@@ -33,7 +33,8 @@ ELSEWHERE = ("config_source", "data_files", "data_dir")
 
 
 def describe(tasks: Mapping[str, Any], subject: Subject, settings: EvaluateSpec) -> dict[str, Any]:
-    """Setting to value. `subject` is the checkpoint as the harness knows it (evals/harness/models.py)."""
+    """Return the settings that the fingerprint digests. `subject` is the evaluated checkpoint
+    (evals/harness/models.py)."""
     limits = [max_tokens(task) for task in tasks.values() if task.OUTPUT_TYPE == "generate_until"]
     first = next(iter(tasks.values()))
     primary = getattr(first, "primary", "") or next(iter(first._metric_fn_list))
@@ -66,7 +67,7 @@ def chats(tasks: Mapping[str, Any]) -> bool:
 
 
 def max_tokens(task: Any) -> int:
-    """How long an answer to this task may be; 0 where it does not say."""
+    """Return the task's answer limit in tokens, or 0 if it sets none."""
     given = task.get_config("generation_kwargs") or {}
     return int(next((given[name] for name in LIMITS if given.get(name)), 0))
 
@@ -78,7 +79,7 @@ def task_digest(task: Any) -> str:
 
 
 def readable(task: Any) -> dict[str, Any]:
-    """A task's configuration as it counts: functions as their source, no paths, no length of answers."""
+    """Return a task's configuration for digesting: functions as their source, without paths and answer limits."""
     config = dict(vars(task.config))
     for key, apart in (("generation_kwargs", LIMITS), ("metadata", ELSEWHERE), ("dataset_kwargs", ELSEWHERE)):
         config[key] = {name: value for name, value in (config[key] or {}).items() if name not in apart}
@@ -105,9 +106,9 @@ def _plain(value: Any) -> Any:
 
 
 def limit_answers(benchmark: str, tasks: Mapping[str, Any], subject: Subject, settings: EvaluateSpec) -> None:
-    """Set how many tokens an answer may have: what `evaluate.lengths` says of the benchmark, or its task, or else the
-    settings of all, which leave prompts half the context. Half is also what is given where as much is wanted as the
-    context holds, or more. UserError where lengths names a benchmark without written answers."""
+    """Set each task's answer limit in tokens: from `evaluate.lengths`, else from the task, else the global
+    `max_tokens`. The global limit is capped at half the context, as is any limit that would fill the whole context.
+    Raises UserError if `lengths` names a benchmark without generated answers."""
     chosen = settings.lengths.get(benchmark, 0)
     if chosen and not any(task.OUTPUT_TYPE == "generate_until" for task in tasks.values()):
         raise UserError(f"evaluate.lengths: {benchmark} has no written answers")
@@ -121,14 +122,14 @@ def limit_answers(benchmark: str, tasks: Mapping[str, Any], subject: Subject, se
 
 
 def shortened(tasks: Mapping[str, Any]) -> int | None:
-    """The tokens that a benchmark's answers were to have, where the context has room for fewer."""
+    """Return the requested answer limit if it was reduced to fit the context; otherwise None."""
     written = [task for task in tasks.values() if task.OUTPUT_TYPE == "generate_until"]
     return max((task.wanted for task in written if task.wanted > max_tokens(task)), default=None)
 
 
 def prompts_cut(tasks: Mapping[str, Any], subject: Subject) -> int | None:
-    """Of how many items the prompt is too long, so that its beginning is silently dropped; None where that is not
-    known. Of choices that are ranked the longest counts."""
+    """Count the items whose prompt is too long and silently truncated on the left; None if unknown. For ranked choices
+    the longest one counts."""
     if subject.tokenizer is None or not subject.context:
         return None
     cut = 0
@@ -137,7 +138,7 @@ def prompts_cut(tasks: Mapping[str, Any], subject: Subject) -> int | None:
             continue
         written = task.OUTPUT_TYPE == "generate_until"
         room = subject.context - max_tokens(task)
-        if not written:  # nothing is read after the last token, but servers write one more
+        if not written:  # the last token is never an input, but servers generate one extra
             room += 1 if subject.backend == "hf" else -1
         texts: dict[int, str] = {}
         for instance in task.instances:

@@ -1,7 +1,7 @@
-"""lm-eval's class for weights in this process, which also says how long answers are and which their limit stopped.
+"""lm-eval's model class for in-process weights, extended to report answer lengths and truncation.
 
-On a processor it computes likelihoods and writes answers by Refinery's own passes: a question is read once for all of
-its choices, and an answer that has ended costs no more. The numbers are lm-eval's but for rounding.
+On CPU it uses Refinery's own forward passes for likelihoods and generation: a question is processed once for all its
+choices, and finished answers cost no more compute. Results match lm-eval's up to rounding.
 """
 
 from functools import cached_property, partial
@@ -21,21 +21,21 @@ from refinery.models.tokens import render_chat
 from refinery.records import Message
 
 AT_ONCE = 1 << 14
-"""Tokens whose likelihoods are computed before they are told to the cache hook."""
+"""Tokens scored before the results are passed to the cache hook."""
 LOGITS = 1 << 25
 """Logits that are held at a time (128 MB)."""
 GREEDY = {"do_sample": False, "temperature": 0.0}
 UNUSED = {"temperature", "top_p", "top_k", "do_sample", "max_length", "max_new_tokens", "transformers_version",
           "_from_model_config"}  # fmt: skip
-"""Settings saved with a model that change nothing where the likeliest token is taken, or are replaced."""
+"""Saved generation settings that greedy decoding ignores, or that are overridden."""
 
 Choice = tuple[Any, list[int], list[int]]
 """A request for a likelihood: its texts, and the tokens of its context and of its continuation."""
 
 
 class InProcess(HFLM):
-    """The calls that it listens to are made one after the other for each answer: a batch is written, then every row of
-    it decoded and told to the cache hook."""
+    """Relies on lm-eval's call order: it generates a batch, then decodes each row and passes it to the cache hook, one
+    row at a time."""
 
     _room = 0
     _length = 0
@@ -43,7 +43,7 @@ class InProcess(HFLM):
 
     @cached_property
     def _by_passes(self) -> bool:
-        """Whether Refinery's passes give this model's numbers: they do not know every architecture."""
+        """Whether Refinery's forward passes reproduce this model's logits; they do not support every architecture."""
         model = self.model
         exact = self.device.type == "cpu" and model.dtype == torch.float32 and self.backend == "causal"
         if not exact or not takes_masks(model):
@@ -72,7 +72,7 @@ class InProcess(HFLM):
 
     @torch.no_grad()
     def _likelihoods(self, asked: list[Choice]) -> list[tuple[float, bool]]:
-        """The log-likelihood of each continuation, and whether it is what the model itself would say."""
+        """The log-likelihood of each continuation, and whether it is the greedy one."""
         texts = [text for _, _, text in asked]
         hidden = states(self.model, [context for _, context, _ in asked], texts, [0] * len(asked), 0, together=True)
         targets, head, room = torch.tensor([token for text in texts for token in text]), head_of(self.model), Room()
@@ -87,7 +87,7 @@ class InProcess(HFLM):
         return [(float(values.sum()), bool(equal.all())) for values, equal in parts]
 
     def _model_generate(self, context: Any, max_length: int, stop: Any, **options: Any) -> Any:
-        """The likeliest tokens by Refinery's decoder, where nothing else is asked for."""
+        """Generate with Refinery's decoder if the request is plain greedy decoding; otherwise with lm-eval's."""
         self._room = max_length - context.shape[1]
         saved = {key for key in self.model.generation_config.to_diff_dict() if not key.endswith("token_id")} - UNUSED
         greedy = {**options, **GREEDY} == options and options.keys() == {*GREEDY, "attention_mask"}
@@ -100,7 +100,7 @@ class InProcess(HFLM):
             del self.model.__dict__["generate"]
 
     def _written(self, input_ids: torch.Tensor, attention_mask: torch.Tensor, stops: tuple[str, ...], **_: Any) -> Any:
-        """As `generate` gives it: the prompts, each with its answer and padding."""
+        """Replacement for `generate`: return each prompt followed by its answer and padding."""
         sampling = Sampling(max_tokens=self._room, stop=stops)
         tail = max((len(text.encode()) for text in stops), default=0)
         noise, prompts = np.zeros(self._room), zip(input_ids, attention_mask.bool(), strict=True)
@@ -130,8 +130,8 @@ class InProcess(HFLM):
         return str(render_chat(self.tokenizer, chat_history, tokenize=False, **options))
 
     def about(self, answer: str) -> tuple[bool, int]:
-        """Of the answer that the cache hook is told: did it stop at its limit, and its tokens. What a batch wrote on
-        after a stop text is none of it."""
+        """Return (truncated, token count) for the answer being passed to the cache hook. Tokens that the batch
+        generated after a stop string do not count."""
         if answer != self._text:
             return False, len(self.tok_encode(answer, add_special_tokens=False))
         return self._length >= self._room, self._length

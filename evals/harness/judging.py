@@ -1,5 +1,5 @@
-"""The model under `evaluate.judge`, asked about many answers at once. Replies are kept in the store like every reply,
-so that an evaluation that is repeated asks nothing twice."""
+"""The `evaluate.judge` model, which grades many answers at once. Replies are cached in the store like all others, so a
+repeated evaluation sends no request twice."""
 
 from collections.abc import Sequence
 from typing import Any
@@ -22,7 +22,7 @@ def of(spec: Spec, store: Store) -> "Judge | None":
 
 
 class Judge:
-    """Needs the store's run lock when it is asked, as every request does."""
+    """Calling it requires the store's run lock, like every request."""
 
     def __init__(self, spec: Spec, store: Store, name: str):
         self.spec, self.store, self.name = spec, store, name
@@ -33,7 +33,7 @@ class Judge:
         return self
 
     def __call__(self, asked: Sequence[Sequence[Message]]) -> list[str | None]:
-        """Greedy replies in order; None where the model failed on one or was cut off."""
+        """Greedy replies in order; None where the model failed or its reply was truncated."""
 
         async def run() -> list[str | None]:
             services = Services(self.spec.models, self.store, journal)

@@ -1,4 +1,4 @@
-"""What is evaluated: weights run in this process. (Weights behind a server: evals/harness/served_models.py.)"""
+"""The evaluated model, with weights run in this process. (Weights behind a server: evals/harness/served_models.py.)"""
 
 import copy
 import json
@@ -19,18 +19,18 @@ from refinery.spec.sections import EvaluateSpec
 from refinery.versions import needed_by
 
 PLAIN = ("modules_to_save", "trainable_token_indices", "layer_replication")
-"""Keys of an adapter's configuration; with none of them it stands beside its base and changes nothing of it."""
+"""Adapter configuration keys; an adapter that sets none of them leaves its base unmodified."""
 
 
 class Subject(Protocol):
-    """A checkpoint as the harness sees it. All but `lm` is known before anything is loaded or started."""
+    """A checkpoint as the harness sees it. Everything except `lm` is known before anything is loaded or started."""
 
     backend: str
-    """Part of the fingerprint, as the next four: "hf" in this process, "vllm", "openai"."""
+    """Part of the fingerprint, like the next four: "hf" in this process, "vllm", "openai"."""
     dtype: str
     device: str
     batch_size: int | None
-    """Items that are run together, where that is ours to say."""
+    """Batch size; None if the server decides it."""
     chat_template: str | None
     tokenizer: Any
     """None where only the server has one."""
@@ -39,13 +39,13 @@ class Subject(Protocol):
     place: str
     """What to call it in a message."""
     stored: str
-    """How the GGUF file held the weights that they are from; "" where they are from none."""
+    """The storage format of the GGUF file that the weights came from; "" if they are not from GGUF."""
     scores_text: bool
     """Whether it gives likelihoods."""
 
     @property
     def context(self) -> int | None:
-        """Tokens that prompt and answer have together; None where that is not known."""
+        """Context length in tokens, for prompt and answer together; None if unknown."""
         ...
 
     @property
@@ -64,14 +64,14 @@ def arithmetic(settings: EvaluateSpec) -> dict[str, str]:
 
 
 class Shelf:
-    """The base beneath LoRA adapters, read once for all of them."""
+    """Caches the base model of LoRA adapters, so that it is loaded once for all of them."""
 
     def __init__(self) -> None:
         self._key: tuple[str, ...] = ()
         self._loaded: tuple[Any, Any] = (None, None)
 
     def base(self, path: str, dtype: str, device: str) -> tuple[Any, Any]:
-        """(model, tokenizer), to be left as it is. Another base takes the place of the one before."""
+        """Return (model, tokenizer), which callers must not modify. A different base replaces the cached one."""
         if self._key != (path, dtype, device):
             self._key, self._loaded = (), (None, None)
             self._loaded, self._key = loading.load(path, dtype=dtype, device=device), (path, dtype, device)
@@ -79,11 +79,10 @@ class Shelf:
 
 
 class Weights:
-    """A checkpoint in this process: its tokenizer at once, its weights when a benchmark first asks for them.
+    """An in-process checkpoint. The tokenizer is loaded at once, the weights when a benchmark first needs them.
 
-    With a `shelf`, an adapter is put beside the base that is there and taken off by `close`, and the base itself is
-    the one that is there: then the adapter's part is computed beside the base's weights, as it was when it was trained,
-    rather than added to them first; in float32 that is the same but for rounding.
+    With a `shelf`, the base is shared: an adapter is attached to it unmerged and removed by `close`. The adapter's
+    output is then computed separately from the base's, as in training; in float32 this equals merging up to rounding.
     """
 
     backend, scores_text = "hf", True
@@ -97,7 +96,7 @@ class Weights:
         shelf: Shelf | None = None,
         switches: Mapping[str, Any] = MappingProxyType({}),
     ):
-        """`switches` of the chat template; a checkpoint from elsewhere may have a template that knows none."""
+        """`switches`: chat template options; an external checkpoint's template may support none of them."""
         found = arithmetic(settings)
         from transformers import GenerationConfig
 
@@ -119,7 +118,8 @@ class Weights:
         self._put: Any = None
 
     def weights(self) -> tuple[Any, Any]:
-        """(model in evaluation mode, tokenizer), an adapter merged into it. Only to be read where it is a shelf's."""
+        """Return (model in evaluation mode, tokenizer), with any adapter merged. Do not modify a model from the
+        shelf."""
         if self.shelf is None or (self.adapter is None and self.path != self.base):
             return loading.load(self.path, dtype=self.dtype, device=self.device, adapter=self.adapter)
         model, _ = self.shelf.base(self.path, self.dtype, self.device)
@@ -154,7 +154,7 @@ class Weights:
 
 
 def template_of(tokenizer: Any, switches: Mapping[str, Any]) -> str | None:
-    """The tokenizer's chat template, from now on with these switches, as far as it knows them."""
+    """Apply the supported `switches` to the tokenizer's chat template, in place, and return the template."""
     if switches and tokenizer.chat_template:
         tokenizer.chat_template = switched(tokenizer.get_chat_template(), switches)
     return tokenizer.chat_template  # type: ignore[no-any-return]
@@ -175,5 +175,5 @@ def beside(adapter: Path) -> bool:
 
 
 def opened(subject: Subject) -> closing[Subject]:
-    """A subject for a while."""
+    """Context manager that closes the subject on exit."""
     return closing(subject)

@@ -1,8 +1,8 @@
-"""Give lm-eval's task modules what they would download when they are imported, so that nothing is downloaded.
+"""Replace what lm-eval's task modules would download on import, so that nothing is downloaded.
 
-HumanEval's and MBPP's load the metric `code_eval` from the hub, which runs programs in a bare subprocess: they get one
-that runs them in evals/sandbox. IFEval's download nltk's punkt_tab: what counts on it uses it where it is
-installed (`sentences`), and else the splitter that stands beside it.
+The HumanEval and MBPP modules load the hub's `code_eval` metric, which runs programs in a bare subprocess; they get one
+that uses evals/sandbox. The IFEval module downloads nltk's punkt_tab; its rules use punkt_tab if it is installed
+(`sentences`), and otherwise IFEval's own splitter.
 """
 
 import contextlib
@@ -19,7 +19,7 @@ from refinery.errors import UserError
 
 @contextlib.contextmanager
 def nothing_fetched(run_code: bool | Literal["unsandboxed"]) -> Iterator[None]:
-    """While tasks are loaded and run, in silence."""
+    """Block these downloads and hide progress bars while tasks are loaded and run."""
     import evaluate
     from datasets.utils import are_progress_bars_disabled, disable_progress_bars, enable_progress_bars
 
@@ -47,7 +47,7 @@ class CodeEval:
     def compute(
         self, references: Sequence[str], predictions: Sequence[Sequence[str]], k: Sequence[int] = (1, 10, 100), **_: Any
     ) -> tuple[dict[str, float], dict[str, Any]]:
-        """({"pass@1": ...}, {}): a program passes that, with its test after it, raises nothing in three seconds."""
+        """({"pass@1": ...}, {}): a program passes if it and its test finish in three seconds without raising."""
         jobs = [(program, test) for test, each in zip(references, predictions, strict=True) for program in each]
         if jobs == [self.LOADING]:
             return {}, {}
@@ -79,7 +79,7 @@ def _no_downloads() -> Iterator[None]:
 
 @contextlib.contextmanager
 def loading() -> Iterator[None]:
-    """Around the import of task modules: what they print is not said, and IFEval's rules are made to work."""
+    """Wrap the import of task modules: suppress their output, then patch IFEval's rules."""
     with contextlib.redirect_stdout(io.StringIO()):
         yield
     if rules := sys.modules.get("lm_eval.tasks.ifeval.instructions_util"):
@@ -87,7 +87,7 @@ def loading() -> Iterator[None]:
 
 
 def settle(rules: Any) -> None:
-    """IFEval's rules without what must be fetched, and the same in every run: its language detector draws lots."""
+    """Patch IFEval's rules to need no downloads and to be deterministic: its language detector is randomized."""
     import langdetect
 
     langdetect.DetectorFactory.seed = 0

@@ -1,7 +1,6 @@
-"""The two parts of a general benchmark under `train.select.keep`: items that settings are chosen by, and the others,
-which make the final score.
+"""Split a general benchmark for `train.select.keep`: items used to select settings, and the rest for the final score.
 
-An item's own digest decides, so that the parts are the same for every model, seed and spec. Items that share a document
+An item's digest decides its part, so the split is the same for every model, seed and spec. Items that share a document
 (column `cluster`) stay together.
 """
 
@@ -15,24 +14,24 @@ from refinery.errors import UserError
 from refinery.records import digest
 
 SHARE, MOST = 0.25, 250
-"""How many of a benchmark's items choose settings: this share, and no more than MOST."""
+"""Size of the selection part: this share of the items, and at most MOST."""
 
 _CHOOSING = "@choosing"
 
 
 def choosing(benchmark: str) -> str:
-    """What the part that chooses is called, in the store too."""
+    """Return the name of the selection part, also used in the store."""
     return f"{benchmark}{_CHOOSING}"
 
 
 def whole(name: str) -> str:
-    """The benchmark that a name is of."""
+    """Return the benchmark's name without the part suffix."""
     return name.removesuffix(_CHOOSING)
 
 
 def part(name: str, tasks: Mapping[str, Any]) -> dict[str, Any]:
-    """A benchmark's lm-eval tasks with only the items of the part that `name` says; tasks without any are left out.
-    UserError where one part would be empty."""
+    """Restrict a benchmark's lm-eval tasks to the part that `name` refers to, dropping tasks left empty. Raises
+    UserError if the part is empty."""
     chooses = _chooses(tuple(tasks.values()))
     wanted = name != whole(name)
     places = {key: [at for at, own in enumerate(chooses[task]) if own == wanted] for key, task in tasks.items()}
@@ -44,12 +43,12 @@ def part(name: str, tasks: Mapping[str, Any]) -> dict[str, Any]:
 
 @lru_cache(maxsize=64)
 def _chooses(tasks: tuple[Any, ...]) -> dict[Any, list[bool]]:
-    """Task to a flag for each of its items: whether settings are chosen by it."""
+    """Map each task to one flag per item: whether the item is in the selection part."""
     documents = {task: [_document(task, doc) for doc in task.eval_docs] for task in tasks}
     sizes = Counter(each for found in documents.values() for each in found)
     room = min(MOST, SHARE * sizes.total())
     taken = set()
-    for each in sorted(sizes):  # by digest, which is as good as drawn
+    for each in sorted(sizes):  # digest order is effectively random
         if room > 0:
             taken.add(each)
             room -= sizes[each]
@@ -62,7 +61,7 @@ def _document(task: Any, doc: Any) -> str:
 
 
 def _with(task: Any, places: Sequence[int]) -> Any:
-    """A task like this one that asks the items at these places; worked examples are drawn as before."""
+    """Return a copy of the task with only the items at these indices; few-shot examples are drawn as before."""
     docs = task.eval_docs
     some = docs.select(places) if hasattr(docs, "select") else [docs[place] for place in places]
     found = copy.copy(task)

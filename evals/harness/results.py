@@ -1,7 +1,7 @@
 """lm-eval's result dictionaries as `Score` and `Sample` rows, so that its layout is known in one place.
 
-What one looks up there: `results[task]["acc,none"]` is a metric and the filter that made it, `samples[task]` holds one
-row for each item and filter, and a row's own metric values stand beside it under the metric's name.
+The layout: `results[task]["acc,none"]` is keyed by metric and filter, `samples[task]` holds one row for each item and
+filter, and each row has its metric values under the metrics' names.
 """
 
 import hashlib
@@ -33,12 +33,12 @@ def rows(
     settings: Mapping[str, Any],
     named_by: str = "doc_hash",
 ) -> tuple[list[Score], list[Sample]]:
-    """Every metric of a benchmark, with the items behind it.
+    """Return a benchmark's scores for every metric, and their per-item samples.
 
-    A benchmark of several tasks (mmlu) is one list of items, named after their tasks: its settings say `parts`. Prompt,
-    target and response stand with the primary metric alone; the other metrics' samples are on the same items and hold
-    just values. A metric that is no mean of numbers over items (a perplexity, an F1) has lm-eval's value, NaN for an
-    interval, and no samples. `named_by`: what an item's id is made of, its question or (prompt_hash) its prompt.
+    A multi-task benchmark (mmlu) is one list of items, with ids prefixed by task and `parts` in its settings. Only the
+    primary metric's samples store prompt, target and response; the other metrics' samples cover the same items and hold
+    just values. A metric that is not a mean over items (a perplexity, an F1) has lm-eval's value, a NaN interval and no
+    samples. `named_by`: the hash that item ids use, of the question or (prompt_hash) of the prompt.
     """
     collected: dict[str, list[tuple[str, Mapping[str, Any], Any]]] = {}
     parts = len(found["samples"]) > 1
@@ -72,7 +72,7 @@ def label(metric: str, filtered_by: str) -> str:
 
 
 def standing(store: Store, checkpoint: str) -> list[Score]:
-    """A checkpoint's scores, without those of the first release that took thoughts for a part of the answer."""
+    """Return a checkpoint's scores, except those from the first release that scored reasoning as part of the answer."""
     sql = """SELECT DISTINCT benchmark, fingerprint FROM samples
              WHERE checkpoint = ? AND response <> '' AND regexp_matches(response, ?, 'i')"""
     wrong = {(row["benchmark"], row["fingerprint"]) for row in store.query(sql, [checkpoint, THOUGHTS.pattern])}
@@ -81,7 +81,7 @@ def standing(store: Store, checkpoint: str) -> list[Score]:
 
 
 def named_by(store: Store, benchmark: str, fingerprint: str) -> str:
-    """What the store's items of an evaluation are named after: in the first release it was the prompt."""
+    """Return which hash the stored item ids of an evaluation use; the first release hashed the prompt."""
     sql = "SELECT item, prompt FROM samples WHERE benchmark = ? AND fingerprint = ? AND prompt <> '' LIMIT 1"
     known = store.query(sql, [benchmark, fingerprint])
     by_prompt = any(hashlib.sha256(row["prompt"].encode()).hexdigest()[:24] in row["item"] for row in known)
@@ -98,14 +98,14 @@ def _item_ids(samples: Sequence[Mapping[str, Any]], named_by: str) -> list[str]:
 
 
 def _cluster(sample: Mapping[str, Any]) -> str:
-    """Items of a benchmark whose rows have a column `cluster` (the document they ask about) are named after it."""
+    """Return the id prefix from the row's `cluster` column (the document it asks about), or ""."""
     doc = sample.get("doc")
     cluster = doc.get("cluster") if isinstance(doc, Mapping) else None
     return "" if cluster is None else str(cluster).replace("/", "_") + "/"
 
 
 def _chance(metric: str, each: Sequence[tuple[str, Mapping[str, Any], Any]]) -> float | None:
-    """The score of guessing: one over the number of choices, 0 for text that is written, None where it is neither."""
+    """The score of guessing: one over the number of choices, 0 for generated text, None otherwise."""
     samples = [sample for _, sample, _ in each]
     if not any(_ranked(sample) for sample in samples):
         return 0.0
@@ -118,7 +118,7 @@ def _chance(metric: str, each: Sequence[tuple[str, Mapping[str, Any], Any]]) -> 
 def _score(
     found: Mapping[str, Any], metric: str, values: Sequence[Any], labels: Sequence[str] | None
 ) -> tuple[tuple[float, float, float], bool]:
-    """((value, low, high), is it the mean of one number an item?)"""
+    """((value, low, high), is it the mean of one number per item?)"""
     cell = metric if "," in metric else f"{metric},none"
     reported = [float(cells[cell]) for cells in found["results"].values() if isinstance(cells.get(cell), (int, float))]
     if not all(isinstance(value, (int, float, np.bool_, np.number)) for value in values):
@@ -151,7 +151,7 @@ def _target(sample: Mapping[str, Any]) -> str:
 
 
 def _response(sample: Mapping[str, Any]) -> str:
-    """The text that was made, or the choice that was likeliest."""
+    """Return the generated text, or the most likely choice."""
     if _ranked(sample):
         likelihoods = [answer[0] for answer in sample["filtered_resps"]]
         return str(sample["arguments"][likelihoods.index(max(likelihoods))][1])
@@ -163,7 +163,7 @@ def _ranked(sample: Mapping[str, Any]) -> bool:
 
 
 class Writer:
-    """Writes to the store what has come together in SECONDS, because opening it costs as much as a small benchmark."""
+    """Buffers rows and writes them every SECONDS, because opening the store costs as much as a small benchmark."""
 
     SECONDS = 2.0
 
@@ -180,7 +180,7 @@ class Writer:
         self._flush()
 
     def add(self, scores: Sequence[Score], samples: Sequence[Sample], notes: Path) -> None:
-        """`notes` are no longer needed once the rows are stored."""
+        """Buffer the rows. The resume file `notes` is deleted once they are stored."""
         self._scores += scores
         self._samples += samples
         self._notes.append(notes)
@@ -189,9 +189,9 @@ class Writer:
 
     def _flush(self) -> None:
         self._store.add_samples(self._samples)
-        self._store.add_scores(self._scores)  # last: where the scores stand, the samples do too
+        self._store.add_scores(self._scores)  # last, so stored scores imply stored samples
         for notes in self._notes:
             notes.unlink(missing_ok=True)
-            with suppress(OSError):  # there are others in it
+            with suppress(OSError):  # the folder is not empty
                 notes.parent.rmdir()
         self._scores, self._samples, self._notes, self._last = [], [], [], time.monotonic()

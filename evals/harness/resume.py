@@ -1,7 +1,7 @@
-"""Answers of a benchmark under way, written down as they come, so that one that was stopped goes on after its last.
+"""Save a running benchmark's answers as they arrive, so that an interrupted one can resume.
 
-lm-eval has a cache of its own, but its keys do not name the weights, and it reads pickles. This one is a file of JSON
-lines for one checkpoint and one fingerprint, gone once the benchmark is in the store.
+lm-eval has its own cache, but its keys do not identify the weights, and it reads pickles. This one is a JSON lines file
+per checkpoint and fingerprint, deleted once the benchmark is in the store.
 """
 
 import json
@@ -15,12 +15,13 @@ from typing import IO, Any
 from refinery.records import digest
 
 About = tuple[bool | None, int | None]
-"""Whether a written answer stopped at its length limit, and its tokens; None where the model does not tell."""
+"""(truncated at the length limit, token count) of a generated answer; None where the model does not report it."""
 
 
 class Memory:
-    """An lm-eval model that answers what `path` holds and asks `lm` the rest. `tick` is told requests done, and of
-    how many. Use it as a context; everything but the three kinds of request is the model's own."""
+    """An lm-eval model that replays the answers saved in `path` and sends the other requests to `lm`. `tick` receives
+    (requests done, total). Use it as a context manager; everything except the three request types is delegated to
+    `lm`."""
 
     def __init__(self, lm: Any, path: Path, tick: Callable[[int, int], None] | None = None):
         self._lm, self._path, self._tick = lm, path, tick
@@ -28,8 +29,8 @@ class Memory:
         self._about: dict[tuple[str, str], About] = {}
         self._done = self._total = 0
         self.seconds = 0.0
-        """What the benchmark took so far, in all runs together but without what a stop undid; NaN where that is not
-        noted."""
+        """Time spent on the benchmark so far over all runs, without work lost to an interruption; NaN if not
+        recorded."""
         self._file: IO[str] | None = None
 
     def __enter__(self) -> "Memory":
@@ -68,7 +69,8 @@ class Memory:
         return self._answers("loglikelihood_rolling", requests)
 
     def _answers(self, kind: str, requests: Sequence[Any]) -> list[Any]:
-        """Equal requests (several samples of one prompt) have an answer each: the n-th asked is the n-th known."""
+        """Identical requests (several samples of one prompt) each get their own answer: the n-th gets the n-th
+        saved."""
         times: Counter[str] = Counter()
         answers: list[Any] = [None] * len(requests)
         missing = []
@@ -89,7 +91,7 @@ class Memory:
         return answers
 
     def about(self, args: Iterable[Any], answer: str) -> About:
-        """What is known of a written answer."""
+        """Return (truncated, token count) for a generated answer."""
         return self._about.get((_key("generate_until", args), str(answer)), (None, None))
 
     def add_partial(self, kind: str, args: Iterable[Any], answer: Any) -> None:

@@ -1,11 +1,10 @@
 """Score checkpoints with lm-eval.
 
-Each benchmark's scores and samples are stored as it finishes, and one that the store holds already under the same
-fingerprint is not run again; of one that was stopped, only the answers still missing are asked for. A fingerprint
-covers what changes a score while the weights stay the same: the task with its data, chat template, shots, precision,
-batch size, backend, length limits and lm-eval itself. lm-eval run alone with the same settings gives the same scores.
-What a benchmark is stands in evals/harness/tasks.py, what a checkpoint is in evals/harness/models.py and
-evals/harness/served_models.py.
+Each benchmark's scores and samples are stored as it finishes, and a benchmark already stored under the same fingerprint
+is not run again; an interrupted one requests only the missing answers. A fingerprint covers what changes a score while
+the weights stay the same: the task with its data, chat template, shots, precision, batch size, backend, length limits
+and lm-eval itself. lm-eval run alone with the same settings gives the same scores. Benchmarks are resolved in
+evals/harness/tasks.py, checkpoints in evals/harness/models.py and evals/harness/served_models.py.
 """
 
 import contextlib
@@ -46,15 +45,15 @@ def evaluate(
     progress: Callable[[str, int, int], None] | None = None,
     warn: Callable[[str], None] | None = None,
 ) -> list[Score]:
-    """Every metric of one checkpoint on each benchmark, from the store where it stands there.
+    """Return every metric of one checkpoint on each benchmark, reusing stored scores.
 
-    `checkpoint` names the weights in the store; `subject` is what is asked, or the folder or hub id of weights that are
-    run in this process. `heldout` are the source's rows and `select` how answers to them are judged, for the benchmarks
-    heldout and heldout_validation; `select.keep` puts the general benchmarks in parts (evals/harness/parts.py). `judge`
-    grades where a model does (evals/harness/judging.py). `progress` is told a benchmark, how many of its requests have
-    an answer, and how many there are; `warn` a line on each benchmark whose answers cannot be as long as it says.
-    UserError before the first is scored where any benchmark does not exist, its data cannot be had, it would run code
-    that the settings do not allow, or it needs likelihoods that the subject cannot give.
+    `checkpoint` names the weights in the store; `subject` is the model to evaluate, or the folder or hub id of weights
+    to run in this process. `heldout` holds the source's rows and `select` says how to check their answers, for the
+    benchmarks heldout and heldout_validation; `select.keep` splits the general benchmarks (evals/harness/parts.py).
+    `judge` grades model-judged benchmarks (evals/harness/judging.py). `progress` receives (benchmark, requests
+    answered, total); `warn` receives warnings, such as a benchmark's answer limit being reduced. Raises UserError
+    before anything is scored if a benchmark does not exist, its data are unavailable, it would run code that the
+    settings forbid, or it needs likelihoods that the subject cannot give.
     """
     settings, select = settings or EvaluateSpec(), select or SelectSpec()
     model: Subject = Weights(subject, settings) if isinstance(subject, str) else subject
@@ -86,7 +85,7 @@ def evaluate(
                     told = answers.told(raw, tasks, lm, found[0], described["primary_metric"])
                     writer.add([*found, *told], samples, notes)
                 elif next(s for s in reversed(standing) if s.benchmark == benchmark).fingerprint != fingerprint:
-                    store.add_scores(found)  # of several evaluations the one asked for last counts
+                    store.add_scores(found)  # the most recently requested evaluation counts
             scores += found
     return scores
 
@@ -99,12 +98,13 @@ def check(
     select: SelectSpec | None = None,
     judge: Any | None = None,
 ) -> None:
-    """UserError where `evaluate` would refuse to ask the subject for likelihoods. Loads no weights and asks nothing."""
+    """Raise UserError if a benchmark needs likelihoods that the subject cannot give. Loads no weights and sends no
+    requests."""
     _Asked(settings, heldout, select or SelectSpec(), judge).refuse(benchmarks, subject)
 
 
 class _Asked:
-    """What makes tasks of benchmarks' names, besides the names."""
+    """The settings and data needed to turn benchmark names into tasks."""
 
     def __init__(self, settings: EvaluateSpec, heldout: Sequence[Example] | None, select: SelectSpec, judge: Any):
         self._settings, self._rest = settings, (heldout, select, judge)
@@ -134,7 +134,7 @@ class _Asked:
         return tasks, described
 
     def refuse(self, benchmarks: Sequence[str], subject: Subject) -> None:
-        """UserError that names all benchmarks for which the subject lacks likelihoods."""
+        """Raise UserError listing the benchmarks that need likelihoods, if the subject gives none."""
         if subject.scores_text:
             return
         with _as_lm_eval_alone(), offline.nothing_fetched(self._settings.run_code):
@@ -173,9 +173,9 @@ def _run(lm: Any, tasks: dict[str, Any], subject: Subject, settings: EvaluateSpe
 
 @contextlib.contextmanager
 def _as_lm_eval_alone() -> Iterator[None]:
-    """The random seeds of `lm_eval`'s command line, silence, and templates rendered in a sandbox.
+    """Use the random seeds of `lm_eval`'s command line, silence its output, and render templates in a sandbox.
 
-    A task file's templates are Jinja, which lm-eval renders without one, so that any could run code.
+    lm-eval renders a task file's Jinja templates unsandboxed, so any of them could run code.
     """
     from jinja2.sandbox import SandboxedEnvironment
 
@@ -186,7 +186,7 @@ def _as_lm_eval_alone() -> Iterator[None]:
         from lm_eval.models import huggingface
 
         from evals.harness import inprocess
-    for name in ("lm_eval", "transformers.tokenization_utils_base"):  # which warns of prompts that are cut here
+    for name in ("lm_eval", "transformers.tokenization_utils_base"):  # the latter warns of long prompts
         logging.getLogger(name).setLevel(logging.ERROR)
     places = (model, task, huggingface, inprocess)
     before = [place.tqdm for place in places], utils.env, random.getstate(), np.random.get_state()

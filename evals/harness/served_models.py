@@ -1,10 +1,10 @@
-"""A model behind a server as lm-eval sees it: any OpenAI-compatible one, or a `vllm serve` of our own for a checkpoint.
+"""lm-eval's view of a served model: any OpenAI-compatible server, or a `vllm serve` that we start for a checkpoint.
 
-lm-eval's own classes for such servers are not used: they know one address, ask the server's tokenizer, send likelihood
-tasks to servers that cannot score, and take a failed request for an empty answer. Here the tokenizer is at hand
-wherever likelihoods are asked for, prompts go as token ids, the very ones that a model in this process would be given,
-and the client is the one that steps use (refinery/models): several servers, tries, patience, budgets. A server whose
-tokenizer is not at hand is sent chats as chats, in a template that only it knows, and text as text.
+lm-eval's own server classes are not used: they support one address, rely on the server's tokenizer, send likelihood
+tasks to servers that cannot score, and treat a failed request as an empty answer. Here likelihoods always use a local
+tokenizer, prompts are sent as the same token ids that an in-process model would get, and the client is the one that
+steps use (refinery/models), with several servers, retries, timeouts and budgets. Without a local tokenizer, chats are
+sent as messages, for the server to apply its own template, and text as text.
 """
 
 import asyncio
@@ -36,22 +36,22 @@ from refinery.records import Message, digest
 T = TypeVar("T")
 
 STOPS = 4
-"""Texts that end an answer which servers of the OpenAI kind take; the answer is cut at the others here."""
+"""Number of stop strings that OpenAI-style servers accept; the others are applied locally."""
 
 OF_THE_SERVER = "the server's own"
-"""The chat template of a server whose tokenizer is not at hand."""
+"""The chat template of a server with no local tokenizer."""
 
 
 class Served:
-    """A checkpoint behind a server: nothing is started or asked before a benchmark asks."""
+    """A checkpoint behind a server: nothing is started or sent until a benchmark needs it."""
 
     batch_size: int | None = None
     backend: str
 
     def __init__(self, entry: ModelSpec, name: str = "", adapter: str | None = None):
-        """`entry`: how it is reached or started; `name` is its name under `models:`, for messages. `adapter`: of
-        backend vllm, LoRA weights that are merged into `entry.model` first, since vLLM scores no text with an adapter.
-        UserError without a tokenizer where one is needed."""
+        """`entry`: how to reach or start it; `name`: its name under `models:`, for messages. `adapter` (backend vllm):
+        LoRA weights to merge into `entry.model` first, since vLLM cannot score text with an adapter. Raises UserError
+        if a needed tokenizer is missing."""
         self.entry, self.name, self.adapter = entry, name, adapter
         self.place = f"models.{name}" if name else f"model {entry.model}"
         self.backend, ours = entry.backend, entry.backend == "vllm"
@@ -95,9 +95,9 @@ class Served:
 
 
 class ServedLM(TemplateLM):
-    """`model`: what is asked (refinery/models). Answers are told to the cache hook as they come, so that an evaluation
-    that was stopped keeps them; a request that failed for good stops the evaluation when all others are answered, for
-    it is no wrong answer."""
+    """`model` is the client (refinery/models). Answers go to the cache hook as they arrive, so an interrupted
+    evaluation keeps them. A permanently failed request is not scored as wrong: it stops the evaluation once all others
+    are answered."""
 
     def __init__(self, model: Any, tokenizer: Any, context: int | None, place: str, options: dict[str, Any]):
         """`options` go to the chat template."""
@@ -106,7 +106,7 @@ class ServedLM(TemplateLM):
         self.options = options
         self._about: tuple[bool, int | None] = False, None
         self._thinks = False
-        """It was seen to think before it answers: a text that ends an answer would end the thoughts."""
+        """The model was seen to reason before answering, so a stop string could cut its reasoning short."""
         self._chats: dict[str, list[Message]] = {}
         self._loop = asyncio.new_event_loop()
         self._thread = threading.Thread(target=self._loop.run_forever, name="served", daemon=True)
@@ -143,7 +143,8 @@ class ServedLM(TemplateLM):
         return str(render_chat(self.tokenizer, chat_history, tokenize=False, **options))
 
     def tok_encode(self, string: str, add_special_tokens: bool | None = None, **_: Any) -> list[int]:
-        """As lm-eval's class for transformers does it: a text that begins with the special token gets no second."""
+        """Tokenize like lm-eval's transformers class: text that starts with the prefix token does not get a second
+        one."""
         if add_special_tokens is None:
             add_special_tokens = not string.startswith(self.tokenizer.decode(self.prefix_token_id))
         return list(self.tokenizer.encode(string, add_special_tokens=add_special_tokens))
@@ -153,12 +154,12 @@ class ServedLM(TemplateLM):
     def _loglikelihood_tokens(
         self, requests: list[tuple[tuple[str, str], list[int], list[int]]], **_: Any
     ) -> list[tuple[float, bool]]:
-        """(sum of the continuation's log-probabilities, was it the greedy one) each; lm-eval asks for the second where
-        a task's score is that alone."""
+        """Return (sum of the continuation's log-probabilities, whether it is greedy) per request; some tasks are scored
+        on the second value alone."""
 
         async def score(request: tuple[tuple[str, str], list[int], list[int]]) -> tuple[float, bool]:
             texts, prompt, target = request
-            if self.context:  # one place is for the word that a server must write
+            if self.context:  # reserve one position for the token that a server must generate
                 prompt = prompt[max(0, len(prompt) + len(target) + 1 - self.context) :]
             found = await self.model.score_ids(prompt, target)
             answer = sum(logprob for logprob, _ in found), all(top is True for _, top in found)
@@ -197,11 +198,11 @@ class ServedLM(TemplateLM):
             freely = replace(sampling, stop=())
             reply = await self._reply(prompt, freely if self._thinks else sampling, sample)
             thinks = bool(BEGUN.match(reply.text))
-            if thinks and sampling.stop and not self._thinks:  # of a template that only the server knows
+            if thinks and sampling.stop and not self._thinks:  # the template is known only to the server
                 self._thinks = True
                 reply = await self._reply(prompt, freely, sample)
             text = reply.text if thinks else str(postprocess_generated_text(reply.text, until, None))
-            known = reply.completion_tokens or not reply.text  # a server need not say it
+            known = reply.completion_tokens or not reply.text  # servers may omit the count
             cut = reply.finish_reason == "length" and text == reply.text
             self._about = cut, reply.completion_tokens if known else None
             self.cache_hook.add_partial("generate_until", (prompt, options), text)
@@ -210,7 +211,7 @@ class ServedLM(TemplateLM):
         return self._each(answer, asked)
 
     def about(self, answer: str) -> tuple[bool, int | None]:
-        """Of the answer that the cache hook is told: did it stop at its limit, and its tokens."""
+        """Return (truncated, token count) for the answer being passed to the cache hook."""
         return self._about
 
     async def _reply(self, prompt: str, sampling: Sampling, sample: int) -> Reply:
@@ -232,8 +233,8 @@ class ServedLM(TemplateLM):
     # ---- many at once
 
     def _each(self, ask: Callable[[Any], Awaitable[T]], requests: Sequence[Any]) -> list[T]:
-        """Answers in order. Other than a wrong address or a spent budget, which end all at once, failures are told when
-        everything else has its answer."""
+        """Run all requests and return the answers in order. A wrong address or an exhausted budget aborts at once;
+        other failures are raised after all other requests finish."""
 
         async def answer(request: Any) -> T | RowError:
             try:
@@ -270,7 +271,7 @@ class ServedLM(TemplateLM):
 
 
 def _sampling(options: dict[str, Any]) -> tuple[Sampling, list[str]]:
-    """(how text is drawn, where it is cut) of a task's generation settings."""
+    """Convert a task's generation settings to (sampling parameters, stop strings)."""
     given = normalize_gen_kwargs(dict(options))
     until = [each for each in given["until"] if each]
     drawn = bool(given.get("do_sample")) and float(given.get("temperature") or 0) > 0
@@ -295,7 +296,7 @@ def _files(entry: ModelSpec) -> str:
 
 
 def _tokenizer(entry: ModelSpec, place: str) -> Any:
-    """None where the entry of a server names none, and needs none for likelihoods."""
+    """Load the tokenizer; None if the server's entry names none and needs none for likelihoods."""
     if entry.backend == "openai" and entry.tokenizer is None and entry.likelihood is None:
         return None
     from transformers import AutoTokenizer
@@ -308,7 +309,7 @@ def _tokenizer(entry: ModelSpec, place: str) -> Any:
 
 
 def _merge(entry: ModelSpec, adapter: str, folder: str) -> str:
-    """Write base and adapter as one, for a server to read."""
+    """Merge the adapter into the base and save the result for a server to load."""
     from refinery.models.transformers import load
 
     dtype = "bfloat16" if entry.dtype == "auto" else entry.dtype

@@ -1,6 +1,6 @@
-"""What a benchmark's name or file means: the lm-eval tasks behind it, ready to be run.
+"""Resolve a benchmark's name or file to lm-eval tasks that are ready to run.
 
-A task is one of lm-eval's own, one of ours (evals/benchmarks), or a file of the user's, which runs no code unasked.
+A task is one of lm-eval's own, one of ours (evals/benchmarks), or a user's file, which runs no code unless allowed.
 """
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
@@ -58,7 +58,7 @@ def _load_file(path: str, allow_code: bool) -> dict[str, Any]:
 
 @lru_cache(maxsize=64)
 def _load(source: str, named: bool) -> dict[str, Any]:
-    """Tasks by their own name (`named`, from all that lm-eval knows) or from a file; kept for the next checkpoint."""
+    """Load tasks by lm-eval name (`named`) or from a file; cached for the next checkpoint."""
     manager = _index() if named else _manager(include_defaults=False)
     try:
         with offline.loading():
@@ -74,7 +74,7 @@ def _load(source: str, named: bool) -> dict[str, Any]:
 
 
 def _prepare(task: Any) -> None:
-    """What lm-eval's own entry point does to a task before it runs it; and thoughts are taken off its answers."""
+    """Prepare a task as lm-eval's entry point does, and add a filter that strips reasoning from answers."""
     if task.get_config("num_fewshot") is None:
         task.set_config(key="num_fewshot", value=0)
     task.own_limit = fingerprints.max_tokens(task)
@@ -88,13 +88,13 @@ def _prepare(task: Any) -> None:
 
 @dataclass
 class Answers:
-    """The first of lm-eval's filters: what a model said after its thoughts, up to a text that ends it."""
+    """The first lm-eval filter: keeps the text after the model's reasoning, up to a stop string."""
 
     until: list[str]
     thinks_first: bool = False
-    """The prompts end where thoughts begin."""
+    """The prompts end by opening a reasoning block."""
     whole: bool = False
-    """No text has ended an answer while it was written."""
+    """Stop strings were not applied during generation."""
 
     def __call__(self) -> "Answers":
         """lm-eval makes its filters anew for each use."""
@@ -115,9 +115,9 @@ class Answers:
 
 @contextmanager
 def running(tasks: Mapping[str, Any], template: str | None, thinks_first: bool = False) -> Iterator[None]:
-    """While one checkpoint is asked. The worked examples are drawn as for all others. Where the chat `template` has the
-    model think, no text ends an answer while it is written, since thoughts may hold it. `thinks_first`: its prompts end
-    where thoughts begin."""
+    """Set up the tasks for one checkpoint. Few-shot examples are drawn the same way for every checkpoint. If the chat
+    `template` enables reasoning, stop strings are off during generation, since the reasoning may contain them.
+    `thinks_first`: the prompts end by opening a reasoning block."""
     thinks = bool(template and THOUGHTS.search(template))
     written = [task for task in tasks.values() if thinks and getattr(task, "until", None)]
     before = [task.get_config("generation_kwargs")["until"] for task in written]
@@ -147,7 +147,8 @@ def _manager(include_defaults: bool) -> Any:
 
 
 def _refuse_metric_scripts(path: Path) -> None:
-    """A metric that lm-eval does not know is looked for as a script, on the hub or beside us."""
+    """Raise UserError for a metric that lm-eval does not know: it would load it as a script, from the hub or
+    locally."""
     from lm_eval.api import metrics, registry
     from lm_eval.tasks._yaml_loader import load_yaml
 
@@ -186,7 +187,7 @@ def _configured(config: dict[str, Any]) -> Any:
 
 
 def _as_lm_eval_has_it(config: dict[str, Any]) -> dict[str, Any]:
-    """What the file under `include`, one of lm-eval's own tasks, says, with the other keys put over it."""
+    """Load the lm-eval task file under `include` and override it with the other keys."""
     from lm_eval import tasks
     from lm_eval.tasks._yaml_loader import load_yaml
 
@@ -201,6 +202,6 @@ def _as_lm_eval_has_it(config: dict[str, Any]) -> dict[str, Any]:
     for key in ("training_split", "validation_split", "test_split", "fewshot_split") if splits else ():
         merged[key] = merged.get(key) if merged.get(key) in splits else None
     examples = merged.get("training_split") or merged.get("fewshot_split") or merged.get("fewshot_config")
-    if splits and merged.get("num_fewshot") and not examples:  # else they would come from the items that are asked
+    if splits and merged.get("num_fewshot") and not examples:  # else shots would come from the test items
         raise UserError(f"benchmark {config['task']}: {merged['num_fewshot']} shots need a file of train rows besides")
     return merged

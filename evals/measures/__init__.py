@@ -1,1 +1,1 @@
-"""What is measured of checkpoints beside their scores."""
+"""Measurements of checkpoints other than benchmark scores."""

@@ -1,10 +1,10 @@
-"""Does a cheap measure foretell forgetting? Of every trained checkpoint: what it forgot, beside what was measured on it
-or on its data, regressed and ranked.
+"""Does a cheap measure predict forgetting? Regress and rank-correlate each trained checkpoint's forgetting against
+measures of the checkpoint or its data.
 
-Two questions are kept apart. What was measured on the trained model (forward KL) may explain forgetting; what was
-measured on the refined data alone, before anything was trained, may forecast it. Runs of one method are one case of
-either: whatever tells methods apart "explains" what they forgot as often as they have seeds. So all is over the means
-of methods, and n is how many there are.
+Two questions are kept apart. Measures of the trained model (forward KL) may explain forgetting; measures of the refined
+data, taken before training, may forecast it. For both, a method's runs count as one observation: otherwise anything
+that distinguishes methods would "explain" their forgetting once per seed. So all statistics use per-method means, and n
+is the number of methods.
 """
 
 import itertools
@@ -29,8 +29,8 @@ ON_MODEL = ("forward_kl", "reverse_kl", "forward_kl_sequence", "reverse_kl_seque
 ON_DATA = ("nll", "nll_change", "length_shift", "embedding_to_own", "embedding_moved")
 """Measured on what it was trained on (refinery/diagnostics), before training:
 
-    nll               nats a token that the base needs for the answers
-    nll_change        that, against the raw answers
+    nll               the base's NLL of the answers, in nats per token
+    nll_change        its change from the raw answers
     length_shift      |log of the ratio of mean lengths|, in words, against the raw answers
     embedding_to_own  MMD² between the answers and the base's own
     embedding_moved   1 - mean cosine of raw and refined answers
@@ -57,7 +57,7 @@ class Fit:
     n: int
     """Methods."""
     values: int
-    """How many of them differ in the measures: a line joins two whatever they mean."""
+    """Number of distinct points in the measures; a line fits any two."""
     intercept: float
     slopes: tuple[float, ...]
     r2: float
@@ -67,8 +67,8 @@ class Fit:
     p: float
     """p value of all slopes being zero."""
     r2_left_out: float
-    """Share of variance foretold for each method by the others: below 0 is worse than their mean. NaN where the others
-    leave the line open."""
+    """Leave-one-out R² over methods: below 0 is worse than predicting the others' mean. NaN if the others do not
+    determine the line."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -79,13 +79,12 @@ class Ranked:
     spearman: float
     kendall: float
     p: float
-    """Two-sided, of a Spearman correlation this far from 0 if the order were chance: exact up to 8, else by
-    permutation."""
+    """Two-sided p value of the Spearman correlation: exact for n up to 8, else from random permutations."""
 
     @property
     def interval(self) -> tuple[float, float]:
-        """95% of Spearman's, by Fisher's z with the variance of Bonett and Wright (2000). A perfect order counts as
-        half a swap of neighbours less, where z is finite."""
+        """95% interval of the Spearman correlation, by Fisher's z with the variance of Bonett and Wright (2000). A
+        perfect ranking is reduced by half an adjacent swap, to keep z finite."""
         if self.n <= 3:
             return -1.0, 1.0
         most = 1 - 6 / (self.n**3 - self.n)
@@ -95,8 +94,8 @@ class Ranked:
 
 
 def regress(measures: Mapping[str, Sequence[float]], outcome: Sequence[float]) -> Fit | None:
-    """`measures`: name to one value a method. None where there are too few methods (two more than slopes and intercept
-    are needed) or a measure, or the outcome, does not vary."""
+    """Fit by least squares. `measures` maps a name to one value per method. None if there are too few methods (two more
+    than the number of coefficients are needed), or a measure or the outcome is constant."""
     names = tuple(measures)
     y = np.asarray(outcome, dtype=float)
     x = np.column_stack([np.ones(len(y)), *(np.asarray(measures[name], dtype=float) for name in names)])
@@ -121,8 +120,8 @@ def regress(measures: Mapping[str, Sequence[float]], outcome: Sequence[float]) -
 
 
 def r2_interval(r2: float, n: int, slopes: int, confidence: float = 0.95) -> tuple[float, float]:
-    """Of the share of variance explained: all noncentralities under which so high (low) an F is not too rare
-    (Steiger & Fouladi 1992)."""
+    """Confidence interval of R²: all noncentralities under which the observed F is not too extreme (Steiger & Fouladi
+    1992)."""
     if r2 >= 1:
         return 1.0, 1.0
     df, half = n - slopes - 1, (1 - confidence) / 2
@@ -144,8 +143,8 @@ def r2_interval(r2: float, n: int, slopes: int, confidence: float = 0.95) -> tup
 
 
 def _left_out(x: np.ndarray, y: np.ndarray, left: np.ndarray) -> float:
-    """1 - (squared errors of foretelling each case without itself) / (the same by the others' mean), from the fit to
-    all of them: a case's error without itself is what is `left` of it over one minus its leverage."""
+    """1 - (squared leave-one-out errors of the fit) / (the same for the others' mean). Needs only the full fit: a
+    case's leave-one-out error is its residual (`left`) divided by one minus its leverage."""
     own = 1 - np.einsum("ij,ji->i", x, np.linalg.pinv(x))
     if own.min() < 1e-9:
         return math.nan
@@ -154,7 +153,7 @@ def _left_out(x: np.ndarray, y: np.ndarray, left: np.ndarray) -> float:
 
 
 def ranked(forecast: Sequence[float], outcome: Sequence[float], draws: int = 20_000, seed: int = 0) -> Ranked | None:
-    """None for fewer than three pairs, or where one side is all ties."""
+    """Return rank correlations; None for fewer than three pairs, or if one side is all ties."""
     x, y = (distributions.rankdata(np.asarray(side, dtype=float)) for side in (forecast, outcome))
     if len(x) < 3 or np.ptp(x) == 0 or np.ptp(y) == 0:
         return None
@@ -182,7 +181,7 @@ class Predictions:
 
 
 def predictions(observations: Sequence[Observation]) -> Predictions:
-    """Every question that the observations allow; what they do not is noted."""
+    """Compute every fit and rank correlation that the observations allow, with notes on the others."""
     explained, forecast, notes = {}, {}, []
     for name in (*ON_MODEL, *ON_DATA):
         known = [each for each in observations if name in each.measures]
@@ -214,7 +213,7 @@ def _fit(names: Sequence[str], known: Sequence[Observation]) -> Fit | None:
 
 
 def _by_method(names: Sequence[str], known: Sequence[Observation]) -> tuple[dict[str, list[float]], list[float]]:
-    """Measures, and what was forgotten: the mean over each method's runs."""
+    """Return the measures and the forgetting, each averaged over a method's runs."""
     own: dict[str, list[Observation]] = {}
     for each in known:
         own.setdefault(each.method, []).append(each)
@@ -230,7 +229,7 @@ def collect(store: Store, spec: Spec) -> tuple[list[Observation], list[str]]:
     if spec.train is None or spec.evaluate is None or not spec.evaluate.general:
         return [], ["the spec trains nothing or names no general benchmarks"]
     complete = [row for row in store.checkpoints() if row["status"] == "complete"]
-    if spec.point.keys:  # of a matrix: other points have methods and seeds of the same names
+    if spec.point.keys:  # other matrix points reuse the same method names and seeds
         own = {cell["checkpoint"] for cell in store.cells(spec.point.id)}
         complete = [row for row in complete if row["role"] == "base" or row["fingerprint"] in own]
     finals = [row for row in complete if row["role"] == "final" and row["name"] in spec.train.methods]

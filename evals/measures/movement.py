@@ -1,16 +1,16 @@
-"""How far a checkpoint has moved from its base, beside what it scores: on the very prompts and answers of the
-benchmarks that both answered in words.
+"""Measure how far a checkpoint has moved from its base, on the prompts and answers of the benchmarks for which both
+generated text.
 
-    forward_kl   KL(base || checkpoint) along the base's answers: what forgetting goes with (arXiv 2509.04259)
+    forward_kl   KL(base || checkpoint) along the base's answers: correlates with forgetting (arXiv 2509.04259)
     reverse_kl   KL(checkpoint || base) along the checkpoint's own answers
     base_nll     -log p(base's answer | prompt) under the checkpoint
-    entropy      of the checkpoint's next word along its own answers
-    words, empty, refused   length of its own answers in words, the share without one, the share that opens as a refusal
+    entropy      of the checkpoint's next token along its own answers
+    words, empty, refused   length of its own answers in words, the share empty, the share that opens as a refusal
 
-The first four are nats a token, all words of the vocabulary counted: a mean over each answer's tokens, then over
-answers. The answers are those that were scored (greedy, unless the benchmark samples), so a divergence is that of the
-distributions along them and no estimate of a divergence of whole sequences. `weights` is |θ - θ0| / |θ0|, whole and for
-each layer. Where one of the two has more words at the end of its vocabulary, all of this is over those that both have.
+The first four are in nats per token, over the full vocabulary: a mean over each answer's tokens, then over answers. The
+answers are those that were scored (greedy, unless the benchmark samples), so a divergence compares next-token
+distributions along them and does not estimate a sequence-level divergence. `weights` is |θ - θ0| / |θ0|, overall and
+per layer. If one model has extra tokens at the end of its vocabulary, only the shared tokens are used.
 """
 
 import hashlib
@@ -39,11 +39,11 @@ PREFIX = MOVEMENT
 MOST_TOKENS = 512
 """Tokens of an answer that are measured; the rest is left out."""
 CHUNK = 256
-"""Positions at a time: their float32 copies of the logits are what takes memory."""
+"""Positions per chunk; the float32 copies of their logits dominate memory."""
 
 
 class Asked(NamedTuple):
-    """One item that base and checkpoint both answered in words."""
+    """One item for which both base and checkpoint generated an answer."""
 
     item: str
     prompt: str
@@ -61,18 +61,18 @@ class Movement:
     open_model: Callable[[str], tuple[Any, Any]]
     """A checkpoint's fingerprint to (model in evaluation mode, tokenizer)."""
     tokenizer: Any
-    """The base's, which is at hand before its weights."""
+    """The base's tokenizer, available without loading its weights."""
     benchmarks: Mapping[str, Sequence[str]]
     """"domain" and "general" to their names."""
     prompts: int
-    """Items of each kind, at most, chosen by the digest of their ids, evenly over benchmarks."""
+    """Maximum items per kind, spread evenly over benchmarks and chosen by the digest of their ids."""
     about: Mapping[str, Any]
     """What else must be equal for two measurements to be comparable (dtype, device)."""
     _base: tuple[Any, Any] | None = None
 
     def measure(self, checkpoint: str) -> list[Score]:
-        """From the store where it stands there. The weights alone where no benchmark has written answers. UserError
-        where it is no version of the base."""
+        """Return the checkpoint's movement scores, reusing stored ones. Only the weight distance if no benchmark has
+        generated answers. Raises UserError if the checkpoint is not a version of the base."""
         asked = {kind: self._asked(checkpoint, names) for kind, names in self.benchmarks.items()}
         asked = {kind: some for kind, some in asked.items() if some}
         settings = {"version": VERSION, "base": self.base, "prompts": self.prompts, **self.about}
@@ -83,12 +83,13 @@ class Movement:
         if {s.benchmark for s in known} == {f"{PREFIX}/{kind}" for kind in found}:
             newest = {s.benchmark: s.fingerprint for s in standing}
             if any(newest[s.benchmark] != s.fingerprint for s in known):
-                self.store.add_scores(known)  # of several measurements the one asked for last counts
+                self.store.add_scores(known)  # the most recently requested measurement counts
             return known
         return self._measured(checkpoint, asked, found)
 
     def _prompts(self, asked: Sequence[Asked]) -> dict[str, Any]:
-        """What tells these prompts from others: their items, and whether a token of the tokenizer's opens any."""
+        """Return the settings that identify these prompts: their items, and whether the tokenizer prepends a token to
+        any."""
         opened = any(
             prompt_ids(self.tokenizer, a.prompt, {}) != continuation_ids(self.tokenizer, a.prompt) for a in asked
         )
@@ -138,7 +139,8 @@ class Movement:
 
 
 def evenly(rows: Iterable[Mapping[str, Any]], count: int) -> list[Mapping[str, Any]]:
-    """At most `count` of them, as equally many of each benchmark as there are; within one by the digest of the id."""
+    """Return at most `count` rows, spread evenly over benchmarks; within a benchmark, chosen by the digest of the
+    id."""
     ranked: dict[str, list[Mapping[str, Any]]] = {}
     for row in sorted(rows, key=lambda row: hashlib.sha256(row["item"].encode()).digest()):
         ranked.setdefault(row["benchmark"], []).append(row)
@@ -157,7 +159,7 @@ def _said(text: str) -> dict[str, float]:
 
 
 def _moved(before: Any, now: Any, tokenizer: Any, asked: Asked, common: int | None) -> dict[str, float]:
-    """The measures of one item that are known: none along an answer without a token."""
+    """Return one item's measures; those along an empty answer are omitted."""
     found: dict[str, float] = {}
     if along := along_answer(before, now, tokenizer, asked.prompt, asked.base, common):
         found |= {"forward_kl": along["before_now"], "base_nll": along["nll_now"]}
@@ -167,8 +169,9 @@ def _moved(before: Any, now: Any, tokenizer: Any, asked: Asked, common: int | No
 
 
 def vocabulary(now: Any, own_tokenizer: Any, before: Any, tokenizer: Any) -> int | None:
-    """Of how many words, the first ones, both models know; None: of all. UserError where more differs than what stands
-    at the end: a tokenizer with other words before, or a base whose own words do not all fit."""
+    """Return the number of leading tokens that both vocabularies share, or None if their sizes are equal. Raises
+    UserError unless they differ only at the end: every token of the base must keep its id and lie in the shared
+    range."""
     rows = [model.get_input_embeddings().weight.shape[0] for model in (now, before)]
     if rows[0] == rows[1]:
         return None
@@ -184,7 +187,8 @@ def along_answer(
     before: Any, now: Any, tokenizer: Any, prompt: str, answer: str, common: int | None = None
 ) -> dict[str, float]:
     """Means over the answer's tokens, nats: before_now KL(before || now), now_before KL(now || before), nll_now and
-    entropy_now; over the first `common` words. Empty where the answer has no token or the context no room for one."""
+    entropy_now; over the first `common` tokens of the vocabulary. Empty if the answer is empty or no prompt token fits
+    in the context."""
     import torch
 
     head, tail = prompt_ids(tokenizer, prompt, {}), continuation_ids(tokenizer, answer)[:MOST_TOKENS]
@@ -221,9 +225,9 @@ def _logits(model: Any, head: Sequence[int], tail: Sequence[int]) -> "torch.Tens
 def distance(
     now: Mapping[str, Any], before: Mapping[str, Any], common: int | None = None
 ) -> tuple[float, dict[str, float], int]:
-    """(whole, by layer, number of weights): |now - before| / |before|, Euclidean, in float64; a layer is what stands up
-    to the first number in a weight's name, or its name. Of weights with a row a word, those of the first `common`.
-    UserError where they are not weights of one shape."""
+    """Return (overall, by layer, number of weights) of |now - before| / |before|, Euclidean, in float64. A layer is a
+    weight's name up to its first number, or the full name. Matrices with one row per token use the first `common` rows.
+    Raises UserError if a weight is missing or has another shape."""
     squares: dict[str, np.ndarray] = {}
     size = 0
     for name, old, new in _pairs(now, before, common):

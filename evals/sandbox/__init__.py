@@ -1,21 +1,21 @@
-"""Run a program that a model wrote, with its tests, where it can do no harm, and say whether the tests passed.
+"""Run a generated program and its tests in isolation, and report whether the tests passed.
 
-Each program gets processes of its own (evals/sandbox/child.py) in new namespaces: no network, no other process in
-sight, a file system that holds Python and the system's libraries read-only and a small scratch folder in memory, a user
-that owns nothing, an empty environment, and limits on time, memory, processes and files. Linux alone has these; where
-the system does not let them be made nothing is run, unless the caller says `isolated=False`, which leaves the limits
-and the empty environment and no more.
+Each program gets its own processes (evals/sandbox/child.py) in new namespaces: no network, no other visible process, a
+file system with Python and the system libraries read-only plus a small in-memory scratch folder, a user that owns
+nothing, an empty environment, and limits on time, memory, processes and files. This needs Linux. If the namespaces
+cannot be created nothing is run, unless the caller passes `isolated=False`, which keeps only the limits and the empty
+environment.
 
-"Passed" is a word that only the runner knows, said after the last test: leaving early with any exit code, or printing
-that all is well, does not pass, and no descriptor that the program can read brings the word. The tests run with
-builtins and modules as they were before the program. A result of a class that was not there before it and says itself
-what it equals is refused, unless the tests are about that class.
+A pass is signalled after the last test by a secret token that only the runner knows. Exiting early with any code or
+printing a success message does not pass, and the program cannot read the token from any descriptor. The tests run with
+builtins and modules restored to their state before the program. A result whose class is new and defines its own
+comparisons is rejected, unless the tests are about that class.
 
-What remains possible, as in every tester that shares a process with what it tests: a program that climbs from its own
-frame to ours (sys._getframe), searches the interpreter's objects or its memory (gc, ctypes), and so finds the word or
-changes the tests; one whose threads change things while the tests run; one that gives a name of the tests another
-meaning (`abs`, or a class that equals all in the function's place); numbers of its own whose difference from all is 0.
-A mark for passing says nothing on a model that was taught to seek such ways.
+As in any tester that shares a process with the tested code, a program can still cheat: by walking up to our frames
+(sys._getframe) or searching the interpreter's objects or memory (gc, ctypes) to find the token or change the tests; by
+using threads that change things while the tests run; by redefining a name that the tests use (`abs`, or an always-equal
+class in place of the function); or by returning custom numbers whose difference from anything is 0. A pass means
+nothing for a model that was trained to look for such exploits.
 """
 
 import contextlib
@@ -36,7 +36,7 @@ from refinery.errors import UserError
 
 CHILD = Path(__file__).with_name("child.py")
 SLACK = 30.0
-"""Seconds beyond the program's own in which its processes must have started and ended."""
+"""Extra seconds, beyond the program's limit, for its processes to start and end."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -55,13 +55,13 @@ class Limits:
 class Verdict:
     passed: bool
     reason: str
-    """ok, raised, timed_out, exited (it left before its tests were over) or deceived (a result that equals all)."""
+    """ok, raised, timed_out, exited (before its tests finished) or deceived (a result that can fake equality)."""
     detail: str = ""
     """The exception, in one line."""
 
 
 def run(program: str, tests: str, limits: Limits | None = None, *, isolated: bool = True) -> Verdict:
-    """Run `program`, then `tests`, which see its names. UserError where this system cannot isolate it."""
+    """Run `program`, then `tests`, which see its names. Raises UserError if this system cannot isolate it."""
     if isolated and (why := unavailable()):
         raise UserError(f"code cannot be run in a sandbox here ({why}); evaluate.run_code: unsandboxed runs it without")
     told = _ask(program, tests, limits or Limits(), isolated)
@@ -73,7 +73,7 @@ def run(program: str, tests: str, limits: Limits | None = None, *, isolated: boo
 def run_all(
     jobs: Iterable[tuple[str, str]], limits: Limits | None = None, *, isolated: bool = True, workers: int | None = None
 ) -> list[Verdict]:
-    """Verdicts of many (program, tests), in order; as many at a time as there are processors. Equal jobs run once."""
+    """Verdicts of many (program, tests), in order; by default one job per CPU at a time. Identical jobs run once."""
     jobs = list(jobs)
     distinct = list(dict.fromkeys(jobs))
     with ThreadPoolExecutor(workers or len(os.sched_getaffinity(0))) as pool:
@@ -84,7 +84,7 @@ def run_all(
 
 @lru_cache(maxsize=1)
 def unavailable() -> str:
-    """Why programs cannot be isolated on this machine; "" where they can, shown by a trial."""
+    """Return why programs cannot be isolated on this machine, or "" if a trial run succeeds."""
     if not sys.platform.startswith("linux"):
         return "it needs Linux"
     told = _ask("", "", Limits(seconds=10.0), isolated=True)
@@ -92,7 +92,7 @@ def unavailable() -> str:
 
 
 def _ask(program: str, tests: str, limits: Limits, isolated: bool) -> dict[str, Any]:
-    """What the child reports: {"reason", "detail"}, or with "setup" where it could not even begin."""
+    """Run the child and return its report: {"reason", "detail"}, or with "setup" if it failed to start."""
     with tempfile.TemporaryDirectory(prefix="refinery-code-", ignore_cleanup_errors=True) as folder:
         job = {"program": program, "tests": tests, "isolated": isolated, "folder": folder, "limits": asdict(limits)}
         read, write = os.pipe()
@@ -122,8 +122,8 @@ def _ask(program: str, tests: str, limits: Limits, isolated: bool) -> dict[str, 
 
 
 def _parsed(read: int, isolated: bool) -> dict[str, Any]:
-    """The report. One that cannot be read is the program's doing, and without isolation a missing one too: it can
-    reach its runner then."""
+    """Parse the report. An unreadable one is blamed on the program; so is a missing one without isolation, since the
+    program can then reach its runner."""
     try:
         told = os.read(read, 1 << 16)
     except BlockingIOError:

@@ -1,12 +1,12 @@
-"""The inside of the sandbox: a script on the standard library alone, so that nothing of ours is within reach.
+"""The inside of the sandbox. This script uses only the standard library, so that none of our code is reachable.
 
-Three processes. The first makes the namespaces, the second builds the file system and watches the clock, the third
-gives up all rights and runs the program. The third can tell the second only that the tests are over, with the word that
-proves it, or what went wrong; the second alone reports to the caller.
+Three processes: the first creates the namespaces, the second builds the file system and enforces the time limit, the
+third drops all privileges and runs the program. The third can tell the second only that the tests finished, proven by a
+secret token (`word`), or what went wrong; only the second reports to the caller.
 
-The word is taken from its pipe before the program is loaded, and the pipe is closed: while code of the program can run
-no descriptor holds the word or brings it. To hand it over when the tests are done would be weaker, for whoever can
-write to a descriptor can say that they are done.
+The token is read and its pipe closed before the program is loaded, so no descriptor can yield it while the program
+runs. Handing it over after the tests would be weaker: any code that can write to a descriptor could claim that they
+finished.
 """
 
 import ast
@@ -29,10 +29,10 @@ from typing import Any
 
 NEWNS, NEWUTS, NEWIPC, NEWUSER, NEWPID, NEWNET = 0x20000, 0x4000000, 0x8000000, 0x10000000, 0x20000000, 0x40000000
 RDONLY, NOSUID, NODEV, NOEXEC, REMOUNT, BIND, REC, PRIVATE = 1, 2, 4, 8, 32, 4096, 16384, 1 << 18
-KEPT = NOSUID | NODEV | NOEXEC | 1024 | 2048  # and noatime, nodiratime: a mount's flags that may not be taken away
+KEPT = NOSUID | NODEV | NOEXEC | 1024 | 2048  # and noatime, nodiratime: mount flags that a remount must keep
 SYSTEM = ("/usr", "/lib", "/lib64", "/lib32", "/bin", "/sbin", "/etc/alternatives", "/etc/ld.so.cache")
 DEATH_SIGNAL, DUMPABLE, NO_NEW_PRIVILEGES = 1, 4, 38
-FIRST_USER = 1 << 20  # no one on the machine has a number that high; one for each sandbox, so that limits do not mix
+FIRST_USER = 1 << 20  # above any real uid; each sandbox gets its own, so that limits are not shared
 DETAIL = 500  # characters; written as JSON they are at most 6,000 bytes, which a pipe takes at once
 COMPARISONS = ("__eq__", "__ne__", "__lt__", "__le__", "__gt__", "__ge__", "__bool__", "__contains__")
 
@@ -70,8 +70,8 @@ def tell(report: int, reason: str, **more: str) -> None:
 
 
 def separate() -> bool:
-    """New namespaces. Root needs no user namespace and can then become a user without rights; others become one
-    within a namespace of users. True in the first case."""
+    """Enter new namespaces. Root needs no user namespace and can later switch to an unprivileged user; other users get
+    a user namespace. Returns True in the first case."""
     rest = NEWNS | NEWUTS | NEWIPC | NEWPID | NEWNET
     user, group = os.geteuid(), os.getegid()
     if user == 0 and libc.unshare(rest) == 0:
@@ -83,7 +83,7 @@ def separate() -> bool:
 
 
 def watch(job: dict, as_root: bool, report: int) -> None:
-    """Build the file system, start the program, wait for its word no longer than it has, and report."""
+    """Build the file system, start the program, wait for its verdict until the time limit, and report."""
     libc.prctl(DEATH_SIGNAL, signal.SIGKILL, 0, 0, 0)
     libc.prctl(DUMPABLE, 0, 0, 0, 0)
     limits = job["limits"]
@@ -104,7 +104,7 @@ def watch(job: dict, as_root: bool, report: int) -> None:
             perform(job, as_root, ask, say)
         finally:
             os._exit(1)
-    word = os.urandom(16).hex()  # after the fork, whose memory is a copy of this one
+    word = os.urandom(16).hex()  # after the fork, so the child does not inherit it
     os.write(give, word.encode())
     for its in (say, ask, give):
         os.close(its)
@@ -141,7 +141,7 @@ def heard(hear: int, word: str, until: float) -> tuple[str, str]:
 
 
 def furnish(folder: str, size: int) -> None:
-    """A file system of its own at `folder`, which becomes the root; /tmp is the current folder."""
+    """Build a private file system at `folder`, make it the root, and change to /tmp."""
     root = Path(folder)
     mount(None, "/", None, REC | PRIVATE)
     mount("tmpfs", folder, "tmpfs", NOSUID | NODEV, f"size={size},nr_inodes=4096,mode=755")
@@ -160,7 +160,7 @@ def furnish(folder: str, size: int) -> None:
 
 
 def show(place: Path, root: Path) -> None:
-    """The folder or file at the same place, read-only; of a link also what it leads to."""
+    """Bind-mount the folder or file read-only at the same path under `root`; for a symlink, its target too."""
     target = root / place.relative_to("/")
     if os.path.lexists(target) or not place.exists():
         return
@@ -224,25 +224,26 @@ def give_up_rights(job: dict, as_root: bool) -> None:
 
 
 Known = dict[int, tuple[type, list[Any]]]
-"""id of a class to itself and its own comparisons: a class of the program's may say that it is equal to any other."""
+"""Maps a class's id to the class and its own comparison methods. Keyed by id, as a program's class can fake
+equality."""
 
 mro, own, subclasses = type.__dict__["__mro__"].__get__, type.__dict__["__dict__"].__get__, type.__subclasses__
-"""As type has them, whatever a metaclass says."""
+"""Taken from `type` directly, so that a metaclass cannot override them."""
 
 
 class Deception(BaseException):
-    """A result that compares as it likes."""
+    """Raised for a result that can fake comparisons."""
 
 
 def load(program: str, tests: str) -> Callable[[], None]:
-    """The program has run when this returns; what is returned runs the tests, on builtins and modules as they were."""
+    """Run the program and return a function that runs the tests, with builtins and modules restored."""
     settrace, setprofile, place = sys.settrace, sys.setprofile, vars(builtins)
     kept, code, names = dict(place), compile(tests, "<tests>", "exec"), wanted(tests)
     modules = {}
     for name in re.findall(r"^\s*(?:import|from)\s+([A-Za-z_][\w.]*)", tests, re.MULTILINE):
         try:
             modules[name] = importlib.import_module(name)
-        except ImportError:  # the tests will say so themselves
+        except ImportError:  # the tests will raise it themselves
             continue
     bring(program)
     known = comparisons()
@@ -283,13 +284,13 @@ def bring(program: str) -> None:
     """Import what the program will import, so that the classes there are known before it runs."""
     for node in ast.walk(ast.parse(program)):
         if isinstance(node, ast.Import | ast.ImportFrom):
-            with contextlib.suppress(Exception):  # the program will say so itself, if it ever comes there
+            with contextlib.suppress(Exception):  # the program will raise it, if it reaches the import
                 exec(compile(ast.Module([node], []), "<imports>", "exec"), {})
 
 
 def watched(value: Any, known: Known, look: Callable[[Any], None]) -> Any:
-    """A callable whose results are looked at; its own calls to itself are not, so that they cost nothing. Classes stay
-    as they are, and List[int] and its like."""
+    """Wrap a callable so that its results are checked; recursive calls bypass the wrapper and cost nothing. Classes and
+    aliases such as List[int] are returned unchanged."""
     kind = type(value)
     alias = id(kind) in known and hasattr(kind, "__getitem__")
     if inherits(kind, type) or alias or not callable(value):
@@ -304,7 +305,7 @@ def watched(value: Any, known: Known, look: Callable[[Any], None]) -> Any:
 
 
 def comparisons() -> Known:
-    """Of all classes that there are."""
+    """Snapshot the comparison methods of all existing classes."""
     known: Known = {}
     left: list[type] = [object]
     while left:
@@ -324,8 +325,8 @@ def inherits(kind: type, base: type) -> bool:
 
 
 def equals_all(value: Any, known: Known, about: list[Any], depth: int) -> bool:
-    """Is it, or does it hold, an object that may say what it equals as it likes: of a class that was not there before
-    the program, or that has other comparisons since? The new classes that the tests are `about` may."""
+    """Whether the value is or contains an object that can fake equality: its class is new and defines comparisons, or
+    its comparisons changed since the program started. New classes that the tests are `about` are exempt."""
     kind = type(value)
     for each in mro(kind):
         before = known.get(id(each), (each, [None] * len(COMPARISONS)))[1]

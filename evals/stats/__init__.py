@@ -1,16 +1,16 @@
 """Pure statistics for comparing models: arrays in, numbers out, no I/O.
 
-The question is always whether a difference would be there again with other seeds and other items. One comparison
-is an array of paired differences, one row a training seed, one column a test item, and both are samples. `crossed`
-resamples both and knows how few seeds three are. Resampling seeds alone holds the truth in about 60 of 100 cases where
-it promises 95, so it is not offered. How often `crossed` holds it is measured in tests/bench/results/coverage.md.
+The question is always whether a difference would recur with other seeds and other items. One comparison is an array of
+paired differences, one row per training seed, one column per test item, and both are samples. `crossed` resamples both
+and accounts for the small number of seeds. Resampling only seeds gives about 60% coverage at a nominal 95%, so it is
+not offered. The coverage of `crossed` is measured in tests/bench/results/coverage.md.
 
     means      one estimate: Wilson, t, items in clusters; scores centred on chance
     crossing   a difference over seeds and items
     ratios     Fieller
     paired     two models on the same items: lost and gained, McNemar, sign flips, effect sizes
-    deciding   Holm, non-inferiority, what could have been found
-    calibration  whether sureness is deserved: ECE, Brier
+    deciding   Holm, non-inferiority, smallest detectable difference
+    calibration  whether confidence matches accuracy: ECE, Brier
     sequences  tasks learnt one after the other
 """
 

@@ -1,7 +1,7 @@
-"""Whether a model's sureness of a choice is worth what it says: expected calibration error and Brier score.
+"""Calibration of a model's confidence in its choices: expected calibration error and Brier score.
 
-Plug-in ECE is never negative and lies above the truth by about the noise of a bin, so a well calibrated model has some
-on few items; it is for comparing models on the same items, not for proving that one is calibrated.
+Plug-in ECE is never negative and is biased upward by about the noise of a bin, so even a well calibrated model shows
+some on few items. Use it to compare models on the same items, not to prove that one is calibrated.
 """
 
 from collections.abc import Sequence
@@ -23,11 +23,12 @@ def softmax(logprobs: Sequence[float]) -> np.ndarray:
 
 
 def ece(sure: Sequence[float], right: Sequence[float], bins: int = BINS, seed: int = 0) -> tuple[float, float, float]:
-    """(value, low, high) of the expected calibration error: the mean distance of share right and mean confidence over
-    bins of confidence, weighed by their items, with the 95% percentile interval of a bootstrap over items.
+    """(value, low, high) of the expected calibration error: the gap between accuracy and mean confidence, averaged over
+    confidence bins weighted by size, with the 95% percentile interval of a bootstrap over items.
 
     `sure`: the probability of the choice that was taken, (n,); `right`: 1 where it was the right one, else 0. A bin
-    holds its upper end, and the first one 0 as well. ValueError without items or of unequal lengths.
+    includes its upper edge, and the first also includes 0. Raises ValueError if the inputs are empty or differ in
+    length.
     """
     confidence, correct = np.asarray(sure, dtype=float), np.asarray(right, dtype=float)
     if confidence.shape != correct.shape or not len(confidence):

@@ -12,12 +12,12 @@ from evals.stats.means import Mean, Spread, by_cluster, equal_clusters, p_zero, 
 DRAWS = 4000
 
 GROUPS = 2000
-"""With more items than this, groups of equal size are drawn: the variance is the same, and it takes less time."""
+"""With more items than this, equal-sized groups are resampled instead: same variance, less time."""
 
 
 @dataclass(frozen=True, slots=True)
 class Block:
-    """Paired differences on one benchmark, and whom they share their chances with."""
+    """Paired differences on one benchmark, and which runs and items they share with other blocks."""
 
     values: np.ndarray
     """(seeds, items), or (seeds, items, k) where k quantities are estimated together."""
@@ -31,29 +31,28 @@ class Block:
     """The group of each item, where items share a context: then groups are drawn, by `by_cluster`. Blocks with equal
     `items` have equal groups."""
     shows_changes: bool = True
-    """Whether one answer more, lost or gained, would show here; False of the other side of an unpaired difference,
-    which would count it again."""
+    """Whether to add the variance of one more lost or gained answer here; False for the other side of an unpaired
+    difference, to avoid counting it twice."""
 
     def drawn(self) -> np.ndarray:
-        """(seeds, what is drawn, k)."""
+        """(seeds, resampled units, k); the units are items or clusters."""
         x = np.asarray(self.values, dtype=float)
         x = x[..., None] if x.ndim == 2 else x
         return x if self.clusters is None else by_cluster(x, self.clusters)
 
     def independent(self) -> float:
-        """How many items, or clusters of one size, their spread is seen from."""
+        """Effective sample size: the number of items, or of equivalent equal-sized clusters."""
         return float(np.shape(self.values)[1]) if self.clusters is None else equal_clusters(self.clusters)
 
 
 def crossed(blocks: Sequence[Block], confidence: float = 0.95, seed: int = 0, draws: int = DRAWS) -> Mean:
     """The weighted mean of the blocks' differences, with seeds and items both resampled.
 
-    Seeds and items are drawn independently of each other (the pigeonhole bootstrap: Owen 2007, doi:10.1214/07-AOAS122)
-    and alike for every block that shares them. That counts a run's own chance twice, so its replicates are drawn in to
-    the variance of `moments`; and a handful of seeds resampled know nothing of their own scarcity, so the percentile
-    interval is widened, at either end, to where the t-type interval of `Moments.spread` reaches. One seed has no
-    variance to show, so its interval speaks of items alone. p is the larger of the two ways'. With items in too few
-    clusters the interval holds everything.
+    Seeds and items are drawn independently of each other (the pigeonhole bootstrap: Owen 2007, doi:10.1214/07-AOAS122),
+    with the same draws for all blocks that share them. That counts residual noise twice, so the replicates are shrunk
+    to the variance from `moments`. A bootstrap over a few seeds is overconfident, so each end of the percentile
+    interval is widened to the t-type interval of `Moments.spread`. One seed shows no seed variance, so its interval
+    covers items only. p is the larger of the two methods' values. With too few clusters the interval is infinite.
     """
     m = moments(blocks)
     if any(too_few(b.clusters) for b in blocks):
@@ -81,22 +80,22 @@ class Moments:
     df: np.ndarray
     """(k,) Satterthwaite's degrees of freedom of each variance."""
     by_seeds: np.ndarray
-    """(k,) the part of each variance that differences between seeds show, one run's own chance included."""
+    """(k,) the part of each variance estimated from differences between seeds, including residual noise."""
     seeds_df: np.ndarray
     """(k,) degrees of freedom behind it; 0 with one seed."""
     by_items: np.ndarray
-    """(k,) the part that differences between items show, one run's own chance included."""
+    """(k,) the part estimated from differences between items, including residual noise."""
     items_df: np.ndarray
     residual: np.ndarray
-    """(k,) one run's own chance, which both of the parts above include."""
+    """(k,) residual noise of a single run, which both parts above include."""
     unseen: np.ndarray
-    """(k,) variance for changes that so few items happened not to show; 0 for graded scores."""
+    """(k,) extra variance for changes that a small sample of items may have missed; 0 for graded scores."""
 
     def spread(self, k: int) -> Spread:
-        """The error of the k-th estimate: seeds as they show, items without what seeds show already, and in all never
-        less than what items alone show. Where scores are right or wrong, items show at least what they would with two
-        more of them, one lost and one gained (Bonett & Price 2012): that nothing changed on 120 items does not prove
-        that nothing ever will."""
+        """Error distribution of the k-th estimate: the seed variance plus the item variance without the residual, and
+        never less than the item variance alone. For binary scores the item variance is at least what two extra items,
+        one lost and one gained, would give (Bonett & Price 2012): no change on 120 items does not prove that none can
+        occur."""
         items = float(self.by_items[k])
         rest = max(0.0, items - float(self.residual[k]))
         least = items + float(self.unseen[k])
@@ -106,9 +105,9 @@ class Moments:
 def moments(blocks: Sequence[Block]) -> Moments:
     """Estimates and their variance by analysis of variance, no resampling.
 
-    With d[s, i] = mean + a[s] + b[i] + e[s, i] the variance of the mean is var(a)/S + var(b)/I + var(e)/(S I). The
-    seeds' means show the first and third term, the items' means the second and third, so the third, which the
-    residuals show, is taken off once. The sum is never less than what the items' means alone show.
+    With d[s, i] = mean + a[s] + b[i] + e[s, i] the variance of the mean is var(a)/S + var(b)/I + var(e)/(S I). The seed
+    means estimate the first and third term, the item means the second and third, so the third, estimated from the
+    residuals, is subtracted once. The sum is never less than the variance from the item means alone.
     """
     arrays = [b.drawn() for b in blocks]
     estimate = np.sum([b.weight * x.mean((0, 1)) for b, x in zip(blocks, arrays, strict=True)], axis=0)
@@ -132,8 +131,8 @@ def moments(blocks: Sequence[Block]) -> Moments:
 
 
 def _unseen(blocks: Sequence[Block], arrays: Sequence[np.ndarray], group: Sequence[int]) -> np.ndarray:
-    """(k,) of the blocks in `group`, which share their items: by how much their variance over items would be larger
-    with one more item lost and one gained, each in a cluster of its own where there are clusters."""
+    """(k,) for the blocks in `group`, which share their items: the increase in item variance from one more lost and one
+    more gained item, each in its own cluster if there are clusters."""
     total, weight = (
         np.sum([blocks[j].weight * arrays[j].mean(0) for j in group], axis=0),
         np.zeros(arrays[group[0]].shape[2]),
@@ -152,7 +151,7 @@ def _unseen(blocks: Sequence[Block], arrays: Sequence[np.ndarray], group: Sequen
 def _parts(
     keys: Sequence[Hashable], means: Sequence[np.ndarray], counts: Sequence[float]
 ) -> list[tuple[np.ndarray, float]]:
-    """For each group of blocks with equal keys: the covariance (k, k) of their summed mean, and out of how many."""
+    """For each group of blocks with equal keys: the covariance (k, k) of their summed mean, and its sample size."""
     return [(_mean_covariance(np.sum([means[j] for j in group], axis=0)), counts[group[0]]) for group in _groups(keys)]
 
 
@@ -215,6 +214,6 @@ def _keys(blocks: Sequence[Block]) -> tuple[list[Hashable], list[Hashable]]:
 
 @lru_cache(maxsize=16)
 def _shares(n: int, draws: int, seed: tuple[int, ...]) -> np.ndarray:
-    """(draws, n) shares of n things drawn n times with replacement; kept, so that comparisons share their draws."""
+    """(draws, n) bootstrap weights for n units; cached, so that comparisons share their draws."""
     counts = np.random.default_rng(seed).multinomial(n, np.full(n, 1 / n), size=draws)
     return (counts / n).astype(np.float32)

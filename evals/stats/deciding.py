@@ -1,4 +1,4 @@
-"""From intervals to decisions: families of tests, claims of "no worse", and what a comparison could have found."""
+"""From intervals to decisions: families of tests, claims of "no worse", and the smallest detectable difference."""
 
 import math
 from collections.abc import Sequence
@@ -20,8 +20,9 @@ def holm(p_values: Sequence[float]) -> list[float]:
 
 
 def noninferiority(difference: Mean, margin: float) -> float:
-    """One-sided p value of "worse by `margin` or more": small means not worse by that much. Of the two one-sided tests
-    of equivalence (TOST, Schuirmann 1987) the lower one: a model that became better has not forgotten either."""
+    """One-sided p value of "worse by `margin` or more": small means not worse by that much. This is only the lower of
+    the two one-sided tests of equivalence (TOST, Schuirmann 1987): a model that became better has not forgotten
+    either."""
     return difference.tail(difference.value + margin)
 
 
@@ -31,7 +32,7 @@ def detectable(se: float, df: float = math.inf, power: float = 0.8, confidence: 
 
 
 def detectable_by(difference: Mean, power: float = 0.8, confidence: float = 0.95) -> float:
-    """The same of a comparison that was made: what to print beside a difference that was not found."""
+    """`detectable` for a finished comparison; printed next to a non-significant difference."""
     if math.isnan(difference.se):
         return math.nan
     half = (difference.high - difference.low) / 2
@@ -39,5 +40,5 @@ def detectable_by(difference: Mean, power: float = 0.8, confidence: float = 0.95
 
 
 def detectable_accuracy(n: int, accuracy: float, correlation: float = 0.0, power: float = 0.8) -> float:
-    """The same before anything is run: one run each of two models on n items; 0 correlation means unpaired."""
+    """`detectable` before anything is run: one run each of two models on n items; 0 correlation means unpaired."""
     return detectable(math.sqrt(2 * accuracy * (1 - accuracy) * (1 - correlation) / n), power=power)

@@ -1,4 +1,4 @@
-"""One estimate: its mean, its error, its interval: of proportions, graded scores, and items that come in groups."""
+"""Mean, standard error and interval of one estimate: for proportions, graded scores and clustered items."""
 
 import math
 from collections import Counter
@@ -18,24 +18,24 @@ NODES = 64
 
 @dataclass(frozen=True, slots=True)
 class Spread:
-    """How far an estimate may lie from the truth: a normal error whose variance is itself estimated, in two parts.
+    """An estimate's error distribution: normal, with a variance that is itself estimated in two parts.
 
-    What items show of the variance rests on many of them, what seeds show on three or five. Both variances are treated
-    as unknown, each with its own degrees of freedom (a generalized pivot: Hamada & Weerahandi 2000). With one part this
-    is Student's t; with both it lies between, and never trusts a handful of seeds that happen to agree as if that had
-    been known beforehand, which Satterthwaite's single number of degrees of freedom does.
+    The item variance is estimated from many items, the seed variance from three or five seeds. Both are treated as
+    unknown, each with its own degrees of freedom (a generalized pivot: Hamada & Weerahandi 2000). With one part this is
+    Student's t; with both it lies in between. Unlike Satterthwaite's single number of degrees of freedom, it does not
+    become overconfident when a few seeds happen to agree.
     """
 
     items: float
-    """Variance that rests on items."""
+    """Variance estimated from items."""
     items_df: float = math.inf
     seeds: float = 0.0
-    """Variance that rests on seeds."""
+    """Variance estimated from seeds."""
     seeds_df: float = 0.0
-    """0: one seed, nothing to see."""
+    """0 with one seed, which gives no variance estimate."""
     least: float = 0.0
-    """What items alone show of the variance, with `items_df`: no tail is thinner than this one's, however well a
-    handful of seeds agree."""
+    """Variance from items alone, with `items_df`. Tails are never thinner than this gives, however well a few seeds
+    agree."""
 
     @property
     def se(self) -> float:
@@ -43,7 +43,7 @@ class Spread:
 
     @property
     def df(self) -> float:
-        """Satterthwaite's, for those who want one number."""
+        """Satterthwaite's degrees of freedom, as a single-number summary."""
         total = max(self.least, self.items + self.seeds)
         parts = max(self.items, total - self.seeds) ** 2 / self.items_df
         parts += self.seeds**2 / self.seeds_df if self.seeds_df else 0.0
@@ -61,7 +61,7 @@ class Spread:
         return max(both, alone) if distance > 0 else min(both, alone)
 
     def reach(self, share: float) -> float:
-        """The distance that a share (over one half) of errors does not exceed, in one direction."""
+        """One-sided quantile of the error at `share` (above one half)."""
         if self.se == 0 or math.isinf(self.se):
             return self.se
         high = self.se * float(distributions.norm.ppf(share))
@@ -83,7 +83,7 @@ class Spread:
 
 @lru_cache(maxsize=256)
 def _quadrature(df: float) -> tuple[np.ndarray, np.ndarray]:
-    """Weights, and values of a chi-squared variable; dense where it is small, which is what makes the tails."""
+    """Quadrature weights and nodes for a chi-squared variable; dense at small values, which determine the tails."""
     nodes, weights = np.polynomial.legendre.leggauss(NODES)
     u, power = (nodes + 1) / 2, 4
     return power * u ** (power - 1) * weights / 2, distributions.chi2.ppf(u**power, df)
@@ -100,14 +100,14 @@ class Mean:
     df: float
     p: float
     spread: Spread | None = None
-    """What the tails are made of, where they are not those of t with `se` and `df`."""
+    """The error distribution, if it is not Student's t with `se` and `df`."""
 
     def tail(self, distance: float) -> float:
         """Probability of an error larger than `distance`, in one direction."""
         return (self.spread or Spread(self.se**2, self.df)).tail(distance)
 
     def reach(self, share: float) -> float:
-        """The distance that such a share of errors does not exceed, in one direction."""
+        """One-sided quantile of the error at `share`."""
         return (self.spread or Spread(self.se**2, self.df)).reach(share)
 
 
@@ -148,8 +148,8 @@ def by_cluster(values: np.ndarray, clusters: Sequence[Hashable]) -> np.ndarray:
     """(seeds, items[, k]) scores as (seeds, clusters[, k]): one number for each group of items that share a context.
 
     The numbers have the same mean as the items, and the variance of that mean over them is the cluster-robust one
-    (Liang & Zeger 1986, with the factor C / (C - 1)), so that everything else may take clusters for items. Where every
-    item is its own cluster nothing changes. A number is no mean score of its cluster: large clusters weigh more.
+    (Liang & Zeger 1986, with the factor C / (C - 1)), so that other code can treat clusters as items. Where every item
+    is its own cluster nothing changes. A number is not its cluster's mean score: large clusters weigh more.
     """
     x = np.asarray(values, dtype=float)
     names = {name: place for place, name in enumerate(dict.fromkeys(clusters))}
@@ -163,14 +163,14 @@ def by_cluster(values: np.ndarray, clusters: Sequence[Hashable]) -> np.ndarray:
 
 
 def equal_clusters(clusters: Sequence[Hashable]) -> float:
-    """As many clusters as there would be, all of one size, for the same weight of each (Kish 1965): ten documents of
-    which one has nearly all questions are little more than one document, and a t interval has to know."""
+    """Effective number of equal-sized clusters (Kish 1965), for a t interval's degrees of freedom: if one of ten
+    documents has nearly all questions, they count as little more than one."""
     sizes = np.array(list(Counter(clusters).values()), dtype=float)
     return float(sizes.sum() ** 2 / (sizes**2).sum())
 
 
 def too_few(clusters: Sequence[Hashable] | None) -> bool:
-    """Whether these say nothing of how other clusters would come out: there are one or two, or as good as that."""
+    """Whether there are effectively at most two clusters, too few to generalize to others."""
     return clusters is not None and equal_clusters(clusters) <= 2
 
 
@@ -194,8 +194,8 @@ def quantile_z(confidence: float) -> float:
 def centred(score: Scores, chance: float) -> Scores:
     """(score - chance) / (1 - chance): 0 is guessing, 1 is perfect, below 0 is worse than guessing.
 
-    A two-way choice lives between 50 and 100%, so that in a plain mean a point of it counts half of what it is worth.
-    ValueError where chance leaves nothing above it.
+    Two-way accuracy ranges from 50 to 100%, so a plain mean gives it half the weight it deserves. Raises ValueError
+    unless 0 <= chance < 1.
     """
     if not 0 <= chance < 1:
         raise ValueError(f"chance must be in [0, 1), not {chance}")

@@ -9,7 +9,7 @@ import numpy as np
 from scipy import stats as distributions
 
 EXACT = 16
-"""Up to so many clusters all ways of flipping their signs are tried."""
+"""With up to this many clusters, all sign flips are enumerated."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -41,8 +41,8 @@ def mcnemar(lost: int, gained: int) -> float:
 def odds_ratio(lost: int, gained: int, confidence: float = 0.95) -> tuple[float, float, float]:
     """(value, low, high): how many items were gained for each that was lost.
 
-    The interval is exact given how many changed at all (Clopper & Pearson on the share gained): it holds 1 where
-    `mcnemar` finds no difference. NaN where nothing changed; infinite where nothing was lost.
+    The interval is exact, conditional on the number of changed items (Clopper & Pearson on the share gained): it
+    contains 1 when `mcnemar` finds no difference. NaN where nothing changed; infinite where nothing was lost.
     """
     n, half = lost + gained, (1 - confidence) / 2
     if n == 0:
@@ -57,8 +57,8 @@ def _odds(share: float) -> float:
 
 
 def cohens_h(first: float, second: float) -> float:
-    """Difference of two proportions on the scale on which all are equally uncertain: 0.2 is small, 0.8 large. Positive
-    where the second is larger (Cohen 1988)."""
+    """Difference of two proportions on the variance-stabilizing arcsine scale: 0.2 is small, 0.8 large. Positive where
+    the second is larger (Cohen 1988)."""
     return 2 * math.asin(math.sqrt(second)) - 2 * math.asin(math.sqrt(first))
 
 
@@ -72,11 +72,11 @@ def cohens_d(differences: np.ndarray) -> float:
 def sign_flip(
     differences: np.ndarray, clusters: Sequence[Hashable] | None = None, draws: int = 10_000, seed: int = 0
 ) -> float:
-    """Two-sided p value that either model might as well have been the other, cluster by cluster.
+    """Two-sided p value of a sign-flip test: the two models are exchangeable within each cluster.
 
-    `differences` (items,), or (seeds, items): a cluster's items keep together, and so do an item's seeds, so that the
-    p value is about other items under these same seeds; `crossed` asks about both. Exact for EXACT clusters or fewer,
-    else from `draws` random flips, the observed one counted, so never 0.
+    `differences` is (items,) or (seeds, items). A cluster's items flip together, and so do an item's seeds, so the p
+    value generalizes to other items under these same seeds; `crossed` covers both. Exact for EXACT clusters or fewer,
+    else from `draws` random flips plus the observed one, so never 0.
     """
     x = np.atleast_2d(np.asarray(differences, dtype=float)).mean(0)
     if clusters is not None:

@@ -16,14 +16,14 @@ def fieller(
 ) -> Ratio:
     """Fieller's set for numerator / denominator: all r for which numerator - r * denominator may be zero.
 
-    `covariance` (2, 2) is that of the two estimates. Where the denominator cannot be told from zero the set is
+    `covariance` (2, 2) is that of the two estimates. If the denominator is indistinguishable from zero the set is
     unbounded: no interval is given then, because any end would be made up.
     """
     return _within(numerator, denominator, covariance, float(distributions.t.ppf((1 + confidence) / 2, df)))
 
 
 def _within(numerator: float, denominator: float, covariance: np.ndarray, errors: float) -> Ratio:
-    """All r for which numerator - r * denominator lies within so many standard errors of zero."""
+    """All r for which numerator - r * denominator lies within `errors` standard errors of zero."""
     q = errors**2
     a = denominator**2 - q * covariance[1, 1]
     b = numerator * denominator - q * covariance[0, 1]
@@ -38,9 +38,9 @@ def _within(numerator: float, denominator: float, covariance: np.ndarray, errors
 def crossed_ratio(blocks: Sequence[Block], confidence: float = 0.95) -> Ratio:
     """Ratio of the two quantities in blocks of shape (seeds, items, 2), summed over blocks, by Fieller.
 
-    Pooling is a ratio of sums, never a mean of ratios: with little damage on one benchmark its own ratio is noise.
-    The covariance is that of `moments`, over seeds and items, and a bound lies as many standard errors away as the
-    t-type interval of the crossed mean reaches, so that few seeds count as few.
+    Pooling is a ratio of sums, never a mean of ratios: with little damage on one benchmark its own ratio is noise. The
+    covariance is that of `moments`, over seeds and items, and the critical value comes from the t-type interval of the
+    crossed mean, so that few seeds widen the interval.
     """
     m = moments(blocks)
     numerator, denominator = (float(x) for x in m.estimate)
@@ -50,5 +50,5 @@ def crossed_ratio(blocks: Sequence[Block], confidence: float = 0.95) -> Ratio:
     turned = moments([replace(b, values=np.asarray(b.values, dtype=float) @ axes.T) for b in blocks])
     spreads = [spread for spread in (turned.spread(0), turned.spread(1)) if spread.se > 0]
     errors = max((s.reach((1 + confidence) / 2) / s.se for s in spreads), default=quantile_z(confidence))
-    unseen = np.diag([float(turned.unseen[0]), 0.0])  # where no item tells the ratio's sides apart, others may
+    unseen = np.diag([float(turned.unseen[0]), 0.0])  # other items may differ even if none of these do
     return _within(numerator, denominator, m.covariance + unseen, errors)

@@ -1,4 +1,4 @@
-"""Tasks learnt one after the other: what was kept, what came back, what helped.
+"""Measures for tasks learnt in sequence: final accuracy, forgetting, backward and forward transfer.
 
 R[i, j] is the score on task j after stage i; row 0 is the base, and stage j (from 1) is the one that learns the j-th
 task. Formulas: Lopez-Paz & Ranzato 2017 (arXiv 1706.08840, section 3), Chaudhry et al. 2018 (arXiv 1801.10112, section
@@ -25,19 +25,19 @@ class Continual:
     backward_transfer: Mean | None
     """mean over j < T of R[T, j] - R[j, j]: the change of a task since it was learnt. Below 0 is forgetting."""
     forward_transfer: Mean | None
-    """mean over j >= 2 of R[j - 1, j] - R[0, j]: the change of a task against the base by the stages before its own."""
+    """mean over j >= 2 of R[j - 1, j] - R[0, j]: how earlier stages changed a task, relative to the base."""
     forgetting: list[Mean]
     """After each stage k from the second on: mean over j < k of R[j, j] - R[k, j], the loss since a task was learnt."""
     forgetting_from_best: list[float]
     """The same with the best of R[0, j] to R[k - 1, j] in place of R[j, j], means over seeds: the measure that most
-    papers print. The best of several noisy scores is too good, so it is above 0 even where nothing is forgotten, and an
-    interval about it would not hold the truth."""
+    papers print. The maximum of noisy scores is biased upward, so it is above 0 even if nothing is forgotten, and an
+    interval around it would miss the true value."""
 
 
 def continual(tasks: Sequence[Block]) -> Continual:
-    """`tasks`: for each, in the order in which they are learnt, a block of the scores (seeds, items, stages + 1) that
-    the base, whose one run stands beside every seed, and then every stage had on its items. ValueError for another
-    number of stages than of tasks."""
+    """Compute the measures. `tasks`: one block per task, in training order, of scores (seeds, items, stages + 1) for
+    the base (its one run repeated for every seed) and then each stage. Raises ValueError if the numbers of stages and
+    tasks differ."""
     n = len(tasks)
     if any(task.values.shape[2] != n + 1 for task in tasks):
         raise ValueError(f"{n} tasks need the base and a stage each, not {tasks[0].values.shape[2]} columns")
@@ -52,7 +52,7 @@ def continual(tasks: Sequence[Block]) -> Continual:
 
 
 def _mean(tasks: Sequence[Block], changes: Sequence[tuple[int, int, int | None]]) -> Mean:
-    """Over (task, stage, stage that is taken off, if any)."""
+    """Mean over `changes`, each (task, stage, stage to subtract or None)."""
     blocks = []
     for task, stage, other in changes:
         scores = tasks[task].values
@@ -63,7 +63,7 @@ def _mean(tasks: Sequence[Block], changes: Sequence[tuple[int, int, int | None]]
 
 def normalised(scores: np.ndarray, least: float = 0.0) -> np.ndarray:
     """Each task's curve from 0 (base) to 1 (the best that this sequence reached): (stages + 1, tasks). NaN for a task
-    that never rose above the base by more than `least`, of which only chance would be drawn, and large (SDFT, arXiv
+    that never rose above the base by more than `least`, whose curve would only be magnified noise (SDFT, arXiv
     2601.19897)."""
     r = np.asarray(scores, dtype=float)
     rise = r.max(0) - r[0]
