@@ -46,7 +46,7 @@ COMMANDS = {
 MODULES = {"validate": "init", "schema": "init", "train": "run", "retry": "run", "preview": "show", "view": "show"} | {
     "diff": "plan", "doctor": "plan", "runs": "status", "import": "compare", "card": "report", "attribute": "diagnose"
 }  # fmt: skip
-"""Of those that share one; else it is called as the command."""
+"""Modules of the commands that share one; any other module is named after its command."""
 SETTINGS: dict[str, Any] = {"add_completion": False, "pretty_exceptions_enable": False, "rich_markup_mode": None}
 
 app = typer.Typer(
@@ -58,8 +58,8 @@ app = typer.Typer(
 
 
 def command(name: str) -> Any:
-    """The command itself: the function of that name in its module, or NAME_command where the plain name belongs to a
-    released function with other parameters."""
+    """Load a command: the function of that name in its module, or NAME_command if the plain name belongs to a released
+    function with other parameters."""
     module = import_module(f"refinery.cli.{MODULES.get(name, name)}")
     alone = typer.Typer(**SETTINGS)
     plain = {"import": "import_", "eval": "evaluate"}.get(name, name)
@@ -68,7 +68,7 @@ def command(name: str) -> Any:
 
 
 class Later(TyperCommand):
-    """Stands for a command until it is called."""
+    """Placeholder that loads the real command when it is called."""
 
     def make_context(self, info_name: str | None, *args: Any, **options: Any) -> Any:
         return command(str(self.name)).make_context(info_name, *args, **options)
@@ -79,7 +79,7 @@ for each, text in COMMANDS.items():
 
 
 def main() -> None:
-    """Entry point. A `UserError` is one line and exit code 2, as is a library that is not installed; a bug keeps its
+    """Entry point. A `UserError` or a missing library prints one line and exits with code 2; a bug keeps its
     traceback."""
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))
     try:

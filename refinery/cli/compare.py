@@ -76,7 +76,7 @@ def compare_command(
 
 
 def _markdown(found: Sequence[Compared], judged: Sequence[Judged], left_open: Sequence[NotDecided]) -> str:
-    """The verdicts of the gates first, or else the means; then all that each model gained and lost."""
+    """Render the gates' verdicts (or the means, without gates), then each model's gains and losses."""
     said = [*map(verdict, judged), *map(not_decided, left_open)] or [*map(_in_short, found)]
     blocks: list[Block] = [Bullets(said)]
     for each in found:
@@ -85,7 +85,7 @@ def _markdown(found: Sequence[Compared], judged: Sequence[Judged], left_open: Se
 
 
 def _in_short(found: Compared) -> str:
-    """The means, and the benchmarks of a kind that has none."""
+    """Summarize the means, plus the single benchmarks of any kind that has no mean."""
     alone = [line for line in found.lines if unit_of(line.name) == "pp" and MEANS.get(line.kind) not in found.means]
     lines = [*found.means.values(), *alone]
     changes = [f"{line.name} {numbers.points_interval(line.difference)} points" for line in lines]
@@ -157,8 +157,8 @@ def import_(
 
 
 def following(store: Store, written: Sequence[Imported]) -> str:
-    """What to compare next: the base with the first model that has items of the base's benchmarks, or two models. Empty
-    where no comparison could be paired."""
+    """Suggest `compare` arguments: the first model with per-item scores on the base's benchmarks, or else two models.
+    Empty if no paired comparison is possible."""
     paired = [model for model in written if model.n_samples]
     base = [row["fingerprint"] for row in store.checkpoints() if row["role"] == "base" and row["status"] == "complete"]
     asked = {score.benchmark for score in store.scores(checkpoint=base[-1])} if base else set()

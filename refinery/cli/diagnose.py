@@ -1,5 +1,5 @@
-"""`refinery diagnose`: measures of two steps' answers, in 80 columns; the most telling ones, or with --full all. And
-`refinery attribute`: what each training row cost, and whether it was the costliest."""
+"""`refinery diagnose`: measures of two steps' answers, in 80 columns; the most informative ones, or all with --full.
+`refinery attribute`: each training row's cost, and a check that the costliest rows caused the loss."""
 
 import shlex
 import textwrap
@@ -34,7 +34,7 @@ if TYPE_CHECKING:  # needs scipy
 WIDTH = 80
 NUMBER = 15
 COUNT = 7
-"""Columns of a value and of its n; what is left of the line is the measure's name."""
+"""Column widths of a value and its n; the measure's name gets the rest of the line."""
 
 
 def diagnose(
@@ -69,7 +69,7 @@ def diagnose(
 
 
 def diagnosis(path: Path, overrides: Sequence[str] = ()) -> Diagnosis:
-    """What is measured is kept in the store. UserError where there is none yet."""
+    """Open a diagnosis, which saves its measures in the store. Raises UserError if there is no store yet."""
     reader, spec = stored_spec.opened(path, overrides)
     steps = {row["name"]: row for row in looking.latest(reader, step_names(spec))}
     return Diagnosis(Store(reader.path), spec, steps)
@@ -149,7 +149,7 @@ def _value(row: Any) -> str:
 
 
 def show_sweep(found: Sequence[Swept], notes: Sequence[str]) -> None:
-    """Rows that pass at each threshold as a bar, and the rows that a small change would decide otherwise."""
+    """Print a bar of the rows that pass at each threshold, then the rows closest to the current threshold."""
     out = console(WIDTH)
     for swept in found:
         gate, total = swept.gate, len(swept.gate.values)
@@ -179,7 +179,7 @@ def show_sweep(found: Sequence[Swept], notes: Sequence[str]) -> None:
 # ---- which rows cost what
 
 OF_TRAINING = "train.seeds=", "train.defaults."
-"""What `--set` changes in the trainings that prove something."""
+"""Prefixes of the `--set` keys that apply to the training runs of `--prove`."""
 
 
 def attribute(
@@ -213,7 +213,7 @@ def attribute(
     settings = [each for each in set_ if prove and each.startswith(OF_TRAINING)]
     loaded, progress = stored_spec.spec_of(spec, [each for each in set_ if each not in settings]), Display()
     if settings and loaded.train:
-        stored_spec.spec_of(spec, set_)  # a mistake in them is told now, not after the rows have been weighed
+        stored_spec.spec_of(spec, set_)  # report mistakes now, not after scoring the rows
     folder = out.parent if out else loaded.store_path.parent
     if prove:
         proving.check_known(loaded, method, folder, settings)
@@ -249,7 +249,7 @@ def attribute(
 
 
 def show_attribution(found: "Attribution", path: Path, top: int) -> None:
-    """What was lost and gained, then the rows that cost most; of rows to rehearse those that bring back most."""
+    """Print what was lost and gained, then the costliest rows; for rehearsal rows, those that recover most."""
     screen = console()
 
     def say(line: str) -> None:

@@ -1,7 +1,7 @@
-"""What `refinery diagnose` prints by itself: the measures a person needs first, what looks bad before the rest.
+"""The default output of `refinery diagnose`: the most important measures, bad ones first.
 
-A measure looks bad where its whole 95% interval lies on the wrong side of a bound, and good where it lies on the other;
-in between it is open. The bounds are conventions, wide enough that what they call bad is worth reading rows for.
+A measure is bad if its whole 95% interval lies on the wrong side of a bound, good if it lies on the right side, and
+otherwise open. The bounds are conventions, loose enough that a bad measure is worth reading rows for.
 """
 
 import textwrap
@@ -33,7 +33,7 @@ class Bounds:
 
     name: str
     bad: str
-    """A sentence for where it does."""
+    """Message shown if it looks bad."""
     good: str
     below: float | None = None
     above: float | None = None
@@ -114,7 +114,7 @@ LOOKS = (
 
 
 def headline_pair(pairs: Sequence[tuple[str, str]]) -> tuple[str, str]:
-    """Of the comparisons that are made by themselves, the raw answers with what is trained on."""
+    """Pick the default comparison of the raw answers with the training data."""
     return next((pair for pair in reversed(pairs) if pair[0] == RAW), pairs[-1])
 
 
@@ -140,7 +140,7 @@ def show_headline(found: Measured, others: Sequence[tuple[str, str]]) -> None:
 
 
 def _seen(found: Measured) -> Iterator[tuple[Bounds, Row, State]]:
-    """The measures to show: over the refined rows alone, where some fell back; one for each gate."""
+    """Yield the measures to show, one per gate; if some rows fell back, over the refined rows only."""
     rows = {row["name"]: row for row in found.rows}
     for look in LOOKS:
         for name in sorted(rows):

@@ -1,6 +1,6 @@
 """`refinery eval`: what weights trained elsewhere gained and forgot, without a spec to write.
 
-The spec that says the same is written beside the results, so that what was measured can be read, changed and repeated.
+The equivalent spec is written next to the results, so that the evaluation can be read, changed and repeated.
 """
 
 import itertools
@@ -97,7 +97,7 @@ def evaluate(
 
 
 def named(weights: Sequence[str]) -> dict[str, list[str]]:
-    """`NAME=PATH`, or a path that goes by its last part; equal names are seeds of one method, in their order."""
+    """Parse `NAME=PATH`, or a path named after its last part. Repeated names are seeds of one method, in order."""
     found: dict[str, list[str]] = {}
     for each in weights:
         name, equals, path = each.partition("=")
@@ -141,8 +141,8 @@ OPTIONS = {"model": "--base", "batch_size": "--batch-size", "path": "--domain or
 
 
 def spec_of(text: str, to: Path, overrides: Sequence[str]) -> Spec:
-    """As `load_spec` will give it from the file `to`. A mistake is said of the option that brought it in: there is no
-    file yet."""
+    """Build the spec as `load_spec` would from the file `to`. Errors name the option that caused them, since the file
+    does not exist yet."""
     try:
         return checked(parse(text, str(to), overrides), to)
     except SpecErrors as error:
@@ -150,7 +150,7 @@ def spec_of(text: str, to: Path, overrides: Sequence[str]) -> Spec:
 
 
 def overridden(text: str, overrides: Sequence[str]) -> str:
-    """With what `--set` says, so that the file alone repeats the evaluation; ${NAME} stays as it was written."""
+    """Apply the `--set` overrides, so that the file alone repeats the evaluation; ${NAME} stays unexpanded."""
     return _yaml(parse(text, WRITTEN, overrides, environment=False).data)
 
 
@@ -165,7 +165,8 @@ def _of_option(problem: Problem, path: Path, text: str) -> str:
 
 
 def write(text: str, path: Path, force: bool) -> None:
-    """UserError where another spec stands at `path`, whose scores and report are in the same folder."""
+    """Write the spec. Without `force`, raises UserError if `path` holds a different one, whose scores and report share
+    the folder."""
     if path.exists() and not force and (what := _differing(path, text)):
         raise UserError(
             f"{path} exists and differs ({what}): --force puts this in its place and keeps what is scored already; "
@@ -176,7 +177,7 @@ def write(text: str, path: Path, force: bool) -> None:
 
 
 def _differing(path: Path, text: str) -> str:
-    """What differs from the spec in the file, the first keys of it; "" where nothing does."""
+    """Describe the first few keys that differ from the spec in the file; "" if none do."""
     there = parse(path.read_text("utf-8", "replace"), str(path), environment=False).data
     if not isinstance(there, dict):
         return "it cannot be read as a spec"
@@ -197,7 +198,7 @@ def measurable() -> str:
     suites = catalog.suites()
     wide = max(map(len, suites))
     lines = [f"  {name:{wide}}  {', '.join(parts)}" for name, parts in suites.items()]
-    names = [name for name in catalog.benchmarks() if not name.startswith("heldout")]  # of a source, which is not here
+    names = [name for name in catalog.benchmarks() if not name.startswith("heldout")]  # these need a source
     single = textwrap.fill(", ".join(names), 78, initial_indent="  ", subsequent_indent="  ")
     return "\n".join(["suites:", *lines, "benchmarks, besides any task of lm-eval:", single])
 

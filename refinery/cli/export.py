@@ -83,7 +83,7 @@ def _splits(given: str) -> tuple[str, ...]:
 
 
 def _step(store: Store, spec: Spec | None, name: str) -> Row:
-    """The newest step of that name. UserError where it is not finished, or not as the spec now says."""
+    """Return the newest step of that name. Raises UserError if it is unfinished or out of date with the spec."""
     steps = {row["name"]: row for row in looking.latest(store, step_names(spec))}
     if spec is not None and name not in step_names(spec):
         raise UserError(f'export: the spec has no step "{name}"{did_you_mean(name, step_names(spec))}')

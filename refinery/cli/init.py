@@ -1,4 +1,4 @@
-"""To begin with a spec: `refinery init` writes one, `validate` checks one, `schema` says what one may hold."""
+"""Getting started with a spec: `refinery init` writes one, `validate` checks one, `schema` says what one may hold."""
 
 import difflib
 import itertools
@@ -61,7 +61,7 @@ def _ready_specs() -> Path:
 
 
 def _meant(template: str, starters: list[str]) -> str:
-    """A starter whose name is close, or one word of it."""
+    """Return a "did you mean" hint: a starter whose name, or one word of it, is close to `template`."""
 
     words = {word: name for name in reversed(starters) for word in name.split("_")}
     close = difflib.get_close_matches(template, words, n=1)

@@ -1,4 +1,4 @@
-"""Ctrl-C and SIGTERM that are sure to end a run soon, whatever it is waiting for."""
+"""Make Ctrl-C and SIGTERM end a run promptly, whatever it is waiting for."""
 
 import os
 import signal
@@ -13,15 +13,15 @@ import typer
 from refinery.spec.spec import Spec
 
 PATIENCE = 1.5
-"""Seconds that a run has to stop by itself: a batch on its way through a model may take longer."""
+"""Seconds that a run gets to stop by itself; a batch in flight may take longer."""
 EXIT_CODES: dict[int, int] = {signal.SIGINT: 130, signal.SIGTERM: 143}
-"""Those of a shell, which says 128 more than the signal's number."""
+"""Shell convention: 128 plus the signal number."""
 
 
 @contextmanager
 def interruptible(spec: Spec, *options: str) -> Iterator[None]:
-    """Around a run of the spec with these options: Ctrl-C ends it soon, says how to go on, and the store knows that it
-    was interrupted."""
+    """Wrap a run of the spec with these options: Ctrl-C ends it promptly, prints how to resume, and marks it as
+    interrupted in the store."""
     message = f"interrupted: what was finished is stored; `{spec.command('run', *options)}` goes on from there"
 
     def last_words() -> None:
@@ -48,12 +48,12 @@ def ending_with(message: str) -> Iterator[None]:
 
 @contextmanager
 def prompt_exit(message: str, last_words: Callable[[], None] = lambda: None) -> Iterator[None]:
-    """In the block, Ctrl-C raises KeyboardInterrupt as ever, SIGTERM what its handler does; where the block is not over
-    PATIENCE seconds later the process ends, having said `message` and called `last_words` (which gets 0.3 s). A second
-    signal ends it at once.
+    """In the block, Ctrl-C raises KeyboardInterrupt as usual and SIGTERM runs its handler. If the block is still
+    running PATIENCE seconds later, call `last_words` (for up to 0.3 s), print `message` and exit. A second signal exits
+    at once.
 
-    Nothing is lost by that: what was answered is in the journal, which a killed run leaves to the next. In the main
-    thread only; the signal is noticed by a thread of its own, since the main one may sit in a long computation.
+    Nothing is lost: answers are in the journal, which the next run picks up. Use in the main thread only. A separate
+    thread watches for the signal, since the main one may be in a long computation.
     """
     ours, theirs = socket.socketpair()
     ours.setblocking(False)

@@ -1,7 +1,7 @@
 """`refinery label`: ask people, or judge models, blind, which of two steps' answers they prefer.
 
-People judge on a page: served on this machine alone, each answer saved as it comes, or written as one file to be sent
-to somebody and read back. Both turn every pair round for a second look.
+People judge on a web page. It is either served locally, saving each answer as it arrives, or written as one file to
+send to someone and read back. Both show every pair a second time with the sides swapped.
 """
 
 import json
@@ -101,7 +101,8 @@ def _read(store: Store, sheet: Sheet, path: Path, rater: str) -> None:
 
 
 def _ask(work: Diagnosis, judges: Sequence[str], sheet: Sheet, asked: Sequence[Item]) -> None:
-    """Each judge in every order; a model of the writer's own family likes its own, so name another."""
+    """Ask each judge about every pair in every order. Models favour their own family, so name a judge from another
+    family than the writer's."""
     if work.spec is None:
         raise UserError("--judge needs the spec, which names the models; this is a store")
     spec = work.spec
@@ -125,11 +126,11 @@ def _ask(work: Diagnosis, judges: Sequence[str], sheet: Sheet, asked: Sequence[I
 
 
 LARGEST = 1 << 16
-"""Bytes of a request that is read, at most."""
+"""Maximum size of a request body, in bytes."""
 
 
 def page(sheet: Sheet, asked: Sequence[Item], answers: dict[str, str], post: str = "") -> str:
-    """One self-contained page. Texts reach it as JSON that cannot end its script element."""
+    """One self-contained page. Texts are embedded as JSON, escaped so that they cannot close the script element."""
     data = {"name": sheet.name, "items": [asdict(item) for item in asked], "answers": answers, "post": post}
     text = json.dumps(data, ensure_ascii=False).replace("<", "\\u003c").replace("\u2028", "\\u2028")
     whole = Path(__file__).with_name("label.html").read_text("utf-8").replace("@NONCE@", secrets.token_urlsafe(16))

@@ -1,6 +1,6 @@
 """`refinery mcp`: specs and their results as tools for an assistant, over standard input and output.
 
-A tool is the command of the same name with --json, in a process of its own: what it loads and locks ends with it.
+A tool runs the command of the same name with --json in its own process, so its memory and locks are freed on exit.
 """
 
 import re
@@ -43,10 +43,11 @@ def mcp(
 
 
 def server(folder: Path) -> MCPServer:
-    """Its tools look at specs and stores. `preview` alone asks a model, once the person agreed; runs are people's."""
+    """Build the server. Its tools read specs and stores. Only `preview` calls a model, after the user agrees; no tool
+    starts a run."""
 
     async def said(command: str, *arguments: str, **options: str | int | list[str]) -> str:
-        """The command's JSON. Its one line about what a user can mend is a ToolError."""
+        """Run the command and return its JSON. Its one-line user error is raised as a ToolError."""
         flags = []
         for name, value in options.items():
             flags += [f"--{name}={each}" for each in (value if isinstance(value, list) else [value]) if each != ""]
@@ -63,7 +64,7 @@ def server(folder: Path) -> MCPServer:
 
     @tools.tool(annotations=LOOKS)
     def reference(about: Annotated[str, Field(description="A heading: raft, semantic_filter, ...")] = "") -> str:
-        """What a spec may say: every key, operation, method and benchmark. Without `about` its headings."""
+        """The spec reference: every key, operation, method and benchmark. Without `about`, lists its headings."""
         return chapter(markdown(), about)
 
     @tools.tool(annotations=LOOKS)
@@ -73,7 +74,7 @@ def server(folder: Path) -> MCPServer:
 
     @tools.tool(annotations=LOOKS)
     async def plan(spec: Spec, overrides: Overrides = []) -> str:  # noqa: B006
-        """What a run would do with each step and why, with requests, tokens and cost. Asks no model."""
+        """What a run would do with each step and why, with requests, tokens and cost. Calls no model."""
         return await said("plan", spec, set=overrides)
 
     @tools.tool(annotations=ASKS)
@@ -83,14 +84,14 @@ def server(folder: Path) -> MCPServer:
         rows: int = 3,
         overrides: Overrides = [],  # noqa: B006
     ) -> str:
-        """A few rows through the whole graph, and what each step makes of them. Sends requests to the spec's models."""
+        """Run a few rows through the whole graph and show each step's output. Sends requests to the spec's models."""
         if not agreed:
             raise ToolError("this sends requests to the spec's models: say what `plan` tells of them, and ask first")
         return await said("preview", spec, rows=rows, set=overrides)
 
     @tools.tool(annotations=LOOKS)
     async def status(spec: Spec) -> str:
-        """Whether a run goes on, what each step made so far, checkpoints and scores."""
+        """Whether a run is in progress, each step's output so far, checkpoints and scores."""
         return await said("status", spec)
 
     @tools.tool(annotations=LOOKS)

@@ -44,9 +44,9 @@ FailUnless = Annotated[
 
 
 def gates_after(spec: Spec, fail_if: Sequence[str], fail_unless: Sequence[str]) -> Callable[[], None]:
-    """What to call after the run: it ends the command with exit code 1 where a gate fails. A gate that cannot be read,
-    or asks about nothing that the spec evaluates, is a UserError now and not after hours. Nothing is imported where
-    there are no gates."""
+    """Return a function to call after the run; it exits with code 1 if a gate fails. A malformed gate, or one on
+    something that the spec does not evaluate, raises UserError now rather than hours later. Imports nothing if there
+    are no gates."""
     if not [*fail_if, *fail_unless]:
         return lambda: None
     from refinery.pipeline.gates import gate_names, gates_of, judge_run
@@ -56,7 +56,7 @@ def gates_after(spec: Spec, fail_if: Sequence[str], fail_unless: Sequence[str]) 
 
 
 def enforce_gates(judged: Sequence[Judged], left_open: Sequence[NotDecided]) -> None:
-    """Prints them, and ends the command with exit code 1 where one failed."""
+    """Print the gates' verdicts, and exit with code 1 if any failed."""
     out = console()
     for each in judged:
         out.print(verdict(each), style="bold red" if each.failed else "", soft_wrap=True)

@@ -35,7 +35,7 @@ from refinery.store.store import Row, Store, looked_at
 
 
 def plan(spec: SpecPath, set_: Overrides = [], json: Json = False) -> None:  # noqa: B006
-    """A store that does not exist is not made: the plan of a first run leaves nothing behind."""
+    """Does not create a missing store, so planning a first run leaves no files."""
     loaded = load_spec(spec, set_)
     with looked_at(loaded.store_path) as store:
         steps = plan_steps(loaded, store)
@@ -151,7 +151,7 @@ def diff(
     ] = [],  # noqa: B006
     json: Json = False,
 ) -> None:
-    """A source that its store has not read is read."""
+    """Reads any source that is not in the store yet."""
     after = load_spec(new or old, set_)
     if new is None:
         before, rows = _last_run(after)
@@ -236,7 +236,7 @@ STYLES = {"ok": "green", "warn": "yellow", "fail": "bold red"}
 
 
 def doctor(spec: SpecPath, set_: Overrides = [], json: Json = False) -> None:  # noqa: B006
-    """A line for each thing that a run needs, ok, warn or fail, and what cures it."""
+    """Print a line for each requirement of a run: ok, warn or fail, and how to fix it."""
     findings: list[Finding] = []
     try:
         loaded = load_spec(spec, set_)

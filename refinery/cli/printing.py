@@ -1,4 +1,4 @@
-"""What the reading verbs print: tables that fit 80 columns, and JSON alone on stdout under --json."""
+"""Output of the read-only commands: tables that fit 80 columns, and JSON alone on stdout under --json."""
 
 import json
 import sys
@@ -46,7 +46,7 @@ def add(found: Table, *cells: object) -> None:
 
 def funnel_table(steps: Sequence["Funnel"], states: Sequence[str] = ()) -> Table:
     """How many rows of each step were kept, changed, made, fell back or were dropped. With the steps' `states` also how
-    many are to be asked again."""
+    many are to be retried."""
     actions = {"kept": "kept", "changed": "changed", "fell back": "fell_back", "dropped": "dropped"}
     actions |= {"made": "created"} if any(step.actions["created"] for step in steps) else {}
     numbers = ["rows", *actions, *(["to retry"] if states else [])]
@@ -69,7 +69,7 @@ def fields(pairs: Sequence[tuple[str, str | None]], indent: int = 2) -> Table:
 
 
 def number(value: int | float | None) -> str:
-    """ "" for what is unknown or nothing."""
+    """Format with thousands separators; "" for None or 0."""
     return f"{value:,}" if value else ""
 
 
@@ -107,7 +107,7 @@ def _rounded(value: Any) -> Any:
 
 
 def step_names(spec: Spec | None) -> list[str]:
-    """What the spec calls the steps that its store may hold: sources first. Empty without a spec: whatever is there."""
+    """Return the spec's step names, sources first. Empty without a spec, which means all stored steps."""
     return [*spec.all_sources, *spec.graph] if spec is not None else []
 
 

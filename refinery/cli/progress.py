@@ -1,4 +1,4 @@
-"""A run in a terminal: what is under way, and what it ends in."""
+"""Terminal display of a run: live progress and the final summary."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ if TYPE_CHECKING:
 
 
 class Display(progress.Progress):
-    """On stderr. Where that is no terminal there are lines instead, or with `lines` false nothing."""
+    """Progress on stderr. If that is not a terminal, prints plain lines, or nothing if `lines` is false."""
 
     def __init__(self, lines: bool = True):
         self.console = Console(stderr=True, highlight=False, markup=False, emoji=False)
@@ -45,7 +45,7 @@ class Display(progress.Progress):
                 self.end()
 
     def end(self) -> None:
-        """Take the display down: it would tear what is written to stdout beside it."""
+        """Stop the live display, which would garble output on stdout."""
         if self._live:
             self._live.stop()
 
@@ -54,7 +54,7 @@ class Display(progress.Progress):
         show_report(spec, data, files)
 
     def _draw(self) -> RenderableType:
-        """A line for each thing that is done, and for what is under way also what it does."""
+        """Draw one line per task, plus details of the running one."""
         grid = Table.grid(padding=(0, 2, 0, 0))
         for _ in range(3):
             grid.add_column(no_wrap=True)
@@ -75,11 +75,11 @@ class Display(progress.Progress):
         return whole
 
 
-# ---- what it ends in
+# ---- the final summary
 
 
 def show_report(spec: Spec, data: Sequence[ReportData], files: Sequence[tuple[str, Path]]) -> None:
-    """What changed and what was forgotten, then what qualifies it, then the files."""
+    """Print what changed and what was forgotten, then caveats, then the report files."""
     out = Console(highlight=False)
     if not spec.matrix:
         _show_comparison(out, data[0])

@@ -1,8 +1,8 @@
-"""The reference of a spec as Markdown, from the code itself: what the loader checks with is what is described.
+"""Generate the spec reference as Markdown, from the same models that the loader validates with.
 
 Every section, operation, method, benchmark, report section and measure, with every parameter's type, default and
-meaning: docstrings, the string literals under fields, and the diagnostics' own words. `refinery schema --markdown`
-prints it, `make generate` writes specs/REFERENCE.md.
+meaning, taken from docstrings, the string literals under fields, and the diagnostics' `MEANINGS`. `refinery schema
+--markdown` prints it, `make generate` writes specs/REFERENCE.md.
 """
 
 import ast
@@ -24,7 +24,7 @@ from refinery.spec.schema import Described, literals, type_words, yaml_words
 from refinery.spec.sections import OwnBenchmark
 
 LONG = 60
-"""Characters of a default from which on it stands below its table."""
+"""Defaults longer than this many characters are printed below their table."""
 
 PARTS: tuple[tuple[str, type[BaseModel]], ...] = (
     ("the whole file", spec.Spec),
@@ -188,7 +188,7 @@ def _reads(module: ModuleType) -> str:
 
 
 def _told(module: ModuleType) -> list[str]:
-    """The docstring of its apply, or those of the functions among which apply chooses."""
+    """Return the docstring of the op's apply, or else those of the functions that apply dispatches to."""
     apply: Callable[..., Any] = getattr(module, "apply_all", None) or module.apply
     if apply.__doc__:
         return [prose(apply.__doc__)]
@@ -204,7 +204,7 @@ def _rules() -> list[str]:
 
 
 def _benchmarks() -> list[str]:
-    """Suites, and what each file has; `own` has those that a spec makes."""
+    """Describe the suites and each benchmark file; `own` covers the benchmarks that a spec defines."""
     suites = [(f"`{suite}`", ", ".join(f"`{name}`" for name in names)) for suite, names in catalog.suites().items()]
     doc = inspect.cleandoc(catalog.module(catalog.BENCHMARKS, "_suites").__doc__ or "")
     lines = ["### Suites", "", prose(doc), "", *grid(("suite", "benchmarks"), suites), ""]
@@ -274,8 +274,8 @@ def _rows(model: type[BaseModel]) -> dict[str, Row]:
 
 
 def _cells(schema: Mapping[str, Any], definitions: Mapping[str, Any]) -> dict[str, Row]:
-    """(key, type, default, meaning) of each parameter. Of a mapping's default only values that differ from its own
-    defaults are shown."""
+    """(key, type, default, meaning) of each parameter. A mapping's default shows only the values that differ from the
+    nested model's defaults."""
     rows = {}
     for key, each in schema.get("properties", {}).items():
         default = each.get("default")
@@ -289,7 +289,7 @@ def _cells(schema: Mapping[str, Any], definitions: Mapping[str, Any]) -> dict[st
 
 
 def _link(name: str) -> str:
-    """To the section that describes the model of this name, where there is one."""
+    """Link to the section that describes the model of this name, if there is one."""
     heading = next((heading for heading, part in PARTS if part.__name__ == name), "")
     return f"[{heading}](#{anchor(heading)})" if heading else f"mapping ({name})"
 
@@ -304,19 +304,19 @@ def _nested(model: type[BaseModel]) -> dict[str, dict[str, Any]]:
 
 
 def anchor(title: str) -> str:
-    """As GitHub makes it."""
+    """Return a heading's anchor, as GitHub generates it."""
     return re.sub(r"[^\w\- ]", "", title.lower()).replace(" ", "-")
 
 
 def prose(doc: str | None) -> str:
-    """A docstring as Markdown: what is indented stays as it is, as do lines of a word and its meaning."""
+    """Convert a docstring to Markdown; indented lines and aligned term-definition lines stay verbatim."""
     lines = inspect.cleandoc(doc or "").splitlines()
     lines = [f"    {line}" if re.match(r"\w+ {2,}\S", line) else line for line in lines]
     return "\n".join(line if line.startswith("    ") else safe(line) for line in lines)
 
 
 def safe(line: str) -> str:
-    """Without tags and emphasis that nobody meant; code spans are left alone."""
+    """Escape accidental tags and emphasis; code spans are left alone."""
     parts = re.split(r"(`[^`]*`)", line)
     return "".join(part if part.startswith("`") else re.sub(r"([<*])", r"\\\1", part) for part in parts)
 

@@ -59,7 +59,7 @@ def _paper(paper: str, specs: list[Spec], out: Path | None, formats: list[str], 
 # ---- the model card
 
 TEMPLATES = ("[More Information Needed]", "generated_from_trainer")
-"""In the cards that trainers write by themselves."""
+"""Text that marks the cards that trainers generate automatically."""
 
 
 def card(
@@ -74,7 +74,7 @@ def card(
     public: Annotated[bool, typer.Option("--public", help="With --push: make the repository public.")] = False,
     set_: Overrides = [],  # noqa: B006
 ) -> None:
-    from reports.model_card import MARK, model_card  # needs the Hugging Face client, which a report does without
+    from reports.model_card import MARK, model_card  # needs the Hugging Face client, which reports do not
 
     (data, *more), _ = gathered([spec_of(spec, set_)])
     if more:

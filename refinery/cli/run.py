@@ -1,4 +1,4 @@
-"""`refinery run`, `refinery train` and `refinery retry`: the main flow, or parts of it, drawn as it goes on."""
+"""`refinery run`, `refinery train` and `refinery retry`: the main flow, or parts of it, with live progress."""
 
 from typing import Annotated
 

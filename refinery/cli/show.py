@@ -121,7 +121,7 @@ def _print_history(ways: list[Shown], made: list[str], cost: list[Row]) -> None:
 
 
 ASKED = 400
-"""Characters of a benchmark's prompt that are shown: its end, where the question stands."""
+"""Characters of a benchmark's prompt that are shown: the end, which holds the question."""
 
 
 def _cost(found: Row) -> str:
@@ -132,7 +132,7 @@ def _cost(found: Row) -> str:
 
 
 def print_row(out: Console, row: Shown, cost: Sequence[Row] = (), *, history: bool = False) -> None:
-    """One row at one step; in a history the question stands above, and a text that stayed is not said again."""
+    """Print one row at one step. In a history, the question is printed above and unchanged text is not repeated."""
     again = " (asked again by the next run)" if row.transient else ""
     head = Text.assemble(("" if history else f"{row.id}  "), (row.step, "bold"), f"  {row.action.replace('_', ' ')}: ")
     out.print(head + Text(f"{row.reason}{again}"))
@@ -157,7 +157,7 @@ def view(
     browser: Annotated[bool, typer.Option("--browser/--no-browser", help="Open the page.")] = True,
     set_: OverridesOfAll = [],  # noqa: B006
 ) -> None:
-    from refinery.pipeline.view import seen  # what compares items and draws maps, which printing does without
+    from refinery.pipeline.view import seen  # item comparison and maps, which printing does not need
     from reports.view.server import Views
 
     views = Views([seen(path, set_) for path in specs], port)

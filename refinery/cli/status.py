@@ -1,4 +1,4 @@
-"""`refinery status` and `refinery runs`: what the last run did, whether one goes on, and what it left."""
+"""`refinery status` and `refinery runs`: what the last run did, whether one is in progress, and what it left."""
 
 from pathlib import Path
 from statistics import fmean
@@ -105,7 +105,7 @@ def _models(out: Console, found: Status, newest: set[str]) -> None:
 
 
 def _measured(row: Row) -> tuple[str, str, str]:
-    """Scores measured under other settings are not averaged: they are a line of their own."""
+    """Return a score's grouping key: scores with different settings get separate lines and are not averaged."""
     return row["benchmark"], row["metric"], row["fingerprint"]
 
 

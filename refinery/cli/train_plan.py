@@ -1,4 +1,4 @@
-"""`refinery train --plan`: every training of a spec, what it would take, and which stand already. Loads no weights."""
+"""`refinery train --plan`: a spec's training runs, what each needs, and which are complete. Loads no weights."""
 
 import json
 import re
@@ -43,9 +43,9 @@ class Planned:
     method: str
     role: str
     state: str
-    """stands, new, unfinished (it goes on from its last checkpoint), or failed."""
+    """stands, new, unfinished (it resumes from its last checkpoint), or failed."""
     why: str
-    """Of a failed one, or of one whose rows cannot be trained on or are not known yet; else which rows are left out."""
+    """Why it failed, or why its rows are unusable or not known yet; otherwise which rows are left out."""
     rows: int | None
     steps: int | None
     tokens: int | None
@@ -54,7 +54,7 @@ class Planned:
     """Bytes; see trainers/memory_estimate.py."""
     fingerprint: str
     advice: str = ""
-    """Where that is more than the GPU has: what makes it fit."""
+    """If `memory` exceeds the GPU's: how to make the job fit."""
 
 
 @dataclass(frozen=True)
@@ -68,7 +68,7 @@ class Gated:
 
 
 class Looking(RunContext):
-    """Sources that the store lacks are read, and stay out of it."""
+    """A run context that reads sources missing from the store without storing them."""
 
     def examples(self, spec: Spec, name: str, split: str | None = None) -> list[Example]:
         if name in spec.graph or is_complete(self.store, self.steps(spec)[name]):
@@ -95,7 +95,7 @@ def size_of(text: str) -> int:
 
 
 def show_train_plan(spec: Spec, as_json: bool = False, memory: str | None = None) -> None:
-    """A store that does not exist is not made. `memory`: of the GPU to plan for, in place of the one that is here."""
+    """Print the plan without creating a missing store. `memory`: GPU memory to plan for, instead of the local GPU's."""
     if spec.train is None:
         raise UserError("there is no train: in the spec, nothing to train")
     there = size_of(memory) if memory else gpu_memory()
@@ -127,7 +127,8 @@ def show_train_plan(spec: Spec, as_json: bool = False, memory: str | None = None
 
 
 def everything(spec: Spec, store: Store, there: int | None = None) -> tuple[list[Planned], list[Gated]]:
-    """All jobs of all points of the matrix, each training measured once; and their gates. `there`: bytes of the GPU."""
+    """All jobs of all points of the matrix, each training run measured once; and their gates. `there`: GPU memory in
+    bytes."""
     jobs: list[Planned] = []
     known: dict[str, Planned] = {}
     gates: dict[tuple[str, str], Gated] = {}
@@ -178,8 +179,8 @@ def _size(size: int) -> str:
 
 
 def all_cells(cells: Cells) -> Iterator[Cell | Planned]:
-    """The grid's, where there is one, else the final ones; of a grid the final ones are not known before it is run. Of
-    those that wait for a step, only that they do."""
+    """Yield the tuning grid's cells if there is a grid (the final ones are unknown until it has run), else the final
+    cells. A cell that waits for a step yields only a placeholder."""
     for name, method in cells.plan.methods.items():
         for seed in [None] if cells.plan.tune else cells.plan.seeds:
             try:
@@ -207,8 +208,8 @@ def planned(cell: Cell, job: TrainJob, store: Store, there: int | None = None) -
 
 
 def measured(job: TrainJob, there: int | None = None) -> dict[str, Any]:
-    """Rows, steps, tokens and memory of a job, and what makes it fit a GPU with `there` bytes. Of weights made of
-    others', those of the training that they are of."""
+    """Return a job's rows, steps, tokens and memory, and how to fit it on a GPU with `there` bytes. For weights derived
+    from another run's, return that run's figures."""
     from trainers.fitting import fits, fitting
     from trainers.memory_estimate import footprint
 
@@ -237,13 +238,13 @@ def _advice(memory: int, there: int, found: "Fitting | None") -> str:
 
 
 def _flow(values: dict[str, Any]) -> str:
-    """As they stand in a spec, in one line."""
+    """Format values as in a spec, on one line."""
     return yaml.safe_dump(values, default_flow_style=True, sort_keys=False, width=1000).strip()[1:-1]
 
 
 @lru_cache(maxsize=1)
 def _loaded(model: str, revision: str | None, trust_remote_code: bool, switches: str) -> tuple[Any, Any]:
-    """`switches` of the chat template as JSON."""
+    """Load the tokenizer and a model skeleton. `switches`: chat template options as JSON."""
     from transformers import AutoTokenizer
 
     from refinery.models.tokens import switch
