@@ -1,4 +1,4 @@
-"""One way to ask for text or likelihoods, whoever gives them: a server or a model in this process."""
+"""One interface for text generation and likelihoods, from a server or an in-process model."""
 
 from typing import Any
 
@@ -11,15 +11,15 @@ from refinery.records import digest
 
 
 def identity(spec: ModelSpec, *, fetch: bool = False) -> str:
-    """What is asked, wherever it runs: a local model's weights digest, a served model's name and provider.
+    """Identify the model, wherever it runs: a local model's weights digest, or a served model's name and provider.
 
-    Whatever else of the entry shapes answers (adapter, max_context, dtype, extra_body, the chat template's switches; of
-    a server that scores text the tokenizer, since it is sent tokens) is part of it where it is declared; the address,
-    the key, the price and the concurrency are not, nor whether vLLM or transformers runs the weights. A hub model that
-    is not on this machine goes by its name until `fetch` downloads it. Loads no weights.
+    Other settings that affect answers are included if set: adapter, max_context, dtype, extra_body, the chat template's
+    switches and, for a server that scores text, the tokenizer (it is sent token ids). The address, key, price and
+    concurrency are not, nor whether vLLM or transformers runs the weights. A hub model that is not on this machine is
+    identified by name until `fetch` downloads it. Loads no weights.
     """
     if spec.from_ is not None:
-        return f"rewriter {spec.from_}"  # what its weights are is known of a whole spec alone (spec.model_identity)
+        return f"rewriter {spec.from_}"  # only the full spec determines its weights (spec.model_identity)
     declared: dict[str, Any] = {"extra_body": spec.body}
     if spec.backend == "openai":
         base = f"{spec.provider}/{spec.model}" if spec.provider else spec.model
@@ -36,8 +36,8 @@ def identity(spec: ModelSpec, *, fetch: bool = False) -> str:
 
 
 def open_model(spec: ModelSpec, name: str = "", known: str = "") -> Model:
-    """A model ready to be asked; `name` is its name under `models:`, for messages, and `known` its identity, where that
-    is another than its entry's own. Weights load on first use. UserError for a rewriter that is not trained yet."""
+    """Open a model; weights load on first use. `name` is its name under `models:`, for messages; `known` overrides the
+    identity computed from its entry. Raises UserError for a rewriter that is not trained yet."""
     if spec.from_ is not None:
         raise UserError(f"models.{name}: rewriters.{spec.from_} is not trained yet; `refinery run` trains it")
     if spec.backend == "openai":

@@ -1,8 +1,8 @@
-"""The request cache: nothing that was answered is asked again, and nothing that differs is taken for the same.
+"""The request cache: an answered request is never sent again, and different requests never share an answer.
 
-A request's digest covers what shapes its answer: the messages as rendered (the system prompt is one of them), the
-model's identity, the sampling parameters and the sample index. `max_tokens` stands outside: an answer that ended by
-itself serves any limit it fits in, one that was cut serves only the limit that cut it.
+A request's digest covers everything that affects its answer: the rendered messages (including the system prompt), the
+model's identity, the sampling parameters and the sample index. `max_tokens` is excluded: an answer that ended by itself
+is reused for any limit it fits in, a truncated one only for the limit that truncated it.
 """
 
 import asyncio
@@ -39,7 +39,7 @@ Answer = TypeVar("Answer", Reply, Likelihood)
 
 
 def generation_digest(identity: str, prompt: Prompt, sampling: Sampling, sample: int) -> str:
-    """Names the answer to this request. It also seeds the sampling noise, so equal requests draw equal text."""
+    """Return the request's cache key. It also seeds the sampling noise, so equal requests sample equal text."""
     kinds = type(sampling.temperature), type(sampling.top_p)  # 1 == 1.0, and yet their JSON differs
     shape = _shape_json(sampling, kinds) if sampling.schema is None else _canonical(_shape(sampling))
     model = f'"model":{_text_json(identity)},"sample":{sample},"sampling":{shape}'
@@ -52,7 +52,7 @@ def generation_digest(identity: str, prompt: Prompt, sampling: Sampling, sample:
 
 
 def canonical_messages(messages: Sequence[Message]) -> str:
-    """The messages as records.digest would write them, ASCII throughout."""
+    """Serialize the messages as records.digest would, in pure ASCII."""
     parts = []
     for message in messages:
         if len(message) != 2:
@@ -72,10 +72,10 @@ def _asked(prompt: Prompt) -> dict[str, Any]:
 
 
 class CachedModel:
-    """A Model whose answers are looked up first, in the store and those beside it, and noted in the journal as they
-    come.
+    """A Model that first looks answers up in this store and its sibling stores, and writes new answers to the journal
+    as they arrive.
 
-    Two equal requests at the same time are sent once. Failures are not stored: they are asked again.
+    Equal concurrent requests are sent once. Failures are not cached, so those requests are sent again.
     """
 
     def __init__(self, model: Model, store: Store, journal: Journal):
@@ -148,7 +148,7 @@ class CachedModel:
         return await self.model.user_slot()
 
     def moved(self, store: Store, journal: Journal) -> "CachedModel":
-        """The same model, whose answers another store has. This one is over."""
+        """Return the same model, cached in another store. This wrapper must not be used afterwards."""
         self._forget()
         return CachedModel(self.model, store, journal)
 
@@ -161,7 +161,7 @@ class CachedModel:
             lookup.close()
 
     async def _once(self, key: tuple[str, int], answer: Callable[..., Awaitable[Answer]], *asked: Any) -> Answer:
-        """Call `answer(*asked)`, unless an equal request is already under way: then wait for its result, which counts
+        """Call `answer(*asked)`, unless an equal request is already in flight: then wait for its result, which counts
         as cached."""
         while key in self._under_way:
             there = self._under_way[key]
@@ -174,7 +174,7 @@ class CachedModel:
             except asyncio.CancelledError:
                 task = asyncio.current_task()
                 if not there.cancelled() or (task and task.cancelling()):
-                    raise  # this caller was cancelled; else only the one it waited for: try again
+                    raise  # this caller was cancelled; if only the awaited request was, retry
         self._under_way[key] = None
         try:
             found = await answer(*asked)
@@ -198,7 +198,7 @@ class CachedModel:
 
 
 def lookups(store: Store) -> dict[str, Batcher[str, list[Row] | None]]:
-    """Of each table of answers, its rows of a digest; many are looked up at once."""
+    """Return, for each answer table, a batcher that looks up rows by digest."""
 
     def of(table: str) -> Batcher[str, list[Row] | None]:
         def run(names: list[str]) -> list[list[Row] | None]:
@@ -211,7 +211,7 @@ def lookups(store: Store) -> dict[str, Batcher[str, list[Row] | None]]:
 
 
 def _shape(sampling: Sampling) -> dict[str, Any]:
-    """The sampling parameters that shape an answer: all but max_tokens."""
+    """The sampling parameters that affect an answer: all but max_tokens."""
     shape: dict[str, Any] = {
         "temperature": sampling.temperature,
         "top_p": sampling.top_p,

@@ -1,9 +1,9 @@
 """Run coroutines in a thread of their own, where no signal can interrupt them between two lines.
 
-A signal's exception (Ctrl-C, SIGTERM) is raised in the main thread, which only waits; the coroutine is cancelled at a
-point where it waits, and has cleaned up before the exception goes on. In the main thread an event loop would take the
-signals over: uvloop's would keep them from whoever else watches (refinery/cli/interrupt.py), and an exception
-raised in one of its callbacks leaves tasks behind that nobody ends.
+A signal's exception (Ctrl-C, SIGTERM) is raised in the main thread, which only waits. The coroutine is cancelled at an
+await and cleans up before the exception propagates. An event loop in the main thread would take over the signals:
+uvloop would hide them from other handlers (refinery/cli/interrupt.py), and an exception raised in one of the loop's
+callbacks leaves orphaned tasks.
 """
 
 import asyncio
@@ -17,8 +17,8 @@ Result = TypeVar("Result")
 
 
 def run(coroutine: Coroutine[Any, Any, Result]) -> Result:
-    """What the coroutine returns or raises. On an exception in this thread meanwhile it is cancelled and awaited; a
-    second one, as of a second Ctrl-C, leaves it where it is."""
+    """Run the coroutine and return its result or raise its exception. An exception in the calling thread cancels the
+    coroutine and waits for it; a second one, such as a second Ctrl-C, abandons it."""
     under_way: list[tuple[asyncio.AbstractEventLoop, Any]] = []
     stopped = Event()
     result: Future[Result] = Future()
@@ -46,14 +46,14 @@ def run(coroutine: Coroutine[Any, Any, Result]) -> Result:
     finally:
         stopped.set()
         for loop, task in under_way:
-            with suppress(RuntimeError):  # the loop is closed: all is over
+            with suppress(RuntimeError):  # the loop is closed: nothing to cancel
                 loop.call_soon_threadsafe(task.cancel)
         if thread.ident is not None:
             thread.join()
 
 
 def _loop_factory() -> Callable[[], asyncio.AbstractEventLoop] | None:
-    """uvloop's where it is installed (it is not on Windows): a tenth faster where a server answers at once."""
+    """Return uvloop's factory if installed (not on Windows): a tenth faster when a server answers instantly."""
     try:
         from uvloop import new_event_loop
     except ImportError:

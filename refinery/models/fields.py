@@ -1,8 +1,8 @@
-"""Sampling settings as fields of a request, by the names that a service accepts.
+"""Sampling settings as request fields, under the names that a service accepts.
 
-Every setting is sent, at its neutral value too, since servers fill in what is left out: vLLM and SGLang from the
-model's generation_config.json, llama.cpp and Ollama from defaults of their own. A service that refuses a field by its
-name is sent it under its other name, or goes without it, for as long as the model is open.
+Every setting is sent, even at its neutral value, because servers fill in missing ones: vLLM and SGLang from the model's
+generation_config.json, llama.cpp and Ollama from their own defaults. If a service rejects a field by name, the field is
+sent under its alternative name, or omitted, for as long as the model is open.
 """
 
 import json
@@ -25,21 +25,21 @@ ONE_OF_THEM = re.compile(r"\bboth\b|only one|same time|together", re.IGNORECASE)
 
 
 class Fields:
-    """What stands in a request's body beside its prompt."""
+    """The fields of a request body other than the prompt."""
 
     def __init__(self, place: str, extra: dict[str, Any]):
-        """`place`: the model's place in the spec, for messages. `extra`: the entry's extra_body, which overrides
+        """`place`: the model's path in the spec, for messages. `extra`: the entry's extra_body, which overrides
         everything else."""
         self.place, self.extra = place, extra
         self._names: dict[str, str] = {}
-        """Of refused fields the name under which they are sent, "" where they are not."""
+        """Maps each rejected field to the name it is sent under, or to "" if it is omitted."""
         self._strict = True
-        """Whether schemas are sent as strict, which OpenAI takes of closed objects with all keys required alone."""
+        """Whether schemas are sent as strict. OpenAI allows that only for closed objects with all keys required."""
         self._untold = False
         self._made: dict[tuple[str, Sampling, bool], str] = {}
 
     def written(self, model: str, sampling: Sampling, seed: int | None, chat: bool) -> str:
-        """The fields as JSON, without braces. Chat templates have no part in a raw completion."""
+        """Return the fields as JSON, without braces. Raw completions omit the chat template's switches."""
         if (model, sampling, chat) not in self._made:
             fields = {"model": model, **self._settings(sampling), **self.extra}
             gone = () if chat else ("chat_template_kwargs",)
@@ -68,7 +68,7 @@ class Fields:
         return {self._names.get(name, name): value for name, value in found.items()}
 
     def refused(self, words: str, sampling: Sampling) -> None:
-        """Learn from the words of a refused request which of its fields the service does not take."""
+        """Learn from a rejected request's error text which fields the service does not accept."""
         sent = {**self._settings(sampling), self._names.get("seed", "seed"): 0}
         named = [name for name in sent if name and re.search(rf"\b{name.replace('_', '.')}\b", words, re.IGNORECASE)]
         if not REFUSED.search(words):
@@ -88,7 +88,7 @@ class Fields:
         self._untold = True
 
     def accepted(self) -> None:
-        """The service has answered: say once what it does not take."""
+        """Call after a successful answer: warn once about the fields that the service does not accept."""
         if not self._untold:
             return
         self._untold = False

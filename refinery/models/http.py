@@ -1,8 +1,8 @@
-"""One POST to one server: its answer or why there is none, how many run at a time, and how long to wait between tries.
+"""One POST to one server: its response or failure, the concurrency limit, and the backoff between tries.
 
-pyreqwest (Rust's reqwest) sends and reads outside the interpreter's lock, a third of the time a request takes in
-aiohttp; the official client caps one process near 950 requests a second. The key travels in headers alone: it is not in
-a digest, a log, a message or the store.
+pyreqwest (Rust's reqwest) sends and reads outside the GIL, and a request takes a third of the time it takes in aiohttp;
+the official client caps one process near 950 requests a second. The API key appears only in headers, never in a digest,
+a log, a message or the store.
 """
 
 import asyncio
@@ -21,18 +21,18 @@ from pyreqwest.exceptions import BuilderError, PyreqwestError, RequestError, Req
 from pyreqwest.response import Response
 
 LONGEST_BODY = 1 << 26
-"""Bytes of an answer, at most."""
+"""Maximum response size in bytes."""
 IDLE = 4.0
 """Seconds for which a connection is kept for the next request; many servers close theirs after five."""
 CONNECT = 10.0
-"""Seconds to connect, at most."""
+"""Connect timeout in seconds."""
 CONNECTING = "(Connect)"
-"""In a cause where there was no connection yet; the exception's class does not tell that from a reset later on."""
+"""Marks an error raised while connecting; the exception's class does not distinguish that from a later reset."""
 LOOPBACK = {"localhost", "127.0.0.1", "::1"}
 
 
 class Failure(Exception):
-    """One try that failed. `retry`: another may not. `wait`: seconds until then that the server asked for."""
+    """One failed try. `retry`: another try may succeed. `wait`: seconds that the server asked to wait first."""
 
     def __init__(self, reason: str, detail: str, *, retry: bool = True, wait: float | None = None):
         super().__init__(reason, detail)
@@ -53,7 +53,7 @@ class Wire:
         if key:
             headers["Authorization"] = f"Bearer {key}"
         if key and any("api-version=" in url for url in urls):
-            headers["api-key"] = key  # Azure's deployments take a Bearer token of its directory alone
+            headers["api-key"] = key  # Azure deployments accept only directory tokens as Bearer
         builder = ClientBuilder().default_headers(headers).follow_redirects(False)
         builder = builder.pool_idle_timeout(timedelta(seconds=IDLE)).connect_timeout(timedelta(seconds=CONNECT))
         if {urlsplit(url).hostname for url in urls} <= LOOPBACK:
@@ -61,9 +61,9 @@ class Wire:
         self._client = builder.build()
 
     async def post(self, url: str, body: bytes, timeout: float) -> Answer:
-        """`timeout`: seconds from connecting to the end of the answer. Failure where no whole answer came; ValueError
-        for what is no http address. A cancellation that comes with the answer, which pyreqwest would lose, comes at the
-        caller's next wait."""
+        """POST `body`. `timeout` is in seconds, from connecting to the end of the response. Raises Failure if no
+        complete response arrives, ValueError if `url` is not an http address. pyreqwest would lose a cancellation that
+        coincides with the response; it is raised at the caller's next await."""
         try:
             answer = await self._post(url, body, timeout)
         except Failure:
@@ -93,14 +93,14 @@ class Wire:
 
 
 def cancel_again() -> None:
-    """What has cancelled this task, and was caught, comes again at its next wait."""
+    """If this task's cancellation was swallowed, raise it again at the next await."""
     task = asyncio.current_task()
     if task and task.cancelling():
         task.cancel()
 
 
 def _causes(error: PyreqwestError) -> list[str]:
-    """From the outermost to the innermost, which says what happened; the outer ones repeat the address."""
+    """Return the error messages, outermost first. The innermost says what happened; the others repeat the address."""
     details = getattr(error, "details", None) or {}
     return [str(error.message), *(str(cause["message"]) for cause in details.get("causes") or ())]
 
@@ -121,23 +121,23 @@ async def _whole(response: Response) -> bytes:
 # ---- how many at a time
 
 START = 32
-"""Requests on the wire at first, where the ceiling allows as many."""
+"""Initial limit on requests in flight, if the ceiling allows that many."""
 GROWTH, GENTLE_GROWTH = 1.5, 1.05
-"""Per round of replies: until the first sign of too much, and after it."""
+"""Growth of the limit per round of replies: before the first sign of overload, and after it."""
 TOLERATED = 0.05
-"""Share of a round's replies that may be refusals without a cut: some servers refuse now and then anyway."""
+"""Share of a round's replies that may be refusals without lowering the limit: some servers refuse sporadically."""
 WORTH = 1.05
 """More requests in flight must give this much more throughput; else they only queue."""
 HOLD = 40
-"""Rounds until more is tried again."""
+"""Rounds before a higher limit is tried again."""
 
 
 class Pace:
     """The limit on one server's requests in flight: it starts moderate, grows while throughput grows with it, and
     shrinks with the share of refusals (HTTP 429), at most once a round and by a quarter at most.
 
-    A round is as many replies as the limit. A cut follows the share and not the single refusal: at a steady share s the
-    limit shrinks by s/2 and grows by 5% a round, so that sporadic refusals cost little more than their own retries.
+    A round is as many replies as the limit. The limit reacts to the share, not to single refusals: at a steady share s
+    the limit shrinks by s/2 and grows by 5% a round, so that sporadic refusals cost little more than their own retries.
     """
 
     def __init__(self, ceiling: int):
@@ -146,7 +146,7 @@ class Pace:
         self.room = int(self.limit)
         """The limit as a whole number."""
         self.full = False
-        """Set by the caller when a request had to wait for room in this round."""
+        """Set by the caller when a request had to wait for a slot in this round."""
         self._growth = GROWTH
         self._best, self._at = 0.0, self.limit  # replies a second, and the limit that gave them
         self._hold = 0
@@ -187,7 +187,7 @@ class Pace:
 # ---- how long to wait
 
 FIRST_WAIT, LONGEST_WAIT = 0.25, 30.0
-"""Seconds before the first and at most before any further try; doubled each time, with jitter."""
+"""Backoff in seconds: the first wait and the longest. It doubles each time, with jitter."""
 LONGEST_ASKED_WAIT = 3600.0
 """Seconds that a server may ask to wait; more than that stops the run (refinery/models/refusals.py)."""
 UNITS = {"ms": 0.001, "milli": 0.001, "s": 1.0, "m": 60.0, "h": 3600.0, "d": 86400.0}
@@ -196,15 +196,15 @@ WAIT = re.compile(rf"(?:\bin|\bafter|\bwait|delay\W+)\s*(?:for |about |another )
 
 
 def wait_before(tries: int, asked: float | None) -> float:
-    """Seconds before the next try: doubling from FIRST_WAIT, and what the server asked for where that is longer (a
-    server may ask for 1 s each time and stay busy for longer than so many tries); jitter spreads a crowd."""
+    """Return the seconds to wait before the next try: exponential backoff from FIRST_WAIT, or the server's requested
+    wait if longer (a server may ask for 1 s each time and stay busy past all tries). Jitter spreads retries out."""
     wait = min(FIRST_WAIT * 2 ** (tries - 1), LONGEST_WAIT) * random.uniform(0.5, 1.0)
     return wait if asked is None else max(wait, min(asked, LONGEST_ASKED_WAIT) + random.uniform(0, 0.1))
 
 
 def seconds_asked(retry_after: str | None, words: str = "") -> float | None:
-    """Seconds from now that a Retry-After header (seconds or a date) asks to wait, else the words of the refusal: "try
-    again in 1m2.5s". None where neither says so."""
+    """Return the wait in seconds from a Retry-After header (seconds or a date), else from the error text: "try again in
+    1m2.5s". Return None if neither gives one."""
     if retry_after:
         try:
             found = float(retry_after)

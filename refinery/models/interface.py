@@ -1,4 +1,4 @@
-"""What every backend answers with, and the one interface they share."""
+"""The interface that all backends share, and its result types."""
 
 import math
 from dataclasses import dataclass, field
@@ -10,13 +10,13 @@ from refinery.records import Message
 FinishReason = Literal["stop", "length"]
 
 Prompt = list[Message] | str
-"""What an answer is asked to: chat messages, which end with an assistant turn where that turn is to be continued; or
-a raw text to be completed, without a chat template."""
+"""Chat messages, or a raw text to complete without a chat template. If the messages end with an assistant turn, that
+turn is continued."""
 
 
 @dataclass(frozen=True, slots=True)
 class Sampling:
-    """How text is drawn. temperature 0 takes the likeliest token at each step; top_p 1 and top_k 0 cut nothing."""
+    """Sampling parameters. temperature 0 is greedy decoding; top_p 1 and top_k 0 turn those filters off."""
 
     temperature: float = 0.0
     top_p: float = 1.0
@@ -26,22 +26,22 @@ class Sampling:
     """The answer ends before the first of these texts."""
     seed: int = 0
     schema: dict[str, Any] | None = field(default=None, hash=False)
-    """A JSON Schema that the answer must follow, where the backend can hold it to one."""
+    """A JSON Schema that the answer must follow, if the backend can enforce one."""
     repetition_penalty: float = 1.0
     """Above 1 the tokens of the prompt and of the answer so far are less likely (CTRL, arXiv:1909.05858, section 4.1).
-    Servers of the vLLM kind know it, OpenAI's does not."""
+    vLLM-like servers support it; OpenAI does not."""
 
 
 @dataclass(frozen=True, slots=True)
 class Reply:
-    """One answer. `finish_reason` is "stop" where the model ended it, "length" where a limit cut it."""
+    """One answer. `finish_reason` is "stop" if the model ended it, "length" if a limit truncated it."""
 
     text: str
     finish_reason: FinishReason
     prompt_tokens: int
-    """0 where a server did not say."""
+    """0 if the server did not report it."""
     completion_tokens: int
-    """0 where a server did not say. The end token is counted by servers that count it and by ours not."""
+    """0 if the server did not report it. Some servers count the end token; the in-process backend does not."""
     cached: bool = False
 
 
@@ -68,7 +68,7 @@ class Likelihood:
 
 @dataclass(slots=True)
 class Counts:
-    """What a model was asked since it was opened. Tokens and cost are those of answers that were not cached."""
+    """A model's usage since it was opened. Tokens and cost exclude cached answers."""
 
     sent: int = 0
     cached: int = 0
@@ -78,32 +78,31 @@ class Counts:
     retries: int = 0
     """Requests that were sent again after a failure."""
     in_flight: int = 0
-    """Requests on the wire now, or with a model in this process."""
+    """Requests now in flight, at a server or in an in-process model."""
     cost: float = 0.0
-    """USD, of the models that have a price."""
+    """USD, for models that have a price."""
 
 
 class Model(Protocol):
-    """Something that writes and scores text. Requests may run side by side; the model does its own batching.
+    """Generates and scores text. Requests may run concurrently; the model does its own batching.
 
-    Both calls raise RowError where this one request failed (prompt_too_long, invalid_text, empty_response, bad_request,
-    bad_response; server_error, timeout and rate_limited are transient) and UserError where every request would.
+    Both calls raise RowError if only this request failed (prompt_too_long, invalid_text, empty_response, bad_request,
+    bad_response; server_error, timeout and rate_limited are transient), and UserError if every request would fail.
     """
 
     identity: str
-    """What is asked, wherever it runs: the weights' digest, or a served model's name and provider."""
+    """Identifies the model, wherever it runs: the weights' digest, or a served model's name and provider."""
 
     async def generate(self, prompt: Prompt, sampling: Sampling, sample: int = 0) -> Reply:
-        """An answer to `prompt`, or what follows it. `sample` counts the draws from one prompt: each is its own
-        noise."""
+        """Answer or continue `prompt`. `sample` numbers the samples of one prompt; each gets its own noise."""
         ...
 
     async def loglikelihood(self, messages: list[Message], continuation: str) -> Likelihood:
-        """Log-probabilities of `continuation` as the assistant's turn after `messages`, or as what follows in it."""
+        """Log-probabilities of `continuation` as the assistant's turn after `messages`, or as the rest of that turn."""
         ...
 
     async def user_slot(self) -> str:
-        """The chat template's text up to where the user's words begin."""
+        """Return the chat template's text before the user's content."""
         ...
 
     async def close(self) -> None: ...
@@ -119,7 +118,7 @@ def texts_of(prompt: Prompt) -> list[str]:
 
 
 def check_text(*texts: str) -> None:
-    """RowError invalid_text where a text holds half a surrogate pair, which no tokenizer, server or store takes."""
+    """Raise RowError invalid_text if a text has a lone surrogate, which no tokenizer, server or store accepts."""
     for text in texts:
         try:
             text.isascii() or text.encode("utf-8")

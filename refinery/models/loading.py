@@ -1,4 +1,4 @@
-"""From a checkpoint's files to a model in memory. Every weight lands in the model, or the checkpoint is refused."""
+"""Load a checkpoint into memory. A checkpoint whose weights do not all fit the model is rejected."""
 
 import re
 import warnings
@@ -14,7 +14,7 @@ WRAPPERS = r"(_orig_mod|_fsdp_wrapped_module|_checkpoint_wrapped_module)\."
 """What torch.compile, FSDP and activation checkpointing put into the names of weights."""
 
 Names = dict[str, str]
-"""Patterns of names in a checkpoint's files, and what stands for them in the model."""
+"""Maps patterns of weight names in a checkpoint to their replacements in the model."""
 
 
 def load(
@@ -26,11 +26,11 @@ def load(
     adapter: str | None = None,
     bits: Literal[4, 8] | None = None,
 ) -> tuple[Any, Any]:
-    """(model in evaluation mode, tokenizer) of "lab", a folder or a hub id, with a LoRA `adapter` merged into it; in so
-    many `bits` for training adapters on it.
+    """Return (model in evaluation mode, tokenizer) for "lab", a folder or a hub id. A LoRA `adapter` is merged in;
+    `bits` quantises the model for training adapters on it.
 
-    UserError where the model is not found, has no tokenizer, where weights of it are missing or too many, or where
-    torch and transformers are not installed.
+    Raises UserError if the model is not found, has no tokenizer or has missing or unexpected weights, or if torch and
+    transformers are not installed.
     """
     with needed_by("backend transformers"):
         from safetensors import SafetensorError
@@ -77,16 +77,16 @@ def _in_bits(bits: int, arithmetic: Any) -> Any:
 
 
 def _keep_trainable(model: Any) -> None:
-    """On some processors bitsandbytes packs 4-bit weights at the first pass without gradients, for good, in a way that
-    later passes have no gradient through."""
+    """Stop bitsandbytes from repacking 4-bit weights. On some CPUs it does so permanently in the first pass without
+    gradients, and no gradient flows through them afterwards."""
     for each in model.modules():
         if getattr(each, "support_avx512bf16_for_cpu", False):
             each.support_avx512bf16_for_cpu = False
 
 
 def arithmetic(device: str = "auto", dtype: str = "auto") -> tuple[Any, Any]:
-    """(torch.device, torch.dtype). Device auto is a GPU, Apple's too, where there is one; dtype auto is bfloat16 on a
-    GPU that computes in it, and float32 elsewhere, where bfloat16 is many times slower."""
+    """Return (torch.device, torch.dtype). Device auto is a GPU (including Apple's) if there is one. Dtype auto is
+    bfloat16 on a GPU with native support, else float32, since bfloat16 is many times slower there."""
     import torch
 
     if device == "auto":
@@ -101,8 +101,8 @@ def arithmetic(device: str = "auto", dtype: str = "auto") -> tuple[Any, Any]:
 
 
 def tokenizer_of(model: str, adapter: str | None = None, **options: Any) -> Any:
-    """The tokenizer that goes with the weights: an adapter's own where it has one, with the base's chat template where
-    that has none."""
+    """Return the adapter's tokenizer if it has one, else the model's. An adapter's tokenizer without a chat template
+    gets the base model's."""
     from transformers import AutoTokenizer
 
     place = tokenizer_place(model, adapter)
@@ -115,14 +115,14 @@ def tokenizer_of(model: str, adapter: str | None = None, **options: Any) -> Any:
 
 
 def with_adapter(model: Any, adapter: str, merged: bool = True, tokenizer: Any = None) -> Any:
-    """The model with the adapter's weights added to its own, which costs nothing from then on; not `merged`, peft's
-    model of both. With added tokens the embeddings grow. UserError where the adapter does not fit the model."""
+    """Return the model with the adapter merged in, at no further inference cost; without `merged`, return the peft
+    model. Embeddings are resized for added tokens. Raises UserError if the adapter does not fit the model."""
     with needed_by("an adapter"):
         from peft import PeftConfig, get_peft_model, get_peft_model_state_dict, set_peft_model_state_dict
         from peft.utils import load_peft_weights
     folder = str(adapter_folder(adapter))
     try:
-        with warnings.catch_warnings(action="ignore"):  # of missing weights, which are looked at below
+        with warnings.catch_warnings(action="ignore"):  # missing weights are checked below
             weights = load_peft_weights(folder, device="cpu")
             _grow(model, weights, tokenizer, adapter)
             put = get_peft_model(model, PeftConfig.from_pretrained(folder))
@@ -139,7 +139,7 @@ def with_adapter(model: Any, adapter: str, merged: bool = True, tokenizer: Any =
 
 
 def refuse(place: str, missing: set[str], unexpected: set[str]) -> None:
-    """UserError where weights are missing, which would be random, or belong nowhere."""
+    """Raise UserError if weights are missing (they would be random) or unexpected."""
     lost = [f"{_some(missing)} missing"] if missing else []
     lost += [f"{_some(unexpected)} unknown to the model"] if unexpected else []
     if missing and any("lora_" in name for name in unexpected):
@@ -161,13 +161,13 @@ def _some(names: Iterable[str]) -> str:
 
 
 def renaming(missing: set[str], unexpected: set[str]) -> Names:
-    """How to find all `missing` weights among the `unexpected` ones, where their names differ in what other tools wrap
-    around a model and in one prefix; nothing where that is not all."""
+    """Return a renaming that finds all `missing` weights among the `unexpected` ones. Names may differ only by other
+    tools' wrappers and one prefix; otherwise the result is empty."""
     bare = {re.sub(WRAPPERS, "", name) for name in unexpected}
     if not (rest := missing - bare):
         return {WRAPPERS: ""}
     parts = min(rest).split(".")
-    for cut in range(len(parts) - 1):  # the name of its layer at least is the same
+    for cut in range(len(parts) - 1):  # at least the layer's name must match
         own, tail = "".join(f"{part}." for part in parts[:cut]), ".".join(parts[cut:])
         for head in sorted(name.removesuffix(tail) for name in bare if f".{name}".endswith(f".{tail}")):
             if all(name.startswith(own) and head + name.removeprefix(own) in bare for name in rest):
@@ -182,8 +182,8 @@ def _renamed(name: str, names: Names) -> str:
 
 
 def _inside(model: Any, unexpected: Iterable[str]) -> set[str]:
-    """The weights that belong to parts of this model. Others are not needed to write text: a value head, an image
-    tower."""
+    """Return the weights that belong to this model's modules. Generation does not need the others, such as a value head
+    or a vision tower."""
     parts = {name for name, _ in model.named_modules()} - {"", model.base_model_prefix}
     return {name for name in unexpected if any(str(part) in parts for part in _parents(name))}
 

@@ -1,4 +1,4 @@
-"""Any server that speaks the OpenAI chat API: what is sent, what an answer means, what it costs."""
+"""Client for any OpenAI-compatible chat server: builds requests, parses responses and tracks cost."""
 
 import asyncio
 import json
@@ -26,20 +26,20 @@ Found = TypeVar("Found")
 WHOLE = ("stop", "eos", "eos_token", "stop_sequence", "end_turn", "complete", "completed")
 CUT = ("length", "max_tokens", "max_output_tokens", "model_length")
 FILTERED = ("content_filter", "safety", "refusal", "recitation", "prohibited_content", "blocklist", "sensitive")
-"""What services call the end of an answer. Any other word, or none, may stand behind half an answer."""
+"""Finish reasons that services use. Any other value, or none, may mean an incomplete answer."""
 
 COMMENTS = re.compile(rb"(\s*:[^\n]*\n)+")
-"""Lines by which a service keeps the connection alive, before the JSON."""
+"""Keep-alive lines that a service sends before the JSON."""
 GO_ON = ',"add_generation_prompt":false,"continue_final_message":true'
 SURELY = 256
-"""Tokens of a prompt from which on a server's count is held against the prompt: no server cuts to less."""
+"""A server's prompt token count is checked for truncation from this value up: no server truncates to fewer."""
 SPACELESS = re.compile(r"[\u0e00-\u0eff\u1000-\u109f\u1780-\u17ff\u3040-\u30ff\u3400-\u9fff]")
 """Letters of languages that put no spaces between words."""
 
 
 class OpenAIModel:
-    """A served model. Raises RowError for a request that failed for good and UserError where all would: a wrong key,
-    model or address, a server that is down or only fails, a budget that is spent."""
+    """A served model. Raises RowError if one request failed permanently, and UserError if all would: a wrong key, model
+    or address, a server that is down or always fails, a spent budget."""
 
     def __init__(self, spec: ModelSpec, identity: str, name: str = "", urls: list[str] | None = None):
         self.place = f"models.{name}" if name else f"model {spec.model}"
@@ -62,7 +62,7 @@ class OpenAIModel:
         return await self.generate_named(prompt, sampling, name)
 
     async def generate_named(self, prompt: Prompt, sampling: Sampling, name: str) -> Reply:
-        """`generate` where the texts have been checked and the request's digest is known."""
+        """Like `generate`, for a request whose texts are already checked and whose digest is known."""
         if not isinstance(prompt, str):
             asked = f'"messages":{canonical_messages(prompt)}{GO_ON if continues(prompt) else ""}'
             return await self._write("/chat/completions", asked, sampling, name, prompt)
@@ -72,7 +72,7 @@ class OpenAIModel:
         return await self._write("/completions", f'"prompt":{json.dumps(prompt)}', sampling, name, prompt)
 
     async def complete_ids(self, ids: list[int], sampling: Sampling, name: str = "") -> Reply:
-        """What follows these tokens. `name` is the request's digest, where text is drawn."""
+        """Complete these tokens. `name` is the request's digest, which seeds sampling."""
         return await self._write("/completions", f'"prompt":{json.dumps(ids)}', sampling, name, ids)
 
     async def _write(self, path: str, asked: str, sampling: Sampling, name: str, prompt: Prompt | list[int]) -> Reply:
@@ -91,11 +91,11 @@ class OpenAIModel:
         return await self.servers.ask(*asked)
 
     def trust(self) -> None:
-        """Answers of this model are stored."""
+        """Record that the store already has answers from this model."""
         self.servers.trusted = True
 
     async def loglikelihood(self, messages: list[Message], continuation: str) -> Likelihood:
-        """By a completion of no words whose prompt is scored; UserError unless the entry says how (`likelihood`)."""
+        """Score the text as the prompt of a completion request. Raises UserError unless `likelihood` is set."""
         check_text(continuation, *texts_of(messages))
         how = self.spec.likelihood
         if how is None:
@@ -107,8 +107,8 @@ class OpenAIModel:
         return Likelihood([logprob for logprob, _ in await self.score_ids(prompt, target)])
 
     async def score_ids(self, prompt: list[int], target: list[int]) -> list[tuple[float, bool | None]]:
-        """Of each token of `target` after `prompt`: its log-probability, and whether none was likelier (None where the
-        server does not show). The entry says how (`likelihood`)."""
+        """Return, for each token of `target` after `prompt`, its log-probability and whether it is the top token (None
+        if the server does not report that). The entry's `likelihood` selects the method."""
         if not target:
             return []
         how = self.spec.likelihood or "echo"
@@ -119,8 +119,8 @@ class OpenAIModel:
         return await self._ask("/completions", lambda: orjson.dumps(body), read)
 
     async def likeliest(self, prompt: list[int], target: list[int], count: int) -> list[dict[int, float]]:
-        """At each token of `target` after `prompt`, the log-probabilities of the `count` likeliest tokens and of that
-        one, by id, as vLLM's prompt_logprobs tells them."""
+        """Return, for each token of `target` after `prompt`, the log-probabilities of the top `count` tokens and of
+        that token, by id, from vLLM's prompt_logprobs."""
         if not target:
             return []
         body = {"model": self.served, "prompt": [*prompt, *target], "temperature": 0.0, "max_tokens": 1}
@@ -128,8 +128,8 @@ class OpenAIModel:
         return await self._ask("/completions", lambda: made, partial(self._logprobs, _listed, len(prompt), target))
 
     async def tokenized(self, text: str) -> tuple[list[int], int | None]:
-        """As the server's own tokenizer has it, without special tokens around it, and the tokens that the server takes
-        at most: by vLLM's /tokenize, which stands beside /v1."""
+        """Return the server's token ids for `text`, without special tokens, and its context length. Uses vLLM's
+        /tokenize, which is next to /v1."""
 
         def read(content: bytes) -> tuple[list[int], int | None]:
             data = self._parsed(content)
@@ -177,7 +177,7 @@ class OpenAIModel:
             raise Failure("server_error", f"finish_reason {reason}")
         if text is not None and not isinstance(text, str):
             raise Failure("bad_response", "content is not text")
-        for stop in sampling.stop:  # not every service knows them
+        for stop in sampling.stop:  # not every service supports stop texts
             text, found, _ = (text or "").partition(stop)
             reason = "stop" if found else reason
         if not text or not text.strip():
@@ -217,8 +217,8 @@ class OpenAIModel:
         raise Failure("bad_response", self.servers.clean(told.words)) from None
 
     def _spent(self, usage: Any) -> tuple[int, int]:
-        """(prompt, completion) tokens of an answer, which are charged to the budget. 0 where the server does not say.
-        Some services count thinking in the total alone."""
+        """Return an answer's (prompt, completion) tokens, 0 if not reported, and charge them to the budget. Some
+        services count thinking only in the total."""
         usage = usage if isinstance(usage, dict) else {}
         try:
             prompt, written, total = (
@@ -251,7 +251,7 @@ class OpenAIModel:
     def _logprobs(
         self, read: Callable[[Any, int, list[int]], list[Found]], start: int, target: list[int], content: bytes
     ) -> list[Found]:
-        """What `read` finds at the tokens `target`, which stand in the scored prompt from place `start` on."""
+        """Return what `read` extracts for the tokens `target`, which begin at index `start` of the scored prompt."""
         data = self._parsed(content)
         try:
             choice = data["choices"][0]
@@ -267,14 +267,15 @@ class OpenAIModel:
 
 
 def _text(content: Any) -> Any:
-    """What a message says; of blocks those of text, not those of thinking."""
+    """Return a message's text. From a list of blocks, join the text blocks and skip thinking."""
     if not isinstance(content, list):
         return content
     return "".join(str(block.get("text") or "") for block in content if block.get("type") == "text")
 
 
 def tokens_at_least(prompt: Prompt | list[int]) -> int:
-    """So many tokens a prompt has for any tokenizer: none joins words, or many letters of a language without spaces."""
+    """Return a lower bound on the prompt's token count. No tokenizer merges words, or many letters of a language
+    written without spaces."""
     if isinstance(prompt, list) and prompt and isinstance(prompt[0], int):
         return len(prompt)
     texts = texts_of(prompt)  # type: ignore[arg-type]
@@ -282,7 +283,7 @@ def tokens_at_least(prompt: Prompt | list[int]) -> int:
 
 
 def _listed(choice: Any, start: int, target: list[int]) -> list[dict[int, float]]:
-    """From vLLM's prompt_logprobs: the log-probabilities of all tokens that it tells, by id."""
+    """Parse vLLM's prompt_logprobs into the log-probabilities of all reported tokens, by id."""
     places = choice["prompt_logprobs"][start:]
     if any(str(token) not in place for place, token in zip(places, target, strict=True)):
         raise ValueError("other tokens were scored than were sent")
@@ -290,7 +291,7 @@ def _listed(choice: Any, start: int, target: list[int]) -> list[dict[int, float]
 
 
 def _echoed(choice: Any, start: int, target: list[int]) -> list[tuple[float, bool | None]]:
-    """From the log-probabilities of an echoed prompt."""
+    """Parse the log-probabilities of an echoed prompt."""
     rows = slice(start, start + len(target))
     logprobs = [float(value) for value in choice["logprobs"]["token_logprobs"][rows]]
     likeliest = (choice["logprobs"].get("top_logprobs") or [None] * (start + len(target)))[rows]
@@ -299,6 +300,6 @@ def _echoed(choice: Any, start: int, target: list[int]) -> list[tuple[float, boo
 
 
 def _ranked(choice: Any, start: int, target: list[int]) -> list[tuple[float, bool | None]]:
-    """From vLLM's prompt_logprobs, which give each token's rank."""
+    """Parse vLLM's prompt_logprobs, which give each token's rank."""
     scored = [place[str(token)] for place, token in zip(choice["prompt_logprobs"][start:], target, strict=True)]
     return [(float(each["logprob"]), each["rank"] == 1 if "rank" in each else None) for each in scored]

@@ -1,4 +1,4 @@
-"""transformers and the hub without their progress bars and reports, which would tear the display of a run."""
+"""Silence the progress bars and logs of transformers and the hub, which would garble a run's display."""
 
 import contextlib
 from collections.abc import Iterator
@@ -25,7 +25,7 @@ def quiet() -> Iterator[None]:
 
 
 def late_bar() -> Any:
-    """The hub's progress bar, shown after two seconds: a download gets one, a model that is here already gets none."""
+    """The hub's progress bar, shown after two seconds: a download gets one, a cached model gets none."""
     from huggingface_hub.utils.tqdm import tqdm
 
     class Late(tqdm):

@@ -1,8 +1,8 @@
-"""Which HTTP errors lose one row, which are worth another try (models/servers.py makes it), and which end the run.
+"""Classify HTTP errors: fail one row, retry (models/servers.py does that), or end the run.
 
-Services differ in status, form and words: an empty account is 402, 400, 403, 412 or 429, a prompt that is too long 400,
-413, 422 or 429. Each rule stands here once. Where a rule reads words, it reads those of the error alone, never the
-prompt that some services repeat beside it.
+Services differ in status, format and wording: an empty account is 402, 400, 403, 412 or 429, an overlong prompt 400,
+413, 422 or 429. Each rule is defined once, here. Rules that match text read only the error, never the prompt that some
+services echo with it.
 """
 
 import json
@@ -13,7 +13,7 @@ from refinery.errors import RowError, UserError
 from refinery.models.http import LONGEST_ASKED_WAIT, Failure, seconds_asked
 
 LONGEST_REST = 120.0
-"""Seconds that an overloaded server may ask to be left alone for; it is often well before that."""
+"""Cap, in seconds, on the wait that an overloaded server may request; it often recovers sooner."""
 
 TOO_LONG = re.compile(
     r"context.?(length|window|size|limit)|maximum (context|prompt|input)|max_model_len|too long|too large for|"
@@ -23,7 +23,7 @@ TOO_LONG = re.compile(
     re.IGNORECASE,
 )
 NEVER_FITS = re.compile(r"(request|prompt|input) too large", re.IGNORECASE)
-"""In a refusal for the rate: more tokens than a minute's allowance."""
+"""Matches a rate-limit error for a request with more tokens than a minute's allowance."""
 NO_MODEL = re.compile(r"model\b.*(not found|does not exist|not a valid model)|no such model", re.IGNORECASE)
 VERSIONED = re.compile(r"/v\d")
 NO_ENDPOINT = re.compile(r"\b(endpoint|route|path|url)\b", re.IGNORECASE)
@@ -36,14 +36,14 @@ NO_MONEY = re.compile(
     re.IGNORECASE,
 )
 RATE = re.compile(r"per.?(second|minute|hour|day)|rate.?limit|try again in|retry (in|after)", re.IGNORECASE)
-"""Says of a 429 that time mends it, though its words also speak of quotas, credits or billing."""
+"""Matches a 429 that waiting will fix, even if its text also mentions quotas, credits or billing."""
 MODERATED = re.compile(
     r"moderat|flagged|content.?(filter|management|restriction)|polic(y|ies)\b|\bsafety\b|inappropriate|"
     r"sensitive (content|information|word)|data.?inspection|prohibited",
     re.IGNORECASE,
 )
 PASSING = re.compile(r"json_validate_failed|temporar(y|ily)|please retry", re.IGNORECASE)
-"""In a refusal of the request: the same one may be answered next time."""
+"""Matches a rejection that may not recur if the same request is sent again."""
 
 
 class Refusal(NamedTuple):
@@ -51,9 +51,9 @@ class Refusal(NamedTuple):
 
     status: int
     words: str
-    """For people."""
+    """The human-readable message."""
     about: str
-    """The words, and the codes beside them."""
+    """The message plus the error codes."""
     wait: float | None = None
     """Seconds that it asks to wait."""
 
@@ -71,7 +71,7 @@ def heard(status: int, content: bytes, retry_after: str | None = None) -> Refusa
 
 
 def _errors(found: Any) -> list[dict[str, Any]]:
-    """The objects that tell of the error, from the outermost to the innermost."""
+    """Return the nested error objects, outermost first."""
     if isinstance(found, list):
         return [each for one in found for each in _errors(one)]
     return [found, *_errors(found.get("error"))] if isinstance(found, dict) else []
@@ -82,7 +82,7 @@ def _words(found: Any) -> str:
         return "; ".join(filter(None, map(_words, found)))
     if not isinstance(found, dict):
         return found if isinstance(found, str) else ""
-    if "msg" in found:  # pydantic's form: the place and what is wrong there
+    if "msg" in found:  # pydantic's format: location and message
         return " ".join(map(str, [*(found.get("loc") or ()), found["msg"]]))
     return next((words for key in ("error", "message", "detail", "title") if (words := _words(found.get(key)))), "")
 
@@ -90,9 +90,9 @@ def _words(found: Any) -> str:
 def meaning(
     refusal: Refusal, detail: str, *, place: str, address: str, model: str = "", key: bool = True, answers: bool = False
 ) -> Exception:
-    """RowError for a row that cannot be answered, Failure for one try, UserError where every request would fail.
+    """Return RowError if the row cannot be answered, Failure if one try failed, UserError if every request would.
 
-    `detail` is what people read of it. `answers`: the service has answered other requests with the same `key`.
+    `detail` is the text shown to the user. `answers`: the service has answered other requests with the same `key`.
     """
     status, about = refusal.status, refusal.about
     detail = f"HTTP {status}: {detail}" if detail else f"HTTP {status}"
@@ -113,7 +113,7 @@ def meaning(
         return UserError(f"{place}: the server refused a request without a key (HTTP {status}); {cure}")
     if status == 401 or (status == 403 and not answers):
         return UserError(f"{place}: the server refused the api_key (HTTP {status})")
-    if status == 403:  # a firewall's, say, that dislikes this one prompt
+    if status == 403:  # e.g. a firewall that blocks this one prompt
         return Failure("refused", detail, retry=False)
     if 300 <= status < 400:
         return UserError(f"{place}: {address} sends requests to another address ({detail}); correct base_url")

@@ -1,4 +1,4 @@
-"""What a model's reply says, its thinking aside."""
+"""Extract the text of a model's reply, without its thinking."""
 
 import re
 from typing import Literal
@@ -12,21 +12,21 @@ Thinking = Literal["drop", "keep"]
 TAGS = "(think|thinking|thought|reasoning)"
 BEGUN = re.compile(rf"\s*[<\[]{TAGS}[>\]]", re.IGNORECASE)
 ENDED = re.compile(rf"[<\[]/{TAGS}[>\]](?!\s*<answer>)", re.IGNORECASE)
-"""Not where an answer in tags of its own follows: then a prompt asked for both."""
+"""Does not match before an <answer> tag: in that case the prompt asked for both parts."""
 
 
 THOUGHTS = re.compile(rf"[<\[]/?{TAGS}[>\]]", re.IGNORECASE)
-"""The tags anywhere: in a chat template that has a model think, or in what it wrote."""
+"""Matches the tags anywhere: in a thinking model's chat template, or in generated text."""
 
 
 OPENED = re.compile(rf"[<\[]{TAGS}[>\]]\s*$", re.IGNORECASE)
-"""At the end of a prompt: what follows begins with thoughts."""
+"""Matches an opening tag at the end of a prompt: the reply then starts with thinking."""
 
 
 def without_thinking(text: str, opened: bool = False) -> str:
-    """The text behind the reasoning block in front of it; "" where the block never ends. Chat templates may open the
-    block in the prompt: such a text has the closing tag alone, and where it is known (`opened`), one without is all
-    thought."""
+    """Return the text after the leading reasoning block, or "" if the block never ends. A chat template may open the
+    block in the prompt, so that the text has only the closing tag. If that is known (`opened`), a text without the
+    closing tag is all thinking."""
     begun, end = BEGUN.match(text), ENDED.search(text)
     if end and (begun or end[0].replace("/", "", 1) not in text[: end.start()]):
         return text[end.end() :]
@@ -34,9 +34,9 @@ def without_thinking(text: str, opened: bool = False) -> str:
 
 
 def said(reply: Reply, thinking: Thinking = "drop", most: int = 0) -> str:
-    """The reply's text, white space as it came. RowError cut_off or empty_response where it says nothing whole.
+    """Return the reply's text, white space intact. Raises RowError cut_off or empty_response if truncated or empty.
 
-    `most`: the tokens it was given; one that was cut before had a prompt that left no more of the context.
+    `most`: the token limit. A reply truncated before that limit ran out of context.
     """
     text = reply.text if thinking == "keep" else without_thinking(reply.text)
     if reply.finish_reason == "length":

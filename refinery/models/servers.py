@@ -1,5 +1,5 @@
-"""The HTTP client of every served model: sends a request to one of the model's servers, and again where that may help
-(HTTP 429, 5xx, lost connections). It limits how many requests are in flight, and does not look into their bodies."""
+"""The HTTP client of every served model: sends a request to one of the model's servers, and retries if that may help
+(HTTP 429, 5xx, lost connections). It limits the requests in flight and does not inspect their bodies."""
 
 import asyncio
 import math
@@ -19,24 +19,24 @@ from refinery.models.settings import ModelSpec
 Found = TypeVar("Found")
 
 HOPELESS = 20
-"""Requests that fail for good, none having ever succeeded, after which the run is stopped."""
+"""The run stops after this many requests fail permanently, if none has ever succeeded."""
 NEVER_REACHED_TRIES = 3
-"""Tries at servers of which none has answered once: a wrong address should be told soon."""
+"""Tries when no server has ever answered: a wrong address should be reported quickly."""
 FIRST_AWAY, LONGEST_AWAY = 0.5, 10.0
-"""Seconds for which a server that cannot be reached is left alone; half as long again each time."""
+"""Seconds for which an unreachable server is skipped; grows by half each time."""
 UNWELL, REST = 5, 5.0
-"""A server that fails so many requests in a row is left alone for so many seconds while others can be asked."""
+"""After UNWELL consecutive failures a server is skipped for REST seconds, if there are other servers."""
 LONGER = 4
-"""Times its timeout a request has at most after it ran into it: what was written until then may be paid for."""
+"""Largest multiple of the timeout for a retry after timing out: the tokens of a timed-out try may still be billed."""
 TRANSIENT = ("server_error", "timeout", "rate_limited", "unfinished", "refused")
-"""Failures of a request that another run may not see."""
+"""Request failures that may not recur in another run."""
 OTHERWISE = "otherwise"
-"""A request was refused for a field that the next try does without."""
+"""Failure reason: the server rejected a field, and the next try does without it."""
 
 
 @dataclass(slots=True, eq=False)
 class Endpoint:
-    """One address, what it is doing, and when it may be asked again."""
+    """One server: its address, its load, and when it may get requests again."""
 
     base: str
     pace: Pace
@@ -52,7 +52,7 @@ class Endpoint:
 
     @property
     def room(self) -> int:
-        """One request at a time finds out whether a server is back, or which fields it takes."""
+        """The limit on requests in flight: 1 while probing whether the server is back, or which fields it accepts."""
         return self.pace.room if self.away_since is None and not self.probing else 1
 
     def reached(self) -> None:
@@ -69,16 +69,16 @@ class Endpoint:
 
 
 def address(base: str, path: str) -> str:
-    """`path` below a base address, whose query stays at the end: Azure's deployments have ?api-version= there."""
+    """Append `path` to a base address, keeping its query at the end: Azure's deployments have ?api-version= there."""
     place, mark, query = base.partition("?")
     return place.rstrip("/") + path + mark + query
 
 
 class ServerPool:
-    """All servers of one model. `ask` raises RowError for a request that failed for good and UserError where all would.
+    """All servers of one model. `ask` raises RowError if a request failed permanently, UserError if all would.
 
-    At most `concurrency` requests are on the wire at each server, fewer while its pace says so; one that waits to be
-    tried again is not among them. The least loaded server is asked first.
+    Each server has at most `concurrency` requests in flight, fewer if its Pace says so; requests waiting for a retry do
+    not count. The least loaded server is used first.
     """
 
     def __init__(self, urls: Sequence[str], place: str, settings: ModelSpec):
@@ -91,7 +91,7 @@ class ServerPool:
         self._answered = self._failed = 0
         self._answered_at = -math.inf
         self.trusted = False
-        """Set where an earlier run had answers: then a refused request tells of itself alone."""
+        """Set if an earlier run got answers: a rejected request then says nothing about the others."""
         self._stop: UserError | None = None
         self._idle: asyncio.Event | None = None
         self._timer: asyncio.TimerHandle | None = None
@@ -103,9 +103,9 @@ class ServerPool:
         read: Callable[[bytes], Found],
         refused: Callable[[str], None] = lambda words: None,
     ) -> Found:
-        """What `read` makes of the answer to `body()`, posted to `path` below a base address. `read` may raise Failure,
-        for an answer to ask for again, and RowError. `refused` is told why a request was refused; a `body()` that has
-        changed since is sent anew."""
+        """POST `body()` to `path` under a base address and return `read` of the response. `read` may raise Failure, to
+        retry, or RowError. `refused` receives the reason for a rejection; if `body()` has changed since, the request is
+        sent again."""
         wire, most = self._open(), self.settings.total_timeout
         tries, used, avoid, began, longer = 0, 0, None, 0.0, 1
         while True:
@@ -145,7 +145,7 @@ class ServerPool:
                 self._note_answer()
                 self._leave(server)
                 raise
-            except UserError as error:  # what is on the wire may be paid for
+            except UserError as error:  # requests in flight may be billed
                 self._leave(server)
                 self.halt(error)
                 raise await self._stopped() from None
@@ -155,15 +155,15 @@ class ServerPool:
             else:
                 self._note_answer()
                 server.probing = False
-                self._leave(server)  # whoever waits for the slot has it once the caller has noted this answer
+                self._leave(server)  # a waiter gets the slot once the caller has recorded this answer
                 return found
 
     def move(self, urls: Sequence[str]) -> None:
-        """Ask at these addresses from now on."""
+        """Send requests to these addresses from now on."""
         self.servers = [Endpoint(url.rstrip("/"), Pace(self.settings.concurrency)) for url in urls]
 
     def halt(self, error: UserError) -> None:
-        """Send nothing more: requests on the wire are awaited, all others raise `error`."""
+        """Send nothing more: requests in flight are awaited, all others raise `error`."""
         self._stop = self._stop or error
         self._idle = self._idle or asyncio.Event()
         if not self.counts.in_flight:
@@ -179,11 +179,11 @@ class ServerPool:
             self._wire = None
 
     def clean(self, text: str) -> str:
-        """A server's words as one short line, without the key that it may repeat."""
+        """Return a server's message as one short line, with the API key masked."""
         return " ".join((text.replace(self.key, "***") if self.key else text).split())[:300]
 
     def error_for(self, refusal: Refusal, address: str = "") -> Exception:
-        """What to raise for it."""
+        """Return the exception to raise for this refusal."""
         return meaning(
             refusal,
             self.clean(refusal.words),
@@ -197,7 +197,7 @@ class ServerPool:
     # ---- slots
 
     def _free(self, avoid: Endpoint | None = None) -> Endpoint | None:
-        """Take a slot at the least loaded server. None where there is no slot, or others wait for one."""
+        """Take a slot at the least loaded server. Return None if there is none, or other requests are waiting."""
         return None if self._waiting else self._take(avoid)
 
     def _take(self, avoid: Endpoint | None = None) -> Endpoint | None:
@@ -229,7 +229,7 @@ class ServerPool:
             raise
 
     def _wake(self) -> None:
-        """Give free slots to waiting requests. Where a server is resting, look again when its rest is over."""
+        """Give free slots to waiting requests. If a server is paused, check again when its pause ends."""
         while self._waiting:
             if self._waiting[0].done():
                 self._waiting.popleft()
@@ -259,7 +259,7 @@ class ServerPool:
         if failure is None or failure.reason == "rate_limited":
             server.pace.reply(failure is not None)
         if failure and failure.reason == "rate_limited" and failure.wait and server.pace.room == 1:
-            server.rest_until = time.perf_counter() + failure.wait  # whoever asks before that is refused as well
+            server.rest_until = time.perf_counter() + failure.wait  # earlier requests would be refused too
         if self._waiting:
             self._wake()
         if self._idle and not self.counts.in_flight:
@@ -305,7 +305,7 @@ class ServerPool:
         return ", ".join(server.base for server in self.servers)
 
     async def _given_up(self, failure: Failure, tries: int) -> Exception:
-        """The error for a request that is not tried again. A UserError stops all others, too."""
+        """Return the error for a request that is not retried. A UserError stops all others, too."""
         if not (self.trusted and failure.reason == "bad_request"):
             self._failed += 1
         if not self._stop and failure.reason == "unreachable":
@@ -318,18 +318,18 @@ class ServerPool:
         return RowError(failure.reason, failure.detail, transient=failure.reason in TRANSIENT)
 
     async def _stopped(self) -> UserError:
-        """Wait until requests on the wire are answered and noted, and return the error that stopped the run."""
+        """Wait until requests in flight are answered and recorded, and return the error that stopped the run."""
         if self._idle:
             await self._idle.wait()
             await asyncio.sleep(0.02)
         assert self._stop
         return self._stop
 
-    # ---- the wire
+    # ---- connections
 
     def _open(self) -> Wire:
-        """The wire, made on first use. What waits and is counted belongs to the event loop that is running: a training
-        asks its teacher in one after the other."""
+        """Return the Wire, created on first use. Waiters and counts are reset for each new event loop: a training run
+        queries its teacher from one loop after another."""
         loop = asyncio.get_running_loop()
         if self._wire is None or self._loop is not loop:
             self._loop, self._waiting, self._timer = loop, deque(), None

@@ -1,4 +1,4 @@
-"""The models and encoders of one run: each opened when first asked, shared by all steps, closed at the end."""
+"""The models and encoders of one run: each opened on first use, shared by all steps, closed at the end."""
 
 import asyncio
 from collections import defaultdict
@@ -17,7 +17,7 @@ from refinery.store.journal import Journal
 from refinery.store.store import Store
 
 ENCODER_BATCH = 256
-"""Rows embedded together, at most."""
+"""Maximum rows per embedding batch."""
 
 
 class Services:
@@ -30,7 +30,7 @@ class Services:
         journal: Journal,
         identities: Mapping[str, str] | None = None,
     ):
-        """`identities`: of models that are rewriters, whose own entry does not tell their weights."""
+        """`identities`: the identities of rewriter models, whose entries do not determine their weights."""
         self.specs, self.store, self.journal = specs, store, journal
         self.identities = identities or {}
         self._models: dict[str, CachedModel] = {}
@@ -66,21 +66,21 @@ class Services:
         return await self._encoders[encoder](texts)
 
     async def count_tokens(self, model: str, texts: list[str]) -> list[int]:
-        """By the model's tokenizer; its weights stay where they are."""
+        """Count tokens with the model's tokenizer, without loading its weights."""
         counter = self._counters.setdefault(model, TokenCounter(self.specs[model], model))
         return await asyncio.to_thread(counter.count, texts)
 
     def counts(self) -> Counts:
-        """What all models were asked so far."""
+        """Return the total usage of all models so far."""
         every = [model.counts for model in self._opened().values()]
         return Counts(*(sum(getattr(counts, f.name) for counts in every) for f in fields(Counts)))
 
     def usage(self) -> dict[str, Counts]:
-        """What each model was asked so far, under one of its names."""
+        """Return each model's usage so far, under one of its names."""
         return {name: replace(model.counts) for name, model in self._opened().items()}
 
     async def add(self, usage: Mapping[str, Counts]) -> None:
-        """What the models were asked on other machines counts as if it had been asked here, for the budget too."""
+        """Add usage from other machines to the local counts; it counts against the budget too."""
         for name, asked in usage.items():
             counts = (await self.model(name)).counts
             for each in fields(Counts):
@@ -91,7 +91,8 @@ class Services:
         return {name: model for name, model in self._models.items() if self._same(name) == name}
 
     async def close(self, heir: "Services | None" = None, asked: Collection[str] = ()) -> None:
-        """The models that `heir` is asked for next go on there, as they are: an engine takes minutes to start."""
+        """Close models and encoders. Models that `heir` needs next move to it still open: an engine takes minutes to
+        start."""
         kept = {heir._same(name) for name in asked if not heir.specs[name].budget} if heir else ()
         for name, model in self._opened().items():
             if heir and name in kept and heir.specs[name] == self.specs[name]:

@@ -1,4 +1,4 @@
-"""Token ids of what a model is asked, the same for every backend, and how many tokens a text has."""
+"""Tokenize prompts, the same way for every backend, and count tokens."""
 
 import threading
 from collections.abc import Mapping, Sequence
@@ -17,7 +17,7 @@ from refinery.versions import needed_by
 
 
 def context_of(config: Any, *others: Any) -> int | None:
-    """Tokens of prompt and answer together that models of these configurations take; None where none names a limit."""
+    """Return the smallest context length among these configs, or None if none sets one."""
     found = (getattr(each.get_text_config(), "max_position_embeddings", None) for each in (config, *others))
     return min(filter(None, found), default=None)
 
@@ -33,7 +33,7 @@ def _read(name: str, spec: ModelSpec) -> Any:
 
 
 def load(name: str, spec: ModelSpec, place: str) -> Any:
-    """The tokenizer of a folder or hub id. UserError where it is not found."""
+    """Load the tokenizer of a folder or hub id. Raises UserError if it is not found."""
     try:
         found = _read(name, spec)
     except UserError as error:
@@ -45,8 +45,8 @@ def load(name: str, spec: ModelSpec, place: str) -> Any:
 
 
 def switch(tokenizer: Any, switches: Mapping[str, Any], place: str) -> None:
-    """Set the switches of the tokenizer's chat template, for all that it writes from now on and where it is saved.
-    UserError for one that the template does not know."""
+    """Set the switches of the tokenizer's chat template, for all later rendering and in saved copies. Raises UserError
+    for a switch that the template does not know."""
     if switches and tokenizer.chat_template:
         template = tokenizer.get_chat_template()
         for mistake in chat_template.unknown(template, switches).values():
@@ -58,8 +58,8 @@ MARK = "user-words-begin-here"
 
 
 def render_chat(tokenizer: Any, messages: list[Message], **options: Any) -> Any:
-    """The messages in the tokenizer's chat template. Where it takes no system turn, as Gemma's, that text stands before
-    the first user's words."""
+    """Render the messages with the tokenizer's chat template. If it accepts no system turn (Gemma's), the system text
+    is prepended to the first user turn."""
     try:
         return tokenizer.apply_chat_template(messages, **options)
     except TemplateError:
@@ -71,16 +71,16 @@ def render_chat(tokenizer: Any, messages: list[Message], **options: Any) -> Any:
 
 
 def opens_thoughts(tokenizer: Any) -> bool:
-    """Whether a prompt in its chat template ends where thoughts begin."""
+    """Whether the chat template ends a prompt by opening a thinking block."""
     question: list[Message] = [{"role": "user", "content": MARK}]
     return bool(OPENED.search(str(render_chat(tokenizer, question, tokenize=False, add_generation_prompt=True))))
 
 
 def prompt_ids(tokenizer: Any, prompt: Prompt, options: dict[str, Any]) -> list[int]:
-    """Ids of chat messages in the tokenizer's template, ready for the assistant's words; of a last assistant turn,
-    up to its last word; of a raw text, with the special tokens that the tokenizer puts around text unless it begins
-    with them. `options` go to the template. RowError bad_request where the template refuses the conversation: two user
-    turns in a row."""
+    """Return the prompt's token ids. Chat messages are rendered with the template and `options`, ready for the
+    assistant's reply; a final assistant turn is left open. A raw text gets the tokenizer's special tokens unless it
+    already starts with BOS. Raises RowError bad_request if the template rejects the conversation, e.g. two user turns
+    in a row."""
     if isinstance(prompt, str):
         begun = bool(tokenizer.bos_token) and prompt.startswith(tokenizer.bos_token)
         return list(tokenizer(prompt, add_special_tokens=not begun, verbose=False)["input_ids"])
@@ -94,7 +94,7 @@ def prompt_ids(tokenizer: Any, prompt: Prompt, options: dict[str, Any]) -> list[
             add_generation_prompt=not go_on,
             continue_final_message=go_on,
             return_dict=False,
-            tokenizer_kwargs={"verbose": False},  # whether a prompt is too long is said where it is asked
+            tokenizer_kwargs={"verbose": False},  # the caller reports overlong prompts
             **options,
         )
     except (TemplateError, ValueError) as error:
@@ -103,12 +103,12 @@ def prompt_ids(tokenizer: Any, prompt: Prompt, options: dict[str, Any]) -> list[
 
 
 def continuation_ids(tokenizer: Any, text: str) -> list[int]:
-    """Tokenized by itself: the boundary between a prompt and its continuation is also one between tokens."""
+    """Tokenize a continuation separately, so that no token spans its boundary with the prompt."""
     return list(tokenizer(text, add_special_tokens=False)["input_ids"])
 
 
 def plain_ids(tokenizer: Any, texts: Sequence[str]) -> list[list[int]]:
-    """Ids of each text as it stands: no chat template, no special tokens. Half of a surrogate pair is read as "?"."""
+    """Return each text's ids, without chat template or special tokens. A lone surrogate is read as "?"."""
     clean = [text.encode("utf-8", "replace").decode("utf-8") for text in texts]
     return tokenizer(clean, add_special_tokens=False, truncation=False, verbose=False)["input_ids"] if clean else []
 
@@ -122,7 +122,7 @@ def end_tokens(model: Any, tokenizer: Any) -> set[int]:
 
 
 def turn_end(tokenizer: Any) -> int | None:
-    """None where the template closes the turn with plain text, or there is none."""
+    """Return the token that closes an assistant turn; None if the template uses plain text, or there is none."""
     chat = [{"role": "user", "content": MARK}, {"role": "assistant", "content": MARK}]
     try:
         text = str(tokenizer.apply_chat_template(chat, tokenize=False))
@@ -134,7 +134,7 @@ def turn_end(tokenizer: Any) -> int | None:
 
 
 def user_slot(tokenizer: Any, options: dict[str, Any], place: str) -> str:
-    """The chat template's text up to where the words of a first user turn begin."""
+    """Return the chat template's text before the content of the first user turn."""
     message = {"role": "user", "content": MARK}
     text = tokenizer.apply_chat_template([message], tokenize=False, add_generation_prompt=False, **options)
     before, mark, _ = str(text).partition(MARK)
@@ -146,11 +146,11 @@ def user_slot(tokenizer: Any, options: dict[str, Any], place: str) -> str:
 
 
 class TokenCounter:
-    """Counts for one entry of `models:`. The tokenizer is read with the first text.
+    """Counts tokens for one entry of `models:`. The tokenizer loads on first use.
 
-    A served model's tokenizer is the one that its entry names, else it is looked for under the model's name, as a
-    folder or hub id, which is how vLLM serves it by default. UserError where it is not found or transformers is not
-    installed.
+    A served model uses the tokenizer that its entry names. Otherwise the model's name is tried as a folder or hub id,
+    since vLLM serves a model under that name by default. Raises UserError if the tokenizer is not found or transformers
+    is not installed.
     """
 
     def __init__(self, spec: ModelSpec, name: str):
@@ -159,7 +159,7 @@ class TokenCounter:
         self._tokenizer: Any = None
 
     def count(self, texts: Sequence[str]) -> list[int]:
-        """Tokens of each text as it stands: no chat template, no special tokens. Safe to call from several threads."""
+        """Count each text's tokens, without chat template or special tokens. Safe to call from several threads."""
         with self._lock:
             if self._tokenizer is None:
                 self._tokenizer = self._open()

@@ -1,9 +1,9 @@
-"""A model in this process, on its processor or GPU, batched: a row that ends makes room for the next.
+"""An in-process model on CPU or GPU, with continuous batching: a finished row frees its slot for the next.
 
-Text does not depend on the batch it was made in: padding is masked, and the noise of sampling is one uniform number
-for each (request, position), drawn from a counter-based generator keyed by the request's digest. What remains is the
-rounding of matrix products, which differs with the shape of a batch: harmless in float32, while in bfloat16 it may
-flip a token whose lead over the next is smaller than the rounding.
+Generated text does not depend on its batch: padding is masked, and sampling uses one uniform number for each (request,
+position), from a counter-based generator keyed by the request's digest. Only the rounding of matrix products varies
+with the batch shape. That is harmless in float32; in bfloat16 it may flip a token whose lead over the runner-up is
+smaller than the rounding error.
 """
 
 import asyncio
@@ -33,7 +33,7 @@ Asked = TypeVar("Asked")
 Made = TypeVar("Made")
 
 LOGITS = 1 << 28
-"""Logits of one scoring pass, at most (1 GB in float32): long vocabularies are scored in smaller batches."""
+"""Maximum logits per scoring pass (1 GB in float32): large vocabularies are scored in smaller batches."""
 
 
 class TransformersModel:
@@ -73,7 +73,7 @@ class TransformersModel:
         return await asyncio.to_thread(lambda: tokens.user_slot(self._model()[1], options, self.place))
 
     async def close(self) -> None:
-        """Stops a batch under way at its next token."""
+        """Stop a running batch at its next token."""
         self._closing = True
         self._generations.close()
         self._likelihoods.close()
@@ -101,7 +101,7 @@ class TransformersModel:
         return tokens.prompt_ids(self._model()[1], prompt, self.spec.template_options)
 
     def _generate(self, take: Callable[[int], list[Call[_Asked]]]) -> None:
-        """Up to `batch_size` rows at a time; when a quarter of the places is free, rows that wait take them."""
+        """Decode up to `batch_size` rows at a time; waiting rows join once a quarter of the slots are free."""
         from refinery.models.local import decoding
 
         model, tokenizer = self._model()
@@ -169,7 +169,7 @@ class TransformersModel:
 
 
 def _or_error(make: Callable[[Asked], Made], asked: Asked) -> Made | RowError:
-    """One request's failure in its place, so that it leaves the others of its batch alone."""
+    """Return the result or its RowError, so that one failed request does not fail its batch."""
     try:
         return make(asked)
     except RowError as error:
@@ -186,5 +186,5 @@ def _reply(row: "Row", tokenizer: Any) -> Reply | RowError:
 
 
 def _too_long(length: int, context: int) -> RowError:
-    """Stands in an answer's place until it is written."""
+    """Build the prompt_too_long error; `_score` also uses it as a placeholder until a result is written."""
     return RowError("prompt_too_long", f"{length} tokens; the context holds {context}")

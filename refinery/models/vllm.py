@@ -1,7 +1,7 @@
-"""`vllm serve` on this machine, started for one run and stopped with it, asked through the one HTTP client.
+"""`vllm serve` on this machine, started and stopped with one run, and queried through the shared HTTP client.
 
-The program is found by `command:` and need not live in Refinery's environment. Its log is kept in the temporary folder;
-where it dies, its last lines are the message. It answers on the loopback alone, under a key of its own.
+`command:` names the program, which need not be in Refinery's environment. Its log is kept in the temporary folder; if
+it dies, the error shows the last lines. It listens only on loopback, with its own API key.
 """
 
 import asyncio
@@ -35,18 +35,18 @@ GRACE = 10.0
 """Seconds a server has to end by itself before it is killed."""
 LAST_LINES = 8
 ACCELERATORS = ("nvidia[0-9]*", "kfd", "dxg", "accel*")
-"""Devices of Nvidia, AMD, Windows' own Linux, and others."""
+"""Device files of Nvidia, AMD, WSL and others."""
 
 WATCH = 'exec 3<&0; { read -r _ <&3 && exit; kill -s TERM -- "-$0"; sleep 3; kill -s KILL -- "-$0"; } &'
-"""A shell that ends the process group it is told when its standard input closes without a line: when the run that holds
-it is gone. It is no child of the run: Ray kills those of a worker that has ended, and leaves their children alone."""
+"""A watchdog shell that kills the given process group when its stdin closes without a line, i.e. when the run has died.
+It is not a child of the run: Ray kills a finished worker's children, but not their children."""
 
 
 class VllmServer:
-    """`with VllmServer(spec, place) as server:` serves the model at `server.url` until the block ends, however.
+    """`with VllmServer(spec, place) as server:` serves the model at `server.url` until the block exits in any way.
 
-    The server and whatever it started form a process group of their own, which is ended with the block, and also when
-    this process is gone without having left it. UserError where it cannot be started or dies while it loads.
+    The server and its children form their own process group, which is terminated when the block exits or this process
+    dies inside it. Raises UserError if the server cannot start or dies while loading.
     """
 
     def __init__(self, spec: ModelSpec, place: str):
@@ -93,7 +93,7 @@ class VllmServer:
         self.stop()
 
     def stop(self) -> None:
-        """End the whole group: asked first, killed after GRACE seconds."""
+        """End the process group: SIGTERM first, SIGKILL after GRACE seconds."""
         self.stopping = True
         process, self._process = self._process, None
         if process is None:
@@ -110,7 +110,7 @@ class VllmServer:
             self._watch.wait()
 
     def died(self) -> UserError | None:
-        """What to say where the server is no longer there."""
+        """Return the error to raise if the server has exited, else None."""
         if self._process is None or self._process.poll() is None:
             return None
         return UserError(f"{self.place}: vllm serve ended (exit code {self._process.returncode}); {self._last_lines()}")
@@ -131,7 +131,7 @@ class VllmServer:
         return [*found, *spec.args]
 
     def _await(self) -> None:
-        """Wait until the server answers. A server that refuses our key is a stranger's, which took the port."""
+        """Wait until the server answers. A server that refuses our key is another process that took the port."""
         deadline = time.monotonic() + START
         health = urllib.request.Request(self.url + "/models", headers={"Authorization": f"Bearer {self.key}"})
         direct = urllib.request.build_opener(urllib.request.ProxyHandler({}))
@@ -151,7 +151,7 @@ class VllmServer:
         whole = self.log.read_text("utf-8", "replace").strip().splitlines()
         telling = [line for line in whole if re.search(r"\w(Error|Exception): ", line)]
         lines = whole[-LAST_LINES:]
-        if telling and not set(telling) & set(lines):  # the end is only what was cleared away afterwards
+        if telling and not set(telling) & set(lines):  # the last lines are only cleanup output
             lines = [*telling[-2:], *lines[-2:]]
         return f"the end of {self.log}: " + " | ".join(line.strip() for line in lines)
 
@@ -196,7 +196,7 @@ class VllmModel(OpenAIModel):
         if not self._starting.done():
             await asyncio.shield(self._starting)
         self._starting.result()
-        if self._watching is None or self._watching.done():  # it ends with its event loop, of which a teacher has many
+        if self._watching is None or self._watching.done():  # it ends with its event loop; a teacher uses many loops
             self._watching = asyncio.get_running_loop().create_task(self._watch())
         return await super()._ask(*asked)
 
@@ -212,8 +212,8 @@ class VllmModel(OpenAIModel):
 
 
 def arithmetic(dtype: str, devices: Path = Path("/dev"), processor: Path = Path("/proc/cpuinfo")) -> str:
-    """The dtype to serve in. Auto is that of the weights, often bfloat16; a processor without instructions for it reads
-    five times and writes thirteen times as fast in float32."""
+    """Return the dtype to serve in. Auto means the weights' dtype, often bfloat16. A CPU without bfloat16 instructions
+    gets float32, in which prefill is five times and decoding thirteen times as fast."""
     if dtype != "auto" or any(next(devices.glob(name), None) for name in ACCELERATORS) or not processor.exists():
         return dtype
     narrow = re.search(r"\b(avx512_bf16|amx_bf16|bf16)\b", processor.read_text("utf-8", "replace"))

@@ -1,4 +1,4 @@
-"""A local model's files: where they are, the digest that names them, and whether they can be loaded.
+"""A local model's files: where they are, their content digest, and whether they can be loaded.
 
 Reads small files and the headers of weights, and needs no torch: a broken checkpoint is found before hours are spent.
 """
@@ -34,30 +34,30 @@ SHAPING = (
     "chat_template.jinja",
     SAFETENSORS,
 )
-"""The files of a checkpoint folder that shape what it says."""
+"""The files of a checkpoint folder that affect the model's output."""
 
 PICKLED = ("pytorch_model*.bin", "adapter_model.bin")
-"""Weights as torch saves them; read where there are no safetensors."""
+"""Weights as torch saves them; used if there are no safetensors."""
 
 TOKENIZERS = ("tokenizer*", "vocab.*", "spiece.model", "sentencepiece*", "*.tiktoken", "tokenization_*.py")
-"""Files of which a folder with a tokenizer has one."""
+"""A folder with a tokenizer has at least one of these files."""
 
 HEADER = 8
-"""Bytes at the beginning of a safetensors file that say how long the JSON after them is."""
+"""Leading bytes of a safetensors file, which give the length of the JSON header."""
 
 OTHER_TASK = re.compile(r"For(?=[A-Z])(?!CausalLM|ConditionalGeneration)")
-"""In the name of an architecture: DistilBertForSequenceClassification."""
+"""Matches architectures for tasks other than generation: DistilBertForSequenceClassification."""
 DECODERS = "take a model that goes on from its prompt, as GPT, Llama and Qwen do"
 
 Shapes = dict[str, tuple[int, ...]]
 
 SHORT = {"smollm2": "HuggingFaceTB/SmolLM2-135M-Instruct"}
-"""Short names of models of the hub; a folder of weights with that name goes first."""
+"""Short names of hub models; a local weights folder of the same name takes precedence."""
 
 
 def resolve(model: str) -> str:
-    """ "lab" or a sister of it as the folder of that shipped model, "smollm2" as its hub id, a GGUF file as the folder
-    that it is unpacked into; a folder or a hub id as it is."""
+    """Resolve "lab" and the other shipped models to their folders, "smollm2" to its hub id, and a GGUF file to its
+    unpacked folder. A folder or hub id is returned as is."""
     from refinery.lab import MODELS
 
     path = MODELS.get(model)
@@ -73,8 +73,8 @@ def resolve(model: str) -> str:
 
 
 def folder(model: str, revision: str | None = None, *, fetch: bool = False, weights: bool = True) -> Path | None:
-    """The folder of a model's files, or None for a hub id that is not on this machine and a GGUF file that is not
-    unpacked yet. `fetch` downloads it, without `weights` only the small files that a tokenizer needs, or unpacks it."""
+    """Return the model's folder, or None for a hub model that is not downloaded or a GGUF file that is not unpacked.
+    `fetch` downloads or unpacks it; without `weights`, only the small files for a tokenizer are downloaded."""
     if gguf.is_gguf(model):
         return gguf.unpacked(model, make=fetch)
     hub_id = resolve(model)
@@ -108,12 +108,12 @@ def folder(model: str, revision: str | None = None, *, fetch: bool = False, weig
         return None
     except (HfHubHTTPError, ValueError) as error:
         if fetch and (here := folder(model, revision, weights=weights)):
-            return here  # the hub refuses, or is out of order
+            return here  # the hub refuses, or is down
         raise UserError(f"model {model}: {str(error).strip().splitlines()[0]}") from error
 
 
 def folder_here(model: str, revision: str | None = None) -> Path | None:
-    """The folder of a model's files where it is on this machine; None for a name that is wrong too."""
+    """Return the model's folder if it is on this machine, else None (also for an invalid name)."""
     try:
         return folder(model, revision)
     except UserError:
@@ -121,9 +121,9 @@ def folder_here(model: str, revision: str | None = None) -> Path | None:
 
 
 def no_weights(weights: str) -> str | None:
-    """What to say of weights trained elsewhere that are no folder and cannot be ORG/NAME of the hub, or a trainer's
-    folder with nothing but its checkpoints; None where they may be weights. Where a folder ORG is here, a folder in it
-    was meant. Looks at names alone, so that a mistake is found before anything is asked of the hub."""
+    """Return an error message if externally trained `weights` are neither a folder nor a possible hub ORG/NAME, or are
+    a trainer's folder with only checkpoints; else None. If a local folder ORG exists, ORG/NAME is taken as a path.
+    Checks names only, so a mistake is found before any request to the hub."""
     from refinery.lab import MODELS
 
     path = Path(weights).expanduser()
@@ -141,12 +141,12 @@ def no_weights(weights: str) -> str | None:
 
 
 def _weights_elsewhere(path: Path) -> str | None:
-    """What to say of a folder that holds weights in another place or form."""
+    """Return an error message if the folder holds its weights in a subfolder or another format."""
     if weight_files(path):
         return None
     if last := max(path.glob("checkpoint-*"), key=_step, default=None):
         return f"holds checkpoints and no weights of its own: give one of them, {last}"
-    if next(path.glob("*.onnx"), None):  # a folder onnx/ may stand beside weights that are not downloaded yet
+    if next(path.glob("*.onnx"), None):  # an onnx/ folder may be present before the weights are downloaded
         return "holds ONNX files: name the model that they were made of, with its safetensors"
     return None
 
@@ -157,12 +157,12 @@ def _step(checkpoint: Path) -> tuple[int, str]:
 
 
 def weight_files(path: Path) -> list[Path]:
-    """The safetensors of a folder, or what torch saved where there are none."""
+    """Return the folder's safetensors files, or its pickled weights if there are none."""
     return sorted(path.glob(SAFETENSORS)) or sorted(file for name in PICKLED for file in path.glob(name))
 
 
 def without_weights(path: Path) -> str:
-    """What to say of a folder without weights: other tools leave pieces there that can be put together."""
+    """Build the error message for a folder without weights; it may hold other tools' shards that can be merged."""
     if any(path.glob("global_step*")) or (path / "zero_to_fp32.py").is_file():
         return (
             "holds DeepSpeed's ZeRO shards, not weights; `python zero_to_fp32.py . .`, run in it, makes weights of them"
@@ -179,12 +179,12 @@ def has_tokenizer(path: Path) -> bool:
 
 
 def tokenizer_place(model: str, adapter: str | None) -> str:
-    """Whose tokenizer is used, as a folder or hub id: an adapter's own, where one was saved beside it."""
+    """Return the folder or hub id of the tokenizer: the adapter's if one was saved with it, else the model's."""
     return str(adapter) if adapter and has_tokenizer(adapter_folder(adapter)) else resolve(model)
 
 
 def adapter_folder(adapter: str) -> Path:
-    """A LoRA adapter's folder. UserError where it is none."""
+    """Return a LoRA adapter's folder. Raises UserError if it is not one."""
     path = Path(adapter).expanduser()
     if not (path / "adapter_config.json").is_file():
         raise UserError(f"adapter {adapter}: no adapter_config.json there; an adapter is a folder that peft wrote")
@@ -195,7 +195,7 @@ SHAPING_ARGS = ("quantization", "dtype", "kv-cache-dtype", "hf-overrides", "chat
 
 
 def shaping(args: list[str]) -> list[str]:
-    """Those of `vllm serve`'s arguments that shape what the model says, not how fast it says it."""
+    """Return the `vllm serve` arguments that affect the model's output, not just its speed."""
     found, on = [], False
     for arg in args:
         on = arg.lstrip("-").replace("_", "-").startswith(SHAPING_ARGS) if arg.startswith("-") else on
@@ -204,8 +204,8 @@ def shaping(args: list[str]) -> list[str]:
 
 
 def weights_digest(path: Path | str) -> str:
-    """Names a checkpoint folder, or a GGUF file, by content: config, tokenizer, chat template and weights, not its
-    place. Large files are hashed once."""
+    """Return the content digest of a checkpoint folder or GGUF file: config, tokenizer, chat template and weights, not
+    the path. Large files are hashed once."""
     path = Path(path)
     if name := gguf.identity(path):
         return name
@@ -216,7 +216,7 @@ def weights_digest(path: Path | str) -> str:
 
 
 def settings_in(path: Path) -> dict[str, Any]:
-    """What a JSON file of a folder of weights holds; nothing where it cannot be read or is no mapping."""
+    """Read a JSON file of a checkpoint folder; return {} if it is unreadable or not a mapping."""
     try:
         found = json.loads(path.read_text("utf-8"))
     except (OSError, ValueError):
@@ -228,8 +228,8 @@ def settings_in(path: Path) -> dict[str, Any]:
 
 
 def broken(place: Path, base: Path | None = None, called: str = "the base") -> str | None:
-    """What is wrong with a checkpoint's folder, in a line without its name. An adapter is held against the folder of
-    the `base` that it is put on, which is `called` so."""
+    """Describe what is wrong with a checkpoint folder, in one line without its name, or return None. An adapter is
+    checked against the folder `base`, which the message refers to as `called`."""
     files = weight_files(place)
     if not files:
         return without_weights(place)
@@ -249,8 +249,8 @@ def broken(place: Path, base: Path | None = None, called: str = "the base") -> s
 
 
 def no_writer(model: str, *, trained: bool = True) -> str | None:
-    """What to say of a model that cannot be asked or (`trained`) trained to write, by its small files; None where it
-    can, or where none of them is here. Cheap enough for every look at a spec."""
+    """Return an error message if the model's small files show that it cannot generate text or (`trained`) be trained
+    to. Return None if it can, or if the files are not on this machine. Cheap enough for every spec check."""
     if gguf.is_gguf(model):
         return None
     place, name = Path(resolve(model)), resolve(model).replace("/", "--")
@@ -268,7 +268,7 @@ def no_writer(model: str, *, trained: bool = True) -> str | None:
 
 
 def _other_kind(place: Path) -> str | None:
-    """Of a model that does not write on from its prompt."""
+    """Return an error message if the model is not a causal language model."""
     config = settings_in(place / "config.json")
     named = str(next(iter(config.get("architectures") or ()), config.get("model_type")))
     if config.get("is_encoder_decoder"):
@@ -277,13 +277,13 @@ def _other_kind(place: Path) -> str | None:
 
 
 def why(model: str, revision: str | None, error: Exception) -> str:
-    """Why a library could not load a model: what is wrong with its files, else the library's own words."""
+    """Explain why a library could not load a model: a problem with its files, else the library's own message."""
     place = folder_here(model, revision)
     return no_writer(model) or (place and broken(place)) or one_line(error)
 
 
 def damage(file: Path) -> str | None:
-    """What is wrong with a file of weights: the header of safetensors says how long it must be."""
+    """Describe the damage to a weights file, or return None. A safetensors header gives the expected file size."""
     if file.suffix == ".bin":
         with file.open("rb") as stream:
             whole = stream.read(2) != b"PK" or zipfile.is_zipfile(file)  # torch wrote no archives before 1.6
@@ -305,7 +305,7 @@ def trained_on(place: Path) -> str:
 
 
 def other_base(place: Path, model: str, revision: str | None = None) -> str:
-    """The base that an adapter names, where it is not known to be `model`: by name, folder or content. "" otherwise."""
+    """Return the base that an adapter names, or "" if it matches `model` by name, folder or content."""
     named = trained_on(place)
     if not named or named == model:
         return ""
@@ -341,7 +341,7 @@ def _adapter(place: Path, base: Path | None, called: str) -> str | None:
 
 
 def _pairs(place: Path) -> Iterator[tuple[str, int, int]]:
-    """(name of a layer as the base has it, its width in, its width out) of each pair of LoRA matrices."""
+    """Yield (layer name in the base model, input width, output width) for each pair of LoRA matrices."""
     found = shapes(place)
     for name, shape in found.items():
         before, part, after = name.rpartition(".lora_A.")
@@ -351,7 +351,7 @@ def _pairs(place: Path) -> Iterator[tuple[str, int, int]]:
 
 
 def shapes(place: Path) -> Shapes:
-    """Of the tensors in a folder's readable safetensors files, by name."""
+    """Return the tensor shapes in a folder's readable safetensors files, by name."""
     found: Shapes = {}
     for file in sorted(place.glob(SAFETENSORS)):
         with contextlib.suppress(OSError, ValueError, KeyError, TypeError, AttributeError):

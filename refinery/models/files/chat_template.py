@@ -1,7 +1,7 @@
 """A model's chat template and its switches, such as the `enable_thinking` of Qwen3 and SmolLM3.
 
-A switch is set by a line before the template that gives it a default. So it holds wherever the template is written, for
-whoever takes the weights that were trained with it too, and a single call can still set it otherwise.
+A switch is set by prepending a line that gives it a default. It then applies wherever the template is saved, including
+for users of the weights trained with it, and a single call can still override it.
 """
 
 import re
@@ -13,16 +13,16 @@ from refinery.errors import did_you_mean
 from refinery.models.weights import settings_in
 
 OF_EACH_CHAT = ("messages", "tools", "documents", "add_generation_prompt")
-"""What every call gives a template anew."""
+"""Variables that every call passes to the template."""
 
 PLAIN = """\
 {% for message in messages %}{{ message['content'] }}\
 {{ eos_token if message['role'] == 'assistant' else '\\n' }}{% endfor %}"""
-"""What a model without a template is trained with: each turn as it is, an answer closed by the end token."""
+"""Training template for a model that has none: each turn verbatim, and the end token after each answer."""
 
 
 def template_in(place: Path) -> str:
-    """The chat template in a folder of weights, "" where it has none."""
+    """Return the chat template in a checkpoint folder, or "" if it has none."""
     if (file := place / "chat_template.jinja").exists():
         return file.read_text("utf-8")
     written = (
@@ -33,7 +33,7 @@ def template_in(place: Path) -> str:
 
 
 def unknown(template: str, switches: Mapping[str, Any]) -> dict[str, str]:
-    """Each switch that the template does not know, and what to say of it."""
+    """Map each switch that the template does not know to an error message."""
     words = set(re.findall(r"[A-Za-z_]\w*", template)) - {*OF_EACH_CHAT}
     found = {}
     for name in switches:
@@ -45,7 +45,7 @@ def unknown(template: str, switches: Mapping[str, Any]) -> dict[str, str]:
 
 
 def switched(template: str, switches: Mapping[str, Any]) -> str:
-    """The template with these values as its defaults; of those that it does not know it stays as it is."""
+    """Return the template with these switches as its defaults. Unknown switches are ignored."""
     known = {name: switches[name] for name in sorted(switches.keys() - unknown(template, switches).keys())}
     lines = "".join(
         f"{{% if {name} is not defined %}}{{% set {name} = {value!r} %}}{{% endif %}}\n"

@@ -1,5 +1,5 @@
-"""Digests of files by content. Those of large files are kept in the user's cache folder under path, size and time of
-change, so that each is read once."""
+"""Content digests of files. Digests of large files are cached in the user's cache folder by path, size and modification
+time, so each is read once."""
 
 import json
 import os
@@ -19,7 +19,7 @@ def cache_folder() -> Path:
 
 
 def file_digests(files: Iterable[Path]) -> dict[str, str]:
-    """The SHA-256 of each, by the file's name."""
+    """Return each file's SHA-256, by file name."""
     memory = _remembered()
     before = dict(memory)
     found = {file.name: _digest(file, memory) for file in files}

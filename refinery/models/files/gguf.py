@@ -1,8 +1,8 @@
 """A GGUF file (llama.cpp, Ollama, LM Studio) as a model: its weights are dequantised once, into a folder of safetensors
 in the user's cache that is loaded like any other checkpoint. Tokenizer and chat template come from the file.
 
-transformers reads most of it. What it passes over without a word is set right here (tokens by their ids, where words
-are cut, the positions of Llama 3) or refused: the model would answer, and be another one.
+transformers reads most of the file. What it silently ignores is fixed here (special token ids, pre-tokenization, Llama
+3's RoPE scaling) or rejected: otherwise the model would run, but be a different model.
 """
 
 import json
@@ -21,37 +21,37 @@ from refinery.records import digest
 from refinery.versions import EXTRAS, NotInstalled
 
 VERSION = 1
-"""Part of the identity: raised when the same file becomes other weights or another tokenizer."""
+"""Part of the identity: increment it when the same file converts to different weights or a different tokenizer."""
 
 NEEDED = ("gguf", "torch", "transformers", "accelerate")
 
 ABOUT = "gguf.json"
-"""What the folder in the cache says of the file that it was made from."""
+"""File in the cached folder that describes the source GGUF file."""
 
 CUT = {
     "llama-bpe": r"(?i:'s|'t|'re|'ve|'m|'ll|'d)|[^\r\n\p{L}\p{N}]?\p{L}+|\p{N}{1,3}| ?[^\s\p{L}\p{N}]+[\r\n]*|"
     r"\s*[\r\n]+|\s+(?!\S)|\s+",
 }
-"""Where a text is cut before it is tokenized, by the file's name for it, where transformers cuts as GPT-2 does."""
+"""Pre-tokenizer regexes by their GGUF name, for cases in which transformers would split as GPT-2 does."""
 
 SPECIAL = {"bos": "bos", "eos": "eos", "unk": "unknown", "pad": "padding"}
-"""transformers' names of tokens to the file's."""
+"""Maps transformers' special token names to GGUF's."""
 
 
 def is_gguf(model: str | Path) -> bool:
-    """By its name, whether it is there or not."""
+    """Whether the name is that of a GGUF file; the file need not exist."""
     return str(model).lower().endswith(".gguf") and not Path(model).expanduser().is_dir()
 
 
 def identity(place: Path) -> str:
-    """Names a GGUF file by content, and the folder that was made from it alike; "" for any other place."""
+    """Return the content digest of a GGUF file, which its converted folder shares; "" for any other path."""
     if place.parent == _shelf():
         return place.name
     return digest({"gguf": file_digests([place])[place.name], "version": VERSION}) if is_gguf(place) else ""
 
 
 def stored_as(place: Path) -> str:
-    """How the file held the weights of a folder that was made from it, as llama.cpp calls it: "GGUF, Q4_K_M"; "" for
+    """Return the quantisation of a converted folder's source file, in llama.cpp's terms: "GGUF, Q4_K_M". Return "" for
     any other folder."""
     if place.parent != _shelf():
         return ""
@@ -59,7 +59,7 @@ def stored_as(place: Path) -> str:
 
 
 def found(model: str) -> Path:
-    """The file. UserError where it is not there."""
+    """Return the file's path. Raises UserError if it does not exist."""
     file = Path(model).expanduser()
     if not file.is_file():
         raise UserError(f"model {model}: no such file")
@@ -67,8 +67,8 @@ def found(model: str) -> Path:
 
 
 def unpacked(model: str, *, make: bool = True) -> Path | None:
-    """The folder with the file's weights in float32, a tokenizer and a configuration; made where it is not there yet,
-    which takes a minute and more, or None without `make`. Processes that want the same file wait for the first."""
+    """Return the folder with the file's float32 weights, tokenizer and config. If it does not exist yet, convert the
+    file (a minute or more), or return None without `make`. Other processes wait for the one that converts."""
     file = found(model)
     place = _shelf() / identity(file)
     if place.is_dir() or not make:
@@ -82,7 +82,7 @@ def unpacked(model: str, *, make: bool = True) -> Path | None:
         place.parent.mkdir(parents=True, exist_ok=True)
         with FileLock(place.with_name(f"{place.name}.lock")):
             if not place.is_dir():
-                shutil.rmtree(half, ignore_errors=True)  # of a process that was killed
+                shutil.rmtree(half, ignore_errors=True)  # left by a killed process
                 half.mkdir()
                 _unpack(file, half)
                 half.replace(place)
@@ -100,7 +100,7 @@ def _shelf() -> Path:
 
 
 def _unpack(file: Path, to: Path) -> None:
-    """Convert a GGUF file to a folder. UserError (without the model's name) where it cannot be read."""
+    """Convert a GGUF file to a folder. Raises UserError (without the model's name) if it cannot be read."""
     import transformers
     from safetensors import SafetensorError
 
@@ -176,7 +176,7 @@ class _Known:
             return "of an unknown type"
 
     def check(self) -> None:
-        """UserError where transformers would say nothing and read it wrongly, or say it badly."""
+        """Raise UserError if transformers would silently misread the file, or fail with an unclear message."""
         parts = int(self._value("split.count", 1))
         if parts > 1:
             number = int(self._value("split.no", 0)) + 1
@@ -190,8 +190,8 @@ class _Known:
             )
 
     def mend_tokenizer(self, tokenizer: Any) -> None:
-        """Tokens by the ids that the file gives them: of Llama models transformers takes the first token for the last.
-        A beginning that belongs before each text is put there, and words are cut as they were in training."""
+        """Set the special tokens from the file's ids: for Llama models transformers uses BOS as EOS. Also add BOS to
+        each text if the model expects it, and pre-tokenize as in training."""
         from tokenizers import Regex, pre_tokenizers
 
         for name, own in SPECIAL.items():
@@ -213,8 +213,9 @@ class _Known:
             tokenizer.model_max_length = int(length)
 
     def mend_positions(self, config: Any) -> None:
-        """Llama 3.1 and later turn slow positions slower. The file holds by how much each, transformers wants the rule.
-        UserError where the rule does not give these numbers."""
+        """Restore the RoPE scaling of Llama 3.1 and later, which slows the low frequencies. The file stores a factor
+        per frequency, while transformers needs the rule. Raises UserError if the rule does not reproduce the
+        factors."""
         import torch
         from transformers.modeling_rope_utils import ROPE_INIT_FUNCTIONS
 

@@ -1,1 +1,1 @@
-"""Weights in this process, on tensors. Importing any of these imports torch."""
+"""Tensor-level code for in-process models. Importing any of these modules imports torch."""

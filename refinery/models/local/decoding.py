@@ -1,7 +1,7 @@
 """Decoding and scoring on tensors: what TransformersModel runs. Importing this imports torch.
 
-transformers' `generate` with the same noise in a logits processor writes the same texts in about twice the processor
-time where answers are short, since rows that have ended make no room there (tests/bench/decoding.py).
+With the same noise in a logits processor, transformers' `generate` produces the same texts but takes about twice the
+CPU time on short answers, because finished rows stay in its batch (tests/bench/decoding.py).
 
 Rows are padded on the left and masked, with positions counted from each row's first token, so that a row is computed
 as it would be alone. Sampling takes one uniform number for each (request, position) from a counter-based generator.
@@ -24,13 +24,13 @@ from refinery.models.tokens import end_tokens
 
 @dataclass(slots=True)
 class Row:
-    """One answer being written."""
+    """One answer being generated."""
 
     index: int
     prompt: list[int]
     sampling: Sampling
     limit: int
-    """Tokens it may still grow to: max_tokens, or what the context leaves."""
+    """Maximum answer length in tokens: max_tokens, or the remaining context."""
     noise: np.ndarray
     """(limit,) uniform numbers in [0, 1), one for each position."""
     tail: int
@@ -39,13 +39,13 @@ class Row:
     finish: FinishReason | None = None
     text: str | None = None
     after: list[int] = field(default_factory=list)
-    """The token that the answer goes on from, where it begins in the middle of a text."""
+    """The token before the answer, if the answer starts in the middle of a text."""
     end: list[int] = field(default_factory=list)
-    """The token that ended it, where one did."""
+    """The end token, if one ended the answer."""
 
 
 class Decoder:
-    """Rows under way together. A row leaves when it ends, and others may join at any time: none of them notices."""
+    """Continuous batching: a row leaves when it ends, and others may join at any time without affecting the rest."""
 
     def __init__(self, model: Any, tokenizer: Any):
         self.model, self.tokenizer = model, tokenizer
@@ -62,7 +62,7 @@ class Decoder:
 
     @torch.inference_mode()
     def step(self) -> list[Row]:
-        """One token more for every row; those that ended with it, by themselves or at their limit."""
+        """Generate one token for every row. Return the rows that ended, by themselves or at their limit."""
         assert self._batch is not None
         uniform = [row.noise[len(row.tokens)] for row in self.rows]
         logits = penalised(self._batch.logits, self.rows)
@@ -80,7 +80,7 @@ class Decoder:
 
 
 def decode(model: Any, tokenizer: Any, rows: list[Row]) -> None:
-    """Grow every row, in place, until it ends."""
+    """Decode every row, in place, until it ends."""
     decoder = Decoder(model, tokenizer)
     decoder.join(rows)
     while decoder.rows:
@@ -88,7 +88,7 @@ def decode(model: Any, tokenizer: Any, rows: list[Row]) -> None:
 
 
 def _going(rows: Sequence[Row]) -> list[int]:
-    """Places of the rows that go on. To move few, the last of them take the places of those that ended."""
+    """Return the indices of the unfinished rows. To move few rows, the last ones fill the slots of finished rows."""
     going = [place for place, row in enumerate(rows) if row.finish is None]
     free = [place for place, row in enumerate(rows[: len(going)]) if row.finish is not None]
     found = list(range(len(going)))
@@ -98,8 +98,7 @@ def _going(rows: Sequence[Row]) -> list[int]:
 
 
 class Batch:
-    """Left-padded rows under way: their keys and values, which columns are theirs, and the logits of their next token.
-    Equal prompts are read once."""
+    """Left-padded active rows: their KV cache, mask and next-token logits. Equal prompts are computed once."""
 
     def __init__(self, model: Any, prompts: Sequence[Sequence[int]], pad: int):
         places: dict[tuple[int, ...], int] = {}
@@ -108,7 +107,7 @@ class Batch:
         self.model, self.mask, self._plain = model, mask.bool(), can_join(model)
         self.cache: Any = roomy(model) if self._plain else DynamicCache(config=model.config)
         self._sdpa = takes_masks(model)
-        """Whether the model takes a mask as it is used, which is then not made anew for every token."""
+        """Whether the model accepts a ready-made mask, so that it need not be rebuilt for every token."""
         if self._sdpa and len(places) > 1 and pays(model, ids.numel()):
             self.cache, self.logits = prefill(model, list(places), pad)
         else:
@@ -118,7 +117,7 @@ class Batch:
             self._select(order)
 
     def with_(self, other: "Batch") -> "Batch":
-        """These rows and then those of `other`, all padded on the left to the longer of the two."""
+        """Append the rows of `other`, left-padding both batches to the same width."""
         for layer, new in zip(self.cache.layers, other.cache.layers, strict=True):
             layer.join(new)
         width = max(self.mask.shape[1], other.mask.shape[1])
@@ -128,7 +127,7 @@ class Batch:
         return self
 
     def step(self, tokens: Sequence[int], keep: Sequence[int]) -> None:
-        """Go on with the rows `keep` (indices into the present ones), whose next tokens are `tokens`."""
+        """Continue with the rows `keep` (indices into the current rows), whose next tokens are `tokens`."""
         if len(keep) < len(self.mask):
             self._select(keep)
             spare = int(self.mask.any(0).int().argmax())  # columns that are padding in every row
@@ -183,16 +182,16 @@ def score(model: Any, pairs: list[tuple[list[int], list[int]]], pad: int = 0) ->
 
 
 def noise(name: str, length: int) -> np.ndarray:
-    """(length,) uniform numbers in [0, 1) for the positions of the request of that digest.
+    """(length,) uniform numbers in [0, 1) for the positions of the request with digest `name`.
 
-    From the raw words of numpy's Philox, whose stream is fixed for good: a longer answer extends a shorter one's.
+    Uses the raw output of numpy's Philox, whose stream never changes: a longer answer's noise extends a shorter one's.
     """
     words = np.random.Philox(key=int(name[:32], 16)).random_raw(length)
     return (words >> np.uint64(11)) * 2.0**-53
 
 
 def penalised(logits: torch.Tensor, rows: list[Row]) -> torch.Tensor:
-    """`logits` (rows, vocabulary), changed in place where a row has a repetition_penalty."""
+    """Apply each row's repetition_penalty to `logits` (rows, vocabulary) in place, and return them."""
     for place, row in enumerate(rows):
         if (penalty := row.sampling.repetition_penalty) != 1:
             seen = torch.tensor([*{*row.prompt, *row.tokens}], device=logits.device)
@@ -204,8 +203,8 @@ def penalised(logits: torch.Tensor, rows: list[Row]) -> torch.Tensor:
 def choose(logits: torch.Tensor, samplings: list[Sampling], uniform: list[float]) -> list[int]:
     """The next token of each row of `logits` (rows, vocabulary) float32.
 
-    Temperature 0 takes the likeliest. Else the token at which the cumulative probability, in vocabulary order and
-    after temperature, top_k and top_p, passes the row's `uniform` number.
+    Temperature 0 takes the argmax. Otherwise take the token at which the cumulative probability, in vocabulary order
+    and after temperature, top_k and top_p, exceeds the row's `uniform` number.
     """
     tokens = logits.argmax(-1)
     drawn = [i for i, sampling in enumerate(samplings) if sampling.temperature > 0]
@@ -223,8 +222,8 @@ def choose(logits: torch.Tensor, samplings: list[Sampling], uniform: list[float]
 def warp(logits: torch.Tensor, samplings: list[Sampling]) -> torch.Tensor:
     """Logits (rows, vocabulary) divided by temperature, and -inf outside top_k, then outside top_p.
 
-    As transformers' warpers do it: ties with the k-th stay, and top_p keeps the smallest set of the likeliest tokens
-    that reaches it, at least one.
+    Matches transformers' warpers: ties with the k-th token stay, and top_p keeps the smallest set of top tokens that
+    reaches it, at least one.
     """
 
     def column(values: list[Any]) -> torch.Tensor:
@@ -242,7 +241,7 @@ def warp(logits: torch.Tensor, samplings: list[Sampling]) -> torch.Tensor:
         counts = below[:, :-1].sum(-1, keepdim=True) * column([sampling.top_p < 1 for sampling in samplings])
         least = values.gather(-1, counts)
         cut, tied = logits < least, (counts > torch.searchsorted(values, least))[:, 0]
-        if tied.any():  # which of the equal tokens at the border stay is up to torch's sort
+        if tied.any():  # torch's sort decides which tied tokens at the cutoff stay
             first = torch.arange(size, device=logits.device) < counts[tied]
             cut[tied] = first.scatter(-1, logits[tied].sort(-1).indices, first)
         logits = logits.masked_fill(cut, -torch.inf)
@@ -270,8 +269,8 @@ def positions(mask: torch.Tensor) -> torch.Tensor:
 
 
 def text_of(tokenizer: Any, tokens: list[int], after: list[int]) -> str:
-    """The text of `tokens` behind the token `after`, if any: by themselves the tokenizers of Llama 2's kind take the
-    first space off."""
+    """Decode `tokens` as they read after the token `after`, if any. Without it, Llama 2-style tokenizers strip the
+    leading space."""
 
     def text(ids: list[int]) -> str:
         return str(tokenizer.decode(ids, skip_special_tokens=True, clean_up_tokenization_spaces=False))
@@ -293,7 +292,7 @@ def _grow(row: Row, token: int, ends: set[int], tokenizer: Any) -> None:
 
 def _stopped(row: Row, tokenizer: Any) -> bool:
     """Whether a stop text has just been completed; if so, row.text ends before the first."""
-    recent = text_of(tokenizer, row.tokens[-row.tail - 4 :], [])  # a token holds a byte at least
+    recent = text_of(tokenizer, row.tokens[-row.tail - 4 :], [])  # a token has at least one byte
     if not any(stop in recent for stop in row.sampling.stop):
         return False
     text = text_of(tokenizer, row.tokens, row.after)

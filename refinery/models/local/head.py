@@ -1,4 +1,4 @@
-"""How hidden states become logits, and the memory that they are written to."""
+"""The output head, which turns hidden states into logits, and reusable buffers for the logits."""
 
 from contextlib import nullcontext
 from importlib import import_module
@@ -11,14 +11,14 @@ from refinery.errors import UserError
 
 
 class Room:
-    """(n, V) tensors that are used from chunk to chunk. On a CPU the system clears large fresh memory page by page,
-    which at 152k words takes longer than the softmax that is written there."""
+    """(n, V) buffers reused across chunks. On a CPU the OS zeroes large new allocations page by page, which for a 152k
+    vocabulary takes longer than the softmax written there."""
 
     def __init__(self) -> None:
         self._kept: dict[str, Tensor] = {}
 
     def __call__(self, name: str, rows: int, words: int, like: Tensor) -> Tensor:
-        """(rows, words) of the dtype and device of `like`, holding whatever was left there."""
+        """Return an uninitialised (rows, words) buffer with the dtype and device of `like`."""
         kept = self._kept.get(name)
         if kept is None or kept.shape[0] < rows or kept.shape[1] != words or kept.dtype != like.dtype:
             kept = self._kept[name] = like.new_empty(rows, words)
@@ -39,9 +39,9 @@ class Head(NamedTuple):
     softcap: float | None = None
 
     def project(self, hidden: Tensor, room: Room | None = None, name: str = "") -> Tensor:
-        """(n, V) products before the cap, in float32 at least: bfloat16 logits near 20 would be rounded to eighths.
-        The scale is put on the (n, H) states: on the logits it would cost a tensor of their size. With `room`, the
-        product stands in its tensor of that name."""
+        """(n, V) products before the cap, in float32 at least: bfloat16 logits near 20 would be rounded to eighths. The
+        scale is applied to the (n, H) states, since scaling the logits would allocate a tensor of their size. With
+        `room`, the product is written to its buffer `name`."""
         states = hidden if self.scale == 1.0 else hidden * self.scale
         if states.is_cuda and states.dtype in (torch.bfloat16, torch.float16):
             product = torch.mm(states, self.weight.t(), out_dtype=torch.float32)
@@ -57,7 +57,8 @@ class Head(NamedTuple):
         return product if self.softcap is None else self.softcap * torch.tanh(product / self.softcap)
 
     def at(self, temperature: float) -> tuple["Head", float]:
-        """This head with its logits divided by `temperature`, and what is left to divide by: all of it under a cap."""
+        """Return (head, remaining divisor) for logits divided by `temperature`. The temperature is folded into the
+        head's scale, unless it has a softcap."""
         if self.softcap is not None:
             return self, temperature
         return self._replace(scale=self.scale / temperature), 1.0
@@ -74,7 +75,7 @@ def causal_model(model: Any) -> Any:
 
 
 def head_of(model: Any) -> Head:
-    """The model's output head, with what its architecture does to the logits afterwards."""
+    """The model's output head, with its architecture's logit scaling and softcap."""
     model = causal_model(model)
     linear, config = model.get_output_embeddings(), model.config.get_text_config()
     scale = getattr(config, "logit_scale", None) or getattr(config, "lm_head_multiplier", None) or 1.0
@@ -96,7 +97,7 @@ def whole_head(model: Any) -> Head:
 
 @torch.no_grad()
 def both_logits(model: Any, ids: list[int]) -> tuple[Tensor, Tensor]:
-    """The model's own logits along these tokens, and those that `head_of` makes of its last states."""
+    """Return the model's own logits for these tokens, and those that `head_of` computes from its last states."""
     tokens = torch.tensor([ids], device=next(model.parameters()).device)
     own = model(input_ids=tokens).logits[0].float()
     states = model.base_model(input_ids=tokens).last_hidden_state[0]
@@ -105,7 +106,7 @@ def both_logits(model: Any, ids: list[int]) -> tuple[Tensor, Tensor]:
 
 
 def check_head(model: Any, ids: list[int]) -> None:
-    """UserError where `head_of` does not reproduce the model's own logits: an architecture that does more to them."""
+    """Raise UserError if `head_of` does not reproduce the model's logits: its architecture transforms them further."""
     own, found = both_logits(model, ids)
     gap = (found - own).abs().max().item()
     if gap > 0.02 * max(1.0, own.abs().max().item()):

@@ -1,5 +1,4 @@
-"""The keys and values that a model keeps of texts: room for the next token, rows that join and leave, and what many
-texts begin with, read once."""
+"""The KV cache: preallocated space for new tokens, rows that join and leave, and shared prefixes computed once."""
 
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
@@ -14,11 +13,11 @@ from transformers.integrations.sdpa_attention import sdpa_attention_forward
 from transformers.masking_utils import sdpa_mask
 
 ROOM = 64
-"""Columns kept free behind the keys: so many tokens are written before all of them move to a larger tensor."""
+"""Spare columns in the buffer: this many tokens fit before the cache is copied to a larger tensor."""
 
 
 class Layer(DynamicLayer):
-    """transformers copies all keys for every token that is added (`torch.cat`); here a token is written beside them."""
+    """A cache layer that writes new tokens in place; transformers copies all keys for each token (`torch.cat`)."""
 
     _buffer: torch.Tensor | None = None
     """(2, rows, heads, columns, size): `keys` and `values` are views of its first columns."""
@@ -31,7 +30,7 @@ class Layer(DynamicLayer):
         if self._buffer is None or end > self._buffer.shape[-2]:
             self.is_initialized, self.dtype, self.device = True, key_states.dtype, key_states.device
             rows, heads, _, size = key_states.shape
-            larger = key_states.new_zeros(2, rows, heads, end + ROOM, size)  # what is masked must still be a number
+            larger = key_states.new_zeros(2, rows, heads, end + ROOM, size)  # masked entries must not be NaN
             if self._buffer is not None:
                 larger[..., :start, :] = self._buffer[..., :start, :]
             self._buffer = larger
@@ -40,7 +39,7 @@ class Layer(DynamicLayer):
         return self.keys, self.values  # type: ignore[return-value]
 
     def put(self, row: int, keys: torch.Tensor, values: torch.Tensor, rows: int, width: int) -> None:
-        """One row's (heads, tokens, size) into a layer of `rows` rows that are padded on the left to `width`."""
+        """Write one row's (heads, tokens, size) into a layer of `rows` rows, left-padded to `width`."""
         heads, tokens, size = keys.shape
         if self._buffer is None:
             self.is_initialized, self.dtype, self.device = True, keys.dtype, keys.device
@@ -53,7 +52,7 @@ class Layer(DynamicLayer):
         self.keys, self.values = self._buffer[0, ..., :end, :], self._buffer[1, ..., :end, :]
 
     def select(self, rows: Sequence[int]) -> None:
-        """These rows in this order. Where each stays or moves forward over one that leaves, only it is copied."""
+        """Keep these rows in this order. If each stays or fills a dropped row's slot, only moved rows are copied."""
         assert self._buffer is not None
         end = self.get_seq_length()
         if all(row == place or row >= len(rows) for place, row in enumerate(rows)):
@@ -66,14 +65,14 @@ class Layer(DynamicLayer):
         self._view(end)
 
     def forget(self, columns: int) -> None:
-        """The first columns, which are padding in all rows."""
+        """Drop the first columns, which are padding in all rows."""
         assert self._buffer is not None
         end = self.get_seq_length()
         self._buffer = self._buffer[..., columns:, :]
         self._view(end - columns)
 
     def join(self, other: "Layer") -> None:
-        """The other's rows behind these, all padded on the left to the longer of the two."""
+        """Append the rows of `other`, left-padding both to the same width."""
         assert self._buffer is not None and other._buffer is not None
         ends = self.get_seq_length(), other.get_seq_length()
         end, rows = max(ends), self._buffer.shape[1]
@@ -86,36 +85,36 @@ class Layer(DynamicLayer):
 
 
 def can_join(model: Any) -> bool:
-    """Whether rows of different prompts may be put into one cache: not where layers see a sliding window alone, or
-    keep a state in place of keys and values."""
+    """Whether rows of different prompts can share one cache. False if any layer uses a sliding window, or keeps a state
+    instead of a KV cache."""
     return all(type(layer) is DynamicLayer for layer in DynamicCache(config=model.config).layers)
 
 
 def keeps_state(model: Any) -> bool:
-    """Whether layers hand a state from token to token, which no mask keeps from the next text (linear attention)."""
+    """Whether layers carry a recurrent state (linear attention), which no mask can hide from the next text."""
     return any(isinstance(layer, LinearAttentionCacheLayerMixin) for layer in DynamicCache(config=model.config).layers)
 
 
 def takes_masks(model: Any) -> bool:
-    """Whether such a model's attention also takes a mask of one's own, so that texts may share a row."""
+    """Whether the model can join rows and its attention accepts a custom mask, so that texts can share a row."""
     return can_join(model) and model.config.get_text_config()._attn_implementation == "sdpa"
 
 
 def roomy(model: Any) -> DynamicCache:
-    """An empty cache for a model that can join."""
+    """Return an empty cache for a model that passes `can_join`."""
     cache = DynamicCache(config=model.config)
     cache.layers = [Layer() for _ in cache.layers]
     return cache
 
 
-# ---- a pass of one token a row
+# ---- forward passes of one token per row
 
 
 def _folded(
     module: Any, query: torch.Tensor, key: torch.Tensor, value: torch.Tensor, attention_mask: Any, **options: Any
 ) -> tuple[torch.Tensor, None]:
-    """For the next token of each row. transformers repeats keys and values for every head that shares them; here those
-    heads stand beside each other as if they were tokens."""
+    """Attention for one new token per row. transformers repeats keys and values for every query head that shares them;
+    here those heads are laid out as if they were tokens."""
     rows, heads, length, size = query.shape
     shared = getattr(module, "num_key_value_groups", 1)
     if length > 1 or shared == 1 or attention_mask is None or options.get("position_bias") is not None:
@@ -132,18 +131,19 @@ AttentionMaskInterface.register(FOLDED, sdpa_mask)
 
 
 TURNED = range(4, 49)
-"""Numbers of rows for which `_turned` pays."""
+"""Row counts for which `_turned` is faster."""
 
 
 def _turned(linear: torch.nn.Linear, states: torch.Tensor) -> torch.Tensor:
-    """A few rows times a large matrix: on a processor W xᵀ takes down to half the time of x Wᵀ."""
+    """Multiply a few rows by a large matrix: on a CPU, W xᵀ takes as little as half the time of x Wᵀ."""
     product = torch.mm(linear.weight, states.reshape(-1, states.shape[-1]).t()).t().contiguous()
     return (product if linear.bias is None else product + linear.bias).view(*states.shape[:-1], -1)
 
 
 @contextmanager
 def one_token(model: Any, turn: bool = True) -> Iterator[None]:
-    """For a model whose attention is "sdpa". Another thread that runs it meanwhile gets the same numbers."""
+    """Speed up single-token passes of a model with "sdpa" attention. Another thread that runs the model meanwhile gets
+    the same results."""
     config, turned = model.config.get_text_config(), []
     if turn and model.device.type == "cpu" and model.dtype == torch.float32:
         turned = [each for each in model.modules() if type(each) is torch.nn.Linear and "forward" not in vars(each)]
@@ -158,17 +158,17 @@ def one_token(model: Any, turn: bool = True) -> Iterator[None]:
             vars(linear).pop("forward", None)
 
 
-# ---- what many texts begin with
+# ---- shared prefixes
 
 
 def beginning(rows: Sequence[Sequence[int]]) -> int:
-    """How many tokens all rows begin with, the last of each left out."""
+    """Length of the rows' shared prefix, excluding each row's last token."""
     columns = zip(*(row[:-1] for row in rows), strict=False)  # as long as the shortest
     return sum(1 for _ in takewhile(lambda column: len(set(column)) == 1, columns))
 
 
 def read_once(backbone: Any, tokens: Sequence[int]) -> DynamicCache:
-    """Keys and values of these tokens; with their graph where gradients are wanted."""
+    """Return the KV cache of these tokens, with its autograd graph if gradients are enabled."""
     cache = DynamicCache()
     ids = torch.tensor([list(tokens)], device=next(backbone.parameters()).device)
     backbone(input_ids=ids, past_key_values=cache, use_cache=True)
@@ -176,6 +176,6 @@ def read_once(backbone: Any, tokens: Sequence[int]) -> DynamicCache:
 
 
 def for_each(cache: Any, rows: int) -> DynamicCache:
-    """The same keys and values for so many rows, without a copy."""
+    """Expand the KV cache to `rows` rows, without a copy."""
     layers = [(layer.keys, layer.values) for layer in cache.layers]
     return DynamicCache([tuple(part.expand(rows, -1, -1, -1) for part in layer) for layer in layers])

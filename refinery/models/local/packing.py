@@ -1,9 +1,9 @@
 """Put prompts and continuations into a batch, padded on the right. Where it saves work, all continuations of a prompt
 share a row with it, so that the prompt is computed once.
 
-Such a row is the prompt, then its continuations. Each of them sees the prompt and itself, and its positions count on
-from the prompt's end; so every token gets the states that it would get in a row of its own. The last token of a
-continuation predicts nothing that is asked for, and is left out.
+Such a row holds the prompt, then its continuations. Each continuation attends to the prompt and itself, and its
+positions start at the prompt's end, so every token gets the same states as in a separate row. A continuation's last
+token predicts nothing that is needed, and is left out.
 """
 
 from collections.abc import Callable, Hashable, Sequence
@@ -22,8 +22,8 @@ Pair = tuple[list[int], list[int]]
 
 
 def cost(length: int, hidden: int) -> int:
-    """Of a row, about proportional to the arithmetic: a token takes 24 H² operations in a layer's matrices and 4 n H in
-    its attention over n others."""
+    """A row's cost, roughly proportional to its FLOPs: a token takes 24 H² operations in a layer's matrices and 4 n H
+    in its attention over n others."""
     return length * (6 * hidden + length)
 
 
@@ -42,7 +42,7 @@ class _Line:
         return cls(list(prompt), list(range(len(prompt))), [0] * len(prompt))
 
     def add(self, prompt: Tokens, continuation: Tokens) -> list[int]:
-        """The places of the states that predict the continuation's tokens."""
+        """Append the continuation, and return the columns of the states that predict its tokens."""
         start, read = len(self.tokens), continuation[:-1]
         self.count += 1
         self.tokens += read
@@ -55,7 +55,7 @@ class _Line:
 class Layout:
     lines: list[_Line] = field(default_factory=list)
     places: list[tuple[int, int]] = field(default_factory=list)
-    """(row, column) of each state that is asked for, in the order of the continuations."""
+    """(row, column) of each state that is needed, in the order of the continuations."""
 
     @property
     def width(self) -> int:
@@ -69,7 +69,7 @@ class Layout:
         return len(self.lines) * cost(self.width, hidden)
 
     def inputs(self, pad: int, device: Any) -> dict[str, Tensor]:
-        """What the model is called with."""
+        """Return the model's inputs."""
         width = self.width
 
         def padded(rows: list[list[int]], value: int) -> Tensor:
@@ -86,14 +86,14 @@ class Layout:
         return {"input_ids": ids, "attention_mask": seen.tril()[:, None], "position_ids": positions}
 
     def pick(self, states: Tensor) -> Tensor:
-        """(N, H) of the (rows, width, H) states."""
+        """Select the needed (N, H) states from (rows, width, H)."""
         rows, columns = torch.tensor(self.places, dtype=torch.long, device=states.device).reshape(-1, 2).unbind(-1)
         return states[rows, columns]
 
 
 def lay(prompts: Sequence[Tokens], continuations: Sequence[Tokens], skips: Sequence[int], shared_by: int = 0) -> Layout:
-    """For the states that predict each continuation after its first `skip` tokens. Continuations of equal prompts share
-    a row where that is less work for a model of H = `shared_by`; 0: never."""
+    """Build the layout for the states that predict each continuation after its first `skip` tokens. Continuations of
+    equal prompts share a row if that is cheaper for a model with H = `shared_by`; 0: never."""
     apart = lay_rows(prompts, continuations, skips, range(len(prompts)))
     equal = [tuple(prompt) for prompt in prompts]
     if not shared_by or len(set(equal)) == len(equal):
@@ -104,7 +104,7 @@ def lay(prompts: Sequence[Tokens], continuations: Sequence[Tokens], skips: Seque
 def lay_rows(
     prompts: Sequence[Tokens], continuations: Sequence[Tokens], skips: Sequence[int], names: Sequence[Hashable]
 ) -> Layout:
-    """Continuations whose row has the same name share it; their prompts are equal."""
+    """Build a layout in which continuations with the same name share a row; their prompts must be equal."""
     layout, rows = Layout(), dict[Hashable, int]()
     for name, prompt, continuation, skip in zip(names, prompts, continuations, skips, strict=True):
         row = rows.setdefault(name, len(layout.lines))
@@ -116,7 +116,7 @@ def lay_rows(
 
 def states(model: Any, pairs: Sequence[Pair], pad: int | None) -> tuple[Tensor, Tensor]:
     """(N, H) hidden states that predict the answers' tokens, and those tokens (N,), answer after answer. Padding is
-    masked, so any token serves where the tokenizer has none for it."""
+    masked, so any token will do if the tokenizer has no pad token."""
     layout = lay([prompt for prompt, _ in pairs], [answer for _, answer in pairs], [0] * len(pairs))
     inner, device = causal_model(model), next(model.parameters()).device
     made = inner.base_model(**layout.inputs(pad or 0, device), use_cache=False)
@@ -125,8 +125,8 @@ def states(model: Any, pairs: Sequence[Pair], pad: int | None) -> tuple[Tensor, 
 
 
 def can_share(model: Any, prompt: Tokens, answer: Tokens) -> bool:
-    """Whether this model gives the same states to continuations that share a row. Not where layers keep more than keys
-    and values, nor where attention takes no mask of one's own."""
+    """Whether continuations get the same states when they share a row. False if layers keep more than a KV cache, or
+    attention accepts no custom mask."""
     inner = causal_model(model)
     if not takes_masks(inner):
         return False
@@ -142,8 +142,7 @@ def can_share(model: Any, prompt: Tokens, answer: Tokens) -> bool:
 
 
 def can_pack(model: Any, tokens: Tokens) -> bool:
-    """Whether this model gives rows that lie behind each other in a line, in which positions begin anew, the states of
-    rows of their own."""
+    """Whether rows packed into one sequence, each with restarted positions, get the same states as separate rows."""
     backbone, device = causal_model(model).base_model, next(model.parameters()).device
     rows = [list(tokens), [*tokens[::-1], *tokens]]
 
@@ -159,12 +158,12 @@ def can_pack(model: Any, tokens: Tokens) -> bool:
 
 @torch.no_grad()
 def _alike(model: Any, usual: Callable[[], Tensor], other: Callable[[], Tensor]) -> bool:
-    """Whether both ways give the same states, but for rounding."""
+    """Whether both ways give the same states, up to rounding."""
     training = model.training
     model.eval()
     try:
         found = [way().float() for way in (usual, other)]
-    except (RuntimeError, ValueError, TypeError):  # a model of its own kind: the usual rows are for all
+    except (RuntimeError, ValueError, TypeError):  # unusual model: fall back to plain rows
         return False
     finally:
         model.train(training)

@@ -1,7 +1,7 @@
 """Forward passes on a CPU, where computing is the bottleneck: rows of similar length share a batch, so that there is
-little padding, and the common beginning of all prompts (a system turn, a task's fixed words) is computed once.
+little padding, and the prompts' shared prefix (a system turn, a task's fixed text) is computed once.
 
-Each token gets the state that it would get in a padded batch, and each weight its gradient, but for rounding.
+States and gradients equal those of a padded batch, up to rounding.
 """
 
 import math
@@ -18,11 +18,11 @@ from refinery.models.local.kv_cache import beginning, can_join, for_each, read_o
 from refinery.models.local.packing import Tokens, cost, lay_rows
 
 WORK = 4e10
-"""Weights times tokens below which a forward pass is mostly overhead, and not worth a pass of its own."""
+"""Parameters times tokens below which a forward pass is mostly overhead, so a separate pass is not worthwhile."""
 
 
 def enough(model: Any) -> float:
-    """Tokens that are worth a pass of their own: on a CPU, where arithmetic is dear; elsewhere no number is."""
+    """Minimum tokens that justify a separate pass on a CPU, where compute is expensive; infinite on other devices."""
     return WORK / model.num_parameters() if next(model.parameters()).device.type == "cpu" else math.inf
 
 
@@ -63,7 +63,7 @@ def states(
 
 
 def prefill(model: Any, prompts: Sequence[Tokens], pad: int) -> tuple[DynamicCache, Tensor]:
-    """The prompts' keys and values, padded on the left, and the logits (rows, vocabulary) of their next tokens."""
+    """Return the prompts' left-padded KV cache and their next-token logits (rows, vocabulary)."""
     inner = causal_model(model)
     common, width = _common(inner, prompts), max(map(len, prompts))
     start = read_once(inner.base_model, prompts[0][:common]) if common else None
@@ -71,7 +71,7 @@ def prefill(model: Any, prompts: Sequence[Tokens], pad: int) -> tuple[DynamicCac
     logits: dict[int, Tensor] = {}
     for group in _groups(inner, _rows(inner, prompts, [()] * len(prompts), common, together=False)):
         texts, longest = [row.texts[0] for row in group], group[-1].length
-        gaps = [longest - row.length for row in group]  # between the common beginning and the rest
+        gaps = [longest - row.length for row in group]  # between the shared prefix and the rest
         ids = torch.tensor([[pad] * gap + [*prompts[text][common:]] for gap, text in zip(gaps, texts, strict=True)])
         seen = torch.tensor([[True] * common + [False] * gap + [True] * (longest - gap) for gap in gaps])
         own: Any = DynamicCache() if start is None else for_each(start, len(group))
@@ -91,10 +91,10 @@ def prefill(model: Any, prompts: Sequence[Tokens], pad: int) -> tuple[DynamicCac
 
 
 def _common(inner: Any, prompts: Sequence[Tokens]) -> int:
-    """Tokens that all prompts begin with, where it pays to read them once. Each prompt keeps its last token, whose
-    state predicts the first of the answer."""
+    """Length of the prompts' shared prefix, or 0 if caching it is impossible or would not save time. Each prompt keeps
+    its last token, whose state predicts the answer's first token."""
     size = beginning(prompts)
-    checkpointing = inner.is_gradient_checkpointing and inner.training  # keeps no keys
+    checkpointing = inner.is_gradient_checkpointing and inner.training  # keeps no KV cache
     return size if pays(inner, size * (len(prompts) - 1)) and not checkpointing and can_join(inner) else 0
 
 
@@ -107,7 +107,7 @@ class _Row:
 def _rows(
     inner: Any, prompts: Sequence[Tokens], continuations: Sequence[Tokens], common: int, together: bool
 ) -> list[_Row]:
-    """Which texts are read in one row, from short rows to long ones."""
+    """Assign the texts to rows, and return the rows from shortest to longest."""
     hidden, found, last = inner.config.get_text_config().hidden_size, [], dict[tuple[int, ...], _Row]()
     for text, (prompt, continuation) in enumerate(zip(prompts, continuations, strict=True)):
         more, alone = len(continuation), len(prompt) - common + len(continuation)
@@ -122,7 +122,7 @@ def _rows(
 
 
 def _groups(model: Any, rows: Sequence[_Row]) -> list[list[_Row]]:
-    """The rows in groups that are each worth a pass."""
+    """Split the rows into groups that each justify a forward pass."""
     groups: list[list[_Row]] = [[]]
     tokens, least = 0, enough(model)
     for row in rows:
