@@ -1,4 +1,4 @@
-"""What a row operation may ask for: text, likelihoods and embeddings, each from what the spec names."""
+"""A row operation's access to text, likelihoods and embeddings, from the models and encoders that the spec names."""
 
 import asyncio
 from collections.abc import Awaitable, Callable, Coroutine, Iterable, Iterator
@@ -14,7 +14,7 @@ Item = TypeVar("Item")
 Result = TypeVar("Result")
 
 WINDOW = 256
-"""Items of `Context.map` in flight, where the caller says nothing else."""
+"""Default number of items in flight in `Context.map`."""
 
 
 class Provider(Protocol):
@@ -28,36 +28,37 @@ class Provider(Protocol):
 
 
 class Context:
-    """One step's access to models and encoders. Calls of many rows run side by side; each may raise RowError."""
+    """One step's access to models and encoders. Calls for many rows run concurrently; each may raise RowError."""
 
     def __init__(self, step: str, seed: int, provider: Provider, window: int = WINDOW):
         self.step, self.seed, self.window = step, seed, window
         self.prepared: Any = None
-        """What the op's `prepare` found in all rows, where it has one."""
+        """The result of the op's `prepare` over all rows, if it has one."""
         self.note: Callable[[RowError | None], None] = lambda _: None
-        """Called by `map` with each item's failure, or None; what it raises stops the rest."""
+        """Called by `map` with each item's failure, or None; an exception from it stops the remaining items."""
         self._provider = provider
 
     async def ask(self, model: str, messages: list[Message], *, sample: int = 0, **sampling: Any) -> Reply:
-        """One answer from the model of that name. Equal requests give equal answers, those of earlier runs included;
-        `sample` tells draws from one prompt apart.
+        """Return one answer from the named model. Equal requests give equal answers, also across runs; `sample`
+        distinguishes samples of one prompt.
 
-        `sampling` is what `Sampling` has: temperature (0 where left out), top_p, top_k, max_tokens (512), stop, schema.
-        Messages that end with an assistant turn are continued: the reply's text is what follows. `schema` is a JSON
-        Schema that a server is told to hold the answer to; not every backend can, so parse the answer strictly.
+        `sampling` takes the fields of `Sampling`: temperature (default 0), top_p, top_k, max_tokens (512), stop,
+        schema. Messages that end with an assistant turn are continued: the reply's text is the continuation. `schema`
+        is a JSON Schema that the server is asked to enforce; not every backend can, so parse the answer strictly.
         """
         return await (await self._provider.model(model)).generate(messages, self._sampling(sampling), sample)
 
     async def complete(self, model: str, text: str, *, sample: int = 0, **sampling: Any) -> Reply:
-        """What the model writes after `text` as it stands, without a chat template."""
+        """Complete the raw `text`, without a chat template."""
         return await (await self._provider.model(model)).generate(text, self._sampling(sampling), sample)
 
     def _sampling(self, given: dict[str, Any]) -> Sampling:
         return Sampling(seed=self.seed, **{**given, "stop": tuple(given.get("stop", ()))})
 
     async def user_slot(self, model: str) -> str:
-        """The model's chat template up to where the user's words begin: completed, it gives an instruction as the model
-        expects one (Magpie, arXiv:2406.08464, section 2.1). UserError where the template is a server's own."""
+        """Return the chat template's text before the user's content. Completing it yields an instruction of the kind
+        the model expects (Magpie, arXiv:2406.08464, section 2.1). Raises UserError if only the server has the
+        template."""
         return await (await self._provider.model(model)).user_slot()
 
     async def loglikelihood(self, model: str, messages: list[Message], continuation: str) -> Likelihood:
@@ -69,14 +70,15 @@ class Context:
         return await self._provider.embed(encoder, texts)
 
     async def count_tokens(self, model: str, texts: list[str]) -> list[int]:
-        """Tokens of each text for that model, without special tokens. UserError where its tokenizer is not at hand."""
+        """Count each text's tokens, without special tokens. Raises UserError if the model's tokenizer is
+        unavailable."""
         return await self._provider.count_tokens(model, texts)
 
     async def map(
         self, function: Callable[[Item], Awaitable[Result]], items: Iterable[Item]
     ) -> list[Result | RowError]:
-        """`await function(item)` for every item, `window` of them side by side; each result, or the RowError that was
-        raised in its place, in the order of the items. Any other error stops the rest and is raised."""
+        """Run `await function(item)` for every item, `window` at a time. Return each result or its RowError, in item
+        order. Any other error stops the rest and is raised."""
         results: list[Any] = []
         waiting = iter(items)
         await side_by_side(_work(function, waiting, results, self.note) for _ in range(self.window))
@@ -84,8 +86,8 @@ class Context:
 
 
 async def settled(calls: Iterable[Awaitable[Result]]) -> list[Result | RowError]:
-    """All calls of one row at the same time: each result, or the RowError in its place. A transient one is raised, so
-    that the whole row is asked again."""
+    """Run one row's calls concurrently, and return each result or its RowError. A transient RowError is raised, so that
+    the whole row is retried."""
 
     async def one(call: Awaitable[Result]) -> Result | RowError:
         try:
@@ -101,7 +103,7 @@ async def settled(calls: Iterable[Awaitable[Result]]) -> list[Result | RowError]
 
 
 async def side_by_side(work: Iterable[Coroutine[Any, Any, None]]) -> None:
-    """All of it at once; what one raises stops the others and is raised."""
+    """Run all coroutines concurrently; an exception in one cancels the others and is raised."""
     workers = [asyncio.create_task(each) for each in work]
     try:
         await asyncio.gather(*workers)

@@ -1,4 +1,4 @@
-"""How near a few texts are in meaning, and which texts an encoder cannot read."""
+"""Cosine similarity of a few texts, and detection of texts that an encoder cannot read."""
 
 from collections.abc import Sequence
 
@@ -13,13 +13,13 @@ UNREAD = "unknown_to_encoder"
 
 
 def cosine(a: np.ndarray, b: np.ndarray) -> float:
-    """In [-1, 1], to six decimals: float32 encoders give 0.99999994 for a text and itself, which must pass at 1."""
+    """Return the cosine to six decimals: float32 gives 0.99999994 for a text and itself, which must pass at 1."""
     size = float(np.linalg.norm(a) * np.linalg.norm(b))
     return round(float(a @ b) / size, 6) if size > 0 else 0.0
 
 
 async def embed(ctx: Context, encoder: str, texts: Sequence[str]) -> np.ndarray:
-    """(n, d) float64 unit vectors. RowError unknown_to_encoder where the encoder cannot read one of the texts."""
+    """(n, d) float64 unit vectors. Raises RowError unknown_to_encoder if the encoder cannot read one of the texts."""
     vectors = np.asarray(await ctx.embed(encoder, list(texts)), dtype=np.float64)
     if lost := unread(texts, vectors):
         raise RowError(UNREAD, _cure(encoder, texts[lost[0]]))
@@ -27,7 +27,7 @@ async def embed(ctx: Context, encoder: str, texts: Sequence[str]) -> np.ndarray:
 
 
 async def cosines(ctx: Context, encoder: str, reference: str, texts: Sequence[str]) -> list[float]:
-    """Of each text to the reference. RowError empty_reference, unknown_to_encoder."""
+    """Return each text's cosine to the reference. Raises RowError empty_reference or unknown_to_encoder."""
     if not reference.strip():
         raise RowError("empty_reference")
     first, *rest = await embed(ctx, encoder, [reference, *texts])
@@ -35,13 +35,13 @@ async def cosines(ctx: Context, encoder: str, reference: str, texts: Sequence[st
 
 
 def unread(texts: Sequence[str], vectors: np.ndarray) -> list[int]:
-    """The places of texts that have letters and no direction: the encoder does not know their script."""
+    """Return the indices of texts with letters but a zero vector: the encoder does not know their script."""
     lost = np.flatnonzero(~vectors.any(axis=1)).tolist()
     return [i for i in lost if any(char.isalpha() and not char.isascii() for char in texts[i])]
 
 
 def refuse_unread(op: str, encoder: str, texts: Sequence[str], vectors: np.ndarray) -> None:
-    """UserError where the encoder cannot read a tenth of the texts: all of these would pass for different."""
+    """Raise UserError if the encoder cannot read over a tenth of the texts: they would all count as distinct."""
     lost = unread(texts, vectors)
     if 10 * len(lost) > len(texts):
         raise UserError(f"{op}: {len(lost):,} of {len(texts):,} texts: {_cure(encoder, texts[lost[0]])}")

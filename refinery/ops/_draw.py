@@ -1,4 +1,4 @@
-"""Rows by chance and by group, each row's fate hanging on its own id: what `sample`, `split` and `mix` share."""
+"""Random and grouped selection for `sample`, `split` and `mix`. Each row's draw depends on its own id."""
 
 import re
 from collections.abc import Hashable, Iterable, Mapping
@@ -16,7 +16,7 @@ Group = TypeVar("Group", bound=Hashable)
 
 
 def _as_template(value: Any) -> Any:
-    """ "topic" -> "{{ topic }}"; anything else as it stands."""
+    """ "topic" -> "{{ topic }}"; anything else is unchanged."""
     return f"{{{{ {value} }}}}" if isinstance(value, str) and re.fullmatch(r"[A-Za-z_]\w*", value) else value
 
 
@@ -25,13 +25,13 @@ Column = Annotated[str, BeforeValidator(_as_template), Marker("template")]
 
 
 def uniform(seed: int, example_id: str, draw: int = 0) -> float:
-    """A number in (0, 1) that depends on nothing but these, the same in every run. `draw` tells several apart."""
+    """Return a number in (0, 1) that depends only on the arguments, in every run. Each `draw` gives another one."""
     rank = share_order(seed, digest([draw, example_id]) if draw else example_id)
     return (int(rank[:13], 16) + 0.5) / 16**13
 
 
 def number(template: str, example: Example) -> float:
-    """What the template gives for the row, as a number. RowError("not_a_number")."""
+    """Render the template for the row as a number. Raises RowError("not_a_number") unless it is a finite one."""
     text = render(template, example.fields())
     try:
         value = float(text)
@@ -43,7 +43,7 @@ def number(template: str, example: Example) -> float:
 
 
 def numbers(template: str, examples: Iterable[Example]) -> tuple[dict[str, float], dict[str, RowError]]:
-    """`number` of each row by its id, and why a row has none."""
+    """Return (`number` of each row, error of each row that has none), both by id."""
     found: dict[str, float] = {}
     failures: dict[str, RowError] = {}
     for example in examples:
@@ -55,8 +55,8 @@ def numbers(template: str, examples: Iterable[Example]) -> tuple[dict[str, float
 
 
 def in_proportion(total: int, sizes: Mapping[Group, int]) -> dict[Group, int]:
-    """`total` things over groups in proportion to their sizes, whole, the parts cut off given to the largest remainders
-    (Hamilton's method); no group gets more than it has."""
+    """Allocate `total` to groups in proportion to their sizes, rounding by largest remainder (Hamilton's method). No
+    group gets more than its size."""
     whole = sum(sizes.values())
     total = min(total, whole)
     exact = {group: total * size / whole for group, size in sizes.items()} if whole else dict.fromkeys(sizes, 0.0)
@@ -68,7 +68,7 @@ def in_proportion(total: int, sizes: Mapping[Group, int]) -> dict[Group, int]:
 
 
 def in_equal_parts(total: int, sizes: Mapping[Group, int]) -> dict[Group, int]:
-    """`total` things over groups in equal numbers; what a small group cannot give, the others give."""
+    """Allocate `total` equally to groups; larger groups make up what a small one lacks."""
     result = dict.fromkeys(sizes, 0)
     left = min(total, sum(sizes.values()))
     open_groups = sorted(sizes, key=str)

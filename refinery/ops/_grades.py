@@ -1,8 +1,8 @@
-"""What a judge's reply says: a number for each criterion, one number, or yes or no.
+"""Parse a judge's reply: a number for each criterion, one number, or yes or no.
 
-Judges say more than they are asked: a sentence in front, a reason behind, a table, numbers in quotes. What is plainly
-said is read all the same, in JSON, in a table or as "name: number". Nothing is guessed: two different numbers for one
-criterion, a number off the scale, a word or a truth value are no grade.
+Judges often add to the requested format: a preamble, a reason, a table, quotes around numbers. Unambiguous grades are
+still parsed, from JSON, a table or "name: number". Nothing is guessed: two different numbers for one criterion, a
+number off the scale, a word or a boolean give no grade.
 """
 
 import json
@@ -15,19 +15,18 @@ from typing import Any
 from refinery.models.replies import without_thinking
 
 Found = Mapping[str, list[float]]
-"""Criterion, as `_plain` writes it, to every number that it is given."""
+"""Maps each criterion, normalised by `_plain`, to all numbers given for it."""
 
 _LABELS = ("score", "grade", "rating", "value")
 _NUMBER = r"(?P<number>[0-9]+(?:\.[0-9]+)?|\.[0-9]+)(?:\s*(?:/|out of)\s*(?P<top>[0-9]+))?"
 _MARKS = r"[\"'*_`\s]*"
 _END = r"(?=[\"'*_`)\]}]*\s*(?:$|[\n;|)}(]|[.:,](?![0-9])|[-–—](?!\s*[0-9])|(?:because|since|as|points?|stars?)\b))"
 _OBJECTS = 50
-"""Places in a reply where a JSON value is tried."""
+"""Maximum number of positions in a reply at which JSON parsing is tried."""
 
 
 def parse_rubric(text: str, criteria: Iterable[str], scale: tuple[int, int]) -> dict[str, float | None]:
-    """Each criterion's score; all None where the reply does not plainly give every one of them: half a judgement is
-    none."""
+    """Return each criterion's score. All are None unless the reply clearly gives every one."""
     names = {_plain(name): name for name in criteria}
     said = unicodedata.normalize("NFKC", without_thinking(text))
     for read in (_in_json, _in_tables, _in_lines):
@@ -58,8 +57,8 @@ _VERDICT = re.compile(
 
 
 def parse_verdict(text: str) -> bool | None:
-    """True for YES, False for NO, where one of them begins the reply or a line of it, with a label ("Verdict: YES") or
-    without; None where neither does, or both do."""
+    """Return True for YES or False for NO at the start of a line, with or without a label ("Verdict: YES"). Return None
+    if neither or both occur."""
     found = {word.lower() for word in _VERDICT.findall(without_thinking(text))}
     return found.pop() == "yes" if len(found) == 1 else None
 
@@ -69,8 +68,8 @@ def _plain(name: str) -> str:
 
 
 def _in_json(text: str, names: Iterable[str], top: int) -> Found:
-    """In the objects of a reply, nested ones too: {"style": 4}, {"style": {"score": "4/5", "why": ...}} and
-    [{"criterion": "style", "score": 4}]."""
+    """Find scores in the reply's JSON objects, including nested ones: {"style": 4}, {"style": {"score": "4/5", "why":
+    ...}} and [{"criterion": "style", "score": 4}]."""
     found: dict[str, list[float]] = defaultdict(list)
 
     def look(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
@@ -99,7 +98,7 @@ def _in_json(text: str, names: Iterable[str], top: int) -> Found:
 
 
 def _value(value: Any, top: int) -> float | None:
-    """A number, or a text that holds nothing else."""
+    """Parse a number, or a text that contains only a number."""
     match = re.fullmatch(_NUMBER, value.strip()) if isinstance(value, str) else None
     if match:
         return float(match["number"]) if match["top"] in (None, str(top)) else None
@@ -107,7 +106,7 @@ def _value(value: Any, top: int) -> float | None:
 
 
 def _in_tables(text: str, names: Iterable[str], top: int) -> Found:
-    """In a Markdown table with a criterion in each row, or one in each column."""
+    """Find scores in a Markdown table with one criterion per row or per column."""
     found: dict[str, list[float]] = defaultdict(list)
     heads: dict[int, str] = {}
     for line in text.splitlines():
@@ -128,7 +127,7 @@ def _in_tables(text: str, names: Iterable[str], top: int) -> Found:
 
 
 def _in_lines(text: str, names: Iterable[str], top: int) -> Found:
-    """Where a name is followed by a number: "style: 4", "**Style** (tone): 4/5 - fluent", "Style (4)"."""
+    """Find scores that follow a name: "style: 4", "**Style** (tone): 4/5 - fluent", "Style (4)"."""
     found: dict[str, list[float]] = defaultdict(list)
     for name in names:
         words = r"\s+".join(map(re.escape, name.split()))

@@ -1,7 +1,7 @@
-"""Judges of a fused answer: programs and models, each giving a number from 0 to 1 or None where it cannot tell.
+"""Judges of a fused answer: programs and models, each giving a number from 0 to 1 or None if it cannot decide.
 
 None is never counted as 0: a judge that answered in prose says nothing about the text. Every score carries the label of
-what gave it, "program:likelihood" or "model:<name>", so that a program is never read as a model's opinion.
+its judge, "program:likelihood" or "model:<name>", so that a program is never read as a model's opinion.
 """
 
 import math
@@ -42,7 +42,7 @@ Reply with a single number between 0 and 1, such as 0.85, and nothing else."""
 
 
 class ModelJudge(OpParams):
-    """A model of the spec's `models:` as a judge. For a fair view choose another family than the writer's."""
+    """A model of the spec's `models:` as a judge. To avoid bias, use a different model family from the writer's."""
 
     model: ModelName
     prompt: Template = PROMPT
@@ -54,15 +54,15 @@ Judge = Program | ModelJudge
 
 
 def version(own: int, params: object) -> int:
-    """Of a step whose parameters may name judges: one more with models among them, whose replies are read otherwise
-    since then (refinery/ops/_grades.py)."""
+    """Return the version of a step that may name judges: `own`, plus one if any judge is a model, because the parsing
+    of their replies changed (refinery/ops/_grades.py)."""
     judges = getattr(params, "judges", None) or (getattr(params, "judge", None),)
     return own + any(isinstance(judge, ModelJudge) for judge in judges)
 
 
 @dataclass(frozen=True, slots=True)
 class Rule:
-    """What programs need to know of the step: the check for agreement, the reference, whose likelihood counts."""
+    """What program judges need from the step: the agreement check, the reference, and the model for likelihoods."""
 
     kind: Kind
     reference: str
@@ -71,13 +71,13 @@ class Rule:
 
 @dataclass(frozen=True, slots=True)
 class Verdict:
-    """One text, judged. `scores` by judge label; `mean` over those that are known, None where none is."""
+    """The judges' verdict on one text. `scores` is by judge label; `mean` is over the known scores, None if none is."""
 
     scores: dict[str, float | None]
     unknown: dict[str, str]
-    """Judge label to the reason why it gave nothing: unparsable, or a row failure such as prompt_too_long."""
+    """Maps a judge's label to why it gave no score: unparsable, or a row failure such as prompt_too_long."""
     why: str = ""
-    """That of the first such judge in full, with what it said."""
+    """The full error of the first such judge, including its reply."""
 
     @property
     def mean(self) -> float | None:
@@ -86,7 +86,7 @@ class Verdict:
 
 
 def labels(judges: Sequence[Judge]) -> list[str]:
-    """One label a judge; where one stands twice (two prompts for a model), the later ones get "#2", "#3"."""
+    """Return one label per judge; repeats (two prompts for one model) get the suffixes "#2", "#3"."""
     found: list[str] = []
     for judge in judges:
         label = f"model:{judge.model}" if isinstance(judge, ModelJudge) else f"program:{judge}"
@@ -98,8 +98,8 @@ def labels(judges: Sequence[Judge]) -> list[str]:
 async def judge_all(
     judges: Sequence[Judge], example: Example, candidate: str, ctx: Context, rule: Rule | None = None
 ) -> Verdict:
-    """All judges on one text, at the same time; programs among them need the `rule`. A transient failure is raised, so
-    that the row is asked again; any other failure of one judge makes its score unknown."""
+    """Run all judges on one text concurrently; program judges need `rule`. A transient failure is raised, so that the
+    row is retried; any other failure makes that judge's score unknown."""
     results = await settled(
         _ask(judge, example, candidate, ctx)
         if isinstance(judge, ModelJudge)

@@ -18,8 +18,7 @@ from refinery.records import Example, Message, Outcome
 from refinery.templates import render
 
 Judgements = Callable[[dict[str, Any]], Sequence[float | None]]
-"""From a step's scores of a row to the judgement of each candidate, in the order they came: the higher the better, None
-where it is not known."""
+"""Extracts each candidate's judgement from a row's scores, in input order: higher is better, None is unknown."""
 Fallback = Literal["answer", "drop"]
 """What becomes of a row that fails: "answer" puts the reference back into `response`, "drop" takes the row out."""
 
@@ -37,27 +36,27 @@ class WriterParams(RowParams):
     model: ModelName = "self"
     prompt: Template
     system: Template | None = None
-    """Sent as the system message, after the example's own where it has one."""
+    """Sent as the system message, after the example's own if it has one."""
     temperature: float = Field(0.7, ge=0)
     top_p: float = Field(0.9, gt=0, le=1)
     top_k: int = Field(0, ge=0)
     """0 is no limit."""
     max_tokens: int = Field(1024, ge=1)
-    """A text cut at this length is refused as cut_off: a model trained on it would learn to stop midway."""
+    """A text truncated at this length is refused as cut_off: a model trained on it would learn to stop midway."""
     banned: tuple[str, ...]
-    """Phrases that give away that a reference was shown: refused as whole words in any case, unless the question or the
-    reference holds them too."""
+    """Phrases that reveal that a reference was shown. They are refused as whole words, ignoring case, unless the
+    question or the reference contains them too."""
     banned_starts: Annotated[tuple[str, ...], Later] = ()
     """Phrases with which a text may not begin; elsewhere in it they are allowed."""
     prefill: Annotated[Template | None, Later] = None
-    """The first words of the model's turn: it goes on from there, and the text is these words and what follows."""
+    """The start of the model's turn. The model continues from it, and the text includes it."""
     thinking: Annotated[Thinking, Later] = "drop"
-    """A reasoning model's `<think>` block in front of its text: keep makes it supervision too."""
+    """What to do with a reasoning model's leading `<think>` block: keep makes it part of the supervision."""
 
 
 def with_preset(data: Any, presets: Mapping[str, Mapping[str, Any]], default: str) -> Any:
-    """What was written, with the values of its `preset` for every key that was not. For a `model_validator` that runs
-    before the fields are read; an unknown preset is left for the field's own type to refuse."""
+    """Return `data` with missing keys filled in from its `preset`. For a `model_validator` that runs before the fields
+    are parsed; an unknown preset is left for the field's own type to reject."""
     if not isinstance(data, dict):
         return data
     chosen = data.get("preset", default)
@@ -80,10 +79,11 @@ def conversation(example: Example, prompt: str, system: str | None, fields: Mapp
 
 
 def refuse_banned(text: str, banned: Sequence[str], starts: Sequence[str], example: Example) -> None:
-    """RowError banned_phrase where the text cannot be supervision.
+    """Raise RowError banned_phrase if the text contains a banned phrase.
 
-    A phrase is banned in any case and spacing, as whole words, unless the question or the reference holds it too: there
-    it is the subject, not a leak. `starts` are banned at the beginning only, white space and marks before them aside.
+    Phrases match as whole words, ignoring case and spacing. A phrase that the question or the reference also contains
+    is allowed: it is the subject, not a leak. `starts` are banned only at the start of the text, ignoring leading white
+    space and punctuation.
     """
     given = f"{example.question}\n{example.answer}"
     for phrase in [*(p for p in banned if holds(p, text)), *(p for p in starts if begins(p, text))]:
@@ -92,7 +92,7 @@ def refuse_banned(text: str, banned: Sequence[str], starts: Sequence[str], examp
 
 
 def sampling(params: Any) -> dict[str, Any]:
-    """How these parameters have a model write, for `Context.ask`."""
+    """Return the sampling parameters as arguments for `Context.ask`."""
     return {name: getattr(params, name) for name in ("temperature", "top_p", "top_k", "max_tokens")}
 
 
@@ -106,9 +106,9 @@ async def write(
     banned: Sequence[str] | None = None,
     schema: dict[str, Any] | None = None,
 ) -> str:
-    """One usable text for `messages`: the prefill, where there is one, and what the model went on with.
+    """Generate one usable text for `messages`: the prefill, if any, plus the model's continuation.
 
-    `banned` stands in for the parameters' own. RowError cut_off, empty_response, banned_phrase, and the model's own.
+    `banned` overrides `params.banned`. Raises RowError cut_off, empty_response, banned_phrase, or the model's error.
     """
     start = "" if params.prefill is None else render(params.prefill, example.fields())
     turns = [*messages, {"role": "assistant", "content": start}] if start else [*messages]
@@ -126,25 +126,25 @@ async def write_all(
     samples: Iterable[int],
     **options: Any,
 ) -> list[str | RowError]:
-    """`write` with its `options` for every sample, side by side: each text, or the failure in its place. A transient
-    failure is the row's: otherwise its result would depend on the server's day."""
+    """Run `write` with `options` for every sample concurrently, and return each text or its failure. A transient
+    failure fails the whole row: otherwise its result would depend on the server's condition."""
     return await settled(write(example, params, ctx, messages, sample, **options) for sample in samples)
 
 
 def same_texts(params: WriterParams, count: int, what: str = "samples") -> list[str]:
-    """The note of an op that draws several texts which cannot differ."""
+    """Return a note if the op samples several texts that cannot differ."""
     same = count > 1 and params.temperature == 0
     return [f"temperature 0 gives the same text in all {count} {what}"] if same else []
 
 
 def refusals(samples: Iterable[Any]) -> dict[str, int]:
-    """Reason to number of samples that failed with it."""
+    """Count the failed samples by reason."""
     return dict(Counter(sample.reason for sample in samples if isinstance(sample, RowError)))
 
 
 async def answer_key(kind: Kind, of: str, fields: Mapping[str, Any]) -> str:
-    """The text that an answer must agree with under the check `kind`. RowError unreadable_reference where the rule
-    finds nothing to compare in it: the row's own fault, not its answers'."""
+    """Return the text that an answer must agree with under the check `kind`. Raises RowError unreadable_reference if
+    the rule finds nothing to compare in it: the row is at fault, not its answers."""
     key = render(of, fields)
     value = await asyncio.to_thread(reference_value, kind, key) if kind in SLOW else reference_value(kind, key)
     if value is None:
@@ -153,7 +153,7 @@ async def answer_key(kind: Kind, of: str, fields: Mapping[str, Any]) -> str:
 
 
 async def is_right(kind: Kind, text: str, key: str) -> bool | None:
-    """Whether the answer in `text` agrees with `key`; None where the rule could not tell (it ran out of time)."""
+    """Whether the answer in `text` agrees with `key`; None if the rule timed out."""
     check = Check(kind)
     return (await asyncio.to_thread(compare, check, text, key) if kind in SLOW else compare(check, text, key)).agrees
 
@@ -161,7 +161,7 @@ async def is_right(kind: Kind, text: str, key: str) -> bool | None:
 def settle(
     example: Example, response: str, candidates: Sequence[str], scores: dict[str, Any], reason: str = "ok"
 ) -> Outcome:
-    """The step succeeded: changed where the supervision is now another text, else kept."""
+    """Return the outcome of a success: changed if the response differs, else kept."""
     action: Literal["kept", "changed"] = "kept" if response == example.response else "changed"
     return Outcome(example.id, action, reason, example.with_response(response, tuple(candidates)), scores)
 
@@ -169,7 +169,7 @@ def settle(
 def give_up(
     example: Example, fallback: Fallback, reason: str, scores: dict[str, Any] | None = None, detail: str = ""
 ) -> Outcome:
-    """The step decided against what it was given."""
+    """Return the outcome of a row that the step rejects: dropped, or fallen back to the reference."""
     if fallback == "drop":
         return Outcome(example.id, "dropped", reason, None, scores or {}, detail)
     return Outcome(example.id, "fell_back", reason, example.fall_back(), scores or {}, detail)
@@ -178,7 +178,7 @@ def give_up(
 def unable(
     example: Example, fallback: Fallback, reason: str, scores: dict[str, Any] | None = None, detail: str = ""
 ) -> Outcome:
-    """The step could not tell or wrote nothing usable, with the scores that show it: counted as a failure."""
+    """Like `give_up`, but counted as a failure: the step could not decide, or generated nothing usable."""
     return replace(give_up(example, fallback, reason, scores, detail), failed=True)
 
 
@@ -189,35 +189,35 @@ def failed(example: Example, fallback: Fallback, error: RowError) -> Outcome:
 
 
 def with_columns(outcome: Outcome, names: Sequence[str]) -> Outcome:
-    """The outcome, with null in those of these columns that the step did not make for the row: later steps that read
-    them would lose the row otherwise."""
+    """Return the outcome with null in any of these columns that the row lacks; otherwise later steps that read them
+    would lose the row."""
     example = outcome.example
     if example is None or all(name in example.meta for name in names):
         return outcome
     return replace(outcome, example=replace(example, meta={**dict.fromkeys(names), **example.meta}))
 
 
-# --- filters: each candidate passes or has the reason why not, and the first that passes becomes the response
+# --- filters: each candidate passes or gets a reason; the first that passes becomes the response
 
 
 @dataclass(frozen=True, slots=True)
 class Threshold:
-    """Where an outcome's scores hold what a parameter min... or max... is compared with. With it
-    `refinery diagnose --sweep` can try other values without running the step. An op lists its own as THRESHOLDS, by
-    parameter; a text in place of a Threshold says why other values cannot be tried."""
+    """Locates the score that a min... or max... parameter is compared with, so that `refinery diagnose --sweep` can try
+    other values without running the step. An op lists its thresholds in THRESHOLDS, by parameter; a string instead of a
+    Threshold says why other values cannot be tried."""
 
     scores: str
-    """JSON path of every candidate's score, or of that of the one text the step wrote."""
+    """JSON path of the candidates' scores, or of the score of the step's single text."""
     reason: str = ""
-    """Why a candidate beyond it is refused, where the scores list `reasons`."""
+    """The reason given to a candidate beyond the threshold, if the scores list `reasons`."""
     unset: float | None = None
-    """What holds where the parameter is null."""
+    """The threshold that applies if the parameter is null."""
     unknown_passes: bool = True
-    """Whether a candidate without a score does."""
+    """Whether a candidate without a score passes."""
 
 
 def candidates_of(example: Example) -> tuple[str, ...]:
-    """The candidates, or the response where there are none."""
+    """The candidates, or the response if there are none."""
     return example.candidates or (example.response,)
 
 
@@ -228,10 +228,10 @@ def sift(
     fallback: Fallback,
     reason: str = "ok",
 ) -> Outcome:
-    """The outcome, given for each candidate the reason why it does not pass, or None.
+    """Build a filter's outcome from each candidate's rejection reason (None if it passes).
 
-    Those that pass stay in their order. Where none does, the reason is that of the first candidate, which was the best
-    until then. `reasons` and `winner` (an index, or None) join the scores.
+    Passing candidates keep their order. If none passes, the reason is that of the first candidate, the best so far.
+    `reasons` and `winner` (an index, or None) are added to the scores.
     """
     candidates = candidates_of(example)
     passed = [i for i, why in enumerate(reasons) if why is None]
@@ -242,13 +242,13 @@ def sift(
 
 
 def within(value: float | None, low: float | None, high: float | None) -> int:
-    """-1 below `low`, 1 above `high`, else 0; a bound that is None does not bind, and an unknown value passes."""
+    """-1 below `low`, 1 above `high`, else 0; a bound of None is ignored, and an unknown value passes."""
     if value is None:
         return 0
     return -1 if low is not None and value < low else int(high is not None and value > high)
 
 
 def ordered(low: float | None, high: float | None, name: str) -> None:
-    """ValueError where nothing can lie between two bounds."""
+    """Raise ValueError if the lower bound is above the upper one."""
     if low is not None and high is not None and low > high:
         raise ValueError(f"min_{name} {low:g} is above max_{name} {high:g}: nothing would pass")

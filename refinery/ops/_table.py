@@ -1,7 +1,7 @@
 """What table operations share: the tables they see, and the outcomes they may give.
 
-A table operation sees all rows of one or several steps. Every distinct id among them gets exactly one outcome; rows
-that it makes are `created`, have ids of their own and name their parents.
+A table operation sees all rows of one or several steps. Every distinct id among them gets exactly one outcome; new rows
+are `created`, have their own ids and name their parents.
 """
 
 import itertools
@@ -18,7 +18,7 @@ class TableParams(OpParams):
 
 
 class Table(Protocol):
-    """The rows a step hands on, in order. Each iteration streams them anew."""
+    """A step's output rows, in order. Each iteration streams them anew."""
 
     name: str
     """The step's name in the spec."""
@@ -47,7 +47,7 @@ def dropped(
     detail: str = "",
     transient: bool = False,
 ) -> Outcome:
-    """`transient`: the next run does the whole step again."""
+    """`transient`: the next run repeats the whole step."""
     example_id = example if isinstance(example, str) else example.id
     return Outcome(example_id, "dropped", reason, None, scores or {}, detail, transient)
 
@@ -58,7 +58,7 @@ def created(example: Example, reason: str = "ok", scores: dict[str, Any] | None 
 
 
 def derived_id(*parts: Any) -> str:
-    """The id of a made row: the same parts give the same id, in every run."""
+    """Return the id of a created row: the same parts give the same id in every run."""
     return digest(["made", *parts], 20)
 
 
@@ -69,8 +69,8 @@ def share_order(seed: int, example_id: str) -> str:
 
 
 def derived(example: Example, *parts: Any, taken: Container[str] = ()) -> Example:
-    """A copy of the example as a made row: an id of its own from `parts`, its parent the original. `taken`: the ids
-    that there are, among which a copy that an earlier step made in the same way may be."""
+    """Copy the example as a created row, with a new id from `parts` and the original as its parent. `taken`: existing
+    ids to avoid, since an earlier step may have made the same copy."""
     made, numbers = derived_id(*parts, example.id), itertools.count(1)
     while made in taken:
         made = derived_id(*parts, example.id, next(numbers))

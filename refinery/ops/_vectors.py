@@ -1,9 +1,8 @@
-"""Which vectors lie close together, by FAISS: exactly for some tens of thousands, by an inverted file for millions.
+"""Nearest-neighbour search with FAISS: exact for tens of thousands of vectors, by an inverted file for millions.
 
 Vectors are unit vectors, so that an inner product is a cosine. The inverted file (Johnson et al., arXiv:1702.08734)
-sorts vectors into cells around k-means centroids and looks only into the cells nearest to what is sought: neighbours as
-close as near-duplicates are share a cell or lie in one beside it. tests/bench/near_duplicates.py measures speed and
-recall.
+sorts vectors into cells around k-means centroids and searches only the cells nearest to the query: near-duplicates
+share a cell or lie in adjacent ones. tests/bench/near_duplicates.py measures speed and recall.
 """
 
 from dataclasses import dataclass
@@ -15,28 +14,28 @@ from refinery.ops._draw import in_proportion
 from refinery.versions import needed_by
 
 EXACT_UP_TO = 50_000
-"""Vectors that are searched one by one; above, by cells."""
+"""Up to this many vectors the search is exact; above it, by cells."""
 PROBES = 8
-"""Cells looked into."""
+"""Cells searched per query."""
 TRAINED_ON = 48
-"""Vectors for each centroid that k-means sees."""
+"""k-means training vectors per centroid."""
 ROUNDS = 6
-"""Of k-means: the cells need not be good ones."""
+"""k-means iterations: rough cells are good enough."""
 BLOCK = 2048
-"""Rows that are decided together."""
+"""Rows processed per block."""
 SLACK = 5e-7
 """float32 gives 0.99999994 for a vector and itself; cosines are compared to six decimals."""
 
 
 def faiss() -> Any:
-    """UserError where it is not installed."""
+    """Import faiss. Raises UserError if it is not installed."""
     with needed_by("comparing vectors"):
         import faiss as library
     return library
 
 
 def index_for(vectors: np.ndarray, *, seed: int = 0) -> Any:
-    """An empty index, by inner product, fit for as many vectors as these and trained on some of them.
+    """Return an empty inner-product index suited to this many vectors, trained on a sample of them.
 
     `vectors`: (n, d) float32.
     """
@@ -54,7 +53,7 @@ def index_for(vectors: np.ndarray, *, seed: int = 0) -> Any:
 
 
 def nearest(queries: np.ndarray, among: np.ndarray, *, seed: int = 0) -> tuple[np.ndarray, np.ndarray]:
-    """For each of (n, d) `queries` the nearest of (m, d) `among`: (indices, cosines), -1 and nan where m is 0."""
+    """Return (indices, cosines) of the nearest of (m, d) `among` to each of (n, d) `queries`; -1 and nan if m is 0."""
     if not len(among):
         return np.full(len(queries), -1), np.full(len(queries), np.nan)
     index = index_for(among, seed=seed)
@@ -65,23 +64,23 @@ def nearest(queries: np.ndarray, among: np.ndarray, *, seed: int = 0) -> tuple[n
 
 @dataclass(frozen=True, slots=True)
 class Leaders:
-    """Who covers whom. Arrays over the rows, in the order of their ranks."""
+    """Which kept row represents each row. The arrays are over the rows, in rank order."""
 
     leader: np.ndarray
-    """The row that stays in its stead; its own index for a row that stays."""
+    """The kept row that represents this one; its own index if it is kept."""
     nearest: np.ndarray
-    """The nearest of the rows that stay and rank before it, -1 where there is none: a leader, or the reason why this
-    row is one."""
+    """The nearest earlier kept row, or -1 if there is none. For a dropped row this is its leader; for a kept row it
+    shows why it was kept."""
     cosine: np.ndarray
-    """To `nearest`, nan where there is none."""
+    """Cosine to `nearest`, or nan if there is none."""
 
 
 def leaders(vectors: np.ndarray, min_cosine: float, *, seed: int = 0) -> Leaders:
-    """Go through unit `vectors` (n, d; float32) in their order: a row stays unless one that stays is as near as
-    `min_cosine`, so that every row that goes has a near one that stays. Rows do not chain: of three in a line, whose
-    ends are apart, both ends stay.
+    """Scan unit `vectors` (n, d; float32) in order and keep a row unless its cosine to a kept row reaches `min_cosine`,
+    so every dropped row is near a kept one. Matches do not chain: of three rows in a line whose ends are far apart,
+    both ends are kept.
 
-    Memory is the vectors' own twice over; the time for n rows that all stay grows as n^1.5.
+    Needs twice the vectors' memory; if all n rows are kept, time grows as n^1.5.
     """
     count, enough = len(vectors), min_cosine - SLACK
     nearest_row, cosine = np.full(count, -1, dtype=np.int64), np.full(count, np.nan, dtype=np.float32)
@@ -125,9 +124,9 @@ def _within(block: np.ndarray, start: int, best: np.ndarray, who: np.ndarray, en
 
 
 def by_clusters(vectors: np.ndarray, clusters: int, wanted: int, seed: int) -> list[tuple[int, int, float]]:
-    """(place, cluster, distance to its centre) of each of (n, d) float32 `vectors`, the first to take first: the first
-    `wanted` have of each cluster in proportion to its size, the nearest to its centre; so, nearly, has any first part.
-    """
+    """Return (index, cluster, distance to its centre) for each of (n, d) float32 `vectors`, in selection order. The
+    first `wanted` take from each cluster in proportion to its size, nearest to its centre first; any other prefix does
+    so approximately."""
     found, distances = cluster(vectors, clusters, seed)
     members: dict[int, list[int]] = {}
     for place in np.argsort(distances, kind="stable").tolist():

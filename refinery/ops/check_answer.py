@@ -1,4 +1,4 @@
-"""Keep a rewrite only where its answer agrees with the reference, by a rule on text (refinery/checks) or a model."""
+"""Keep a rewrite only if its answer agrees with the reference, by a text rule (refinery/checks) or a model."""
 
 import asyncio
 from collections.abc import Sequence
@@ -48,7 +48,7 @@ BELONGS = {
     "prompt": ("judge",),
     "max_tokens": ("judge",),
 }
-"""Parameter to the kinds that it goes with."""
+"""Maps each parameter to the kinds that use it."""
 THRESHOLDS: dict[str, Threshold | str] = {
     "min_recall": Threshold("$.recall", unset=1.0),
     "min_precision": Threshold("$.precision", unset=0.0),
@@ -64,23 +64,23 @@ class Params(RowParams):
     """The reference: a column that holds the bare answer, or the whole reference text."""
     fallback: Fallback = "answer"
     pattern: Annotated[Pattern | None, Later] = None
-    """regex: its group `answer`, else its first group, else the whole of its last match is compared."""
+    """regex: its group `answer`, else its first group, else the whole match is compared, for the last match."""
     json_schema: Annotated[Schema | None, Later] = None
-    """json_schema: the whole response must be JSON that follows it; the reference is not looked at."""
+    """json_schema: the whole response must be JSON that follows this schema; the reference is ignored."""
     choices: Annotated[str | None, Later] = Field(None, pattern=r"^[A-Z]{2,26}$")
-    """choice: the letters there are, such as ABCD; ABCDE where left out."""
+    """choice: the possible letters, such as ABCD; ABCDE by default."""
     tolerance: Annotated[float | None, Later] = Field(None, ge=0, lt=1)
-    """number, numbers: the largest difference, as a share of the number that is looked for; 0 where left out."""
+    """number, numbers: the largest allowed difference, relative to the expected number; 0 by default."""
     min_recall: Annotated[float | None, Later] = Field(None, ge=0, le=1)
-    """numbers, entities: share of what the reference holds that must be in the candidate; 1 where left out."""
+    """numbers, entities: share of the reference's items that must be in the candidate; 1 by default."""
     min_precision: Annotated[float | None, Later] = Field(None, ge=0, le=1)
-    """numbers, entities: share of what the candidate holds that must be in the reference; 0 where left out."""
+    """numbers, entities: share of the candidate's items that must be in the reference; 0 by default."""
     model: Annotated[ModelName | None, Later] = None
-    """judge: who is asked, once for each candidate. For a fair view choose another family than the writer's."""
+    """judge: the model, called once per candidate. To avoid bias, use a different model family from the writer's."""
     prompt: Annotated[Template | None, Later] = None
-    """judge: must lead to YES or NO."""
+    """judge: must ask for YES or NO."""
     max_tokens: Annotated[int | None, Later] = Field(None, ge=1)
-    """judge: 256 where left out; a model that thinks first needs more."""
+    """judge: 256 by default; a model that thinks first needs more."""
 
     @model_validator(mode="after")
     def _goes_together(self) -> "Params":
@@ -101,12 +101,12 @@ def requests(params: Params) -> int:
 
 
 def judgements(params: Params) -> Judgements:
-    """How `pairs` reads them from the scores."""
+    """Return the function that `pairs` uses to read judgements from the scores."""
     return lambda scores: scores["agrees"]
 
 
 def checks(params: Params) -> bool:
-    """Whether a wrong answer does not pass the step."""
+    """Whether the step rejects wrong answers."""
     return True
 
 
@@ -117,13 +117,13 @@ def notes(params: Params) -> list[str]:
 
 
 async def apply(example: Example, params: Params, ctx: Context) -> Outcome:
-    """Candidates that agree stay in their order (best cosine first behind a semantic_filter); the first one wins.
+    """Candidates that agree stay in their order (best cosine first after a semantic_filter); the first one wins.
 
-    scores: `agrees` (every candidate, in the order it came, None where that is unknown), `winner` (index, None where
-    none agrees), `kind`; for numbers and entities `recall` and `precision` of every candidate; `unknown`, where there
-    are such, candidate index to reason. Reasons: disagrees; unknown_verdict where none agrees and of at least one it is
-    not known (a judge's reply that is neither YES nor NO, a comparison that took too long); unreadable_reference where
-    the rule finds nothing to compare in the reference itself.
+    scores: `agrees` (per candidate, in input order; None if unknown), `winner` (index, None if none agrees), `kind`;
+    for numbers and entities, `recall` and `precision` per candidate; `unknown`, if any (candidate index to reason).
+    Reasons: disagrees; unknown_verdict if none agrees and at least one verdict is unknown (a judge's reply that is
+    neither YES nor NO, a comparison that timed out); unreadable_reference if the rule finds nothing to compare in the
+    reference itself.
     """
     candidates = candidates_of(example)
     reference = render(params.of, example.fields())
@@ -166,7 +166,7 @@ def _compare_all(params: Params, candidates: Sequence[str], reference: str) -> l
 async def _ask_all(
     example: Example, candidates: Sequence[str], reference: str, params: Params, ctx: Context
 ) -> list[Finding]:
-    """All at the same time. A transient failure is raised, any other makes that candidate's verdict unknown."""
+    """Judge all candidates concurrently. A transient failure is raised; any other makes that verdict unknown."""
     if not reference.strip():
         raise RowError("unreadable_reference", "it is empty")
     found = await settled(_ask(example, text, reference, params, ctx) for text in candidates)

@@ -1,12 +1,12 @@
-"""Drop rows that say what another row says, and rows too near to the items of a benchmark.
+"""Drop duplicate and near-duplicate rows, and rows too similar to the items of a benchmark.
 
-First rows whose texts are equal but for case and spacing, then rows whose embeddings are near
-(refinery/ops/_vectors.py). Rows are gone through in the order of preference, and a row goes where one that stays is as
-near as `min_cosine`: every row that goes has a near one that stays, and a chain of small steps does not make two
-distant rows one.
+It first drops rows whose texts are equal apart from case and spacing, then rows with similar embeddings
+(refinery/ops/_vectors.py). Rows are scanned in order of preference, and a row is dropped if its cosine to a kept row
+reaches `min_cosine`. So every dropped row is near a kept one, and a chain of small steps does not merge two distant
+rows.
 
-With `against`, one of the steps it reads holds what must not be learned (test items): rows near to any of them go
-first, each naming the item, and the items themselves go too.
+With `against`, one input step holds what must not be learned (test items). Rows near any of these items are dropped
+first, each naming its item; the items themselves are dropped too.
 """
 
 import re
@@ -39,18 +39,18 @@ SHOWN = 200
 
 class Params(TableParams):
     of: Template = "{{ question }}"
-    """What is compared: "{{ question }} {{ answer }}" leaves equal questions with different answers alone."""
+    """What is compared: "{{ question }} {{ answer }}" keeps equal questions that have different answers."""
     min_cosine: float | None = Field(0.95, gt=0, le=1)
-    """At or above it two texts are near-duplicates; null compares texts alone, without an encoder."""
+    """At or above this cosine two texts are near-duplicates; null finds only equal texts, without an encoder."""
     encoder: EncoderName = "all-MiniLM-L6-v2"
     keep: Literal["first", "longest", "best"] = "first"
-    """Which of several stays: the first, the one whose text is longest, or the one with the highest `score`."""
+    """Which duplicate is kept: the first, the one with the longest text, or the one with the highest `score`."""
     score: Template | None = None
     """With keep: best, a number for each row."""
     against: str | None = None
-    """The step in `from` (a name under `sources:`, too) whose rows must not be in the result."""
+    """The step in `from` (or a name under `sources:`) whose rows must not be in the result."""
     against_of: Template | None = None
-    """What is compared of those; `of` where it is left out."""
+    """What is compared in the rows of `against`; defaults to `of`."""
 
     @model_validator(mode="after")
     def _consistent(self) -> "Params":
@@ -76,12 +76,12 @@ class _Rows:
 async def apply_all(tables: Sequence[Table], params: Params, ctx: Context) -> Iterable[Outcome]:
     """Rows stay in their order.
 
-    scores: `match` ("exact", "near", or null), `group` (the row that stays; a row's own id where it stays itself),
-    `cosine` and `nearest` (of the rows that stay and were preferred, the nearest), `size` (rows that this one stands
-    for, itself included), `min_cosine`; for a contaminated row `item`, `item_text` and the cosine to it. Reasons: ok,
+    scores: `match` ("exact", "near", or null), `group` (the id of the kept row; its own id if this row is kept),
+    `nearest` (the nearest kept row that was preferred to it) and its `cosine`, `size` (rows that this one represents,
+    itself included), `min_cosine`; for a contaminated row `item`, `item_text` and the cosine to it. Reasons: ok,
     duplicate, near_duplicate, contaminated, reference_set (the items), nothing_to_compare (kept: an empty text),
-    unknown_to_encoder (kept: compared as text alone), template_error, not_a_number. UserError where the encoder does
-    not know the script of a tenth of the texts.
+    unknown_to_encoder (kept: compared only as text), template_error, not_a_number. Raises UserError if the encoder does
+    not know the script of over a tenth of the texts.
     """
     references, rest = _apart(tables, params)
     items = _read(references, params.against_of or params.of, None)
@@ -102,7 +102,7 @@ async def apply_all(tables: Sequence[Table], params: Params, ctx: Context) -> It
 
 
 def row_bytes(params: Params) -> int:
-    return 500 if params.min_cosine is None else 5300  # with a vector and its place in the index
+    return 500 if params.min_cosine is None else 5300  # with a vector and its entry in the index
 
 
 def libraries(params: Params) -> list[str]:
@@ -122,7 +122,7 @@ def _apart(tables: Sequence[Table], params: Params) -> tuple[list[Table], list[T
 
 
 def normal(text: str) -> str:
-    """Without case, and every run of spaces one."""
+    """Fold case and collapse white space."""
     return re.sub(r"\s+", " ", unicodedata.normalize("NFC", text).casefold()).strip()
 
 
@@ -190,7 +190,7 @@ def _contaminated(
 
 
 def _preferred(rows: _Rows, params: Params, found: dict[str, tuple[str, dict[str, Any]]]) -> list[int]:
-    """Places of the rows that are still there, the preferred ones first, equal ones in their order."""
+    """Return the indices of the remaining rows, preferred ones first; ties keep their order."""
     by = {"first": lambda i: 0, "longest": lambda i: -rows.lengths[i], "best": lambda i: -rows.scores[i]}[params.keep]
     return sorted((i for i, example_id in enumerate(rows.ids) if example_id not in found), key=lambda i: (by(i), i))
 
@@ -227,7 +227,7 @@ def _near(
         reason, scores = found[example_id]
         found[example_id] = (UNREAD if reason == "ok" else reason, scores)
     for reason, scores in found.values():
-        if reason == "duplicate":  # its twin may have gone for another row
+        if reason == "duplicate":  # its twin may be a near-duplicate of another row
             scores["group"] = found[scores["nearest"]][1]["group"]
 
 

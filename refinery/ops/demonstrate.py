@@ -1,9 +1,9 @@
-"""Make a demonstration of each answer: draw the model's own answers until one is right.
+"""Make a demonstration of each answer: sample the model's own answers until one is right.
 
-Where only final answers are known, or references are in another's manner, an answer that the model itself gave and that
-a check found right is a demonstration in its own words: what on-policy self-distillation shows its teacher (SDFT,
-arXiv:2601.19897, section 4), and what self-generated supervision trains on. With `show_answer` the model sees the
-reference while it answers, which makes hard rows answerable and tells the reader less about the model.
+Use it if only final answers are known, or the references are in another style. An answer that the model generated and
+that passed a check is a demonstration in the model's own words. On-policy self-distillation shows such answers to its
+teacher (SDFT, arXiv:2601.19897, section 4), and self-generated supervision trains on them. With `show_answer` the model
+sees the reference while it answers, which makes hard rows answerable but reveals less about the model.
 """
 
 from typing import Any
@@ -47,13 +47,13 @@ write as if you had not been shown it."""
 
 class Params(WriterParams):
     show_answer: StrictBool = False
-    """Changes the defaults of `prompt` and `banned` to those that show the reference; either can still be written."""
+    """Changes the defaults of `prompt` and `banned` to those that show the reference; either can still be set."""
     prompt: Template = "{{ question }}"
     banned: tuple[str, ...] = ()
     tries: int = Field(8, ge=1, le=64)
-    """Answers drawn at most, with sample indices 0 to tries - 1."""
+    """Maximum answers sampled, with sample indices 0 to tries - 1."""
     batch: int = Field(1, ge=1, le=64)
-    """Answers drawn at a time: 1 asks for no more than needed, `tries` draws all of them for an unbiased pass rate."""
+    """Answers sampled at a time: 1 requests no more than needed, `tries` samples all for an unbiased pass rate."""
     check: Kind = "last_word"
     of: Template = "{{ answer }}"
     """What an answer must agree with: a column that holds the bare answer, or the whole reference text."""
@@ -70,11 +70,11 @@ class Params(WriterParams):
 async def apply(example: Example, params: Params, ctx: Context) -> Outcome:
     """The first right answer becomes the response, the right ones of its batch the candidates.
 
-    scores: `tries` (drawn), `verdicts` (one for each: right or not, None where the text was unusable or the check could
-    not tell), `refused` (count of each reason), `winner` (its number), `pass_rate` (right ones of those with a verdict,
-    None without any; of a search that stopped it is biased upwards, see `batch`), `check`. Reasons: none_right, with
-    the fallback; where there is no verdict at all the first unusable text's, else unknown_verdict; and
-    unreadable_reference where there is nothing to check against.
+    scores: `tries` (answers sampled), `verdicts` (per answer: right or not, None if the text was unusable or the check
+    could not decide), `refused` (count of each reason), `winner` (its index), `pass_rate` (share of verdicts that are
+    right, None without any; biased upwards if the search stopped early, see `batch`), `check`. Reasons: none_right,
+    with the fallback; if there is no verdict at all, the first unusable text's reason, else unknown_verdict;
+    unreadable_reference if there is nothing to check against.
     """
     fields = example.fields()
     key = await answer_key(params.check, params.of, fields)
@@ -111,5 +111,5 @@ def requests(params: Params) -> int:
 
 
 def notes(params: Params) -> list[str]:
-    """What a person should know before running the step."""
+    """Return notes for the user to read before running the step."""
     return same_texts(params, params.tries, "tries")

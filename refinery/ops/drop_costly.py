@@ -1,5 +1,6 @@
-"""Leave out the rows that have the most of something: of the column `loss` or `cost` that `refinery attribute` writes.
-`loss` is the default because the gradient's `cost` saved no more general skill (tests/bench/results/attribution.md)."""
+"""Drop the rows with the highest values in a column, such as the `loss` or `cost` that `refinery attribute` writes.
+`loss` is the default because the gradient-based `cost` preserved no more general skill
+(tests/bench/results/attribution.md)."""
 
 from collections.abc import Iterable, Sequence
 
@@ -17,15 +18,15 @@ READS = (1, 1)
 
 class Params(TableParams):
     share: float = Field(0.1, ge=0, le=1)
-    """So many of the rows go, rounded to a whole number."""
+    """Share of the rows to drop; the count is rounded to a whole number."""
     by: Column = "{{ loss }}"
-    """A column or template that gives each row a number; the rows with the highest go."""
+    """A column or template that gives each row a number; the rows with the highest are dropped."""
 
 
 async def apply_all(tables: Sequence[Table], params: Params, ctx: Context) -> Iterable[Outcome]:
     """Kept rows stay in their order.
 
-    scores: `cost`, and `highest`, the highest that stays. Reasons: costly, not_a_number, template_error.
+    scores: `cost`, and `highest`, the highest cost among the kept rows. Reasons: costly, not_a_number, template_error.
     """
     (table,) = tables
     costs, failures = numbers(params.by, table)

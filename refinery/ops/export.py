@@ -1,8 +1,8 @@
 """Write the rows to files for other tools (refinery/data/export.py) and pass every one of them on.
 
-A file gets the train rows; a Hugging Face folder gets those of every split that the step it reads has, in a file each.
-The step is done again where what it wrote is gone, or was written over with other rows or licences. `refinery export`
-does the same for any step, after a run.
+A file gets the train rows; a Hugging Face folder gets every split of the input step, one file each. The step reruns if
+its output is gone, or was overwritten with other rows or licences. `refinery export` does the same for any step, after
+a run.
 """
 
 import asyncio
@@ -25,22 +25,22 @@ VERSION = 2
 
 class Params(TableParams):
     to: str = Field(min_length=1)
-    """The file, or for hf the folder, seen from the current folder. What stands there is written over."""
+    """The file, or for hf the folder, relative to the current folder. Existing output is overwritten."""
     format: Literal["jsonl", "parquet", "hf"] = "jsonl"
     """hf is a Hugging Face dataset folder: Parquet, a card, and what LLaMA-Factory, axolotl and ms-swift need."""
     pairs: Annotated[bool, Later] = False
-    """Write preference pairs, `prompt`, `chosen` and `rejected`: those of a step `pairs` or of a source, or, behind a
-    step that judges candidates, what `pairs` would make of them. Rows without a pair are not written, and passed on."""
+    """Write preference pairs (`prompt`, `chosen`, `rejected`): those of a `pairs` step or a source or, after a step
+    that judges candidates, the pairs that `pairs` would make. Rows without a pair are passed on but not written."""
     min_difference: Annotated[float, Later] = Field(0.0, ge=0)
-    """With pairs, of judged candidates: as in `pairs`."""
+    """With pairs made from judged candidates: as in `pairs`."""
     license: str | None = None
-    """Of the exported set, for the card; "unknown" where it is left out."""
+    """The exported dataset's licence, for the card; "unknown" by default."""
     source_licenses: dict[str, str] = Field(default_factory=dict)
-    """Of each source by name, for the card."""
+    """Each source's licence by name, for the card."""
     push_to_hub: str | None = None
     """With hf: a dataset repository (org/name) that the folder is uploaded to. Nothing is uploaded without it."""
     private: bool = True
-    """Whether a repository that is made for it is private."""
+    """Whether a newly created repository is private."""
 
     @model_validator(mode="after")
     def _consistent(self) -> "Params":
@@ -51,8 +51,8 @@ class Params(TableParams):
 
 
 async def apply_all(tables: Sequence[Table], params: Params, ctx: Context) -> Iterable[Outcome]:
-    """Every row is kept; scores: `written`, the format, or null of a row that has no pair, with the reason why (see
-    `pairs`). UserError where the files cannot be written."""
+    """Every row is kept; scores: `written`, the format, or null for a row without a pair, whose reason says why (see
+    `pairs`). Raises UserError if the files cannot be written."""
     (table,) = tables
     without = await asyncio.to_thread(_export, table, params)
     return (
@@ -81,13 +81,13 @@ def _export(table: Table, params: Params) -> dict[str, str]:
 
 
 def _called(store: Any, table: Table, params: Params) -> dict[str, str]:
-    """Names by fingerprint: the step's own, and those that the spec gives to sources whose licences it lists."""
+    """Map fingerprints to names, for the input step and the sources listed in `source_licenses`."""
     known = {row["fingerprint"]: row["name"] for row in store.last_steps() if row["name"] in params.source_licenses}
     return {**known, table.fingerprint: table.name}  # type: ignore[attr-defined]
 
 
 def _rows(table: Table, split: str | None) -> Iterator[Outcome]:
-    """The outcomes of the step before, from the store if there is one: with scores and other splits."""
+    """Yield the input step's outcomes, from the store if there is one, which also has scores and other splits."""
     store = getattr(table, "store", None)
     if store is None:
         yield from (kept(example) for example in table)
@@ -96,7 +96,7 @@ def _rows(table: Table, split: str | None) -> Iterator[Outcome]:
 
 
 def missing(params: Params, reads: Sequence[str]) -> list[str]:
-    """Why a finished step that reads the step of this fingerprint must be done again."""
+    """Return the reasons why the finished step must rerun. `reads` holds the input step's fingerprint."""
     to = Path(params.to)
     files = [to / "README.md", to / "data" / "train.parquet"] if params.format == "hf" else [to]
     if gone := [f"{file} is gone" for file in files if not file.is_file()]:
@@ -110,5 +110,5 @@ def missing(params: Params, reads: Sequence[str]) -> list[str]:
 
 
 def notes(params: Params) -> list[str]:
-    """What a person should know before running the step."""
+    """Return notes for the user to read before running the step."""
     return [f"uploads to the hub as {params.push_to_hub}"] if params.push_to_hub else []

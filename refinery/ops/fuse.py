@@ -1,17 +1,17 @@
-"""One answer out of two: the facts of the reference, the manner of the model's own rewrite (RAFT Eq 4).
+"""Fuse two answers: the facts of the reference, in the style of the model's own rewrite (RAFT Eq 4).
 
     y^ = Fusion(x, y, y_bar)   where the earlier filters passed;   y^ = y where they did not
 
-`rule` says how the one is made. Rows that fell back earlier keep y: the graph passes them through unasked.
+`rule` selects the method. Rows that fell back earlier keep y: the graph passes them through without a request.
 
     rounds       a model merges the two. Several rounds are sampled one after another and judged; the round with the
                  best mean score is kept, and a round whose mean reaches `stop_at` ends the search
-    concatenate  the rewrite's reasoning, cut before its own conclusion, and the reference's final answer behind it
+    concatenate  the rewrite's reasoning, cut before its own conclusion, and the reference's final answer after it
     pick         no new text: the best of the candidates, or of them and the reference, by similarity to a text, by
                  likelihood under a model (as GRAPE chooses among answers), or by judges
     template     a text put together from fields
 
-concatenate and template ask no model and no encoder.
+concatenate and template use no model and no encoder.
 """
 
 import asyncio
@@ -77,25 +77,26 @@ _WRITING = (
     *("rounds", "stop_at", "prompt", "system", "prefill", "temperature", "top_p", "top_k", "max_tokens"),
     *("banned", "banned_starts", "thinking"),
 )
-"""Parameters of the one rule that lets a model write."""
+"""Parameters of the only rule that generates text."""
 
 
 class Params(WriterParams):
     rule: Annotated[Literal["rounds", "concatenate", "pick", "template"], Later] = "rounds"
-    """How the one is made of the two."""
+    """How the two answers are fused."""
     text: Annotated[Template | None, Later] = None
-    """What the rules concatenate and template write; concatenate's own is the reasoning, an empty line, the final."""
+    """The output of the rules concatenate and template; for concatenate the default is the reasoning, an empty line,
+    then the final answer."""
     cut: Annotated[Literal["line", "sentence", "nothing"], Later] = "line"
-    """What concatenate takes off the end of the rewrite, where it draws its own conclusion."""
+    """What concatenate removes from the end of the rewrite, to drop the rewrite's own conclusion."""
     by: Annotated[Literal["similarity", "likelihood", "judge"], Later] = "likelihood"
-    """What pick goes by: cosine to `against`, geometric mean of the token probabilities, mean score of `judges`."""
+    """How pick ranks texts: cosine to `against`, geometric mean of the token probabilities, mean score of `judges`."""
     among: Annotated[Literal["candidates", "reference_and_candidates"], Later] = "candidates"
-    """What pick chooses from. Of equals the earlier wins, the reference first."""
+    """What pick chooses from. Ties go to the earlier text; the reference comes first."""
     against: Annotated[Template, Later] = "{{ answer }}"
     """The text that pick by similarity compares with."""
     encoder: Annotated[EncoderName, Later] = "all-MiniLM-L6-v2"
     most: Annotated[int, Field(ge=1, le=64), Later] = 8
-    """The first so many candidates of a row are looked at by pick."""
+    """pick considers only this many of a row's first candidates."""
     prompt: Template = PROMPT
     banned: tuple[str, ...] = BANNED
     rounds: int = Field(3, ge=1, le=64)
@@ -103,15 +104,14 @@ class Params(WriterParams):
     judges: tuple[Judge, ...] = Field(("answer_and_likelihood",), min_length=1)
     """Programs by name, models as {model: name, prompt: template}. The paper uses several models."""
     judge_model: ModelName | None = None
-    """Whose likelihood the programs use; the fusing model's where not given."""
+    """The model whose likelihood the programs use; defaults to the fusing model."""
     stop_at: float = Field(0.8, ge=0, le=1)
     """Mean judge score at which no further round is sampled."""
     min_score: float | None = Field(None, ge=0, le=1)
-    """Below it the response stays as it was, unfused, with the reason below_min_score."""
+    """Below this score the response stays unfused, with the reason below_min_score."""
     check: Kind = "last_word"
     of: Template = "{{ answer }}"
-    """With `check`: what counts as agreement for the programs. For concatenate, which needs it: the final answer
-    alone."""
+    """What program judges compare an answer with, using `check`. concatenate requires it: only the final answer."""
 
     @model_validator(mode="after")
     def _fits_rule(self) -> "Params":
@@ -169,9 +169,9 @@ def _fields(example: Example) -> dict[str, Any]:
 async def _rounds(example: Example, params: Params, ctx: Context) -> Outcome:
     """The best-judged fusion becomes the response.
 
-    scores: `rounds` (for each: its failure's reason, or every judge's score, the unknown ones' reasons and the mean),
-    `chosen` (the round), `mean` (its score), `stop_at`, `min_score`. Reasons: below_min_score (kept as it was),
-    no_judge_score where no judge could tell on any round, and the first round's failure where no round gave a text.
+    scores: `rounds` (per round: its failure's reason, or every judge's score, the reasons for unknown scores, and the
+    mean), `chosen` (the round), `mean` (its score), `stop_at`, `min_score`. Reasons: below_min_score (response
+    unchanged), no_judge_score if no judge scored any round, and the first round's failure if no round gave a text.
     """
     fields = _fields(example)
     messages = conversation(example, params.prompt, params.system, fields)
@@ -202,8 +202,8 @@ async def _rounds(example: Example, params: Params, ctx: Context) -> Outcome:
 
 
 async def _rule(params: Params, judges: tuple[Judge, ...], fields: dict[str, Any]) -> Rule:
-    """RowError unreadable_reference where a program is to look for agreement with a reference that holds nothing to
-    agree with: it would call every text wrong."""
+    """Build the Rule for program judges. Raises RowError unreadable_reference if one checks agreement but the reference
+    has nothing to compare: it would mark every text wrong."""
     agreement = any(judge in ("answer_agreement", "answer_and_likelihood") for judge in judges)
     key = await answer_key(params.check, params.of, fields) if agreement else render(params.of, fields)
     return Rule(params.check, key, params.judge_model or params.model)
@@ -212,8 +212,8 @@ async def _rule(params: Params, judges: tuple[Judge, ...], fields: dict[str, Any
 def _best(
     example: Example, params: Params, texts: list[str], values: list[float | None], scores: dict[str, Any], why: str
 ) -> Outcome:
-    """The first text with the highest value becomes the response; `scores` gets `chosen`, `mean` and `min_score`.
-    `why`: of a value that is not known."""
+    """The first text with the highest value becomes the response; `scores` gets `chosen`, `mean` and `min_score`. `why`
+    explains an unknown value."""
     known = [number for number, value in enumerate(values) if value is not None]
     scores |= {"chosen": None, "mean": None}
     if not known:
@@ -231,11 +231,11 @@ def _best(
 
 
 async def _pick(example: Example, params: Params, ctx: Context) -> Outcome:
-    """The best of the texts that exist becomes the response.
+    """The best existing text becomes the response.
 
-    scores: `by`, `picks` (every text's score in order, None where a judge could not tell), `chosen` (index; where the
-    reference is among them it is 0), `mean` (its score), `min_score`; `unknown` for judges that gave nothing. Reasons:
-    no_judge_score where none is known, below_min_score (kept as it was), and picked_reference.
+    scores: `by`, `picks` (every text's score in order, None if unknown), `chosen` (index; the reference, if included,
+    is 0), `mean` (its score), `min_score`; `unknown` for judges that gave no score. Reasons: no_judge_score if no score
+    is known, below_min_score (response unchanged), and picked_reference.
     """
     texts = list(candidates_of(example)[: params.most])
     texts = [example.answer, *texts] if params.among == "reference_and_candidates" else texts
@@ -247,7 +247,7 @@ async def _pick(example: Example, params: Params, ctx: Context) -> Outcome:
 async def _values(
     example: Example, params: Params, ctx: Context, texts: list[str]
 ) -> tuple[list[float | None], dict[str, str], str]:
-    """A score of every text, None where it is unknown, the reasons of unknown ones by judge, and the first in full."""
+    """Return (each text's score or None, the reasons for unknown scores by judge, the first such error in full)."""
     fields = _fields(example)
     if params.by == "similarity":
         return list(await cosines(ctx, params.encoder, render(params.against, fields), texts)), {}, ""
@@ -262,7 +262,7 @@ async def _values(
 
 
 def _concatenate(example: Example, params: Params) -> Outcome:
-    """The rewrite less its conclusion, and the reference's final answer. Reason no_reasoning where nothing is left."""
+    """Join the rewrite, minus its conclusion, and the reference's final answer; no_reasoning if nothing is left."""
     reasoning = _cut(example.response, params.cut)
     if not reasoning:
         return unable(example, params.on_error, "no_reasoning", {"cut": params.cut})
@@ -277,7 +277,7 @@ def _concatenate(example: Example, params: Params) -> Outcome:
 
 def _cut(text: str, what: str) -> str:
     """`text` without its last line that is not empty, or its last sentence. A sentence ends at ". ", "! ", "? " or a
-    line's end, so that a decimal point is none; an abbreviation is taken for an end."""
+    line's end, so a decimal point does not end one, but an abbreviation does."""
     text = text.strip()
     if what == "nothing":
         return text
@@ -291,12 +291,12 @@ def _written(example: Example, text: str, scores: dict[str, Any]) -> Outcome:
     return settle(example, text.strip(), (), scores)
 
 
-# --- what is asked
+# --- requests
 
 
 def requests(params: Params) -> int:
-    """Requests for each row, at most: a round asks for one text, each model judge for one grade, and programs with
-    likelihood for one score; pick asks for each text that it looks at."""
+    """Maximum requests per row. A round needs one text, one grade per model judge, and one score per program that uses
+    likelihood; pick scores each text that it considers."""
     asking = sum(isinstance(judge, ModelJudge) or judge != "answer_agreement" for judge in params.judges)
     if params.rule == "pick":
         texts = params.most + (params.among == "reference_and_candidates")
@@ -305,7 +305,7 @@ def requests(params: Params) -> int:
 
 
 def judgements(params: Params) -> Judgements | None:
-    """How `pairs` reads them from the scores: those of candidates alone, without the reference's."""
+    """Return the function that `pairs` uses to read the candidates' judgements, without the reference's."""
     first = int(params.among == "reference_and_candidates")
     return None if params.rule != "pick" else lambda scores: scores["picks"][first:]
 
@@ -318,7 +318,7 @@ def scored_by(params: Params) -> list[str]:
 
 
 def notes(params: Params) -> list[str]:
-    """What a person should know before running the step."""
+    """Return notes for the user to read before running the step."""
     if params.rule in ("concatenate", "template"):
         return ["asks no model"]
     if params.rule == "pick":
@@ -334,7 +334,7 @@ def notes(params: Params) -> list[str]:
 
 
 def unchecked(params: Params) -> list[str]:
-    """What to say where no later step checks the answers."""
+    """Return the warnings to show if no later step checks the answers."""
     judged = params.rule == "rounds" or (params.rule == "pick" and params.by == "judge")
     if not judged or params.min_score is not None:
         return []

@@ -1,9 +1,9 @@
-"""A model answers a prompt of one's own: the question alone, or any template over the row's fields.
+"""A model answers a custom prompt: the question alone, or any template over the row's fields.
 
-Unlike rewrite it shows no reference unless the template does. With the default prompt it gives what the model would say
-by itself: self-generated supervision, or a column to compare with. `into: meta.NAME` puts the text beside the row as
-the column NAME, which the templates of later steps can use, and leaves the response alone. The column is null in rows
-that fell back, which it does not ask about, and in those that it fails on.
+Unlike rewrite, it shows no reference unless the template does. With the default prompt it gives the model's unaided
+answer: self-generated supervision, or a column to compare with. `into: meta.NAME` stores the text in the column NAME,
+which later steps' templates can use, and leaves the response unchanged. The column is null in rows that fell back, for
+which no request is sent, and in rows that fail.
 """
 
 import re
@@ -41,18 +41,18 @@ class Params(WriterParams):
     samples: int = Field(1, ge=1, le=64)
     """Texts for each row, with sample indices 0 to samples - 1."""
     json_schema: Schema | None = None
-    """A JSON Schema that answers must follow: sent to servers that can hold a model to it, checked here always."""
+    """A JSON Schema that answers must follow: sent to servers that can enforce it, and always checked here."""
     into: Annotated[str, AfterValidator(_place)] = "response"
-    """"response", or "meta.NAME": a column, which holds the text; what it says where `json_schema` is given; and a list
-    of these where there are several samples."""
+    """"response", or "meta.NAME": a column that holds the text, or the parsed JSON with `json_schema`; with several
+    samples, a list of these."""
 
 
 async def apply(example: Example, params: Params, ctx: Context) -> Outcome:
     """The first usable text becomes the response and all usable ones the candidates, or they become the column.
 
-    scores: `valid`, `refused` (count of each reason), and `into` where it is a column. Where none is usable the first
-    sample's failure is the row's: bad_json and schema_mismatch beside those of every text. A transient failure of any
-    sample is the row's too.
+    scores: `valid`, `refused` (count of each reason), and `into` if it is a column. If no sample is usable, the row
+    fails with the first sample's reason: bad_json, schema_mismatch, or one that any text can have. A transient failure
+    of any sample fails the row too.
     """
     messages = conversation(example, params.prompt, params.system, example.fields())
     samples = await write_all(example, params, ctx, messages, range(params.samples), schema=params.json_schema)
@@ -73,7 +73,7 @@ async def apply(example: Example, params: Params, ctx: Context) -> Outcome:
 
 
 def _value(sample: str | RowError, params: Params) -> Any:
-    """The text itself or, with a schema, what its JSON says."""
+    """Return the text or, with a schema, its parsed JSON."""
     if isinstance(sample, RowError) or params.json_schema is None:
         return sample
     try:
@@ -93,5 +93,5 @@ def requests(params: Params) -> int:
 
 
 def notes(params: Params) -> list[str]:
-    """What a person should know before running the step."""
+    """Return notes for the user to read before running the step."""
     return same_texts(params, params.samples)

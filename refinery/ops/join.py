@@ -1,8 +1,8 @@
-"""Branches of one graph together again, row by row: every row's versions side by side.
+"""Join branches of one graph row by row, with every row's versions side by side.
 
-Rows meet by their id, which row steps never change. One branch gives the response; all of them give candidates, so that
-`select` or `fuse` can choose behind this step. A branch in which a row fell back has nothing of its own to offer: it
-gives no candidate, and its response only where every branch fell back.
+Rows are matched by id, which row steps never change. One branch gives the response; all give candidates, so that a
+later `select` or `fuse` can choose. A branch in which a row fell back gives no candidate, and gives the response only
+if every branch fell back.
 """
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
@@ -21,7 +21,7 @@ from refinery.templates import render
 VERSION = 1
 VARIABLES = ("branches",)
 """`branches` maps each step's name to that branch's fields: `{{ branches.close.response }}`, or
-`{{ branches["close-2"].response }}` for a name with a dash; None where an outer join found no row."""
+`{{ branches["close-2"].response }}` for a name with a dash; None if an outer join found no row."""
 READS = (2, None)
 PAGE = 2000
 """Rows whose texts are held at a time."""
@@ -31,18 +31,18 @@ class Params(TableParams):
     how: Literal["inner", "outer"] = "inner"
     """Rows that every branch has, or rows that any branch has."""
     take: str | None = None
-    """The branch that gives response, answer and prompt; the first where it is left out."""
+    """The branch that gives response, answer and prompt; the first by default."""
     response: Template | None = None
-    """Writes the response out of the branches instead."""
+    """A template that builds the response from the branches instead."""
     candidates: tuple[str, ...] | None = None
-    """The branches that give candidates: each its candidates, or its response where it has none. All of them where it
-    is left out, none for an empty list."""
+    """The branches that give candidates: each gives its candidates, or its response if it has none. All branches by
+    default, none for an empty list."""
     columns: dict[str, Template] = Field(default_factory=dict)
     """Further columns of the row, each by a template: {first_try: "{{ branches.close.response }}"}."""
 
 
 async def apply_all(tables: Sequence[Table], params: Params, ctx: Context) -> Iterable[Outcome]:
-    """Rows stand in the order of the first branch, those that only others have behind them.
+    """Rows keep the order of the first branch, followed by the rows that only other branches have.
 
     scores: `branches` (that have the row), `response_from`, `candidates_from` (the branch of each candidate, equal
     texts counted once), `fell_back_in`. Reasons: ok, missing_branch (dropped by an inner join), template_error.
@@ -120,5 +120,5 @@ def _joined(
 
 
 def columns(params: Params) -> list[str]:
-    """What the step adds to a row's columns."""
+    """Return the columns that the step adds."""
     return list(params.columns)

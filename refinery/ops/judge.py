@@ -1,8 +1,8 @@
-"""Models grade the response by a rubric; what grades too low can go.
+"""Models grade the response by a rubric; texts that score too low can be rejected.
 
-Each judge gives each criterion a number on the scale. A reply that leaves one out says nothing: it is neither a low
-score nor a guess. A text's grade on a criterion is the mean over the judges that said one, and its `mean` is that over
-the criteria. For a fair view choose judges of another family than the writer's.
+Each judge gives each criterion a number on the scale. A reply that omits a criterion is ignored: it does not count as a
+low score, and nothing is guessed. A text's grade on a criterion is the mean over the judges that gave one, and its
+`mean` is the mean over the criteria. To avoid bias, use judges of a different model family from the writer's.
 """
 
 import asyncio
@@ -53,19 +53,19 @@ Reply with a JSON object that has these criteria as its keys and the scores, as 
 class Params(RowParams):
     judges: tuple[ModelName, ...] = Field(("self",), min_length=1)
     rubric: dict[str, str] = Field(RUBRIC, min_length=1)
-    """Criterion to what it asks."""
+    """Maps each criterion to its description."""
     scale: tuple[int, int] = (1, 5)
-    """Its two ends; what is graded off it is unknown."""
+    """The lowest and highest grade; a grade outside the scale is unknown."""
     prompt: Template = PROMPT
     system: Template | None = None
     temperature: float = Field(0.0, ge=0)
     max_tokens: int = Field(256, ge=1)
     constrained: bool = False
-    """Tells the server to hold the judge to JSON with a whole number for each criterion, where it can."""
+    """Constrains the judge to JSON with an integer for each criterion, if the server supports that."""
     most: int = Field(8, ge=1, le=64)
-    """The first so many candidates of a row are graded, and further ones are left out."""
+    """Only this many of a row's first candidates are graded; the rest are left out."""
     min_score: float | None = None
-    """On the scale. Texts whose mean is lower, or unknown, go; without it the step grades and lets nothing go."""
+    """A grade on the scale. Texts whose mean is lower, or unknown, are rejected; without it the step only grades."""
     fallback: Fallback = "answer"
 
     @model_validator(mode="after")
@@ -86,13 +86,12 @@ def _ends(scale: tuple[int, int]) -> str:
 
 
 async def apply(example: Example, params: Params, ctx: Context) -> Outcome:
-    """Graded candidates stay best first, unknown ones behind, and the first becomes the response.
+    """Candidates are sorted best first, ungraded ones last, and the first becomes the response.
 
-    scores: `mean` and `criteria` (the best text's), `winner` (its index), `scale`, `min_score`; and `texts`, for each
-    in the order it came: `mean`, `criteria` (mean over judges), `judges` (every score of every judge), `unknown` (judge
-    to reason: unparsable where it left a criterion open, cut_off, or a failure such as prompt_too_long). Reasons:
-    below_min_score; and no_judge_score where no text's mean is known, which keeps the row unless there is a `min_score`
-    to pass.
+    scores: `mean` and `criteria` (the best text's), `winner` (its index), `scale`, `min_score`; and `texts`, per text
+    in input order: `mean`, `criteria` (mean over judges), `judges` (every score of every judge), `unknown` (judge to
+    reason: unparsable if it omitted a criterion, cut_off, or a failure such as prompt_too_long). Reasons:
+    below_min_score; no_judge_score if no text's mean is known, which keeps the row unless `min_score` is set.
     """
     texts = (example.candidates or (example.response,))[: params.most]
     found = await asyncio.gather(*(_grade(example, text, params, ctx) for text in texts))
@@ -119,8 +118,8 @@ async def apply(example: Example, params: Params, ctx: Context) -> Outcome:
 
 
 async def _grade(example: Example, text: str, params: Params, ctx: Context) -> tuple[dict[str, Any], RowError | None]:
-    """Every judge on one text, and why the first that said nothing did not. A transient failure is raised, so that the
-    row is asked again."""
+    """Run every judge on one text; also return the error of the first judge that gave no grade. A transient failure is
+    raised, so that the row is retried."""
     low, high = params.scale
     fields = {**example.fields(), "candidate": text, "rubric": params.rubric, "low": low, "high": high}
     messages = [{"role": "user", "content": render(params.prompt, fields)}]
@@ -160,7 +159,7 @@ async def _ask(
 
 def _schema(params: Params) -> dict[str, Any]:
     whole = {"type": "integer", "minimum": params.scale[0], "maximum": params.scale[1]}
-    if params.scale[1] - params.scale[0] <= 20:  # decoders hold a model to a list more surely than to bounds
+    if params.scale[1] - params.scale[0] <= 20:  # decoders enforce an enum more reliably than bounds
         whole = {"enum": list(range(params.scale[0], params.scale[1] + 1))}
     properties = dict.fromkeys(params.rubric, whole)
     return {"type": "object", "properties": properties, "required": list(properties), "additionalProperties": False}
@@ -172,20 +171,20 @@ def _mean(values: list[float | None]) -> float | None:
 
 
 def judgements(params: Params) -> Judgements:
-    """How `pairs` reads them from the scores."""
+    """Return the function that `pairs` uses to read judgements from the scores."""
     return lambda scores: [text["mean"] for text in scores["texts"]]
 
 
 def checks(params: Params) -> bool:
-    """Whether a wrong answer does not pass the step."""
+    """Whether the step rejects wrong answers."""
     return params.min_score is not None
 
 
 def requests(params: Params) -> int:
-    """Requests for each row, at most: every judge on every candidate that is looked at."""
+    """Requests for each row, at most: every judge on every candidate that is graded."""
     return params.most * len(params.judges)
 
 
 def notes(params: Params) -> list[str]:
-    """What a person should know before running the step."""
+    """Return notes for the user to read before running the step."""
     return ["one judge; several show how far they agree"] if len(params.judges) == 1 else []

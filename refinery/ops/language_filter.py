@@ -1,7 +1,8 @@
-"""Keep a rewrite by its language, as py3langid tells it offline.
+"""Keep a rewrite by its language, as detected offline by py3langid.
 
-Its confidence is low on short texts rather than wrong: a language counts as known from `min_confidence` and
-`min_letters` on. Naming the languages that may occur at all (`among`) makes short texts much surer.
+On short texts py3langid is unsure rather than wrong, so a language counts as known only if the text reaches
+`min_confidence` and `min_letters`. Listing the possible languages (`among`) makes it much more confident on short
+texts.
 """
 
 import re
@@ -44,13 +45,13 @@ class Params(RowParams):
     same_as: Literal["question", "answer"] | None = None
     """In place of `languages`: the text whose language the candidates must have, the question or the reference."""
     among: tuple[Code, ...] = ()
-    """The languages that may occur at all; all that the library knows where left out."""
+    """The languages that may occur; by default all that the library knows."""
     min_confidence: float = Field(0.5, gt=0, le=1)
-    """Below it the language counts as not known."""
+    """Below this confidence the language counts as unknown."""
     min_letters: int = Field(20, ge=1)
-    """Texts with fewer letters, less code, links and formulas, have no known language."""
+    """A text with fewer letters, not counting code, links and formulas, has no known language."""
     unknown: Literal["keep", "refuse"] = "keep"
-    """What becomes of a candidate whose language, or that it should have, is not known."""
+    """What happens to a candidate if its language, or the required language, is unknown."""
     fallback: Fallback = "answer"
 
     @model_validator(mode="after")
@@ -69,12 +70,11 @@ class Params(RowParams):
 
 
 async def apply(example: Example, params: Params, ctx: Context) -> Outcome:
-    """Candidates in a right language stay in their order; the first becomes the response.
+    """Candidates in an accepted language stay in their order; the first becomes the response.
 
-    scores: `languages` (every candidate's, None where it is not known), `confidences` (of the likeliest language, also
-    where that is too low; None where there are too few letters), `wanted` (the languages that pass, None where they
-    are not known), `reasons`, `winner`. Reasons: wrong_language; unknown_language where it is not known, also of rows
-    kept by `unknown: keep`.
+    scores: `languages` (per candidate, None if unknown), `confidences` (of the most likely language, even if too low;
+    None if there are too few letters), `wanted` (the languages that pass, None if unknown), `reasons`, `winner`.
+    Reasons: wrong_language; unknown_language if it is unknown, also for rows kept by `unknown: keep`.
     """
     found = [recognise(text, params) for text in candidates_of(example)]
     wanted: tuple[str, ...] | None = params.languages
@@ -103,7 +103,7 @@ def _reason(language: str | None, wanted: tuple[str, ...] | None, params: Params
 
 
 def recognise(text: str, params: Params) -> tuple[str | None, float | None]:
-    """(language or None, confidence in 0..1 or None where there are too few letters to ask)."""
+    """(language or None, confidence in 0..1 or None if there are too few letters)."""
     prose = _NOT_PROSE.sub(" ", text)
     if sum(char.isalpha() for char in prose) < params.min_letters:
         return None, None

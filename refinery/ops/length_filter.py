@@ -26,15 +26,15 @@ class Params(RowParams):
     """words are what white space separates, and single characters in Chinese, Japanese, Thai, Lao, Khmer and Burmese;
     characters are code points; tokens are those of `model`."""
     model: ModelName | None = None
-    """With unit: tokens, whose tokenizer counts. Its weights are not loaded."""
+    """With unit: tokens, the model whose tokenizer counts. Its weights are not loaded."""
     min: int | None = Field(None, ge=0)
     """Shortest length that passes, in `unit`."""
     max: int | None = Field(None, ge=0)
-    """Longest."""
+    """Longest length that passes, in `unit`."""
     min_ratio: float | None = Field(None, ge=0)
-    """Length over the reference's, in the same unit."""
+    """Lower bound on the length divided by the reference's, in the same unit."""
     max_ratio: float | None = Field(None, ge=0)
-    """Its upper bound."""
+    """Upper bound on that ratio."""
     against: Template = "{{ answer }}"
     """The reference for the ratio."""
     fallback: Fallback = "answer"
@@ -57,8 +57,8 @@ class Params(RowParams):
 async def apply(example: Example, params: Params, ctx: Context) -> Outcome:
     """Candidates within the bounds stay in their order; the first becomes the response.
 
-    scores: `lengths` and, where a ratio is bounded, `ratios` of every candidate, `unit`, `reasons`, `winner`. Reasons:
-    too_short, too_long, ratio_low, ratio_high; empty_reference where there is nothing to take a ratio of.
+    scores: `lengths` and, if a ratio is bounded, `ratios` of every candidate, `unit`, `reasons`, `winner`. Reasons:
+    too_short, too_long, ratio_low, ratio_high; empty_reference if a ratio is needed and the reference is empty.
     """
     candidates = candidates_of(example)
     relative = params.min_ratio is not None or params.max_ratio is not None

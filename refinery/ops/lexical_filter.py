@@ -1,4 +1,4 @@
-"""Keep a rewrite by its wording: phrases it must or must not hold, nearness to the reference, repetition, refusal.
+"""Keep a rewrite by its wording: required and banned phrases, overlap with the reference, repetition, refusal.
 
 Self-distillation's acceptance rules (SDFT 2024, arXiv:2402.13669) are banned phrases and banned openings;
 the other measures are those of the ngram diagnostics, so that a threshold can be read off their histograms.
@@ -42,23 +42,23 @@ REFUSALS = (
     r"\bi'm (?:unable|not able) to\b",
     r"\bas an ai\b|\bas a (?:large )?language model\b",
 )
-"""Openings of a model that does not do what it was asked, in lower case with straight apostrophes; English."""
+"""Patterns for how English refusals open, in lower case with straight apostrophes."""
 
 
 class Params(RowParams):
     banned: tuple[str, ...] = ()
-    """Phrases, as whole words in any case and spacing."""
+    """Phrases that a text may not contain, as whole words, ignoring case and spacing."""
     banned_starts: tuple[str, ...] = ()
-    """Phrases that a text may not begin with, as whole words in any case."""
+    """Phrases that a text may not begin with, as whole words, ignoring case."""
     banned_patterns: tuple[formats.Pattern, ...] = ()
-    """Regular expressions that may match nowhere; (?i) for any case."""
+    """Regular expressions that must not match anywhere; (?i) ignores case."""
     required: tuple[str, ...] = ()
-    """Phrases that a text must all hold."""
+    """Phrases that must all occur in a text."""
     required_patterns: tuple[formats.Pattern, ...] = ()
     """Regular expressions that must all match somewhere."""
     unless_given: bool = True
-    """A banned phrase, start or pattern that the question or the reference holds too is their subject and passes, and
-    so does a refusal where the reference refuses. With false, what is banned is banned."""
+    """Allows a banned phrase, start or pattern that the question or the reference also contains, since it is their
+    subject, and a refusal if the reference refuses too. With false there are no exceptions."""
     refusals: bool = False
     """true refuses texts that open with "I'm sorry, but I can't" and the like."""
     against: Template = "{{ answer }}"
@@ -66,11 +66,11 @@ class Params(RowParams):
     min_rouge_l: float | None = Field(None, ge=0, le=1)
     """ROUGE-L, as for max_rouge_l: below it the text has little of the reference's wording."""
     max_rouge_l: float | None = Field(None, ge=0, le=1)
-    """F1 of the longest common subsequence of words; 1 says word for word the same."""
+    """F1 of the longest common subsequence of words; 1 means word for word the same."""
     max_copied: float | None = Field(None, ge=0, le=1)
-    """Share of the text's four-word sequences that stand in the reference too."""
+    """Share of the text's four-word sequences that also occur in the reference."""
     max_repetition: float | None = Field(None, ge=0, le=1)
-    """rep-4: one less the share of different four-word sequences (unlikelihood training, arXiv:1908.04319)."""
+    """rep-4: 1 minus the share of distinct four-word sequences (unlikelihood training, arXiv:1908.04319)."""
     fallback: Fallback = "answer"
 
     @model_validator(mode="after")
@@ -91,11 +91,11 @@ class Params(RowParams):
 
 
 async def apply(example: Example, params: Params, ctx: Context) -> Outcome:
-    """Candidates that keep every rule stay in their order; the first becomes the response.
+    """Candidates that pass every rule stay in their order; the first becomes the response.
 
     scores: `reasons` (for every candidate None, or the first rule it breaks), `found` (the phrase or pattern that it
-    breaks, else None), `winner`, and where a bound is given `rouge_l`, `copied_4` and `rep_4` of every candidate: None
-    where a text is too short to have four words, which passes. Reasons, in this order: banned_phrase, banned_start,
+    breaks, else None), `winner`, and, if their bounds are set, `rouge_l`, `copied_4` and `rep_4` of every candidate:
+    None if a text has fewer than four words, which passes. Reasons, in this order: banned_phrase, banned_start,
     banned_pattern, refusal, missing_phrase, missing_pattern, rouge_low, rouge_high, copied, repetitive. A pattern that
     takes more than a second on a text fails the row as pattern_timed_out.
     """
@@ -144,7 +144,7 @@ def _out_of_bounds(i: int, scores: dict[str, Any], params: Params) -> str | None
 
 
 def _broken(example: Example, params: Params, text: str) -> tuple[str | None, str | None]:
-    """(the first rule on phrases that `text` breaks, by which phrase or pattern)."""
+    """Return (the first phrase rule that `text` breaks, the phrase or pattern involved)."""
     given = [example.question, example.answer] if params.unless_given else []
     for phrase in params.banned:
         if holds(phrase, text) and not any(holds(phrase, other) for other in given):

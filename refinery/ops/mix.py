@@ -1,8 +1,8 @@
-"""Rows of several steps together, in proportions: replay of general data beside a domain's (share 0.2 is usual).
+"""Mix the rows of several steps in given proportions, to replay general data with domain data (share 0.2 is usual).
 
-All rows of the first step stay. From the others so many are taken that they make up `share` of the result; which ones,
-a digest of the seed and the row's id says, so rows added later change few choices; or a number of their own, `by`.
-Nothing is taken twice unless `replacement` says so.
+All rows of the first step are kept. Enough rows are taken from the others to make up `share` of the result. A digest of
+the seed and the row's id selects them, so rows added later change few choices; `by` selects by a per-row number
+instead. No row is taken twice unless `replacement` is set.
 """
 
 import itertools
@@ -30,20 +30,20 @@ Part = Annotated[float, Field(ge=0, lt=1)]
 
 class Params(TableParams):
     share: Part | dict[str, Part] | None = None
-    """What part of the result the other steps make up: all of them together (each in proportion to its size), or each
-    on its own, {general: 0.15, code: 0.05}. Left out, all rows of all steps are taken."""
+    """The other steps' share of the result: one number for all of them (each in proportion to its size), or one per
+    step, {general: 0.15, code: 0.05}. By default all rows of all steps are taken."""
     unit: Literal["rows", "words", "tokens"] = "rows"
     """What `share` counts. Words, in prompt and response, are counted as by length_filter."""
     model: ModelName | None = None
     """With unit tokens: the model whose tokenizer counts."""
     replacement: bool = False
-    """Take rows again where a step has too few; the copies are made rows that name their original."""
+    """Repeat rows if a step has too few; the copies are created rows that name their original."""
     by: Annotated[Column | None, Later] = None
-    """A column or template that gives each row a number: of the other steps those with the lowest are taken, not any.
-    `cost`, in the file that `refinery attribute SPEC --rehearse STEP` writes, takes those that bring back most of what
-    a training has lost."""
+    """A column or template that gives each row a number: from the other steps, the rows with the lowest are taken
+    instead of random ones. `cost`, in the file that `refinery attribute SPEC --rehearse STEP` writes, takes the rows
+    that recover the most of what a training run has lost."""
     short: Literal["refuse", "take_all"] = "refuse"
-    """Without replacement, where a step has too few: stop, or take what there is."""
+    """Without replacement, if a step has too few rows: stop, or take all that it has."""
 
     @model_validator(mode="after")
     def _consistent(self) -> "Params":
@@ -60,10 +60,10 @@ class Params(TableParams):
 async def apply_all(tables: Sequence[Table], params: Params, ctx: Context) -> Iterable[Outcome]:
     """The first step's rows in their order, then the others', step by step.
 
-    A row that several steps hand on under one id is kept as the first of them has it; the others' versions, where they
-    are taken too, are made rows. scores: `from` (the step), `size` in `unit`, and of a step that is drawn from `rank`
-    (the smallest are taken), `wanted` and `reached` (shares of the result). Reasons: ok, repeated (a copy or a second
-    version), not_taken; and with `by` not_a_number and template_error.
+    If several steps output the same id, the first version keeps it; other versions that are taken become created rows.
+    scores: `from` (the step), `size` in `unit`, and for a sampled step `rank` (the smallest are taken), `wanted` and
+    `reached` (shares of the result). Reasons: ok, repeated (a copy or a second version), not_taken; with `by` also
+    not_a_number and template_error.
     """
     _check(tables, params)
     sizes = [await _sizes(table, params, ctx) for table in tables]
@@ -109,13 +109,13 @@ def _check(tables: Sequence[Table], params: Params) -> None:
 
 
 def _wanted(name: str, params: Params) -> float | None:
-    """The step's own share; None where one share is for all together."""
+    """Return the step's own share, or None if one share covers all steps."""
     return params.share.get(name, 0.0) if isinstance(params.share, dict) else None
 
 
 def shortfall(names: Sequence[str], rows: Sequence[int], params: Params) -> str:
-    """Where a step has too few rows for its share: what a run would stop with, given how many rows the steps of these
-    names hand on, the first and those drawn from. Empty where there are enough, or where rows do not tell."""
+    """Return the error that a run would stop with if a step has too few rows for its share. `names` and `rows` list the
+    first step, then the sampled ones. Return "" if there are enough, or if row counts cannot show it."""
     if params.unit != "rows" or params.share is None:
         return ""
     totals = [float(each) for each in rows]
@@ -127,7 +127,7 @@ def shortfall(names: Sequence[str], rows: Sequence[int], params: Params) -> str:
 def _draw(
     tables: Sequence[Table], sizes: list[dict[str, float]], ranks: Sequence[Mapping[str, float]], params: Params
 ) -> tuple[float | None, list[dict[str, int]]]:
-    """(the share for all together, how often each row of each table is taken). `ranks`: of all but the first table."""
+    """Return (total share, how often each row of each table is taken). `ranks` covers all tables but the first."""
     if params.share is None:
         return None, [dict.fromkeys(each, 1) for each in sizes]
     names = [table.name for table in tables]
@@ -143,7 +143,7 @@ def _draw(
 
 
 def _ranks(table: Table, params: Params, seed: int, failures: dict[str, RowError]) -> dict[str, float]:
-    """Id to rank of a step's rows, the smallest to be taken first; those that `by` gives none go into `failures`."""
+    """Return each row's rank by id; the smallest are taken first. Rows that `by` fails on go into `failures`."""
     if params.by is None:
         return {each: uniform(seed, each) for each in table.ids}
     ranks, without = numbers(params.by, table)
@@ -152,7 +152,7 @@ def _ranks(table: Table, params: Params, seed: int, failures: dict[str, RowError
 
 
 def _targets(names: Sequence[str], totals: Sequence[float], params: Params) -> tuple[float, list[float]]:
-    """(the share for all together, how much is wanted of each step but the first), given how much each has."""
+    """Return (total share, target amount for each step but the first), given how much each step has."""
     if isinstance(params.share, dict):
         together = sum(params.share.values())
         targets = [totals[0] / (1 - together) * (_wanted(name, params) or 0.0) for name in names[1:]]
@@ -173,7 +173,7 @@ def _too_few(name: str, available: float, target: float, params: Params) -> str:
 
 
 def _whole(targets: list[float]) -> list[float]:
-    """Whole numbers whose sum is the rounded sum."""
+    """Round to whole numbers whose sum is the rounded sum."""
     floors = [int(target) for target in targets]
     order = sorted(range(len(targets)), key=lambda i: floors[i] - targets[i])
     for i in order[: round(sum(targets)) - sum(floors)]:
@@ -197,7 +197,7 @@ def _take(name: str, sizes: dict[str, float], target: float, params: Params) -> 
 
 
 async def _sizes(table: Table, params: Params, ctx: Context) -> dict[str, float]:
-    """Id to how much the row counts."""
+    """Return each row's size in `unit`, by id."""
     if params.unit == "rows":
         return dict.fromkeys(table.ids, 1.0)
     sizes: dict[str, float] = {}

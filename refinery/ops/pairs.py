@@ -1,9 +1,9 @@
-"""Preference pairs of judged candidates: the best becomes the response, the worst stands in the column `rejected`.
+"""Preference pairs of judged candidates: the best becomes the response, the worst goes into the column `rejected`.
 
 It reads a step that judges (`judge`, `check_answer`, `select` by similarity, likelihood or judge, `fuse` with rule:
-pick) and goes by the judgements that stand in its scores; no model is asked. Behind check_answer a right candidate is
-preferred to a wrong one. `export` with `pairs: true` writes such rows as TRL's DPOTrainer reads them, and the
-method `dpo` learns from them.
+pick) and uses the judgements in its scores; no model is called. After check_answer, a right candidate is preferred to a
+wrong one. `export` with `pairs: true` writes such rows in the format of TRL's DPOTrainer, and the method `dpo` trains
+on them.
 """
 
 from collections.abc import Iterable, Iterator, Sequence
@@ -29,28 +29,28 @@ ROUNDING = 1e-9
 
 class Params(TableParams):
     min_difference: float = Field(0.0, ge=0)
-    """Between the judgements of the two, in the measure of the step that judges; 0 is any difference. Right and wrong
-    are 1 apart."""
+    """Minimum difference between the two judgements, on the judging step's scale; 0 means any difference. Right and
+    wrong are 1 apart."""
 
 
 async def apply_all(tables: Sequence[Table], params: Params, ctx: Context) -> Iterable[Outcome]:
-    """scores: `chosen` and `rejected`, their judgements. Reasons of dropped rows: not_judged, where no candidate has a
-    judgement; one_text, where all candidates are the same; no_difference, where none is worse than the best by as much
-    as is asked for."""
+    """scores: `chosen` and `rejected`, their judgements. Reasons of dropped rows: not_judged, if no candidate has a
+    judgement; one_text, if all candidates are the same; no_difference, if none is worse than the best by
+    `min_difference`."""
     (table,) = tables
     store, fingerprint = getattr(table, "store", None), getattr(table, "fingerprint", "")
-    if store is None or store.step(fingerprint) is None:  # a plan has the rows, and not how they were judged
+    if store is None or store.step(fingerprint) is None:  # a plan has the rows but not their judgements
         raise RowError("not_judged", transient=True)
     return made(store, fingerprint, params.min_difference)
 
 
 def columns(params: Params) -> list[str]:
-    """What the step adds to a row's columns."""
+    """Return the columns that the step adds."""
     return [REJECTED]
 
 
 def unfit(op: str, params: BaseModel) -> str | None:
-    """What is wrong with reading a step of this op, or None."""
+    """Return why `pairs` cannot read a step of this op, or None if it can."""
     if _judgements(op, params) is not None:
         return None
     judging = [name for name in catalog.names(catalog.OPS) if hasattr(catalog.module(catalog.OPS, name), "judgements")]
@@ -59,8 +59,8 @@ def unfit(op: str, params: BaseModel) -> str | None:
 
 
 def pairs_of(store: Store, fingerprint: str, min_difference: float = 0.0) -> Iterator[Outcome]:
-    """The pair of every row that a step hands on, or the reason why it has none: made of its judgements, or read from
-    its rows where it judges nothing. UserError for a difference that is asked of the latter."""
+    """Yield each of the step's rows as a pair, or the reason why it has none. Pairs are built from the step's
+    judgements; if it judges nothing, they are read from its rows, and a `min_difference` raises UserError."""
     row = store.step(fingerprint)
     if row is not None and _judgements(row["op"], _stored(row)) is not None:
         yield from made(store, fingerprint, min_difference)
@@ -79,7 +79,7 @@ def pairs_of(store: Store, fingerprint: str, min_difference: float = 0.0) -> Ite
 
 
 def noting(outcomes: Iterable[Outcome], without: dict[str, str]) -> Iterator[Outcome]:
-    """The outcomes as they come; `without` gets the id of each row that has no pair, and why."""
+    """Yield the outcomes unchanged, and record in `without` the id and reason of each row that has no pair."""
     for outcome in outcomes:
         if outcome.example is None:
             without[outcome.example_id] = outcome.reason
@@ -87,7 +87,7 @@ def noting(outcomes: Iterable[Outcome], without: dict[str, str]) -> Iterator[Out
 
 
 def made(store: Store, fingerprint: str, min_difference: float) -> Iterator[Outcome]:
-    """Of the candidates as the judging step got them: it hands on only those that passed."""
+    """Build pairs from the judging step's input candidates, since its output has only those that passed."""
     row = store.step(fingerprint)
     assert row is not None
     read = _judgements(row["op"], _stored(row))
@@ -102,7 +102,7 @@ def made(store: Store, fingerprint: str, min_difference: float) -> Iterator[Outc
 
 
 def _judgements(op: str, params: BaseModel) -> Any:
-    """A function that reads the candidates' judgements from a step's scores; None where the step gives none."""
+    """A function that reads the candidates' judgements from a step's scores; None if the step gives none."""
     found: Any = catalog.module(catalog.OPS, op) if op in catalog.names(catalog.OPS) else None
     return found.judgements(params) if hasattr(found, "judgements") else None
 
@@ -116,7 +116,7 @@ def _stored(row: dict[str, Any]) -> BaseModel:
 
 
 def _pair(example: Example, judgements: Sequence[float | None], min_difference: float) -> Outcome:
-    judged = zip(candidates_of(example), judgements, strict=False)  # a judge may look at the first ones alone
+    judged = zip(candidates_of(example), judgements, strict=False)  # a judge may grade only the first few
     known = [(float(value), text) for text, value in judged if value is not None]
     if not known:
         return dropped(example, "not_judged")

@@ -1,11 +1,11 @@
-"""Articles to question-answer pairs by a model: how a text becomes something to be asked about.
+"""A model turns articles into question-answer pairs.
 
-Two kinds of question: direct ones, that a sentence of the article answers, and indirect ones, that need several
-sentences, a consequence, or the matter under another name. A model that was trained on direct questions alone knows the
-sentences and not what follows from them.
+There are two kinds of question. One sentence of the article answers a direct question; an indirect one needs several
+sentences or an inference, or describes its subject in other words. A model trained only on direct questions learns the
+sentences, but not what follows from them.
 
-A model is asked for JSON first, which is read strictly, and where that cannot be read once more for lines "Q: ..." and
-"A: ...", which small models can write too.
+The model is first asked for JSON, which is parsed strictly. If that fails, it is asked again for lines "Q: ..." and "A:
+...", which small models can also produce.
 """
 
 import itertools
@@ -30,8 +30,8 @@ from refinery.templates import render
 
 VERSION = 1
 VARIABLES = ("article", "n", "kind", "task", "form")
-"""`article` is the text, `n` how many pairs, `kind` direct or indirect, `task` what that asks for, `form` how to write
-them."""
+"""`article` is the text, `n` how many pairs, `kind` direct or indirect, `task` the instruction for that kind, `form`
+the output format."""
 THRESHOLDS = {"max_overlap": "questions that were refused are only counted"}
 
 Kind = Literal["direct", "indirect"]
@@ -79,27 +79,27 @@ SCHEMA = {
 class Params(TableParams):
     model: ModelName = "self"
     text: Template = "{{ text if text is defined and text else answer }}"
-    """The article: a column, or the row's answer where there is no column `text`."""
+    """The article: a column, or the row's answer if there is no column `text`."""
     kinds: tuple[Kind, ...] = Field(("direct", "indirect"), min_length=1)
-    """Each is asked for on its own."""
+    """Each kind gets its own request."""
     n: int = Field(3, ge=1, le=50)
-    """Pairs asked for, of each kind."""
+    """Pairs requested per kind."""
     prompt: Template = PROMPT
     form: Literal["json", "lines"] = "json"
-    """json falls back to lines where a reply is not JSON; lines asks for those at once."""
+    """json falls back to lines if a reply is not JSON; lines asks for lines from the start."""
     max_overlap: float = Field(0.8, gt=0, le=1)
-    """Of two questions of an article whose words overlap by more (Jaccard), the later one goes."""
+    """If the word overlap (Jaccard) of two questions about an article exceeds this, the later one is dropped."""
     temperature: float = Field(0.7, ge=0)
     top_p: float = Field(0.9, gt=0, le=1)
     top_k: int = Field(0, ge=0)
     max_tokens: int = Field(1024, ge=1)
     keep_articles: bool = False
-    """Hand the articles on beside their questions."""
+    """Pass the articles on along with their questions."""
 
 
 @dataclass(slots=True)
 class _Found:
-    """What came of one article."""
+    """The result for one article."""
 
     pairs: list[tuple[Kind, str, str]] = field(default_factory=list)
     tally: dict[str, dict[str, Any]] = field(default_factory=dict)
@@ -111,13 +111,13 @@ def most_rows(params: Params, rows: int) -> int:
 
 
 async def apply_all(tables: Sequence[Table], params: Params, ctx: Context) -> Iterable[Outcome]:
-    """Each article's questions stand behind it (or in its place); answer and response are the pair's answer, the
-    article's columns stay and `kind` is added.
+    """Each article's questions follow it (or replace it). Answer and response are the pair's answer; the article's
+    columns are kept and `kind` is added.
 
-    scores of an article: for each kind `form` that was read, `pairs` that stayed, `repeated`, `empty`, or `failed`, the
-    reason why there are none. scores of a made row: `kind`, `overlap` (the largest with an earlier question of the
-    article) and `max_overlap`. Reasons of articles: expanded, no_pairs, template_error, and a request's own; an article
-    with a transient failure gives no row until it is asked again.
+    scores of an article, per kind: `form` (the format parsed), `pairs` (number kept), `repeated`, `empty`, or `failed`
+    (why there are none). scores of a created row: `kind`, `overlap` (the largest with an earlier question of the
+    article) and `max_overlap`. Reasons of articles: expanded, no_pairs, template_error, and request failures; an
+    article with a transient failure gives no row until it is retried.
     """
     (table,) = tables
 
@@ -192,7 +192,7 @@ async def _expand(example: Example, params: Params, ctx: Context) -> _Found:
 async def _ask(
     example: Example, article: str, kind: Kind, params: Params, ctx: Context
 ) -> tuple[str, list[tuple[str, str]]]:
-    """(the form that could be read, pairs). RowError unreadable_reply, or the request's."""
+    """Return (the format that parsed, pairs). Raises RowError unreadable_reply, or the request's error."""
     for form in ("json", "lines") if params.form == "json" else ("lines",):
         fields = {**example.fields(), "article": article, "n": params.n, "kind": kind, "task": TASKS[kind]}
         fields["form"] = JSON_FORM if form == "json" else LINES_FORM
@@ -226,8 +226,8 @@ def from_json(text: str) -> list[tuple[str, str]] | None:
 
 
 def from_lines(reply: Reply) -> list[tuple[str, str]] | None:
-    """Pairs of a "Q:" and the "A:" behind it, each to the next mark, whatever the lines are numbered or set in; None
-    where there is none. The last pair of a reply that was cut off is left out."""
+    """Parse each "Q:" and the "A:" after it, each up to the next marker, ignoring numbering and Markdown. Return None
+    if there is no pair. The last pair of a truncated reply is left out."""
     mark = r"^[ \t>*_#\-]*(?:\d+[.)]?[ \t]*)?[*_]*({})(?:[ \t]*\d+)?[ \t]*[:.)][*_]*[ \t]*"
     pattern = re.compile(mark.format("Q|A|Question|Answer"), re.IGNORECASE | re.MULTILINE)
     marks = list(pattern.finditer(reply.text))
@@ -246,5 +246,5 @@ def requests(params: Params) -> int:
 
 
 def columns(params: Params) -> list[str]:
-    """What the step adds to a row's columns."""
+    """Return the columns that the step adds."""
     return ["kind"]

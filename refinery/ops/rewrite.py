@@ -1,26 +1,26 @@
-"""A model answers each question again in its own words, in the light of the reference answer (RAFT Eq 1).
+"""A model answers each question again in its own words, guided by the reference answer (RAFT Eq 1).
 
     y~ ~ p_theta0( . | x, y)
 
-With the original model as the writer, its texts lie close to what it would say by itself, so that training on them
-moves it less; the reference keeps them right, which the model alone might not be. Lexical leaks ("the reference answer
-says ...") are refused by a list of phrases, after the acceptance rules of self-distillation (Yang et al., 2024).
+With the original model as the writer, the texts are close to its own distribution, so training on them changes it less.
+The reference keeps them correct, which the model alone might not be. Lexical leaks ("the reference answer says ...")
+are refused by a list of phrases, following the acceptance rules of self-distillation (Yang et al., 2024).
 
-`preset` chooses among published ways to ask. It sets the prompt, the phrases that are refused, and what the paper says
-of system prompt, first words and temperature; a key that is written beside it wins. All wording is ours.
+`preset` selects a published prompting method. It sets the prompt, the banned phrases, and the paper's system prompt,
+prefill and temperature; a key that is set explicitly overrides it. All wording is ours.
 
     raft             RAFT (arXiv:2606.00147) Eq 1; its prompt is not public
     sdft2024_using   self-distillation (arXiv:2402.13669) of instruction data: the reference as a guide
     sdft2024_refer   the same for tool calls, where the reference is referred to
-    sdft2024_gsm8k   the same for worked arithmetic: its own system prompt, and the first words of the answer given
-    agent            the rewriting agent (arXiv:2602.11220) as its rewriter is asked: greedy, the answer in a box at the
-                     end. Put check_answer with kind: boxed behind it; the paper allows texts of 8192 tokens
+    sdft2024_gsm8k   the same for worked arithmetic: its own system prompt, and a prefilled start of the answer
+    agent            the rewriting agent (arXiv:2602.11220) with its own setup: greedy, the answer in a box at the
+                     end. Put check_answer with kind: boxed after it; the paper allows texts of 8192 tokens
     paraphrase       the reference in other words (S3FT, arXiv:2502.08130), with no freedom in what it says
     dart             a demonstration adapted to the model that will learn from it (DART, arXiv:2605.26924, whose prompt
-                     is not public), as the mapper is asked that method dart trains: four samples to choose from
+                     is not public), prompted like the mapper that method dart trains: four samples to choose from
 
-The phrases refused under the sdft2024 presets are those of the paper's own acceptance test, whole words, and never one
-that the question or the reference holds. Its test of the task's answer is a step of its own: check_answer.
+The sdft2024 presets ban the phrases of the paper's own acceptance test, as whole words, unless the question or the
+reference contains them. The paper's test of the task's answer is a separate step: check_answer.
 """
 
 from typing import Annotated, Any, Literal
@@ -179,11 +179,11 @@ class Params(WriterParams):
     preset: Annotated[
         Literal["raft", "sdft2024_using", "sdft2024_refer", "sdft2024_gsm8k", "agent", "paraphrase", "dart"], Later
     ] = "raft"
-    """A published way to ask; what is written beside it wins."""
+    """A published prompting method; keys that are set explicitly override it."""
     prompt: Template = PROMPT
     banned: tuple[str, ...] = BANNED
     samples: int = Field(1, ge=1, le=64)
-    """Candidates for each row, with sample indices 0 to samples - 1. The usable ones stand as `candidates`."""
+    """Candidates for each row, with sample indices 0 to samples - 1. The usable ones become `candidates`."""
 
     @model_validator(mode="before")
     @classmethod
@@ -194,8 +194,8 @@ class Params(WriterParams):
 async def apply(example: Example, params: Params, ctx: Context) -> Outcome:
     """The first usable sample becomes the response, all usable ones the candidates.
 
-    scores: `valid`, and `refused` with the count of each reason where samples were refused. Where none is usable, the
-    first sample's failure is the row's. A transient failure of any sample is the row's too: asked again, the row gets
+    scores: `valid`, and `refused` with the count of each reason if samples were refused. If no sample is usable, the
+    row fails with the first sample's reason. A transient failure of any sample fails the row too: on retry the row gets
     all its samples, the answered ones from the store.
     """
     messages = conversation(example, params.prompt, params.system, example.fields())
@@ -212,5 +212,5 @@ def requests(params: Params) -> int:
 
 
 def notes(params: Params) -> list[str]:
-    """What a person should know before running the step."""
+    """Return notes for the user to read before running the step."""
     return same_texts(params, params.samples)

@@ -1,8 +1,8 @@
-"""Some of the rows: a number or a share of them, by chance, evenly over groups or by weight.
+"""Sample a number or a share of the rows: at random, evenly over groups, or by weight.
 
-Chance is a digest of the seed and the row's own id, so the same rows are chosen in every run, and rows added later
-change few choices. By weight, a row's rank is -ln(u) / w and the smallest ranks are taken: a weighted draw without
-replacement (Efraimidis and Spirakis, 2006).
+Randomness comes from a digest of the seed and the row's own id, so the same rows are chosen in every run, and rows
+added later change few choices. By weight, a row's rank is -ln(u) / w and the smallest ranks are taken: a weighted draw
+without replacement (Efraimidis and Spirakis, 2006).
 """
 
 import math
@@ -24,9 +24,9 @@ VERSION = 1
 
 class Params(TableParams):
     n: int | None = Field(None, ge=0)
-    """So many rows; all of them where there are fewer. Exactly one of n and share is given."""
+    """Number of rows to take, or all if there are fewer. Give exactly one of n and share."""
     share: float | None = Field(None, ge=0, le=1)
-    """So many of the rows, rounded to a whole number."""
+    """Share of the rows to take; the count is rounded to a whole number."""
     by: Column | None = None
     """A column or template: every group of equal values is sampled on its own."""
     groups: Literal["proportional", "equal"] = "proportional"
@@ -34,7 +34,7 @@ class Params(TableParams):
     weight: Template | None = None
     """A number for each row, at least 0: a row of weight 2 is twice as likely to be taken first."""
     draw: int = Field(0, ge=0)
-    """Another number is another draw: two steps with the same one take the same rows first."""
+    """Each number gives a different draw: two steps with the same number take the same rows first."""
 
     @model_validator(mode="after")
     def _one_size(self) -> "Params":

@@ -1,8 +1,8 @@
-"""Keep the best of several candidates: the closest, the likeliest, the best judged, the most different, the shortest.
+"""Keep the best of several candidates: by similarity, likelihood, judges, diversity or length.
 
 likelihood is GRAPE's choice (arXiv:2502.04194): the candidate that the model itself would most likely give to the
-question alone. diversity is farthest-point choice: after the first candidate, each time the one that is least like any
-that was chosen. A choice never refuses a row: put filters before it.
+question alone. diversity is farthest-point sampling: start with the first candidate, then repeatedly add the one least
+similar to those already chosen. Selection never rejects a row: put filters before it.
 """
 
 import math
@@ -35,7 +35,7 @@ BELONGS = {
     "judges": ("judge",),
     "prefer": ("length",),
 }
-"""Parameter to the values of `by` that it goes with."""
+"""Maps each parameter to the values of `by` that use it."""
 
 
 class Params(RowParams):
@@ -44,15 +44,16 @@ class Params(RowParams):
     keep: int = Field(1, ge=1)
     """How many candidates stay, at most, best first."""
     encoder: EncoderName = "all-MiniLM-L6-v2"
-    """similarity, diversity."""
+    """similarity, diversity: the sentence encoder."""
     against: Template = "{{ answer }}"
     """similarity, length: the text that candidates are compared with."""
     model: ModelName | None = None
-    """likelihood: whose. Needs a model that scores text."""
+    """likelihood: the model whose likelihood is used. It must be able to score text."""
     judges: Annotated[tuple[ModelJudge, ...], Field(min_length=1)] | None = None
-    """judge: {model: name, prompt: template}, each giving a number from 0 to 1; the mean of those known decides."""
+    """judge: {model: name, prompt: template}, each giving a number from 0 to 1; the mean of the known scores
+    decides."""
     prefer: Literal["shortest", "longest", "nearest"] = "shortest"
-    """length, in words; nearest is nearest to the reference's."""
+    """length: the preferred length in words; nearest means nearest to the reference's length."""
 
     @model_validator(mode="after")
     def _goes_together(self) -> "Params":
@@ -74,7 +75,7 @@ def requests(params: Params) -> int:
 
 
 def judgements(params: Params) -> Judgements | None:
-    """How `pairs` reads them from the scores."""
+    """Return the function that `pairs` uses to read judgements from the scores."""
     return None if params.by in ("diversity", "length") else lambda scores: scores["scores"]
 
 
@@ -87,14 +88,13 @@ def version(params: Params) -> int:
 
 
 async def apply(example: Example, params: Params, ctx: Context) -> Outcome:
-    """The best `keep` candidates stay, best first; the best becomes the response. Of equals the earlier one wins.
+    """The best `keep` candidates stay, best first; the best becomes the response. Ties go to the earlier one.
 
-    scores: `by`, `scores` (every candidate's, in the order it came: cosine, mean log-probability per token in nats,
-    judge's mean, distance 1 - cosine to the nearest one chosen before, words, or their distance to the reference's),
-    `chosen` (indices, best first), and `unknown` (candidate index to reason) where there are such: they come last. A
-    score is None where it is not known, and in diversity for the first candidate and those not chosen. Reasons: ok;
-    no_score where none is known, unless there is only one candidate; empty_reference where there is nothing to compare
-    with.
+    scores: `by`, `scores` (per candidate, in input order: cosine, mean log-probability per token in nats, judges' mean,
+    distance 1 - cosine to the nearest one chosen before, word count, or its distance to the reference's), `chosen`
+    (indices, best first), and `unknown`, if any (candidate index to reason; these candidates come last). A score is
+    None if it is unknown, and with diversity for the first candidate and those not chosen. Reasons: ok; no_score if no
+    score is known, unless there is only one candidate; empty_reference if there is nothing to compare with.
     """
     candidates = candidates_of(example)
     unknown: dict[str, str] = {}
@@ -147,7 +147,7 @@ async def _judged(example: Example, candidate: str, params: Params, ctx: Context
 
 
 async def _spread(candidates: Sequence[str], params: Params, ctx: Context) -> tuple[list[float | None], list[int]]:
-    """Greedy max-min choice, beginning with the first candidate, which was the best until then."""
+    """Greedy max-min choice, beginning with the first candidate, the best so far."""
     vectors = await embed(ctx, params.encoder, candidates)
     scores: list[float | None] = [None] * len(candidates)
     chosen = [0]

@@ -1,21 +1,21 @@
-"""The model's own answer where it is right, one closer to the reference where it is not, the reference last.
+"""Use the model's own answer if it is right, else one closer to the reference, and the reference as a last resort.
 
 Stages are tried in order, and the first one with an accepted text gives the response:
 
     self        the model answers without the reference
-    guided      it answers again with the reference before it, to digest it and tell it in its own way
-    paraphrase  it says the reference in other words
+    guided      it answers again after reading the reference, and explains it in its own way
+    paraphrase  it restates the reference in other words
 
 A row on which no stage is accepted takes the fallback, which is the reference. Presets are the published orders (their
 prompts are ours):
 
     s3ft                      self, paraphrase; 1 sample      S3FT (arXiv:2502.08130)
-    mind_the_gap              self, guided; 4 samples         Mind the Gap (arXiv:2509.15157), which checks; its number
-                                                              of samples is not public
+    mind_the_gap              self, guided; 4 samples         Mind the Gap (arXiv:2509.15157), which uses a check; its
+                                                              number of samples is not public
     selective_self_rehearsal  self; 1 sample                  Selective Self-Rehearsal (arXiv:2409.04787)
 
-The first and the last of these papers let a model judge, which `judge` does here; without one a text is accepted where
-`check` finds its answer right, which costs nothing and cannot be talked round.
+The first and the last of these papers use a model as judge, as `judge` does here. Without one, a text is accepted if
+`check` finds its answer right, which costs nothing and cannot be swayed by persuasive wording.
 """
 
 import asyncio
@@ -51,7 +51,7 @@ THRESHOLDS = {"min_score": "the stages after an accepted text were never asked"}
 
 Stage = Literal["self", "guided", "paraphrase"]
 PROMPTS: dict[Stage, str] = {"self": "prompt", "guided": "guided_prompt", "paraphrase": "paraphrase_prompt"}
-"""Stage to the parameter that holds its prompt."""
+"""Maps each stage to the parameter that holds its prompt."""
 
 GUIDED = """\
 Below are a question and an answer to it that is known to be right.
@@ -74,26 +74,26 @@ PRESETS: dict[str, dict[str, Any]] = {
 
 class Params(WriterParams):
     preset: Literal["s3ft", "mind_the_gap", "selective_self_rehearsal"] = "s3ft"
-    """A published order; what is written beside it wins."""
+    """A published order of stages; keys that are set explicitly override it."""
     stages: tuple[Stage, ...] = Field(("self", "paraphrase"), min_length=1)
-    """In the order in which they are tried."""
+    """The stages, in the order in which they are tried."""
     samples: int = Field(1, ge=1, le=64)
-    """Texts drawn in each stage that is reached, with sample indices 0 to samples - 1."""
+    """Texts sampled in each stage that is reached, with sample indices 0 to samples - 1."""
     prompt: Template = "{{ question }}"
-    """Of the stage self."""
+    """The prompt of the stage self."""
     guided_prompt: Template = GUIDED
-    """Of the stage guided."""
+    """The prompt of the stage guided."""
     paraphrase_prompt: Template = rewrite.PARAPHRASE
-    """Of the stage paraphrase."""
+    """The prompt of the stage paraphrase."""
     banned: tuple[str, ...] = rewrite.BANNED
-    """Not in the stage self, which is shown no reference."""
+    """Banned phrases; not applied in the stage self, which sees no reference."""
     check: Kind = "last_word"
     of: Template = "{{ answer }}"
     """What an answer must agree with: a column that holds the bare answer, or the whole reference text."""
     judge: ModelJudge | None = None
-    """Accepts instead of `check`: a text passes with a grade of at least `min_score`."""
+    """Replaces `check`: a text passes with a grade of at least `min_score`."""
     min_score: float = Field(0.5, ge=0, le=1)
-    """The judge's grade from which on a text is accepted."""
+    """The lowest grade at which the judge accepts a text."""
     fallback: Fallback = "answer"
 
     @model_validator(mode="before")
@@ -120,11 +120,11 @@ def version(params: Params) -> int:
 async def apply(example: Example, params: Params, ctx: Context) -> Outcome:
     """The first accepted text of the first stage that has one becomes the response, its accepted ones the candidates.
 
-    scores: `stage` (the one that won, None where none did), `winner` (number of its sample), and `stages`, for each one
-    reached: `stage`, `accepted` (of each sample: True, False, or None where the text was unusable or the judge could
-    not tell), `grades` where a judge gave them, and `unknown` (sample to reason). The outcome's reason is the stage;
-    none_accepted where nothing was; the first failure's where there was no text to accept, or no_judge_score where no
-    text could be judged; and unreadable_reference.
+    scores: `stage` (the one that won, or None), `winner` (its sample index), and `stages`, for each stage reached:
+    `stage`, `accepted` (per sample: True, False, or None if the text was unusable or the judge could not decide),
+    `grades` if a judge gave them, and `unknown` (sample to reason). The outcome's reason is the winning stage;
+    none_accepted if nothing was accepted; the first failure's reason if there was no usable text; no_judge_score if no
+    text could be judged; or unreadable_reference.
     """
     fields = example.fields()
     key = await answer_key(params.check, params.of, fields) if params.judge is None else ""
@@ -146,7 +146,7 @@ async def apply(example: Example, params: Params, ctx: Context) -> Outcome:
 async def _accepted(
     example: Example, texts: list[str | RowError], key: str, params: Params, ctx: Context
 ) -> dict[str, Any]:
-    """What the check or the judge says of each text."""
+    """Return the check's or the judge's verdict on each text."""
     failed = {str(number): text.reason for number, text in enumerate(texts) if isinstance(text, RowError)}
     if params.judge is None:
         right = [await is_right(params.check, text, key) if isinstance(text, str) else None for text in texts]
@@ -176,12 +176,12 @@ def _nothing(example: Example, params: Params, log: list[dict[str, Any]]) -> Out
 
 
 def requests(params: Params) -> int:
-    """Requests for each row, at most; a stage that is accepted spares the later ones."""
+    """Requests for each row, at most; a stage that is accepted skips the later ones."""
     return len(params.stages) * params.samples * (1 if params.judge is None else 2)
 
 
 def notes(params: Params) -> list[str]:
-    """What a person should know before running the step."""
+    """Return notes for the user to read before running the step."""
     found = [f"tries {', then '.join(params.stages)}, then the reference", *same_texts(params, params.samples)]
     if params.judge is not None and params.judge.model == params.model:
         found.append("the writer judges its own texts; a judge of another family is fairer")

@@ -1,9 +1,9 @@
-"""Keep a rewrite only where it means what the reference means, by the cosine of sentence embeddings (RAFT Eqs 2 and 3).
+"""Keep a rewrite only if it means the same as the reference, by the cosine of sentence embeddings (RAFT Eqs 2 and 3).
 
     s = cos(phi(y), phi(y~));   y~ stays if s >= min_cosine, else the reference y comes back
 
-A cosine does not see a flipped number or a negation: put check_answer behind this step where answers can be compared.
-A bound may also be a quantile of the step's own rows, and there may be an upper one, against mere copies.
+A cosine misses a changed number or a negation: put check_answer after this step if answers can be compared. A bound may
+also be a quantile of the step's own rows, and an upper bound rejects mere copies.
 """
 
 from collections.abc import Sequence
@@ -34,17 +34,17 @@ THRESHOLDS = {
 
 class Params(RowParams):
     min_cosine: float | None = Field(0.8, ge=-1, le=1)
-    """The paper's threshold. null for no lower bound, or beside min_quantile."""
+    """The paper's threshold. null for no lower bound, or with min_quantile."""
     encoder: EncoderName = "all-MiniLM-L6-v2"
     against: Template = "{{ answer }}"
     """The text that candidates are compared with."""
     fallback: Fallback = "answer"
     max_cosine: Annotated[float | None, Later] = Field(None, ge=-1, le=1)
-    """Candidates above it say no more than the text they are compared with."""
+    """Upper bound: candidates above it merely repeat the text that they are compared with."""
     min_quantile: Annotated[float | None, Later] = Field(None, gt=0, lt=1)
-    """In place of min_cosine: 0.25 takes as lower bound the cosine below which a quarter of the rows' best lie."""
+    """In place of min_cosine: 0.25 sets the lower bound so that a quarter of the rows' best cosines lie below it."""
     max_quantile: Annotated[float | None, Later] = Field(None, gt=0, lt=1)
-    """In place of max_cosine: 0.9 takes as upper bound the cosine above which a tenth of the rows' best lie."""
+    """In place of max_cosine: 0.9 sets the upper bound so that a tenth of the rows' best cosines lie above it."""
 
     @model_validator(mode="after")
     def _one_bound_an_end(self) -> "Params":
@@ -63,7 +63,7 @@ class Params(RowParams):
 
 @dataclass(frozen=True, slots=True)
 class Prepared:
-    """What all rows together decide: the bounds, and each row's cosines, so that no text is embedded twice."""
+    """Computed over all rows: the bounds, and each row's cosines, so that no text is embedded twice."""
 
     low: float | None
     high: float | None
@@ -99,10 +99,9 @@ async def prepare(tables: Sequence[Table], params: Params, ctx: Context) -> Prep
 async def apply(example: Example, params: Params, ctx: Context) -> Outcome:
     """Candidates within the bounds stay, best first; the best becomes the response.
 
-    scores: `cosine` (the best), `cosines` (every candidate, in the order it came), `winner` (index into them, None
-    where none passes), `min_cosine` and, where there is one, `max_cosine`: the bounds used, those from quantiles too.
-    Reasons: below_threshold, above_threshold (the best candidate's), and empty_reference where there is nothing to
-    compare.
+    scores: `cosine` (the best), `cosines` (per candidate, in input order), `winner` (index into them, None if none
+    passes), `min_cosine` and, if set, `max_cosine`: the bounds used, including those from quantiles. Reasons:
+    below_threshold, above_threshold (of the best candidate), and empty_reference if there is nothing to compare.
     """
     candidates = candidates_of(example)
     prepared: Prepared = ctx.prepared if needs_all(params) else Prepared(params.min_cosine, params.max_cosine)

@@ -1,10 +1,10 @@
 """Move rows to the validation or the test split, so that later steps and training leave them alone.
 
-Groups of rows stand in the order of a digest of the seed and their value and fill train, validation and test one after
-another (as the source's own `split`, refinery/data/sources.py): rows added later move few others.
+Groups of rows are ordered by a digest of the seed and their value, and fill train, validation and test in turn (like
+the source's own `split`, refinery/data/sources.py), so rows added later move few others.
 
-What is moved here is for other tools: `export` writes it. `train.tune` and the benchmarks heldout and
-heldout_validation ask the rows that `source.split` holds out, and no others.
+Rows moved here are for other tools: `export` writes them. `train.tune` and the benchmarks heldout and
+heldout_validation evaluate only the rows that `source.split` holds out.
 """
 
 from collections.abc import Iterable, Sequence
@@ -26,13 +26,13 @@ VERSION = 1
 
 class Params(TableParams):
     validation: float = Field(0.0, ge=0, lt=1)
-    """Share of the rows."""
+    """Share of the rows to move to validation."""
     test: float = Field(0.0, ge=0, lt=1)
-    """Shares of the rows; the rest stays in train."""
+    """Share of the rows to move to test; the rest stays in train."""
     by: Column | None = None
-    """A column or template: rows of one value stay together, those without a value together too."""
+    """A column or template: rows with the same value stay together, as do rows without a value."""
     seed: int | None = None
-    """The spec's seed where it is left out."""
+    """Defaults to the spec's seed."""
 
     @model_validator(mode="after")
     def _moves_some(self) -> "Params":
@@ -43,7 +43,7 @@ class Params(TableParams):
 
 async def apply_all(tables: Sequence[Table], params: Params, ctx: Context) -> Iterable[Outcome]:
     """scores: `split` and, with `by`, `group`. Reasons: ok (stays in train), moved_to_validation, moved_to_test, and
-    template_error (dropped) where `by` fails."""
+    template_error (dropped) if `by` fails."""
     (table,) = tables
     groups: dict[str, str] = {}
     failures: dict[str, RowError] = {}

@@ -1,9 +1,9 @@
-"""Rows by a SELECT of the user's own, over the steps it reads as tables (refinery/data/sql.py walls it in).
+"""Run a custom SELECT over the input steps as tables (refinery/data/sql.py sandboxes it).
 
-A table has the columns id, question, answer, response, split, fell_back, and as JSON prompt, candidates and parents,
-then the rows' own columns (those that hold lists or objects, or values of several kinds, as JSON). A row that comes
-back with a known id is that row, with what the query changed in it; without an id, or with one that no step has, it is
-made; a row that does not come back is dropped. Without ORDER BY rows come in DuckDB's order.
+A table has the columns id, question, answer, response, split and fell_back, the JSON columns prompt, candidates and
+parents, then the rows' own columns (as JSON if they hold lists, objects or mixed types). A result row with a known id
+updates that row. One without an id, or with an unknown id, creates a row. A row that is not in the result is dropped.
+Without ORDER BY, rows come in DuckDB's order.
 """
 
 import asyncio
@@ -34,22 +34,22 @@ OWN = {
     "candidates": "JSON",
     "parents": "JSON",
 }
-"""Column to type. A row's own column of one of these names cannot be asked for."""
+"""Built-in columns and their types. A row's own column with one of these names cannot be queried."""
 SPLITS = ("train", "validation", "test")
 
 
 class Params(TableParams):
     query: str
-    """One SELECT (or WITH ... SELECT) over tables named as the steps in `from`; a name with a dash, or one that is a
-    word of SQL, stands in double quotes."""
+    """One SELECT (or WITH ... SELECT) over tables named after the steps in `from`; put a name in double quotes if it
+    has a dash or is an SQL keyword."""
 
 
 async def apply_all(tables: Sequence[Table], params: Params, ctx: Context) -> Iterable[Outcome]:
     """The result's rows in the query's order, then the dropped ones.
 
-    Of several rows under one known id the first is that row, the others are made from it. Columns besides the usual
-    ones become the row's own. Reasons: ok, made, repeated, not_selected. UserError with DuckDB's words, or naming the
-    row of the result that cannot be one.
+    If several result rows have the same known id, the first is that row and the others are created from it. Extra
+    columns become the row's own columns. Reasons: ok, made, repeated, not_selected. Raises UserError with DuckDB's
+    message, or naming the invalid result row.
     """
     found: dict[str, Example] = {}
     for table in tables:
@@ -68,18 +68,18 @@ async def apply_all(tables: Sequence[Table], params: Params, ctx: Context) -> It
 
 
 def row_bytes(params: Params) -> int:
-    return 2600  # the rows and the result are held whole
+    return 2600  # all rows and the result are held in memory
 
 
 def _types(table: Table) -> dict[str, str]:
-    """The type of each column, from its values. DuckDB is told them: it would read "2024-01-01" as a date."""
+    """Infer each column's type from its values. Left to itself, DuckDB would read "2024-01-01" as a date."""
     kinds: dict[str, set[type]] = {}
     for example in table:
         for name, value in example.meta.items():
             kinds.setdefault(name, set()).add(dict if type(value) is int and abs(value) >= 2**63 else type(value))
     types = dict(OWN)
     for name, found in kinds.items():
-        if name.lower() not in {known.lower() for known in types}:  # DuckDB's names know no case
+        if name.lower() not in {known.lower() for known in types}:  # DuckDB's names ignore case
             types[name] = _type(found)
     return types
 
@@ -131,8 +131,8 @@ def _outcomes(result: list[dict[str, Any]], found: dict[str, Example], as_json: 
 
 
 def _example(row: dict[str, Any], before: Example | None, as_json: set[str]) -> Example:
-    """The row that a query returned. Columns that the query leaves out keep their values. ValueError where it cannot be
-    a row."""
+    """The row that a query returned. Columns that the query leaves out keep their values. Raises ValueError if it is
+    not a valid row."""
     base = before or Example("", [], "", "")
     meta = dict(base.meta)
     for name, value in row.items():
@@ -166,7 +166,7 @@ def _example(row: dict[str, Any], before: Example | None, as_json: set[str]) -> 
 
 
 def _decoded(value: Any) -> Any:
-    """The value of a JSON column. Text that is no JSON comes from the query itself and is returned unchanged."""
+    """The value of a JSON column. Text that is not JSON comes from the query itself and is returned unchanged."""
     try:
         return json.loads(value) if isinstance(value, str) else value
     except ValueError:
@@ -200,4 +200,4 @@ def _list(row: dict[str, Any], name: str, otherwise: tuple[str, ...]) -> tuple[s
 
 
 def columns(params: Params) -> None:
-    """What the step adds to a row's columns: only the database could say."""
+    """Return None: only the database knows which columns the query adds."""

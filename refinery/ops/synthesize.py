@@ -1,13 +1,13 @@
-"""Rows that a model makes up itself: data to rehearse what it knows, where the old data are not at hand.
+"""A model generates new rows: data to rehearse what it knows when the original training data are unavailable.
 
 magpie      an instruction-tuned model is given its chat template up to where the user's words begin, and writes those
             itself; then it answers them (Xu et al., arXiv:2406.08464).
-rehearsal   Self-Synthesized Rehearsal (Huang et al., arXiv:2403.01244, section 3): a model writes instances after
-            examples of the rows in changing pairs and orders; the latest model answers them; of k-means clusters over
-            their embeddings each gives in proportion to its size, those nearest to its centre first.
+rehearsal   Self-Synthesized Rehearsal (Huang et al., arXiv:2403.01244, section 3): a model generates instances
+            from example rows shown in varying pairs and orders; the latest model answers them. They are picked from
+            k-means clusters of their embeddings, in proportion to cluster size, those nearest to the centre first.
 
-Texts that are empty, cut off, too short, or near to one that is there already are refused and counted. Unlike SSR's own
-code, which answers all instances and then picks, only the picked ones are answered.
+Texts that are empty, truncated, too short, or near an existing one are refused and counted. Only the picked questions
+are answered, unlike in SSR's own code, which answers all instances and then picks.
 """
 
 import bisect
@@ -51,46 +51,46 @@ Input:"""
 
 class Params(TableParams):
     kind: Literal["magpie", "rehearsal"] = "magpie"
-    """How questions come about."""
+    """How questions are generated."""
     n: int = Field(ge=1)
-    """Rows to make; fewer come out where max_tries does not give as many."""
+    """Rows to generate; there are fewer if max_tries runs out."""
     model: ModelName = "self"
-    """Writes the questions. For magpie the entry of a server must name its tokenizer, which has the chat template."""
+    """Generates the questions. For magpie, a served model must name its tokenizer, which has the chat template."""
     answer_model: ModelName | None = None
-    """Answers them: for rehearsal the latest model. The one that asks where it is left out."""
+    """Answers the questions; for rehearsal, use the latest model. Defaults to `model`."""
     max_tries: int | None = Field(None, ge=1)
-    """Questions asked for, at most; four for each row where it is left out."""
+    """Maximum questions requested; four per row by default."""
     prompt: Template = PROMPT
-    """With rehearsal: the text that the model goes on with, without a chat template."""
+    """With rehearsal: the text that the model continues, without a chat template."""
     shots: int = Field(2, ge=1, le=8)
     """With rehearsal: rows shown in the prompt."""
     stop: tuple[str, ...] = ("\nInput:", "\nOutput:", "Output:")
-    """With rehearsal: where a written question ends."""
+    """With rehearsal: the stop texts that end a generated question."""
     pool: float = Field(2.0, ge=1)
     """With rehearsal: questions to pick from, for each row."""
     clusters: int = Field(20, ge=1)
-    """With rehearsal: k-means clusters that the pick goes by."""
+    """With rehearsal: number of k-means clusters used to pick questions."""
     min_words: int = Field(3, ge=1)
-    """Of a question."""
+    """Minimum words in a question."""
     min_cosine: float | None = Field(0.95, gt=0, le=1)
-    """A question this near to an earlier one or to a row's is refused; null refuses equal ones alone."""
+    """A question this similar to an earlier one or to an input row's is refused; null refuses only equal ones."""
     encoder: EncoderName = "all-MiniLM-L6-v2"
     temperature: float = Field(1.0, gt=0)
-    """Of questions."""
+    """Temperature for questions."""
     top_p: float = Field(0.95, gt=0, le=1)
     top_k: int = Field(0, ge=0)
     repetition_penalty: Annotated[float, Later] = Field(1.0, gt=0, le=2)
-    """Of questions: above 1 the words of the prompt and of the question so far are less likely. SSR has 1.2."""
+    """For questions: above 1, tokens of the prompt and of the question so far are less likely. SSR uses 1.2."""
     question_tokens: int = Field(256, ge=1)
-    """Of a question; one that is cut off there is refused."""
+    """Maximum tokens in a question; a truncated one is refused."""
     answer_temperature: float = Field(0.0, ge=0)
-    """Of answers."""
+    """Temperature for answers."""
     max_tokens: int = Field(1024, ge=1)
-    """Of an answer; one that is cut off there is refused."""
+    """Maximum tokens in an answer; a truncated one is refused."""
     thinking: Annotated[Thinking, Later] = "drop"
-    """A reasoning model's `<think>` block in front of an answer: keep makes it supervision too."""
+    """What to do with a reasoning model's `<think>` block before an answer: keep makes it part of the supervision."""
     keep_rows: bool = False
-    """Hand the rows it read on beside those it makes."""
+    """Pass the input rows on along with the generated ones."""
 
     @model_validator(mode="after")
     def _fits_kind(self) -> "Params":
@@ -102,12 +102,12 @@ class Params(TableParams):
         return self
 
 
-# -- two ways to have a model write a question: a try is named by its number, which is also the sample's ---------------
+# -- two ways to generate a question; a try's number is also its sample index ------------------------------------------
 
 
 @dataclass(frozen=True, slots=True)
 class Magpie:
-    """The chat template up to where the user's words begin: the model writes those (Xu et al., arXiv:2406.08464)."""
+    """The model completes the chat template from the start of the user's turn (Xu et al., arXiv:2406.08464)."""
 
     ctx: Context
     model: str
@@ -123,8 +123,8 @@ class Magpie:
 
 
 class Rehearsal:
-    """Shows rows in changing pairs and orders: a try's numbers fall between the rows' own, and the next row above is
-    shown, so that rows added later change few prompts."""
+    """Shows rows in varying pairs and orders. Each row has a fixed random number; a try draws numbers and shows the
+    next row above each, so rows added later change few prompts."""
 
     def __init__(
         self, ctx: Context, model: str, sampling: Mapping[str, Any], rows: list[Example], shots: int, prompt: str
@@ -157,7 +157,7 @@ class _Search:
 
     known: set[str]
     vectors: list[np.ndarray] = field(default_factory=list)
-    """Those near which no further question may lie."""
+    """Vectors that new questions must not be near."""
     questions: list["_Question"] = field(default_factory=list)
     refused: Counter[str] = field(default_factory=Counter)
     tries: int = 0
@@ -171,7 +171,7 @@ class _Question:
     parents: tuple[str, ...]
     vector: np.ndarray | None
     cosine: float | None
-    """To the nearest question before it and row."""
+    """Cosine to the nearest earlier question or input row."""
 
 
 def most_rows(params: Params, rows: int) -> int:
@@ -179,12 +179,12 @@ def most_rows(params: Params, rows: int) -> int:
 
 
 async def apply_all(tables: Sequence[Table], params: Params, ctx: Context) -> Iterable[Outcome]:
-    """The made rows, behind the rows it read (dropped with the reason demonstration, unless they are kept).
+    """The input rows (dropped with the reason demonstration, unless they are kept), then the generated rows.
 
-    scores of a made row: `try` (which draw it was), `cosine` to the nearest question before it and `min_cosine`,
-    `cluster` and `distance` to its centre (rehearsal); the first one has `tries` and `refused` (reason to count:
-    empty_response, cut_off, too_short, repeated, near_duplicate, template_error, a request's own) for the whole step.
-    Where a server failed, the first row it read is dropped as transient, so that the next run tries again.
+    scores of a generated row: `try` (its attempt number), `cosine` to the nearest earlier question and `min_cosine`,
+    `cluster` and `distance` to its centre (rehearsal). The first row also has the whole step's `tries` and `refused`
+    (count by reason: empty_response, cut_off, too_short, repeated, near_duplicate, template_error, request failures).
+    If a server failed, the first input row is dropped as transient, so that the next run tries again.
     """
     (table,) = tables
     if params.kind == "rehearsal" and not len(table):
@@ -263,8 +263,8 @@ async def _start(table: Table, params: Params, ctx: Context) -> _Search:
 async def _gather(
     writer: Magpie | Rehearsal, search: _Search, wanted: int, limit: int, params: Params, ctx: Context
 ) -> None:
-    """Ask until there are `wanted` questions or no tries are left. Replies are judged in the order of their tries, so
-    that equal replies give equal rows."""
+    """Generate until there are `wanted` questions or no tries are left. Replies are judged in the order of their tries,
+    so that equal replies give equal rows."""
     while len(search.questions) < wanted and search.tries < limit and search.transient is None:
         count = min(wanted - len(search.questions), limit - search.tries)
         tries = range(search.tries, search.tries + count)
@@ -319,7 +319,7 @@ def _normal(text: str) -> str:
     return " ".join(text.casefold().split())
 
 
-# -- which of them, and their answers ---------------------------------------------------------------------------------
+# -- picking and answering ---------------------------------------------------------------------------------------------
 
 
 def _pick(questions: list[_Question], params: Params, seed: int) -> list[tuple[_Question, dict[str, Any]]]:
@@ -368,12 +368,12 @@ def libraries(params: Params) -> list[str]:
 
 
 def columns(params: Params) -> list[str]:
-    """What the step adds to a row's columns."""
+    """Return the columns that the step adds."""
     return ["synthesized"]
 
 
 def notes(params: Params) -> list[str]:
-    """What a person should know before running the step."""
+    """Return notes for the user to read before running the step."""
     return [
         f"asks for questions at most {params.max_tries or 4 * params.n} times; fewer rows may come out than {params.n}"
     ]
