@@ -1,11 +1,11 @@
-"""Rows to checkpoints. One training passes these, in this order:
+"""Turns rows into checkpoints. A training run goes through these modules, in this order:
 
-job               TrainJob: what is to be trained; its digest names the checkpoint
+job               TrainJob: what to train; its digest names the checkpoint
 train             the flow that every method shares, from the job to the folder with weights and manifest
-methods/          one file a method: Params, and `build(run)`, which makes the trainer; `prepare` and `plan` where its
-                  rows or their order are its own
+methods/          one file per method: Params, and `build(run)`, which makes the trainer; `prepare` and `plan` if it has
+                  custom rows or a custom row order
 data              rows as token ids, by the model's own chat template
-sft/ distill/ rl/ the trainers, each TRL's own with little changed; losses/ what they minimise
+sft/ distill/ rl/ the trainers, each a thin subclass of TRL's; losses/ holds their losses
 watch/loop        what all trainers have in common: order of rows, checkpoints, metrics
 folder            what a checkpoint's folder holds
 """

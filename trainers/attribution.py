@@ -1,11 +1,12 @@
-"""Which training rows push a model towards what it says now: inner products of gradients (TracIn, arXiv:2002.08484).
+"""Attribute a model's changed answers to training rows by inner products of gradients (TracIn, arXiv:2002.08484).
 
-A step of gradient descent on row z moves the weights by -η ∇ℓ(z), and so any other function L of them by
--η <∇ℓ(z), ∇L>. Here L is how much likelier a changed item's answer after training is than its answer before: a row with
-a positive push takes the model on the way that it went, one with a negative push holds it back.
+A gradient step on row z changes the weights by -η ∇ℓ(z), and so changes any other function L of them by -η <∇ℓ(z), ∇L>.
+Here L is the log-odds of a changed item's new answer (after training) against its old one. A row with a positive push
+moves the model towards the new answer; a row with a negative push holds it back.
 
-Gradients are exact and of all weights. They take the memory of a training without its optimiser, and once the weights
-for each group of items. Which single items a row resembles is told by short sketches of the gradients (`Sketch`).
+Gradients are exact and cover all weights. They need the memory of a training run without its optimiser, plus one copy
+of the weights per group of items. Similarity between a row and single items comes from short gradient sketches
+(`Sketch`).
 """
 
 from collections.abc import Callable, Sequence
@@ -22,15 +23,15 @@ from refinery.models.local.head import head_of
 from refinery.models.local.packing import Pair, states
 
 FIRST = 64
-"""Tokens of a written answer that count: two answers that went apart have little in common further on."""
+"""Leading tokens of a generated answer that count: once two answers diverge, the rest has little in common."""
 SHORT = 65_521
-"""Numbers in a sketch: a cosine of two gradients is off by about 1/√SHORT, 0.004. Prime, so that what is folded onto
-one place stands in no regular order in the weights."""
+"""Length of a sketch: the cosine of two gradients is off by about 1/√SHORT, 0.004. Prime, so that the weights folded
+onto one index form no regular pattern."""
 
 
 @dataclass(frozen=True, slots=True)
 class Change:
-    """An item that is answered otherwise since the training, as token ids."""
+    """An item whose answer changed in training, as token ids."""
 
     prompt: list[int]
     before: list[int]
@@ -42,19 +43,19 @@ class Pushes:
     towards: np.ndarray
     """(groups, rows): what a step on a row adds to the log-odds of the new answers, divided by the learning rate."""
     losses: np.ndarray
-    """(rows,) nats a token."""
+    """(rows,) nats per token."""
     alone: np.ndarray
-    """(items of the first group, rows): `towards` of each item by itself, nearly."""
+    """(items of the first group, rows): approximate `towards` of each single item."""
     likeness: np.ndarray
-    """(items of the first group, rows): cosines of a row's gradient and an item's; above 0 where the row pushes towards
+    """(items of the first group, rows): cosine of a row's gradient and an item's; positive if the row pushes towards
     the new answer."""
 
 
 def pushes(
     model: Any, rows: Sequence[Pair], groups: Sequence[Sequence[Change]], tick: Callable[[], None] = lambda: None
 ) -> Pushes:
-    """`tick` is called after each change and each row. A row counts as in a training, where every token has the same
-    weight: a longer answer pushes more."""
+    """Return each row's push on each group of changes. `tick` is called after each change and each row. As in training,
+    every token has the same weight, so a longer answer pushes more."""
     model.eval()
     weights = [weight for weight in model.parameters() if weight.requires_grad]
     sketch, items = Sketch(weights), list[Tensor]()
@@ -86,7 +87,7 @@ def pushes(
 
 
 def _direction(model: Any, weights: list[Tensor], change: Change) -> Sequence[Tensor]:
-    """The gradient of the log-odds, a token each, of the new answer against the old one."""
+    """Return the gradient of the per-token log-odds of the new answer against the old one."""
     answers = change.after, change.before
     likelihoods = _likelihoods(model, [(change.prompt, answer) for answer in answers])
     after, before = likelihoods.split([len(answer) for answer in answers])
@@ -94,9 +95,8 @@ def _direction(model: Any, weights: list[Tensor], change: Change) -> Sequence[Te
 
 
 class Sketch:
-    """Makes a gradient SHORT numbers long, so that inner products stay nearly what they were: each weight gets a sign
-    by chance, and all are folded onto one another (feature hashing, arXiv:0902.2206). Exact where there are no more
-    weights than that."""
+    """Compresses a gradient to SHORT numbers and nearly preserves inner products: each weight gets a random sign, and
+    the vector is folded onto itself (feature hashing, arXiv:0902.2206). Exact for at most SHORT weights."""
 
     def __init__(self, weights: Sequence[Tensor]):
         chance = torch.Generator().manual_seed(0)
@@ -113,7 +113,7 @@ class Sketch:
 
 
 def _likelihoods(model: Any, rows: Sequence[Pair]) -> Tensor:
-    """Of each of the answers' tokens."""
+    """Return the log-likelihood of each answer token."""
     hidden, targets = states(model, rows, None)
     head = head_of(model)
     return -cross_entropy(head.cap(head.project(hidden)), targets, reduction="none")

@@ -1,6 +1,6 @@
-"""From examples to token ids. What is trained is what the model's own chat template writes: the answer and its end.
+"""Turn examples into token ids. The trained tokens are the answer and its end token, as the chat template renders them.
 
-The tokenizer is handed in; nothing here imports torch.
+The caller passes the tokenizer; nothing here imports torch.
 """
 
 import math
@@ -20,32 +20,32 @@ from refinery.records import Example, Message
 from refinery.templates import render
 
 CHECKED = 16
-"""Rows whose trained tokens are decoded again before training starts."""
+"""Number of rows whose trained tokens are decoded and checked before training starts."""
 
 _PROBE = "PROBE"
 
 _OPEN = re.compile(r"<think>(\s*)$")
 _CLOSED = re.compile(r"(<think>\s*)?</think>\s*$")
-"""How a prompt may end: thoughts are to come, or there are none."""
+"""A prompt may end with an open <think> block (reasoning follows) or a closed one (no reasoning)."""
 
 
 @dataclass(frozen=True, slots=True)
 class Row:
-    """One example as token ids. The model sees prompt + answer, and answer is what it learns to say."""
+    """One example as token ids. The model sees prompt + answer and is trained on the answer."""
 
     id: str
     prompt: list[int]
-    """The chat up to and with the header of the assistant's turn."""
+    """The chat up to and including the assistant header."""
     answer: list[int]
-    """The response and its end token; empty where nothing is learnt from it."""
+    """The response and its end token; empty if the response is not trained on."""
     teacher_prompt: list[int]
-    """The same chat with the teacher's user turn; empty where the method has no teacher."""
+    """The same chat with the teacher's user turn; empty if the method has no teacher."""
     rejected: list[int] = field(default_factory=list)
-    """A worse answer, where the method learns from preference pairs."""
+    """The rejected answer, if the method learns from preference pairs."""
 
     @property
     def tokens(self) -> int:
-        """Tokens of prompt and answer; of a preference pair, of the prompt with each answer."""
+        """Tokens of prompt and answer. A preference pair counts the prompt once with each answer."""
         return len(self.prompt) + len(self.answer) + (len(self.prompt) + len(self.rejected) if self.rejected else 0)
 
 
@@ -53,14 +53,14 @@ class Row:
 class Prepared:
     rows: list[Row]
     dropped: Counter[str]
-    """Rows left out, by reason: too_long, empty_response, special_token, template_error; and teacher_too_long, where
-    the teacher's prompt leaves the answer no room in the context."""
+    """Dropped rows by reason: too_long, empty_response, special_token, template_error, and teacher_too_long (the
+    teacher's prompt leaves too little context for the answer)."""
     prompts: dict[str, str]
     """Verbatim, for the manifest: the chat template, and the first row's prompts as the model gets them."""
     ending: "Ending"
     thinking: int = 0
-    """Rows that think, where the chat template's prompt has ended the thoughts: they have another prompt than is asked
-    with."""
+    """Rows that contain reasoning although the template's prompt closes the <think> block. Their training prompt
+    differs from the inference prompt."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -68,18 +68,18 @@ class Ending:
     """How the chat template closes an assistant turn."""
 
     lead: str
-    """What it puts between the header and a plain answer: an empty <think> block, or nothing."""
+    """Text between the header and a plain answer: an empty <think> block, or nothing."""
     token: str
     token_id: int
-    """What ends the turn. The template may write a newline after it, which is never trained."""
+    """The end-of-turn token. The template may write a newline after it, which is never trained."""
 
     @property
     def thinks_first(self) -> bool:
-        """A prompt ends where thoughts begin: what a model says to it without an end of them is all thought."""
+        """Whether prompts end in an open <think> block, so that output without </think> is all reasoning."""
         return "</think>" in self.lead and "<think>" not in self.lead
 
     def teach(self, model: Any) -> None:
-        """The model's answers end here too, beside the tokens that it knows: in rollouts and in the checkpoint."""
+        """Add this token to the model's end tokens, for rollouts and for the checkpoint."""
         ends = model.generation_config.eos_token_id
         known = ends if isinstance(ends, list) else [] if ends is None else [ends]
         if self.token_id not in known:
@@ -88,13 +88,13 @@ class Ending:
 
 @dataclass(frozen=True, slots=True)
 class Plan:
-    """Which rows a training sees, and when."""
+    """The rows of a training run and their order."""
 
     rows: list[Row]
     steps: int
     """Optimiser steps."""
     places: list[int]
-    """The row of every training sample, in order: steps x batch_size places in `rows`."""
+    """The row of every training sample, in order: steps x batch_size indices into `rows`."""
 
 
 def prepare(
@@ -106,17 +106,16 @@ def prepare(
     shown: Mapping[str, Mapping[str, Any]] | None = None,
     answered: bool = True,
 ) -> Prepared:
-    """Rows that can be trained on, in the order of `examples`.
+    """Return the trainable rows, in the order of `examples`.
 
-    `teacher_prompt` is a template over an example's fields, or over what `shown` has under its id; it replaces the
-    words of the last user turn. Without `answered` the response counts for nothing: a row needs none, a long one drops
-    no row, and answers are empty. Prompt and answer are tokenised apart and put together, as they are when a model
-    answers. UserError where a few rows' trained tokens do not decode to what the template writes, or where no row is
-    left.
+    `teacher_prompt` is a template over an example's fields, or over `shown[id]`; it replaces the text of the last user
+    turn. If `answered` is false, responses are ignored: a row needs none, a long one drops no row, and answers are
+    empty. Prompt and answer are tokenised separately and concatenated, as at inference. Raises UserError if the first
+    rows' trained tokens do not decode to the template's text, or if no row is left.
     """
     chat = Chat(tokenizer)
     dropped: Counter[str] = Counter()
-    texts: list[tuple[str, str, str, str]] = []  # of each row its id, prompt, answer and the teacher's prompt
+    texts: list[tuple[str, str, str, str]] = []  # per row: id, prompt, answer, teacher's prompt
     thinking = 0
     for example in examples:
         try:
@@ -134,7 +133,7 @@ def prepare(
     ids = (_ids(tokenizer, [text[place] for text in texts]) for place in (1, 2, 3))
     for (name, *_), *parts in zip(texts, *ids, strict=True):
         if end.token_id in parts[1]:
-            dropped["special_token"] += 1  # the words hold the end token: the answer would end in their midst
+            dropped["special_token"] += 1  # the text contains the end token, which would end the answer early
         elif len(parts[0]) + len(parts[1]) + 1 > max_length:
             dropped["too_long"] += 1
         else:
@@ -155,7 +154,7 @@ def _ids(tokenizer: Any, texts: list[str]) -> list[list[int]]:
 
 
 def every_turn(examples: Sequence[Example]) -> list[Example]:
-    """Each answer of the assistant as a row of its own, whose prompt is what was said before it."""
+    """Return one row per assistant turn, with the preceding turns as its prompt."""
     found = []
     for example in examples:
         for place, turn in enumerate(example.prompt):
@@ -167,8 +166,8 @@ def every_turn(examples: Sequence[Example]) -> list[Example]:
 
 
 def prompt_ids(examples: Sequence[Example], tokenizer: Any, *, max_length: int) -> list[list[int]]:
-    """The chats of `examples` up to and with the header of the assistant's turn; those that leave no room for an answer
-    below `max_length` tokens are left out. UserError where none is left."""
+    """Tokenise each chat up to and including the assistant header. Drops prompts that leave no token for an answer
+    within `max_length`. Raises UserError if none is left."""
     chat = Chat(tokenizer)
     found = _ids(tokenizer, [chat.prompt(example.prompt) for example in examples])
     if not (short := [ids for ids in found if len(ids) < max_length]):
@@ -177,8 +176,8 @@ def prompt_ids(examples: Sequence[Example], tokenizer: Any, *, max_length: int) 
 
 
 def teacher_messages(example: Example, template: str, fields: Mapping[str, Any]) -> list[Message]:
-    """The example's chat with the last user turn replaced by the template rendered from `fields`. RowError where that
-    fails."""
+    """Return the example's chat with the last user turn replaced by the template, rendered from `fields`. Raises
+    RowError if that fails."""
     content = render(template, fields)
     last = max((i for i, m in enumerate(example.prompt) if m["role"] == "user"), default=None)
     if last is None:
@@ -187,10 +186,10 @@ def teacher_messages(example: Example, template: str, fields: Mapping[str, Any])
 
 
 class Chat:
-    """A tokenizer's chat template: what a model is asked with, and what it learns to say then.
+    """A tokenizer's chat template: renders prompts and the answers to train on.
 
-    A tokenizer without one gets the plain one, and keeps it where it is saved. UserError where a template closes an
-    answer with no end token.
+    A tokenizer without a template gets the plain one, and is saved with it. Raises UserError if the template closes an
+    answer without an end token.
     """
 
     def __init__(self, tokenizer: Any):
@@ -212,24 +211,24 @@ class Chat:
         lead = self.turn(question, _PROBE)[1].partition(_PROBE)[0]
         self.ending = replace(self.ending, lead=lead)
         self.ends_thoughts = bool(_CLOSED.search(self.prompt(question)))
-        """Its prompts have the model answer at once."""
+        """Whether prompts close the <think> block, so that the model answers without reasoning."""
 
     def prompt(self, messages: list[Message]) -> str:
-        """The chat up to and with the header of the assistant's turn."""
+        """Render the chat up to and including the assistant header."""
         return self._text(messages, add_generation_prompt=True)
 
     def turn(self, messages: list[Message], response: str) -> tuple[str, str]:
-        """The prompt, and what the template writes of the response after it, without the end token."""
+        """Return the prompt and the response as the template renders it, without the end token."""
         prompt = self.prompt(messages)
         whole = self._text([*messages, {"role": "assistant", "content": response}])
         if not whole.startswith(prompt) and "</think>" in response:
-            prompt = _CLOSED.sub("", prompt)  # a row that thinks cannot go on after thoughts that have ended
+            prompt = _CLOSED.sub("", prompt)  # reasoning cannot follow a closed <think> block
         if whole.startswith(prompt):
             said = whole.removeprefix(prompt)
             return prompt, said[: said.rfind(self.ending.token)] if self.ending.token in said else said
         if not (opened := _OPEN.search(prompt)):
             return prompt, response
-        said = response.lstrip().removeprefix("<think>")  # such templates leave thoughts out of the turns before
+        said = response.lstrip().removeprefix("<think>")  # such templates drop reasoning from earlier turns
         if "</think>" in said:
             return prompt, said.removeprefix(opened[1])
         return prompt, f"{opened[1]}</think>\n\n{response}"
@@ -242,7 +241,7 @@ class Chat:
 
 
 def _check(rows: list[Row], answers: dict[str, str], tokenizer: Any, end: Ending) -> None:
-    """The trained tokens of a few rows decode to exactly what the template writes."""
+    """Check that the first rows' trained tokens decode to exactly the template's text."""
     for row in rows[:CHECKED]:
         trained = tokenizer.decode(row.answer, clean_up_tokenization_spaces=False)
         expected = answers[row.id] + end.token
@@ -251,21 +250,21 @@ def _check(rows: list[Row], answers: dict[str, str], tokenizer: Any, end: Ending
 
 
 def steps(rows: int, epochs: float, batch_size: int, max_steps: int | None) -> int:
-    """Optimiser steps of a training."""
+    """Return the number of optimiser steps of a training run."""
     planned = math.ceil(round(rows * epochs / batch_size, 6))
     return planned if max_steps is None else min(planned, max_steps)
 
 
 def plan(rows: list[Row], params: Any, seed: int) -> Plan:
-    """One shuffled pass over `rows` after another."""
+    """Plan consecutive shuffled passes over `rows`."""
     total = steps(len(rows), params.epochs, params.batch_size, params.max_steps)
     return Plan(rows, total, order(len(rows), total * params.batch_size, seed))
 
 
 def order(rows: int, count: int, seed: int) -> list[int]:
-    """`count` places among `rows` rows: one shuffled pass after another, so that every batch is full and each row has
-    come up equally often, give or take one. Depends on nothing but its arguments, so a resumed training finds its
-    place, and methods trained with one seed see the same rows at the same steps."""
+    """Return `count` indices into `rows` rows, as consecutive shuffled passes: every batch is full and all rows occur
+    equally often, give or take one. The result depends only on the arguments, so a resumed run keeps its order, and
+    methods with the same seed see the same rows at the same steps."""
     places: list[int] = []
     for epoch in range(math.ceil(count / rows)):
         one = list(range(rows))

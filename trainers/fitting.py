@@ -1,4 +1,4 @@
-"""Which settings make a training fit a GPU, by the estimate of its memory."""
+"""Find settings that make a training run fit a GPU, using the memory estimate."""
 
 from collections.abc import Iterator
 from dataclasses import dataclass, replace
@@ -13,15 +13,15 @@ from trainers.memory_estimate import footprint
 from trainers.params import TrainParams
 
 ROOM = 0.15
-"""Share of what is estimated that is kept free: by so much a measured peak may be higher."""
+"""Headroom as a share of the estimate: a measured peak may be this much higher."""
 
 
 @dataclass(frozen=True)
 class Fitting:
     changes: dict[str, Any]
-    """As a spec has them."""
+    """In the form that a spec uses."""
     memory: int
-    """Estimated bytes with them."""
+    """Estimated bytes with these changes."""
 
 
 def fits(needed: int, there: int) -> bool:
@@ -29,12 +29,12 @@ def fits(needed: int, there: int) -> bool:
 
 
 def fitting(job: TrainJob, course: Course, model: Any, there: int) -> Fitting | None:
-    """The first changes with which the training fits `there` bytes, from those that change least; None where none of
-    them does. `model` as in footprint."""
+    """Return the least invasive changes that make the run fit in `there` bytes, or None if none does. `model`: as in
+    footprint."""
     for changes in _changes(job.params):
         try:
             params = varied(job.params, changes)
-        except ValidationError:  # the method cannot be trained so
+        except ValidationError:  # the method does not allow these settings
             continue
         needed = footprint(replace(job, params=params), course, model, on_gpu=True).total
         if fits(needed, there):
@@ -43,8 +43,8 @@ def fitting(job: TrainJob, course: Course, model: Any, there: int) -> Fitting | 
 
 
 def _changes(params: TrainParams) -> Iterator[dict[str, Any]]:
-    """Fewer rows at a time first, which changes no result; then activations that are computed twice; then an averaged
-    teacher on the CPU, other moments, adapters in place of all weights, and these on a model in a few bits."""
+    """Yield changes in this order: smaller micro-batches (same results), gradient checkpointing, an EMA teacher on the
+    CPU, 8-bit optimiser moments, LoRA, and LoRA on a quantised model."""
     rows = params.micro_batch_size or params.batch_size
     sizes = [size for size in range(rows, 0, -1) if rows % size == 0]
     for weights in _weights(params):

@@ -1,9 +1,9 @@
 """A checkpoint's folder is named by its fingerprint and holds
 
-configuration.json   what shapes the weights; written first, and compared when a training resumes
-state/               the trainer's own checkpoints while it works; gone when it is done
-model.safetensors …  the weights, loadable like any model; `adapter/` beside them where LoRA was trained
-manifest.json        what was done, and with what; last
+configuration.json   all that determines the weights; written first, and compared when a run resumes
+state/               the trainer's own checkpoints during training; removed afterwards
+model.safetensors …  the weights, loadable like any model; `adapter/` beside them if LoRA was trained
+manifest.json        what was done, and with what; written last
 """
 
 import json
@@ -15,16 +15,16 @@ from refinery.errors import UserError
 
 MANIFEST, CONFIGURATION, STATE = "manifest.json", "configuration.json", "state"
 MARKER = "refinery.json"
-"""The last file written into a checkpoint: one without it was cut off while being written."""
+"""The last file written into a checkpoint; a checkpoint without it is incomplete."""
 
 
 def stands(folder: Path) -> bool:
-    """Whether the folder's weights are done."""
+    """Whether the folder's weights are complete."""
     return read_json(folder / MANIFEST) is not None
 
 
 def claim(folder: Path, wanted: dict[str, Any]) -> None:
-    """The folder is this configuration's: UserError names the keys in which what it holds differs."""
+    """Claim the folder for this configuration. Raises UserError, naming the keys that differ, if it holds another."""
     folder.mkdir(parents=True, exist_ok=True)
     found = read_json(folder / CONFIGURATION)
     if found is None:
@@ -39,7 +39,7 @@ def step_of(checkpoint: Path) -> int:
 
 
 def last_whole(state: Path) -> Path | None:
-    """The newest checkpoint that was written to its end; the others are removed."""
+    """Return the newest complete checkpoint, and remove the incomplete ones."""
     found = sorted(state.glob("checkpoint-*"), key=step_of)
     for path in found:
         if read_json(path / MARKER) is None:
@@ -48,7 +48,7 @@ def last_whole(state: Path) -> Path | None:
 
 
 def read_json(path: Path) -> dict[str, Any] | None:
-    """A JSON file, or None where there is none or it was cut off."""
+    """Read a JSON file; return None if it is missing or truncated."""
     try:
         return json.loads(path.read_text(encoding="utf-8"))
     except (FileNotFoundError, json.JSONDecodeError):
@@ -56,7 +56,7 @@ def read_json(path: Path) -> dict[str, Any] | None:
 
 
 def write_json(path: Path, value: dict[str, Any]) -> None:
-    """Whole or not at all."""
+    """Write a JSON file atomically."""
     scratch = path.with_suffix(".tmp")
     scratch.write_text(json.dumps(value, indent=2, ensure_ascii=False), encoding="utf-8")
     scratch.replace(path)

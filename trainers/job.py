@@ -1,4 +1,4 @@
-"""What is to be trained (`TrainJob`), its rows and steps (`Course`), and what a method builds its trainer from (`Run`).
+"""What to train (`TrainJob`), its rows and steps (`Course`), and what a method builds its trainer from (`Run`).
 
 Nothing here imports torch.
 """
@@ -23,16 +23,16 @@ if TYPE_CHECKING:
     from refinery.store.store import Store
 
 Role = Literal["final", "tuning", "stage", "part", "rewriter"]
-"""stage: another training goes on from these weights. part: another is made of them, as wise_ft is of sft. rewriter:
-they write data for another model."""
+"""stage: another training run continues from these weights. part: other weights are derived from them, as wise_ft is
+from sft. rewriter: they write data for another model."""
 
 Progress = Callable[[int, int, float], None]
-"""Called after each optimiser step with (step, steps in all, loss)."""
+"""Called after each optimiser step with (step, total steps, loss)."""
 
 
 @dataclass(frozen=True)
 class TrainJob:
-    """One set of weights to make."""
+    """One set of weights to train."""
 
     name: str
     """The method's name in the spec; not part of the identity."""
@@ -41,15 +41,15 @@ class TrainJob:
     params: Any
     """An instance of that file's Params, whose base is TrainParams."""
     seed: int
-    """Varies the order of rows, the rollouts and the adapters' first weights."""
+    """Seeds the row order, the rollouts and the adapters' initial weights."""
     model: str
-    """The weights to start from: "lab" or its sisters, a folder or a hub id."""
+    """The weights to start from: "lab" or another shipped model, a folder or a hub id."""
     examples: Sequence[Example]
-    """The rows; `response` is what is learnt."""
+    """The rows; `response` is the training target."""
     data_fingerprint: str
     """The step that the rows come from."""
     out: Path
-    """The folder of all checkpoints; this one stands in it under its fingerprint."""
+    """The parent folder of all checkpoints; this one's folder is named by its fingerprint."""
     base_identity: str
     """Digest of the weights to start from (refinery.models.identity)."""
     store: "Store | None" = None
@@ -58,18 +58,18 @@ class TrainJob:
     revision: str | None = None
     trust_remote_code: bool = False
     origin: str = ""
-    """In a later stage, the model that the first one began with: it has the tokenizer and shapes of all of them."""
+    """In a later stage, the first stage's starting model; all stages share its tokenizer and shapes."""
     extra: Mapping[str, Sequence[Example]] = field(default_factory=dict)
-    """Further rows, by the parameter that names their step or source (a StepName: `replay`, `prompts`); `heldout` are
-    rows that a rewriter is measured on (trainers/rl/kept_answers.py)."""
+    """Extra rows, keyed by the parameter that names their step or source (a StepName: `replay`, `prompts`). `heldout`
+    holds the rows on which a rewriter is measured (trainers/rl/kept_answers.py)."""
     teacher_identity: str = ""
-    """Digest of another model's weights, where that teaches (`teacher: {model: ...}`)."""
+    """Digest of a separate teacher's weights, if there is one (`teacher: {model: ...}`)."""
     teacher_server: ModelSpec | None = None
-    """How that one is reached, where it is served."""
+    """How to reach that teacher, if it is served."""
     chat_template_kwargs: Mapping[str, Any] = field(default_factory=dict)
     """Switches of the model's chat template."""
     next_stop: float | None = None
-    """The `stop_after` of a longer training that will go on where this one stops."""
+    """The `stop_after` of a longer training run that will resume from this one."""
 
     @property
     def load_options(self) -> dict[str, Any]:
@@ -77,13 +77,13 @@ class TrainJob:
 
 
 def rows_digest(examples: Sequence[Example]) -> str:
-    """Digest of the rows themselves: a step whose failed rows were asked again keeps its fingerprint, not its rows."""
+    """Return a digest of the rows themselves: retrying failed rows changes a step's rows, but not its fingerprint."""
     return digest([[e.id, e.prompt, e.answer, e.response, e.meta] for e in examples])
 
 
 def configuration(job: TrainJob) -> dict[str, Any]:
-    """All that shapes the weights. Two jobs with the same configuration are the same training; how often it is saved
-    and probed on the way is not part of it, nor what the step is called whose rows come along."""
+    """Return everything that determines the weights. Two jobs with the same configuration are the same training run.
+    Save and probe intervals are excluded, as are the names of the steps that supply extra rows."""
     named = {str(path[0]) for path, _ in marked(job.params, "step")}
     shaping = job.params.shaping() | ({"teacher": job.teacher_identity} if job.teacher_identity else {})
     found = {
@@ -110,13 +110,13 @@ def directory(job: TrainJob) -> Path:
 
 
 def parent(job: TrainJob, method: str) -> TrainJob:
-    """The training whose weights `job` changes (wise_ft, fapm): that method with the job's shared parameters."""
+    """Return the job whose weights `job` modifies (wise_ft, fapm): `method` with the job's shared parameters."""
     shared = {name: getattr(job.params, name) for name in TrainParams.model_fields}
     return replace(job, method=method, params=module(METHODS, method).Params(**shared), role="part")
 
 
 def longer(job: TrainJob) -> TrainJob | None:
-    """The training that goes on where `job` stops."""
+    """Return the job that resumes where `job` stops, or None."""
     if job.next_stop is None:
         return None
     return replace(job, params=job.params.model_copy(update={"stop_after": job.next_stop}), next_stop=None)
@@ -125,15 +125,15 @@ def longer(job: TrainJob) -> TrainJob | None:
 @dataclass(frozen=True)
 class Course:
     prepared: Prepared
-    """Its rows are all that are trained on, replayed ones too."""
+    """Holds all trained rows, including replayed ones."""
     steps: int
     """Optimiser steps."""
     places: list[int]
     """The row of every training sample, in order."""
     notes: dict[str, Any]
-    """What the method wants the manifest to say of them."""
+    """The method's entries for the manifest."""
     told: list[str] = field(default_factory=list)
-    """What a person should know before training: rows that are left out, answers that are not learnt."""
+    """Notes to show the user before training: dropped rows, answers that are not trained on."""
 
     def batch(self, step: int) -> list[str]:
         """The ids of the rows of optimiser step `step`, counted from 1."""
@@ -141,7 +141,7 @@ class Course:
         return [self.prepared.rows[place].id for place in self.places[(step - 1) * size : step * size]]
 
     def tokens(self) -> list[int]:
-        """Tokens of each step's rows, prompts and answers together, without what is generated on the way."""
+        """Return each step's token count: prompts and answers, without generated tokens."""
         size = len(self.places) // self.steps
         lengths = [row.tokens for row in self.prepared.rows]
         windows = (self.places[start : start + size] for start in range(0, len(self.places), size))
@@ -149,8 +149,9 @@ class Course:
 
 
 def course(job: TrainJob, tokenizer: Any) -> Course:
-    """The job's rows and plan, by its method's own `prepare(job, tokenizer)` and `plan(job, prepared, tokenizer)` where
-    it has them. Rows may be as long as `max_length` and the model's context. UserError where no row is left."""
+    """Return the job's rows and plan, using the method's `prepare(job, tokenizer)` and `plan(job, prepared, tokenizer)`
+    if it has them. Row length is limited by `max_length` and the model's context. Raises UserError if no row is
+    left."""
     given, method = job, module(METHODS, job.method)
     longest = min(job.params.max_length, context_of(base_config(job)) or job.params.max_length)
     job = replace(job, params=job.params.model_copy(update={"max_length": longest}))
@@ -177,7 +178,7 @@ def base_config(job: TrainJob) -> Any:
 
 
 def learnt(job: TrainJob) -> Sequence[Example]:
-    """The rows whose responses are learnt; with `turns: all`, one for each answer of the assistant."""
+    """Return the rows to train on; with `turns: all`, one per assistant turn."""
     return data.every_turn(job.examples) if job.params.turns == "all" else job.examples
 
 
@@ -206,19 +207,19 @@ def _told(job: TrainJob, prepared: Prepared, longest: int) -> list[str]:
 
 @dataclass
 class Run:
-    """One job under way, as a method's `build` gets it."""
+    """A running job, as passed to a method's `build`."""
 
     job: TrainJob
     model: Any
-    """The base model, this run's own to change."""
+    """The base model; this run may modify it."""
     tokenizer: Any
     course: Course
     arguments: dict[str, Any]
     """Keyword arguments of transformers.TrainingArguments that every method shares."""
     adapter: Any = None
-    """A peft.LoraConfig, or None where every weight is trained."""
+    """A peft.LoraConfig, or None for full fine-tuning."""
     notes: dict[str, Any] = field(default_factory=dict)
-    """Whatever else the manifest should say."""
+    """Extra entries for the manifest."""
 
     @property
     def prepared(self) -> Prepared:
@@ -226,17 +227,17 @@ class Run:
 
     @property
     def last_step(self) -> int:
-        """The optimiser step after which it ends."""
+        """The run's last optimiser step."""
         return self.job.params.last_step(self.course.steps)
 
     @property
     def places(self) -> list[int]:
-        """The row of every training sample, in order: steps x batch_size places in `prepared.rows`."""
+        """The row of every training sample, in order: steps x batch_size indices into `prepared.rows`."""
         return self.course.places
 
 
 class Diverged(Exception):
-    """The training is of no use any more. `since`: the first step that went wrong; `step`: that at which it showed."""
+    """Training diverged. `since`: the first bad step; `step`: the step at which it was detected."""
 
     def __init__(self, words: str, step: int, since: int):
         super().__init__(words)

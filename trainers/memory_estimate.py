@@ -1,17 +1,17 @@
-"""How much memory a training will need, from the model's configuration and the longest row: an estimate by formula.
+"""Estimate a training run's memory by formula, from the model's configuration and the longest row.
 
     weights       4 bytes (full fine-tuning, in float32) or 2 (under LoRA in bfloat16; with `bits`, linear layers take
                   0.52 or 1), and again for a frozen teacher or the reference of a KL penalty; 4 per trained weight for
-                  a moving average that teaches, unless it is offloaded
-    training      12 bytes per trained weight: its gradient and the two moments of AdamW, in float32; 6 where the
-                  moments are in 8 bits, but for embeddings, and 4 where they can be paged out
+                  an EMA teacher, unless it is offloaded
+    training      12 bytes per trained weight: its gradient and the two moments of AdamW, in float32; 6 if the
+                  moments are in 8 bits, except for embeddings, and 4 if they can be paged out
     method        what a method keeps besides: a copy for l2sp, a copy and the Fisher diagonal for ewc
-    activations   rows x tokens x layers x (16 hidden + 2 inner) x bytes of the arithmetic, for the longest row and
-                  whole rollouts; with gradient_checkpointing one hidden state a layer, and one layer whole. Rows
-                  that are packed, or that a processor computes without padding (refinery/models/local/passes.py),
-                  count as long as they are
+    activations   rows x tokens x layers x (16 hidden + 2 inner) x bytes of the compute dtype, for the longest row and
+                  full-length rollouts; with gradient_checkpointing one hidden state per layer plus one full layer. Rows
+                  that are packed, or that a CPU computes without padding (refinery/models/local/passes.py),
+                  count at their actual length
 
-Activations are the roughest part: attention kernels, generation caches and fragments are not in it.
+Activations are the roughest part: they exclude attention kernels, generation caches and fragmentation.
 """
 
 from collections.abc import Sequence
@@ -27,7 +27,7 @@ from trainers.params import TrainParams
 GRADIENT = 4
 MOMENTS = {"adamw": 8, "adamw_8bit": 2, "paged_adamw_8bit": 0}
 HELD = {4: 0.5 + 1 / 64 + 1 / 64 / 64, 8: 1.0}
-"""Bytes of a weight in so many bits: 4 with one more for 64 weights, and 4 more for 256 of those."""
+"""Bytes per weight, by bit width. 4 bits add one byte per 64 weights, and 4 bytes per 256 of those blocks."""
 
 
 @dataclass(frozen=True)
@@ -57,7 +57,8 @@ def skeleton(model: str, revision: str | None, trust_remote_code: bool) -> Any:
 
 
 def footprint(job: TrainJob, course: Course, model: Any, on_gpu: bool) -> Footprint:
-    """`model`: of `skeleton`. One process; with several, each needs this with its share of the micro-batch."""
+    """Estimate one process's memory; with several, each needs this for its share of the micro-batch. `model`: from
+    `skeleton`."""
     params, method = job.params, module(METHODS, job.method)
     narrow = params.dtype == "bfloat16" or (params.dtype == "auto" and on_gpu)
     sizes = {name: weight.numel() for name, weight in model.named_parameters()}
@@ -71,7 +72,7 @@ def footprint(job: TrainJob, course: Course, model: Any, on_gpu: bool) -> Footpr
     copies = getattr(method, "COPIES", 0)
     pulled = weights if params.lora is None else sum(rows * columns for rows, columns in adapted)
     if copies and params.lora is not None:
-        copies -= 1  # adapters are zero at the start: there is nothing to keep a copy of
+        copies -= 1  # adapters start at zero, so no copy is needed
     asked = "teacher_prompt" in type(params).model_fields or hasattr(method, "TEACHER")
     teacher = params.lora is None and (asked or bool(getattr(params, "beta", 0) and hasattr(params, "num_generations")))
     match getattr(params, "teacher", "frozen"):
@@ -80,7 +81,7 @@ def footprint(job: TrainJob, course: Course, model: Any, on_gpu: bool) -> Footpr
         case OtherModel(model=other, revision=revision):
             frozen = (2 if narrow else 4) * skeleton(other, revision, False).num_parameters()
         case "ema" if on_gpu and params.teacher_offload:
-            frozen = 2 * 4 * model.get_output_embeddings().weight.numel()  # its head, and a tensor on its way
+            frozen = 2 * 4 * model.get_output_embeddings().weight.numel()  # its head, and one tensor in transit
         case "ema":
             frozen = 4 * trained
         case "live":
@@ -104,7 +105,7 @@ def _training(params: TrainParams, trained: int, model: Any) -> int:
 
 
 def _linear(model: Any, layers: Sequence[str] | None = None) -> list[tuple[int, int]]:
-    """The shapes of the linear layers but the head, or of those with these names."""
+    """Return the shapes of all linear layers except the head, or of those named in `layers`."""
     import torch
 
     head = model.get_output_embeddings()
@@ -118,7 +119,7 @@ def _linear(model: Any, layers: Sequence[str] | None = None) -> list[tuple[int, 
 
 
 def _activations(job: TrainJob, course: Course, config: Any, width: int, on_cpu: int) -> int:
-    """`on_cpu`: the model's weights, where a processor trains them."""
+    """`on_cpu`: the model's parameter count when training on a CPU, else 0."""
     from refinery.models.local.passes import WORK
 
     params = job.params
@@ -146,7 +147,7 @@ def _activations(job: TrainJob, course: Course, config: Any, width: int, on_cpu:
 
 
 def _largest(lengths: Sequence[int], rows: int) -> int:
-    """Tokens of so many rows without padding, which few batches exceed: their mean and two standard deviations."""
+    """Return a token count that few unpadded batches of `rows` rows exceed: the mean plus two standard deviations."""
     return round(rows * fmean(lengths) + 2 * pstdev(lengths) * rows**0.5)
 
 

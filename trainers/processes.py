@@ -1,6 +1,6 @@
-"""Several processes that train together, as `accelerate launch` or torchrun starts them: who writes, and agreement.
+"""Multi-process training under `accelerate launch` or torchrun: which process writes, and how they share results.
 
-Light: torch is imported where there are several.
+Light: torch is imported only if there are several processes.
 """
 
 import os
@@ -13,7 +13,7 @@ from refinery.errors import UserError
 Value = TypeVar("Value")
 
 PATIENCE = timedelta(days=1)
-"""How long processes wait for one of them, which may be scoring a checkpoint for all."""
+"""How long processes wait for one another; one may be scoring a checkpoint for all."""
 
 
 def count() -> int:
@@ -29,12 +29,12 @@ def rank() -> int:
 
 
 def first() -> bool:
-    """Whether this process writes to the store and the folders; a process alone does."""
+    """Whether this process writes to the store and the folders; true for a single process."""
     return rank() == 0
 
 
 def shared(make: Callable[[], Value]) -> Value:
-    """What `make` gives in the first process, in all of them, or its UserError; the others wait for it."""
+    """Run `make` in the first process while the others wait; return its result, or raise its UserError, in all."""
     if count() == 1:
         return make()
     import torch
@@ -63,21 +63,21 @@ def split(accelerator: Any) -> bool:
 
 
 def refuse_split(accelerator: Any, what: str) -> None:
-    """UserError where weights are split over processes, for what looks at them whole."""
+    """Raise UserError if the weights are sharded; `what` names the feature that needs full weights."""
     kind = accelerator.distributed_type.name
     if split(accelerator):
         raise UserError(f"{kind} splits the weights, which {what} do not support; train with DDP")
 
 
 def load_whole_models() -> None:
-    """After a training under ZeRO-3, transformers would split every model that it loads, and wait for all processes."""
+    """Unset the ZeRO-3 config, or transformers would shard every model it loads and wait for all processes."""
     from transformers.integrations.deepspeed import unset_hf_deepspeed_config
 
     unset_hf_deepspeed_config()
 
 
 def gpu_memory() -> int | None:
-    """Bytes of the smallest GPU that this process may use; None where there is none."""
+    """Return the bytes of the smallest GPU that this process may use, or None if there is no GPU."""
     import torch
 
     count = torch.cuda.device_count() if torch.cuda.is_available() else 0
@@ -85,7 +85,7 @@ def gpu_memory() -> int | None:
 
 
 def idle_gpus() -> int:
-    """GPUs that are visible and not used, since this process was started alone."""
+    """Count the visible GPUs that stay idle because only one process was started."""
     import torch
 
     return torch.cuda.device_count() - 1 if count() == 1 and torch.cuda.is_available() else 0

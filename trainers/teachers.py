@@ -1,4 +1,4 @@
-"""The model that teaches: the weights before training, a moving average of the trained ones, or the student itself."""
+"""The teacher: the weights before training, a moving average of the trained ones, or the student itself."""
 
 import contextlib
 import copy
@@ -23,8 +23,8 @@ Kind = Literal["copy", "adapter", "ema", "live", "served"]
 
 
 def other_model(named: OtherModel, student: Any, dtype: str) -> Any:
-    """The model that is named, in evaluation mode. What its embeddings hold beyond the student's words is padding, and
-    is taken off."""
+    """Load the named model in evaluation mode. Embeddings beyond the student's vocabulary are padding and are
+    removed."""
     model, _ = load(named.model, dtype, revision=named.revision)
     if (words := student.config.get_text_config().vocab_size) < model.config.get_text_config().vocab_size:
         model.resize_token_embeddings(words)
@@ -41,7 +41,7 @@ class Teacher:
     """
 
     context: int | None = None
-    """Tokens that it takes, where no configuration tells it."""
+    """The teacher's context length, if no configuration gives it."""
 
     def __init__(self, kind: Kind, frozen: Any = None, alpha: float = 0.0):
         self.kind, self.frozen, self.alpha = kind, frozen, alpha
@@ -49,7 +49,7 @@ class Teacher:
 
     @classmethod
     def before(cls, run: Run) -> "Teacher":
-        """The model before training. A copy is in bfloat16 where training runs in it, since it never changes."""
+        """Return the model before training. A copy never changes, so it is in bfloat16 if training uses bfloat16."""
         if run.adapter is not None:
             return cls("adapter")
         frozen = copy.deepcopy(run.model).requires_grad_(False).eval()
@@ -57,7 +57,7 @@ class Teacher:
 
     @classmethod
     def other(cls, run: Run, named: OtherModel) -> "Teacher":
-        """Another model, which ends its answers as the student does."""
+        """Load another model as the teacher, and give it the student's end token."""
         frozen = other_model(named, run.model, "bfloat16" if run.arguments["bf16"] else "float32")
         run.prepared.ending.teach(frozen)
         first = run.prepared.rows[0]
@@ -65,21 +65,21 @@ class Teacher:
         return cls("copy", frozen.requires_grad_(False))
 
     def follow(self, student: Any, *, split: bool = False, offload: bool = False, engine: Any = None) -> None:
-        """Begin the average at the student's weights; call it before the first step, and after weights were `split`.
-        `offload` keeps it in the CPU's memory. `engine`: DeepSpeed's."""
+        """Start the average from the student's weights; call it before the first step, and after any sharding
+        (`split`). `offload` keeps it in CPU memory. `engine`: the DeepSpeed engine."""
         if self.kind == "ema" and (split or offload):
             self.average = CopiedAverage(student, self.alpha, "cpu" if offload else None, engine)
         elif self.kind == "ema":
             self.average = WeightAverage(student, self.alpha)
 
     def step(self) -> None:
-        """After an optimiser step."""
+        """Update the average; call after each optimiser step."""
         if self.average is not None:
             self.average.update()
 
     @contextlib.contextmanager
     def active(self, student: Any) -> Iterator[Any]:
-        """The model that teaches, with its own weights and without dropout; `student` is the unwrapped student."""
+        """Yield the teacher model, with the teacher's weights and no dropout. `student` is the unwrapped student."""
         model = self.frozen if self.kind == "copy" else student
         adapter = model.disable_adapter() if self.kind == "adapter" else contextlib.nullcontext()
         own = contextlib.nullcontext() if self.average is None else self.average.swapped_in()
@@ -94,15 +94,15 @@ class Teacher:
         return head_of(student) if self.average is None else self.average.head()
 
     def along(self, prompts: list[list[int]], rollouts: list[list[int]], skip: int) -> list[Likeliest] | None:
-        """What a teacher behind a server would say along each rollout (trainers/distill/served_teacher.py); None of one
-        that is here, whose hidden states tell more."""
+        """Return a served teacher's top-k tokens along each rollout (trainers/distill/served_teacher.py). Returns None
+        for a local teacher, whose hidden states carry more information."""
         return None
 
     def close(self) -> None:
-        """Let go of a server."""
+        """Release the server, if there is one."""
 
     def save(self, folder: Path) -> None:
-        """Into a checkpoint, what is needed to resume."""
+        """Save the state needed to resume into a checkpoint."""
         if self.average is not None:
             self.average.save(folder)
 
@@ -113,7 +113,7 @@ class Teacher:
 
 @contextlib.contextmanager
 def evaluating(model: Any) -> Iterator[None]:
-    """The model without dropout for the block."""
+    """Turn the model's dropout off within the block."""
     training = model.training
     model.eval()
     try:

@@ -1,4 +1,4 @@
-"""From rows to a checkpoint: the flow every method shares. The manifest is written last: it means complete."""
+"""The flow that all methods share, from rows to a checkpoint. The manifest, written last, marks it complete."""
 
 import contextlib
 import math
@@ -54,18 +54,18 @@ __all__ = ["CONFIGURATION", "Progress", "TrainJob", "fingerprint", "train"]
 
 
 SPLIT = any(os.environ.get(f"ACCELERATE_USE_{way}") for way in ("FSDP", "DEEPSPEED"))
-"""Whether whoever started this process chose how to split weights."""
+"""Whether the launcher of this process already chose how to shard the weights."""
 
 Say = Callable[[str], None]
-"""Takes a line that a person should read."""
+"""Takes a line to show to the user."""
 
 
 def train(job: TrainJob, progress: Progress | None = None, say: Say = lambda line: None) -> Path:
-    """The folder of the job's weights, trained unless they stand already.
+    """Return the job's checkpoint folder; train first unless the checkpoint is complete.
 
-    An interrupted training goes on from its last checkpoint and, on a CPU, ends with the weights it would have had.
-    `progress` is called after each optimiser step. UserError where the model, its chat template or the rows are of no
-    use, or where the folder holds another configuration.
+    An interrupted run resumes from its last checkpoint and, on a CPU, ends with the same weights as an uninterrupted
+    one. `progress` is called after each optimiser step. Raises UserError if the model, its chat template or the rows
+    are unusable, or if the folder holds another configuration.
     """
     folder, method = directory(job), module(METHODS, job.method)
     if not processes.first():
@@ -91,7 +91,7 @@ def train(job: TrainJob, progress: Progress | None = None, say: Say = lambda lin
 
 
 def _hand_on(job: TrainJob, manifest: dict[str, Any], say: Say) -> None:
-    """Give the last checkpoint, the metrics and the seconds of a training that stopped early to the longer one, which
+    """Pass the last checkpoint, the metrics and the elapsed time of a run that stopped early to the longer run, which
     resumes from them as after an interruption."""
     last, heir = directory(job) / STATE / f"checkpoint-{manifest['steps']}", longer(job)
     if heir is None or not last.exists() or stands(directory(heir)) or (state := directory(heir) / STATE).exists():
@@ -109,7 +109,7 @@ def _hand_on(job: TrainJob, manifest: dict[str, Any], say: Say) -> None:
 
 
 def _patiently(write: Callable[[], None], say: Say) -> None:
-    """Write to the store, however long somebody keeps it open: a reader delays a training and never ends it."""
+    """Write to the store, retrying while another process holds it: a reader may delay training but never ends it."""
     while True:
         try:
             return write()
@@ -118,7 +118,7 @@ def _patiently(write: Callable[[], None], say: Say) -> None:
 
 
 def _trained(job: TrainJob, folder: Path, progress: Progress | None, say: Say) -> dict[str, Any]:
-    """Train and save; what the manifest says of it."""
+    """Train and save; return the entries for the manifest."""
     run = _prepare(job, folder)
     for line in run.course.told:
         say(f"{job.name}: {line}")
@@ -155,14 +155,14 @@ def _trained(job: TrainJob, folder: Path, progress: Progress | None, say: Say) -
 
 
 def _forget_embeddings() -> None:
-    """bitsandbytes would keep those of every model that its optimisers have trained in this process."""
+    """Reset bitsandbytes, which would otherwise keep the embeddings of every model trained in this process."""
     from bitsandbytes.optim import GlobalOptimManager
 
     GlobalOptimManager.get_instance().initialize()
 
 
 def _changed(job: TrainJob, folder: Path, tuned: Path) -> dict[str, Any]:
-    """Weights that a method makes of finished ones, without training; what the manifest says of them."""
+    """Derive and save weights from a finished checkpoint, without training; return the entries for the manifest."""
     trained = read_json(tuned / MANIFEST) or {}
     model, tokenizer = module(METHODS, job.method).change(job, tuned)
     write_weights(model, tokenizer, folder, bfloat16=trained["bfloat16"])
@@ -171,7 +171,7 @@ def _changed(job: TrainJob, folder: Path, tuned: Path) -> dict[str, Any]:
 
 
 class Stopped(UserError):
-    """A training that had to stop; `detail` says at which step, with which rows, and what is left of it."""
+    """A training run had to stop. `detail` gives the step, its rows and the last good checkpoint."""
 
     def __init__(self, message: str, detail: dict[str, Any]):
         super().__init__(message)
@@ -179,12 +179,12 @@ class Stopped(UserError):
 
 
 def _stopped(run: Run, folder: Path, error: Diverged) -> Stopped:
-    """What to say of it. Checkpoints written since it went wrong are removed, so that the last good one is the last."""
+    """Build the error. Also removes checkpoints written since the first bad step, so that the newest is a good one."""
     rows = run.course.batch(error.step)
     found = list((folder / STATE).glob("checkpoint-*"))
     for path in found:
         if step_of(path) >= error.since:
-            shutil.rmtree(path, ignore_errors=True)  # another process may be at it
+            shutil.rmtree(path, ignore_errors=True)  # another process may be removing it too
     last = max((step_of(path) for path in found if path.exists()), default=None)
     shown = ", ".join(rows[:8]) + (f" and {len(rows) - 8} more" if len(rows) > 8 else "")
     left = f"the last good checkpoint is of step {last}" if last else "there is no good checkpoint"
@@ -196,7 +196,7 @@ def _stopped(run: Run, folder: Path, error: Diverged) -> Stopped:
 
 @contextlib.contextmanager
 def _failing(job: TrainJob, folder: Path) -> Iterator[None]:
-    """Why a training failed stands in the store; memory that runs out is the user's to mend."""
+    """Record in the store why a training run failed. Running out of memory becomes a UserError."""
     try:
         yield
     except Exception as error:
@@ -221,7 +221,7 @@ def _prepare(job: TrainJob, folder: Path) -> Run:
     _there(job)
     processes.load_whole_models()
     if not SPLIT:
-        os.environ.pop("ACCELERATE_USE_FSDP", None)  # accelerate leaves it behind where the last training was split
+        os.environ.pop("ACCELERATE_USE_FSDP", None)  # accelerate leaves it set after a sharded run
     wide = params.lora is None or params.dtype == "float32"
     model, tokenizer = load(job.model, "float32" if wide else "auto", bits=params.bits, **job.load_options)
     switch(tokenizer, job.chat_template_kwargs, f"model {job.model}")
@@ -234,7 +234,7 @@ def _prepare(job: TrainJob, folder: Path) -> Run:
 
 
 def _splitting(run: Run) -> dict[str, Any]:
-    """PyTorch's FSDP2 where processes train what one GPU has no room for, and nobody chose how to split it."""
+    """Return FSDP2 arguments if a multi-process run does not fit one GPU and the launcher chose no sharding."""
     job = run.job
     if processes.count() == 1 or SPLIT or job.params.bits or (there := processes.gpu_memory()) is None:
         return {}
@@ -248,7 +248,7 @@ def _splitting(run: Run) -> dict[str, Any]:
 
 
 def _there(job: TrainJob) -> None:
-    """UserError where a library is not installed that the job's parameters ask for."""
+    """Raise UserError if the job needs a library that is not installed."""
     for library in job.params.libraries:
         if find_spec(library) is None:
             cure = f'pip install "{DISTRIBUTION}[{EXTRAS[library]}]"'
@@ -267,7 +267,7 @@ def _arguments(job: TrainJob, folder: Path, total: int, device: Any) -> dict[str
     micro = math.gcd(own, params.micro_batch_size or own)
     optimizer: str = "adamw_torch_fused" if params.optimizer == "adamw" else params.optimizer
     if device.type == "cpu":
-        optimizer = optimizer.removeprefix("paged_")  # the memory that it would page out to
+        optimizer = optimizer.removeprefix("paged_")  # it would page out to CPU memory anyway
     return {
         "output_dir": str(folder / STATE),
         "per_device_train_batch_size": micro,
@@ -285,7 +285,7 @@ def _arguments(job: TrainJob, folder: Path, total: int, device: Any) -> dict[str
         "seed": job.seed,
         "save_strategy": "steps",
         "save_steps": params.save_every,
-        "save_total_limit": 2,  # the newest may be cut off while it is written
+        "save_total_limit": 2,  # the newest may be incomplete
         "logging_steps": 1,
         **tracking(job.params.report_to, f"{job.name}-seed{job.seed}-{folder.name[:8]}"),
         "disable_tqdm": True,
@@ -308,7 +308,7 @@ def _adapter(job: TrainJob) -> Any:
 
 
 def _trainer(run: Run, folder: Path, progress: Progress | None) -> tuple[Any, Any, Path | None]:
-    """The method's trainer, its watch, and the checkpoint that it goes on from."""
+    """Return the method's trainer, its Watch, and the checkpoint to resume from."""
     from transformers.trainer_callback import PrinterCallback
 
     from trainers.watch.loop import Stop, Watch
@@ -329,7 +329,7 @@ def _trainer(run: Run, folder: Path, progress: Progress | None) -> tuple[Any, An
     meter = Meter(gpus=trainer.accelerator.device.type == "cuda") if here else None
     if run.last_step < run.course.steps:
         trainer.add_callback(Stop(run.last_step, save=run.job.next_stop is not None))
-        # resumed from its own last step, it would take one more
+        # resuming from the last step would run one step too many
         processes.shared(lambda: shutil.rmtree(folder / STATE / f"checkpoint-{run.last_step}", ignore_errors=True))
     watch = Watch(store, folder.name, run.course.tokens()[: run.last_step], progress, meter, trainer.cross_entropy)
     trainer.watch = watch
@@ -354,7 +354,7 @@ def _trainer(run: Run, folder: Path, progress: Progress | None) -> tuple[Any, An
 
 
 def _gather_and_save(trainer: Any, run: Run, folder: Path) -> None:
-    """Weights that are split over processes are gathered first, in which all take part."""
+    """Save the model. Sharded weights are gathered first, which needs all processes."""
     split = processes.split(trainer.accelerator)
     whole = trainer.accelerator.get_state_dict(trainer.deepspeed or trainer.model) if split else None
     processes.load_whole_models()
@@ -363,27 +363,27 @@ def _gather_and_save(trainer: Any, run: Run, folder: Path) -> None:
 
 
 def save(trainer: Any, run: Run, folder: Path, whole: dict[str, Any] | None) -> None:
-    """Weights and tokenizer, in the type of the arithmetic; an adapter on its own too, and merged."""
+    """Save weights and tokenizer in the compute dtype. An adapter is saved both separately and merged."""
     model = trainer.accelerator.unwrap_model(trainer.model) if whole is None else _filled(run, whole)
     if run.adapter is not None:
         model.save_pretrained(folder / "adapter")
         if run.job.params.bits is None:
             model = model.merge_and_unload()
-        else:  # into the model as it was before it was held in a few bits
+        else:  # merge into the unquantised model
             dtype = "bfloat16" if run.arguments["bf16"] else "float32"
             model = _before(run, dtype, adapter=str(folder / "adapter"))
     write_weights(model, run.tokenizer, folder, bfloat16=run.arguments["bf16"])
 
 
 def _before(run: Run, dtype: str, **options: Any) -> Any:
-    """The model as it was before training, on the CPU, with the generation settings that it has now."""
+    """Load the model from before training on the CPU, with the current generation settings."""
     model = load(run.job.model, dtype, device="cpu", **run.job.load_options, **options)[0]
     model.generation_config = run.model.generation_config
     return model
 
 
 def _filled(run: Run, whole: dict[str, Any]) -> Any:
-    """A model of its own with these weights, on the CPU; with adapters where those were trained."""
+    """Return a new model on the CPU with these weights, including adapters if they were trained."""
     model = _before(run, "float32")
     if run.adapter is not None:
         from peft import get_peft_model
@@ -402,7 +402,7 @@ def write_weights(model: Any, tokenizer: Any, folder: Path, *, bfloat16: bool) -
 
 
 def _head(job: TrainJob) -> dict[str, Any]:
-    """What a manifest says of the job."""
+    """Return the manifest's entries about the job."""
     found = {"fingerprint": fingerprint(job), "name": job.name, "role": job.role}
     stored = stored_as(Path(resolve(job.model)))
     found |= {"stored": stored} if stored else {}
@@ -423,8 +423,8 @@ def _start(job: TrainJob, folder: Path) -> None:
 
 
 def _record(job: TrainJob, folder: Path, manifest: dict[str, Any]) -> None:
-    """The store says that these weights stand, also where another run or another store made them. What is final or
-    tried already stays so where another training needs it as a part."""
+    """Record the checkpoint as complete in the store, even if another run or store made it. A complete checkpoint keeps
+    its role (final, tuning) when another training run needs it as a part."""
     if job.store is None:
         return
     known = job.store.checkpoint(folder.name)

@@ -1,4 +1,4 @@
-"""The moving average of a student's weights: beside them, in the CPU's memory, or split over processes as they are."""
+"""Moving average of the student's weights: on their device, in CPU memory, or sharded like them."""
 
 import contextlib
 from collections.abc import Iterator
@@ -19,12 +19,12 @@ AVERAGE = "teacher_ema.safetensors"
 class WeightAverage:
     """φ ← αθ + (1-α)φ over the parameters that have a gradient, from φ = θ.
 
-    Held in float32 whatever θ is in: at α = 0.01 a bfloat16 average loses most updates, which are smaller than its
-    rounding. Frozen parameters (the base under an adapter) are not copied.
+    Always held in float32: at α = 0.01 a bfloat16 average loses most updates to rounding. Frozen parameters (the base
+    under an adapter) are not copied.
     """
 
     def __init__(self, model: Any, alpha: float, device: str | None = None):
-        """`device` holds the average; by default that of the weights."""
+        """`device` holds the average; the default is the weights' device."""
         self.model, self.alpha = model, alpha
         self.trained: dict[str, Tensor] = {n: p for n, p in model.named_parameters() if p.requires_grad}
         self.weights = {name: _local(p).to(device, torch.float32, copy=True) for name, p in self.trained.items()}
@@ -32,13 +32,13 @@ class WeightAverage:
 
     @torch.no_grad()
     def update(self) -> None:
-        """Once after each optimiser step."""
+        """Update the average; call once after each optimiser step."""
         for name, parameter in self.trained.items():
             self.weights[name].lerp_(_local(parameter).to(self.weights[name]), self.alpha)
 
     @contextlib.contextmanager
     def swapped_in(self) -> Iterator[None]:
-        """The model with these weights for a while. They are exchanged, not copied, where the types are the same."""
+        """Temporarily give the model the averaged weights. Tensors of the same dtype are swapped, not copied."""
         own = {name: parameter.data for name, parameter in self.trained.items()}
         try:
             for name, parameter in self.trained.items():
@@ -49,7 +49,7 @@ class WeightAverage:
                 parameter.data = own[name]
 
     def of(self, parameter: Tensor) -> Tensor | None:
-        """The average of one of the model's parameters; None where that one is not trained."""
+        """Return the average of one of the model's parameters, or None if that parameter is not trained."""
         found = next((name for name, p in self.trained.items() if p is parameter), None)
         return None if found is None else self.weights[found]
 
@@ -60,14 +60,14 @@ class WeightAverage:
         return head._replace(weight=head.weight if weight is None else weight, bias=head.bias if bias is None else bias)
 
     def save(self, folder: Path) -> None:
-        """Every process calls it. Each writes its shards; a whole average is written by the first."""
+        """Call from every process. Each writes its shards; the first process writes an unsharded average."""
         if self.sharded or processes.first():
             folder.mkdir(parents=True, exist_ok=True)
             save_file({name: value.contiguous() for name, value in self.weights.items()}, self._file(folder))
 
     @torch.no_grad()
     def load(self, folder: Path) -> None:
-        """Goes on from what `save` wrote into a checkpoint. UserError where it was split in another way."""
+        """Restore the average that `save` wrote to a checkpoint. Raises UserError if it was sharded differently."""
         if not self._file(folder).exists():
             cure = f"go on with the same processes, or remove {folder.parent} to start again"
             raise UserError(f"the averaged teacher is missing, or another number of processes saved it; {cure}")
@@ -79,13 +79,13 @@ class WeightAverage:
 
 
 class CopiedAverage(WeightAverage):
-    """An average that teaches from the student's own memory, copied there tensor by tensor. FSDP2 and ZeRO keep
-    pointers to that memory, and an offloaded average has no other on the GPU."""
+    """An average that is copied tensor by tensor into the student's own memory for the teacher's pass. FSDP2 and ZeRO
+    keep pointers to that memory, and an offloaded average has no other GPU memory."""
 
     _head: Head
 
     def __init__(self, model: Any, alpha: float, device: str | None, engine: Any):
-        """`engine`: DeepSpeed's, where that trains."""
+        """`engine`: the DeepSpeed engine, if DeepSpeed is used."""
         super().__init__(model, alpha, device)
         self.engine = engine
 
@@ -97,7 +97,7 @@ class CopiedAverage(WeightAverage):
             average, local = self.weights[name], _local(parameter)
             own[name] = local.to(average.device, copy=True)
             local.copy_(average)
-            if local.dtype == average.dtype:  # the model holds the average exactly, so its place is free
+            if local.dtype == average.dtype:  # the model now holds the exact average, so reuse its buffer
                 own[name] = average.copy_(own[name])
         try:
             self._head = whole_head(self.model)
@@ -112,11 +112,11 @@ class CopiedAverage(WeightAverage):
                     self.weights[name].copy_(average)
 
     def head(self) -> Head:
-        """As it was at the teacher's last pass."""
+        """Return the head from the teacher's last pass."""
         return self._head
 
     def _release(self) -> None:
-        """Drop weights that were gathered from the shards: they would outlive the exchange."""
+        """Drop weights gathered from the shards; they would be stale after the swap."""
         for module in self.model.modules():
             if hasattr(module, "reshard"):
                 module.reshard()
@@ -125,7 +125,7 @@ class CopiedAverage(WeightAverage):
 
 
 def _local(parameter: Any) -> Tensor:
-    """The memory of a parameter in this process: its shard under FSDP2 and ZeRO-3, else all of it."""
+    """Return this process's storage of a parameter: its shard under FSDP2 and ZeRO-3, else the full tensor."""
     with torch.no_grad():
         found = parameter.to_local() if hasattr(parameter, "to_local") else getattr(parameter, "ds_tensor", parameter)
     return found.data

@@ -1,4 +1,4 @@
-"""How much the distillation term weighs against cross-entropy, and whether their gradients point the same way."""
+"""The weight of the distillation term against cross-entropy, and a comparison of their gradients."""
 
 import logging
 import math
@@ -12,13 +12,13 @@ from refinery.models.local.head import causal_model
 from trainers.losses.chunked import gradient_at
 
 LARGE = 100.0
-"""A weight above this is warned of: as the divergence goes to zero, their ratio goes to infinity."""
+"""A weight above this logs a warning: the ratio of the losses goes to infinity as the divergence goes to zero."""
 
 FLOOR, FLOOR_BFLOAT16 = 1e-6, 5e-3
-"""Nats. A smaller averaged divergence is what rounding makes of two equal distributions, a teacher that sees what the
-untrained student sees: its gradient is zero but for rounding, which λ would multiply by thousands or more. In bfloat16
-the shipped models are 1e-5 (where they are sure) to 2e-3 apart from themselves, and on texts of which they are unsure
-the gradient begins to point where float64's does at about 5e-3."""
+"""In nats. A smaller averaged divergence is rounding noise between two equal distributions, as when the teacher sees
+the same prompt as the untrained student. Its gradient is noise too, and λ would multiply it by thousands or more. In
+bfloat16 the shipped models diverge from themselves by 1e-5 (on confident predictions) to 2e-3; on uncertain texts the
+gradient starts to align with the float64 gradient at about 5e-3."""
 
 
 @dataclass
@@ -29,13 +29,13 @@ class Balancer:
                   RAFT, Eqs 11 and 12: λ·L_KL is about as large as L_SFT whatever the two losses' scales, and λ of the
                   first step is L_SFT / L_KL
         gradient  the same with a_k = ‖∂L_k/∂W‖, W the last layer: equal losses need not have equal gradients
-        initial   λ = L_SFT(1) / (L_KL(1) + ε) for good
+        initial   λ = L_SFT(1) / (L_KL(1) + ε) from then on
         fixed     λ is `fixed`
 
-    While the averaged L_KL is below `floor`, λ is `minimum`, and `initial` waits for the first step whose L_KL is not.
+    While the averaged L_KL is below `floor`, λ is `minimum`, and `initial` waits for the first step that reaches it.
 
-    `update` belongs once to each optimiser step, with quantities of everything that the step sees: per micro-batch, β
-    would mean something else.
+    Call `update` once per optimiser step, with quantities over the entire step. Per micro-batch, β would mean something
+    else.
     """
 
     decay: float = 0.9
@@ -47,16 +47,16 @@ class Balancer:
     sft: float = 0.0
     kl: float = 0.0
     skipped: int = 0
-    """Steps with a quantity that was not finite: they leave the averages as they are."""
+    """Steps with a non-finite quantity; they do not update the averages."""
     large: int = 0
     """Steps whose λ was above LARGE."""
     kind: Literal["ema", "initial", "gradient"] = "ema"
     nats: float = 0.0
-    """gradient: the average of L_KL itself."""
+    """For kind `gradient`: the moving average of L_KL itself."""
     floor: float = FLOOR
 
     def update(self, sft: float, kl: float, nats: float = 0.0) -> float:
-        """λ for the step whose quantities are `sft` and `kl`; `nats` is L_KL where `kl` is its gradient's norm."""
+        """Update the averages and return the step's λ. `nats` is L_KL when `kl` is a gradient norm."""
         if self.fixed is not None:
             return self.fixed
         if self.kind == "initial" and not self._apart:
@@ -65,7 +65,7 @@ class Balancer:
             self.skipped += 1
         elif self.kind != "initial" or not self.steps:
             self.sft = self.decay * self.sft + (1 - self.decay) * sft
-            self.kl = self.decay * self.kl + (1 - self.decay) * max(kl, 0.0)  # rounding can leave a zero below zero
+            self.kl = self.decay * self.kl + (1 - self.decay) * max(kl, 0.0)  # rounding can make a zero KL negative
             self.nats = self.decay * self.nats + (1 - self.decay) * max(nats, 0.0)
             self.steps += 1
         weight = self.weight()
@@ -78,7 +78,7 @@ class Balancer:
         return weight
 
     def weight(self) -> float:
-        """λ as the averages stand; 0 before the first finite step."""
+        """Return λ from the current averages; 0 before the first finite step."""
         if self.fixed is not None:
             return self.fixed
         if not self.steps:
@@ -91,12 +91,12 @@ class Balancer:
 
     @property
     def _apart(self) -> bool:
-        """Whether the averaged divergence is more than rounding."""
+        """Whether the averaged divergence exceeds rounding noise."""
         total = self.nats if self.kind == "gradient" else self.kl
         return total > 0 and total / (1 - self.decay**self.steps) >= self.floor
 
     def state(self) -> dict[str, Any]:
-        """What a checkpoint keeps; `Balancer(**state)` goes on from it."""
+        """Return the state to checkpoint; `Balancer(**state)` restores it."""
         return asdict(self)
 
 
@@ -107,7 +107,7 @@ def last_layer(model: Any) -> list[torch.nn.Parameter]:
 
 
 def gradients(trainer: Any, batch: dict[str, Any], weights: list[torch.nn.Parameter]) -> tuple[Tensor, Tensor]:
-    """The sums of this process's part of an optimiser step, and the gradients (2, weights) of cross-entropy and of the
+    """Return this process's sums for one optimiser step, and the (2, weights) gradients of cross-entropy and
     divergence. `trainer` is a ConditionedDistillation."""
     student, sums, found = trainer.accelerator.unwrap_model(trainer.model_wrapped), [], []
     for micro in trainer.micro_batches(batch):
@@ -118,8 +118,8 @@ def gradients(trainer: Any, batch: dict[str, Any], weights: list[torch.nn.Parame
 
 
 def compared(trainer: Any, batch: dict[str, Any]) -> dict[str, float]:
-    """Norms of the gradients of mean cross-entropy and mean divergence (without λ) of one optimiser step, the ratio of
-    the first to the second, and the cosine between them; over all processes. What is not finite is not a number."""
+    """Compare the gradients of mean cross-entropy and mean divergence (without λ) for one optimiser step, over all
+    processes. Returns both norms, the ratio of the first to the second, and the cosine. Values may be non-finite."""
     student = trainer.accelerator.unwrap_model(trainer.model_wrapped)
     weights = [weight for weight in student.parameters() if weight.requires_grad]
     devices = [trainer.accelerator.device] if trainer.accelerator.device.type == "cuda" else []

@@ -1,4 +1,4 @@
-"""From a distillation method's parameters to rows and to the trainer. Every such method's file takes `prepare` and
+"""Build the rows and the trainer from a distillation method's parameters. Every such method imports `prepare` and
 `build` from here; torch is imported when training begins."""
 
 import random
@@ -16,12 +16,12 @@ from trainers.distill.params import BalancedParams, DistillParams, OtherModel
 from trainers.job import Run, TrainJob, base_config, learnt
 
 LEAST = 16
-"""Tokens that a rollout must have room for where no answer says how many it takes."""
+"""Minimum tokens of context for a rollout if the row has no answer to take the length from."""
 
 
 def prepare(job: TrainJob, tokenizer: Any, some: Sequence[Example] | None = None) -> data.Prepared:
-    """Rows with the teacher's prompt, of all examples or of `some`. They need a response only where something is made
-    of it."""
+    """Return rows with the teacher's prompt, for all examples or for `some`. Rows need a response only if the method
+    uses it."""
     params = job.params
     check_teacher(job, tokenizer)
     examples = learnt(job)
@@ -38,7 +38,7 @@ def prepare(job: TrainJob, tokenizer: Any, some: Sequence[Example] | None = None
 
 
 def check_teacher(job: TrainJob, tokenizer: Any) -> None:
-    """UserError where another model that is to teach has other words than the student."""
+    """Raise UserError if a separate teacher model has a different vocabulary from the student."""
     if not isinstance(named := job.params.teacher, OtherModel):
         return
     from refinery.models.loading import tokenizer_of
@@ -50,7 +50,7 @@ def check_teacher(job: TrainJob, tokenizer: Any) -> None:
         if wrong := job.params.untold(server):
             raise UserError(f"{job.name}: teacher {named.model}: {wrong}")
         place, revision = server.model if server.backend == "vllm" else server.tokenizer or "", server.revision
-        if not place:  # the server is asked when training begins
+        if not place:  # the server is checked when training begins
             return
     try:
         folder(place, revision, fetch=True, weights=False)
@@ -65,7 +65,7 @@ def check_teacher(job: TrainJob, tokenizer: Any) -> None:
 
 
 def _configurations(job: TrainJob) -> list[Any]:
-    """Configurations of the student, and of another model that teaches in this process."""
+    """Return the configurations of the student and, if it runs in this process, a separate teacher."""
     from transformers import AutoConfig
 
     from refinery.models.weights import resolve
@@ -78,9 +78,9 @@ def _configurations(job: TrainJob) -> list[Any]:
 
 
 def _fitting(prepared: data.Prepared, job: TrainJob) -> data.Prepared:
-    """Without the rows whose teacher prompt leaves too little room for a rollout. UserError where none is left."""
+    """Drop rows whose teacher prompt leaves too little context for a rollout. Raises UserError if none is left."""
     served = job.teacher_server.max_context if job.teacher_server else None
-    limits = [context_of(*_configurations(job)), served and served - 1]  # a server writes one word more
+    limits = [context_of(*_configurations(job)), served and served - 1]  # a server generates one extra token
     context = min(filter(None, limits), default=None)
     if context is None:
         return prepared
@@ -96,24 +96,24 @@ def _fitting(prepared: data.Prepared, job: TrainJob) -> data.Prepared:
 
 
 def _needed(row: data.Row, wanted: int) -> int:
-    """Tokens that a rollout of the row must have room for: those of its answer, or `wanted` where that is fewer."""
+    """Return the tokens of context that the row's rollout needs: its answer's length, at most `wanted`."""
     return min(wanted, len(row.answer) or LEAST)
 
 
 def needs_responses(params: DistillParams) -> bool:
-    """Something is learnt from the data's responses, or the teacher is shown them."""
+    """Whether the method trains on the data's responses or shows them to the teacher."""
     shown = params.teacher_prompt is not None and "response" in templates.variables(params.teacher_prompt)
     return params.SUPERVISED or follows_responses(params) or shown
 
 
 def follows_responses(params: DistillParams) -> bool:
-    """The data's responses stand in for rollouts, at some steps at least."""
+    """Whether the data's responses replace rollouts, at least at some steps."""
     return params.rollout_source == "stored" or params.on_policy < 1
 
 
 def shuffled(examples: Sequence[Example], seed: int) -> dict[str, dict[str, Any]]:
-    """For each example's id the fields of another, with its own question and id: what a teacher's template is rendered
-    from as a placebo. Nobody keeps their own, and nobody gets an equal response while there is another."""
+    """Map each example's id to another example's fields, with its own question and id. The placebo teacher prompt is
+    rendered from these. No example keeps its own fields, or gets an equal response if a different one exists."""
     if len(examples) < 2:
         raise UserError("teacher_shuffle: needs two rows at least")
     places = list(range(len(examples)))
@@ -129,8 +129,8 @@ def shuffled(examples: Sequence[Example], seed: int) -> dict[str, dict[str, Any]
 
 
 def rollout_limit(run: Run, wanted: int) -> int:
-    """Tokens of a rollout: `wanted`, or what the model's context leaves after the longest prompt that one is sampled
-    from. UserError where that is too little."""
+    """Return the maximum rollout length: `wanted`, capped by the context left after the longest sampling prompt. Raises
+    UserError if too little is left."""
     rows = run.prepared.rows
     context = context_of(run.model.config)
     taught = getattr(run.job.params, "rollout_source", "") == "teacher"
@@ -147,8 +147,8 @@ def rollout_limit(run: Run, wanted: int) -> int:
 
 
 def build(run: Run, sft_steps: int = 0, second_rate: float = 1.0) -> Any:
-    """The trainer of one run. With `sft_steps`, so many steps on answers come first, and the others begin a learning
-    rate schedule of their own, `second_rate` times as high."""
+    """Build the trainer. The first `sft_steps` steps train on answers; the rest start a new learning rate schedule,
+    scaled by `second_rate`."""
     from trl import DistillationConfig
 
     from refinery.models.local.head import check_head
@@ -200,7 +200,7 @@ NAMES = {"copy": "frozen copy", "adapter": "adapter off", "ema": "moving average
 
 
 def _engine(run: Run, limit: int) -> dict[str, Any]:
-    """What DistillationConfig is told of vLLM. UserError where that cannot work here."""
+    """Return the vLLM arguments of DistillationConfig. Raises UserError if vLLM cannot run here."""
     import importlib.util
 
     import torch

@@ -1,8 +1,8 @@
 """Parameters of every method that distils from a teacher along rollouts. Light: nothing here imports torch.
 
-A method's file names its paper and gives its defaults; what each knob means stands here, once. The equations are in
+A method's file names its paper and sets its defaults; each parameter is documented once, here. The equations are in
 trainers/losses/divergences.py (D at one position), trainers/distill/balance.py (λ) and trainers/distill/trainer.py (the
-whole loss).
+full loss).
 """
 
 from typing import Annotated, ClassVar, Literal
@@ -19,21 +19,21 @@ Engine = Literal["transformers", "vllm", "vllm_server"]
 
 
 FREELY = 20
-"""Words that vLLM tells at each place without being started for more (--max-logprobs)."""
+"""Top tokens per position that vLLM returns by default (--max-logprobs raises it)."""
 
 
 class OtherModel(BaseModel):
-    """Another model that teaches. It must have the student's tokenizer, and is asked in the student's chat template."""
+    """A separate teacher model. It must have the student's tokenizer, and gets the student's chat template."""
 
     model_config = ConfigDict(extra="forbid")
 
     model: str
     """A hub id, a folder, a GGUF file or a shipped model, which runs in this process; or a name under `models` that
-    vLLM serves: it tells its `top_k` likeliest words alone."""
+    vLLM serves, which returns only its `top_k` most likely tokens."""
     revision: str | None = None
 
     def unlike(self, name: str, student: str) -> str:
-        """What to say of it to the training `name` where it has another tokenizer than the student."""
+        """Build the error message for training run `name` when the tokenizers differ."""
         return (
             f"{name}: teacher {self.model} has another tokenizer than {student}, and is compared with it word by word: "
             "take a larger model of the same family"
@@ -44,7 +44,7 @@ Teaching = Literal["frozen", "ema", "live"] | OtherModel
 
 
 class VllmParams(BaseModel):
-    """How vLLM takes part in a training (rollout_engine: vllm or vllm_server); shapes no weights."""
+    """vLLM settings for training (rollout_engine: vllm or vllm_server); they do not affect the weights."""
 
     model_config = ConfigDict(extra="forbid")
 
@@ -53,7 +53,7 @@ class VllmParams(BaseModel):
     tensor_parallel: int = Field(1, ge=1)
     """vllm: processes that share one copy."""
     sleep: bool = False
-    """vllm: gives its memory back while weights are trained."""
+    """vllm: free its memory while the weights are updated."""
     base_url: str = "http://localhost:8000"
     """vllm_server: the address of the server."""
     group_port: int = Field(51216, ge=1, le=65535)
@@ -71,19 +71,19 @@ class DistillParams(TrainParams):
 
     # the teacher
     teacher: Annotated[Teaching, Later] = "frozen"
-    """Whose weights: the model before training (under LoRA the same weights with the adapter off), a moving average of
-    the student's, the student's own at that step, or with {model: ...} those of another model."""
+    """The teacher's weights: the model before training (under LoRA, the same weights with the adapter off), a moving
+    average of the student, the current student, or another model with {model: ...}."""
     teacher_ema: Annotated[float, Later] = Field(0.02, gt=0, le=1)
     """α of teacher: ema, once per optimiser step: φ ← αθ + (1-α)φ, in float32, from φ = θ. Under LoRA it averages the
     two factors of each adapter, not their product."""
     teacher_offload: Annotated[bool, Later] = False
-    """With teacher: ema, keep the average in the CPU's memory and copy it to the GPU for the teacher's pass. Saves 4
-    bytes of GPU memory per trained weight; results do not depend on it."""
+    """With teacher: ema, keep the average in CPU memory and copy it to the GPU for the teacher's pass. Saves 4 bytes of
+    GPU memory per trained weight; results do not depend on it."""
     teacher_prompt: Template | None = None
-    """The teacher's last user turn, over an example's fields (`answer` is the raw reference, `response` what refinement
-    made of it, every column has its name). None: the teacher sees what the student sees."""
+    """Template for the teacher's last user turn, over an example's fields (`answer` is the raw reference, `response`
+    the refined one, and every column is available by name). None: the teacher sees the student's prompt."""
     teacher_shuffle: Annotated[bool, Later] = False
-    """A placebo: all fields of `teacher_prompt` but the question and the id are another row's, drawn by the seed."""
+    """Placebo: all fields of `teacher_prompt` except question and id come from another row, drawn by the seed."""
 
     # the divergence
     divergence: Annotated[Kind, Later] = "forward"
@@ -91,27 +91,27 @@ class DistillParams(TrainParams):
     beta: Annotated[float, Later] = Field(0.5, gt=0, lt=1)
     """β of jsd: m = β·teacher + (1-β)·student; near 0 it acts as forward, near 1 as reverse."""
     top_k: int | None = Field(None, ge=1)
-    """K words at each position; at most the vocabulary, which None is."""
+    """K tokens at each position, capped at the vocabulary size. None uses the full vocabulary."""
     support: Annotated[Support, Later] = "teacher"
-    """Whose likeliest K; random: K draws, whose mean is the divergence over the whole vocabulary."""
+    """Whose top K tokens to use. random: K samples, whose mean estimates the full-vocabulary divergence."""
     tail: Tail = "renorm"
-    """The words outside the K: ignored, one more outcome, or all counted one by one."""
+    """How to treat tokens outside the top K: ignore them, pool them into one outcome, or count each one."""
     temperature: float = Field(1.0, gt=0)
-    """T of both distributions in the divergence, before the K are chosen. Not that of the rollouts."""
+    """T of both distributions in the divergence, applied before the top K are chosen. Does not affect rollouts."""
     estimator: Annotated[Estimator, Later] = "analytic"
-    """analytic sums over words; sampled takes the rollout's own token; rao_blackwell is analytic plus the gradient
-    through the sampling of what comes before."""
+    """analytic sums over tokens; sampled uses only the rollout's token; rao_blackwell is analytic plus the gradient
+    through the sampling of the prefix."""
     token_clip: Annotated[float | None, Later] = Field(None, gt=0)
-    """Upper bound of one word's term of the divergence at one position."""
+    """Upper bound on one token's term of the divergence at one position."""
     skip_tokens: Annotated[int, Later] = Field(0, ge=0)
-    """First tokens of each rollout that are not learnt from ("Based on the reference, ..."). Shorter rollouts teach
-    nothing: the share of the others is the metric rollouts_learnt."""
+    """Leading tokens of each rollout to exclude from the loss ("Based on the reference, ..."). Shorter rollouts carry
+    no loss; the metric rollouts_learnt is the share of the others."""
     reduction: Annotated[Literal["rows", "tokens"], Later] = "rows"
     """rows: mean over each rollout's tokens, then over rollouts. tokens: mean over all tokens of the step."""
 
     # the rollouts
     rollout_source: Annotated[Source, Later] = "student"
-    """Who says what is learnt from: the student now, the data (`response`), or the teacher with its own prompt."""
+    """Source of the rollouts: the current student, the data (`response`), or the teacher with its own prompt."""
     on_policy: Annotated[float, Later] = Field(1.0, ge=0, le=1)
     """GKD's λ: share of optimiser steps on rollouts of `rollout_source`; the others are on the data's responses."""
     rollouts: Annotated[int, Later] = Field(1, ge=1)
@@ -119,16 +119,16 @@ class DistillParams(TrainParams):
     rollout_temperature: float = Field(1.0, gt=0)
     rollout_top_p: Annotated[float, Later] = Field(1.0, gt=0, le=1)
     rollout_top_k: Annotated[int, Later] = Field(0, ge=0)
-    """Sampling of the rollouts; top_k 0 is all words."""
+    """Top-k sampling of the rollouts; 0 keeps all tokens."""
     max_completion_length: int = Field(512, ge=1)
-    """Tokens of a rollout, where the model's context leaves room for that many after the longest prompt."""
+    """Maximum tokens of a rollout, capped by the context left after the longest prompt."""
     importance_cap: Annotated[float | None, Later] = Field(None, gt=0)
-    """Bound of the ratio student / sampler at each token, averaged over a rollout to its weight. Rollouts of
-    transformers need none: without the sampler's own likelihoods every weight is 1."""
+    """Cap on the per-token probability ratio student / sampler; a rollout's weight is the mean of the capped ratios.
+    Rollouts from transformers need no cap: without sampler likelihoods every weight is 1."""
     rollout_engine: Annotated[Engine, Later] = "transformers"
-    """Who samples the student's rollouts: this process by transformers; vLLM inside it, or a server that gets the
-    weights over NCCL, each after every optimiser step. vLLM needs a GPU and this environment's own vLLM, and an
-    interrupted training then ends with other weights than it would have had: its sampling is not repeatable. The server
+    """The engine for the student's rollouts: transformers, vLLM in this process, or a vLLM server (weights sent
+    over NCCL). vLLM gets the weights after every optimiser step, needs a GPU and must be installed in this
+    environment. Its sampling is not reproducible, so an interrupted run ends with different weights. The server
     is started by `VLLM_SERVER_DEV_MODE=1 vllm serve MODEL --weight-transfer-config '{"backend": "nccl"}'
     --logprobs-mode processed_logprobs --max-logprobs -1`."""
     vllm: Annotated[VllmParams, Later] = VllmParams.model_validate({})
@@ -155,8 +155,8 @@ class DistillParams(TrainParams):
         return self
 
     def untold(self, teacher: ModelSpec) -> str | None:
-        """What would have to be otherwise for this server to teach: along a rollout vLLM tells the likeliest words of
-        each place, and the one that was said."""
+        """Return a message listing the settings that this served teacher needs, or None. Along a rollout vLLM returns
+        only each position's top-k tokens and the sampled token."""
         sampled = self.estimator == "sampled"
         cold = self.temperature == 1
         needs = {
@@ -174,7 +174,7 @@ class DistillParams(TrainParams):
         return f"a served teacher tells its likeliest words alone: it needs {wanted}" if wanted else None
 
     def words_needed(self, teacher: ModelSpec) -> str | None:
-        """What to say where this server must have been started to tell enough words; one of our own is."""
+        """Return a note if the server needs a higher --max-logprobs, else None. Servers that we start get the flag."""
         if teacher.backend == "vllm" or self.estimator == "sampled" or (self.top_k or 0) <= FREELY:
             return None
         start = f"a server of vLLM's started with --max-logprobs {self.top_k}"
@@ -187,15 +187,15 @@ class BalancedParams(DistillParams):
     SUPERVISED: ClassVar[bool] = True
 
     balance: Balance | float = "ema"
-    """λ: moving averages of the losses (ema), the ratio of the first step's losses (initial), moving averages of the
-    two gradients' norms at the last layer (gradient), or this fixed number. While the averaged divergence is below 1e-6
-    nats (5e-3 in bfloat16), which is mere rounding, the first three are lambda_min."""
+    """λ: from moving averages of the losses (ema), the ratio of the first step's losses (initial), moving averages of
+    the two gradient norms at the last layer (gradient), or a fixed number. The first three give lambda_min while the
+    averaged divergence is below 1e-6 nats (5e-3 in bfloat16), which is rounding noise."""
     balance_decay: float = Field(0.9, ge=0, lt=1)
-    """β of those averages. Not a decay of weights: that is teacher_ema."""
+    """β of those averages. For the average of the weights, see teacher_ema."""
     lambda_min: float = Field(0.0, ge=0)
     lambda_max: float | None = Field(None, gt=0)
-    """Bounds of an averaged λ; unbounded in RAFT's paper, where it grows without limit as the divergence vanishes.
-    A large model may round more coarsely in bfloat16: bound it there if the teacher sees what the student sees."""
+    """Bounds on an averaged λ. RAFT's paper has none, so λ grows without limit as the divergence vanishes. A large
+    model may have more rounding noise in bfloat16: set a bound there if the teacher sees the student's prompt."""
     gradients_every: Annotated[int | None, Later] = Field(None, ge=1)
-    """Optimiser steps between two comparisons of the two losses' gradients over all trained weights: their norms, ratio
-    and cosine. Each costs a step's passes once more, and memory for two gradients; None compares never."""
+    """Optimiser steps between comparisons of the two losses' gradients over all trained weights (norms, ratio and
+    cosine). Each repeats a step's passes and needs memory for two gradients. None turns it off."""

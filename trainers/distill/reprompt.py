@@ -1,4 +1,4 @@
-"""A teacher's prompts from what the student has just said: a solution that one of its attempts found, and feedback."""
+"""Build teacher prompts from the student's rollouts: a solution from a successful attempt, and feedback."""
 
 import math
 from collections.abc import Mapping
@@ -17,14 +17,14 @@ Ids = list[int]
 
 @dataclass(frozen=True)
 class Reprompt:
-    """What the teacher of one attempt z is shown: the row's own prompt, in which `template` has replaced the last user
-    turn. It is rendered from the row's fields and
+    """Builds the teacher's prompt for one attempt z: the row's prompt with its last user turn replaced by `template`.
+    The template is rendered from the row's fields and
 
         solution   the first other attempt at the same prompt that passes the check, its <think> part left out; or ""
         feedback   `feedback` rendered from the fields, `attempt` (z as text) and `correct`; or ""
 
-    An attempt for which both are empty teaches nothing and is left out, as is one whose new prompt leaves no room for
-    it in the context. Attempts of one prompt must be in one process, which they are.
+    An attempt is dropped if both are empty, or if it does not fit in the context after its new prompt. This relies on
+    all attempts at a prompt being in one process.
     """
 
     tokenizer: Any
@@ -34,15 +34,15 @@ class Reprompt:
     feedback: str | None
     check: Check
     context: int | None
-    """Tokens of prompt and attempt together, at most."""
+    """Maximum tokens of prompt and attempt together."""
     thinks_first: bool = False
-    """An attempt begins with thoughts (trainers/data.py)."""
+    """Whether an attempt begins with reasoning (trainers/data.py)."""
 
     def __call__(
         self, places: list[int], rollouts: list[list[Ids]]
     ) -> tuple[list[list[Ids]], list[list[Ids]], dict[str, float]]:
-        """Attempts that can be learnt from, their teacher's prompts, and the shares of all attempts that are solved and
-        that are learnt from."""
+        """Return the usable attempts, their teacher prompts, and the shares of all attempts that are solved and that
+        are usable."""
         kept: list[list[Ids]] = []
         shown: list[list[Ids]] = []
         solved = 0

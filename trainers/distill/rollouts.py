@@ -1,7 +1,7 @@
-"""Rollouts for distillation: who speaks, from what, and the hidden states along what was said.
+"""Rollouts for distillation: their source, their prompts, and the hidden states along them.
 
-Of TRL's trainer `_generate_single_turn` is overridden here (tests/trainers/test_trl_contract.py holds its shape): no
-dropout, and the teacher may speak.
+Overrides TRL's `_generate_single_turn` (tests/trainers/test_trl_contract.py pins its signature) to turn dropout off and
+to let the teacher generate.
 """
 
 import contextlib
@@ -21,26 +21,26 @@ from trainers.watch.base_model import sample
 
 Batch = dict[str, Any]
 """Lists with one entry per row: prompt and answer (token ids), rollout (a list of token ids each), teacher ((tokens, H)
-states along each rollout), sampler (its log-likelihoods, where it gives them). And two numbers of the whole optimiser
-step: answer_tokens and units, which are rollouts or their tokens."""
+states along each rollout), sampler (its log-likelihoods, if available). Also two totals over the optimiser step:
+answer_tokens and units (rollouts or their tokens)."""
 
 
 def like(nested: list[list[Any]], flat: list[Any]) -> list[list[Any]]:
-    """`flat` in the shape of `nested`."""
+    """Reshape `flat` like `nested`."""
     values = iter(flat)
     return [[next(values) for _ in row] for row in nested]
 
 
 class Rollouts(DistillationTrainer):
-    """TRL's generation, by student, teacher or data."""
+    """TRL's generation, with the student, the teacher or the data as the source."""
 
     def __init__(self, *, params: DistillParams, teacher: Teacher, **options: Any):
         super().__init__(teacher_model=teacher.frozen, **options)
         self.params, self.teacher = params, teacher
         self._teacher_speaks = self._spoke = False
-        """Whether the teacher is the one to speak, and whether anyone spoke in this step."""
+        """Whether the teacher generates, and whether any model generated in this step."""
         self._sampler: list[list[float]] | None = None
-        """log p of the step's rollouts' tokens under whatever sampled them, where that says."""
+        """The sampler's log p of each rollout token in this step, if it reports them."""
         self.shares = False
         """Whether continuations of one prompt may share a row."""
         if self.use_vllm:
@@ -49,7 +49,7 @@ class Rollouts(DistillationTrainer):
             teacher.frozen = self.accelerator.unwrap_model(self.teacher_model).requires_grad_(False).eval()
 
     def _generate_single_turn(self, *inputs: Any, **options: Any) -> list[list[int]]:
-        """Without dropout, and by the teacher where it is the one to speak: TRL generates with `model_wrapped`."""
+        """Generate without dropout. TRL generates with `model_wrapped`, so swap the teacher in if it is the source."""
         if self.use_vllm:
             return self._by_vllm(inputs[0])
         own, speaking = self.model_wrapped, self._teacher_speaks
@@ -69,7 +69,7 @@ class Rollouts(DistillationTrainer):
                 self.model_wrapped = own
 
     def _by_vllm(self, prompts: list[list[int]]) -> list[list[int]]:
-        """Rollouts by TRL's VLLMGeneration. It gets the weights once a step, and says how likely its tokens were."""
+        """Generate with TRL's VLLMGeneration. Syncs the weights once per step and keeps the tokens' log p."""
         if self.state.global_step != self._last_loaded_step:
             self.vllm_generation.sync_weights()
             self._last_loaded_step = self.state.global_step
@@ -78,7 +78,7 @@ class Rollouts(DistillationTrainer):
         return [list(answer) for answer in answers]
 
     def _rollouts(self, inputs: list[Batch]) -> list[list[list[int]]]:
-        """Each row's rollouts: of the step's source, which is the same in all processes."""
+        """Return each row's rollouts from the step's source, which is the same in all processes."""
         params = self.params
         source, self._sampler = params.rollout_source, None
         if params.on_policy < 1:
@@ -98,8 +98,8 @@ class Rollouts(DistillationTrainer):
     def _states(
         self, model: Any, prompts: list[list[int]], continuations: list[list[int]], skips: list[int] | None = None
     ) -> Tensor:
-        """(N, H) hidden states that predict the continuations' tokens, after the first `skips` of each, row after
-        row (refinery/models/local/packing.py)."""
+        """Return the (N, H) hidden states that predict the continuations' tokens, row after row, without the first
+        `skips` tokens of each (refinery/models/local/packing.py)."""
         inner = causal_model(model)
         hidden = inner.config.get_text_config().hidden_size if self.shares else 0
         layout = lay(prompts, continuations, skips := skips or [0] * len(prompts), hidden)

@@ -1,8 +1,8 @@
-"""A teacher behind a server (`teacher: {model: NAME}`, NAME an entry of `models:`), known by its likeliest words.
+"""A served teacher (`teacher: {model: NAME}`, NAME an entry of `models:`), which returns only its top-k tokens.
 
-Along each rollout vLLM tells, by prompt_logprobs, the K likeliest words of each place and the one that was said. That
-is what a divergence on the teacher's own support needs, and one that looks at the said word alone; settings that need
-more are refused (DistillParams.untold).
+With prompt_logprobs, vLLM returns the top K tokens and the sampled token at each position of a rollout. That is enough
+for a divergence on the teacher's support or on the sampled token alone; settings that need more are refused
+(DistillParams.untold).
 """
 
 import asyncio
@@ -20,15 +20,15 @@ from trainers.losses.likeliest import Likeliest
 from trainers.teachers import Teacher
 
 SAMPLE = 500
-"""Words by which two tokenizers are compared."""
+"""Number of tokens used to compare two tokenizers."""
 Told = TypeVar("Told")
 
 
 class ServedTeacher(Teacher):
-    """Asked once for each rollout, side by side."""
+    """Sends one request per rollout, concurrently."""
 
     def __init__(self, job: TrainJob, vocabulary: int = 0):
-        """`vocabulary`: words of the student's head; 0 where the teacher is asked for nothing but answers."""
+        """`vocabulary`: the size of the student's head; 0 if the teacher only generates answers."""
         super().__init__("served")
         assert job.teacher_server is not None
         params = job.params
@@ -37,14 +37,14 @@ class ServedTeacher(Teacher):
         if self.entry.backend == "vllm" and processes.count() > 1:
             raise UserError(f"{self.place}: every process would start one: serve it, and name it with backend: openai")
         self.count = 0 if params.estimator == "sampled" else min(params.top_k, vocabulary or params.top_k)
-        self.context = self.entry.max_context and self.entry.max_context - 1  # a server writes one word more
+        self.context = self.entry.max_context and self.entry.max_context - 1  # a server generates one extra token
         self.model: Any = open_model(_telling(self.entry, self.count), params.teacher.model)
 
     @classmethod
     def of(cls, run: Run) -> "ServedTeacher":
-        """Of a training. UserError where the server has another tokenizer than the student, or takes shorter texts."""
+        """Build a run's teacher. Raises UserError if the server's tokenizer differs or its context is too short."""
         found = cls(run.job, run.model.config.get_text_config().vocab_size)
-        if found.entry.backend == "openai" and not found.entry.tokenizer:  # else its files have been compared
+        if found.entry.backend == "openai" and not found.entry.tokenizer:  # else its files were compared already
             found._compare(run.tokenizer)
         longest = max(len(row.teacher_prompt or row.prompt) for row in run.prepared.rows)
         if found.context is not None and longest >= found.context:
@@ -53,7 +53,7 @@ class ServedTeacher(Teacher):
         return found
 
     def along(self, prompts: list[list[int]], rollouts: list[list[int]], skip: int) -> list[Likeliest]:
-        """What it would say next along each rollout after its first `skip` tokens."""
+        """Return the teacher's next-token log-probabilities along each rollout, after the first `skip` tokens."""
 
         async def one(prompt: list[int], rollout: list[int]) -> Likeliest:
             places = await self.model.likeliest([*prompt, *rollout[:skip]], rollout[skip:], self.count)
@@ -62,7 +62,7 @@ class ServedTeacher(Teacher):
         return self._ask([one(*pair) for pair in zip(prompts, rollouts, strict=True)])
 
     def answers(self, prompts: list[list[int]], limit: int) -> list[tuple[str, bool]]:
-        """Its greedy answer to each prompt, and whether it came to its end."""
+        """Return the greedy answer to each prompt, and whether it finished without truncation."""
 
         async def one(prompt: list[int]) -> tuple[str, bool]:
             try:
@@ -79,7 +79,7 @@ class ServedTeacher(Teacher):
         event_loop.run(self.model.close())
 
     def _compare(self, tokenizer: Any) -> None:
-        """The server's tokenizer with the student's, on words from all over the vocabulary."""
+        """Compare the server's tokenizer with the student's, on tokens from across the vocabulary."""
         words = range(0, len(tokenizer), max(1, len(tokenizer) // SAMPLE))
         text = " ".join([*tokenizer.get_added_vocab(), *(tokenizer.decode([word]) for word in words)])
         try:
@@ -99,7 +99,7 @@ class ServedTeacher(Teacher):
         return "; run the same command again, and the training goes on" if error.transient else ""
 
     def _ask(self, asked: Sequence[Coroutine[Any, Any, Told]]) -> list[Told]:
-        """All answers, in order. UserError where one cannot be had: without it there is no step."""
+        """Return all replies, in order. Raises UserError if one fails, because the step needs them all."""
 
         async def work() -> list[Told]:
             try:
@@ -114,7 +114,7 @@ class ServedTeacher(Teacher):
 
 
 def _telling(entry: ModelSpec, count: int) -> ModelSpec:
-    """A server of our own is started so that it tells as many words."""
+    """Add --max-logprobs to a server that we start, if it needs the flag to return `count` tokens."""
     told = any(arg.replace("_", "-").startswith("--max-logprobs") for arg in entry.args)
     if entry.backend != "vllm" or told or count <= FREELY:
         return entry

@@ -1,20 +1,20 @@
-"""Can the teacher teach? Asked of a few training rows before a method is trained whose teacher is shown something.
+"""Check on a few training rows, before training, whether a teacher with extra context has anything to teach.
 
-Along the student's rollouts such a method learns what the model would say if it knew what it is shown. Where that is
-not better than what it says anyway there is nothing to learn, however long one trains (SDFT, arXiv 2601.19897, finds
-the method worse than plain fine-tuning below 7B for this reason). Of the weights as they are before training:
+Along the student's rollouts, such a method learns what the model would generate given that context. If this is no
+better than its plain answer, no amount of training helps (SDFT, arXiv 2601.19897, finds the method worse than plain
+fine-tuning below 7B for this reason). Measured on the weights before training:
 
     teacher_accuracy   share of greedy answers to the teacher's prompt that pass the check
     student_accuracy   the same for the student's prompt
     lift               their difference, with Agresti and Min's interval for paired shares (2005)
     copied             share of the teacher's answers that repeat what it was shown (ROUGE-L of COPIED or more)
     rouge_l            mean ROUGE-L of the teacher's answer and what it was shown
-    kl                 KL(teacher || student) in nats a token along the student's rollouts at temperature 1
+    kl                 KL(teacher || student) in nats per token along the student's rollouts at temperature 1
 
-Where another model teaches (`teacher: {model: ...}`), it gives the teacher's answers. One that is served has no kl.
+A separate teacher (`teacher: {model: ...}`) generates the teacher's answers. A served teacher has no kl.
 
-A measurement belongs to weights, rows, prompt and check, so methods with the same teacher share it. Light: torch is
-imported when something is measured.
+A measurement is keyed by weights, rows, prompt and check, so methods with the same teacher share it. Light: torch is
+imported only to measure.
 """
 
 import contextlib
@@ -44,12 +44,12 @@ from trainers.params import TrainParams
 FAMILY = "gate"
 VERSION = 1
 COPIED = 0.9
-"""ROUGE-L from which an answer counts as a copy."""
+"""Minimum ROUGE-L for an answer to count as a copy."""
 
 
 @dataclass(frozen=True)
 class Question:
-    """What is to be measured for one training job."""
+    """What to measure for one training job."""
 
     job: TrainJob
     settings: GateSpec
@@ -61,11 +61,11 @@ class Question:
 
     @property
     def limit(self) -> int:
-        """Tokens of an answer."""
+        """Maximum tokens of an answer."""
         return min(self.settings.max_tokens, getattr(self.params, "max_completion_length", self.settings.max_tokens))
 
     def sample(self) -> list[Example]:
-        """The rows that are asked: by the digest of their ids, so that appended rows disturb few."""
+        """Return the rows to evaluate, chosen by the digest of their ids so that appending rows changes few."""
         rows = sorted(self.job.examples, key=lambda example: digest(["gate", example.id]))
         return rows[: self.settings.rows]
 
@@ -88,18 +88,18 @@ class Question:
 
 
 def applies(method: str, params: TrainParams) -> bool:
-    """Whether the method's teacher is shown something that is known before the rollouts are."""
+    """Whether the method's teacher gets extra context that is known before the rollouts."""
     variables = getattr(module(METHODS, method), "VARIABLES", ())
     return getattr(params, "teacher_prompt", None) is not None and not variables
 
 
 def known(question: Question, store: Store) -> list[Row]:
-    """The rows of an earlier measurement; none where there was none."""
+    """Return the rows of an earlier measurement, or an empty list."""
     return store.diagnostics(question.job.data_fingerprint, question.fingerprint())
 
 
 def measured(question: Question, store: Store) -> list[Row]:
-    """The measurement, taken now where it is not in the store. UserError where the rows are of no use."""
+    """Return the stored measurement; measure first if there is none. Raises UserError if the rows are unusable."""
     if found := known(question, store):
         return found
     rows = measure(question)
@@ -108,7 +108,7 @@ def measured(question: Question, store: Store) -> list[Row]:
 
 
 def measure(question: Question) -> list[Row]:
-    """The figures named above, each with its n and its 95% interval where it has one."""
+    """Measure the metrics listed above, each with its n and, if it has one, its 95% interval."""
     from refinery.models.local.head import check_head
     from refinery.models.transformers import load
     from trainers.distill.build import prepare
@@ -170,7 +170,7 @@ def _served(job: TrainJob, prompts: list[list[int]], limit: int) -> list[tuple[s
 def _divergences(
     models: tuple[Any, Any], rows: Sequence[tuple[list[int], ...]], pad: int | None
 ) -> tuple[np.ndarray, np.ndarray]:
-    """Of each rollout, Σ_t KL(teacher with context || student without) and its tokens; `models`: student, teacher.
+    """Return each rollout's Σ_t KL(teacher with context || student without) and its length. `models`: student, teacher.
     `rows`: the student's prompt, the teacher's, and the rollout."""
     import torch
 
@@ -196,7 +196,7 @@ def _divergences(
 def _accuracy(
     select: SelectSpec, examples: Sequence[Example], teacher: list[str], student: list[str], about: dict[str, Any]
 ) -> list[Row]:
-    """Accuracies and lift, over the rows on which the check could tell."""
+    """Return accuracies and lift, over the rows that the check could decide."""
     check, pairs = Check(select.check), []
     for example, *answers in zip(examples, teacher, student, strict=True):
         try:
@@ -216,8 +216,8 @@ def _accuracy(
 
 
 def paired_difference(first: np.ndarray, second: np.ndarray) -> tuple[float | None, Interval]:
-    """Difference of two shares of the same rows, and Agresti and Min's 95% interval: Wald's with half a row added to
-    each of the four cells, so that it has a width even where all rows agree."""
+    """Return the difference of two paired proportions and Agresti and Min's 95% interval: Wald's with half a row added
+    to each of the four cells, so that its width is positive even if all rows agree."""
     n = len(first)
     if not n:
         return None, (None, None)
@@ -229,7 +229,7 @@ def paired_difference(first: np.ndarray, second: np.ndarray) -> tuple[float | No
 
 
 def _copies(template: str, examples: Sequence[Example], said: Sequence[str]) -> list[Row]:
-    """Against the response, or the answer, whichever the template shows; none where it shows neither."""
+    """Measure copying of the response or the answer, whichever the template shows; empty if it shows neither."""
     named = templates.variables(template)
     shown = "response" if "response" in named else "answer" if "answer" in named else None
     if shown is None:
@@ -256,7 +256,7 @@ def sentence(rows: Sequence[Row]) -> str:
 
 
 def warning(rows: Sequence[Row], settings: GateSpec) -> str:
-    """What to say where the lift is too small to teach; else nothing."""
+    """Return a warning if the lift is too small to teach, else an empty string."""
     lift = next(each for each in rows if each["name"] == "lift")
     if lift["value"] is None or lift["value"] >= settings.min_lift:
         return ""

@@ -1,20 +1,20 @@
-"""Distillation along rollouts from a teacher that may see more than the student: TRL's trainer, subclassed once.
+"""Distillation along rollouts from a teacher that may see more than the student: one subclass of TRL's trainer.
 
     L = (1/A) Σ_answers Σ_t -log p(y_t | x, y_<t)  +  λ · L_KL
     L_KL = (T²/R) Σ_rollouts w · (1/L) Σ_t D( q(· | c, z_<t), p(· | x, z_<t) )
 
-x the student's prompt, c the teacher's, z a rollout of L tokens after the skipped ones, A answer tokens and R rollouts
-in the optimiser step, w a rollout's capped importance weight (1 for our own), D of trainers/losses/divergences.py, λ of
-trainers/distill/balance.py. `reduction: tokens` divides by all rollout tokens of the step instead of by L and R.
-Without supervision the first term is absent and λ is 1. No gradient flows through the sampling of z, but with the
-estimator rao_blackwell (after Amini et al., arXiv 2504.10637), which adds what the sampling of earlier tokens does to
-later ones:
+x is the student's prompt, c the teacher's, and z a rollout with L tokens after the skipped ones. The optimiser step has
+A answer tokens and R rollouts. w is a rollout's capped importance weight (1 if transformers sampled it). D is defined
+in trainers/losses/divergences.py, λ in trainers/distill/balance.py. `reduction: tokens` divides by all rollout tokens
+of the step instead of by L and R. Without supervision the first term is absent and λ is 1. No gradient flows through
+the sampling of z, except with the estimator rao_blackwell (after Amini et al., arXiv 2504.10637), which adds the effect
+of sampling earlier tokens on later ones:
 
-    (1/L) Σ_t log p(z_t) · sg( Σ_{s>t} D_s )          in the gradient alone; L counts as given
+    (1/L) Σ_t log p(z_t) · sg( Σ_{s>t} D_s )          in the gradient alone; L is treated as constant
 
 TRL generates rollouts for every prompt of an optimiser step (trainers/distill/rollouts.py), buffers them and runs
-forward and backward passes micro batch by micro batch. `_generate_and_score_completions` adds the teacher's hidden
-states and, where a step has several micro batches, takes λ before the first; `_compute_loss` is the loss.
+forward and backward passes per micro-batch. `_generate_and_score_completions` adds the teacher's hidden states and, if
+a step has several micro-batches, computes λ before the first; `_compute_loss` is the loss.
 """
 
 import logging
@@ -42,7 +42,7 @@ from trainers.processes import refuse_split, split
 from trainers.watch.loop import Loop
 
 FEW = 0.5
-"""A share of rollouts with a loss below this is warned of."""
+"""Warn if the share of rollouts that carry a loss is below this."""
 
 
 @dataclass(frozen=True)
@@ -57,14 +57,14 @@ class Sums:
     student_coverage: Tensor
     """P and R, likewise."""
     entropy: Tensor
-    """Entropy of the student's next word, likewise."""
+    """The student's next-token entropy, likewise."""
 
     def stack(self) -> Tensor:
         return torch.stack([self.sft, self.kl, self.coverage, self.student_coverage, self.entropy]).detach()
 
 
 class ConditionedDistillation(Loop, Rollouts):
-    """Every method that distils along rollouts, by its settings."""
+    """The trainer of all methods that distil along rollouts; they differ only in settings."""
 
     def __init__(
         self,
@@ -76,9 +76,9 @@ class ConditionedDistillation(Loop, Rollouts):
         second_rate: float = 1.0,
         **options: Any,
     ):
-        """`rows`: prompt, answer and teacher_prompt of each, as token ids. The data loader hands over their places
-        alone: it asks every number that it loads whether it is a tensor, which is slow. `sft_steps`: the first steps,
-        on answers alone; those after them are on rollouts alone (trainers/methods/reinvoke.py)."""
+        """`rows`: each row's prompt, answer and teacher_prompt, as token ids. The data loader yields only indices,
+        because it slowly checks whether each number it loads is a tensor. `sft_steps`: the first steps, which train
+        only on answers; later steps train only on rollouts (trainers/methods/reinvoke.py)."""
         super().__init__(train_dataset=range(len(rows)), **options)
         self.rows, self.how = rows, how
         self.balancer, self.sft_steps, self.second_rate = balancer, sft_steps, second_rate
@@ -88,7 +88,7 @@ class ConditionedDistillation(Loop, Rollouts):
         self._seen: list[Tensor] = []
         self._warned = False
         self.reprompt: Reprompt | None = None
-        """Makes the teacher's prompts once the rollouts are there (trainers/distill/reprompt.py)."""
+        """Builds the teacher's prompts from the rollouts (trainers/distill/reprompt.py)."""
         if self.teacher.kind == "ema" and self.is_fsdp_enabled and not self.accelerator.is_fsdp2:
             raise UserError("teacher: ema needs FSDP2: set fsdp_version: 2 in accelerate's configuration")
         if self.gradients_every:
@@ -101,7 +101,7 @@ class ConditionedDistillation(Loop, Rollouts):
         self.add_callback(_Follow(self))
 
     def begin_average(self) -> None:
-        """Of a teacher that averages, unless it has begun."""
+        """Start the teacher's moving average, if it uses one and has not started it."""
         if self.teacher.average is None:
             student, offload = self.accelerator.unwrap_model(self.model), self.params.teacher_offload
             self.teacher.follow(student, split=split(self.accelerator), offload=offload, engine=self.deepspeed)
@@ -121,7 +121,7 @@ class ConditionedDistillation(Loop, Rollouts):
     def _save_optimizer_and_scheduler(self, output_dir: str) -> None:
         super()._save_optimizer_and_scheduler(output_dir)
         self.teacher.save(Path(output_dir))
-        self.accelerator.wait_for_everyone()  # the checkpoint is whole only with every shard
+        self.accelerator.wait_for_everyone()  # the checkpoint is complete only with every shard
 
     def _load_optimizer_and_scheduler(self, checkpoint: str | None) -> None:
         super()._load_optimizer_and_scheduler(checkpoint)
@@ -186,13 +186,13 @@ class ConditionedDistillation(Loop, Rollouts):
         return batch
 
     def _room(self, row: Batch) -> int | None:
-        """Tokens that the context holds after the longer of a row's two prompts; None: any number. A row whose teacher
-        is shown much has shorter rollouts than the others."""
+        """Return the context left after the longer of a row's two prompts; None means unlimited. A row with a long
+        teacher prompt gets shorter rollouts than the others."""
         longest = max(len(row["prompt"]), len(row["teacher_prompt"]))
         return None if self._context is None else self._context - longest
 
     def _read(self, batch: Batch) -> int:
-        """Tokens of the student's forward pass: each prompt with its answer, and with each of its rollouts."""
+        """Count the tokens of the student's forward pass: each prompt with its answer, and with each rollout."""
         rows = zip(batch["prompt"], batch["answer"], batch["rollout"], strict=True)
         return sum((len(p) + len(y)) * bool(y) + sum(len(p) + len(z) for z in zs) for p, y, zs in rows)
 
@@ -202,7 +202,7 @@ class ConditionedDistillation(Loop, Rollouts):
             self._tell({"teacher_tokens": heard} | ({"rollout_tokens": spoken} if self._spoke else {}))
 
     def _tell(self, metrics: Mapping[str, float]) -> None:
-        """Metrics of the optimiser step."""
+        """Log metrics of the optimiser step."""
         for name, value in metrics.items():
             self._metrics["train"][name].append(float(value))
 
@@ -213,7 +213,7 @@ class ConditionedDistillation(Loop, Rollouts):
         return both and every is not None and (self.state.global_step + 1) % every == 0
 
     def _say_what_teaches(self, rollouts: list[list[int]]) -> None:
-        """The share of rollouts that are longer than the tokens that are skipped: the others carry no loss."""
+        """Log the share of rollouts longer than skip_tokens; the others carry no loss."""
         if not rollouts or not self.params.skip_tokens:
             return
         share = sum(bool(self._kept(z)) for z in rollouts) / len(rollouts)
@@ -233,12 +233,12 @@ class ConditionedDistillation(Loop, Rollouts):
 
     @property
     def _weighs(self) -> bool:
-        """λ is taken from this step's losses."""
+        """Whether λ is computed from this step's losses."""
         return self._supervising and self._distilling and self.balancer.fixed is None
 
     @property
     def _foresees(self) -> bool:
-        """λ needs a pass of its own: the step has several forward passes, or it is the gradients that are compared."""
+        """Whether λ needs an extra pass: the step has several forward passes, or λ balances gradients."""
         split = self.args.gradient_accumulation_steps * self.accelerator.num_processes > 1
         return self._weighs and (split or self.balancer.kind == "gradient")
 
@@ -251,7 +251,7 @@ class ConditionedDistillation(Loop, Rollouts):
             yield {key: value[rows] for key, value in batch.items() if isinstance(value, list)}
 
     def _forecast(self, batch: Batch) -> tuple[Tensor, Tensor | None]:
-        """This process's sums over the whole step, and where λ compares gradients those of both terms, (2, weights)."""
+        """Return this process's sums for the step and, if λ balances gradients, both terms' gradients (2, weights)."""
         student = self.accelerator.unwrap_model(self.model_wrapped)
         if self.balancer.kind == "gradient":
             return gradients(self, batch, last_layer(student))
@@ -260,7 +260,7 @@ class ConditionedDistillation(Loop, Rollouts):
             return torch.stack([call(micro).stack() for micro in self.micro_batches(batch)]).sum(0), None
 
     def _weigh(self, sums: Tensor, gradients: Tensor | None, batch: Batch) -> None:
-        """λ from the step's mean losses or their gradients, and the step's metrics."""
+        """Update λ from the step's mean losses or their gradients, and log the step's metrics."""
         sums = self.accelerator.reduce(sums, "sum")
         totals = torch.stack([batch["answer_tokens"], batch["units"]])
         quantities = losses = sums[:2] / totals
@@ -270,7 +270,7 @@ class ConditionedDistillation(Loop, Rollouts):
         self._record(sums, batch)
 
     def _record(self, sums: Tensor, batch: Batch) -> None:
-        """Metrics of the step from its sums over all processes."""
+        """Log the step's metrics from its sums over all processes."""
         tokens, units = batch["answer_tokens"], batch["units"]
         sft, kl, coverage, student_coverage, entropy = (sums / torch.stack([tokens, *[units] * 4])).tolist()
         if self._supervising:
@@ -283,7 +283,7 @@ class ConditionedDistillation(Loop, Rollouts):
 
     def training_step(self, model: Any, inputs: Any, num_items_in_batch: Any = None) -> Tensor:
         loss = super().training_step(model, inputs, num_items_in_batch)
-        self._metrics["train"].pop("entropy", None)  # TRL's, of what `_compute_loss` does not give it
+        self._metrics["train"].pop("entropy", None)  # TRL's value, from the placeholder in `_compute_loss`
         if self._seen and len(self._seen) == self.args.gradient_accumulation_steps:
             step: Any = self._buffered_inputs
             self._record(self.accelerator.reduce(torch.stack(self._seen).sum(0), "sum"), step[-1])
@@ -300,19 +300,19 @@ class ConditionedDistillation(Loop, Rollouts):
             self._weigh(sums.stack(), None, inputs)
         weight = self._lambda if self._supervising else 1.0
         loss = sums.sft / inputs["answer_tokens"] + weight * sums.kl / inputs["units"]
-        nothing = torch.zeros((), device=loss.device)  # in the place of TRL's entropy; ours is among the sums
-        return loss * self.accelerator.num_processes, nothing, nothing  # their gradients are averaged, not summed
+        nothing = torch.zeros((), device=loss.device)  # placeholder for TRL's entropy; ours is in the sums
+        return loss * self.accelerator.num_processes, nothing, nothing  # processes average their gradients
 
     def _sums(self, student: Any, batch: Batch) -> Sums:
-        """Both losses of a batch by one forward pass of the student: its prompts with the answers, and with the
-        rollouts. The skipped tokens of a rollout count to its prompt."""
+        """Compute both losses of a batch in one student forward pass over the prompts with their answers and with their
+        rollouts. A rollout's skipped tokens count as part of its prompt."""
         asked = [(p, z) for p, zs in zip(batch["prompt"], batch["rollout"], strict=True) for z in zs]
         answered = [(p, y) for p, y in zip(batch["prompt"], batch["answer"], strict=True) if y]
         skip = self.params.skip_tokens
         prompts = [p for p, _ in [*answered, *asked]]
         skips = [0] * len(answered) + [skip] * len(asked)
         rollouts = [z[skip:] for _, z in asked]
-        if not prompts:  # of all attempts none can be learnt from
+        if not prompts:  # no attempt is usable
             return Sums(*[sum(p.flatten()[0] * 0.0 for p in student.parameters() if p.requires_grad)] * 5)
         states = self._states(student, prompts, [z for _, z in [*answered, *asked]], skips)
         targets = torch.tensor([token for _, answer in answered for token in answer], device=states.device).long()
@@ -328,7 +328,7 @@ class ConditionedDistillation(Loop, Rollouts):
         return Sums(sft, kl, coverage, student_coverage, entropy)
 
     def _along(self, student: Any, states: Tensor, rollouts: list[list[int]], batch: Batch) -> tuple[Tensor, ...]:
-        """The divergence, both coverages and the entropy, summed as `reduction` says."""
+        """Return the divergence, both coverages and the entropy, summed according to `reduction`."""
         how, head = self.how, head_of(student)
         tokens = torch.tensor([token for z in rollouts for token in z], device=states.device).long()
         parts = [part for row in batch["teacher"] for part in row]
@@ -350,14 +350,14 @@ class ConditionedDistillation(Loop, Rollouts):
         return (kl, *((shares * mass).sum() for mass in masses if mass is not None))
 
     def _shares(self, lengths: list[int], device: torch.device) -> Tensor:
-        """(N,) what each token counts in the sum over rollouts: 1 where all tokens are alike, else 1/L of its row."""
+        """Return each token's (N,) weight in the sum: 1 with `reduction: tokens`, else 1/L of its rollout."""
         sizes = torch.tensor(lengths, device=device)
         counts = torch.ones_like(sizes) if (self.params.reduction == "tokens") else sizes
         return counts.clamp(min=1).reciprocal().repeat_interleave(sizes)
 
     @torch.no_grad()
     def _importance(self, states: Tensor, head: Any, tokens: Tensor, lengths: list[int], batch: Batch) -> Tensor:
-        """(N,) each rollout's mean of min(student / sampler, cap), at all of its tokens."""
+        """Return (N,): each rollout's mean of min(student / sampler, cap), repeated for each of its tokens."""
         skip = self.params.skip_tokens
         sampler = torch.tensor([v for row in batch["sampler"] for z in row for v in z[skip:]], device=states.device)
         likely = -cross_entropy(states, head, tokens, temperature=self.params.rollout_temperature)
@@ -367,8 +367,8 @@ class ConditionedDistillation(Loop, Rollouts):
 
     @torch.no_grad()
     def _teacher_states(self, prompts: list[list[int]], rollouts: list[list[int]]) -> list[Tensor] | list[Likeliest]:
-        """Each rollout's (tokens, H) hidden states of the teacher. States and not logits: they are what fits. Of a
-        served one its likeliest words."""
+        """Return the teacher's (tokens, H) hidden states for each rollout; logits would not fit in memory. A served
+        teacher returns its top-k tokens instead."""
         wrapped = self.model_wrapped if self.teacher_model is None else self.teacher_model
         skip = self.params.skip_tokens
         if (told := self.teacher.along(prompts, rollouts, skip)) is not None:
@@ -381,12 +381,12 @@ class ConditionedDistillation(Loop, Rollouts):
                 states = self._forward_redirection(wrapped, model, self._states, model, *given)
                 found += states.split([len(z[skip:]) for z in spoken])
         if torch.cuda.is_available():
-            torch.cuda.synchronize()  # so that the time is the teacher's
+            torch.cuda.synchronize()  # so that the time counts as the teacher's
         return found
 
 
 class _Follow(TrainerCallback):
-    """The teacher follows once per optimiser step; where the second phase begins the optimiser begins anew."""
+    """Updates the teacher after each optimiser step, and resets the optimiser when the second phase begins."""
 
     def __init__(self, trainer: ConditionedDistillation):
         self.trainer = trainer
@@ -401,7 +401,7 @@ class _Follow(TrainerCallback):
 
 
 def two_phases(optimizer: torch.optim.Optimizer, args: Any, first: int, total: int, second_rate: float) -> LambdaLR:
-    """`args`' schedule with its warm-up over the `first` steps, then over the others, `second_rate` times as high."""
+    """Run `args`' schedule, with warm-up, over the `first` steps, then again over the rest, scaled by `second_rate`."""
     one, other = (
         get_scheduler(args.lr_scheduler_type, optimizer, args.get_warmup_steps(steps), steps).lr_lambdas[0]
         for steps in (first, total - first)

@@ -1,4 +1,4 @@
-"""What a step of training minimises."""
+"""Training losses."""
 
 from refinery import old_names
 

@@ -1,4 +1,4 @@
-"""Losses on logits that never exist all at once: hidden states meet the output head some rows at a time."""
+"""Losses that never hold all logits at once: hidden states go through the output head in chunks of rows."""
 
 from collections.abc import Callable
 from dataclasses import replace
@@ -24,11 +24,11 @@ from trainers.losses.divergences import (
 from trainers.losses.likeliest import Likeliest
 
 Chunk = Callable[[Tensor, slice], tuple[Tensor, ...]]
-"""From a chunk's (n, V) logits and its place among the N rows to (n,) tensors; the first one carries the gradient."""
+"""Maps a chunk's (n, V) logits and its slice of the N rows to (n,) tensors; the first carries the gradient."""
 
 
 class Sparse(NamedTuple):
-    """(n, V) that is 0 but at K places of each row."""
+    """An (n, V) tensor that is 0 except at K indices per row."""
 
     places: Tensor
     """(n, K)"""
@@ -43,7 +43,7 @@ class Sparse(NamedTuple):
 
 
 Solved = tuple[tuple[Tensor, ...], Tensor | Sparse]
-"""Those (n,) tensors, and the gradient of each row's first one to the row's logits, (n, V), worked out by hand."""
+"""Those (n,) tensors, and the closed-form (n, V) gradient of the first with respect to the logits."""
 
 
 def by_chunks(
@@ -54,13 +54,13 @@ def by_chunks(
     by_hand: Callable[[Tensor, slice], Solved] | None = None,
     room: Room | None = None,
 ) -> tuple[Tensor, ...]:
-    """What `per_chunk` gives, over all rows, each (N,).
+    """Apply `per_chunk` to all rows and return its outputs, each (N,).
 
-    `scales` (N,) are a promise: the first output will be used in one way alone, as c · Σ scales · output with a number
-    c (the mean over rows of a mean over tokens, say, times λ). The head's gradient can then be summed in the same pass
-    that makes the outputs; without them every chunk's logits are made again for it. `by_hand` is asked in place of
-    `per_chunk` where a gradient is wanted: the same outputs, and the gradient without autograd; it may write over its
-    logits. A head with a cap does without it. `room`: where they put what they need for a chunk alone.
+    By passing `scales` (N,), the caller promises to use the first output only as c · Σ scales · output for a scalar c
+    (say, λ times the mean over rows of a mean over tokens). The head's gradient is then accumulated in the forward
+    pass; otherwise it needs every chunk's logits recomputed. `by_hand` replaces `per_chunk` when a gradient is needed:
+    it returns the same outputs and the gradient without autograd, and may overwrite its logits. It is not used if the
+    head has a softcap. `room`: the callbacks' per-chunk scratch buffers.
     """
     given = None if scales is None else scales.detach()
     by_hand = None if head.softcap is not None else by_hand
@@ -69,13 +69,13 @@ def by_chunks(
 
 
 def rows_per_chunk(vocabulary: int, cuda: bool) -> int:
-    """64 to 256: about 10 million logits, or 256 rows where memory is a GPU's. Tensors of 32 MB and more go back to the
-    system at once; smaller ones, of many a chunk, pile up in the heap."""
+    """Return 64 to 256 rows (about 10 million logits), or 256 on a GPU. Tensors of 32 MB or more go back to the system
+    at once; smaller ones pile up in the heap over many chunks."""
     return 256 if cuda else max(64, min(256, 10_000_000 // vocabulary))
 
 
 def dtype_of(hidden: Tensor) -> torch.dtype:
-    """What products with `hidden` are taken in: autocast's type where that is on, which is off inside the chunks."""
+    """Return the dtype for products with `hidden`: autocast's, if enabled. Autocast is off inside the chunks."""
     device = hidden.device.type
     return torch.get_autocast_dtype(device) if torch.is_autocast_enabled(device) else hidden.dtype
 
@@ -89,20 +89,20 @@ class _Options(NamedTuple):
     room: Room
 
     def product(self, head: Head, states: Tensor, *, alone: bool) -> Tensor:
-        """The chunk's logits before the cap; of their own where autograd will hold them."""
+        """Return the chunk's logits before the softcap; in a new tensor if autograd will keep them."""
         return head.project(states, self.room if alone else None, "student")
 
 
 class _Gradients:
-    """Sums of one pass: (N, H) to the hidden states, row by row times `scales` where they are given, (V, H) to the head
-    and (V,) to its bias, times `scales`. None what is not asked for."""
+    """Gradient accumulators for one pass: (N, H) for the hidden states, each row times `scales` if given; (V, H) for
+    the head and (V,) for its bias, times `scales`. Gradients that are not needed are None."""
 
     def __init__(self, tensors: tuple[Any, ...], needed: tuple[bool, ...]):
         made = [torch.zeros_like(t) if n and t is not None else None for t, n in zip(tensors, needed, strict=True)]
         self.hidden, self.weight, self.bias = made
 
     def add(self, head: Head, states: Tensor, rows: slice, gradient: Tensor | Sparse) -> None:
-        """`gradient` (n, V), to the head's product at these rows."""
+        """Accumulate `gradient` (n, V), taken with respect to these rows' logits before the softcap."""
         if isinstance(gradient, Sparse):
             if self._few(gradient):
                 return self._add_few(head, states, rows, gradient)
@@ -116,8 +116,8 @@ class _Gradients:
             self.bias.add_(gradient.sum(0), alpha=head.scale)
 
     def _few(self, gradient: Sparse) -> bool:
-        """Whether K rows of the head for each row are less than all of them at once. A GPU adds them in any order, and
-        has the dense product for nothing."""
+        """Whether K head rows per token are less work than the dense product. Never on a GPU, where the order of
+        additions varies and the dense product is cheap."""
         if gradient.values.is_cuda:
             return False
         return self.weight is None or gradient.values.shape[1] * self.weight.shape[1] <= len(self.weight)
@@ -136,9 +136,9 @@ class _Gradients:
 
 
 class _Chunked(torch.autograd.Function):
-    """Runs a `Chunk` over all rows; no two chunks' logits ever live at the same time. Where `scales` are known, or the
-    head is frozen, gradients come of the same pass; else of a second one. The head's gradient is summed in place, which
-    torch.utils.checkpoint would not do: there each chunk makes a (V, H) tensor of its own."""
+    """Runs a `Chunk` over all rows, with only one chunk's logits in memory at a time. Gradients come from the same pass
+    if `scales` are known or the head is frozen, else from a second pass. The head's gradient is accumulated in place;
+    torch.utils.checkpoint would allocate a (V, H) tensor per chunk."""
 
     @staticmethod
     def forward(
@@ -187,7 +187,7 @@ def _scaled(gradient: Tensor | Sparse, factors: Tensor) -> Tensor | Sparse:
 
 
 def _with_gradient(options: _Options, head: Head, states: Tensor, rows: slice) -> Solved:
-    """The chunk's outputs, and the gradient of its first to the head's product."""
+    """Return the chunk's outputs, and the first one's gradient with respect to the logits before the softcap."""
     if options.by_hand is not None:
         return options.by_hand(options.product(head, states, alone=True), rows)
     product = options.product(head, states, alone=False).requires_grad_()
@@ -198,7 +198,7 @@ def _with_gradient(options: _Options, head: Head, states: Tensor, rows: slice) -
 
 
 def _factor(out: Tensor, scales: Tensor) -> Tensor:
-    """c where out = c · scales; whoever gave the scales promised it."""
+    """Return c such that out = c · scales; the caller of `by_chunks` promised that it exists."""
     place = scales.abs().argmax() if len(scales) else None
     if place is None or not scales[place]:
         return out.new_zeros(())
@@ -243,7 +243,7 @@ def reward_to_go(values: Tensor, lengths: list[int]) -> Tensor:
 
 
 def gradient_at(term: Tensor, weights: list[torch.nn.Parameter]) -> Tensor:
-    """The term's gradient at some weights, as one vector; the graph stays."""
+    """Return the term's gradient with respect to `weights` as one vector; keeps the graph."""
     found = torch.autograd.grad(term, weights, retain_graph=True, allow_unused=True)
     parts = [torch.zeros_like(w) if g is None else g for g, w in zip(found, weights, strict=True)]
     return torch.cat([part.flatten().float() for part in parts])
@@ -265,7 +265,7 @@ def _cross_entropy(
     temperature: float,
     told: Callable[[Tensor, Tensor, slice], tuple[Tensor, ...]] | None = None,
 ) -> tuple[Tensor, ...]:
-    """With what `told` says of a chunk's logits and their softmax."""
+    """Return the cross-entropy, plus whatever `told` computes from each chunk's logits and softmax."""
     head, left = head.at(temperature)
 
     def per_chunk(logits: Tensor, rows: slice) -> tuple[Tensor, ...]:
@@ -285,7 +285,7 @@ def _cross_entropy(
 
 
 def told_cross_entropy(hidden: Tensor, head: Head, targets: Tensor, scales: Tensor) -> tuple[Tensor, ...]:
-    """`cross_entropy`; and without gradient the entropy, and whether the target is the likeliest word, each (N,)."""
+    """Return `cross_entropy` and, without gradient, the entropy and whether the target is the top token; each (N,)."""
 
     def told(logits: Tensor, p: Tensor, rows: slice) -> tuple[Tensor, ...]:
         return log_total(logits, p)[:, 0] - dots(p, logits), (logits.argmax(-1) == targets[rows]).float()
@@ -308,10 +308,10 @@ def distillation(
     tokens: Tensor | None = None,
     scales: Tensor | None = None,
 ) -> TokenDivergence:
-    """`divergence` from hidden states: `hidden` (N, H), `teacher_hidden` (N, H of the teacher), token by token the
-    same positions; `tokens` (N,) the ids that follow them, for the sampled estimator. Gradients go to `hidden` and
-    `head`; the teacher has none. Words drawn at random depend on torch's own generator. The student's entropy at
-    temperature 1 comes with it. `scales`: see `by_chunks`. A teacher without a head is known by its likeliest words."""
+    """Compute `divergence` from hidden states. `hidden` (N, H) and `teacher_hidden` (N, H of the teacher) cover the
+    same positions; `tokens` (N,) are the next token ids, for the sampled estimator. Gradients go to `hidden` and
+    `head`, not to the teacher. A random support is seeded from torch's global generator. Also returns the student's
+    entropy at temperature 1. `scales`: see `by_chunks`. A teacher without a head is given by its top-k tokens."""
     whole, words, room = how.temperature, len(head.weight), Room()
     if teacher_head is None or (head.softcap is None) == (teacher_head.softcap is None):
         head, left = head.at(whole)

@@ -1,14 +1,14 @@
-"""How far a student's next-token distribution is from a teacher's: one function on logits, and what it may be.
+"""The divergence between a student's and a teacher's next-token distributions: one function on logits, and its options.
 
-Shapes: N predicted tokens, V words, K tokens of support. Notation: q teacher, p student (both after the temperature T),
-D the divergence at one position, all in nats and without T².
+Shapes: N predicted tokens, V vocabulary size, K tokens of support. Notation: q teacher, p student (both after the
+temperature T), D the divergence at one position, all in nats and without T².
 
-    forward   D = KL(q||p) = Σ q log(q/p)                       covers all that the teacher would say
-    reverse   D = KL(p||q) = Σ p log(p/q)                       settles on one thing that the teacher would say
+    forward   D = KL(q||p) = Σ q log(q/p)                       mode-covering
+    reverse   D = KL(p||q) = Σ p log(p/q)                       mode-seeking
     jsd       D = β KL(q||m) + (1-β) KL(p||m),  m = βq + (1-β)p  GKD's (arXiv 2306.13649, Eq 1): D/β goes to forward as
                                                                  β goes to 0, D/(1-β) to reverse as β goes to 1
 
-Every D is Σ p f(r) with r = q/p, which is what the estimators by sampling use:
+Every D is Σ p f(r) with r = q/p, the form that the sampling estimators use:
 
     f(r) = r log r | -log r | β r log(r/m) + (1-β) log(1/m)  with m = βr + 1-β
     ∇D   = E_p[ (f(r) - r f'(r)) ∇log p ],  f - r f' = -r | -log r (+1, whose mean is zero) | -(1-β) log m
@@ -27,7 +27,7 @@ from trainers.params import Estimator, Kind, Support, Tail
 
 @dataclass(frozen=True)
 class Divergence:
-    """What is measured, on which words, and how."""
+    """Which divergence to compute, on which tokens, and how."""
 
     kind: Kind = "forward"
     beta: float = 0.5
@@ -35,36 +35,35 @@ class Divergence:
     top_k: int | None = None
     """K; None is the whole vocabulary."""
     support: Support = "teacher"
-    """Whose K likeliest words the sums run over. `random`: K draws with replacement instead, from q for forward and
-    from p for the others, so that the mean over draws is D over the whole vocabulary (arXiv 2503.16870); `tail` then
-    means nothing."""
+    """Whose top K tokens the sums run over. `random`: K draws with replacement instead, from q for forward and from p
+    for the others, so that the expected value is D over the full vocabulary (arXiv 2503.16870); `tail` is then
+    ignored."""
     tail: Tail = "renorm"
-    """What becomes of the V - K other words. renorm: both distributions are renormalised on the support (RAFT's Eq 10);
-    adding a constant to all of the student's logits there changes nothing, so nothing holds its tail mass down.
-    bucket: together they are one further outcome, never above `full`. full: every word counts, the support is only
-    reported on."""
+    """How to treat the other V - K tokens. renorm: both distributions are renormalised on the support (RAFT's Eq 10);
+    shifting all of the student's logits there changes nothing, so its tail mass is unconstrained. bucket: they form one
+    extra outcome; D is never above `full`. full: every token counts, and the support is used only for metrics."""
     temperature: float = 1.0
     """T: both logits are divided by it BEFORE the support is chosen, so a higher one lowers coverage at the same K."""
     estimator: Estimator = "analytic"
     """analytic: D over the support. sampled: f(r) at the rollout's own token z ~ p, with the gradient
-    (f - r f')(r) ∇log p(z): right on average, noisy. rao_blackwell: D as analytic; the trainer adds the gradient
+    (f - r f')(r) ∇log p(z): unbiased, but noisy. rao_blackwell: D as analytic; the trainer adds the gradient
     that goes through the sampling of the prefix (trainers/distill/trainer.py)."""
     token_clip: float | None = None
-    """Upper bound of each word's own term of the sums, as in OPSD: words of mere style can hold most of a divergence.
-    A clipped term has no gradient."""
+    """Upper bound on each token's term in the sums, as in OPSD: style tokens can dominate a divergence. A clipped term
+    has no gradient."""
 
 
 class TokenDivergence(NamedTuple):
     """Per token, each of shape (N,)."""
 
     value: Tensor
-    """D, or its estimate. The only one of the three that carries a gradient."""
+    """D, or its estimate. The only field that carries a gradient."""
     coverage: Tensor
-    """P: the teacher's mass on the support; of sampled words nan."""
+    """P: the teacher's mass on the support; nan if the tokens are sampled."""
     student_coverage: Tensor
     """R: the student's mass on the same support."""
     entropy: Tensor | None = None
-    """Of the student's next word at temperature 1, where it is asked for; without a gradient."""
+    """The student's next-token entropy at temperature 1, if requested; without a gradient."""
 
 
 def divergence(
@@ -72,8 +71,8 @@ def divergence(
 ) -> TokenDivergence:
     """D of (N, V) logits; gradients go to `student` alone.
 
-    `tokens`: (N,) ids that were sampled from the student, for the estimator `sampled`. `seed`: of the draws of a
-    `random` support; the same seed draws the same words.
+    `tokens`: (N,) ids sampled from the student, for the estimator `sampled`. `seed` seeds the draws of a `random`
+    support; the same seed draws the same tokens.
     """
     if how.temperature != 1.0:
         student, teacher = student / how.temperature, teacher / how.temperature
@@ -105,14 +104,14 @@ def _truncated(student: Tensor, teacher: Tensor, how: Divergence, k: int) -> Tok
 
 
 def _with_tail(logits: Tensor, inside: Tensor, support: Tensor) -> Tensor:
-    """(N, K + 1) log-probabilities: the support's words, then all others together. The tail is summed over its own
-    logits and not taken as 1 - P, which would cancel where P is close to 1."""
+    """Return (N, K + 1) log-probabilities: the support's tokens, then all others pooled. The tail is summed from its
+    own logits, because 1 - P loses precision when P is close to 1."""
     outside = logits.scatter(-1, support, -torch.inf).logsumexp(-1, keepdim=True)
     return torch.cat([inside, outside], -1).log_softmax(-1)
 
 
 def _sum(log_p: Tensor, log_q: Tensor, how: Divergence) -> Tensor:
-    """(N,) D over the last dimension's outcomes. Without a clip no (N, outcomes) product is held beside the two."""
+    """Return (N,) D over the last dimension. Without a clip, it allocates no extra (N, outcomes) product."""
     if how.kind == "forward":
         return _expected(log_q.exp(), log_q - log_p, how.token_clip)
     if how.kind == "reverse":
@@ -132,7 +131,7 @@ def _expected(weights: Tensor, values: Tensor, clip: float | None) -> Tensor:
 
 
 def _at(student: Tensor, teacher: Tensor, ids: Tensor, how: Divergence) -> TokenDivergence:
-    """D estimated at (N, K) `ids` drawn from p: the mean of f over them, with the gradient of D's own expectation."""
+    """Estimate D at (N, K) `ids` drawn from p: the mean of f, with a gradient whose expectation is that of D."""
     log_p = student.gather(-1, ids) - student.logsumexp(-1, keepdim=True)
     with torch.no_grad():
         log_r = teacher.gather(-1, ids) - teacher.logsumexp(-1, keepdim=True) - log_p
@@ -146,7 +145,7 @@ def _at(student: Tensor, teacher: Tensor, ids: Tensor, how: Divergence) -> Token
 
 
 def _point(log_r: Tensor, how: Divergence) -> tuple[Tensor, Tensor]:
-    """f(r) and f(r) - r f'(r), its constants left out."""
+    """Return f(r) and f(r) - r f'(r), the latter without constants."""
     r = log_r.exp()
     if how.kind == "forward":
         return r * log_r, -r
@@ -157,7 +156,7 @@ def _point(log_r: Tensor, how: Divergence) -> tuple[Tensor, Tensor]:
 
 
 def _drawn(student: Tensor, teacher: Tensor, how: Divergence, seed: int) -> TokenDivergence:
-    """D estimated at K words drawn with replacement, fresh at every position."""
+    """Estimate D from K tokens drawn with replacement, independently at every position."""
     assert how.top_k is not None
     generator = torch.Generator(student.device).manual_seed(seed)
     source = teacher if how.kind == "forward" else student.detach()
@@ -172,12 +171,12 @@ def _drawn(student: Tensor, teacher: Tensor, how: Divergence, seed: int) -> Toke
     return TokenDivergence(value, unknown, unknown)
 
 
-# ---- by hand
+# ---- closed-form gradients
 
 
 def solvable(how: Divergence, words: int) -> bool:
-    """Whether `solved` knows this one: at temperature 1, unclipped, a sum over the whole vocabulary or over a support
-    on which both are renormalised."""
+    """Whether `solved` supports these settings: temperature 1, no clip, and a sum over the full vocabulary or over a
+    renormalised support."""
     if how.estimator == "sampled" or how.token_clip is not None or how.temperature != 1.0:
         return False
     return _whole(how, words) or (how.support != "random" and how.tail == "renorm")
@@ -195,12 +194,12 @@ class Solution(NamedTuple):
     entropy: Tensor
     """As in `TokenDivergence`."""
     gradient: Tensor | tuple[Tensor, Tensor]
-    """Of each D to its row of the student's logits (N, V); or the places (N, K) where it is not 0, and what it is."""
+    """(N, V) gradient of each D with respect to the student's logits; or its nonzero (N, K) indices and values."""
 
 
 def solved(student: Tensor, teacher: Tensor, how: Divergence, room: Room) -> Solution:
-    """What is `solvable`, with its gradient. (N, V) tensors are what costs time and memory here: both logits are
-    written over, and what is of their size stands in `room`."""
+    """Return a `solvable` divergence and its gradient. (N, V) tensors dominate time and memory, so both logits are
+    overwritten and other tensors of that size use the buffers in `room`."""
     if _whole(how, teacher.shape[-1]):
         value, spread, gradient = _solved(_both(student, room, "p"), _both(teacher, room, "q"), how)
         everything = torch.ones_like(value)
@@ -216,8 +215,8 @@ def solved(student: Tensor, teacher: Tensor, how: Divergence, room: Room) -> Sol
 
 
 def _solved(ps: tuple[Tensor, Tensor], qs: tuple[Tensor, Tensor], how: Divergence) -> tuple[Tensor, Tensor, Tensor]:
-    """D (N,), the student's entropy (N,), and the gradient of each D to its row of the student's logits, from p, log p,
-    q and log q, which are written over. With u the part of D that changes with p, ∇D = p (u - Σ p u):
+    """Return D (N,), the student's entropy (N,), and the gradient of each D with respect to the student's logits.
+    Overwrites p, log p, q and log q. With u the part of D that changes with p, ∇D = p (u - Σ p u):
 
         forward  p - q      reverse  u = log(p/q)      jsd  u = (1-β) log(p/m)
     """
@@ -237,7 +236,7 @@ def _solved(ps: tuple[Tensor, Tensor], qs: tuple[Tensor, Tensor], how: Divergenc
 
 
 def _both(logits: Tensor, room: Room, name: str) -> tuple[Tensor, Tensor]:
-    """(N, V) p and log p, the latter in the place of the logits."""
+    """Return (N, V) p and log p; log p overwrites the logits."""
     p = softmax(logits, room, name)
     return p, logits.sub_(log_total(logits, p))
 
@@ -247,8 +246,8 @@ def softmax(logits: Tensor, room: Room, name: str) -> Tensor:
 
 
 def log_total(logits: Tensor, p: Tensor) -> Tensor:
-    """(N, 1) log Σ exp, without a second exponential a word: the highest logit less the log of its probability, which
-    is never small."""
+    """Return (N, 1) log Σ exp without a second exponential per token: the highest logit minus the log of its
+    probability, which is never small."""
     return logits.amax(-1, keepdim=True) - p.amax(-1, keepdim=True).log()
 
 
@@ -260,7 +259,7 @@ def entropy(logits: Tensor, factor: float, room: Room) -> Tensor:
 
 
 def dots(a: Tensor, b: Tensor) -> Tensor:
-    """(N,) Σ_v a_nv b_nv. On a CPU row by row: the product of two batches of one row each takes three times as long."""
+    """Return (N,) Σ_v a_nv b_nv. Row by row on a CPU, where the batched product takes three times as long."""
     if a.is_cuda or len(a) == 0 or a.shape[-1] < 10_000:
         return torch.einsum("nv,nv->n", a, b)
     return torch.stack([torch.dot(x, y) for x, y in zip(a, b, strict=True)])

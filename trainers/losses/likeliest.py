@@ -11,22 +11,22 @@ from torch import Tensor
 from refinery.models.local.head import Room
 
 LEAST = 1e-7
-"""The least mass of all other words together: servers compute in float32, where less cannot be told from rounding."""
+"""Minimum total mass of all other tokens: servers compute in float32, where less is rounding noise."""
 
 
 class Likeliest(NamedTuple):
-    """Of N places. Where fewer words are known than elsewhere, one of them stands there several times."""
+    """Top tokens at N positions. A position with fewer known tokens is padded by repeating one of them."""
 
     words: Tensor
     """(N, K) ids"""
     log_p: Tensor
     """(N, K)"""
     others: Tensor
-    """(N,) log-probability of each other word, if they are all equally likely."""
+    """(N,) log-probability of each other token, assuming that they are equally likely."""
 
     @classmethod
     def of(cls, places: Sequence[Mapping[int, float]], vocabulary: int) -> "Likeliest":
-        """From each place's log-probabilities by word. Words that the student does not have are padding."""
+        """Build from each position's log-probabilities by token. Tokens beyond the student's vocabulary are padding."""
         words, log_p, others = [], [], []
         most = max(map(len, places), default=0)
         for place in places:
@@ -42,7 +42,7 @@ class Likeliest(NamedTuple):
 
     @classmethod
     def joined(cls, parts: Sequence["Likeliest"], device: torch.device) -> "Likeliest":
-        """One after the other."""
+        """Concatenate the parts."""
         most = max((part.words.shape[1] for part in parts), default=0)
         return cls(
             torch.cat([_wide(part.words, most) for part in parts]).to(device),
@@ -51,14 +51,14 @@ class Likeliest(NamedTuple):
         )
 
     def logits(self, rows: slice, vocabulary: int, temperature: float, room: Room) -> Tensor:
-        """(n, V), divided by the temperature. At another one than 1 what the others have together is a bound."""
+        """Return (n, V) logits divided by the temperature. Unless that is 1, the tail's total mass is only a bound."""
         log_p = self.log_p[rows]
         found = room("teacher", len(log_p), vocabulary, log_p).copy_(self.others[rows, None].expand(-1, vocabulary))
         return found.scatter_(-1, self.words[rows], log_p).div_(temperature)
 
 
 def _wide(values: Tensor, width: int) -> Tensor:
-    """(n, width) that repeats the first of each row."""
+    """Pad to (n, width) by repeating each row's first value."""
     if not len(values):
         return values.new_zeros(0, width)
     return torch.cat([values, values[:, :1].expand(-1, width - values.shape[1])], -1)

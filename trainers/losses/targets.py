@@ -1,5 +1,4 @@
-"""Token losses that ask for something else than the one token of the reference. Shapes as in
-trainers/losses/."""
+"""Token losses whose target is not just the reference token. Shapes as in trainers/losses/."""
 
 import torch
 import torch.nn.functional as F
@@ -12,9 +11,9 @@ from trainers.losses.chunked import by_chunks
 def gem_loss(logits: Tensor, targets: Tensor, beta: float) -> Tensor:
     """(N,) GEM (arXiv 2408.16673) for h the identity: -log p(y) + Σ_v q(v) log p(v), q = softmax(logits / β) fixed.
 
-    `logits` (N, V), `targets` (N,). The gradient to the logits is q - onehot(y): that of cross-entropy at β = 1, and
-    none once the model's own q is sure of y, so that what it holds possible besides is left alone. The value is a
-    difference of log-probabilities, below 0 where q is surer of another token than p is of y.
+    `logits` (N, V), `targets` (N,). The gradient with respect to the logits is q - onehot(y). It equals cross-entropy's
+    at β = 1, and vanishes once q is concentrated on y, so the model's other candidates keep their mass. The value is a
+    difference of log-probabilities, negative if q is more confident of another token than p is of y.
     """
     log_p = logits.log_softmax(-1)
     with torch.no_grad():

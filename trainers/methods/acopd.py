@@ -1,8 +1,8 @@
 """Answer-conditioned on-policy distillation alone: RAFT's second term (arXiv 2606.00147, Eqs 6-10) without its first.
 
-    L = T²/R · Σ_rollouts (1/L) Σ_t KL( q(· | answer, x, z_<t) || p(· | x, z_<t) )  on the teacher's K likeliest words
+    L = T²/R · Σ_rollouts (1/L) Σ_t KL( q(· | answer, x, z_<t) || p(· | x, z_<t) )  on the teacher's top K tokens
 
-What RAFT's ablations leave out: how much of its effect needs cross-entropy on the answer. Everything else is as in
+It tests what RAFT's ablations omit: how much of the effect needs cross-entropy on the answer. Everything else is as in
 trainers/methods/raft.py.
 """
 
@@ -19,7 +19,7 @@ VERSION = 1
 
 
 class Params(DistillParams):
-    """RAFT's, where they concern its divergence."""
+    """RAFT's defaults for the divergence."""
 
     top_k: int | None = Field(512, ge=1)
     temperature: float = Field(1.5, gt=0)

@@ -21,15 +21,15 @@ VERSION = 1
 
 
 class Params(TrainParams):
-    """With `text`, max_length cuts long texts into several rows; of chats it leaves out the longer ones, as ever."""
+    """With `text`, max_length splits long texts into several rows; longer chats are dropped, as usual."""
 
     turns: Annotated[Literal["all"], Later] = "all"  # type: ignore[assignment]
     """Every token of a chat is trained."""
     text: Template | None = None
-    """What is read, over the row's fields; the whole chat where it is left out."""
+    """Template for the training text, over the row's fields. Default: the entire chat."""
     pack: bool = False
-    """Lay all texts end to end and cut every max_length tokens, so that no batch is padded; rows then begin anywhere in
-    a text and may hold several, which see each other. Only with `text`."""
+    """Concatenate all texts and split every max_length tokens, so that no batch is padded. A row may then start
+    anywhere in a text and hold several texts, which attend to each other. Only with `text`."""
 
 
 def prepare(job: TrainJob, tokenizer: Any) -> data.Prepared:
@@ -48,10 +48,11 @@ def build(run: Run) -> Any:
 
 
 def texts(job: TrainJob, tokenizer: Any, template: str, *, pack: bool) -> Prepared:
-    """Rows of at most `max_length` tokens of the rendered texts, each text closed by the end-of-text token.
+    """Render the texts, end each with the end-of-text token, and return rows of at most `max_length` tokens.
 
-    A longer text goes on in further rows, so nothing is lost; `pack` lays all texts end to end and cuts every
-    `max_length` tokens, whatever text that is in. UserError where the tokenizer has no end token, or nothing is left.
+    A longer text continues in further rows, so nothing is lost. `pack` concatenates all texts and splits every
+    `max_length` tokens, regardless of text boundaries. Raises UserError if the tokenizer has no end token or no text is
+    left.
     """
     end, length = tokenizer.eos_token_id, job.params.max_length
     if end is None:
@@ -77,7 +78,7 @@ def texts(job: TrainJob, tokenizer: Any, template: str, *, pack: bool) -> Prepar
         Row(name if start == 0 and not pack else f"{name}/{start // length}", [], tokens[start : start + length], [])
         for name, tokens in streams
         for start in range(0, len(tokens), length)
-        if len(tokens) - start > 1  # of a single token, nothing is predicted
+        if len(tokens) - start > 1  # a single token has nothing to predict
     ]
     if not rows:
         why = ", ".join(f"{reason} {count}" for reason, count in dropped.items()) or "there were none"

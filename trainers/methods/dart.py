@@ -1,16 +1,16 @@
-"""A mapper that adapts demonstrations to the model that will learn from them, trained by reinforcement (DART,
-arXiv:2605.26924): it sees the question and a demonstration and writes one that the target itself would rather say.
+"""A mapper, trained by RL, that adapts demonstrations to the model that will learn from them (DART, arXiv:2605.26924).
+It sees the question and a demonstration, and writes a version that the target is more likely to generate.
 
-The paper's reward, prompts and settings are not public to us. The reward is a formulation of ours along the lines of
-its abstract (equations in trainers/rl/reward_dart.py), and so is the prompt; GRPO is as in trainers/rl/trainer.py.
+We have no access to the paper's reward, prompts and settings. The reward (equations in trainers/rl/reward_dart.py) and
+the prompt are ours, based on its abstract; GRPO is as in trainers/rl/trainer.py.
 
     dart_public    what the abstract names: alignment with the target, and penalties for cheating
-    dart_robust    half of it learnability (RLT, arXiv:2506.08388), and every penalty there is
+    dart_robust    half alignment, half learnability (RLT, arXiv:2506.08388), and all penalties
 
-It goes under `rewriters:`. Steps that name its model come after it is trained; a rewrite with samples, check_answer
-with a fallback and select by likelihood make the data, sft learns them. Watch reward/gate at the first steps: where the
-untrained mapper seldom keeps the answer there is little to learn from. After training on the target's own words the
-likelihood of a text is no measure of its quality: audit what it writes.
+It goes under `rewriters:`, and steps that name its model run after it is trained. To make the data, use rewrite with
+samples, check_answer with a fallback and select by likelihood; then train with sft. Watch reward/gate in the first
+steps: if the untrained mapper rarely keeps the answer, there is little to learn from. After training towards the
+target's own wording, a text's likelihood does not measure its quality: audit the output.
 """
 
 from collections.abc import Sequence
@@ -34,14 +34,14 @@ VERSION = 1
 TEACHER = "the model before training"
 
 SCALED = 512
-"""Rows whose original demonstrations give the scale of the alignment, at most."""
+"""Maximum rows whose original demonstrations set the scale of the alignment."""
 OWN, ENOUGH = 256, 20
-"""Rows for which the target is asked for an answer of its own, at most, and right ones that it takes for a bound."""
+"""Maximum rows that the target answers itself, and minimum correct answers needed for the `easy` bound."""
 
 
 class Params(RewriterParams):
     preset: Literal["dart_public", "dart_robust"] = "dart_public"
-    """Weights of the reward; what is written beside it wins."""
+    """Reward weights; parameters given explicitly override them."""
     prompt: Template = rewrite.DART
     batch_size: int = Field(64, ge=1)
     max_steps: int | None = Field(200, ge=1)
@@ -52,29 +52,29 @@ class Params(RewriterParams):
     alignment_weight: float = Field(1.0, ge=0)
     """w_A."""
     learnability_weight: float = Field(0.0, ge=0)
-    """w_L. Only of rewrites and references in which `check` finds a short answer, as leak_cost."""
+    """w_L. Like leak_cost, it applies only if `check` finds a short answer in the rewrite and the reference."""
     leak_cost: float = Field(1.0, ge=0)
-    """The final answer stands in the first `leak_share` of the text, or after fewer than `min_reasoning` tokens. It is
-    what `check` reads in the reference (its last number, last word, letter or box). A row without so short an answer,
-    or whose question holds it already, has no such penalty. The manifest counts the former
-    (rows_without_short_answer); where no row has a short answer this is refused, unless it and learnability_weight are
-    0."""
+    """Penalty if the final answer appears in the first `leak_share` of the text, or after fewer than `min_reasoning`
+    tokens. The answer is what `check` reads in the reference (its last number, last word, letter or box). Rows without
+    such a short answer, or whose question already contains it, get no penalty. The manifest counts the former
+    (rows_without_short_answer). If no row has a short answer, training is refused unless this and learnability_weight
+    are 0."""
     leak_share: float = Field(0.2, ge=0, lt=1)
     min_reasoning: int = Field(16, ge=0)
     """Tokens."""
     length_cost: float = Field(0.5, ge=0)
-    """Its length is outside 0.4 to 1.6 times the original's; all of the cost at 0.2 and 2.5 times."""
+    """Penalty for a length outside 0.4 to 1.6 times the original's; the full cost applies at 0.2 and 2.5 times."""
     repetition_cost: float = Field(0.5, ge=0)
-    """More than a tenth of its 4-grams are repeated; all of the cost at four tenths."""
+    """Penalty if more than a tenth of the 4-grams are repeated; the full cost applies at four tenths."""
     copy_cost: float = Field(0.0, ge=0)
-    """ROUGE-L with the original above 0.9. To copy is harmless: its alignment is 0."""
+    """Penalty for ROUGE-L with the original above 0.9. Copying is harmless: its alignment is 0."""
     meta_cost: float = Field(0.5, ge=0)
-    """One of the phrases in `banned` occurs that neither the question nor the reference holds."""
+    """Penalty for a phrase from `banned` that is in neither the question nor the reference."""
     skip_cost: float = Field(0.0, ge=0)
-    """Fewer than half of the original's numbers are still there."""
+    """Penalty if fewer than half of the original's numbers remain."""
     easy_cost: float = Field(0.0, ge=0)
-    """It is likelier than 95% of the target's own right answers. Needs 20 of those among 256 rows; without them there
-    is no such penalty, which the manifest says (easy_bound)."""
+    """Penalty if the rewrite is likelier than 95% of the target's own correct answers. Needs 20 correct answers among
+    256 rows; otherwise the penalty is off, and the manifest records that (easy_bound)."""
     banned: tuple[str, ...] = rewrite.DART_BANNED
 
     PRESETS: ClassVar[dict[str, dict[str, Any]]] = {
@@ -107,7 +107,7 @@ class _Judge:
         self.bound: float | None = None
 
     def _count_answers(self) -> None:
-        """UserError where terms that look for the final answer would be off in every row."""
+        """Count rows without a short answer. Raises UserError if no row has one and a reward term needs it."""
         p = self.params
         blind = sum(texts.final_places(p.check, subject.reference, "") is None for subject in self.subjects)
         if blind == len(self.subjects) and (p.leak_cost or p.learnability_weight):
@@ -153,14 +153,14 @@ class _Judge:
         return made
 
     def _originals(self, places: Sequence[int]) -> dict[int, float | None]:
-        """ℓ(y|x) of rows, each asked once."""
+        """Return the cached ℓ(y|x) by row, computing it for new rows."""
         new = [place for place in dict.fromkeys(places) if place not in self.originals]
         pairs = [(self.subjects[place].question, self.subjects[place].original) for place in new]
         self.originals |= dict(zip(new, self.target.mean_log_probs(pairs), strict=True))
         return self.originals
 
     def _look_around(self) -> None:
-        """Once: the scale of ℓ over the training rows, and how likely the target's own right answers are."""
+        """Compute once: the scale of ℓ over the training rows, and the likelihood of the target's correct answers."""
         if self.scale is not None:
             return
         p = self.params
@@ -184,7 +184,7 @@ class _Judge:
     def _learnabilities(
         self, written: Sequence[str], of: Sequence[Any], gates: Sequence[bool | None]
     ) -> dict[int, float]:
-        """L of the rewrites that pass the gate and hold the answer as it is written, by their place in `written`."""
+        """Return L, by index into `written`, of the rewrites that pass the gate and contain the answer literally."""
         if not self.weights.learnability:
             return {}
         check = self.params.check
@@ -208,7 +208,7 @@ class _Judge:
         return found
 
     def _penalties(self, text: str, words: list[int], likely: float | None, subject: Any) -> dict[str, float]:
-        """Those that cost anything and can be told of the row, by name."""
+        """Return, by name, the penalties that have a nonzero cost and apply to the row."""
         p = self.params
         given = f"{subject.example.question}\n{subject.example.answer}"
         found: dict[str, float] = {}

@@ -1,10 +1,10 @@
-"""Dynamic fine-tuning (arXiv 2508.05629): cross-entropy in which each token weighs as much as the model believes it.
+"""Dynamic fine-tuning (arXiv 2508.05629): cross-entropy with each token weighted by its probability under the model.
 
     L = -(1/N) Σ_t sg(p(y_t)) log p(y_t)
 
-over the N answer tokens of a step; sg stops the gradient. Cross-entropy's gradient carries a factor 1/p, which makes it
-largest where the reference is least like the model; the weight takes that out. The paper trains mathematics and code
-(learning rate 5e-5, batches of 256, one pass) and reports tasks on which it is worse than cross-entropy.
+over the N answer tokens of a step; sg stops the gradient. Cross-entropy's gradient has a factor 1/p, so it is largest
+on the tokens that the model finds least likely; the weight cancels that factor. The paper trains on mathematics and
+code (learning rate 5e-5, batches of 256, one pass) and reports tasks on which it is worse than cross-entropy.
 """
 
 from typing import Any
@@ -18,7 +18,7 @@ VERSION = 1
 
 
 class Params(TrainParams):
-    """The paper's learning rate, batch and passes."""
+    """The paper's learning rate, batch size and epochs."""
 
     learning_rate: float = Field(5e-5, gt=0)
     batch_size: int = Field(256, ge=1)

@@ -2,9 +2,9 @@
 
     L = -log σ(β · (log π(y₊|x)/π₀(y₊|x) - log π(y₋|x)/π₀(y₋|x)))
 
-π₀ is the model before training. `data` is a step `pairs`, which makes the pairs of judged candidates, or a source that
-brings them in the columns `chosen` and `rejected`: y₊ is the row's response, y₋ its column `rejected`. Rows without a
-pair are left out and counted. The other losses are TRL's, of the same log-probabilities.
+π₀ is the model before training. `data` is a `pairs` step, which builds pairs from judged candidates, or a source with
+the columns `chosen` and `rejected`: y₊ is the row's response, y₋ its column `rejected`. Rows without a pair are dropped
+and counted. The other losses are TRL's, on the same log-probabilities.
 """
 
 from collections import Counter
@@ -30,7 +30,7 @@ class Params(TrainParams):
 
     learning_rate: float = Field(1e-6, gt=0)
     beta: float = Field(0.1, gt=0)
-    """How closely the model is held to the one before training; of ipo, τ."""
+    """How close the model stays to the one before training; τ for ipo."""
     loss: Literal[
         "sigmoid",
         "hinge",
@@ -54,7 +54,7 @@ class Params(TrainParams):
 
 
 def prepare(job: TrainJob, tokenizer: Any) -> Prepared:
-    """Rows whose two answers both fit. UserError where no row is left."""
+    """Return the rows whose two answers both fit. Raises UserError if no row is left."""
     worse: dict[str, Example] = {}
     dropped = Counter[str]()
     for example in job.examples:
@@ -75,7 +75,7 @@ def prepare(job: TrainJob, tokenizer: Any) -> Prepared:
 
 
 def _pair(one: Row, other: Row) -> Row:
-    """Templates may end a prompt otherwise before an answer that thinks: what differs belongs to the answers."""
+    """Pair two rows. A template may end the prompt differently before reasoning; that part moves to the answers."""
     both = zip(one.prompt, other.prompt, strict=False)
     shared = next((i for i, (a, b) in enumerate(both) if a != b), min(len(one.prompt), len(other.prompt)))
     answer, rejected = one.prompt[shared:] + one.answer, other.prompt[shared:] + other.answer

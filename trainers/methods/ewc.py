@@ -1,11 +1,11 @@
-"""Elastic weight consolidation (arXiv 1612.00796): cross-entropy, and a pull on what general prompts depend on.
+"""Elastic weight consolidation (arXiv 1612.00796): cross-entropy plus a penalty on weights that general prompts need.
 
     L = L_SFT + (μ/2) Σ_i F_i (θ_i - θ0_i)²        F_i = mean over (x, y) of (∂ log p(y|x) / ∂θ_i)²,  y ~ p(· | x)
 
-F, the diagonal of the Fisher information, is taken before training along the model's own samples y (at temperature 1,
-one a prompt), not along reference answers, and divided by its mean, so that μ means the same for every model. One
-backward pass a prompt. Needs twice the trained weights more in memory (with LoRA, once those of the adapted layers);
-weights that are split over processes (FSDP, ZeRO) are refused.
+F, the diagonal of the Fisher information, is computed before training on the model's own samples y (temperature 1, one
+per prompt), not on reference answers. It is divided by its mean, so that μ means the same for every model. Costs one
+backward pass per prompt, and memory for two more copies of the trained weights (with LoRA, one copy of the adapted
+layers). Sharded weights (FSDP, ZeRO) are refused.
 """
 
 from typing import Any
@@ -18,16 +18,16 @@ from trainers.params import TrainParams
 
 VERSION = 1
 COPIES = 2
-"""Of the trained weights, kept beside them: the start and F."""
+"""Extra tensors the size of the trained weights: the initial weights and F."""
 
 
 class Params(TrainParams):
     prompts: StepName
     """The step or source with general prompts; its answers are not used."""
     prompt_count: int = Field(256, ge=1)
-    """How many of them, at most."""
+    """Maximum number of those prompts."""
     max_completion_length: int = Field(128, ge=1)
-    """Tokens of a sample."""
+    """Maximum tokens of a sample."""
     mu: float = Field(10.0, ge=0)
     """μ; 1 to 100 are usual."""
     weight_decay: float = Field(0.0, ge=0)

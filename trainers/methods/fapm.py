@@ -1,12 +1,11 @@
-"""FAPM (arXiv 2509.08255), forgetting-aware pruning: of what supervised fine-tuning changed, only the part that
-overlaps least with the model before.
+"""FAPM (arXiv 2509.08255), forgetting-aware pruning: keep only the SFT changes that overlap least with the base model.
 
     D = θ_SFT - θ0        score = |D| - mean|θ0| · |D| / |θ0|        per weight matrix
 
-The `keep` share of each matrix's entries with the highest score take their fine-tuned value, the others go back: large
-changes stay, unless they are large against the weight they change. Vectors (norms, biases) keep what they learnt. The
-formula is as second-hand accounts of the paper give it. Trains `sft` with the shared parameters given here, or takes
-that checkpoint where it stands already; needs no data of its own.
+In each matrix, the `keep` share of entries with the highest score keep their fine-tuned value and the rest are reset:
+large changes stay, unless they are large relative to the weight they change. Vectors (norms, biases) keep their
+fine-tuned values. The formula follows second-hand accounts of the paper. Trains `sft` with the shared parameters given
+here, or reuses that checkpoint if it exists; needs no data of its own.
 """
 
 from pathlib import Path
@@ -27,7 +26,7 @@ class Params(TrainParams):
 
 
 def change(job: TrainJob, tuned: Path) -> tuple[Any, Any]:
-    """(model, tokenizer) made of the fine-tuned weights in `tuned`."""
+    """Return (model, tokenizer) derived from the fine-tuned weights in `tuned`."""
     from trainers.sft.merge_weights import changed, pruned
 
     keep = job.params.keep

@@ -18,7 +18,7 @@ VERSION = 1
 
 
 class Params(DistillParams):
-    """Those of the paper's summarisation runs; it finds λ = 1 best in most others."""
+    """Defaults from the paper's summarisation runs; it finds λ = 1 best in most others."""
 
     learning_rate: float = Field(3e-4, gt=0)
     batch_size: int = Field(32, ge=1)

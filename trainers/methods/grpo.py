@@ -2,10 +2,10 @@
 
     r = w_answer · [the rollout gives the row's answer] + w_format · [it has the format] - w_overlong · overlong
 
-The answer is compared by a rule of refinery/checks; where the rule cannot tell (it ran out of time) the reward is
-unknown, and the rollout counts in no mean. Rows whose reference holds nothing to compare are left out and counted.
-What is optimised stands in trainers/rl/trainer.py. Next to SFT on the same rows this is the on-policy end of the
-comparison (arXiv:2510.18874): no answer of anyone else is ever imitated.
+A rule from refinery/checks compares the answer. If the rule cannot decide (it timed out), the reward is unknown and the
+rollout is excluded from all means. Rows whose reference has nothing to compare are dropped and counted. The objective
+is in trainers/rl/trainer.py. Compared with SFT on the same rows, this is the on-policy extreme (arXiv:2510.18874): the
+model imitates no one else's answers.
 """
 
 from collections import Counter
@@ -41,10 +41,10 @@ class Params(RlParams):
     """A regular expression that a rollout must match somewhere for w_format; begin with \\A and end with \\Z for all of
     it."""
     format_weight: float = 0.5
-    """w_format, where a format is given."""
+    """w_format, if a format is given."""
     overlong_tokens: int | None = Field(None, ge=1)
-    """The last tokens before `max_completion_length` over which DAPO's penalty of length (arXiv:2503.14476, Eq 13)
-    rises from 0 to 1; none where it is left out."""
+    """DAPO's length penalty (arXiv:2503.14476, Eq 13) rises from 0 to 1 over this many tokens before
+    `max_completion_length`. Default: no penalty."""
     overlong_weight: float = Field(1.0, ge=0)
     """w_overlong."""
 
@@ -57,12 +57,12 @@ class Params(RlParams):
 
 
 def libraries(params: Params) -> list[str]:
-    """Beside those that all training needs."""
+    """Return the libraries needed beyond those for all training."""
     return ["regex"] if params.format else []
 
 
 def prepare(job: TrainJob, tokenizer: Any) -> data.Prepared:
-    """Rows with an answer to be checked against; they need no response."""
+    """Return the rows that have a reference to check against; they need no response."""
     readable = [example for example in job.examples if _reference(example, job.params) is not None]
     found = data.prepare(readable, tokenizer, max_length=job.params.max_length, answered=False)
     lost = len(job.examples) - len(readable)
@@ -70,7 +70,7 @@ def prepare(job: TrainJob, tokenizer: Any) -> data.Prepared:
 
 
 def _reference(example: Example, params: Any) -> str | None:
-    """What the answer is compared with; None where there is nothing to compare."""
+    """Return the reference text, or None if it has nothing to compare."""
     try:
         text = render(params.of, example.fields())
         return text if reference_value(params.check, text) is not None else None
@@ -119,7 +119,7 @@ def build(run: Run) -> Any:
 
 
 def _has_format(text: str, pattern: str | None) -> bool | None:
-    """None where that took too long."""
+    """Whether the text matches the pattern; None on a timeout."""
     if pattern is None:
         return False
     try:

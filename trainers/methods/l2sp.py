@@ -2,9 +2,9 @@
 
     L = L_SFT + (μ/2) ‖θ - θ0‖²
 
-θ are the trained weights, or with LoRA the merged ones of the adapted layers. The pull takes the place of weight decay,
-which is 0 here. Needs the weights once more in memory (none more with LoRA); weights that are split over processes
-(FSDP, ZeRO) are refused.
+θ are the trained weights or, with LoRA, the merged weights of the adapted layers. The penalty replaces weight decay,
+which is 0 here. Needs memory for one more copy of the weights (none with LoRA). Sharded weights (FSDP, ZeRO) are
+refused.
 """
 
 from typing import Any
@@ -16,7 +16,7 @@ from trainers.params import TrainParams
 
 VERSION = 1
 COPIES = 1
-"""Of the trained weights, kept beside them."""
+"""Extra copies of the trained weights kept in memory."""
 
 
 class Params(TrainParams):

@@ -3,9 +3,9 @@ prompts.
 
     L = L_SFT + μ · (1/N) Σ_t KL( p0(· | x, y_<t) || p(· | x, y_<t) ),      y ~ p0(· | x)
 
-Each step takes `kl_rows` of the general prompts along, with answers that the model gave to them before training, once,
-at temperature 1: summed along such answers, the divergence is that of whole sequences, unbiased. All words of the
-vocabulary count. Needs the model before training beside the trained one (none more with LoRA: the adapter is off).
+Each step adds `kl_rows` general prompts, with answers sampled once from the model before training, at temperature 1.
+Summed along such answers, the divergence is an unbiased estimate of the sequence-level KL. It covers the full
+vocabulary. Keeps the model before training in memory too (no extra memory with LoRA: the adapter is turned off).
 """
 
 from typing import Any
@@ -24,11 +24,11 @@ class Params(TrainParams):
     prompts: StepName
     """The step or source with general prompts; its answers are not used."""
     prompt_count: int = Field(256, ge=1)
-    """How many of them, at most."""
+    """Maximum number of those prompts."""
     max_completion_length: int = Field(128, ge=1)
-    """Tokens of an answer to them."""
+    """Maximum tokens of an answer to them."""
     kl_rows: int | None = Field(None, ge=1)
-    """Of these a step; batch_size where it is left out."""
+    """General prompts per step. Default: batch_size."""
     mu: float = Field(1.0, ge=0)
     """μ"""
 

@@ -1,15 +1,15 @@
 """MSSR (arXiv 2603.09892), replay by memory strength: rows come back when they are about to be forgotten.
 
-Each row i of `replay` has a strength S_i and the step s_i at which it was trained on last. At step s,
+Each row i of `replay` has a strength S_i and the step s_i at which it was last trained on. At step s,
 
-    R_i = exp(-(s - s_i) / S_i)                                      what is left of it (Ebbinghaus)
+    R_i = exp(-(s - s_i) / S_i)                                      its retention (Ebbinghaus)
     P(i is drawn) ∝ 1 - R_i
     S_i ← S_i · (1 + g · max(0, 1 - loss_i / loss_ref,i)),  s_i ← s   when it is replayed
     d_{k+1} = growth · d_k                                           steps from one replay to the next
 
-loss_i is the row's loss when it is drawn, loss_ref,i that before training. The equations are ours, after the paper's
-abstract, which names memory strength, Ebbinghaus' curve and expanding intervals. The first step measures all rows of
-`replay` once, so name no more of them than are worth a forward pass.
+loss_i is the row's loss when it is drawn, loss_ref,i its loss before training. The equations are ours, based on the
+paper's abstract, which names memory strength, Ebbinghaus' curve and expanding intervals. The first step runs a forward
+pass on every row of `replay`, so keep that set small enough.
 """
 
 from typing import Any, ClassVar
@@ -27,10 +27,10 @@ class Params(TrainParams):
     PACKS: ClassVar[bool] = False
 
     replay: ReplayName
-    """The step or source whose train rows are kept in memory. `earlier`: those of all stages before (`train.stages`);
-    the first has none, and is trained as by `sft`."""
+    """The step or source whose train rows are kept in memory. `earlier`: the rows of all earlier stages
+    (`train.stages`); the first stage has none and trains like `sft`."""
     replay_rows: int | None = Field(None, ge=1)
-    """Rows of one replay; batch_size where it is left out. They join the step's batch."""
+    """Rows per replay, added to the step's batch. Default: batch_size."""
     interval: float = Field(10, ge=1)
     """d_1: the step of the first replay."""
     growth: float = Field(1.5, ge=1)
@@ -40,7 +40,7 @@ class Params(TrainParams):
     """g"""
 
     def shared_by(self, processes: int) -> bool:
-        """Its memory is in one process."""
+        """Only one process, which holds the replay memory."""
         return processes == 1
 
 

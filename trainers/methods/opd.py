@@ -1,12 +1,12 @@
 """On-policy distillation from the model before training (Thinking Machines, 2025) along rollouts of the student.
 
-Without `teacher_prompt` the teacher is blind, and a student that begins as its teacher has nothing to learn from it:
-give one, or another model (`teacher: {model: ...}`), or see trainers/methods/reinvoke.py, where another training stands
-between the two.
+Without `teacher_prompt` the teacher sees only the student's prompt, and a student that starts as a copy of its teacher
+has nothing to learn. Set `teacher_prompt` or another model (`teacher: {model: ...}`), or see
+trainers/methods/reinvoke.py, which trains the student on other data first.
 
-    per token  z_t ~ p:  ∇L = (log p(z_t) - log q(z_t)) ∇log p(z_t),  the reverse divergence by its one sampled word
+    per token  z_t ~ p:  ∇L = (log p(z_t) - log q(z_t)) ∇log p(z_t),  the reverse divergence at the one sampled token
 
-`estimator: analytic` sums over words instead, for the same mean and far less noise. Rows need no response.
+`estimator: analytic` sums over tokens instead, for the same mean and far less noise. Rows need no response.
 """
 
 from pydantic import Field
@@ -20,7 +20,7 @@ VERSION = 1
 
 
 class Params(DistillParams):
-    """Of full fine-tuning; with LoRA 1e-4 is their learning rate."""
+    """Defaults for full fine-tuning; with LoRA the authors use a learning rate of 1e-4."""
 
     learning_rate: float = Field(5e-5, gt=0)
     epochs: float = Field(1, gt=0)

@@ -3,9 +3,9 @@ student along its own attempts.
 
     L = (1/M) Σ_tokens D( q(· | problem, solution, z_<t), p(· | problem, z_<t) ),  M tokens in the step
 
-The teacher is fixed, which under LoRA is the model with its adapter off. `paper` is the text (JSD at β = 1/2, rollouts
-of 2,048 tokens); `released` the authors' later scripts (forward, rollouts half as long, each word's term clipped at
-0.05 because words of mere style hold most of the divergence). Their cheaper variant is `top_k: 50`.
+The teacher is fixed; under LoRA it is the model with its adapter off. `paper` follows the text (JSD at β = 1/2,
+rollouts of 2,048 tokens). `released` follows the authors' later scripts (forward, rollouts half as long, each token's
+term clipped at 0.05 because style tokens dominate the divergence). Their cheaper variant is `top_k: 50`.
 """
 
 from typing import Any, ClassVar, Literal
@@ -37,7 +37,7 @@ class Params(DistillParams):
     }
 
     preset: Literal["paper", "released"] = "paper"
-    """Values of the parameters that are not given."""
+    """Defaults for the parameters that are not given."""
     learning_rate: float = Field(2e-4, gt=0)
     batch_size: int = Field(32, ge=1)
     lora: LoraParams | None = LoraParams.model_validate({"rank": 64, "alpha": 128})

@@ -1,10 +1,10 @@
 """SFT, then on-policy distillation from the model before it (Thinking Machines, 2025; the re-invoke baseline of SDFT,
-arXiv 2601.19897): the second phase calls back what the first made the model forget, on general prompts.
+arXiv 2601.19897): on general prompts, the second phase recovers what the model forgot in the first.
 
     phase 1   cross-entropy on the rows' responses, as `sft`
-    phase 2   the divergence of trainers/methods/opd.py along rollouts on `prompts`, the teacher blind
+    phase 2   the divergence of trainers/methods/opd.py along rollouts on `prompts`, without a teacher prompt
 
-The second phase begins with an optimiser of its own, a learning rate schedule of its own, and phase 1's weights.
+The second phase starts from phase 1's weights, with a fresh optimiser and a new learning rate schedule.
 """
 
 from typing import Annotated, Any, ClassVar
@@ -29,16 +29,16 @@ class Params(DistillParams):
     SUPERVISED: ClassVar[bool] = True
 
     prompts: StepName | None = None
-    """The step or source whose prompts phase 2 is on; the rows' own where it is left out."""
+    """The step or source with the prompts for phase 2. Default: the rows' own prompts."""
     second_learning_rate: float = Field(5e-5, gt=0)
-    """Of full fine-tuning; with LoRA 1e-4 is what they use."""
+    """The default is for full fine-tuning; with LoRA the authors use 1e-4."""
     second_epochs: float = Field(1, gt=0)
     second_max_steps: Annotated[int | None, Field(ge=1)] = 100
-    """Optimiser steps of phase 2, at most; theirs recovered in about 100."""
+    """Maximum optimiser steps of phase 2; the authors' model recovered in about 100."""
     divergence: Kind = "reverse"
     estimator: Estimator = "sampled"
     teacher_prompt: Template | None = None
-    """Shown in phase 2 on the rows' own prompts; refused with `prompts`, on which the teacher is blind."""
+    """Used in phase 2 on the rows' own prompts. Refused with `prompts`, where the teacher gets no extra context."""
 
     @model_validator(mode="after")
     def _blind(self) -> "Params":

@@ -1,20 +1,20 @@
-"""A rewriter whose texts are close to what the target would say itself, and differ from one another, trained by
-reinforcement behind a gate on the answer ("Patch the Distribution Mismatch", arXiv:2602.11220).
+"""A rewriter, trained by RL with a gate on the answer, whose texts are diverse and close to the target's own
+distribution ("Patch the Distribution Mismatch", arXiv:2602.11220).
 
-It sees the question and the expert's solution; the reward is that of the released code, of whole groups (equations, and
-what was mended, in trainers/rl/reward_agent.py); GRPO with LoRA as released. It goes under `rewriters:`; the paper's
-data are then its greedy rewrites, verified by their boxed answer, with the expert's solution where that fails: the
-rewrite operation with preset agent, and check_answer with its fallback. A rewrite at temperature above 0 asks for the
-diversity it was trained for, of which a greedy one shows nothing.
+It sees the question and the expert's solution. The reward is the released code's, computed on entire groups (equations
+and fixes in trainers/rl/reward_agent.py); GRPO with LoRA is as released. It goes under `rewriters:`. The paper's data
+are its greedy rewrites, verified by their boxed answer, with the expert's solution as the fallback: use the rewrite
+operation with preset agent, and check_answer with its fallback. Only a temperature above 0 shows the diversity it was
+trained for; greedy rewrites do not.
 
     paper      groups of ten, and the question in the model's own chat template
     released   the published script: groups of five, two updates on each generation, "Problem: … Answer:" as plain text,
-               and the loss's mean over all tokens, which its framework takes where a script says nothing
+               and the loss averaged over all tokens, its framework's default
 
-Final answers are compared as the rule says, of the last box and with its braces balanced; the released code takes the
-first box up to its first closing brace, and without a box the last number. The judge sums the probabilities of all
-ways to write YES and NO that are one token. It is the small model itself, and can be gamed: look at reward/answer and
-reward/reason apart.
+The rule compares final answers, using the last box with balanced braces; the released code takes the first box up to
+its first closing brace, or the last number if there is no box. The judge sums the probabilities of all single-token
+spellings of YES and NO. The judge is the small model itself and can be gamed: watch reward/answer and reward/reason
+separately.
 """
 
 from collections.abc import Sequence
@@ -56,14 +56,14 @@ Solution:
 Reply with one word, YES or NO."""
 
 Written = tuple[Subject, str, bool]
-"""A rewrite of a row, and whether it came to its end."""
+"""A row, its rewrite, and whether the rewrite finished without truncation."""
 
 PLAIN = "Problem:\n{{ question }}\n\nAnswer:\n"
 
 
 class Params(RewriterParams):
     preset: Literal["paper", "released"] = "paper"
-    """What is written beside it wins."""
+    """Parameters given explicitly override the preset."""
     prompt: Template = rewrite.AGENT
     learning_rate: float = Field(3e-6, gt=0)
     epochs: float = Field(2, gt=0)
@@ -80,28 +80,27 @@ class Params(RewriterParams):
     diversity_weight: float = Field(0.5, ge=0)
     """λ_div."""
     gate: Literal["hard", "soft", "none"] = "hard"
-    """hard: only rewrites that keep the answer are worth anything."""
+    """hard: only rewrites that keep the answer get a reward."""
     answer_share: float = Field(0.5, ge=0)
-    """Of the soft gate: what the right answer is worth."""
+    """Soft gate: the reward for a correct answer."""
     reason_share: float = Field(0.5, ge=0)
-    """Of the soft gate: what sound reasoning is worth."""
+    """Soft gate: the reward for sound reasoning."""
     alignment: Literal["sigmoid", "rank", "raw"] = "sigmoid"
-    """Of the likelihood within the group (sigmoid is the paper's), or the mean log-likelihood itself."""
+    """Normalise the likelihood within the group (sigmoid is the paper's), or use the raw mean log-likelihood."""
     spread: Literal["none", "rank", "minmax", "zscore"] = "none"
-    """How diversity is scaled within the group. As it is (none, the paper's) it is almost inert: of ten members the
-    most different one gains some hundredths."""
+    """How diversity is scaled within the group. Unscaled (none, the paper's) it has almost no effect: the most
+    different of ten members gains a few hundredths."""
     qa_style: Literal["chat", "plain"] = "chat"
-    """What comes before the rewrite when its likelihood is taken: the question in the model's chat template, or as
-    plain text."""
+    """The prefix for scoring a rewrite's likelihood: the question in the model's chat template, or as plain text."""
     encoder: EncoderName | None = None
-    """Whose vectors measure diversity; None is the mean of the target's last hidden states, as released. The paper
-    names an embedding model."""
+    """The embedding model that measures diversity. None uses the mean of the target's last hidden states, as released.
+    The paper names an embedding model."""
     judge: bool = True
     """Let the target itself judge the reasoning of rewrites whose answer is right."""
     judge_prompt: Template = JUDGE_PROMPT
-    """Over an example's fields, `reference` and `candidate`; must lead to YES or NO."""
+    """Template over an example's fields, `reference` and `candidate`; must ask for YES or NO."""
     judge_unknown: Literal["strict", "lenient"] = "strict"
-    """Where the vocabulary writes YES or NO never as one token: refuse to train, or take every reasoning for sound."""
+    """What to do if YES or NO has no single-token spelling: refuse to train, or treat all reasoning as sound."""
 
     PRESETS: ClassVar[dict[str, dict[str, Any]]] = {
         "paper": {},
@@ -121,7 +120,7 @@ def build(run: Run) -> Any:
 
 
 def yes_and_no(tokenizer: Any) -> tuple[list[int], list[int]]:
-    """The ids of all ways to write YES and NO that are a single token."""
+    """Return the ids of all single-token spellings of YES and NO."""
     found: list[list[int]] = []
     for word in ("yes", "no"):
         forms = [space + form for space in ("", " ") for form in (word.upper(), word.capitalize(), word)]
@@ -177,7 +176,7 @@ class _Judge:
         return made
 
     def _reasons(self, flat: Sequence[Written], answers: Sequence[bool | None]) -> list[bool | None]:
-        """v_rea of the rewrites whose answer is right, under the soft gate of all; True of all without a judge."""
+        """Return v_rea. Judges rewrites with a correct answer, or all under the soft gate; unjudged ones are True."""
         found: list[bool | None] = [True] * len(flat)
         wanted = [i for i, answer in enumerate(answers) if self.judging and (self.how.gate == "soft" or answer)]
         probs = self.target.next_probs([self._asked(flat[i][0], flat[i][1]) for i in wanted], [*self.yes, *self.no])
@@ -186,7 +185,7 @@ class _Judge:
         return found
 
     def _asked(self, subject: Subject, text: str) -> list[int]:
-        """The judge's prompt, as the likelihoods' own in a chat or as plain text."""
+        """Return the judge's prompt, as a chat or as plain text according to `qa_style`."""
         fields = {**subject.example.fields(), "reference": subject.reference, "candidate": text}
         words = render(self.params.judge_prompt, fields)
         return self._prefix([{"role": "user", "content": words}], words)
@@ -199,7 +198,7 @@ class _Judge:
     def _nlls(
         self, flat: Sequence[Written], answers: Sequence[bool | None], reasons: Sequence[bool | None]
     ) -> list[float | None]:
-        """ℓ of the rewrites that are compared: those that pass the hard gate, else all that say anything."""
+        """Return ℓ of the compared rewrites: those that pass the hard gate or, with other gates, all non-empty ones."""
         found: list[float | None] = [None] * len(flat)
         wanted = [i for i in range(len(flat)) if self.how.gate != "hard" or (answers[i] and reasons[i])]
         pairs = []

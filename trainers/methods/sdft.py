@@ -4,12 +4,12 @@ teaches the model without.
     L = (1/R) Σ_rollouts (1/L) Σ_t D( p(· | x, z_<t), q_φ(· | x, demonstration, z_<t) ),  φ ← αθ + (1-α)φ
 
 z is a rollout of the student, φ a moving average of its weights. The paper writes D = KL(p || q), the reverse
-divergence; its authors say that the published numbers came of the forward one (their repository's issue 5). `preset`
-says which: `released` is what their code does, `paper` what the text says, which on the shipped small model learns
-only after a warm start (specs/tables/warm.yaml). The text also masks the first few tokens of a rollout and warms up for
-10 steps, which `paper` does not: set skip_tokens (theirs is 3) and warmup_ratio (10 / steps).
+divergence; its authors say that the published numbers used the forward one (their repository's issue 5). `preset`
+chooses: `released` follows their code, `paper` the text. On the shipped small model, `paper` learns only after a warm
+start (specs/tables/warm.yaml). The text also masks the first few tokens of a rollout and warms up for 10 steps, which
+`paper` does not: set skip_tokens (theirs is 3) and warmup_ratio (10 / steps).
 
-Not to be confused with the rewriting of answers of the same name (2024), which is an op's preset.
+Not to be confused with the answer-rewriting method of the same name (2024), which is an op's preset.
 """
 
 from typing import Any, ClassVar, Literal
@@ -48,7 +48,7 @@ class Params(DistillParams):
     }
 
     preset: Literal["paper", "released"] = "released"
-    """Values of the parameters that are not given."""
+    """Defaults for the parameters that are not given."""
     learning_rate: float = Field(1e-5, gt=0)
     epochs: float = Field(2, gt=0)
     batch_size: int = Field(32, ge=1)

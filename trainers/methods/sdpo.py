@@ -1,12 +1,13 @@
-"""Self-distillation policy optimisation (arXiv 2601.20802): the student, shown what one of its own other attempts got
-right or what feedback says of this one, teaches itself along this attempt.
+"""Self-distillation policy optimisation (arXiv 2601.20802): the student teaches itself along each attempt. As the
+teacher, it sees another of its attempts that was correct, or feedback on this one.
 
     L = (1/R) Σ_attempts (1/L) Σ_t JSD( q_φ(· | x, solution, feedback, z_<t), p(· | x, z_<t) ),  φ ← αθ + (1-α)φ
 
-Several attempts at each prompt are checked against the row's `answer` by a rule; one that passes is the solution of the
-others (never of itself). Attempts with neither a solution nor feedback are left out, of R too. The divergence is taken
-on the student's K likeliest words and one outcome for all others. Of the paper's two ways to hold the teacher back this
-is the moving average, not the trust region; feedback is a template over the row and the attempt, not a running program.
+A rule checks several attempts at each prompt against the row's `answer`; an attempt that passes is the solution for the
+others (never for itself). Attempts with neither a solution nor feedback are dropped and do not count in R. The
+divergence is taken on the student's top K tokens plus one outcome for all others. Of the paper's two ways to regularise
+the teacher, this uses the moving average, not the trust region. Feedback is a template over the row and the attempt,
+not a running program.
 """
 
 from typing import Any
@@ -55,7 +56,7 @@ class Params(DistillParams):
     check: CheckKind = "contains"
     """How an attempt is checked against the row's answer."""
     feedback: Template | None = None
-    """What is said of one attempt, over the row's fields, `attempt` and `correct`: "{{ '' if correct else hint }}"."""
+    """Template for feedback, over the row's fields, `attempt` and `correct`: "{{ '' if correct else hint }}"."""
     teacher_prompt: Template | None = TEACHER_PROMPT
     divergence: Kind = "jsd"
     beta: float = Field(0.5, gt=0, lt=1)
@@ -73,7 +74,7 @@ class Params(DistillParams):
 
 
 def prepare(job: TrainJob, tokenizer: Any) -> data.Prepared:
-    """Rows without the teacher's prompts, which are made of the attempts."""
+    """Return rows without teacher prompts; those are built from the attempts."""
     params = job.params
     if params.feedback is None and (params.rollouts < 2 or not any(e.answer for e in job.examples)):
         raise UserError(

@@ -1,8 +1,8 @@
 """Supervised fine-tuning with general rows among the new ones, at a fixed share.
 
-Every pass sees all new rows once and so many rows of `replay` that these are `ratio` of the whole; they come in
-shuffled passes of their own. The baseline that methods against forgetting are measured by; 1 to 30% are usual. Rows
-without a good original answer may be given the base model's own by a `demonstrate` step.
+Every pass has all new rows once, plus enough rows of `replay` to make up `ratio` of the total. Replayed rows are drawn
+in their own shuffled passes. This is the baseline for methods against forgetting; 1 to 30% are usual. A `demonstrate`
+step can give the base model's own answer to rows without a good original one.
 """
 
 from typing import Any, Literal
@@ -19,15 +19,15 @@ VERSION = 1
 
 class Params(TrainParams):
     replay: ReplayName
-    """The step or source whose train rows come along. `earlier`: those of all stages before (`train.stages`); the first
-    has none, and is trained as by `sft`."""
+    """The step or source whose train rows are replayed. `earlier`: the rows of all earlier stages (`train.stages`); the
+    first stage has none and trains like `sft`."""
     ratio: float = Field(0.1, gt=0, lt=1)
     """Their share of all rows, or of all trained tokens."""
     by: Literal["row", "token"] = "row"
 
 
 def plan(job: TrainJob, prepared: data.Prepared, tokenizer: Any) -> tuple[data.Plan, dict[str, Any]]:
-    """The rows of both, when they come, and what the manifest should say of it."""
+    """Return the plan of new and replayed rows, and its entries for the manifest."""
     from trainers.sft.replay import mixed, replay_rows
 
     replay, dropped = replay_rows(job, tokenizer)

@@ -1,9 +1,9 @@
-"""WiSE-FT (arXiv 2109.01903): the weights between those before and after supervised fine-tuning.
+"""WiSE-FT (arXiv 2109.01903): interpolate between the weights before and after supervised fine-tuning.
 
     θ = θ0 + c (θ_SFT - θ0)
 
-Trains `sft` with the shared parameters given here, or takes that checkpoint where it stands already, and interpolates:
-0 is the model before training, 1 the fine-tuned one, both to the bit. Several coefficients cost one training.
+Trains `sft` with the shared parameters given here, or reuses that checkpoint if it exists, and interpolates: 0 is the
+model before training and 1 the fine-tuned one, both bit for bit. Several coefficients share one training run.
 """
 
 from pathlib import Path
@@ -24,7 +24,7 @@ class Params(TrainParams):
 
 
 def change(job: TrainJob, tuned: Path) -> tuple[Any, Any]:
-    """(model, tokenizer) made of the fine-tuned weights in `tuned`."""
+    """Return (model, tokenizer) derived from the fine-tuned weights in `tuned`."""
     from trainers.sft.merge_weights import changed, interpolated
 
     c = job.params.coefficient

@@ -1,4 +1,4 @@
-"""The frozen model that a rewriter writes for: likelihoods of texts, what it says itself, a yes or a no."""
+"""The frozen model that a rewriter writes for: it scores texts, generates answers and gives yes/no verdicts."""
 
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
@@ -20,14 +20,14 @@ Ids = list[int]
 
 
 class Target:
-    """The weights before training: under LoRA the trained model with its adapter off, else a copy of its own.
+    """The weights before training: under LoRA the trained model with its adapter off, else a separate copy.
 
-    `attach` it to the trainer before the first question. A text after a prompt is tokenised by itself: tokenised
-    together, the boundary between the two could fall elsewhere.
+    `attach` it to the trainer before first use. A text after a prompt is tokenised separately, because joint
+    tokenisation could move the boundary between them.
     """
 
     def __init__(self, run: Run, size: int):
-        """`size`: rows of one forward pass."""
+        """`size`: rows per forward pass."""
         self.tokenizer, self.size = run.tokenizer, size
         self.ending = run.prepared.ending
         self.teacher = Teacher.before(run)
@@ -45,20 +45,20 @@ class Target:
     # ---- texts as ids
 
     def chat(self, messages: list[Message]) -> Ids:
-        """The chat up to and with the header of the assistant's turn, and what its answers begin with."""
+        """Tokenise the chat up to and including the assistant header, plus the template's answer prefix."""
         return [*tokens.prompt_ids(self.tokenizer, messages, {}), *self.words(self.ending.lead)]
 
     def words(self, text: str) -> Ids:
-        """The text alone, without special tokens."""
+        """Tokenise the text alone, without special tokens."""
         return tokens.continuation_ids(self.tokenizer, text) if text else []
 
-    # ---- questions
+    # ---- queries
 
     def mean_log_probs(self, pairs: Sequence[Pair]) -> list[float | None]:
         """(1/|y|) Σ_t log p(y_t | x, y_<t) for each (x, y); None where y is empty."""
         found: list[float | None] = [None] * len(pairs)
         asked = [i for i, (_, text) in enumerate(pairs) if text]
-        asked.sort(key=lambda i: len(pairs[i][0]) + len(pairs[i][1]))  # equal lengths together
+        asked.sort(key=lambda i: len(pairs[i][0]) + len(pairs[i][1]))  # batch similar lengths together
         for start in range(0, len(asked), self.size):
             some = asked[start : start + self.size]
             with self._reading([pairs[i] for i in some]) as (hidden, head, targets):
@@ -76,11 +76,11 @@ class Target:
         return found
 
     def vectors(self, texts: Sequence[Ids]) -> Tensor:
-        """(n, H) unit vectors: the mean of the last hidden states along each text alone. Every text has a token."""
+        """Return (n, H) unit vectors: each text's mean last hidden state, without a prompt. No text may be empty."""
         found: list[Tensor] = []
         for start in range(0, len(texts), self.size):
             some = texts[start : start + self.size]
-            with self._reading([(text[:1], [*text[1:], 0]) for text in some]) as (hidden, _, _):  # one state a token
+            with self._reading([(text[:1], [*text[1:], 0]) for text in some]) as (hidden, _, _):  # a state per token
                 found += [own.double().mean(0) for own in hidden.split([len(text) for text in some])]
         return torch.nn.functional.normalize(torch.stack(found), dim=-1).cpu()
 
@@ -92,7 +92,7 @@ class Target:
 
     @contextmanager
     def _reading(self, pairs: Sequence[Pair]) -> Iterator[tuple[Tensor, Head, Tensor]]:
-        """Hidden states that predict each pair's second text, the head that makes logits of them, and its tokens."""
+        """Yield the hidden states that predict each pair's second text, the output head, and that text's tokens."""
         on = self.trainer.accelerator.autocast()
         with torch.no_grad(), self.teacher.active(self._student) as model, on:
             hidden, targets = states(model, pairs, self.tokenizer.pad_token_id)

@@ -1,10 +1,10 @@
-"""How often a rewriter keeps the answer of rows that it does not learn from, measured while it is trained.
+"""Measure during training how often a rewriter keeps the answer of held-out rows.
 
     heldout/fidelity   share of greedy rewrites that give the reference's answer, by the check that the reward uses
 
-before the first step, every `heldout_every` steps and after the last. What the check could not tell counts in neither
-way. Nothing is taken from the random numbers of the training, so the weights are the same with and without it. Where
-weights are split over processes (FSDP, ZeRO) nothing is measured.
+It is measured before the first step, every `heldout_every` steps and after the last. Rewrites that the check cannot
+decide are excluded. It does not use the training RNG, so it does not affect the weights. Nothing is measured if the
+weights are sharded (FSDP, ZeRO).
 """
 
 import math
@@ -27,7 +27,7 @@ METRIC = "heldout/fidelity"
 
 
 class Fidelity(TrainerCallback):
-    """`record(step, values)` takes what it finds."""
+    """Passes its measurements to `record(step, values)`."""
 
     def __init__(self, run: Run, trainer: Any, record: Callable[..., None]):
         self.run, self.trainer, self.record, self.check = run, trainer, record, run.job.params.check
@@ -53,7 +53,7 @@ class Fidelity(TrainerCallback):
             self.record(step, {METRIC: sum(told) / len(told)})
 
     def _rewrites(self) -> list[tuple[str, bool]]:
-        """Each row's greedy rewrite, and whether it came to its end."""
+        """Return each row's greedy rewrite, and whether it finished without truncation."""
         tokenizer, limit = self.run.tokenizer, self.run.notes["rollout_limit"]
         model, prompts = self.trainer.accelerator.unwrap_model(self.trainer.model), [prompt for prompt, _ in self.rows]
         with self.trainer.accelerator.autocast():
@@ -65,12 +65,12 @@ class Fidelity(TrainerCallback):
 
 
 def _rows(run: Run) -> list[tuple[list[int], str]]:
-    """Prompt and reference of the held-out rows: of those that could be trained on the same ones whatever the seed."""
+    """Return prompt and reference of the usable held-out rows. The choice does not depend on the seed."""
     examples = {example.id: example for example in run.job.extra["heldout"]}
     chosen = sorted(examples, key=digest)[: run.job.params.heldout_rows]
     try:
         rows = rewriting.prepare(replace(run.job, examples=[examples[i] for i in chosen]), run.tokenizer).rows
-    except UserError:  # none of them is of use
+    except UserError:  # no row is usable
         return []
     room = (context_of(run.model.config) or math.inf) - run.notes["rollout_limit"]
     of = run.job.params.of

@@ -1,7 +1,7 @@
-"""Parameters of the methods that learn from rewards of their own rollouts (GRPO), and which prompts come when. Nothing
-here imports torch.
+"""Parameters and prompt order for the methods that learn from rewards on their own rollouts (GRPO). Nothing here
+imports torch.
 
-They have the names and the meaning that TRL's GRPOConfig gives them, except where it is said.
+Names and meanings are those of TRL's GRPOConfig, unless noted.
 """
 
 import math
@@ -17,12 +17,12 @@ from trainers.params import TrainParams
 
 
 class VllmRollouts(BaseModel):
-    """Rollouts by vLLM instead of transformers, handed to TRL as they are (there each name begins with vllm_)."""
+    """Generate rollouts with vLLM instead of transformers. Settings go to TRL unchanged, with the prefix vllm_."""
 
     model_config = ConfigDict(extra="forbid")
 
     mode: Literal["colocate", "server"] = "colocate"
-    """In the training's own processes, or by a running `trl vllm-serve`, to which the weights are sent at each step."""
+    """Run in the training processes, or use a running `trl vllm-serve`, which gets the weights at each step."""
     server_base_url: str | None = None
     server_timeout: float = Field(240.0, gt=0)
     group_port: int = 51216
@@ -31,9 +31,9 @@ class VllmRollouts(BaseModel):
     tensor_parallel_size: int = Field(1, ge=1)
     max_model_length: int | None = Field(None, ge=1)
     enable_sleep_mode: bool = False
-    """colocate: give the memory back while weights are updated."""
+    """colocate: free the memory while the weights are updated."""
     importance_sampling_correction: bool = True
-    """Weigh by the ratio of the trained model's probability to vLLM's, which differ by rounding."""
+    """Weight by the ratio of the trained model's probability to vLLM's; the two differ by rounding."""
     importance_sampling_mode: Literal["token_truncate", "token_mask", "sequence_truncate", "sequence_mask"] = (
         "sequence_mask"
     )
@@ -49,16 +49,16 @@ PLACEMENT = {
     "tensor_parallel_size",
     "enable_sleep_mode",
 }
-"""Where vLLM runs; it shapes no weights, as the rest of VllmRollouts does."""
+"""Settings for where vLLM runs. Unlike the rest of VllmRollouts, they do not affect the weights."""
 
 
 class RlParams(TrainParams):
     """Shared by grpo, dart and rewriting_agent: group relative policy optimisation (arXiv:2402.03300) by TRL.
 
-    Of each prompt `num_generations` rollouts are sampled; a rollout's advantage is its reward less the mean of its
-    group, divided by the group's standard deviation. A group of equal rewards teaches nothing (share in the store:
-    `zero_variance`); a rollout whose reward is unknown counts in no mean and has advantage 0. Steps without vLLM go on
-    after an interruption exactly where they were.
+    Each prompt gets `num_generations` rollouts. A rollout's advantage is its reward minus its group's mean, divided by
+    the group's standard deviation. A group of equal rewards teaches nothing (share in the store: `zero_variance`). A
+    rollout with an unknown reward is excluded from all means and has advantage 0. Without vLLM, an interrupted run
+    resumes exactly.
     """
 
     PACKS: ClassVar[bool] = False
@@ -71,39 +71,39 @@ class RlParams(TrainParams):
     num_generations: int = Field(8, ge=2)
     """Rollouts of one prompt: the group within which rewards are compared."""
     rollouts_per_pass: int | None = Field(None, ge=1)
-    """Ours: rollouts in one forward pass and process, a divisor of those of a process and step. All of a micro batch's
-    where it is left out."""
+    """Not in TRL: rollouts per forward pass and process; must divide a process's rollouts per step. Default: all
+    rollouts of a micro-batch."""
     steps_per_generation: int = Field(1, ge=1)
-    """Ours counts optimiser steps: rollouts are generated for so many at once."""
+    """Optimiser steps whose rollouts are generated at once (TRL uses another unit)."""
     num_iterations: int = Field(1, ge=1)
-    """Times that a batch of rollouts is learnt from."""
+    """How many times each batch of rollouts is trained on."""
 
     # rollouts
     temperature: float = Field(1.0, gt=0)
     top_p: float = Field(1.0, gt=0, le=1)
     top_k: int = Field(0, ge=0)
-    """0 is all words."""
+    """0 keeps all tokens."""
     min_p: float | None = Field(None, ge=0, le=1)
     repetition_penalty: float = Field(1.0, gt=0)
     max_completion_length: int = Field(512, ge=1)
-    """Tokens of a rollout, where the model's context leaves room for that many after the longest prompt."""
+    """Maximum tokens of a rollout, capped by the context left after the longest prompt."""
     mask_truncated_completions: bool = False
-    """Leave rollouts that were cut at that length out of the loss."""
+    """Exclude rollouts truncated at that length from the loss."""
     vllm: VllmRollouts | None = None
 
     # loss
     loss_type: Literal["dapo", "grpo", "bnpo", "dr_grpo", "cispo", "sapo", "luspo", "vespo"] = "dapo"
-    """How tokens' losses are averaged and the ratio is bounded; grpo is the paper's, each rollout's mean first."""
+    """How token losses are averaged and the ratio is bounded; grpo, the paper's, averages each rollout first."""
     beta: float = Field(0.0, ge=0)
     """Weight of the KL divergence from the model before training (its k3 estimate); 0 keeps no reference model."""
     epsilon: float = Field(0.2, gt=0)
-    """The ratio to the rollouts' own model is clipped at 1 - epsilon."""
+    """The probability ratio to the model that sampled the rollouts is clipped below at 1 - epsilon."""
     epsilon_high: float | None = Field(None, gt=0)
-    """And at 1 + epsilon_high; epsilon where it is left out."""
+    """The ratio is clipped above at 1 + epsilon_high. Default: epsilon."""
     delta: float | None = Field(None, gt=0)
     """Upper bound of the ratio where the advantage is negative."""
     scale_rewards: Literal["group", "batch", "none"] = "group"
-    """Whose standard deviation divides; none is Dr. GRPO's choice."""
+    """Which standard deviation scales the advantages; none is Dr. GRPO's choice."""
     importance_sampling_level: Literal["token", "sequence"] = "token"
     """sequence is GSPO's choice."""
     top_entropy_quantile: float = Field(1.0, gt=0, le=1)
@@ -125,7 +125,7 @@ class RlParams(TrainParams):
         return self
 
     def last_step(self, planned: int) -> int:
-        """At the end of a generation, where a training can resume."""
+        """Round the last step up to the end of a generation, where training can resume."""
         each = self.steps_per_generation * self.num_iterations
         return min(planned, -(-super().last_step(planned) // each) * each)
 
@@ -140,28 +140,28 @@ class RlParams(TrainParams):
 
 
 class RewriterParams(RlParams):
-    """Shared by dart and rewriting_agent: a rewriter, trained to write demonstrations for the model it begins as.
+    """Shared by dart and rewriting_agent: a rewriter, trained to write demonstrations for its own base model.
 
-    It is trained under `rewriters:` and asked, by the same prompt, by the steps that name its model.
+    It is trained under `rewriters:`. Steps that name its model then call it with the same prompt.
     """
 
     prompt: Template
-    """What the rewriter is asked, over an example's fields; the rewrite op that asks it later should ask the same."""
+    """The rewriter's prompt, over an example's fields; the rewrite op that calls it later should use the same one."""
     system: Template | None = None
     check: CheckKind = "boxed"
-    """The rule that finds a rewrite's final answer and compares it with the reference. A rewrite that was cut off gives
-    no answer."""
+    """The rule that finds a rewrite's final answer and compares it with the reference. A truncated rewrite has no
+    answer."""
     of: Template = "{{ answer }}"
     """The reference: a column with the bare answer, or the whole reference text."""
     heldout_every: Annotated[int | None, Later] = Field(None, ge=1)
-    """Optimiser steps after which it is measured again how many validation rows keep their answer when they are
-    rewritten greedily; a tenth of the training where it is left out."""
+    """Optimiser steps between measurements of how many validation rows keep their answer in a greedy rewrite. Default:
+    a tenth of the run."""
     heldout_rows: Annotated[int, Later] = Field(64, ge=0)
-    """How many of those rows are rewritten, at most; 0 measures nothing."""
+    """Maximum number of those rows to rewrite; 0 turns the measurement off."""
 
 
 def plan(job: TrainJob, prepared: data.Prepared, tokenizer: Any) -> tuple[data.Plan, dict[str, Any]]:
-    """One shuffled pass over the prompts after another; those of one generation come `num_iterations` times."""
+    """Plan consecutive shuffled passes over the prompts; each generation's prompts repeat `num_iterations` times."""
     params: Any = job.params
     rows, several = prepared.rows, params.steps_per_generation
     prompts = math.ceil(data.steps(len(rows), params.epochs, params.batch_size, None) / several) * several

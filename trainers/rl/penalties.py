@@ -1,4 +1,4 @@
-"""What a reward may see in a text without asking a model. Every penalty is in [0, 1], 0 where nothing is wrong."""
+"""Reward penalties computed from the text alone, without a model. Each is in [0, 1], and 0 if nothing is wrong."""
 
 import re
 from collections.abc import Iterable, Sequence
@@ -8,11 +8,11 @@ from refinery.checks.texts import last_word, letter_places
 from refinery.checks.words import rouge_l, words
 
 BARE = 5
-"""Words that a reference may have to be a final answer as it stands, for rules that read more than one value."""
+"""Maximum words for a reference to count as a bare final answer, under rules that read more than one value."""
 
 
 def overlong(length: int, limit: int, buffer: int) -> float:
-    """DAPO's soft punishment of length (arXiv:2503.14476, Eq 13), in tokens, as a penalty:
+    """DAPO's soft overlong punishment (arXiv:2503.14476, Eq 13), in tokens, as a penalty:
 
     0 up to limit - buffer, then (length - (limit - buffer)) / buffer, and 1 from `limit` on.
     """
@@ -29,11 +29,11 @@ def places(text: str, answer: str) -> list[tuple[int, int]]:
 
 
 def final_places(check: str, reference: str, text: str) -> list[tuple[int, int]] | None:
-    """(start, end) of each place where `text` gives the final answer of `reference`, which may be a whole solution.
+    """Return (start, end) of each occurrence in `text` of the final answer of `reference`, which may be a solution.
 
-    The answer is what the rule `check` reads there: its last number, by value; its option letter; else the content of
-    its last box; its last word; all of it under `boxed`, `contains` and `exact`, which compare all of it. None where
-    that leaves no short answer: a longer text without a box under `math`, `numbers`, `entities` or `tool_call`.
+    The answer is what the rule `check` reads in the reference: its last number, by value; its option letter; else the
+    content of its last box; its last word; or the entire reference under `boxed`, `contains` and `exact`. Returns None
+    if there is no short answer: a longer text without a box under `math`, `numbers`, `entities` or `tool_call`.
     """
     if check == "number":
         value = last_number(reference)
@@ -50,13 +50,13 @@ def final_places(check: str, reference: str, text: str) -> list[tuple[int, int]]
 
 
 def answer_places(check: str, reference: str, text: str, question: str) -> list[tuple[int, int]] | None:
-    """`final_places`, but None where the question holds the answer too: to repeat it gives nothing away."""
+    """Like `final_places`, but None if the question contains the answer too: repeating it leaks nothing."""
     return None if final_places(check, reference, question) else final_places(check, reference, text)
 
 
 def leak(before: int, total: int, share: float, least: int) -> float:
-    """1 where the final answer is given away too early: with `before` of `total` tokens in front of its first
-    occurrence, that is within the first `share` of the text, or after fewer than `least` tokens of reasoning."""
+    """Return 1 if the final answer appears too early: within the first `share` of the text, or after fewer than `least`
+    tokens of reasoning. `before` of the `total` tokens precede its first occurrence."""
     return float(before < share * total or before < least)
 
 
@@ -69,15 +69,15 @@ def length_ratio(tokens: int, original: int, inner: tuple[float, float], outer: 
 
 
 def repetition(tokens: Sequence[int] | Sequence[str], n: int = 4, free: float = 0.1, full: float = 0.4) -> float:
-    """(rep - free) / (full - free), clipped, where rep is the share of n-grams that occurred before; 0 of fewer than
-    two n-grams. The mean log-likelihood rises with repetition, which is the main way to cheat it."""
+    """Return (rep - free) / (full - free), clipped, where rep is the share of repeated n-grams; 0 for fewer than two
+    n-grams. Repetition raises the mean log-likelihood, and is the main way to game it."""
     found = [tuple(tokens[i : i + n]) for i in range(len(tokens) - n + 1)]
     share = 1 - len(set(found)) / len(found) if found else 0.0
     return min(1.0, max(0.0, (share - free) / (full - free)))
 
 
 def copied(text: str, original: str, free: float = 0.9) -> float:
-    """(ROUGE-L - free) / (1 - free), clipped: how close to a copy of the original; 0 where neither has a word."""
+    """(ROUGE-L - free) / (1 - free), clipped: how close to a copy of the original; 0 if neither has a word."""
     first, second = words(original), words(text)
     if not first and not second:
         return 0.0
@@ -85,13 +85,13 @@ def copied(text: str, original: str, free: float = 0.9) -> float:
 
 
 def mentions(text: str, phrases: Iterable[str], given: str) -> float:
-    """1 where the text holds one of the phrases, as whole words in any case, that `given` (the question and the
-    reference) does not hold too: talk about the task instead of an answer."""
+    """Return 1 if the text contains one of the phrases (whole words, any case) and `given` (the question and the
+    reference) does not. Such a text talks about the task instead of answering."""
     return float(any(places(text, phrase) and not places(given, phrase) for phrase in phrases))
 
 
 def skipped(text: str, original: str, enough: float = 0.5) -> float:
-    """1 - coverage where less than `enough` of the original's numbers is still there, else 0: steps were left out. 0
-    where the original holds no number."""
+    """Penalise skipped steps: return 1 - coverage if less than `enough` of the original's numbers remain, else 0.
+    Returns 0 if the original has no number."""
     coverage, _ = numbers.shares(text, original, 0.0)
     return 0.0 if coverage is None or coverage >= enough else 1.0 - coverage

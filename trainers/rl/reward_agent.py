@@ -1,18 +1,18 @@
-"""The reward of the rewriting agent ("Patch the Distribution Mismatch", arXiv:2602.11220), of a whole group at once.
+"""The reward of the rewriting agent ("Patch the Distribution Mismatch", arXiv:2602.11220), computed per group.
 
-Of K rewrites of one answer, v_ans says which give the reference's final answer, v_rea which of these a judge takes for
-sound. ℓ_k is the mean negative log-likelihood of rewrite k under the frozen model that sees the question alone, and
+For K rewrites of one answer, v_ans marks those with the reference's final answer, and v_rea those of them that a judge
+finds sound. ℓ_k is the mean negative log-likelihood of rewrite k under the frozen model given only the question, and
 D(S) the mean of (1 - cos)/2 over all pairs of S. With the hard gate (the paper's), F = {k : v_ans · v_rea = 1}:
 
     r_k = v_k · (1 + λ_dist · dist_k + λ_div · div_k),      v_k = v_ans · v_rea
     dist_k = 1 / (1 + exp((ℓ_k - μ_F) / (σ_F + ε)))         μ, σ over F (population); 1/2 where F has one member
     div_k = max(0, D(F) - D(F without k))                   0 where F has one member
 
-With the soft gate r_k = a · v_ans + b · v_rea + λ_dist · dist_k + λ_div · div_k, F being all that say anything; with
-none the first two terms are absent too.
+With the soft gate r_k = a · v_ans + b · v_rea + λ_dist · dist_k + λ_div · div_k, and F is all non-empty rewrites. With
+no gate, the first two terms are absent too.
 
-The released code adds ε to σ twice, which is of no consequence and not done here. Its training loop hands it one
-rewrite at a time, whereupon dist_k is 1/2 and div_k is 0 always: here a reward is only ever computed of a whole group.
+The released code adds ε to σ twice, which has no effect and is not done here. Its training loop scores one rewrite at a
+time, so dist_k is always 1/2 and div_k always 0. Here rewards are always computed on an entire group.
 """
 
 import math
@@ -47,16 +47,16 @@ class Member:
     """One rewrite of a group."""
 
     answer: bool | None
-    """v_ans; None where the check could not tell."""
+    """v_ans; None if the check could not decide."""
     reason: bool | None
-    """v_rea, looked at where v_ans holds (and always under the soft gate); None where the judge could not tell."""
+    """v_rea, used if v_ans holds (always under the soft gate); None if the judge could not decide."""
     nll: float | None
-    """ℓ; None of a text without tokens."""
+    """ℓ; None for a text without tokens."""
 
 
 @dataclass(frozen=True)
 class Parts:
-    """One member's reward, and what it is made of; the terms are None outside F, the reward where it is unknown."""
+    """One member's reward and its terms. The terms are None outside F; the reward is None if it is unknown."""
 
     reward: float | None
     dist: float | None = None
@@ -64,7 +64,7 @@ class Parts:
 
 
 def feasible(members: Sequence[Member], how: How) -> list[int]:
-    """F, the places of those that are compared with one another."""
+    """Return F: the indices of the members that are compared with one another."""
     if how.gate == "hard":
         return [i for i, m in enumerate(members) if m.answer and m.reason and m.nll is not None]
     return [i for i, m in enumerate(members) if m.nll is not None]
@@ -113,8 +113,8 @@ def marginals(distances: Sequence[Sequence[float]]) -> list[float]:
 
 
 def scaled(values: Sequence[float], kind: Spread) -> list[float]:
-    """Marginals as they are (the paper's: at ten members some hundredths at most), or brought to [0, 1] in the group:
-    by rank, between the least and the greatest, or by the sigmoid of their z-score."""
+    """Return the marginals unscaled (the paper's: a few hundredths at most with ten members), or scaled to [0, 1]
+    within the group: by rank, by min-max, or by the sigmoid of their z-score."""
     if kind == "none" or not values:
         return list(values)
     if kind == "rank":
@@ -126,7 +126,7 @@ def scaled(values: Sequence[float], kind: Spread) -> list[float]:
 
 
 def _standing(values: Sequence[float]) -> list[float]:
-    """The sigmoid of each value's z-score in its group; 1/2 of a single value."""
+    """The sigmoid of each value's z-score in its group; 1/2 for a single value."""
     if not values:
         return []
     mean, deviation = statistics.fmean(values), statistics.pstdev(values)
@@ -134,7 +134,7 @@ def _standing(values: Sequence[float]) -> list[float]:
 
 
 def _ranks(values: Sequence[float]) -> list[float]:
-    """The share of the others that are lower, ties counting half; 1/2 of a single value."""
+    """The share of the others that are lower, ties counting half; 1/2 for a single value."""
     others = len(values) - 1
     if others == 0:
         return [0.5]
@@ -145,5 +145,5 @@ def _ranks(values: Sequence[float]) -> list[float]:
 
 
 def _sigmoid(value: float) -> float:
-    """Without overflow: z-scores of equal values over a tiny deviation can be large."""
+    """Overflow-safe sigmoid: z-scores can be large when the deviation is tiny."""
     return 1 / (1 + math.exp(-value)) if value >= 0 else math.exp(value) / (1 + math.exp(value))

@@ -19,11 +19,11 @@ if TYPE_CHECKING:
     from trainers.rl.trainer import Judge
 
 REWRITES = True
-"""In a method's file: what it trains is a rewriter, under `rewriters:`, and not the spec's model."""
+"""Set in a method's file: the method trains a rewriter, under `rewriters:`, and not the spec's model."""
 
 
 def prepare(job: TrainJob, tokenizer: Any) -> data.Prepared:
-    """Rows whose prompts ask for a rewrite of their response, exactly as the rewrite operation asks."""
+    """Return rows whose prompts ask for a rewrite of their response, exactly as the rewrite operation does."""
     params = job.params
     asked, dropped = [], Counter[str]()
     for example in job.examples:
@@ -66,7 +66,7 @@ class Subject:
 
     example: Example
     question: list[int]
-    """Its chat up to the assistant's words; nothing of the rewriting prompt."""
+    """The row's chat up to the assistant's answer, without the rewriting prompt."""
     original: list[int]
     """The demonstration that is rewritten."""
     reference: str
@@ -85,5 +85,5 @@ def subjects(run: Run, target: "Target") -> list[Subject]:
 
 
 def right(kind: str, text: str, whole: bool, reference: str) -> bool | None:
-    """Whether a rewrite came to its end and gives the answer; None where the rule could not tell."""
+    """Whether a rewrite is complete and gives the answer; None if the rule could not decide."""
     return compare(Check(kind), without_thinking(text), reference).agrees if whole else False

@@ -2,11 +2,11 @@
 
     loss = -(1/N) Σ min(ρ A, clip(ρ, 1 - ε, 1 + ε_high) A) + β · k3,      A = (r - mean r) / (std r + 1e-4)
 
-over tokens, N as `loss_type` says, ρ the ratio of a token's probability to that at which it was sampled, r the rewards
-of one prompt's rollouts, k3 = exp(d) - d - 1 with d = log p_ref - log p. All of this is TRL's.
+over tokens. N depends on `loss_type`, ρ is the ratio of a token's current probability to its sampling probability, r
+are the rewards of one prompt's rollouts, and k3 = exp(d) - d - 1 with d = log p_ref - log p. All of this is TRL's.
 
-All rollouts of a prompt are made and judged in one process, so that a reward may compare them with one another. Rewards
-are rounded to 2^-16: then the mean of equal rewards is that reward in float32 too, and their group has no variance.
+One process generates and judges all rollouts of a prompt, so a reward may compare them with one another. Rewards are
+rounded to 2^-16, so that the float32 mean of equal rewards is exact and their group has zero variance.
 """
 
 import importlib.util
@@ -32,7 +32,7 @@ class Group:
     """All rollouts of one prompt."""
 
     place: int
-    """Where its row stands in the run's prepared rows."""
+    """The index of its row in the run's prepared rows."""
     texts: list[str]
     ids: list[list[int]]
     whole: list[bool]
@@ -41,18 +41,18 @@ class Group:
 
 @dataclass
 class Judgement:
-    """Rewards of the rollouts of several groups, one list a group; None is unknown, and is not 0."""
+    """Rewards of the rollouts of several groups, one list per group. None means unknown, not 0."""
 
     rewards: list[list[float | None]]
     told: dict[str, list[float]] = field(default_factory=dict)
-    """Further figures, whose means stand in the store as reward/NAME; what is unknown is left out of them."""
+    """Extra metrics, whose means are stored as reward/NAME; unknown values are left out."""
 
 
 Judge = Callable[[list[Group]], Judgement]
 
 
 class Reward:
-    """A judge of groups as a TRL reward function."""
+    """Wraps a judge of groups as a TRL reward function."""
 
     __name__ = "judged"
 
@@ -88,21 +88,21 @@ class Reward:
 
 
 class Grpo(Loop, GRPOTrainer):
-    """TRL's trainer; what stands here is which prompts come when, and where it goes on after an interruption."""
+    """TRL's trainer, with our prompt order and our way to resume after an interruption."""
 
     block: int
-    """Places of one generation: prompts of `steps_per_generation` optimiser steps."""
+    """Prompts per generation: those of `steps_per_generation` optimiser steps."""
 
     def extra_state(self) -> dict[str, Any]:
         return {**super().extra_state(), "passes": self._step}
 
     def restore(self, state: dict[str, Any]) -> None:
-        """Forward passes are counted on, else the first generation after a resume would begin within another."""
+        """Restore the forward pass count too, or a resumed run would start in the middle of a generation."""
         super().restore(state)
         self._step = state["passes"]
 
     def _get_train_sampler(self, dataset: Any = None) -> Any:
-        """The prompts of each generation, each as often as it has rollouts, as often as TRL draws them anew."""
+        """List each generation's prompts, each once per rollout; repeat the block as often as TRL draws it."""
         args: Any = self.args
         times = args.steps_per_generation * args.num_iterations
         apart = self.block * args.num_iterations
@@ -115,8 +115,8 @@ class Grpo(Loop, GRPOTrainer):
             return super()._generate_single_turn(*inputs, **options)
 
     def _calculate_rewards(self, *inputs: Any) -> Any:
-        """What the frozen model is asked for a reward counts as the teacher's time. TRL warns of an unknown reward,
-        with the whole row, at every batch: how many there are stands in the store instead."""
+        """Count reward time as teacher time. Silence TRL's per-batch warning about unknown rewards, which prints the
+        entire row; the store records their share instead."""
         logger = logging.getLogger(GRPOTrainer.__module__)
         level = logger.level
         logger.setLevel(logging.ERROR)
@@ -145,7 +145,7 @@ SAME = (
     "mask_truncated_completions", "loss_type", "beta", "epsilon", "epsilon_high", "delta", "scale_rewards",
     "importance_sampling_level", "top_entropy_quantile", "entropy_coef",
 )  # fmt: skip
-"""What GRPOConfig calls by the same name."""
+"""Parameters with the same name in GRPOConfig."""
 
 
 def _config(run: Run, limit: int) -> GRPOConfig:

@@ -1,10 +1,10 @@
 """Penalties that hold the weights near those before training: L2-SP and EWC.
 
-    P(θ) = (μ/2) Σ_i F_i (θ_i - θ0_i)²        its gradient μ F_i (θ_i - θ0_i) is added to the step's, before clipping
+    P(θ) = (μ/2) Σ_i F_i (θ_i - θ0_i)²        its gradient μ F_i (θ_i - θ0_i) is added to the step's before clipping
 
-It is added once an optimiser step, after the last micro-batch's backward pass: no graph, and the same whatever
-`micro_batch_size` is. Under LoRA, θ - θ0 is the product s·B·A of each adapted matrix: the change of the merged weights
-is penalised and not the factors, whose norms say little of it.
+It is added once per optimiser step, after the last micro-batch's backward pass, so it needs no graph and does not
+depend on `micro_batch_size`. Under LoRA, θ - θ0 is the product s·B·A of each adapted matrix: the penalty is on the
+change of the merged weights, because the factors' norms say little about it.
 """
 
 from collections.abc import Iterator, Mapping, Sequence
@@ -19,10 +19,10 @@ from trainers.sft.trainer import SupervisedTrainer
 
 
 class Anchor:
-    """The penalty of one training. Holds a copy of the trained weights, unless they are adapters, and F."""
+    """The penalty of one training run. Holds F and, unless they are adapters, a copy of the trained weights."""
 
     def __init__(self, model: Any, mu: float, importance: Mapping[str, Tensor] | None = None):
-        """`model`: as the trainer holds it, before its first step. F is 1 where `importance` is left out."""
+        """`model`: as the trainer holds it, before the first step. F is 1 if `importance` is None."""
         self.mu, self.importance = mu, importance
         self.adapted = [name for name, _ in adapted(model)]
         self.start = {} if self.adapted else {name: p.detach().clone() for name, p in trained(model)}
@@ -77,10 +77,10 @@ def penalised(model: Any) -> dict[str, Tensor]:
 def fisher(
     model: Any, weights: Mapping[str, Tensor], pairs: Sequence[tuple[list[int], list[int]]], pad: int | None
 ) -> dict[str, Tensor]:
-    """The diagonal of the Fisher information: each weight's mean squared gradient of log p(answer | prompt) over
-    `pairs`, the answers being the model's own samples; then divided so that its mean over all weights is 1.
+    """Return the diagonal of the Fisher information: each weight's mean squared gradient of log p(answer | prompt) over
+    `pairs`, whose answers are the model's own samples. It is normalised to a mean of 1 over all weights.
 
-    One backward pass a pair, without dropout. float32, in the shapes of `weights`.
+    One backward pass per pair, without dropout. float32, in the shapes of `weights`.
     """
     from refinery.models.local.head import head_of
     from refinery.models.local.packing import states
@@ -119,5 +119,5 @@ class AnchoredTrainer(SupervisedTrainer):
         return loss
 
     def check(self) -> None:
-        """UserError where weights are split over processes, as a copy of them would not be."""
+        """Raise UserError if the weights are sharded, because their copy would not be."""
         refuse_split(self.accelerator, "penalties on weights")

@@ -1,4 +1,4 @@
-"""Supervised fine-tuning with a divergence from the model before training, on prompts of their own."""
+"""Supervised fine-tuning with a divergence from the model before training, on separate prompts."""
 
 from typing import Any
 
@@ -18,8 +18,8 @@ from trainers.watch.base_model import general_prompts, original, own_answers
 
 
 class LwfTrainer(SupervisedTrainer):
-    """Each optimiser step takes `rows` of the `pairs` along, in shuffled passes of their own, spread over the step's
-    micro-batches; the divergence is a mean over the step's tokens of theirs, whatever `micro_batch_size` is."""
+    """Each optimiser step adds `rows` of the `pairs`, drawn in their own shuffled passes and spread over the step's
+    micro-batches. The divergence is the mean over their answer tokens in the step, regardless of `micro_batch_size`."""
 
     before: Teacher
     pairs: list[Pair]

@@ -1,7 +1,7 @@
-"""Weights made of a finished fine-tuning and the model before it: interpolated (wise_ft) or pruned (fapm).
+"""Merge fine-tuned weights with the model before training: by interpolation (wise_ft) or pruning (fapm).
 
-Such a method trains `sft` with its own shared parameters, or takes that checkpoint where it stands already: in a spec
-with the same data, `sft`, and three `wise_ft` with other coefficients, one training is done.
+Such a method trains `sft` with its own shared parameters, or reuses that checkpoint if it exists. A spec with `sft` and
+three `wise_ft` with different coefficients, all on the same data, trains only once.
 """
 
 from collections.abc import Callable
@@ -15,13 +15,13 @@ from refinery.errors import UserError
 from trainers.job import TrainJob
 
 Weights = dict[str, Tensor]
-"""Name to weight, as `state_dict` gives them; a tied weight stands under each of its names."""
+"""Name to weight, as `state_dict` gives them; a tied weight appears under each of its names."""
 
 
 def changed(job: TrainJob, tuned: Path, change: Callable[[str, Tensor, Tensor], Tensor]) -> tuple[Any, Any]:
-    """(model, tokenizer) with each weight made by `change(name, before, after)`, in the type of the fine-tuned ones.
+    """Return (model, tokenizer) with each weight set to `change(name, before, after)`, in the fine-tuned dtype.
 
-    Weights that are no floating-point numbers are taken as they are after. UserError where the two do not fit.
+    Non-float weights keep their fine-tuned values. Raises UserError if the two models' weights do not match.
     """
     from refinery.models.transformers import load
 
@@ -46,8 +46,8 @@ def interpolated(before: Tensor, after: Tensor, coefficient: float) -> Tensor:
 
 
 def pruned(before: Tensor, after: Tensor, keep: float, eps: float = 1e-12) -> Tensor:
-    """Of a matrix the `keep` share of its changes with the highest score (FAPM, trainers/methods/fapm.py), the rest as
-    before: exactly round(keep · entries) of them, of equal scores those that come first. Vectors stay as after."""
+    """Keep the `keep` share of a matrix's changes with the highest score (FAPM, trainers/methods/fapm.py) and reset the
+    rest. Keeps exactly round(keep · entries); ties go to earlier entries. Vectors keep their fine-tuned values."""
     if before.dim() < 2:
         return after
     size, moved = before.abs(), (after - before).abs()

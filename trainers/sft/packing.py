@@ -1,7 +1,7 @@
-"""Short rows behind each other in the lines of a batch, so that they pay for little padding.
+"""Pack short rows into the lines of a batch to reduce padding.
 
-No line is longer than the batch's longest row. Positions begin anew with each row, by which transformers masks what
-lies before it: every token gets the states that it would get in a row of its own.
+No line is longer than the batch's longest row. Positions restart with each row, so transformers masks the rows before
+it: every token gets the same states as without packing.
 """
 
 from collections.abc import Sequence
@@ -17,19 +17,19 @@ from refinery.models.local.packing import can_pack
 IGNORED = -100
 """The label of a token that is not learnt."""
 PROBE = 32
-"""Tokens on which it is tried whether a model keeps rows apart."""
+"""Number of tokens used to test whether a model keeps packed rows apart."""
 
 
 def check_packing(name: str, model: Any, tokens: Sequence[int] = ()) -> None:
-    """UserError where the model mixes rows that share a line. Of one without weights, as a plan has it, its layers
-    alone are looked at."""
+    """Raise UserError if the model mixes rows that share a line. For a model without weights, as in a plan, only the
+    layers are checked."""
     inner = causal_model(model)
     if keeps_state(inner) or (inner.device.type != "meta" and not can_pack(model, tokens[:PROBE])):
         raise UserError(f"{name}: {type(inner).__name__} mixes rows that share a line: leave packing out")
 
 
 def lines_of(lengths: Sequence[int]) -> list[list[int]]:
-    """The rows of each line: the longest first, each in the first line that has room for it."""
+    """Return the rows of each line, by first-fit decreasing."""
     found: list[list[int]] = []
     room: list[int] = []
     for row in sorted(range(len(lengths)), key=lambda row: -lengths[row]):
@@ -43,7 +43,7 @@ def lines_of(lengths: Sequence[int]) -> list[list[int]]:
 
 
 class Packing:
-    """A collator that packs the rows which it hands to TRL's own."""
+    """A collator that packs rows and passes them to TRL's collator."""
 
     def __init__(self, collate: Any):
         self.collate = collate
@@ -52,12 +52,12 @@ class Packing:
     def __call__(self, rows: Sequence[dict[str, list[int]]]) -> dict[str, Tensor]:
         lines = lines_of([len(row["input_ids"]) for row in rows])
         made: dict[str, Tensor] = self.collate([_line([rows[row] for row in line]) for line in lines])
-        del made["attention_mask"]  # beside one, transformers takes no notice of where positions begin anew
+        del made["attention_mask"]  # with a mask, transformers ignores position resets
         return made
 
 
 def _line(rows: Sequence[dict[str, list[int]]]) -> dict[str, list[int]]:
-    """Nothing that comes before a row predicts its first token."""
+    """Concatenate rows. Each row's first label is ignored, so that the previous row does not predict it."""
     return {
         "input_ids": [token for row in rows for token in row["input_ids"]],
         "labels": [label for row in rows for label in (IGNORED, *row["labels"][1:])],
@@ -75,6 +75,6 @@ def unpacked(inputs: dict[str, Tensor]) -> list[tuple[list[int], list[int]]]:
     for tokens, learnt, positions in zip(ids, labels, inputs["position_ids"].tolist(), strict=True):
         starts = [place for place, position in enumerate(positions) if position == 0]
         for start, end in zip(starts, [*starts[1:], len(tokens)], strict=True):
-            if end - start > 1:  # else it is padding, each of whose tokens has position 0
+            if end - start > 1:  # else it is padding, whose tokens all have position 0
                 found.append((tokens[start:end], learnt[start:end]))
     return found

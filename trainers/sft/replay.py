@@ -1,4 +1,4 @@
-"""Rows of earlier or general data that come along: at a fixed share (sft_replay), or when they are due (mssr)."""
+"""Replay rows of earlier or general data: at a fixed share (sft_replay), or when they are due (mssr)."""
 
 import itertools
 import math
@@ -21,7 +21,7 @@ from trainers.teachers import evaluating
 
 
 def replay_rows(job: TrainJob, tokenizer: Any) -> tuple[list[Row], dict[str, int]]:
-    """The rows that `replay` names as token ids, and those left out, by reason. Of earlier stages there may be none."""
+    """Return the tokenised `replay` rows and the drop counts by reason. `earlier` may give no rows."""
     if job.params.replay == EARLIER and not job.extra["replay"]:
         return [], {}
     found = prepare(learnt(replace(job, examples=job.extra["replay"])), tokenizer, max_length=job.params.max_length)
@@ -34,10 +34,10 @@ def replay_rows(job: TrainJob, tokenizer: Any) -> tuple[list[Row], dict[str, int
 def epoch_of(
     new: list[Row], replay: list[Row], stream: Iterator[int], ratio: float, by: Literal["row", "token"], seed: str
 ) -> list[int]:
-    """Places in `new` + `replay` of one pass: all new rows, and the next of `stream` up to the ratio, shuffled.
+    """Return one pass as shuffled indices into `new` + `replay`: all new rows, plus rows from `stream` up to the ratio.
 
-    By row the share is exact to half a row; by token (of answers, which are what is trained) rows are taken while that
-    brings the share nearer to the ratio.
+    By row, the share is exact to half a row. By token (answer tokens, the trained ones), rows are added while that
+    brings the share closer to the ratio.
     """
     wanted = ratio / (1 - ratio)
     if by == "row":
@@ -54,8 +54,8 @@ def epoch_of(
 
 
 def mixed(new: list[Row], replay: list[Row], params: Any, seed: int) -> Plan:
-    """Passes of new rows with replayed ones among them. Those come in shuffled passes of their own, which run on
-    from one pass of the new rows to the next, so that none is taken twice before all were taken once."""
+    """Plan passes of new rows with replayed rows mixed in. Replayed rows are drawn in their own shuffled passes, which
+    continue across passes of the new rows, so none repeats before all have been used."""
 
     def stream() -> Iterator[int]:
         for turn in itertools.count():
@@ -93,7 +93,7 @@ class Memory:
     strength: list[float]
     """S_i: how many steps it takes to forget the row by a factor e."""
     seen: list[int]
-    """s_i: the step at which it was trained on last; 0 before."""
+    """s_i: the step at which the row was last trained on; 0 if never."""
     reference: list[float] = field(default_factory=list)
     """Its loss before training."""
     interval: float = 10.0
@@ -104,7 +104,7 @@ class Memory:
         return [-math.expm1(-(step - s) / strength) for s, strength in zip(self.seen, self.strength, strict=True)]
 
     def draw(self, step: int, count: int, seed: int) -> list[int]:
-        """`count` different rows, each with a chance in proportion to 1 - R_i."""
+        """Draw `count` distinct rows, with probability proportional to 1 - R_i."""
         noise = random.Random(f"{seed}/mssr/{step}")
         keys = [
             (math.log(1 - noise.random()) / weight if weight > 0 else -math.inf, place)
@@ -164,7 +164,7 @@ class MssrTrainer(SupervisedTrainer):
     def _collated(
         self, places: list[int], device: Any, others: Sequence[tuple[list[int], list[int]]] = ()
     ) -> dict[str, Tensor]:
-        """A batch of replayed rows, after `others`, each as its tokens and labels."""
+        """Return a batch of `others`, each given as tokens and labels, followed by the replayed rows."""
         rows = [self.replay[place] for place in places]
         own = [(row.prompt + row.answer, [IGNORED] * len(row.prompt) + row.answer) for row in rows]
         made = self.data_collator([{"input_ids": ids, "labels": labels} for ids, labels in (*others, *own)])
@@ -172,7 +172,7 @@ class MssrTrainer(SupervisedTrainer):
 
     @torch.no_grad()
     def _losses(self, places: list[int]) -> list[float]:
-        """Each row's mean loss as the weights stand, without dropout."""
+        """Return each row's mean loss under the current weights, without dropout."""
         batch = self._collated(places, self.accelerator.device)
         model: Any = self.model
         with evaluating(model), self.accelerator.autocast():

@@ -1,4 +1,4 @@
-"""TRL's SFTTrainer on rows that are tokens already, and what its relatives need of it."""
+"""TRL's SFTTrainer on tokenised rows, and helpers for the trainers derived from it."""
 
 from collections.abc import Callable
 from typing import Any, TypeVar
@@ -25,13 +25,13 @@ class SupervisedTrainer(Loop, SFTTrainer):
     def compute_loss(
         self, model: Any, inputs: dict[str, Any], return_outputs: bool = False, num_items_in_batch: Any = None
     ) -> Any:
-        """On a CPU without padding, and with logits of the answers alone; TRL makes those of every token there."""
+        """On a CPU, skip padding and compute logits only for the answers; TRL computes them for every token there."""
         if self._padded(model, inputs) or return_outputs or num_items_in_batch is None:
             return super().compute_loss(model, inputs, return_outputs, num_items_in_batch)
         prompts, answers = [], []
         for ids, labels in unpacked(inputs):
             start = next((place for place in range(1, len(ids)) if labels[place] != IGNORED), len(ids))
-            prompts.append(ids[:start])  # its first token at least, which nothing predicts
+            prompts.append(ids[:start])  # at least the first token, which nothing predicts
             answers.append(ids[start:])
         targets = torch.tensor([token for answer in answers for token in answer])
         with self.accelerator.autocast():  # accelerate wraps only the model's own forward pass, which is not called
@@ -42,7 +42,7 @@ class SupervisedTrainer(Loop, SFTTrainer):
         return loss.sum() / num_items_in_batch
 
     def _padded(self, model: Any, inputs: dict[str, Any]) -> bool:
-        """Whether TRL's own way is taken: where it costs nothing, or the loss is another."""
+        """Whether to use TRL's padded path: if ours would save no time, or the loss is a different one."""
         alone = self.accelerator.unwrap_model(model) is model  # a wrapper gathers gradients in its own forward pass
         plain = self.args.loss_type == "nll" and not self.aux_loss_enabled and alone
         return not plain or not passes.pays(model, inputs["input_ids"].numel())
@@ -67,12 +67,12 @@ def supervised(run: Run, kind: type[Kind] = SupervisedTrainer, *, whole: bool = 
 
 
 TokenLoss = Callable[[Tensor, Head, Tensor], Tensor]
-"""From (N, H) hidden states, the head and (N,) targets to (N,) losses (trainers/losses/targets.py)."""
+"""Maps (N, H) hidden states, the head and (N,) targets to (N,) losses (trainers/losses/targets.py)."""
 
 
 class TokenLossTrainer(SupervisedTrainer):
-    """The mean over all answer tokens of a loss of one's own, taken from hidden states: the logits of a whole batch are
-    never there at once. Set `token_loss` before training."""
+    """Averages a custom loss over all answer tokens. It works from hidden states, so a batch's logits are never all in
+    memory. Set `token_loss` before training."""
 
     cross_entropy = False
     token_loss: TokenLoss

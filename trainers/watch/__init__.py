@@ -1,1 +1,1 @@
-"""What is looked at while a model learns."""
+"""Monitoring during training."""

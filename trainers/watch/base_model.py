@@ -1,7 +1,7 @@
-"""The model as it was before training: what it says, and what it would have said next.
+"""The model before training: its samples and its next-token distributions.
 
-Samples are drawn with the counter-based noise of refinery/models/local/decoding.py: they take nothing from the
-random numbers of the training and are the same after an interruption.
+Sampling uses the counter-based noise of refinery/models/local/decoding.py, so it does not touch the training RNG and
+gives the same samples after an interruption.
 """
 
 from collections.abc import Sequence
@@ -24,11 +24,11 @@ from trainers.losses.targets import token_kl
 from trainers.teachers import Teacher, evaluating
 
 BATCH = 32
-"""Answers written side by side."""
+"""Answers generated per batch."""
 
 
 def original(run: Run) -> Teacher:
-    """The model before training. UserError where its output head is of a kind that we cannot take apart."""
+    """Return the model before training. Raises UserError if its kind of output head is not supported."""
     first = run.prepared.rows[0]
     check_head(run.model, first.prompt + first.answer)
     return Teacher.before(run)
@@ -37,9 +37,9 @@ def original(run: Run) -> Teacher:
 def sample(
     model: Any, tokenizer: Any, prompts: Sequence[list[int]], limit: int, name: str, at_once: int = BATCH, **how: Any
 ) -> list[list[int]]:
-    """One answer to each prompt, of at most `limit` tokens, with the end token where it came to one. `name` picks the
-    noise: the same name and prompt, the same numbers. `how`: of refinery.models.interface.Sampling, at temperature 1
-    where it is left out."""
+    """Sample one answer of at most `limit` tokens per prompt, with the end token if it finished. `name` seeds the
+    noise: the same name and prompt give the same numbers. `how`: fields of refinery.models.interface.Sampling; the
+    default temperature is 1."""
     context = context_of(model.config) or 1 << 30
     rows = []
     for index, prompt in enumerate(prompts):
@@ -55,20 +55,20 @@ def sample(
 
 
 def ended(model: Any, tokenizer: Any, answers: Sequence[list[int]]) -> list[bool]:
-    """For each answer, whether it came to its end."""
+    """Return for each answer whether it finished with an end token."""
     ends = end_tokens(model, tokenizer)
     return [bool(ids) and ids[-1] in ends for ids in answers]
 
 
 def own_answers(run: Run, prompts: Sequence[list[int]], limit: int) -> list[Pair]:
-    """The prompts with what the model says to them before training. The run's model must still be that one."""
+    """Pair the prompts with the model's sampled answers. Call it before the run's model is trained."""
     answers = sample(run.model, run.tokenizer, prompts, limit, f"before/{run.job.seed}")
     return [(prompt, answer) for prompt, answer in zip(prompts, answers, strict=True) if answer]
 
 
 def general_prompts(run: Run, count: int) -> list[list[int]]:
-    """Of the rows that `prompts` names: `count` prompts, chosen by the digest of seed and row, so that appended rows
-    disturb few."""
+    """Return `count` prompts from the rows that `prompts` names, chosen by the digest of seed and row so that appending
+    rows changes few."""
     examples = sorted(run.job.extra["prompts"], key=lambda example: digest([run.job.seed, example.id]))
     return prompt_ids(examples[:count], run.tokenizer, max_length=run.job.params.max_length)
 

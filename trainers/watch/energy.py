@@ -1,6 +1,6 @@
-"""Energy by the machine's own counters: GPUs over NVML, processor packages over RAPL, where they may be read.
+"""Measure energy with hardware counters, if they are readable: NVML for GPUs, RAPL for CPU packages.
 
-A counter says what its device drew for everybody who used it. RAPL's is usually readable by root alone.
+A counter includes all users of its device. RAPL's is usually readable only by root.
 """
 
 from collections.abc import Callable
@@ -11,11 +11,11 @@ from pathlib import Path
 POWERCAP = Path("/sys/class/powercap")
 
 Counter = tuple[Callable[[], float], float]
-"""Joules so far (OSError where it cannot be read), and at how many it starts anew."""
+"""A function that returns the joules so far (OSError if unreadable), and the value at which the counter wraps."""
 
 
 class Meter:
-    """Joules since it was made or last asked."""
+    """Measures the joules used since its creation or the last reading."""
 
     def __init__(self, powercap: Path | None = None, *, gpus: bool = True):
         self._counters = [*(_gpus() if gpus else ()), *_packages(powercap or POWERCAP)]
@@ -23,8 +23,8 @@ class Meter:
         self.taken()
 
     def taken(self) -> float | None:
-        """None where no counter can be read, and from the time when one of them cannot be any more. Ask often: a
-        package's counter starts anew after some 260 kJ, minutes to an hour, and two rounds look like one."""
+        """Return the joules since the last call. None if no counter is readable, and permanently once one fails. Call
+        it often: a package's counter wraps after about 260 kJ (minutes to an hour), and two wraps look like one."""
         try:
             now = [read() for read, _ in self._counters]
         except (OSError, ValueError):
@@ -37,7 +37,7 @@ class Meter:
 
 
 def _packages(powercap: Path) -> list[Counter]:
-    """Whole packages; the cores and memory listed below them are parts of these."""
+    """Return a counter per CPU package; the cores and memory listed below a package are parts of it."""
     found = []
     for zone in sorted(powercap.glob("intel-rapl:*")):
         with suppress(OSError, ValueError):
@@ -67,7 +67,7 @@ def _gpus() -> list[Counter]:
         def read() -> float:
             try:
                 return float(pynvml.nvmlDeviceGetTotalEnergyConsumption(handle)) / 1e3
-            except pynvml.NVMLError as error:  # older devices do not count
+            except pynvml.NVMLError as error:  # older devices have no counter
                 raise OSError(str(error)) from error
 
         return read, 0.0

@@ -1,4 +1,4 @@
-"""What all methods' trainers share: which rows come when, whole checkpoints, metrics in the store, no side effects."""
+"""What all trainers share: row order, complete checkpoints, metrics in the store, and no side effects."""
 
 import contextlib
 import functools
@@ -23,10 +23,10 @@ HOPELESS = 5
 """Steps in a row without a finite gradient after which training gives up."""
 
 WINDOW, TIMES, NATS = 10, 2.0, 3.0
-"""A loss has run away when its mean over WINDOW steps is above TIMES the highest of the first WINDOW steps + NATS."""
+"""The loss has diverged if its mean over WINDOW steps exceeds TIMES x the highest of the first WINDOW steps + NATS."""
 
 PAUSE = 120.0
-"""Seconds until metrics are written again after somebody kept the store open."""
+"""Seconds to wait before writing metrics again after the store was locked."""
 
 METRICS = {
     **{
@@ -51,11 +51,11 @@ METRICS = {
     "rewards/margins": "reward/margin",
     "rewards/accuracies": "reward/accuracy",
 }
-"""What a trainer logs, and the name under which the store has it. What begins with reward/ keeps its name."""
+"""Maps the names that a trainer logs to names in the store. Names that begin with reward/ are kept."""
 
 
 class Loop:
-    """Stands before a TRL trainer among a class's bases and overrides what must not depend on TRL's defaults.
+    """Mixin, listed before a TRL trainer among the bases. It overrides what must not depend on TRL's defaults.
 
     `of` makes a run's trainer. TRL's own samplers restart their shuffling when a training resumes in a later epoch, and
     its distillation sampler leaves out the rows that do not fill a batch.
@@ -64,21 +64,21 @@ class Loop:
     places: list[int]
     watch: "Watch | None" = None
     cross_entropy: bool = False
-    """The whole loss is cross-entropy, and stands in the store as such (sft_loss)."""
+    """Whether the loss is pure cross-entropy; it is then also stored as sft_loss."""
     packed: bool = False
-    """Whether `packing: true` has been seen to."""
+    """Whether `packing: true` has been applied."""
     repeats: int = 1
     """How often the data loader must yield each optimiser step's rows."""
     broken: int = 0
-    """Steps left out because their gradient was not finite."""
+    """Steps skipped because their gradient was not finite."""
     _in_a_row: int = 0
 
     def __init__(self, *, args: Any, **options: Any):
-        """On one GPU where accelerate did not start this process: TRL refuses the others, which transformers adds."""
+        """Use one GPU unless accelerate started this process: transformers would add the others, which TRL refuses."""
         args._n_gpu = min(args.n_gpu, 1)
         super().__init__(args=args, **options)  # type: ignore[call-arg]
         if getattr(self.model, "is_quantized", False):  # type: ignore[attr-defined]
-            # TRL has its adapters in bfloat16, in which small steps are lost: all trained weights are in float32
+            # TRL casts adapters to bfloat16, which loses small updates: keep all trained weights in float32
             for weight in self.model.parameters():  # type: ignore[attr-defined]
                 if weight.requires_grad:
                     weight.data = weight.data.float()
@@ -91,18 +91,18 @@ class Loop:
         return trainer
 
     def extra_state(self) -> dict[str, Any]:
-        """What a checkpoint keeps beside weights, optimiser, schedule and random states; JSON."""
+        """Return the JSON state that a checkpoint keeps besides weights, optimiser, schedule and RNG states."""
         return {"steps_broken": self.broken}
 
     def restore(self, state: dict[str, Any]) -> None:
         self.broken = state["steps_broken"]
 
     def close(self) -> None:
-        """When training has ended, however: let go of what runs elsewhere."""
+        """Release external resources when training ends, for whatever reason."""
 
     @functools.cached_property
     def spent(self) -> dict[str, float]:
-        """Seconds since the last optimiser step, by what they went into: generation, teacher, student."""
+        """Seconds since the last optimiser step, by activity: generation, teacher, student."""
         return defaultdict(float)
 
     @contextlib.contextmanager
@@ -114,7 +114,7 @@ class Loop:
             self.spent[what] += time.monotonic() - started
 
     def training_step(self, *args: Any, **kwargs: Any) -> Any:
-        """What of a step is neither generation nor the teacher's is the student's forward and backward passes."""
+        """Time the step. Whatever is not generation or teacher time counts as the student's passes."""
         started, aside = time.monotonic(), sum(self.spent.values())
         loss = super().training_step(*args, **kwargs)
         aside = sum(self.spent.values()) - aside
@@ -137,7 +137,7 @@ class Loop:
         return prompts, None, {}
 
     def _save_checkpoint(self, model: Any, trial: Any) -> None:
-        """None while gradients are broken: it would take the place of one from before."""
+        """Skip saving while gradients are not finite: the checkpoint would replace an earlier good one."""
         if self._in_a_row:
             return
         super()._save_checkpoint(model, trial)
@@ -147,12 +147,12 @@ class Loop:
             (folder / MARKER).write_text(json.dumps(state), encoding="utf-8")
 
     def _issue_warnings_after_load(self, load_result: Any) -> None:
-        """Tied weights are saved under one of their names: the other is missing from every checkpoint, and no loss."""
+        """Do not warn about tied weights: they are saved under one name, so the other is always missing."""
         gone = lost(self.model, load_result.missing_keys)
         super()._issue_warnings_after_load(load_result._replace(missing_keys=sorted(gone)))
 
     def _clip_grad_norm(self, model: Any) -> Any:
-        """Without gradients the optimiser leaves the weights as they are: one broken batch costs one step, not all."""
+        """Clear non-finite gradients so that the optimiser skips the update: a bad batch costs only one step."""
         norm = super()._clip_grad_norm(model)
         if math.isfinite(float(norm)):
             self._in_a_row = 0
@@ -166,17 +166,17 @@ class Loop:
         return norm
 
     def create_model_card(self, *args: Any, **kwargs: Any) -> None:
-        """None: the manifest says what these weights are."""
+        """Do nothing: the manifest describes these weights."""
 
     def _send_telemetry(self) -> None:
-        """None."""
+        """Send nothing."""
 
 
 class Stop(TrainerCallback):
-    """Ends a training before its schedule does."""
+    """Stops training before the end of its schedule."""
 
     def __init__(self, step: int, *, save: bool):
-        """`save`: write a checkpoint at that step, for a longer training."""
+        """`save`: write a checkpoint at that step, for a longer run to resume from."""
         self.step, self.save = step, save
 
     def on_step_end(self, args: Any, state: Any, control: Any, **_: Any) -> None:
@@ -185,10 +185,10 @@ class Stop(TrainerCallback):
 
 
 class Watch(TrainerCallback):
-    """Takes what a trainer logs after each step to the store and to whoever watches.
+    """Sends each step's logs to the store and to the progress callback.
 
-    Writes before each checkpoint and about every two seconds. A resumed training logs the steps after its checkpoint
-    once more; the store keeps the later value.
+    Writes before each checkpoint and about every two seconds. A resumed run logs the steps after its checkpoint again;
+    the store keeps the later value.
     """
 
     def __init__(
@@ -200,7 +200,7 @@ class Watch(TrainerCallback):
         meter: Meter | None = None,
         cross_entropy: bool = False,
     ):
-        """`tokens`: those of each step's rows. `cross_entropy`: that of the trainer's Loop."""
+        """`tokens`: each step's token count. `cross_entropy`: as in the trainer's Loop."""
         self.meter, self.cross_entropy = meter, cross_entropy
         self.store, self.checkpoint, self.tokens, self.progress = store, checkpoint, tokens, progress
         self._first: list[float] = []
@@ -227,7 +227,7 @@ class Watch(TrainerCallback):
         self._last = now
         self.record(step, values)
         if self.recent and ("kl_loss" in self.recent[-1]) != ("kl_loss" in values):
-            self._first, self.recent = [], []  # a second phase: another loss, not to be compared with the first one's
+            self._first, self.recent = [], []  # second phase: its loss is not comparable with the first's
         self.recent = [*self.recent[-9:], values]
         if now - self._written > self._pause:
             self.flush()
@@ -236,19 +236,19 @@ class Watch(TrainerCallback):
         self._check(step, values["loss"], control)
 
     def state(self) -> dict[str, Any]:
-        """What a training needs that goes on from here: its losses are judged against the same first ones."""
+        """Return the state needed to resume, so that losses are still compared with the same first ones."""
         return {"first": self._first, "recent": self.recent}
 
     def restore(self, state: dict[str, Any]) -> None:
         self._first, self.recent = state["first"], state["recent"]
 
     def record(self, step: int, values: dict[str, float]) -> None:
-        """What is to stand in the store of a step; what is not finite does not."""
+        """Queue a step's metrics for the store; non-finite values are dropped."""
         self._rows += [(step, name, value) for name, value in values.items() if math.isfinite(value)]
 
     def _check(self, step: int, loss: float, control: Any) -> None:
-        """Diverged where the loss has run away from that of the first steps. No checkpoint is written at a step whose
-        own loss is that high."""
+        """Raise Diverged if the loss has grown far above that of the first steps. No checkpoint is written at a step
+        whose own loss is that high."""
         if len(self._first) < WINDOW:
             self._first.append(abs(loss))
             return
@@ -264,7 +264,7 @@ class Watch(TrainerCallback):
         self.flush()
 
     def flush(self) -> None:
-        """Metrics wait where somebody keeps the store open, and training goes on."""
+        """Write the queued metrics. If the store is locked, they stay queued and training continues."""
         try:
             self.finish()
         except Held:
@@ -274,7 +274,7 @@ class Watch(TrainerCallback):
         self._written = time.monotonic()
 
     def finish(self) -> None:
-        """Write what is left. Held where somebody keeps the store open."""
+        """Write the queued metrics. Raises Held if another process keeps the store open."""
         if self.store is not None and self._rows:
             self.store.add_training_metrics(self.checkpoint, self._rows)
         self._rows = []

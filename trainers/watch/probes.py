@@ -1,13 +1,13 @@
-"""How far a model has moved from what it was, measured while it is trained, on a fixed set of prompts.
+"""Measure during training, on a fixed set of prompts, how far the model has moved from the model before training.
 
     forward_kl   Σ_t KL(p0 || p) along answers that the model gave before training, the same at every probe
-    reverse_kl   Σ_t KL(p || p0) along fresh answers of the model as it stands
+    reverse_kl   Σ_t KL(p || p0) along fresh answers of the current model
     forward_kl_rollouts   Σ_t KL(p0 || p) along the same fresh answers
 
-as a mean over tokens, and with `_sequence` as a mean over answers: that of whole sequences, unbiased where the answers
-are p0's (the first) or p's (the second). probe_length and probe_cut are of the fresh answers. The forward one
-on the new task's prompts is what forgetting has been found to go with (arXiv 2509.04259). All words of the vocabulary
-count. Nothing is taken from the random numbers of the training, so the weights are the same with and without probes.
+Each is a mean over tokens. With `_sequence` it is a mean over answers: the sequence-level KL, unbiased if the answers
+come from p0 (the first) or p (the second). probe_length and probe_cut describe the fresh answers. Forgetting has been
+found to correlate with the forward KL on the new task's prompts (arXiv 2509.04259). The sums cover the full vocabulary.
+Probes do not use the training RNG, so they do not affect the weights.
 """
 
 from collections.abc import Callable
@@ -26,11 +26,11 @@ from trainers.teachers import Teacher, evaluating
 from trainers.watch.base_model import BATCH, both_kl, ended, original, own_answers, sample
 
 LIMIT = 128
-"""Tokens of an answer, where the method has no max_completion_length of its own."""
+"""Maximum tokens of an answer, if the method has no max_completion_length."""
 
 
 class Probe(TrainerCallback):
-    """Probes every `probe_every` steps and after the last; `record(step, values)` takes what it finds."""
+    """Probes every `probe_every` steps and after the last; passes the results to `record(step, values)`."""
 
     def __init__(self, run: Run, trainer: Any, before: Teacher, answers: list[Pair], record: Callable[..., None]):
         refuse_split(trainer.accelerator, "probes")
@@ -85,8 +85,8 @@ def answer_limit(run: Run) -> int:
 
 
 def answers_before(run: Run) -> tuple[Teacher, list[Pair]]:
-    """The prompts to probe with the answers of the run's model, which must still be the one before training; and that
-    model, kept."""
+    """Return the model before training as a teacher, and the probe prompts with its answers. Call it before the run's
+    model is trained."""
     params = run.job.params
     rows = run.job.extra.get("probe_prompts")
     if rows is None:

@@ -1,8 +1,8 @@
 """Run trackers (tensorboard, wandb, mlflow, trackio), through transformers' own callbacks; none unless they are named.
 
-Where a tracker keeps what it is told, and who may see it, is the tracker's own to configure (WANDB_PROJECT,
-MLFLOW_TRACKING_URI, ...). TensorBoard's files stand under `tensorboard/` in the checkpoint's folder. Weights & Biases
-writes to its local folder, from which `wandb sync` sends it, where there is no login: it would ask for one.
+Storage and access are configured in the tracker itself (WANDB_PROJECT, MLFLOW_TRACKING_URI, ...). TensorBoard's files
+go to `tensorboard/` in the checkpoint's folder. Without a login, Weights & Biases runs offline so that it does not
+prompt for one; `wandb sync` uploads its local folder.
 """
 
 import contextlib
@@ -17,7 +17,7 @@ from refinery.errors import UserError
 
 
 def tracking(wanted: Sequence[str], run_name: str) -> dict[str, Any]:
-    """Arguments for transformers.TrainingArguments. UserError where a tracker is not installed."""
+    """Return arguments for transformers.TrainingArguments. Raises UserError if a tracker is not installed."""
     for name in wanted:
         if importlib.util.find_spec(name) is None:
             raise UserError(f"report_to: {name} is not installed: pip install {name}")
@@ -26,9 +26,9 @@ def tracking(wanted: Sequence[str], run_name: str) -> dict[str, Any]:
 
 @contextlib.contextmanager
 def tracked(wanted: Sequence[str], folder: Path) -> Iterator[None]:
-    """One training: what its trackers need to know stands in the environment, unless that says otherwise, and their
-    runs end with it, so that the next training begins its own. Transformers leaves that of Weights & Biases open, and
-    MLflow's where a training fails."""
+    """Wrap one training run: set the trackers' environment variables unless they are set already, and end their runs
+    afterwards so that the next training run starts new ones. Transformers leaves the Weights & Biases run open, and
+    MLflow's if training fails."""
     ours = {}
     if "tensorboard" in wanted:
         ours["TENSORBOARD_LOGGING_DIR"] = str(folder / "tensorboard")
@@ -47,7 +47,7 @@ def tracked(wanted: Sequence[str], folder: Path) -> Iterator[None]:
 
 
 def _logged_in() -> bool:
-    """To Weights & Biases."""
+    """Whether the user is logged in to Weights & Biases."""
     from requests.utils import get_netrc_auth
 
     server = os.environ.get("WANDB_BASE_URL", "https://api.wandb.ai")
