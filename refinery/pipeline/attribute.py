@@ -1,6 +1,6 @@
-"""Which training rows made a model lose and gain what it did. Reads a finished run and its weights; trains nothing.
+"""Find the training rows behind a model's losses and gains. Reads a finished run and its weights; trains nothing.
 
-What it finds stays in the store, and is shown wherever rows are (refinery/store/costs.py).
+Results are kept in the store and shown wherever rows are shown (refinery/store/costs.py).
 """
 
 import hashlib
@@ -32,11 +32,11 @@ from trainers import data
 from trainers.params import TrainParams
 
 MOST = 200
-"""Lost items whose gradients are taken, and as many gained ones; the digest of their ids chooses them."""
+"""Maximum lost items, and maximum gained items, whose gradients are taken; chosen by the digest of their ids."""
 NEAR = 3
-"""Lost items that are kept with a row: those that it resembles most."""
+"""Number of most similar lost items stored with a row."""
 COLUMNS = ("cost", "error", "gain", "loss", "near")
-"""What is kept and told of a row: fields of Cost."""
+"""The fields of Cost that are stored and reported for a row."""
 CHANGED = """
     SELECT a.benchmark, a.item, a.prompt, a.response AS before, b.response AS after, b.value < a.value AS lost
     FROM samples a JOIN samples b USING (benchmark, metric, item, fingerprint)
@@ -47,20 +47,20 @@ CHANGED = """
 
 @dataclass(frozen=True, slots=True)
 class Cost:
-    """A training row, and what a step on it does."""
+    """A training row and the effect of a gradient step on it."""
 
     example: Example
     cost: float
     """How much it pushes towards the new answers of general items that were lost."""
     gain: float
-    """The same of domain items that were gained."""
+    """The same for domain items that were gained."""
     loss: float
-    """Nats a token under the model before training."""
+    """Nats per token under the model before training."""
     error: float | None = None
-    """Half of the 95% interval of `cost` over the lost items; None where there is one alone."""
+    """Half-width of the 95% interval of `cost` over the lost items; None if there is only one."""
     near: Sequence[Row] = ()
-    """NEAR lost items: benchmark, item, and as `likeness` the cosine of the gradients; of a row whose cost is below 0
-    those that it holds back most."""
+    """The NEAR most similar lost items: benchmark, item, and `likeness` (the cosine of the gradients). For a row with a
+    negative cost, the items that it protects most."""
 
 
 @dataclass(frozen=True)
@@ -68,25 +68,25 @@ class Attribution:
     method: str
     seed: Any
     lost: Counter[str]
-    """Benchmark to items whose gradients were taken."""
+    """Number of items whose gradients were taken, by benchmark."""
     gained: Counter[str]
     rows: list[Cost]
     """The costliest first."""
     checkpoint: str = ""
     """Fingerprint of the trained weights."""
     learnt: bool = True
-    """Whether the training learnt from them; else they are rows that might be mixed in."""
+    """Whether the model was trained on these rows; otherwise they are candidates to mix in."""
 
     @property
     def tenth(self) -> int:
         return max(1, len(self.rows) // 10)
 
     def share(self, rows: Sequence[Cost]) -> float:
-        """Of all that pushes towards what was lost, the part of these rows."""
+        """Return these rows' share of the total positive cost."""
         return sum(max(0.0, row.cost) for row in rows) / (sum(max(0.0, row.cost) for row in self.rows) or 1.0)
 
     def write(self, path: Path) -> None:
-        """As JSON Lines that a spec can read as its source, with the columns row, cost, gain and loss."""
+        """Write JSON Lines that a spec can read as its source, with the columns row, cost, gain and loss."""
         path.parent.mkdir(parents=True, exist_ok=True)
         with path.open("w", encoding="utf-8") as file:
             for row in self.rows:
@@ -104,9 +104,9 @@ def attribute(
     *,
     rehearse: str = "",
 ) -> Attribution:
-    """Of one training of a method, the first one by itself. `rows`: the step, source or file that it learnt from, where
-    the spec does not say so. `rehearse`: one that it did not learn from: what mixing its rows in would do; the lower
-    their cost, the more they bring back. UserError where there are no such weights, rows or changed items."""
+    """Attribute one training run of a method, by default the first. `rows`: the step, source or file it was trained on,
+    if the spec does not say. `rehearse`: one that it was not trained on, to estimate the effect of mixing its rows in;
+    the lower their cost, the more they recover. Raises UserError if the weights, rows or changed items are missing."""
     store, told = Store(spec.store_path), progress or Progress(lambda line: None)
     place = Place(spec.name, store, spec)
     name = method or next((each for each in place.methods if each != BASE), "")
@@ -125,7 +125,7 @@ def attribute(
     length = cast(TrainParams, own.params).max_length if own else TrainParams.model_validate({}).max_length
     with told.during("attribute"):
         context = RunContext(store, "", told)
-        # weights from elsewhere learnt from every row of their file, however this spec would split it
+        # external weights were trained on all rows of their file, regardless of this spec's split
         examples = context.examples(spec, step, "train" if own or rehearse else None)
         lost, gained = _changed(store, checkpoints, place.kinds())
         inputs = digest([checkpoints, handed_digest(examples), length, lost, gained, bool(rehearse)])
@@ -143,7 +143,8 @@ def attribute(
 
 
 def _found(spec: Spec, rows: str) -> tuple[Spec, str]:
-    """(spec, step or source in it): a file becomes a source. Nothing where the spec has no rows and none are named."""
+    """Return (spec, step or source in it); a file becomes a source. The name is empty if the spec has no rows and none
+    are named."""
     known = [*spec.all_sources, *spec.graph]
     if rows in known or rows == SOURCE:
         return spec, rows if rows in known else ""
@@ -154,7 +155,7 @@ def _found(spec: Spec, rows: str) -> tuple[Spec, str]:
 
 
 def _changed(store: Store, checkpoints: tuple[str, str], kinds: dict[str, str]) -> tuple[list[Row], list[Row]]:
-    """General items that were lost and domain items that were gained, MOST of each."""
+    """Return the lost general items and the gained domain items, at most MOST of each."""
     found = []
     for kind, lost in (("general", True), ("domain", False)):
         names = [name for name, each in kinds.items() if each == kind]
@@ -173,7 +174,7 @@ def _costs(
     changed: tuple[list[Row], list[Row]],
     progress: Progress,
 ) -> list[Cost]:
-    """The mean of the pushes at the weights before and after training, the two ends of the way."""
+    """Return each row's cost: the mean of its pushes at the weights before and after training."""
     from trainers.attribution import pushes
 
     base, trained = (store.checkpoint(each) for each in checkpoints)
@@ -212,7 +213,7 @@ def _near(item: Row, likeness: float) -> Row:
 
 
 def _tokens(items: Sequence[Row], tokenizer: Any, end: int) -> list[Any]:
-    """As the model was asked and as it answered; an answer that is all there ends with its end token."""
+    """Tokenise each item's prompt and both answers; an answer that is not truncated ends with the end token."""
     from trainers.attribution import FIRST, Change
 
     def ids(text: str) -> list[int]:

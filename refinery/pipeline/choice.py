@@ -1,4 +1,4 @@
-"""Which point of a grid is taken: by what it learnt, and with `train.select.keep` by what it kept too."""
+"""Choose a grid point: by its domain score and, with `train.select.keep`, also by the general skill it keeps."""
 
 from collections.abc import Sequence
 from dataclasses import dataclass
@@ -19,12 +19,12 @@ class Tried:
     domain: Score
     """On the validation rows."""
     general: float
-    """Mean change of the general benchmarks against the base; 0 where nothing asks for it."""
+    """Mean change of the general benchmarks against the base; 0 if it is not needed."""
 
 
 def choose(found: Sequence[Tried], select: SelectSpec) -> tuple[dict[str, Any] | None, str]:
-    """The settings that `select` prefers, the first of equals, and a warning if there is one. None where nothing was
-    trained."""
+    """Return the settings that `select` prefers (the first on a tie) and any warning. The settings are None if nothing
+    was trained."""
     if not found:
         return None, ""
     allowed = [each for each in found if select.floor is None or each.general >= select.floor - 1e-9]
@@ -41,8 +41,8 @@ def choose(found: Sequence[Tried], select: SelectSpec) -> tuple[dict[str, Any] |
 
 
 def general_mean(scores: Sequence[Score]) -> float:
-    """Mean score over the general benchmarks, each on the items set aside for choosing. UserError for a benchmark where
-    lower is better."""
+    """Return the mean score over the general benchmarks, each on the items set aside for selection. Raises UserError
+    for a benchmark where lower is better."""
     own = [score for score in scores if score.benchmark != whole(score.benchmark)]
     primary = [score for score in own if score.metric == score.settings["primary_metric"]]
     if falling := [whole(score.benchmark) for score in primary if not score.higher_is_better]:

@@ -21,7 +21,7 @@ ROLES = ("base", "final", "stage", "imported")
 
 @dataclass
 class Place:
-    """A store that was named, with the spec where it was named by one."""
+    """A store that the user named, with its spec if it was named through one."""
 
     name: str
     store: Store
@@ -32,7 +32,7 @@ class Place:
     def __post_init__(self) -> None:
         self.rows = [r for r in self.store.checkpoints() if r["status"] == "complete" and r["role"] in ROLES]
         cells = [cell for cell in self.store.cells() if cell["keys"] and cell["checkpoint"]]
-        if cells:  # of a matrix: a method at each of its points, called method[key=value]
+        if cells:  # matrix: one entry per method and point, named method[key=value]
             by_print = {row["fingerprint"]: row for row in self.rows}
             there = [cell for cell in cells if cell["checkpoint"] in by_print]
             made = [{**by_print[c["checkpoint"]], "name": _called(c), "seed": c["seed"]} for c in there]
@@ -40,7 +40,7 @@ class Place:
 
     @property
     def names(self) -> list[str]:
-        """Of what may be compared: the base first, then methods as the spec has them, then the rest."""
+        """The names that can be compared: the base first, then methods in the spec's order, then the rest."""
         there = list(dict.fromkeys(row["name"] for row in self.rows if row["role"] != "base"))
         listed = self.spec.compared if self.spec else []
         ordered = [name for name in listed if name in there] + [name for name in there if name not in listed]
@@ -48,12 +48,12 @@ class Place:
 
     @property
     def methods(self) -> list[str]:
-        """Finally trained or imported; no stages on the way."""
+        """The names of final or imported checkpoints, without intermediate stages."""
         last = {row["name"] for row in self.rows if row["role"] in ("final", "imported")}
         return [name for name in self.names if name in last]
 
     def arm(self, name: str, called: str = "") -> Arm:
-        """By a method's or model's name, "base", or the beginning of a checkpoint's fingerprint. UserError."""
+        """Find an arm by method or model name, "base", or fingerprint prefix. Raises UserError if none or ambiguous."""
         rows = [row for row in self.rows if (row["role"] == "base" if name == BASE else row["name"] == name)]
         if name == BASE:
             rows = rows[-1:]
@@ -72,7 +72,7 @@ class Place:
         return arm(self.store, called or name, by_seed.values())
 
     def kinds(self) -> dict[str, str]:
-        """Benchmark to domain or general: of the spec, or of the last run that the store has."""
+        """Map each benchmark to domain or general, according to the spec or else the store's last run."""
         spec = self.spec or next((stored_spec(run) for run in self.store.runs()[:1]), None)
         asked = spec and spec.evaluate
         return {name: kind for kind in ("domain", "general") for name in getattr(asked, kind, ())}
@@ -84,7 +84,7 @@ def _called(cell: Row) -> str:
 
 
 def place(word: str, overrides: Sequence[str] = ()) -> Place | None:
-    """A spec, a store, a folder with one store, or the name of a run in runs/; None where it is none of these."""
+    """Open a spec, a store, a folder with one store, or the name of a run in runs/; None if it is none of these."""
     path = Path(word)
     if path.is_dir() or not path.exists():
         folder = path if path.is_dir() else RUNS / word
@@ -98,21 +98,21 @@ def place(word: str, overrides: Sequence[str] = ()) -> Place | None:
 
 @dataclass
 class Asked:
-    """Pairs to compare, first and second, and which benchmarks are which."""
+    """The (first, second) pairs to compare, and the kind of each benchmark."""
 
     pairs: list[tuple[Arm, Arm]]
     kinds: dict[str, str]
 
     @property
     def imported(self) -> set[str]:
-        """Those of the second that were evaluated elsewhere."""
+        """The names of the second arms that were evaluated elsewhere."""
         rows = {arm.name: [run.store.checkpoint(run.checkpoint) for run in arm.runs] for _, arm in self.pairs}
         return {name for name, found in rows.items() if any(row and row["role"] == "imported" for row in found)}
 
 
 def compared(wanted: Asked, accept: Collection[str] = ()) -> list[Compared]:
-    """Every pair, adjusted as one family. `accept`: settings that may differ. UserError where nothing at all could be
-    compared."""
+    """Compare every pair and adjust the p-values as one family. `accept`: settings that may differ. Raises UserError if
+    nothing can be compared."""
     found = [compare_arms(first, second, wanted.kinds, accept=accept) for first, second in wanted.pairs]
     if not any(each.lines for each in found):
         reasons = grouped((name, why) for each in found for name, why in each.refused.items())
@@ -122,8 +122,8 @@ def compared(wanted: Asked, accept: Collection[str] = ()) -> list[Compared]:
 
 
 def compare(store: Store, first: str, second: str = "", *, accept: Collection[str] = ()) -> Compared:
-    """Two of a store's methods, item by item; one alone is compared with the base. `accept`: settings that may differ.
-    UserError where nothing of the kind is there, or nothing can be compared."""
+    """Compare two of a store's methods item by item, or one with the base. `accept`: settings that may differ. Raises
+    UserError if a method is not found or nothing can be compared."""
     place = Place(store.path.name, store, None)
     arms = (place.arm(first), place.arm(second)) if second else (place.arm(BASE), place.arm(first))
     (found,) = compared(Asked([arms], place.kinds()), accept)
@@ -134,8 +134,9 @@ FORMS = "`compare RUN`, `compare RUN METHOD ...`, `compare RUN_A RUN_B` or `comp
 
 
 def asked(words: Sequence[str], overrides: Sequence[str] = ()) -> Asked:
-    """One run: its base against every method, or against those named; two names: the first against the others. Two
-    runs: each method against the other run's method of that name. UserError where nothing of the kind is there."""
+    """Resolve the arguments to pairs. One run: its base against every method, or against the one named; two or more
+    names: the first against the others. Two runs: each method against the other run's method of that name. Raises
+    UserError if a name is not found."""
     known: dict[str, Place] = {}
 
     def find(word: str) -> Place | None:

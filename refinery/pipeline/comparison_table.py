@@ -1,4 +1,4 @@
-"""Two arms, compared, as blocks: for a terminal, a notebook and `print`."""
+"""Render a comparison of two arms as blocks: for a terminal, a notebook and `print`."""
 
 import math
 
@@ -15,7 +15,7 @@ APART = {
     "nats": "moved from the base, forward KL in nats a token: lower is nearer to the base",
     "bits": "likelihood of given answers, bits a byte: lower is likelier",
 }
-"""Units other than points, and what is said above the table of what is measured in them."""
+"""Units other than points, each with the caption of its table."""
 CURE = "--accept SETTING compares all the same"
 HOW_TO_READ = """p: adjusted (Holm) over all benchmarks shown; of means as it is. finds: where no
 difference was found, the smallest true one that would be, in 4 cases of 5; of
@@ -26,7 +26,7 @@ h: Cohen's; 0.2 is small."""
 
 
 class Compared(pairs.Compared):
-    """Paired differences of two arms. Shows as its tables in a notebook and where it is printed."""
+    """Paired differences of two arms. Displays as tables in a notebook and when printed."""
 
     def __str__(self) -> str:
         return terminal.text(self.blocks())

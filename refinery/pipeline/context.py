@@ -23,17 +23,17 @@ class NotRefined(UserError):
 class RunContext:
     store: Store
     id: str
-    """Of the table `runs`."""
+    """The run's id in the table `runs`."""
     progress: Progress
     known: dict[str, Resolved] = field(default_factory=dict)
-    """By point of the matrix."""
+    """Resolved steps, by point of the matrix."""
     cluster: Cluster | None = None
-    """Works on the rows of steps and on evaluations, while there is one."""
+    """The cluster that processes rows and evaluations, while one is connected."""
     processes: int | None = None
-    """That train together; one for each GPU where it is left out."""
+    """Number of training processes. Default: one per GPU."""
     fallen: dict[str, str] | None = None
-    """Trainings that are not tried again, by fingerprint, and why: they ended the processes of
-    parallel_training.py, which starts new ones. None elsewhere."""
+    """Training runs not to retry, as fingerprint to reason: they crashed the processes of parallel_training.py, which
+    then starts new ones. None outside those processes."""
 
     def steps(self, spec: Spec) -> Mapping[str, str]:
         """Fingerprint of each source and step, by name. Computed once for each point of the matrix."""
@@ -47,8 +47,8 @@ class RunContext:
         return {name: {**row, "name": name} for name, row in found.items() if row}
 
     def examples(self, spec: Spec, name: str, split: str | None = None) -> list[Example]:
-        """The rows that a source or step hands on. A source that is missing in the store is read now, but not while
-        several processes train together. A missing step raises NotRefined."""
+        """Return the output rows of a source or step. A source that is missing in the store is read now, except in
+        multi-process training. A missing step raises NotRefined."""
         self.progress.doing = f"reading the rows of {name}"
         fingerprint = self.steps(spec)[name]
         if not is_complete(self.store, fingerprint):
@@ -61,7 +61,7 @@ class RunContext:
 
     @contextmanager
     def apart(self, point: Point, stage: str, failed: list[str]) -> Iterator[None]:
-        """Run the block for one point of a matrix: a UserError is noted in `failed`, and the other points go on.
+        """Run the block for one point of a matrix: a UserError is added to `failed`, and the other points continue.
         Without a matrix the error is raised."""
         try:
             yield

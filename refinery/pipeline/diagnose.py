@@ -1,4 +1,4 @@
-"""What refining did, as measures of any two steps; and which rows pass as a threshold moves."""
+"""Measure the effect of refining by comparing any two steps, and show which rows pass as a threshold moves."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 
 
 def diagnose_steps(spec: Spec, run: RunContext) -> None:
-    """Measure what refining did, for the report. What stands is not measured again."""
+    """Measure the effect of refining, for the report. Stored measurements are reused."""
     steps = run.rows_of_steps(spec)
     if not steps.keys() & spec.graph.keys():
         return
@@ -35,7 +35,7 @@ def diagnose_steps(spec: Spec, run: RunContext) -> None:
 
 @dataclass(frozen=True)
 class Measured:
-    """Two steps, measured."""
+    """The measurements of a pair of steps."""
 
     raw: str
     refined: str
@@ -44,13 +44,13 @@ class Measured:
     left_out: int
     """Rows of the refined step that the raw one does not have."""
     mixed_in: int
-    """Rows of other sources, as they were read: no pairs, as nobody refined them."""
+    """Unrefined rows from other sources; they form no pairs."""
     rows: list[Row]
-    """Of the table `diagnostics`."""
+    """Rows of the table `diagnostics`."""
     notes: list[str]
 
     def plain(self) -> dict[str, Any]:
-        """For JSON, each measure with its meaning."""
+        """Return a dict for JSON, each measure with its meaning."""
         from refinery.diagnostics import meaning
 
         measures = []
@@ -70,7 +70,7 @@ class Diagnosis:
     store: Store
     spec: Spec | None
     steps: dict[str, Row]
-    """The newest of each name, each after what it reads."""
+    """The newest step of each name, in dependency order."""
 
     def pairs(self, asked: Sequence[str] | None = None) -> list[tuple[str, str]]:
         """Which steps to compare, as (raw, refined). The two in `asked`, if given. Otherwise the raw answers, the first
@@ -97,8 +97,8 @@ class Diagnosis:
         return any(part["action"] == "changed" for part in self.store.funnel(self.steps[name]["fingerprint"]))
 
     def compare(self, raw: str, refined: str, model: str = "", rows: int = 200, max_tokens: int = 512) -> Measured:
-        """Take every measure that can be taken. With `model`, one of the spec's, its own answers to so many rows and
-        the likelihoods of both sides too."""
+        """Take every available measure. With `model`, a name from the spec, also measure its own answers to `rows` rows
+        and the likelihoods of both sides."""
         from refinery import diagnostics
         from refinery.diagnostics._gates import find_gates, judge_gates
         from refinery.diagnostics._pairs import read_pairs

@@ -1,4 +1,4 @@
-"""Evaluate what a spec compares: the base, what was trained, what was trained elsewhere, what is served."""
+"""Evaluate what a spec compares: the base, trained checkpoints, external checkpoints and served models."""
 
 from collections.abc import Sequence
 from dataclasses import dataclass
@@ -30,9 +30,9 @@ from refinery.versions import needed_by
 
 
 def evaluate_final(point: Point, run: RunContext) -> list[str]:
-    """Score the base, every final checkpoint of the point and the stages before it on every benchmark, and measure how
-    far they moved from the base. Existing scores are kept. Returns a line for each checkpoint from elsewhere that could
-    not be loaded. UserError, before any request, where nothing can be scored or a server cannot give what a benchmark
+    """Score the base, every final checkpoint of the point and its earlier stages on every benchmark, and measure how
+    far they moved from the base. Existing scores are kept. Returns a line for each external checkpoint that could not
+    be loaded. Raises UserError, before any request, if nothing can be scored or a server lacks what a benchmark
     needs."""
     spec, store, progress = point.spec, run.store, run.progress
     assert spec.evaluate is not None
@@ -49,7 +49,7 @@ def evaluate_final(point: Point, run: RunContext) -> list[str]:
 
 
 def _checkpoints(point: Point, run: RunContext, base: str) -> tuple[list[Row], list[str]]:
-    """What is to be scored, and a line for each checkpoint from elsewhere that cannot be loaded."""
+    """Return the checkpoints to score, and a line for each external checkpoint that cannot be loaded."""
     spec, store = point.spec, run.store
     elsewhere, failed = record_elsewhere(spec, run, base)
     if failed and not elsewhere and spec.train is None:
@@ -64,7 +64,7 @@ def _checkpoints(point: Point, run: RunContext, base: str) -> tuple[list[Row], l
 
 
 def _score(point: Point, run: RunContext, asked: "Subjects") -> dict[str, str]:
-    """Score the checkpoints, on the cluster where there is one. Returns why some from elsewhere could not be loaded, by
+    """Score the checkpoints, on the cluster if there is one. Returns the load errors of external checkpoints, by
     fingerprint."""
     spec, store, progress, settings = point.spec, run.store, run.progress, asked.settings
     benchmarks = [*settings.domain, *settings.general]
@@ -76,10 +76,10 @@ def _score(point: Point, run: RunContext, asked: "Subjects") -> dict[str, str]:
             harness.check(benchmarks, asked.of(row), settings, heldout, select, judge)
     task = " ".join(filter(None, ["checkpoints", point.label]))
     unloaded: dict[str, str] = {}
-    warn = cache(progress.note)  # what holds for every checkpoint is said once
+    warn = cache(progress.note)  # log a warning only once across checkpoints
 
     def leave_out(row: Row, error: UserError) -> None:
-        """Weights from elsewhere that cannot be loaded leave the others alone."""
+        """Skip an external checkpoint that cannot be loaded; re-raise the error for any other."""
         if row["method"] != ELSEWHERE or asked.is_served(row):
             raise error
         if row["fingerprint"] not in unloaded:
@@ -120,10 +120,10 @@ class Subjects:
     settings: EvaluateSpec
     rows: Sequence[Row]
     base: str
-    """Its fingerprint."""
+    """The base's fingerprint."""
 
     def __post_init__(self) -> None:
-        """Where there are adapters of one base, it is read once for all of them."""
+        """Adapters share one base model, which is loaded once."""
         self._base = next((row["path"] for row in self.rows if row["fingerprint"] == self.base and row["path"]), "")
         adapters = [row for row in self.rows if (Path(row["path"] or ".") / "adapter_config.json").is_file()]
         self._shelf = Shelf() if adapters else None
@@ -132,7 +132,7 @@ class Subjects:
         return bool(row["params"].get("served")) or self.settings.backend != "transformers"
 
     def at_server(self, row: Row) -> bool:
-        """Whether a server that is up already is asked, which has a machine of its own."""
+        """Whether the checkpoint is evaluated through a server that is already running on its own machine."""
         name = row["params"].get("served")
         entry = self.spec.models[name] if name else served.through(self.spec)
         return entry is not None and entry.backend == "openai"
@@ -153,7 +153,7 @@ class Subjects:
         return Served(entry, self.settings.backend if served.through(self.spec) else "", weights.adapter)
 
     def weights(self, row: Row) -> Weights:
-        """Of an adapter from elsewhere the base is the spec's: the path that peft wrote down need not be here."""
+        """Return the checkpoint's weights. An external adapter uses the spec's base: peft's path may not exist here."""
         own = row["role"] == "base" or row["method"] == ELSEWHERE
         base = (self._base or self.spec.model) if own else None
         return Weights(row["path"], self.settings, base, self._shelf, self.spec.chat_template_kwargs)
@@ -179,7 +179,7 @@ def _measure_movement(asked: Subjects, store: Store, base: str, rows: list[Row],
         progress.update("distance from the base", number, len(trained), f"{row['name']} seed {row['seed']}")
         try:
             moving.measure(row["fingerprint"])
-        except UserError as error:  # everything is scored by now: the report is to be had all the same
+        except UserError as error:  # scoring is done, so do not lose the report over this
             progress.note(f"{row['name']} seed {row['seed']}: how far it moved was not measured: {error}")
     progress.update("distance from the base", len(trained), len(trained))
 
@@ -200,7 +200,7 @@ def _own(point: Point, rows: list[Row], store: Store) -> set[str]:
     return found
 
 
-# ---- what is there to be scored
+# ---- checkpoints to score
 
 
 def record_base(spec: Spec, store: Store, run_id: str) -> str:
@@ -221,8 +221,8 @@ def record_base(spec: Spec, store: Store, run_id: str) -> str:
 
 
 def _unknown(place: Path, switches: dict[str, Any]) -> str | None:
-    """What is wrong with the first switch that the chat template does not know. A hub model could not be checked with
-    the spec: it may have been downloaded only now."""
+    """Return the error for the first switch that the chat template does not know. Spec validation cannot check a hub
+    model, which may have been downloaded only now."""
     return next(iter(unknown(template_in(place), switches).values()), None) if switches else None
 
 
@@ -248,7 +248,7 @@ def record_elsewhere(spec: Spec, run: RunContext, base: str) -> tuple[list[str],
 
 
 def _known(spec: Spec, path: str) -> tuple[str, str, Row]:
-    """(identity, path, params) of one entry of `checkpoints`. UserError where it cannot be loaded."""
+    """Return (identity, path, params) of one entry of `checkpoints`. Raises UserError if it cannot be loaded."""
     if path.startswith(SERVED):
         entry = spec.models[path.removeprefix(SERVED)]
         weights = identity(entry, fetch=True)

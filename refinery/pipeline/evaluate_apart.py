@@ -1,8 +1,8 @@
-"""Evaluations on a cluster: one benchmark of one checkpoint at a time, on any machine, scored as this process would.
+"""Evaluate on a cluster: each task is one benchmark of one checkpoint, scored on any machine as it would be here.
 
-The worker has a store of its own beside the run's, which begins with what that knows of scores and of the judge's
-replies. What it adds comes back and is written here. Answers under way are noted where a run without a cluster notes
-them, so that either goes on where the other stopped, and a worker where a dead one did.
+Each worker has its own store beside the run's, seeded with the run's scores and judge replies. New results are sent
+back and written here. Answers in progress are saved in the same location as without a cluster, so either kind of run
+can resume the other, and a worker can resume a dead worker's task.
 """
 
 import os
@@ -29,11 +29,11 @@ from refinery.store.store import Row, Store
 from refinery.versions import versions
 
 APART = ".scoring"
-"""Ends the name of a worker's store."""
+"""Suffix of a worker's store."""
 
 ONE_PROMPT = """SELECT * FROM samples WHERE prompt <> ''
                 QUALIFY row_number() OVER (PARTITION BY benchmark, fingerprint ORDER BY item) = 1"""
-"""From which a worker sees what an evaluation's items are named after."""
+"""One stored prompt per evaluation, from which a worker sees how the evaluation's items are identified."""
 
 
 @dataclass(frozen=True)
@@ -42,11 +42,11 @@ class Job:
 
     spec: Spec
     subject: Callable[[Row], Subject]
-    """What is asked for a checkpoint."""
+    """Returns the model to evaluate for a checkpoint."""
     heldout: Sequence[Example]
     place: Place
     current: Path
-    """The folder from which the spec's paths are seen."""
+    """The folder that the spec's paths are relative to."""
     version: str
 
 
@@ -57,7 +57,7 @@ class Scored:
     scores: list[Score] = field(default_factory=list)
     samples: list[Sample] = field(default_factory=list)
     judged: list[Row] = field(default_factory=list)
-    """The judge's replies, of the table `generations`."""
+    """The judge's replies, as rows of the table `generations`."""
     told: list[str] = field(default_factory=list)
     """Warnings."""
     error: str = ""
@@ -72,7 +72,7 @@ def evaluate_apart(
     rows: Sequence[Row],
     benchmarks: Sequence[str],
 ) -> Iterator[tuple[Row, Scored]]:
-    """Every checkpoint on every benchmark: each when it is done and stored."""
+    """Evaluate every checkpoint on every benchmark; yield each result once it is stored."""
     assert run.cluster is not None
     calls = [(row, benchmark) for row in rows for benchmark in benchmarks]
     with _known(run.store, spec) as known:
@@ -91,7 +91,7 @@ def evaluate_apart(
 
 @contextmanager
 def _known(store: Store, spec: Spec) -> Iterator[Path]:
-    """A store that knows what the run's does of scores, and of the judge's replies."""
+    """Yield the path of a temporary store with the run's scores and judge replies."""
     judge = spec.evaluate.judge if spec.evaluate else None
     path = store.path.with_name(f"{store.path.name}.{uuid.uuid4().hex}{APART}")
     _clear(store)
@@ -107,13 +107,13 @@ def _known(store: Store, spec: Spec) -> Iterator[Path]:
 
 
 def _clear(store: Store) -> None:
-    """Stores of this run's workers, or of workers that were killed with a run before."""
+    """Delete the workers' stores, including those left by an earlier run that was killed."""
     for path in store.path.parent.glob(f"{store.path.name}.*{APART}*"):
         path.unlink(missing_ok=True)
 
 
 def score(job: Job, row: Row, benchmark: str) -> Scored:
-    """In a worker."""
+    """Score one checkpoint on one benchmark; runs in a worker."""
     with suppress(OSError):
         os.chdir(job.current)
     if wrong := lacking(job.place, job.version) or _unseen(row["path"]):
@@ -127,7 +127,7 @@ def score(job: Job, row: Row, benchmark: str) -> Scored:
 
 
 def _scored(job: Job, row: Row, benchmark: str, store: Store) -> Scored:
-    """What comes to the store, which is the worker's own."""
+    """Evaluate in the worker's own store and return what was added to it."""
     spec, name = job.spec, row["fingerprint"]
     assert spec.evaluate is not None
     before = _order(store, name)
@@ -140,20 +140,20 @@ def _scored(job: Job, row: Row, benchmark: str, store: Store) -> Scored:
         found = harness.evaluate(name, job.subject(row), [benchmark], spec.evaluate, store=store, **about)
     except UserError as why:
         error = str(why)
-    judged = store.query("SELECT * FROM generations WHERE request IS NOT NULL")  # of those known before it is left out
-    if not found or _order(store, name) == before:  # it stood
+    judged = store.query("SELECT * FROM generations WHERE request IS NOT NULL")  # replies known before have no request
+    if not found or _order(store, name) == before:  # already scored
         return Scored(judged=judged, told=told, error=error)
     scores = [each for each in store.scores(name) if each.fingerprint == found[0].fingerprint]
     return Scored(scores, store.samples(name, benchmark), judged, told)
 
 
 def _order(store: Store, checkpoint: str) -> list[tuple[str, str]]:
-    """What a checkpoint's scores are of, as they were written."""
+    """Return (benchmark, fingerprint) of a checkpoint's scores, in the order they were written."""
     return [(each.benchmark, each.fingerprint) for each in store.scores(checkpoint)]
 
 
 def _unseen(path: str) -> str:
-    """What to say where weights are not on this machine; a model of the hub is fetched."""
+    """Return an error message if the weights are not on this machine. Hub models are downloaded, so they pass."""
     if not Path(path).is_absolute() or Path(path).exists():
         return ""
     share = "weights must lie in a folder that all machines share"

@@ -1,4 +1,4 @@
-"""Gates on comparisons: what is judged, and what nobody can decide."""
+"""Apply gates to comparisons, and report those that cannot be decided."""
 
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass
@@ -25,12 +25,12 @@ class Judged:
     low: float
     high: float
     unit: str
-    """pp: the three values before it are fractions."""
+    """With pp, value, low and high are fractions."""
 
 
 @dataclass(frozen=True)
 class NotDecided:
-    """A gate that names no method, on an imported model that it cannot be asked of."""
+    """A gate that names no method and cannot be evaluated on an imported model."""
 
     gate: str
     comparison: str
@@ -39,7 +39,7 @@ class NotDecided:
 
 
 def gates_of(fail_if: Sequence[str], fail_unless: Sequence[str], known: Sequence[str] | None = None) -> list[Gate]:
-    """UserError where one is not of the form, or names nothing in `known`."""
+    """Parse the gates. Raises UserError if one is malformed or names something not in `known`."""
     found = [parse(text) for text in fail_if] + [parse(text, must=True) for text in fail_unless]
     for gate in found:
         if known is not None and gate.what not in known:
@@ -51,8 +51,8 @@ def gates_of(fail_if: Sequence[str], fail_unless: Sequence[str], known: Sequence
 def judge(
     gates: Sequence[Gate], found: Sequence[Compared], imports: Collection[str] = ()
 ) -> tuple[list[Judged], list[NotDecided]]:
-    """UserError where a gate asks about what was not compared: a gate never passes for want of figures. Only a gate
-    that names no method may leave models of `imports` open, where it decides of another."""
+    """Judge the gates. Raises UserError if a gate refers to something not compared: missing figures never pass. Only a
+    gate that names no method may leave models in `imports` undecided, and only if it decides another model."""
     judged: list[Judged] = []
     left_open: list[NotDecided] = []
     for gate in gates:
@@ -82,7 +82,7 @@ def judge(
 
 
 def judge_run(spec: Spec, gates: Sequence[Gate]) -> tuple[list[Judged], list[NotDecided]]:
-    """After a run: every method against the base."""
+    """Judge every method of a finished run against the base."""
     place = Place(spec.name, Store(spec.store_path, read_only=True), spec)
     wanted = [(place.arm(BASE), place.arm(name)) for name in place.methods if name != BASE]
     if not wanted:
@@ -92,7 +92,7 @@ def judge_run(spec: Spec, gates: Sequence[Gate]) -> tuple[list[Judged], list[Not
 
 
 def gate_names(spec: Spec) -> list[str]:
-    """What a gate on this spec's run may ask about."""
+    """Return the names that a gate on this spec's run may refer to."""
     if spec.evaluate is None:
         return []
     kinds = {"domain": spec.evaluate.domain, "general": spec.evaluate.general}

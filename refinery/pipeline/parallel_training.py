@@ -1,7 +1,7 @@
 """Train in several processes on this machine, one for each GPU, while the run itself waits.
 
-accelerate starts the processes (parallel_worker.py) with a folder that holds the spec. The first one writes events to
-stdout, one a line, and the result of the trainings to the folder.
+accelerate starts the processes (parallel_worker.py) with a folder that holds the spec. The first process writes events
+to stdout, one per line, and the training results to the folder.
 """
 
 import gc
@@ -27,15 +27,14 @@ from trainers.params import TrainParams
 JOB, DONE, ERRORS, SETTINGS = "job.pickle", "done-{}.pickle", "stderr", "accelerate.json"
 
 LAUNCH = {"distributed_type": "MULTI_GPU", "mixed_precision": "no"}
-"""Settings of accelerate, in place of what a person has configured for other programs. Each training has a precision of
-its own."""
+"""accelerate settings, used instead of the user's own configuration. Each training run sets its own precision."""
 
 LAST = 40
-"""Lines of stderr that are shown where the processes came to a bad end."""
+"""Lines of stderr to show if the processes crash."""
 
 
 class Fallen(Bugs):
-    """A training that failed in one of several processes."""
+    """A training run failed in one of several processes."""
 
     def __init__(self, training: str, line: str):
         super().__init__(training, line)
@@ -54,12 +53,12 @@ class Needed(Exception):
 
 
 def count(spec: Spec, run: RunContext) -> int:
-    """In how many processes to train: one for each GPU, or as many as the run was told; fewer where a method's batches
-    cannot be divided among so many."""
+    """Return the number of training processes: one per GPU, or the number requested; fewer if a method's batches cannot
+    be divided among that many."""
     import torch
 
     if processes.count() > 1:
-        return 1  # somebody started several already, and this is one of them
+        return 1  # this is already one of several launched processes
     gpus = torch.cuda.device_count() if torch.cuda.is_available() else 0
     most = run.processes or max(gpus, 1)
     if gpus and most > gpus:
@@ -86,8 +85,8 @@ def _methods(spec: Spec) -> Iterator[tuple[str, TrainParams]]:
 
 
 def train(spec: Spec, run: RunContext, number: int) -> list[str]:
-    """Train the whole spec in `number` processes. Returns a line for each training that failed. If one process fails,
-    the others would wait for it for ever: all are stopped and started again without that training."""
+    """Train the whole spec in `number` processes. Returns a line for each training run that failed. If one process
+    fails, the others would wait forever, so all are restarted without that training run."""
     _free_memory()
     fallen: dict[str, str] = {}
     while True:
@@ -102,7 +101,7 @@ def train(spec: Spec, run: RunContext, number: int) -> list[str]:
 
 
 def _launched(job: Any, progress: Progress, number: int) -> Any:
-    """Start the processes and wait. Returns what they left: a line for each failed training, or the error that ended
+    """Start the processes and wait. Returns their result: a line for each failed training run, or the error that ended
     them."""
     progress.doing = f"the start of {number} processes"
     with TemporaryDirectory(prefix="refinery-") as name:
@@ -121,7 +120,7 @@ def _launched(job: Any, progress: Progress, number: int) -> Any:
                     for line in started.stdout:
                         _hear(progress, line)
                 finally:
-                    started.terminate()  # where the run is interrupted
+                    started.terminate()  # in case the run is interrupted
             errors.seek(0)
             last = errors.read().splitlines()[-LAST:]
         if found := sorted(folder.glob(DONE.format("*"))):
@@ -147,5 +146,5 @@ def _hear(progress: Progress, line: str) -> None:
             progress.update(*told)
         case ["note", text]:
             progress.note(text)
-        case _:  # a library's words
+        case _:  # output from a library
             progress.note(line.rstrip())

@@ -17,7 +17,7 @@ from trainers import processes
 
 
 class Events(Progress):
-    """Tells the process that waits."""
+    """Sends progress events to the waiting parent process."""
 
     lines = False
 
@@ -29,7 +29,7 @@ class Events(Progress):
 
 
 def main(folder: Path) -> None:
-    """Trains the spec in FOLDER, and leaves there what became of it."""
+    """Train the spec in FOLDER and write the outcome there."""
     spec, run_id, fallen = pickle.loads((folder / JOB).read_bytes())
     first = processes.first()
     store, events = Store(spec.store_path, read_only=not first), Events() if first else Progress(lambda line: None)

@@ -1,4 +1,4 @@
-"""What a run says while it goes on: lines for a log. refinery/cli/progress.py draws the same in a terminal."""
+"""A run's progress as log lines. refinery/cli/progress.py draws the same progress in a terminal."""
 
 from __future__ import annotations
 
@@ -21,13 +21,13 @@ if TYPE_CHECKING:
     from reports.data import ReportData
 
 LINE_SECONDS = 5.0
-"""Between two lines on work that makes progress."""
+"""Seconds between two progress lines."""
 SILENT_SECONDS = 30.0
-"""After so long without a line, one says what is under way; each further one comes after twice the time."""
+"""After this long without a line, log what is running; the wait doubles for each further line."""
 WINDOW_SECONDS = 20.0
-"""Rates are taken over the last seconds."""
+"""Rates are averaged over this many recent seconds."""
 SILENCE = 4.0
-"""No rate is told once nothing came for so many times as long as what came had taken."""
+"""Report no rate once the elapsed time exceeds this multiple of the time span in which progress arrived."""
 
 
 def seconds(value: float) -> str:
@@ -52,7 +52,7 @@ def tokens(value: float | None) -> str:
 
 @dataclass(slots=True)
 class Task:
-    """One thing under way; rates are over the last WINDOW_SECONDS, or over all of a task that is younger."""
+    """One running task. Rates cover the last WINDOW_SECONDS, or the entire task if it is younger."""
 
     name: str
     total: int = 0
@@ -65,7 +65,7 @@ class Task:
 
     def note(self, done: int, total: int, spent: int = 0) -> None:
         now = time.monotonic()
-        if done < self.done:  # the next of several things under one name, as of benchmarks
+        if done < self.done:  # a new task under the same name, such as the next benchmark
             self.started, self.ended = now, None
             self.samples.clear()
         self.done, self.total = done, total
@@ -77,7 +77,7 @@ class Task:
             self.samples.popleft()
 
     def rates(self) -> tuple[float, float]:
-        """(rows, tokens) a second; 0 while nothing is known, as where only what was stored came and then silence."""
+        """Return (rows, tokens) per second; 0 if unknown, as when only cached results came and then nothing."""
         if len(self.samples) < 2:
             return 0.0, 0.0
         (start, rows, spent), (last, *now) = self.samples[0], self.samples[-1]
@@ -112,17 +112,17 @@ def to_stderr(line: str) -> None:
 
 
 class Progress:
-    """Is told what a run does, as often as the work likes, and says it in lines: one for each thing that is done, and
-    every few seconds one on what is under way. `say` takes a line."""
+    """Receives progress updates at any rate and logs them: one line per finished task, and one on running work every
+    few seconds. `say` takes a line."""
 
     lines = True
-    """False where what is under way is shown in another way, or not at all."""
+    """False if running tasks are shown in another way, or not at all."""
 
     def __init__(self, say: Callable[[str], None] = to_stderr):
         self.say = say
         self.stage = ""
         self.doing = ""
-        """What is under way before any task can say it: "reading the rows of fused"."""
+        """The current activity, until a task reports it: "reading the rows of fused"."""
         self.tasks: dict[str, Task] = {}
         self.lock = threading.Lock()
         self._heard = self._last_line = time.monotonic()
@@ -130,7 +130,7 @@ class Progress:
 
     @contextmanager
     def during(self, stage: str) -> Iterator[None]:
-        """What is told within the block belongs to this stage."""
+        """Attribute all progress within the block to this stage."""
         self.stage, self.doing, self.tasks, self._heard = stage, "", {}, time.monotonic()
         over = threading.Event()
         threading.Thread(target=self._break_silence, args=[over], name="progress", daemon=True).start()
@@ -144,18 +144,18 @@ class Progress:
         self._note(name, done, total, [note] if note else [])
 
     def step(self, step: StepProgress) -> None:
-        """A graph step under way, as run_graph calls it."""
+        """Report the progress of a graph step; the callback for run_graph."""
         usage = step.usage
         spent = usage.prompt_tokens + usage.completion_tokens
         self._note(step.name, step.done, step.total, [_fates(step.counts), _usage(step)], spent, unit="rows")
 
     def note(self, text: str) -> None:
-        """One line that stays."""
+        """Log a permanent line."""
         self._heard = time.monotonic()
         self.say(text)
 
     def report(self, spec: Spec, data: Sequence[ReportData], files: Sequence[tuple[str, Path]]) -> None:
-        """The report is written: (format, file) each, of this `data`."""
+        """Announce the report written from `data`; `files` holds (format, file) pairs."""
         for kind, path in files:
             self.note(f"{kind} report: {path}")
 
@@ -181,7 +181,7 @@ class Progress:
             if self._heard != heard:
                 patience, heard = SILENT_SECONDS, self._heard
             elif silent > patience:
-                while patience < silent:  # more than once where the machine has slept
+                while patience < silent:  # more than once if the machine has slept
                     patience *= 2
                 with self.lock:
                     under_way = [task.words() for task in self.tasks.values() if task.ended is None]

@@ -1,4 +1,4 @@
-"""Whether the rows that cost most did it: the same training without them, and without as many others."""
+"""Test whether the costliest rows caused the loss: retrain without them, and without as many random rows."""
 
 from collections.abc import Sequence
 from dataclasses import dataclass
@@ -38,7 +38,7 @@ class Proof:
     """Differences of the general mean, over all seeds."""
 
     file: Path
-    """The spec that told."""
+    """The spec of the experiment."""
     rows: int
     """How many were left out."""
     lost: Line
@@ -46,13 +46,13 @@ class Proof:
     left: Line
     """Without the costliest rows, against the base."""
     spared: Line
-    """Without them, against without as many others."""
+    """Without the costliest rows, against without as many random rows."""
     settings: Sequence[str] = ()
-    """What was put over the file."""
+    """Overrides applied to the spec file."""
 
     @property
     def found(self) -> bool | None:
-        """Whether it was them; None where it cannot be told."""
+        """Whether the costliest rows caused the loss; None if the result is inconclusive."""
         if not self.lost.difference.high < 0:
             return None
         low, high = self.spared.difference.low, self.spared.difference.high
@@ -80,8 +80,8 @@ class Proof:
 def prove(
     spec: Spec, found: Attribution, costs: Path, progress: Progress | None = None, settings: Sequence[str] = ()
 ) -> Proof:
-    """`costs`: the file that `found` was written to. `settings`: overrides of how it trains. What is trained already is
-    not trained again."""
+    """Run the experiment, reusing finished checkpoints. `costs`: the file that `found` was written to. `settings`:
+    overrides of the training settings."""
     planned = plan(spec, found, costs, settings)
     store = run(planned, ["refine", "train", "evaluate"], progress)
     place = Place(planned.name, store, planned)
@@ -96,8 +96,7 @@ def prove(
 
 
 def check_known(spec: Spec, method: str, folder: Path, settings: Sequence[str]) -> None:
-    """UserError, before hours are spent, where weights came from elsewhere and nobody says rightly how they were
-    trained."""
+    """Fail early: raise UserError if the weights are external and their training settings are missing or invalid."""
     name = method or next(iter(spec.compared), "")
     if name not in spec.checkpoints:
         return
@@ -110,7 +109,7 @@ def check_known(spec: Spec, method: str, folder: Path, settings: Sequence[str]) 
 
 
 def plan(spec: Spec, found: Attribution, costs: Path, settings: Sequence[str] = ()) -> Spec:
-    """The spec that tells, in a folder of its own beside the file of costs."""
+    """Return the experiment's spec, kept in its own folder beside the costs file."""
     path = costs.parent / f"without-{found.method}-{found.seed}" / "spec.yaml"
     if path.exists():
         return load_spec(path, settings)
@@ -126,7 +125,7 @@ def _written(spec: Spec, found: Attribution, costs: Path, folder: Path) -> dict[
     assert spec.evaluate is not None
     method, params, sources = _training(spec, found)
     evaluate = spec.evaluate.model_dump(mode="json", exclude_unset=True) | {"movement": 0}
-    evaluate["domain"] = [name for name in spec.evaluate.domain if not name.startswith("heldout")]  # of its own source
+    evaluate["domain"] = [name for name in spec.evaluate.domain if not name.startswith("heldout")]  # source-specific
     asked = {
         name: entry
         for name, entry in spec.public()["models"].items()
@@ -160,7 +159,7 @@ def _written(spec: Spec, found: Attribution, costs: Path, folder: Path) -> dict[
 
 
 def _training(spec: Spec, found: Attribution) -> tuple[str, dict[str, Any], dict[str, Any]]:
-    """(method, parameters, further sources that it learns from) as they were; for weights from elsewhere plain SFT."""
+    """Return the original run's (method, parameters, extra sources); plain SFT for external weights."""
     row = Store(spec.store_path, read_only=True).checkpoint(found.checkpoint)
     assert row is not None
     if found.method in spec.checkpoints:

@@ -1,4 +1,4 @@
-"""Reports of what stores hold: written as files, and shown as a page where a notebook can."""
+"""Reports on stores: written as files, and shown as a page in a notebook."""
 
 import csv
 from collections.abc import Sequence
@@ -19,17 +19,17 @@ from reports.report import FORMATS, uncompared, write, write_several
 
 SHORT = {"md": "markdown", "tex": "latex"}
 MATRIX = "matrix.csv"
-"""Beside the store, where the spec has a matrix: every score."""
+"""The file with every score of a matrix, written beside the store."""
 
 
 @dataclass(frozen=True)
 class Report:
-    """A report that is written. A notebook shows its page, `print` its files."""
+    """A written report. A notebook shows its page; `print` lists its files."""
 
     files: list[tuple[str, Path]]
     """(format, file), for each that was written."""
     data: list[ReportData]
-    """What it was made of: of a matrix each point."""
+    """The report's data; with a matrix, one entry per point."""
     missing: list[str] = field(default_factory=list)
     """A line for each spec or point that has not run."""
 
@@ -49,8 +49,8 @@ def report(
     *,
     measuring: Progress | None = None,
 ) -> Report:
-    """Write what the stores of one or several specs hold into the folder `out`, by itself beside the first store, in
-    every format or these. Asks no model and trains nothing; works while a run goes on. See `gathered` for
+    """Write a report on the stores of one or several specs into the folder `out` (default: beside the first store), in
+    the given formats (default: all). Calls no model and trains nothing; works during a run. See `gathered` for
     `measuring`."""
     several = [specs] if isinstance(specs, Spec) else specs
     kinds = known_formats(formats)
@@ -62,14 +62,14 @@ def report(
 
 
 def known_formats(asked: Sequence[str]) -> list[str]:
-    """All of them where none is asked for. UserError for one that there is not."""
+    """Return the requested formats, or all if none is requested. Raises UserError for an unknown format."""
     for each in asked:
         check_known("format", SHORT.get(each, each), FORMATS)
     return list(dict.fromkeys(SHORT.get(each, each) for each in asked)) or list(FORMATS)
 
 
 def gathered(specs: Sequence[Spec], measuring: Progress | None = None) -> tuple[list[ReportData], list[str]]:
-    """The data of every point that has run, and a line for each that has not. UserError where none has. With
+    """The data of every point that has run, and a line for each that has not. Raises UserError if none has. With
     `measuring`, missing diagnostics are measured first."""
     found, missing = [], []
     for spec in specs:
@@ -88,8 +88,8 @@ def gathered(specs: Sequence[Spec], measuring: Progress | None = None) -> tuple[
 
 
 def report_run(spec: Spec, run: RunContext) -> list[str]:
-    """The last stage of a run: one report, or with a matrix one for each point and a table of all scores. Returns a
-    line for each point that failed, and one where no scores could be compared."""
+    """Run the last stage: write one report or, with a matrix, one per point and a table of all scores. Returns a line
+    for each point that failed, and one if no scores could be compared."""
     failed: list[str] = []
     data: list[ReportData] = []
     files: list[tuple[str, Path]] = []
@@ -119,7 +119,7 @@ def cell_scores(spec: Spec, store: Store) -> list[Row]:
 
 
 def _write_scores(path: Path, spec: Spec, rows: Sequence[Row]) -> None:
-    """As CSV, with a column for each key of the matrix."""
+    """Write the scores as CSV, with a column for each key of the matrix."""
     columns = ("method", "seed", "benchmark", "metric", "value", "low", "high", "n", "checkpoint")
     with path.open("w", newline="", encoding="utf-8") as file:
         writer = csv.writer(file)

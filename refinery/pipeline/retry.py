@@ -1,4 +1,4 @@
-"""The rows that failed, asked again, and then what later steps made of them; nothing else."""
+"""Retry failed rows and rerun later steps on them; nothing else is rerun."""
 
 from collections import Counter
 from collections.abc import Sequence
@@ -16,8 +16,8 @@ from reports.numbers import counted
 
 
 def retry(spec: Spec, reasons: Sequence[str], progress: Progress) -> None:
-    """Ask again for the rows that failed, and run what follows from them. Only in steps that are complete under this
-    spec; the others are left to `refinery run`. `reasons`: rows that gave up for one of these are asked again too."""
+    """Retry the failed rows and rerun what depends on them. Covers only steps that are complete under this spec; the
+    others are left to `refinery run`. `reasons`: also retry rows that gave up for one of these reasons."""
     store = Store(spec.store_path, read_only=not spec.store_path.exists())
     with store.run_lock():
         known = resolved(spec, store)
@@ -48,7 +48,7 @@ def retry(spec: Spec, reasons: Sequence[str], progress: Progress) -> None:
 
 
 def _mark(store: Store, steps: Sequence[Step], reasons: Sequence[str]) -> None:
-    """Have rows that gave up for one of `reasons` asked again. UserError for a reason that no row has."""
+    """Mark rows that gave up for one of `reasons` for retry. Raises UserError for a reason that no row has."""
     if not reasons:
         return
     rows = [step.fingerprint for step in steps if not step.is_table]

@@ -1,4 +1,4 @@
-"""Train what a spec's steps will ask to write: before the graph is run, and only where a step still waits for it."""
+"""Train the rewriters that a spec's steps use, before the graph runs and only if an unfinished step needs them."""
 
 from functools import partial
 
@@ -13,8 +13,8 @@ from refinery.spec.spec import Spec, needs, order, rewriter_identity
 
 
 def train_rewriters(spec: Spec, run: RunContext) -> None:
-    """Every rewriter that a step waits for, in the order in which they need one another. Steps that one learns from are
-    run first. UserError where one cannot be trained."""
+    """Train every rewriter that a step still needs, in dependency order. The steps that supply its data run first.
+    Raises UserError if one cannot be trained."""
     for name in _in_order(spec):
         part = spec.model_copy(update={"graph": _before(spec, spec.rewriters[name].data)})
         known = run.known.get(spec.point.id)
@@ -68,8 +68,8 @@ def _train(spec: Spec, run: RunContext, name: str) -> None:
 
 
 def _held_out(spec: Spec, run: RunContext, data: str) -> list[Example]:
-    """Validation rows for the rewriter: those of its step and of every step and source before it, as a step hands on
-    training rows alone."""
+    """Return validation rows for the rewriter, from its step and every step and source before it, because a step passes
+    on only training rows."""
     names = [data]
     for name in names:
         names += [each for each in spec.graph[name].upstream if each not in names] if name in spec.graph else []

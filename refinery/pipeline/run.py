@@ -1,4 +1,4 @@
-"""The main flow: refine, train, evaluate, report. Each stage skips what already stands."""
+"""The main flow: refine, train, evaluate, report. Each stage skips work that is already complete."""
 
 import time
 from collections import Counter
@@ -34,13 +34,13 @@ def run(
     on: str = "",
     processes: int | None = None,
 ) -> Store:
-    """Refine, train, evaluate and report, or only some of these `stages`. What stands is skipped, so that the same call
-    goes on after any stop. `progress` is told what happens; by itself it writes lines to stderr. `on`: the Ray cluster
-    that works on rows and evaluations, "ray" for one of this machine alone; without it this process does. `processes`
-    train together, one for each GPU where it is left out.
+    """Refine, train, evaluate and report, or run only the given `stages`. Complete work is skipped, so the same call
+    resumes after any stop. `progress` receives updates; the default writes lines to stderr. `on`: the Ray cluster that
+    processes rows and evaluations, or "ray" for a local one; by default this process does the work. `processes`: the
+    number of training processes, by default one per GPU.
 
-    UserError where nothing could be done, and at the end where something failed: the rest stands in the store. A second
-    run on the same store is refused.
+    Raises UserError if nothing could be done, or at the end if something failed; all other results are in the store. A
+    second concurrent run on the same store is refused.
     """
     for name in stages:
         check_known("stage", name, STAGES)
@@ -63,11 +63,11 @@ def run(
             for stage in wanted:
                 started = time.monotonic()
                 if stage == "report" and stage == wanted[-1]:
-                    store.finish_run(run_id, "complete")  # as the report will tell
+                    store.finish_run(run_id, "complete")  # so that the report shows this status
                 wants = stage in ON_CLUSTER and getattr(spec, stage, True) is not None
                 with progress.during(stage), connected(on if wants else "") as current.cluster:
                     failed[stage] = STAGES[stage](spec, current)
-                if getattr(spec, stage, True) is not None:  # without train: there was nothing to be done
+                if getattr(spec, stage, True) is not None:  # no line for a stage that the spec omits
                     progress.note(f"{stage} done in {seconds(time.monotonic() - started)}")
             if "refine" in wanted:
                 with progress.during("refine"):
@@ -137,8 +137,8 @@ def _unused(results: Iterable[StepResult], spec: Spec, run: RunContext) -> Itera
 
 
 def losses(results: Iterable[StepResult], spec: Spec) -> list[str]:
-    """A line for each step that dropped rows or fell back to the reference, with share and reasons. For steps whose
-    purpose is to leave rows out only failures count. Then how many rows can be retried."""
+    """Return a line for each step that dropped rows or fell back to the reference, with share and reasons. For filter
+    steps only failures count. A last line says how many rows can be retried."""
     lines = []
     waiting = 0
     for result in results:
@@ -161,10 +161,10 @@ def _chooses(op: str) -> bool:
 
 
 def data_lines(spec: Spec, run: RunContext) -> None:
-    """Tell what became of the rows of each step that is trained on."""
+    """Log what happened to the rows of each step that is trained on."""
     for point in spec.points:
         if point.id not in run.known:
-            continue  # it failed, which has been said
+            continue  # it failed, and that is already logged
         run.progress.doing = "counting what became of the rows"
         found = fates(run.store, point.spec, list(run.rows_of_steps(point.spec).values()))
         for each in found:
@@ -177,7 +177,7 @@ def data_lines(spec: Spec, run: RunContext) -> None:
 
 
 def train(spec: Spec, run: RunContext) -> list[str]:
-    """Returns a line for each training that failed."""
+    """Run the train stage. Returns a line for each training run that failed."""
     if spec.train is None:
         run.progress.note("no train: in the spec, nothing to train")
         return []
@@ -208,7 +208,7 @@ def evaluate(spec: Spec, run: RunContext) -> list[str]:
 
 
 def report(spec: Spec, run: RunContext) -> list[str]:
-    """Returns a line for each point without a report, and one where no scores could be compared."""
+    """Returns a line for each point without a report, and one if no scores could be compared."""
     from refinery.pipeline.report import report_run
 
     return report_run(spec, run)
@@ -222,4 +222,4 @@ STAGES: dict[str, Callable[[Spec, RunContext], list[str]]] = {
 }
 
 ON_CLUSTER = {"refine", "evaluate"}
-"""Stages that a cluster works on, where there is one."""
+"""Stages that run on a cluster, if there is one."""

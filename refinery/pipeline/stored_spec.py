@@ -1,4 +1,4 @@
-"""What people name: a spec, a run's folder, the name of a run, a store. Found here as a store and its spec."""
+"""Resolve a spec, a run's folder, a run's name or a store to a store and its spec."""
 
 import json
 from collections.abc import Sequence
@@ -15,18 +15,18 @@ from refinery.store.runs import OVERRIDE, RUNS, spec_and_overrides, store_in
 from refinery.store.store import Row, Store
 
 WRITTEN = "eval.yaml"
-"""What `refinery eval` calls its spec."""
+"""File name of the spec that `refinery eval` writes."""
 
 
 def located(path: Path) -> Path:
-    """The path itself for a spec or a store; for a run's folder or name its store."""
+    """Return the path of a spec or store unchanged; for a run's folder or name, return its store."""
     if not path.exists() and (RUNS / path).is_dir():
         path = RUNS / path
     return store_in(path) if path.is_dir() else path
 
 
 def opened(path: Path, overrides: Sequence[str] = ()) -> tuple[Store, Spec | None]:
-    """The store to read, and the spec where one was named. Reading works while a run goes on."""
+    """Return the store, read-only, and the spec if one was named. Reading works during a run."""
     place = located(path)
     if place.suffix == ".duckdb":
         if overrides:
@@ -56,8 +56,8 @@ def spec_of(path: Path, overrides: Sequence[str] = ()) -> Spec:
 
 
 def spec_text(spec: Spec) -> str:
-    """The text of a spec as it is stored with a run: its file, and its overrides as comments under it. It never holds a
-    key: specs name keys as ${NAME}, and overrides of `api_key` are left out."""
+    """Return the spec text stored with a run: its file, followed by its overrides as comments. It never holds an API
+    key: specs refer to keys as ${NAME}, and overrides of `api_key` are left out."""
     if spec._file is None or not spec._file.exists():  # made in Python, or read from a store
         return str(yaml.safe_dump(spec.public(), sort_keys=False))
     text = spec._file.read_text("utf-8")
@@ -66,7 +66,7 @@ def spec_text(spec: Spec) -> str:
 
 
 def stored_spec(run: Row, overrides: Sequence[str] = ()) -> Spec:
-    """The spec of a row of the table `runs`, with what it was run with and these `overrides`."""
+    """Return the spec of a row of the table `runs`, with that run's overrides and then `overrides`."""
     name = f"{run['name']}.yaml"
     text, before = spec_and_overrides(run)
     given = [*before, *overrides]

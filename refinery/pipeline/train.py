@@ -1,7 +1,7 @@
 """Train what a spec asks for: tune on validation, then train every method and seed.
 
-The domain's test items are touched once, by the final checkpoints: a grid is chosen on the validation split alone.
-A training that fails does not stop the others: why it failed stands in the store, and the same command tries it again.
+Only the final checkpoints see the domain's test items: grid points are chosen on the validation split alone. A failed
+training run does not stop the others; the store records why it failed, and the same command retries it.
 """
 
 import itertools
@@ -40,7 +40,7 @@ STOP = "stop_after"
 
 def train_all(spec: Spec, run: RunContext) -> list[str]:
     """Train every method and seed at every point of the matrix, and mark exactly these checkpoints as final. Returns a
-    line for each training that failed. Raises an error where all failed, and parallel_training.Needed where they should
+    line for each training run that failed. Raises an error if all failed, and parallel_training.Needed if they should
     run in several processes."""
     parts = []
     in_processes = cache(lambda: parallel_training.count(spec, run))
@@ -102,8 +102,8 @@ class Jobs:
         return identity(ModelSpec(model=model, revision=revision), fetch=True)
 
     def _teacher(self, teacher: Any) -> str:
-        """Identity of the other model that teaches; "" without one, or where it cannot be had: its own training will
-        say so."""
+        """Return a separate teacher's identity; "" if there is none or it is unavailable. In that case the training run
+        reports the error."""
         if not isinstance(teacher, OtherModel):
             return ""
         if (name := (teacher.model, teacher.revision)) not in self._teachers:
@@ -113,15 +113,15 @@ class Jobs:
         return self._teachers[name]
 
     def _served(self, model: str) -> str:
-        """Identity of the teacher, where it is an entry of `models` behind a server; else ""."""
+        """Return the teacher's identity if it is a served entry of `models`, else ""."""
         if (server := self.spec.served_teacher(model)) is None:
             return ""
-        # it is sent tokens, without what shapes its answers
+        # it is sent token ids, so drop the settings that only shape its answers
         plain = server.model_copy(update={"extra_body": {}, "chat_template_kwargs": {}, "tokenizer": None})
         return identity(plain, fetch=True)
 
     def rows(self, step: str, split: str) -> list[Example]:
-        """Rows of one split that the step hands on. Raises NotRefined where the step is not complete."""
+        """Return the step's output rows in one split. Raises NotRefined if the step is not complete."""
         return [example for example in self._step(step)[0] if example.split == split]
 
     def _step(self, name: str) -> tuple[list[Example], str]:
@@ -142,8 +142,8 @@ class Jobs:
         before: TrainJob | None = None,
         extra: Mapping[str, Any] | None = None,
     ) -> TrainJob:
-        """One training. `point`: tuned parameters, which replace the method's own. `before`: the job from whose weights
-        it starts."""
+        """Build one job. `point`: tuned parameters, which override the method's. `before`: the job whose weights it
+        starts from."""
         params = cast(TrainParams, varied(method.params, dict(point or {})))
         teacher = getattr(params, "teacher", None)
         return TrainJob(
@@ -170,7 +170,7 @@ class Jobs:
 
 
 class Cells(Jobs):
-    """The trainings of the section `train`: each a Cell."""
+    """Builds the training runs of the section `train`, each as a Cell."""
 
     def __init__(self, spec: Spec, run: RunContext):
         assert spec.train is not None
@@ -185,8 +185,8 @@ class Cells(Jobs):
             yield replace(cell, jobs=[replace(job, next_stop=min(later, default=None)) for job in cell.jobs])
 
     def cell(self, name: str, seed: int, point: dict[str, Any], role: Role = "final") -> Cell:
-        """One method and seed: a job for each stage, which starts from the weights of the stage before, or a single
-        job."""
+        """Build the cell of one method and seed: a single job, or one job per stage, each starting from the previous
+        stage's weights."""
         own = self.plan.methods[name]
         if not self.plan.stages:
             extra = self._extra(own, point, ())
@@ -217,7 +217,7 @@ class Training:
     """Trains what one point of the matrix asks for."""
 
     def __init__(self, point: Point, run: RunContext, processes: Callable[[], int]):
-        """`processes`: how many are to train together."""
+        """`processes` returns the number of training processes."""
         assert point.spec.train is not None
         self.point, self.plan, self.run, self.processes = point, point.spec.train, run, processes
         self.store, self.say = run.store, run.progress
@@ -226,12 +226,12 @@ class Training:
         self.failed: list[str] = []
         self.done: list[Cell] = []
         self.rows: list[Row] = []
-        """Of the table `cells`."""
+        """Rows of the table `cells`."""
         self._gates: set[str] = set()
-        self._told = cache(run.progress.note)  # several seeds have the same to say
+        self._told = cache(run.progress.note)  # several seeds log the same notes
 
     def train(self) -> None:
-        """Tune and train every method with every seed. UserError where the rows or the base model are missing."""
+        """Tune and train every method with every seed. Raises UserError if the rows or the base model are missing."""
         _ = self.cells.base
         for name in self.plan.methods:
             before = len(self.failed)
@@ -260,13 +260,14 @@ class Training:
         return " ".join(filter(None, [verb, self.point.label, cell.label]))
 
     def _tune(self, name: str) -> dict[str, Any] | None:
-        """The first grid point whose validation score is the best, or `select.within` of it; with `select.keep` the one
-        that keeps most (refinery/pipeline/choice.py). None where none could be trained."""
+        """Return the first grid point whose validation score is the best, or within `select.within` of it; with
+        `select.keep`, the one that keeps most general skill (refinery/pipeline/choice.py). None if none could be
+        trained."""
         select, found = self.plan.select, []
         base = processes.shared(self._base) if select.keep else 0.0
         cells = list(self.cells.tuning(name))
         grid, whole = [cell.point for cell in cells], [{**cell.point, STOP: 1} for cell in cells]
-        # the stops of one training follow each other, so that each goes on from the one before
+        # order a run's stop_after values consecutively, so that each resumes from the previous one
         for cell in sorted(cells, key=lambda cell: (whole.index({**cell.point, STOP: 1}), cell.point.get(STOP, 1))):
             label = self._label("tune", cell)
             path = self._train(cell, label)
@@ -285,14 +286,14 @@ class Training:
         return point
 
     def _base(self) -> float:
-        """General mean of the model before training, on the items that choose."""
+        """Return the base model's general mean on the items set aside for selection."""
         base = record_base(self.point.spec, self.store, self.run.id)
         row = self.store.checkpoint(base)
         assert row is not None
         return general_mean(self._scores(base, row["path"], "the base"))
 
     def _scores(self, checkpoint: str, path: str, label: str, first: Sequence[str] = ()) -> list[Score]:
-        """On `first`, then on the general benchmarks."""
+        """Score a checkpoint on `first`, then on the general benchmarks."""
         settings, select = self.point.spec.evaluate or EvaluateSpec(), self.plan.select
         self.say.doing = f"the answers of {label}"
         return harness.evaluate(
@@ -308,7 +309,7 @@ class Training:
         )
 
     def _train(self, cell: Cell, label: str) -> Path | None:
-        """The folder of the cell's weights, or None where a stage of it failed."""
+        """Train the cell and return its weights folder, or None if a stage failed."""
         path = None
         name, fallen = fingerprint(cell.jobs[-1]), self.run.fallen
         if fallen and name in fallen:
@@ -338,7 +339,7 @@ class Training:
         return path
 
     def _gate(self, job: TrainJob) -> None:
-        """Before a training that is not done yet: whether its teacher has anything to teach. It never stops one."""
+        """Check whether an unfinished job's teacher has anything to teach. It never stops the job."""
         settings = self.plan.gate
         if settings is None or not gate.applies(job.method, job.params) or stands(directory(job)):
             return

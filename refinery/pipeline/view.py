@@ -1,4 +1,4 @@
-"""Look through stores on a page: from Python, in a notebook, and for `refinery view`."""
+"""Browse stores on a web page: from Python, in a notebook, and for `refinery view`."""
 
 from collections.abc import Sequence
 from html import escape
@@ -12,7 +12,7 @@ from reports.view.server import Run, Views
 
 
 def seen(what: Store | Spec | Path | str, overrides: Sequence[str] = ()) -> Run:
-    """A store, a spec, or a path as `refinery show` takes it. UserError where there is no store yet."""
+    """Open a store, a spec, or a path as `refinery show` takes it. Raises UserError if there is no store yet."""
     if isinstance(what, Store):
         store, spec = what, None
     elif isinstance(what, Spec):
@@ -49,6 +49,6 @@ class Page:
 
 
 def view(*what: Store | Spec | Path | str, port: int = 0) -> Page:
-    """Rows, thresholds, items and vectors of one or several stores, to look through. It reads only, and works while a
-    run goes on; it answers this machine alone."""
+    """Serve a page for browsing the rows, thresholds, items and vectors of one or several stores. It is read-only,
+    works during a run, and accepts connections only from this machine."""
     return Page(Views([seen(each) for each in what], port, framed=True))
