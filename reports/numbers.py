@@ -175,6 +175,8 @@ def part(n: int, total: int) -> str:
         return count(n)
     share = 100 * n / total
     places = 1 if 0 < share < 1 or 99 < share < 100 else 0
+    if places and not 0.05 < share < 99.95:
+        return f"{n:,} ({'<0.1' if share < 1 else '>99.9'}%)"
     return f"{n:,} ({fixed(share, places)}%)"
 
 

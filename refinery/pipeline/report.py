@@ -14,6 +14,7 @@ from refinery.pipeline.progress import Progress
 from refinery.spec.spec import Spec, shown
 from refinery.store.store import Row, Store
 from reports.data import ReportData
+from reports.formats.tables import guarded
 from reports.gather.rows import gather
 from reports.report import FORMATS, uncompared, write, write_several
 
@@ -125,4 +126,5 @@ def _write_scores(path: Path, spec: Spec, rows: Sequence[Row]) -> None:
         writer = csv.writer(file)
         writer.writerow([*spec.matrix, *columns])
         for row in rows:
-            writer.writerow([*(shown(row["keys"].get(key, "")) for key in spec.matrix), *(row[c] for c in columns)])
+            cells = [*(shown(row["keys"].get(key, "")) for key in spec.matrix), *(row[c] for c in columns)]
+            writer.writerow(map(guarded, cells))

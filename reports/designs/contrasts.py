@@ -180,8 +180,8 @@ def _rectangles(
 ) -> Iterator[tuple[tuple[str, ...], tuple[str, ...]]]:
     """Sets of first and of second levels that are fully crossed."""
     rows = {first: {second for second in levels[1] if (first, second) in there} for first in levels[0]}
-    candidates = {frozenset(a & b) for a in rows.values() for b in rows.values()}
-    for wanted in candidates:
+    # not a set: its order varies between processes, and the first of equally large crossings is shown
+    for wanted in dict.fromkeys(frozenset(a & b) for a in rows.values() for b in rows.values()):
         firsts = tuple(first for first in levels[0] if wanted <= rows[first])
         if len(wanted) > 1 and len(firsts) > 1:
             yield firsts, tuple(second for second in levels[1] if second in wanted)

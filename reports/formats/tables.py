@@ -3,6 +3,7 @@
 import csv
 import io
 import math
+import re
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, fields
 from typing import Any
@@ -13,6 +14,9 @@ from reports.data import ReportData
 
 LONGEST = 64
 """Maximum length of a table's name."""
+
+SIGNED = re.compile(r"[-+]\d[\d.,]*(e[-+]?\d+)?%?( \[[-+−\d.,% ]+\])?")
+"""A signed number, alone or with its interval."""
 
 NUMBERS = (
     "spec", "method", "kind", "benchmark", "quantity", "value", "low", "high", "p", "items", "seeds", "note",
@@ -147,13 +151,13 @@ def _text(cell: Text) -> str:
 def _csv(head: Sequence[str], rows: Sequence[Any]) -> str:
     out = io.StringIO()
     writer = csv.writer(out, lineterminator="\n")
-    writer.writerows([_guarded(cell) for cell in row] for row in (head, *rows))
+    writer.writerows([guarded(cell) for cell in row] for row in (head, *rows))
     return out.getvalue()
 
 
-def _guarded(cell: Any) -> Any:
+def guarded(cell: Any) -> Any:
     """Prefix an apostrophe to text that a spreadsheet would run as a formula; numbers are left alone."""
     if not isinstance(cell, str) or not cell:
         return "" if cell is None else cell
-    runs = cell[0] in "=@\t\r" or (cell[0] in "+-" and not cell[1:2].isdigit())
+    runs = cell[0] in "=@\t\r" or (cell[0] in "+-" and not SIGNED.fullmatch(cell))
     return f"'{cell}" if runs else cell

@@ -10,7 +10,7 @@ import numpy as np
 
 from evals.compare.items import Arm, Panel, Panels, Run, is_movement, read
 from refinery.store.store import Row, Store
-from reports.view.rows import PAGE, whole
+from reports.view.rows import PAGE, Wanted, whole
 
 FIRST, SECOND = "the first", "the second"
 ROLES = ("base", "final", "stage", "imported", "rewriter")
@@ -85,7 +85,7 @@ def items(first: Checkpoint, second: Checkpoint, asked: Mapping[str, str]) -> di
             places = [place for place in places if panel.items[place] in held]
         ordered = sorted(places, key=lambda place: hashlib.md5(panel.items[place].encode()).digest())
         found += [(panel, place) for place in ordered]
-    start = max(0, int(asked.get("first") or 0))
+    start = Wanted.of(asked).first
     page = found[start : start + PAGE]
     texts = {
         (name, row["item"]): row

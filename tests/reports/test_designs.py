@@ -83,6 +83,13 @@ def test_a_crossing_is_found_and_levels_that_are_not_crossed_are_left_out() -> N
     ]
 
 
+@pytest.mark.parametrize("data", ["xyz", "zyx", "abc", "cab", "pqr", "rqp"])
+def test_of_equally_large_crossings_the_first_is_shown_whatever_their_hashes(data: str) -> None:
+    trained = {"sft": data[:2], "raft": data, "opd": data[1:]}
+    (design,) = designs([cell(m + step, method=m, data=step) for m, steps in trained.items() for step in steps])
+    assert dict(design.factors) == {"method": ("sft", "raft"), "data": tuple(data[:2])}
+
+
 def test_three_factors_are_one_design_and_not_three() -> None:
     cells = [
         cell(f"{m}{d}{lr}", method=m, data=d, rate=lr)

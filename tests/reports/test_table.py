@@ -81,6 +81,7 @@ def test_parts_of_a_count() -> None:
     assert table.part(641, 1008) == "641 (64%)"
     assert table.part(1, 1008) == "1 (0.1%)"
     assert table.part(1007, 1008) == "1,007 (99.9%)"
+    assert (table.part(1, 10_000), table.part(9_999, 10_000)) == ("1 (<0.1%)", "9,999 (>99.9%)")
     assert table.part(0, 1008) == "0 (0%)"
     assert table.part(0, 0) == "0"
     assert table.counted(1, "row") == "1 row"
