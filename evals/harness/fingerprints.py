@@ -87,7 +87,8 @@ def readable(task: Any) -> dict[str, Any]:
 
 
 def _plain(value: Any) -> Any:
-    """Functions as their source, so that a digest is the same in the next process."""
+    """Functions as their source, so that a digest is the same in the next process. Rewording a scoring function's
+    docstring therefore invalidates stored scores; tests/evals/benchmarks/test_digests.py guards against that."""
     if isinstance(value, dict):
         return {str(key): _plain(each) for key, each in value.items()}
     if isinstance(value, (list, tuple)):
