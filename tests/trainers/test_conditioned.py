@@ -314,6 +314,23 @@ def test_answers_shorter_than_what_is_skipped_are_said_to_teach_nothing(
     ]
 
 
+@pytest.mark.parametrize(("method", "tokens", "warned"), [("sdft", 8, 1), ("sdft", 7, 0), ("raft", 8, 0)])
+def test_rollouts_that_are_all_cut_off_are_warned_of_once_where_nothing_else_teaches(
+    job: JobMaker,
+    monkeypatch: pytest.MonkeyPatch,
+    caplog: pytest.LogCaptureFixture,
+    method: str,
+    tokens: int,
+    warned: int,
+) -> None:
+    trainer, _ = build(job(method, max_completion_length=8, micro_batch_size=4))
+    monkeypatch.setattr("trainers.distill.rollouts.sample", lambda *_, **__: [[20] * tokens for _ in range(4)])
+    for _ in range(5):
+        trainer._generate_and_score_completions([0, 1, 2, 3])
+    said = "100% of the first rollouts were cut off at max_completion_length 8"
+    assert [record.getMessage()[: len(said)] for record in caplog.records] == [said] * warned
+
+
 def test_rollouts_are_samples_of_the_step(job: JobMaker) -> None:
     """Several of one prompt differ, and they hang on seed and step, not on what else was drawn."""
     trainer, _ = build(job("acopd", top_k=16, rollouts=3, max_completion_length=12, rollout_temperature=1.5))
