@@ -177,6 +177,15 @@ def attempts(made: Reprompt, *texts: str) -> list[list[int]]:
     return [[*made.tokenizer(text)["input_ids"], made.tokenizer.eos_token_id] for text in texts]
 
 
+def test_a_template_without_system_turns_gets_the_system_text_in_the_question() -> None:
+    made = reprompt()
+    refusal = "{% if messages[0].role == 'system' %}{{ raise_exception('no system turns') }}{% endif %}"
+    made.tokenizer.chat_template = refusal + made.tokenizer.chat_template
+    made.examples[0].prompt.insert(0, {"role": "system", "content": "count on"})
+    _, [shown], _ = made([0], [attempts(made, "you get 45", "say 46")])
+    assert made.tokenizer.decode(shown[0]).startswith("<|user|>count on\n\nAdd 12 to 34")
+
+
 def test_a_solution_is_another_attempt_that_passes() -> None:
     made = reprompt()
     z = attempts(made, "you get 45", "<think>12 and 34</think> you get: 46.", "say 46")

@@ -8,6 +8,7 @@ from typing import Any
 from refinery.checks import Check, compare
 from refinery.errors import RowError
 from refinery.models.replies import without_thinking
+from refinery.models.tokens import render_chat
 from refinery.records import Example
 from refinery.templates import render
 from trainers.data import teacher_messages
@@ -75,5 +76,5 @@ class Reprompt:
             messages = teacher_messages(example, self.template, {**fields, "solution": solution, "feedback": feedback})
         except RowError:
             return None
-        text = self.tokenizer.apply_chat_template(messages, tokenize=False, add_generation_prompt=True)
+        text = render_chat(self.tokenizer, messages, tokenize=False, add_generation_prompt=True)
         return list(self.tokenizer(text, add_special_tokens=False)["input_ids"])
