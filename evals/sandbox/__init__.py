@@ -76,7 +76,8 @@ def run_all(
     """Verdicts of many (program, tests), in order; by default one job per CPU at a time. Identical jobs run once."""
     jobs = list(jobs)
     distinct = list(dict.fromkeys(jobs))
-    with ThreadPoolExecutor(workers or len(os.sched_getaffinity(0))) as pool:
+    cpus = len(os.sched_getaffinity(0)) if hasattr(os, "sched_getaffinity") else os.cpu_count()  # macOS has none
+    with ThreadPoolExecutor(workers or cpus) as pool:
         found = pool.map(lambda job: run(job[0], job[1], limits, isolated=isolated), distinct)
         known = dict(zip(distinct, found, strict=True))
     return [known[job] for job in jobs]

@@ -44,6 +44,11 @@ def called(result: int, what: str) -> None:
         raise OSError(ctypes.get_errno(), f"{what}: {os.strerror(ctypes.get_errno())}")
 
 
+def prctl(option: int, value: int) -> None:
+    if hasattr(libc, "prctl"):  # Linux only; elsewhere programs run only without isolation
+        libc.prctl(option, value, 0, 0, 0)
+
+
 def mount(source: str | None, target: str, kind: str | None, flags: int, options: str | None = None) -> None:
     encoded = [None if text is None else text.encode() for text in (source, target, kind, options)]
     called(libc.mount(*encoded[:3], ctypes.c_ulong(flags), encoded[3]), f"mount {target}")
@@ -84,8 +89,8 @@ def separate() -> bool:
 
 def watch(job: dict, as_root: bool, report: int) -> None:
     """Build the file system, start the program, wait for its verdict until the time limit, and report."""
-    libc.prctl(DEATH_SIGNAL, signal.SIGKILL, 0, 0, 0)
-    libc.prctl(DUMPABLE, 0, 0, 0, 0)
+    prctl(DEATH_SIGNAL, signal.SIGKILL)
+    prctl(DUMPABLE, 0)
     limits = job["limits"]
     try:
         if job["isolated"]:
@@ -220,7 +225,7 @@ def give_up_rights(job: dict, as_root: bool) -> None:
         called(libc.capset(header, (ctypes.c_uint32 * 6)()), "capset")
     if job["isolated"]:  # else it would count all that the user runs
         resource.setrlimit(resource.RLIMIT_NPROC, (limits["processes"], limits["processes"]))
-    libc.prctl(NO_NEW_PRIVILEGES, 1, 0, 0, 0)
+    prctl(NO_NEW_PRIVILEGES, 1)
 
 
 Known = dict[int, tuple[type, list[Any]]]

@@ -418,3 +418,10 @@ def test_where_no_namespace_may_be_made_nothing_runs() -> None:
     command = ["unshare", "--user", "--map-root-user", "sh", "-c", forbid, "sh", *WITHOUT, code]
     done = subprocess.run(command, capture_output=True, text=True, timeout=120)
     assert "UserError: code cannot be run in a sandbox here" in done.stderr and "unshare" in done.stderr
+
+
+def test_programs_run_side_by_side_where_the_system_has_no_affinity(monkeypatch: pytest.MonkeyPatch) -> None:
+    """As on macOS."""
+    monkeypatch.delattr(os, "sched_getaffinity")
+    verdicts = sandbox.run_all([(RIGHT, TESTS), ("def f(x): return x", TESTS)], isolated=False)
+    assert [each.passed for each in verdicts] == [True, False]
