@@ -154,7 +154,7 @@ class TransformersModel:
             if isinstance(prompt, RowError):
                 answers.append(prompt)
                 continue
-            answers.append(_too_long(len(prompt) + len(target), context + 1) if target else Likelihood([]))
+            answers.append(_too_long(len(prompt) + len(target), context) if target else Likelihood([]))
             if target and len(prompt) + len(target) <= context:
                 pairs.append((index, prompt, target))
         pairs.sort(key=lambda pair: len(pair[2]))

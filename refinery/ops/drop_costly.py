@@ -31,7 +31,7 @@ async def apply_all(tables: Sequence[Table], params: Params, ctx: Context) -> It
     (table,) = tables
     costs, failures = numbers(params.by, table)
     order = sorted(costs, key=lambda each: (costs[each], each))
-    stay = order[: len(order) - round(params.share * len(table))]
+    stay = order[: max(0, len(order) - round(params.share * len(table)))]
     highest = costs[stay[-1]] if stay else None
 
     def outcomes() -> Iterable[Outcome]:

@@ -37,7 +37,6 @@ from refinery.spec.spec import Spec, asking
 Level = Literal["ok", "warn", "fail"]
 Chats = Mapping[tuple[str, ...], tuple[int, list[Message]]]
 """Same form as Probed.chats."""
-NONE: Chats = MappingProxyType({})
 FOLD = (
     "write the system text into the user's turn, for example source: {prompt: \"{{ messages[0].content }} "
     '{{ messages[1].content }}", answer: "{{ messages[2].content }}"}'

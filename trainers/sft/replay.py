@@ -55,7 +55,8 @@ def epoch_of(
 
 def mixed(new: list[Row], replay: list[Row], params: Any, seed: int) -> Plan:
     """Plan passes of new rows with replayed rows mixed in. Replayed rows are drawn in their own shuffled passes, which
-    continue across passes of the new rows, so none repeats before all have been used."""
+    continue across passes of the new rows, so none repeats before all have been drawn. By token, each pass skips the
+    one row that would have exceeded the share."""
 
     def stream() -> Iterator[int]:
         for turn in itertools.count():
