@@ -27,7 +27,7 @@ COMMANDS = {
     "doctor": "Check what a run needs: servers, keys, templates, context, encoders, libraries, disk (exit code 2: no).",
     "status": "Show whether a run goes on, what each step made so far, checkpoints and scores.",
     "runs": "List the runs there were, newest first.",
-    "show": "Show the funnel of the last run, rows by step, action, reason or text, or all that became of one row.",
+    "show": "Show the last run's funnel, a step's rows, one row's history, or the answers to a benchmark's items.",
     "view": "Open a page over the store: rows, thresholds, items, a map; live while a run goes on. Reads only.",
     "compare": "Compare item by item: paired differences, intervals, lost and gained items; refused where settings "
     "differ.",

@@ -22,7 +22,7 @@ from refinery.pipeline.progress import tokens
 from refinery.pipeline.stored_spec import opened
 from refinery.plan import preview as previewing
 from refinery.spec.load import load_spec
-from refinery.store import costs
+from refinery.store import costs, items
 from refinery.store import history as looking
 from refinery.store.history import Funnel, Shown, Wanted
 from refinery.store.store import Row
@@ -30,7 +30,9 @@ from refinery.store.store import Row
 
 def show_command(
     spec: SpecOrStore,
-    step: Annotated[str, typer.Argument(help="A step: its rows are shown.")] = "",
+    step: Annotated[
+        str, typer.Argument(help="A step, for its rows; or a benchmark, for the answers to its items.")
+    ] = "",
     rows: Annotated[int, typer.Option("--rows", "-n", min=1, help="How many rows.")] = 3,
     action: Annotated[
         str, typer.Option("--action", help="Only rows that were kept, changed, fell_back, dropped or created.")
@@ -47,6 +49,13 @@ def show_command(
     wanted = Wanted("dropped" if dropped else action, reason, search)
     store, loaded = opened(spec, set_)
     steps = looking.latest(store, step_names(loaded))
+    if step and all(step != each["name"] for each in steps) and step in items.benchmarks(store):
+        if row or wanted != Wanted(search=search):
+            raise UserError(f"{step} is a benchmark: its items can be chosen with --search only")
+        total, answered = items.answered(store, step, search, rows)
+        if json:
+            return print_json({"benchmark": step, "total": total, "items": [asdict(each) for each in answered]})
+        return _print_items(answered, total)
     if not steps:
         raise UserError(f"{store.path} holds no step yet: `refinery run` makes them")
     if row:
@@ -92,7 +101,24 @@ def _print_rows(found: list[Shown], total: int, known: Mapping[str, list[Row]]) 
     out = console()
     for row in found:
         print_row(out, row, known.get(row.id, []))
-    out.print(f"{len(found):,} of {total:,} rows" if total else "no rows", style="dim")
+    out.print(_so_many(len(found), total, "rows"), style="dim")
+
+
+def _print_items(found: list[items.Item], total: int) -> None:
+    out = console()
+    for item in found:
+        out.print(Text(f"item {item.item}", style="bold"))
+        lines = [("asked", _end_of(item.prompt)), ("expected", item.target or None)]
+        for each in item.answers:
+            name = each["name"] if each["seed"] is None else f"{each['name']} seed {each['seed']}"
+            lines.append((name, f"({each['metric']} {each['value']:.3g}) {each['response']}"))
+        out.print(fields(lines))
+        out.print()
+    out.print(_so_many(len(found), total, "items"), style="dim")
+
+
+def _so_many(shown: int, total: int, what: str) -> str:
+    return f"{shown:,} of {total:,} {what}{'; -n shows more' if shown < total else ''}" if total else f"no {what}"
 
 
 def _print_history(ways: list[Shown], made: list[str], cost: list[Row]) -> None:
@@ -115,13 +141,16 @@ def _print_history(ways: list[Shown], made: list[str], cost: list[Row]) -> None:
                 f"  {'like' if near['likeness'] > 0 else 'unlike'} the lost {near['benchmark']} {near['likeness']:+.2f}"
             )
             out.print(Text(head, style="bold"))
-            asked = near["prompt"] if len(near["prompt"]) <= ASKED else f"… {near['prompt'][-ASKED:]}"
-            texts = {"asked": asked, "expected": near["target"], "says now": near["response"]}
+            texts = {"asked": _end_of(near["prompt"]), "expected": near["target"], "says now": near["response"]}
             out.print(fields([(name, text or None) for name, text in texts.items()]))
 
 
 ASKED = 400
 """Characters of a benchmark's prompt that are shown: the end, which holds the question."""
+
+
+def _end_of(prompt: str) -> str:
+    return prompt if len(prompt) <= ASKED else f"… {prompt[-ASKED:]}"
 
 
 def _cost(found: Row) -> str:

@@ -121,6 +121,13 @@ def test_a_file_of_questions_and_answers_is_a_benchmark(tmp_path):
     assert done.code == 0, done.err
     (compared,) = call("compare", f"{tmp_path}/out/eval.yaml", "--json").json["comparisons"]
     assert [(line["name"], line["first"], line["n"]) for line in compared["benchmarks"]] == [("my_own", 0.75, 4)]
+    shown = call("show", f"{tmp_path}/out/eval.yaml", "my_own", "--search", "NEVER said", "--json").json
+    (item,) = shown["items"]
+    assert (shown["total"], item["target"]) == (1, "never said") and rows[0]["question"] in item["prompt"]
+    assert [(each["name"], each["value"]) for each in item["answers"]] == [("base", 0.0), ("same", 0.0)]
+    assert all(rows[0]["answer"] in each["response"] for each in item["answers"])
+    printed = call("show", f"{tmp_path}/out/eval.yaml", "my_own", "-n", "2").out
+    assert printed.count("expected") == 2 and "2 of 4 items; -n shows more" in printed
 
 
 def test_what_can_be_measured_has_suites_first(tmp_path):
