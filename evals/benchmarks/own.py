@@ -40,16 +40,9 @@ def task(name: str, *, settings: EvaluateSpec, judge: Judge | None = None, **_: 
     own = settings.own[name]
     if message := mistake(name, own):
         raise UserError(message)
-    ranking = ranks(own)
-    try:
-        with Reading(_source(own), f"evaluate.own.{name}", list_choices=not ranking) as reading:
-            rows = [outcome.example for outcome in reading.outcomes() if outcome.example is not None]
-    except UserError as error:  # a source may leave rows out, a benchmark may not
-        raise UserError(str(error).partition(" (mend them")[0]) from error
-    if ranking:
-        chat = bool(own.chat_template)
-        return ranked(name, _ranks(name, own, rows, chat), settings, chat=chat)
-    items = [item(row.prompt, row.answer, asked=row.question, **_cluster(own, row)) for row in rows]
+    items = items_of(name, own)
+    if ranks(own):
+        return ranked(name, items, settings, chat=bool(own.chat_template))
     if own.check == "judge":
         return judged(name, items, Judged(chosen(name, judge), asks, read), ("strict", "lenient"), settings)
     found = written(
@@ -60,6 +53,19 @@ def task(name: str, *, settings: EvaluateSpec, judge: Judge | None = None, **_: 
     if own.max_tokens:
         found["generation_kwargs"]["max_gen_toks"] = own.max_tokens
     return found
+
+
+def items_of(name: str, own: OwnBenchmark) -> list[dict[str, Any]]:
+    """Read the file's rows as items. Raises UserError if any row is bad."""
+    ranking = ranks(own)
+    try:
+        with Reading(_source(own), f"evaluate.own.{name}", list_choices=not ranking) as reading:
+            rows = [outcome.example for outcome in reading.outcomes() if outcome.example is not None]
+    except UserError as error:  # a source may leave rows out, a benchmark may not
+        raise UserError(str(error).partition(" (mend them")[0]) from error
+    if ranking:
+        return _ranks(name, own, rows, bool(own.chat_template))
+    return [item(row.prompt, row.answer, asked=row.question, **_cluster(own, row)) for row in rows]
 
 
 RIGHT = ("answer", "answerkey", "answeridx", "correct", "correctanswer", "correctoption", "label", "gold", "key")

@@ -196,6 +196,11 @@ def _evaluate_options(draft: Draft, evaluate: EvaluateSpec, used: set[str]) -> N
             draft.add(("evaluate", "own", name), message)
         elif own.check == "judge" and evaluate.judge is None:
             draft.add(("evaluate", "own", name, "check"), "check: judge needs a model's name under evaluate.judge")
+        elif draft.files and name in used:  # now, not after the training
+            try:
+                catalog.module(catalog.BENCHMARKS, "own").items_of(name, own)
+            except UserError as error:
+                draft.add(("evaluate", "own", name), str(error).removeprefix(f"evaluate.own.{name}: "))
     for key in ("shots", "samples", "lengths"):
         for name in getattr(evaluate, key):
             if name not in used:
@@ -211,6 +216,8 @@ def _benchmark(draft: Draft, name: str) -> str | None:
     builtin = catalog.module(catalog.BENCHMARKS, "builtin")
     if name in evaluate.own:
         return None
+    if name not in known and Path(name).suffix in (".csv", ".tsv", ".json", ".jsonl", ".xlsx", ".parquet"):
+        return f"a file needs a name: write own: {{quiz: {{path: {name}}}}} under evaluate, and quiz here"
     if name not in known and (name.startswith(("lab_", "heldout")) or not builtin.exists(name)):
         return f'there is no benchmark "{name}"{hint(name, [*known, *catalog.suites(), *evaluate.own])}'
     split = catalog.module(catalog.BENCHMARKS, "heldout").SPLITS.get(name)

@@ -6,7 +6,8 @@ from refinery.templates import same
 
 
 def spec_notes(spec: Spec) -> list[str]:
-    """Return one line per note: unused columns and models, rows that steps do not get, grids that ignore forgetting."""
+    """Return one line per note: unused columns, models and benchmarks, rows that steps do not get, grids that ignore
+    forgetting."""
     plain = spec.public()
     found = source_notes(spec.all_sources, plain)
     if spec.source and "split" not in spec.source.model_fields_set:
@@ -17,4 +18,7 @@ def spec_notes(spec: Spec) -> list[str]:
     for name, model in spec.models.items():
         if name != "self" and not model.from_ and named.isdisjoint((same(name), same(f"models.{name}"))):
             found.append(f"models.{name}: nothing asks it; a step does with model: {name}, else it asks {own}")
+    if evaluate := spec.evaluate:
+        idle = [name for name in evaluate.own if name not in (*evaluate.domain, *evaluate.general)]
+        found += [f"evaluate.own.{name}: it is not evaluated; list it under domain or general" for name in idle]
     return found + train_notes(spec)

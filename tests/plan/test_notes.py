@@ -142,3 +142,16 @@ def test_nothing_is_foretold_where_there_are_enough(mixed):
     assert planned()["mixed"]["stops"] == "" and doctored() == []
     assert call("run", "spec.yaml", "--stage", "refine").code == 0
     assert planned()["mixed"]["stops"] == "" and planned()["mixed"]["status"] == "stands"
+
+
+def test_a_file_of_questions_is_checked_before_anything_runs(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    (tmp_path / "quiz.csv").write_text("question,answer\n2 + 2?,4\n3 + 3?,\n")
+    spec = "source: {lab: clinic}\nevaluate: {own: {quiz: {path: quiz.csv}}, domain: [quiz]}\n"
+    (tmp_path / "spec.yaml").write_text(spec)
+    done = call("validate", "spec.yaml")
+    assert done.code == 2 and "spec.yaml:2:" in done.err and "empty_answer at quiz.csv:3" in done.err
+    done = call("validate", "spec.yaml", "--set", "evaluate.domain=[quiz.csv]")
+    assert done.code == 2 and "write own: {quiz: {path: quiz.csv}} under evaluate" in done.err
+    notes = call("validate", "spec.yaml", "--json", "--set", "evaluate.domain=[lab_clinic]").json["notes"]
+    assert "evaluate.own.quiz: it is not evaluated; list it under domain or general" in notes
