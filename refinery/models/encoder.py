@@ -18,7 +18,7 @@ import numpy as np
 
 from refinery.checks.words import FOREIGN
 from refinery.errors import UserError
-from refinery.models.quiet import quiet
+from refinery.models.quiet import late_bar, quiet
 from refinery.models.tokens import plain_ids
 from refinery.models.weights import settings_in
 from refinery.records import digest, file_digest
@@ -215,9 +215,12 @@ def _from_hub(hub_id: str, *, local_only: bool) -> Path | None:
     from huggingface_hub import snapshot_download
     from huggingface_hub.errors import HfHubHTTPError
 
+    bar = late_bar(hub_id)
     for patterns in (_FILES, [*_FILES, "*.bin"]):  # older repositories have only pickled weights
         try:
-            folder = Path(snapshot_download(hub_id, allow_patterns=patterns, local_files_only=local_only))
+            folder = Path(
+                snapshot_download(hub_id, allow_patterns=patterns, local_files_only=local_only, tqdm_class=bar)
+            )
         except (OSError, ValueError, HfHubHTTPError):
             return None
         if _weights(folder):

@@ -24,13 +24,13 @@ def quiet() -> Iterator[None]:
             logging.enable_progress_bar()
 
 
-def late_bar() -> Any:
+def late_bar(name: str) -> Any:
     """The hub's progress bar, shown after two seconds: a download gets one, a cached model gets none."""
     from huggingface_hub.utils.tqdm import tqdm
 
     class Late(tqdm):
         def __init__(self, *args: Any, **options: Any):
-            super().__init__(*args, **{**options, "delay": 2})
+            super().__init__(*args, **{**options, "delay": 2, "desc": f"downloading {name}"})
 
         def refresh(self, *args: Any, **options: Any) -> None:
             if not self.disable and self.format_dict["elapsed"] >= self.delay:  # the hub refreshes whatever the delay

@@ -89,11 +89,8 @@ def folder(model: str, revision: str | None = None, *, fetch: bool = False, weig
 
     def taken(*more: str) -> Path:
         patterns = [name for name in SHAPING if name != SAFETENSORS] + [*TOKENIZERS, "*.py", *more]
-        return Path(
-            snapshot_download(
-                hub_id, revision=revision, allow_patterns=patterns, local_files_only=not fetch, tqdm_class=late_bar()
-            )
-        )
+        how: dict[str, Any] = {"revision": revision, "local_files_only": not fetch, "tqdm_class": late_bar(hub_id)}
+        return Path(snapshot_download(hub_id, allow_patterns=patterns, **how))
 
     try:
         if not weights:
