@@ -6,7 +6,7 @@ A block holds plain text only, never markup. Row texts, names and prompts are un
 import itertools
 import re
 import unicodedata
-from collections.abc import Callable, Container, Mapping, Sequence
+from collections.abc import Callable, Container, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Literal, Self
 
@@ -151,6 +151,9 @@ class Table:
             if len(row) != len(self.columns):
                 titles = ", ".join(column.title for column in self.columns)
                 raise ValueError(f"a row of {len(row)} cells in a table of {len(self.columns)} columns: {titles}")
+            for column, cell in zip(self.columns, row, strict=True):
+                if not isinstance(cell, Span | Iterable):
+                    raise TypeError(f'column "{column.title}" holds {cell!r}, not text: format it with reports.numbers')
 
     @classmethod
     def of(

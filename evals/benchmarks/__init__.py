@@ -21,5 +21,11 @@ made, or answers that no rule of ours compares, write a file here and a test. Th
         return {"acc": float(text.split()[-1:] == [asked["reference"]])}
 
 and `evaluate: {domain: [doubles]}` asks it. `written` has answers written and scored, `ranked` takes the likeliest of
-several choices, `builtin` changes one of lm-eval's own tasks (_tasks.py).
+several choices, `builtin` changes one of lm-eval's own tasks (_tasks.py). Its test goes into
+tests/evals/benchmarks/:
+
+    def test_the_last_word_counts():
+        assert doubles.score({"reference": "20"}, "It is 20") == {"acc": 1.0}
+
+The source of `score` is part of a score's fingerprint: after any edit of it, checkpoints are evaluated again.
 '''

@@ -106,6 +106,9 @@ class RowWork:
             outcome: Outcome = await given
         except RowError as error:
             return self._failed(example, error)
+        if not isinstance(outcome, Outcome):
+            cure = "return settle(...) or give_up(...)"
+            raise UserError(f"{self.step.module.__file__}: apply returned {type(outcome).__name__}; {cure}")
         if outcome.failed:
             self.failures.add(RowError(outcome.reason, outcome.detail))
         return outcome

@@ -30,22 +30,23 @@ tests/ops/conftest.py offers:
     def test_long_responses_are_dropped(fake, row, run):
         assert run(count_words, row("one two three"), fake(), most=2).reason == "too_long"
 
-`apply` gets one row and gives its outcome: `settle` keeps or changes it, `give_up` drops it or gives the reference
-back, and a raised RowError("reason") is a row that could not be processed. `ctx` asks models and encoders
-(_context.py). An op with `apply_all` instead sees whole tables (_table.py). An op may say more of itself:
+A row has `question`, `answer` (the reference), `response` (what would be trained on) and `meta` (the file's columns);
+refinery/records.py has the rest. `apply` returns the row's outcome: `settle` keeps or changes it, `give_up` drops it or
+restores the reference, and a raised RowError("reason") records a failure. `ctx` calls models and encoders
+(_context.py). An op with `apply_all` instead gets whole tables (_table.py). An op may also define:
 
     requests(params)         requests for each row, at most, for the plan; with EACH_CANDIDATE, for each candidate of it
     notes(params)            what to know before a run
     columns(params)          columns that it adds to its rows
     libraries(params)        optional libraries that it needs
     scored_by(params)        models that must give likelihoods
-    needs_all(params)        with `prepare`: whether a row's outcome hangs on all rows
+    needs_all(params)        with `prepare`: whether a row's outcome depends on all rows
     checks(params)           whether a wrong answer does not pass it; unchecked(params): what to say where none does
-    version(params)          in place of VERSION, where it hangs on the parameters
+    version(params)          in place of VERSION, if it depends on the parameters
     missing(params, reads)   of an op that writes files: what is gone
-    row_bytes(params)        of a table op: memory that it takes for a short row, 500 where it says nothing
-    most_rows(params, rows)  how many rows it hands on at most, where that is not the number that it gets
+    row_bytes(params)        of a table op: memory that it takes for a short row, 500 by default
+    most_rows(params, rows)  the most rows that it returns, if that differs from the number it gets
     VARIABLES                names that its templates know besides the row's fields
-    READS                    least and most steps that it reads, (1, 1) where it says nothing; None for no limit
+    READS                    least and most steps that it reads, (1, 1) by default; None for no limit
     THRESHOLDS               parameters that `refinery diagnose --sweep` can move
 '''

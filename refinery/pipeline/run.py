@@ -106,7 +106,8 @@ def refine(spec: Spec, run: RunContext) -> list[str]:
             results = run_graph(point.spec, run.store, run_id=run.id, progress=tell, known=known, cluster=run.cluster)
             run.known[point.id] = Resolved({name: each.fingerprint for name, each in results.items()}, [])
             lines = [_told(result, point.spec) for result in results.values()]
-            for line in [*lines, *_unused(results.values(), point.spec, run), *losses(results.values(), point.spec)]:
+            lines += [*_edited(results.values(), run.store), *_unused(results.values(), point.spec, run)]
+            for line in [*lines, *losses(results.values(), point.spec)]:
                 if line not in told:
                     told[line] = None
                     run.progress.note(line)
@@ -123,6 +124,14 @@ def _told(result: StepResult, spec: Spec) -> str:
     step = spec.graph.get(result.name)
     where = f"; in {step.params.to}" if step and step.op == "export" else ""  # type: ignore[attr-defined]
     return f"{result.name}: {describe(result)}{where}"
+
+
+def _edited(results: Iterable[StepResult], store: Store) -> Iterator[str]:
+    """Notes on steps whose results are older than the code of their operation."""
+    for result in results:
+        step = store.step(result.fingerprint) if result.op != SOURCE and not result.ran else None
+        if step and catalog.edited_since(result.op, step["started_at"]):
+            yield f"note: {result.op}.py was edited after {result.name} ran; raise its VERSION to run the step again"
 
 
 def _unused(results: Iterable[StepResult], spec: Spec, run: RunContext) -> Iterator[str]:

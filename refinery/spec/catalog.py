@@ -3,8 +3,11 @@
 import importlib
 import importlib.util
 import pkgutil
+import traceback
 from collections.abc import Callable
+from datetime import UTC, datetime
 from functools import lru_cache
+from pathlib import Path
 from types import ModuleType
 from typing import Any
 
@@ -14,7 +17,7 @@ OPS, METHODS, BENCHMARKS, SECTIONS = "refinery.ops", "trainers.methods", "evals.
 
 NEEDED = {
     OPS: {
-        "Params": "class Params(OpParams)",
+        "Params": "class Params(OpParams), or of its subclass RowParams",
         "VERSION": "VERSION = 1",
         "apply apply_all": "async def apply(example, params, ctx), or apply_all of a table operation",
     },
@@ -40,13 +43,31 @@ def _names(package: str) -> tuple[str, ...]:
 
 
 def module(package: str, name: str) -> ModuleType:
-    """Import the module. Raises UserError if it lacks a required definition; other errors keep their traceback."""
-    found = importlib.import_module(f"{package}.{name}")
+    """Import the module. Raises UserError if it lacks a required definition, or has a syntax error or an undefined
+    name itself; other errors keep their traceback."""
+    try:
+        found = importlib.import_module(f"{package}.{name}")
+    except (NameError, SyntaxError) as error:
+        last = error if isinstance(error, SyntaxError) else traceback.extract_tb(error.__traceback__)[-1]
+        if Path(last.filename or "").stem != name:
+            raise
+        raise UserError(f"{last.filename}:{last.lineno}: {type(error).__name__}: {error.args[0]}") from error
     for needed, written in NEEDED.get(package, {}).items() if not name.startswith("_") else ():
         there = [each for each in needed.split() if hasattr(found, each)]
         if not any(each not in KINDS or KINDS[each](getattr(found, each)) for each in there):
             raise UserError(f"{found.__file__} does not define {written}")
     return found
+
+
+def edited_since(op: str, moment: datetime) -> bool:
+    """Whether the op's file was edited after `moment` (UTC, without a zone). An installation or a fresh clone writes
+    all files at once, which is no edit."""
+    file = Path(module(OPS, op).__file__ or "")
+    try:
+        written, installed = file.stat().st_mtime, Path(__file__).stat().st_mtime
+    except OSError:  # a module without a file
+        return False
+    return written > max(moment.replace(tzinfo=UTC).timestamp(), installed + 60)
 
 
 def added_columns(op: str, params: object) -> list[str]:

@@ -1,6 +1,7 @@
 """Storage of steps and their row outcomes."""
 
 import hashlib
+import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from itertools import islice
 from typing import Any, TypeVar
@@ -93,8 +94,10 @@ class StoredRows(Database):
             self.execute("UPDATE outcomes SET step = ? WHERE step = ?", [fingerprint, draft])
 
     def outcomes(self, fingerprint: str) -> list[Outcome]:
-        """Every outcome of a step, dropped rows included, in the step's order."""
-        return [found for _, found in self.stream(fingerprint)]
+        """Return a step's outcomes in order, dropped rows included. Accepts a fingerprint or the step's name in the
+        last run."""
+        named = not re.fullmatch("[0-9a-f]{32}", fingerprint) and not self.funnel(fingerprint)
+        return [found for _, found in self.stream(self.called(fingerprint) if named else fingerprint)]
 
     def examples(self, fingerprint: str) -> list[Example]:
         """Return a step's output examples, in order. Accepts a fingerprint or the step's name in the last run."""

@@ -16,6 +16,12 @@ with nothing to say returns []. This is a whole one, longest.py:
         rows = [{"Row": Mono(e.id[:12]), "Words": numbers.count(len(e.response.split()))} for e in examples[:3]]
         return [Heading("The longest answers"), Table.of(rows, note="Of the rows that the methods learn from.")]
 
+Cells are text. `data.store.outcomes("counted")` gives the action, reason and scores of every row of a step, dropped
+ones too. The section's test goes into tests/reports/, where the fixture `data` holds a small finished run:
+
+    def test_three_rows_are_shown(data):
+        assert len(longest.render(data)[1].rows) == 3
+
 `report: {sections: [summary, longest]}` in a spec chooses sections and their order. Without it all are shown, new ones
 before the last.
 """

@@ -7,6 +7,7 @@ from pathlib import Path
 
 import pytest
 
+from refinery.errors import UserError
 from refinery.store.store import Store
 from tests.cli_tools import call, working_in
 
@@ -51,6 +52,13 @@ def test_every_view_fits_80_columns_and_is_valid_json(view):
     assert done.code == 0, done.err
     assert done.out.strip() and max(len(line) for line in done.out.splitlines()) <= 80
     assert isinstance(call(*view, "--json").json, dict)
+
+
+def test_outcomes_are_found_by_the_name_of_their_step(store):
+    assert store.outcomes("few") == store.outcomes(store.called("few")) != []
+    assert store.outcomes("0" * 32) == []
+    with pytest.raises(UserError, match='did you mean "few"'):
+        store.outcomes("feww")
 
 
 def test_the_funnel_adds_up(store):

@@ -140,7 +140,8 @@ def test_csv_holds_what_is_shown_and_the_numbers_in_full(data: Any, built: dict[
 @pytest.mark.parametrize(
     ("cell", "written"),
     [("=1+1", "'=1+1"), ("@SUM(A1)", "'@SUM(A1)"), ("+cmd|x", "'+cmd|x"), ("-x", "'-x"), ("-6.8", "-6.8"),
-     ("+84.6 [1, 2]", "+84.6 [1, 2]"), ("plain", "plain"), ("a\nb", "a b")],
+     ("+84.6 [1, 2]", "+84.6 [1, 2]"), ("plain", "plain"), ("a\nb", "a b"), ("-1+SUM(A1:A9)", "'-1+SUM(A1:A9)"),
+     ("+1+1", "'+1+1"), ("-1.5e-05", "-1.5e-05")],
 )  # fmt: skip
 def test_no_spreadsheet_runs_a_cell(cell: str, written: str) -> None:
     blocks = [Heading("x"), Table([Column("a")], [[cell]])]
@@ -208,3 +209,8 @@ def test_an_unknown_paper_is_refused(data: Any) -> None:
 
     with pytest.raises(UserError, match=r'no paper "raftt" \(did you mean "raft"'):
         papers.tables("raftt", [data])
+
+
+def test_a_cell_that_is_a_number_is_refused_with_its_column() -> None:
+    with pytest.raises(TypeError, match='column "Rows" holds 3, not text'):
+        Table.of([{"Step": "counted", "Rows": 3}])

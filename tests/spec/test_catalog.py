@@ -1,7 +1,10 @@
 """A file of operations, methods, benchmarks or sections that lacks something says what."""
 
 import importlib
+import os
 import sys
+import time
+from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
 import pytest
@@ -44,3 +47,36 @@ def test_one_line_names_the_file_and_what_it_lacks(
         assert f"added_here.py does not define {missing}" in str(caught.value) and "\n" not in str(caught.value)
     finally:
         sys.modules.pop(f"{package}.added_here", None)
+
+
+@pytest.fixture
+def added(tmp_path, monkeypatch):
+    """The file of an operation `added_here`."""
+    folder = importlib.import_module(catalog.OPS)
+    monkeypatch.setattr(folder, "__path__", [*folder.__path__, str(tmp_path)])
+    yield tmp_path / "added_here.py"
+    sys.modules.pop(f"{catalog.OPS}.added_here", None)
+
+
+@pytest.mark.parametrize(
+    ("text", "said"),
+    [
+        ("VERSION = 1\nasync def apply(example, params: Params, ctx): ...", ":2: NameError: name 'Params' is not"),
+        ("VERSION = 1\n\ndef apply(example)\n", ":3: SyntaxError: expected ':'"),
+    ],
+)
+def test_a_slip_in_the_file_itself_is_one_line_with_its_place(added, text, said):
+    added.write_text(text)
+    with pytest.raises(UserError) as caught:
+        catalog.module(catalog.OPS, "added_here")
+    assert str(caught.value).startswith(f"{added}{said}") and "\n" not in str(caught.value)
+
+
+def test_an_edit_is_a_write_after_both_the_step_and_the_installation(added):
+    added.write_text(APPLY)
+    now, installed = datetime.now(UTC).replace(tzinfo=None), Path(catalog.__file__).stat().st_mtime
+    os.utime(added, (installed, installed))
+    assert not catalog.edited_since("added_here", now - timedelta(days=10_000))
+    os.utime(added, (time.time() + 3600,) * 2)
+    assert catalog.edited_since("added_here", now)
+    assert not catalog.edited_since("added_here", now + timedelta(hours=2))
