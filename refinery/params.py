@@ -36,7 +36,7 @@ Template = Annotated[str, Marker("template")]
 """A sandboxed Jinja template over an example's fields and the op's VARIABLES (refinery/templates.py)."""
 
 EncoderName = Annotated[str, Marker("encoder")]
-"""A sentence encoder: the packaged name all-MiniLM-L6-v2, a local folder, or a hub id such as org/name."""
+"""A sentence encoder: the name all-MiniLM-L6-v2, a local folder, or a hub id such as org/name."""
 StepName = Annotated[str, Marker("step")]
 """For a training method: a step or source whose train rows are also used (`replay: general`). The fingerprint covers
 those rows, not the name."""
