@@ -144,7 +144,7 @@ def points(table: str, of: str, **weights: float) -> Callable[[Tables, float], F
     return figure
 
 
-def balance(method: str) -> Callable[[Tables, float], Figure | None]:
+def balance(table: str, method: str) -> Callable[[Tables, float], Figure | None]:
     """log2 of cross-entropy over weighted divergence, means of the last ten steps; t interval over runs."""
 
     def ratio(line: Line) -> float | None:
@@ -153,7 +153,7 @@ def balance(method: str) -> Callable[[Tables, float], Figure | None]:
         return math.log2(parts[0] / (parts[1] * parts[2])) if all(parts) else None
 
     def figure(tables: Tables, confidence: float) -> Figure | None:
-        values = table_figures.measured(tables.get("raft", ()), method, ratio)
+        values = table_figures.measured(tables.get(table, ()), method, ratio)
         return _t(values, confidence, "runs") if values else None
 
     return figure
@@ -259,7 +259,10 @@ def _sdft(preset: str, *more: Test) -> tuple[Test, ...]:
     )
 
 
-SHORT = "A model of 135 million weights, 25 steps at one rate: this says nothing of larger models or longer trainings."
+SHORT = (
+    "A model of 135 million weights, 25 steps at one rate: this says nothing of larger models or longer trainings. "
+    "The test asks for [other calls than were trained](../smollm2/README.md#the-test-measures-transfer)."
+)
 FIXED = ("fixed_0.1", "fixed_1", "fixed_10")
 MEANS = {"both": "mean of domain and general"}
 HYPOTHESES = (
@@ -295,7 +298,8 @@ HYPOTHESES = (
                 points(REAL, "domain", raft=1, sft_fused=-2, sft_raw=1),
             ),
         ),
-        "Most fused rows are the raw ones ([the funnel](../smollm2/README.md#what-refinement-does-to-these-rows)).",
+        "Most fused rows are the raw ones ([the funnel](../smollm2/README.md#what-refinement-does-to-these-rows)). "
+        + SHORT,
     ),
     Hypothesis(
         "H3",
@@ -320,7 +324,7 @@ HYPOTHESES = (
         (
             Test(
                 "log2 of cross-entropy over weighted divergence at the end of raft (raft)",
-                balance("raft"),
+                balance("raft", "raft"),
                 "within",
                 1.0,
                 False,
@@ -341,6 +345,20 @@ HYPOTHESES = (
         ),
         "Not worse than each of the fixed weights is not worse than the best. The mean of domain and general stands "
         "for the front of the two; unseen cells follow from the domain's rule and were not trained.",
+    ),
+    Hypothesis(
+        "H4 (SmolLM2, first half)",
+        "The averaged weight keeps the two terms about equal on a real model.",
+        (
+            Test(
+                f"log2 of cross-entropy over weighted divergence at the end of raft ({REAL})",
+                balance(REAL, "raft"),
+                "within",
+                1.0,
+                False,
+            ),
+        ),
+        "The second half has not run on this model: three fixed weights with three seeds are nine more trainings.",
     ),
     Hypothesis(
         "H5",
@@ -392,7 +410,7 @@ HYPOTHESES = (
             Test(f"sdft less sft_raw, general ({REAL})", points(REAL, "general", sdft=1, sft_raw=-1), bound=MARGIN),
             Test(f"sdft less base, domain ({REAL})", points(REAL, "domain", sdft=1, base=-1), bound=MARGIN),
         ),
-        SHORT,
+        SHORT + " Nearly all rollouts [stop at their limit](../smollm2/README.md#rollouts-are-cut-off).",
     ),
     Hypothesis(
         "H7",
@@ -525,7 +543,7 @@ nothing is there, and nothing is guessed.
 
 NOTES = {
     REAL: "A real model, SmolLM2-135M-Instruct, learns function calls at a learning rate of 1e-4 (`sft_gentle`: 2e-5). "
-    "domain: exact calls of functions that were not trained. by writing: IFEval and free writing.\n\n",
+    "domain: exact calls of another kind of functions than was trained. by writing: IFEval and free writing.\n\n",
     SECOND: "The same model on 96 chemistry questions with four options. A guess gets 25%: it learns the form of the "
     "answer, and shows no gain in chemistry.\n\n",
     "warm": "Both methods begin with the same two epochs along the forward divergence (after warm). `short` goes on "

@@ -3,7 +3,8 @@
     python -m tests.bench.real_model_speed [--steps 3] [--passes 2] [train] [evaluate]
 
 The model, the rows and the items are those of specs/smollm2.yaml: 16 rows a step, each side the same rows in the same
-order. Tokens are those of prompts and answers, without padding. Its figures stand beside those of the other benches.
+order. Tokens are those of prompts and answers, without padding. Two sides leave out savings of our SFT, to show what
+each is worth. A run replaces the stored figures of the sides that it measures.
 """
 
 import argparse
@@ -24,7 +25,8 @@ from refinery.records import SOURCE, digest
 ROOT = Path(__file__).parent.parent.parent
 OUT = Path(__file__).parent / "results" / "real_model_speed.json"
 MODEL, BATCH = "HuggingFaceTB/SmolLM2-135M-Instruct", 16
-SIDES = ("TRL SFT", "sft", "raft", "sdft")
+LEFT_OUT = {"sft, one padded batch": ("_common", "_groups"), "sft, no shared prefix": ("_common",)}
+SIDES = ("TRL SFT", *LEFT_OUT, "sft", "raft", "sdft")
 EVALUATIONS = {"ranking": "multiple_choice", "writing": "generate_until"}
 
 
@@ -96,14 +98,23 @@ def one_side(name: str, steps: int) -> dict[str, Any]:
     `refinery train --plan` says of it."""
     from transformers import TrainerCallback
 
+    from refinery.models.local import passes
+
+    idle = {"_common": lambda *_: 0, "_groups": lambda _, rows: [list(rows)]}
+    for saving in LEFT_OUT.get(name, ()):
+        assert hasattr(passes, saving)
+        setattr(passes, saving, idle[saving])
+    name = name.partition(",")[0]
     with tempfile.TemporaryDirectory() as folder:
         trainer = theirs(steps, Path(folder)) if name == "TRL SFT" else ours(name, steps, Path(folder))
         trainer.args.save_strategy = "no"
         ended: list[float] = []
+        parts: list[dict[str, float]] = []
 
         class Watch(TrainerCallback):
             def on_step_end(self, *_: Any, **__: Any) -> None:
                 ended.append(time.perf_counter())
+                parts.append({part: round(spent, 2) for part, spent in getattr(trainer, "spent", {}).items()})
 
         trainer.add_callback(Watch())
         trainer.train()
@@ -113,9 +124,9 @@ def one_side(name: str, steps: int) -> dict[str, Any]:
             for at in range(1, steps)
             if "input_ids" in getattr(rows, "column_names", ())
         ]
-    seconds = [later - earlier for earlier, later in itertools.pairwise(ended)]
+    seconds = [round(later - earlier, 2) for earlier, later in itertools.pairwise(ended)]
     peak = resource.getrusage(resource.RUSAGE_SELF).ru_maxrss / 1e6
-    found = {"seconds": seconds, "tokens": tokens, "peak_gb": round(peak, 2)}
+    found = {"seconds": seconds, "parts": parts[1:], "tokens": tokens, "peak_gb": round(peak, 2)}
     if name != "TRL SFT":
         from refinery.cli.train_plan import measured
 
@@ -189,7 +200,7 @@ def main() -> None:
     args = parser.parse_args()
     if args.side:
         return print("FOUND", json.dumps(one_side(args.side, args.steps)))
-    found = json.loads(OUT.read_text()) if OUT.exists() else {}
+    found: dict[str, list[Any]] = {}
     for _ in range(args.passes):
         for side in SIDES if "train" in args.what else ():
             command = [sys.executable, "-m", "tests.bench.real_model_speed", "--side", side, "--steps", str(args.steps)]
@@ -200,7 +211,8 @@ def main() -> None:
         for name, kind in EVALUATIONS.items() if "evaluate" in args.what else ():
             found.setdefault(name, []).append(evaluated(kind))
             print(name, found[name][-1], flush=True)
-    OUT.write_text(json.dumps(found, indent=1) + "\n")
+    before = json.loads(OUT.read_text()) if OUT.exists() else {}
+    OUT.write_text(json.dumps(before | found, indent=1) + "\n")
     middle = {side: median(s for one in found[side] for s in one["seconds"]) for side in SIDES if side in found}
     for side, seconds in middle.items():
         print(
