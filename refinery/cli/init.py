@@ -40,8 +40,10 @@ def init(
     if template not in starters:
         raise UserError(f'no starter "{template}"{_meant(template, starters)}; there are: {", ".join(starters)}')
     spec = folder / f"{template}.yaml"
-    data = [path for path in folder.glob("*.jsonl") if path.name in spec.read_text("utf-8")]
-    data += sorted(path for path in (folder / template).rglob("*") if path.is_file())
+    written = spec.read_text("utf-8")
+    data = [path for path in folder.glob("*.jsonl") if path.name in written]
+    folders = [folder / name for name in starters if name == template or f"specs/{name}/" in written]
+    data += sorted(path for each in folders for path in each.rglob("*") if path.is_file())
     for source in (spec, *data, folder / "refinery.schema.json"):
         target = to / source.relative_to(folder)
         target.parent.mkdir(exist_ok=True, parents=True)
