@@ -79,6 +79,7 @@ def test_a_point_that_cannot_begin_leaves_the_others(tmp_path: Path) -> None:
     assert set(cells(store).values()) == {"complete"}
 
 
+@pytest.mark.slow
 def test_scores_know_their_cell_and_every_point_has_a_report(tmp_path: Path) -> None:
     sources = {"second": {"path": "second.jsonl"}}
     split = {"train": 0.5, "test": 0.5}

@@ -10,6 +10,7 @@ pytest.importorskip("mcp")
 import anyio
 from mcp import Client, StdioServerParameters
 
+pytestmark = pytest.mark.slow
 SPEC = """
 name: words
 source: {path: rows.jsonl, split: {train: 1.0, validation: 0, test: 0}}

@@ -19,6 +19,7 @@ from refinery.spec.spec import order
 from refinery.store.store import Store
 from tests.tiny import tiny_model
 
+pytestmark = pytest.mark.slow
 WORDS = "one two three four five six".split()
 WRITER = {
     "method": "dart",
@@ -97,7 +98,6 @@ def test_one_run_trains_it_and_then_asks_it() -> None:
     assert {"reward", "reward/gate", "zero_variance", "reference_kl"} <= {each["name"] for each in metrics}
 
 
-@pytest.mark.slow
 def test_a_report_tells_how_it_was_trained() -> None:
     path = write()
     refinery("run", str(path), "--stage", "refine", "--stage", "report")
@@ -113,7 +113,6 @@ def test_a_report_tells_how_it_was_trained() -> None:
     assert "trained: rewriters.writer" in text
 
 
-@pytest.mark.slow
 def test_validation_rows_are_looked_at_where_there_are_any() -> None:
     """A step hands on none: those of its source count."""
     graph = {
@@ -133,7 +132,6 @@ def test_validation_rows_are_looked_at_where_there_are_any() -> None:
     assert f"Rewriting {len(splits) - splits.count('train')} held-out row" in text
 
 
-@pytest.mark.slow
 def test_what_stands_is_not_trained_again() -> None:
     path = write()
     refinery("run", str(path), "--stage", "refine")
@@ -164,7 +162,6 @@ def test_diff_names_the_rewriter() -> None:
     assert steps["right"]["how"] == "indirectly"
 
 
-@pytest.mark.slow
 def test_weights_that_are_gone_are_trained_for_new_rows() -> None:
     path = write()
     refinery("run", str(path), "--stage", "refine")
@@ -192,7 +189,6 @@ def test_an_interrupted_training_goes_on(monkeypatch: pytest.MonkeyPatch) -> Non
     assert row["manifest"]["resumed_at_step"] == 2 and row["status"] == "complete"
 
 
-@pytest.mark.slow
 def test_it_may_learn_from_what_another_one_wrote() -> None:
     second = {**WRITER, "data": "right", "method": "rewriting_agent", "lora": False, "judge": False}
     graph = {
@@ -208,7 +204,6 @@ def test_it_may_learn_from_what_another_one_wrote() -> None:
     assert {step["status"] for step in plan(path).values()} == {"stands"}
 
 
-@pytest.mark.slow
 def test_two_entries_of_one_rewriter_share_its_weights() -> None:
     models = {"half": {"from": "writer", "dtype": "bfloat16"}}
     path = write(models=models)
@@ -222,7 +217,6 @@ def test_two_entries_of_one_rewriter_share_its_weights() -> None:
     assert plan(path)["also"]["notes"][-1].partition(", ")[2] == plan(path)["written"]["notes"][-1].partition(", ")[2]
 
 
-@pytest.mark.slow
 def test_a_preview_needs_it_trained() -> None:
     path = write()
     with pytest.raises(UserError, match="writer is not trained yet; `refinery run` trains it"):

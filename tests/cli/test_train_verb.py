@@ -21,6 +21,7 @@ from reports.gather.rows import gather
 from reports.sections import tuning
 from tests.tiny import make_tiny_model, tiny_model
 
+pytestmark = pytest.mark.slow
 WORDS = "one two three four five six seven eight nine ten".split()
 
 
@@ -209,7 +210,6 @@ def test_mistaken_stages_and_names_are_said_with_their_place(tmp_path: Path) -> 
     assert 'a stage is called "source" already' in said and "a grid and stages do not go together" in said
 
 
-@pytest.mark.slow
 def test_a_stage_replays_the_rows_of_those_before(tmp_path: Path) -> None:
     from refinery.pipeline.train import Cells
 

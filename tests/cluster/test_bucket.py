@@ -116,6 +116,7 @@ def test_a_bucket_that_refuses_costs_no_request(s3, tmp_path, monkeypatch):
         assert not asked(server)
 
 
+@pytest.mark.slow
 def test_the_file_is_written_again_when_its_rows_change(tmp_path):
     file, times = tmp_path / "out" / "written.parquet", []
     with serve(answer="play") as server:

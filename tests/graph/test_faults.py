@@ -20,6 +20,7 @@ from refinery.store.store import Store
 from tests.cli_tools import call
 from tests.faulty import IN_FLIGHT, Faulty, Project, asked_again, now_and_then, reply, row
 
+pytestmark = pytest.mark.slow
 ROWS = 24
 ROOT = Path(__file__).parents[2]
 
@@ -56,10 +57,10 @@ def check(project, server, calm, re_asked=0):
     "faults",
     [
         (408, 429, 500, "reset", "cut", "torn"),
-        pytest.param((429,), marks=pytest.mark.slow),
-        pytest.param((500, 502, 503, 529), marks=pytest.mark.slow),
-        pytest.param(("reset", "cut"), marks=pytest.mark.slow),
-        pytest.param(("torn",), marks=pytest.mark.slow),
+        (429,),
+        (500, 502, 503, 529),
+        ("reset", "cut"),
+        ("torn",),
     ],
     ids=lambda faults: "-".join(map(str, faults)),
 )
@@ -72,7 +73,6 @@ def test_a_third_of_the_requests_fail(tmp_path, quick, calm, faults):
         check(project, server, calm)
 
 
-@pytest.mark.slow
 def test_answers_that_take_forever(tmp_path, quick, calm):
     with Faulty(now_and_then(0.1, "hang")) as server:
         project = Project(tmp_path, server.url, ROWS)
@@ -82,7 +82,6 @@ def test_answers_that_take_forever(tmp_path, quick, calm):
         check(project, server, calm)
 
 
-@pytest.mark.slow
 def test_rows_whose_tries_are_spent_wait_for_the_next_run(tmp_path, quick, calm):
     with Faulty(now_and_then(0.3, 429, 503, "reset")) as server:
         project = Project(tmp_path, server.url, ROWS)
@@ -116,9 +115,9 @@ NO_ANSWER = "models.writer: no answer to 20 requests; the last:"
             f"{NO_ANSWER} no answer within 0.4 s",
         ),
         (404, "retries: 1", "models.writer: no model 'writer' at URL (HTTP 404: failing with 404)"),
-        pytest.param(401, "retries: 1", "refused a request without a key (HTTP 401)", marks=pytest.mark.slow),
-        pytest.param(500, "retries: 1", f"{NO_ANSWER} HTTP 500: failing with 500", marks=pytest.mark.slow),
-        pytest.param("torn", "retries: 1", f"{NO_ANSWER} {{", marks=pytest.mark.slow),
+        (401, "retries: 1", "refused a request without a key (HTTP 401)"),
+        (500, "retries: 1", f"{NO_ANSWER} HTTP 500: failing with 500"),
+        ("torn", "retries: 1", f"{NO_ANSWER} {{"),
     ],
     ids=["silent", "wrong-model", "wrong-key", "broken", "torn"],
 )
@@ -172,17 +171,14 @@ def dies_and_returns(tmp_path, calm, seconds):
         assert asked_again(server) + lost <= IN_FLIGHT, "what was on the wire when it died"
 
 
-@pytest.mark.slow
 def test_a_server_that_is_away_for_three_seconds(tmp_path, calm):
     dies_and_returns(tmp_path, calm, 3)
 
 
-@pytest.mark.slow
 def test_a_server_that_is_away_for_twenty_seconds(tmp_path, calm):
     dies_and_returns(tmp_path, calm, 20)
 
 
-@pytest.mark.slow
 def test_a_server_that_stays_away_ends_the_run_and_the_next_goes_on(tmp_path, calm):
     with Faulty(latency=0.01) as server:
         project = Project(tmp_path, server.url, ROWS)
@@ -232,7 +228,7 @@ def wait_for(server, answered):
         time.sleep(0.01)
 
 
-@pytest.mark.parametrize("at", [pytest.param(10, marks=pytest.mark.slow), 45], ids=["in a row step", "in a table step"])
+@pytest.mark.parametrize("at", [10, 45], ids=["in a row step", "in a table step"])
 def test_ctrl_c(tmp_path, calm, at):
     """`asked`, which is a table step, has the requests from the 25th to the 44th or so."""
     with Faulty(latency=0.1) as server:
@@ -255,7 +251,6 @@ def test_ctrl_c(tmp_path, calm, at):
         assert project.rows() == calm[0] and asked_again(server) <= 8
 
 
-@pytest.mark.slow
 def test_sigterm(tmp_path, calm):
     with Faulty(latency=0.1) as server:
         project = Project(tmp_path, server.url, ROWS)
@@ -272,7 +267,6 @@ def test_sigterm(tmp_path, calm):
         assert project.rows() == calm[0] and asked_again(server) <= IN_FLIGHT
 
 
-@pytest.mark.slow
 def test_a_process_that_is_stopped_for_a_while(tmp_path, calm):
     """As when a laptop sleeps: what was on the wire has timed out meanwhile."""
     with Faulty(latency=0.1) as server:
@@ -309,7 +303,6 @@ for module in list(sys.modules.values()):
 """
 
 
-@pytest.mark.slow
 def test_a_clock_that_jumps(tmp_path, calm):
     """Hours and days back and forth at every look, in the process from its start and in what the store is told."""
     (tmp_path / "clock").mkdir()
@@ -363,7 +356,6 @@ def random_words(monkeypatch, characters):
     monkeypatch.setattr(tests.faulty, "reply", long)
 
 
-@pytest.mark.slow
 def test_a_file_that_may_not_grow(tmp_path, monkeypatch):
     random_words(monkeypatch, 40_000)
     with Faulty(latency=0.02) as server:
@@ -375,7 +367,6 @@ def test_a_file_that_may_not_grow(tmp_path, monkeypatch):
         )
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("megabytes", [5, 7, 9])
 def test_a_full_disk(tmp_path, monkeypatch, megabytes):
     disk = tmp_path / "disk"
@@ -396,7 +387,6 @@ def test_a_full_disk(tmp_path, monkeypatch, megabytes):
         subprocess.run(["umount", str(disk)], check=True)
 
 
-@pytest.mark.slow
 def test_a_journal_that_cannot_be_written(tmp_path, monkeypatch, calm):
     """The disk is full for the journal before it is for the store."""
     with Faulty() as server:
@@ -436,7 +426,6 @@ note("behind")
     assert found == {"before", "behind"}
 
 
-@pytest.mark.slow
 def test_two_runs_at_once_on_one_store(tmp_path, calm):
     with Faulty(latency=0.05) as server:
         project = Project(tmp_path, server.url, ROWS)
@@ -594,7 +583,6 @@ def test_the_limit_holds_in_table_steps_too(tmp_path):
         assert asked_again(server) <= IN_FLIGHT
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("graph", [LIMITED, ARTICLES], ids=["rows", "table"])
 def test_a_small_step_stops_at_its_end_where_most_rows_failed(tmp_path, monkeypatch, graph):
     monkeypatch.chdir(tmp_path)

@@ -10,6 +10,7 @@ import pytest
 
 from tests.cli_tools import call, working_in
 
+pytestmark = pytest.mark.slow
 KINDS = {"jsonl": "out.jsonl", "parquet": "out.parquet", "hf": "out"}
 LAST = "  few: {{op: check_answer, from: fused, kind: {kind}, on_error: drop, fallback: drop}}\n"
 EXPORT = "  written: {{op: export, from: few, format: {format}, to: {to}}}\n"
@@ -56,7 +57,6 @@ def rows(folder):
     return duckdb.sql(f"SELECT refinery_fingerprint, refinery_id FROM '{file}'").fetchall()
 
 
-@pytest.mark.slow
 def test_a_file_holds_the_rows_of_the_variant_that_ran_last(back):
     assert back.wrote[0] == back.wrote[2] != back.wrote[1]
     steps = call("plan", "spec.yaml", "--json").json["steps"]

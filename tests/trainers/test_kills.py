@@ -76,9 +76,8 @@ def compare(job: JobMaker, tmp_path: Path, method: str, kills: tuple[int, ...] =
     assert {step for step, name in expected if name == "loss"} == set(range(1, 7))
 
 
-@pytest.mark.parametrize(
-    "method", [each if each == "sdft" else pytest.param(each, marks=pytest.mark.slow) for each in MADE]
-)
+@pytest.mark.slow
+@pytest.mark.parametrize("method", MADE)
 def test_a_killed_training_ends_as_if_nothing_had_happened(job: JobMaker, tmp_path: Path, method: str) -> None:
     compare(job, tmp_path, method)
 

@@ -71,6 +71,7 @@ def test_on_the_shipped_model(job: JobMaker, tmp_path: Any, method: str) -> None
     assert gap(undisturbed, train(job(method, **params))) == 0.0
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("method", METHODS)
 @pytest.mark.parametrize("lora", [None, {"rank": 4}])
 def test_mixed_precision_and_recomputed_activations(job: JobMaker, method: str, lora: Any) -> None:
