@@ -63,9 +63,12 @@ def items_of(name: str, own: OwnBenchmark) -> list[dict[str, Any]]:
             rows = [outcome.example for outcome in reading.outcomes() if outcome.example is not None]
     except UserError as error:  # a source may leave rows out, a benchmark may not
         raise UserError(str(error).partition(" (mend them")[0]) from error
-    if ranking:
+    if not ranking:
+        return [item(row.prompt, row.answer, asked=row.question, **_cluster(own, row)) for row in rows]
+    try:
         return _ranks(name, own, rows, bool(own.chat_template))
-    return [item(row.prompt, row.answer, asked=row.question, **_cluster(own, row)) for row in rows]
+    except RowError as error:  # from a template under `choices`
+        raise UserError(f"evaluate.own.{name}: choices: {error}") from error
 
 
 RIGHT = ("answer", "answerkey", "answeridx", "correct", "correctanswer", "correctoption", "label", "gold", "key")

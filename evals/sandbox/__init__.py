@@ -3,8 +3,8 @@
 Each program gets its own processes (evals/sandbox/child.py) in new namespaces: no network, no other visible process, a
 file system with Python and the system libraries read-only plus a small in-memory scratch folder, a user that owns
 nothing, an empty environment, and limits on time, memory, processes and files. This needs Linux. If the namespaces
-cannot be created nothing is run, unless the caller passes `isolated=False`, which keeps only the limits and the empty
-environment.
+cannot be created nothing is run, unless the caller passes `isolated=False`, which keeps only the limits (on macOS not
+that on memory) and the empty environment.
 
 A pass is signalled after the last test by a secret token that only the runner knows. Exiting early with any code or
 printing a success message does not pass, and the program cannot read the token from any descriptor. The tests run with
@@ -64,6 +64,8 @@ def run(program: str, tests: str, limits: Limits | None = None, *, isolated: boo
     """Run `program`, then `tests`, which see its names. Raises UserError if this system cannot isolate it."""
     if isolated and (why := unavailable()):
         raise UserError(f"code cannot be run in a sandbox here ({why}); evaluate.run_code: unsandboxed runs it without")
+    if not isolated and not _empty_program_passes():  # else every program would fail, and score 0
+        raise UserError("code cannot be run here, even unsandboxed: an empty program fails within the limits")
     told = _ask(program, tests, limits or Limits(), isolated)
     if "setup" in told:
         raise UserError(f"the sandbox broke down: {told['setup']}")
@@ -92,6 +94,11 @@ def unavailable() -> str:
     return "" if told["reason"] == "ok" else told.get("setup") or told["reason"]
 
 
+@lru_cache(maxsize=1)
+def _empty_program_passes() -> bool:
+    return bool(_ask("", "", Limits(seconds=10.0), isolated=False)["reason"] == "ok")
+
+
 def _ask(program: str, tests: str, limits: Limits, isolated: bool) -> dict[str, Any]:
     """Run the child and return its report: {"reason", "detail"}, or with "setup" if it failed to start."""
     with tempfile.TemporaryDirectory(prefix="refinery-code-", ignore_cleanup_errors=True) as folder:
@@ -113,7 +120,7 @@ def _ask(program: str, tests: str, limits: Limits, isolated: bool) -> dict[str, 
         try:
             with contextlib.suppress(BrokenPipeError, subprocess.TimeoutExpired):
                 process.communicate(json.dumps(job).encode(), timeout=limits.seconds + SLACK)
-            with contextlib.suppress(ProcessLookupError):
+            with contextlib.suppress(ProcessLookupError, PermissionError):
                 os.killpg(process.pid, signal.SIGKILL)
             process.wait()
             os.set_blocking(read, False)

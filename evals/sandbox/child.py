@@ -114,7 +114,7 @@ def watch(job: dict, as_root: bool, report: int) -> None:
     for its in (say, ask, give):
         os.close(its)
     reason, detail = heard(hear, word, time.monotonic() + limits["seconds"])
-    with contextlib.suppress(ProcessLookupError):
+    with contextlib.suppress(ProcessLookupError, PermissionError):  # macOS: a group of zombies
         if job["isolated"]:
             os.kill(-1, signal.SIGKILL)  # all that is left in this process namespace
         else:
@@ -214,7 +214,8 @@ def give_up_rights(job: dict, as_root: bool) -> None:
         (resource.RLIMIT_NOFILE, 64),
         (resource.RLIMIT_CORE, 0),
     ):
-        resource.setrlimit(kind, (value, value))
+        if (sys.platform, kind) != ("darwin", resource.RLIMIT_AS):  # macOS refuses it
+            resource.setrlimit(kind, (value, value))
     if as_root:
         os.setgroups([])
         user = FIRST_USER + int.from_bytes(job["folder"][-8:].encode(), "big") % 10**9

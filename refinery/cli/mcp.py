@@ -97,7 +97,9 @@ def server(folder: Path) -> MCPServer:
     @tools.tool(annotations=LOOKS)
     async def show(
         spec: SpecOrStore,
-        step: Annotated[str, Field(description="Its rows; without a step how many rows each kept or dropped.")] = "",
+        step: Annotated[
+            str, Field(description="A step for its rows, a benchmark for its answers; none: the funnel.")
+        ] = "",
         action: Annotated[str, Field(description="kept, changed, fell_back, dropped or created.")] = "",
         reason: str = "",
         search: Annotated[str, Field(description="Only rows that hold this text.")] = "",

@@ -49,10 +49,13 @@ def show_command(
     wanted = Wanted("dropped" if dropped else action, reason, search)
     store, loaded = opened(spec, set_)
     steps = looking.latest(store, step_names(loaded))
-    if step and all(step != each["name"] for each in steps) and step in items.benchmarks(store):
+    if step and all(step != each["name"] for each in steps) and items.has_items(store, step):
+        from refinery.pipeline.compare import Place  # loads the statistics, which rows do not need
+
         if row or wanted != Wanted(search=search):
             raise UserError(f"{step} is a benchmark: its items can be chosen with --search only")
-        total, answered = items.answered(store, step, search, rows)
+        compared = sorted(Place(str(spec), store, loaded).rows, key=lambda each: each["role"] != "base")
+        total, answered = items.answered(store, step, compared, search, rows)
         if json:
             return print_json({"benchmark": step, "total": total, "items": [asdict(each) for each in answered]})
         return _print_items(answered, total)

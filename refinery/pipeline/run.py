@@ -131,7 +131,7 @@ def _edited(results: Iterable[StepResult], store: Store) -> Iterator[str]:
     for result in results:
         step = store.step(result.fingerprint) if result.op != SOURCE and not result.ran else None
         if step and catalog.edited_since(result.op, step["started_at"]):
-            yield f"note: {result.op}.py was edited after {result.name} ran; raise its VERSION to run the step again"
+            yield f"note: {result.op}.py was edited after {result.name} ran; if its results change, raise VERSION"
 
 
 def _unused(results: Iterable[StepResult], spec: Spec, run: RunContext) -> Iterator[str]:

@@ -216,7 +216,7 @@ def _benchmark(draft: Draft, name: str) -> str | None:
     builtin = catalog.module(catalog.BENCHMARKS, "builtin")
     if name in evaluate.own:
         return None
-    if name not in known and Path(name).suffix in (".csv", ".tsv", ".json", ".jsonl", ".xlsx", ".parquet"):
+    if name not in known and files.names_rows(name):
         return f"a file needs a name: write own: {{quiz: {{path: {name}}}}} under evaluate, and quiz here"
     if name not in known and (name.startswith(("lab_", "heldout")) or not builtin.exists(name)):
         return f'there is no benchmark "{name}"{hint(name, [*known, *catalog.suites(), *evaluate.own])}'

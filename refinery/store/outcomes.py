@@ -1,7 +1,6 @@
 """Storage of steps and their row outcomes."""
 
 import hashlib
-import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from itertools import islice
 from typing import Any, TypeVar
@@ -96,8 +95,8 @@ class StoredRows(Database):
     def outcomes(self, fingerprint: str) -> list[Outcome]:
         """Return a step's outcomes in order, dropped rows included. Accepts a fingerprint or the step's name in the
         last run."""
-        named = not re.fullmatch("[0-9a-f]{32}", fingerprint) and not self.funnel(fingerprint)
-        return [found for _, found in self.stream(self.called(fingerprint) if named else fingerprint)]
+        named = self.last_step(fingerprint)
+        return [found for _, found in self.stream(named["fingerprint"] if named else fingerprint)]
 
     def examples(self, fingerprint: str) -> list[Example]:
         """Return a step's output examples, in order. Accepts a fingerprint or the step's name in the last run."""

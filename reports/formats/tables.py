@@ -15,8 +15,9 @@ from reports.data import ReportData
 LONGEST = 64
 """Maximum length of a table's name."""
 
-SIGNED = re.compile(r"[-+]\d[\d.,]*(e[-+]?\d+)?%?( \[[-+−\d.,% ]+\])?")
-"""A signed number, alone or with its interval."""
+_NUMBER = r"[-+−]?\d(?:[\d.]|,\d)*(?:e[-+]?\d+)?%?"
+SIGNED = re.compile(rf"{_NUMBER}(?:(?: \[|, |; | / ){_NUMBER}\]?)*(?: \(no interval\))?")
+"""A number as reports write it: alone, with its interval, or in a list."""
 
 NUMBERS = (
     "spec", "method", "kind", "benchmark", "quantity", "value", "low", "high", "p", "items", "seeds", "note",

@@ -7,7 +7,6 @@ from pathlib import Path
 
 import pytest
 
-from refinery.errors import UserError
 from refinery.store.store import Store
 from tests.cli_tools import call, working_in
 
@@ -57,8 +56,6 @@ def test_every_view_fits_80_columns_and_is_valid_json(view):
 def test_outcomes_are_found_by_the_name_of_their_step(store):
     assert store.outcomes("few") == store.outcomes(store.called("few")) != []
     assert store.outcomes("0" * 32) == []
-    with pytest.raises(UserError, match='did you mean "few"'):
-        store.outcomes("feww")
 
 
 def test_the_funnel_adds_up(store):

@@ -425,3 +425,12 @@ def test_programs_run_side_by_side_where_the_system_has_no_affinity(monkeypatch:
     monkeypatch.delattr(os, "sched_getaffinity")
     verdicts = sandbox.run_all([(RIGHT, TESTS), ("def f(x): return x", TESTS)], isolated=False)
     assert [each.passed for each in verdicts] == [True, False]
+
+
+def test_a_system_that_refuses_a_limit_is_an_error_and_no_score_of_zero(tmp_path: Path, monkeypatch) -> None:
+    child = tmp_path / "child.py"
+    child.write_text(sandbox.CHILD.read_text("utf-8").replace("RLIMIT_CORE, 0", "RLIMIT_CORE, 'refused'"))
+    monkeypatch.setattr(sandbox, "CHILD", child)
+    monkeypatch.setattr(sandbox, "_empty_program_passes", sandbox._empty_program_passes.__wrapped__)
+    with pytest.raises(UserError, match="an empty program fails"):
+        sandbox.run(RIGHT, TESTS, isolated=False)

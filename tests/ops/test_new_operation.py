@@ -47,7 +47,10 @@ def test_results_that_are_older_than_an_edit_are_noted(file) -> None:
     assert ["VERSION" in call("run", "spec.yaml", "--stage", "refine").err for _ in range(2)] == [False, False]
     os.utime(file, (time.time() + 3600,) * 2)
     done = call("run", "spec.yaml", "--stage", "refine")
-    assert done.code == 0 and "count_words.py was edited after counted ran; raise its VERSION" in done.err
+    assert (
+        done.code == 0
+        and "count_words.py was edited after counted ran; if its results change, raise VERSION" in done.err
+    )
 
 
 def test_the_example_is_an_operation() -> None:

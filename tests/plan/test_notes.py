@@ -153,5 +153,8 @@ def test_a_file_of_questions_is_checked_before_anything_runs(tmp_path, monkeypat
     assert done.code == 2 and "spec.yaml:2:" in done.err and "empty_answer at quiz.csv:3" in done.err
     done = call("validate", "spec.yaml", "--set", "evaluate.domain=[quiz.csv]")
     assert done.code == 2 and "write own: {quiz: {path: quiz.csv}} under evaluate" in done.err
+    ranked = "evaluate.own.quiz={path: quiz.csv, limit: 1, choices: ['{{ nope }}', '5']}"
+    done = call("validate", "spec.yaml", "--set", ranked)
+    assert done.code == 2 and "choices: " in done.err and "nope" in done.err
     notes = call("validate", "spec.yaml", "--json", "--set", "evaluate.domain=[lab_clinic]").json["notes"]
     assert "evaluate.own.quiz: it is not evaluated; list it under domain or general" in notes

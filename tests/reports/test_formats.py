@@ -141,7 +141,7 @@ def test_csv_holds_what_is_shown_and_the_numbers_in_full(data: Any, built: dict[
     ("cell", "written"),
     [("=1+1", "'=1+1"), ("@SUM(A1)", "'@SUM(A1)"), ("+cmd|x", "'+cmd|x"), ("-x", "'-x"), ("-6.8", "-6.8"),
      ("+84.6 [1, 2]", "+84.6 [1, 2]"), ("plain", "plain"), ("a\nb", "a b"), ("-1+SUM(A1:A9)", "'-1+SUM(A1:A9)"),
-     ("+1+1", "'+1+1"), ("-1.5e-05", "-1.5e-05")],
+     ("+1+1", "'+1+1"), *((same, same) for same in ("-1.5e-05", "+84.6 (no interval)", "+12.5 / −1.2; +1,000 / +3"))],
 )  # fmt: skip
 def test_no_spreadsheet_runs_a_cell(cell: str, written: str) -> None:
     blocks = [Heading("x"), Table([Column("a")], [[cell]])]
