@@ -41,7 +41,7 @@ def answered(
     rows = store.query(_ANSWERS, [benchmark, [each["fingerprint"] for each in checkpoints], search, limit])
     found = {row["item"]: Item(row["item"], row["prompt"], row["target"], []) for row in rows}
     for checkpoint in checkpoints:
-        who = {"name": checkpoint["name"], "seed": checkpoint["seed"]}
+        who = {"name": checkpoint["name"], "seed": None if checkpoint["role"] == "base" else checkpoint["seed"]}
         for row in rows:
             if row["checkpoint"] == checkpoint["fingerprint"]:
                 found[row["item"]].answers.append(who | {key: row[key] for key in ("metric", "value", "response")})
