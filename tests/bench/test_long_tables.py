@@ -11,7 +11,7 @@ from evals.compare.items import Panels
 from refinery.lab import DOMAINS, SKILLS, items
 from refinery.lab.domains import answer_words
 from refinery.spec.catalog import METHODS, module, names
-from tests.bench import lab_data, lab_tables, table_pages
+from tests.bench import lab_data, lab_tables, real_model_rates, table_pages
 from tests.bench import table_figures as tf
 from tests.bench.hypotheses import HYPOTHESES, TABLES
 from tests.bench.table_lines import packed, read
@@ -302,3 +302,8 @@ def test_module_of_every_method_has_parameters() -> None:
     piece = lab_tables.overrides("working", "working", 0, ["sft"], {})
     assert "max_completion_length" not in next(each for each in piece if each.startswith("train.defaults="))
     assert "max_completion_length" in module(METHODS, "raft").Params.model_fields
+
+
+def test_the_page_of_the_real_model_shows_the_committed_rates() -> None:
+    known = json.loads(real_model_rates.FILE.read_text("utf-8"))
+    assert real_model_rates.page(known) in (lab_tables.ROOT / "specs" / "smollm2" / "README.md").read_text("utf-8")
