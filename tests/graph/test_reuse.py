@@ -8,19 +8,26 @@ import pytest
 from tests.bench import reuse
 
 ROWS = 60
-OFTEN = {
-    reuse.ROWS: ["one row edited", "the gate: max 5"],
-    reuse.TABLES: ["ten rows appended to the second source"],
+ONCE = {
+    "fuse's system prompt",
+    "a third round",
+    "another judge",
+    "rewrite's temperature",
+    "another model",
+    "another address",
+    "another concurrency and timeout",
+    "another spec with the same steps",
 }
-"""Run with every test run; the others with the slow ones."""
+"""Whether these settings count is tested on the graph of row steps. The other graphs would only repeat how a changed
+prompt, or no change, passes through them."""
 
 
 def cases(*graphs):
     for graph in graphs:
         kind = {reuse.ROWS: "rows", reuse.ENCODED: "encoder", reuse.TABLES: "tables"}[graph]
         for name in reuse.changes(graph):
-            marks = [] if name in OFTEN.get(graph, []) else [pytest.mark.slow]
-            yield pytest.param(graph, name, id=f"{kind}: {name}", marks=marks)
+            if graph == reuse.ROWS or name not in ONCE:
+                yield pytest.param(graph, name, id=f"{kind}: {name}")
 
 
 @pytest.fixture(scope="module")
