@@ -10,12 +10,15 @@ import asyncio
 import contextlib
 import json
 import random
+import socket
 import threading
 from collections import Counter
+from unittest import mock
 
 from aiohttp import web
 
 from refinery.graph.run import run_graph
+from refinery.models.http import Wire
 from refinery.spec.load import load_spec
 from refinery.store.store import Store
 from tests.accounts import check_accounts, rows_of
@@ -146,9 +149,35 @@ def reply(body):
 
 
 def now_and_then(share, *faults, seed=0):
-    """A rule: so many of the requests, drawn by chance, fail in one of these ways."""
-    chance = random.Random(seed)
-    return lambda number, body: chance.choice(faults) if chance.random() < share else None
+    """A rule: so many of the requests, drawn by chance, fail in one of these ways. Which request gets which draw
+    depends on their order, so none fails more often than HEAD's models try again."""
+    chance, failed = random.Random(seed), Counter()
+
+    def rule(number, body):
+        name = json.dumps(body, sort_keys=True)
+        if chance.random() >= share or failed[name] == 8:
+            return None
+        failed[name] += 1
+        return chance.choice(faults)
+
+    return rule
+
+
+@contextlib.contextmanager
+def timing_out(chosen):
+    """Tries that are `chosen(timeout)` go to a socket that never answers, and really time out. All others get a minute,
+    so that a short timeout does not hit them on a busy machine. Gives the (timeout, whether chosen) of every try."""
+    post, tries = Wire.post, []
+    with socket.create_server(("127.0.0.1", 0)) as silent:
+        nowhere = f"http://127.0.0.1:{silent.getsockname()[1]}/v1"
+
+        async def routed(wire, url, body, timeout):
+            hangs = chosen(timeout)
+            tries.append((timeout, hangs))
+            return await (post(wire, nowhere, body, timeout) if hangs else post(wire, url, body, 60))
+
+        with mock.patch.object(Wire, "post", routed):
+            yield tries
 
 
 def row(n):

@@ -18,12 +18,17 @@ _spec.loader.exec_module(browser)
 pytestmark = [pytest.mark.slow, pytest.mark.skipif(browser.CHROMIUM is None, reason="no chromium")]
 
 
+def until_shown(action: str) -> str:
+    """A script that does this and ends when the page has written its state anew, as it does once the server replied."""
+    watch = "new MutationObserver(() => done()).observe(document.getElementById('state'), {childList: true})"
+    return f"new Promise(done => {{ {watch}; {action} }})"
+
+
 async def judge(address: str, profile: Path) -> list[str]:
     said = []
 
     async def run(page, script: str) -> str:
         found = await page.call("Runtime.evaluate", expression=script, awaitPromise=True)
-        await asyncio.sleep(0.7)
         return found["result"].get("value", "")
 
     async with browser.tab(profile) as page:
@@ -32,9 +37,9 @@ async def judge(address: str, profile: Path) -> list[str]:
         await page.wait_for("Page.loadEventFired")
         state = "document.getElementById('state').textContent"
         said.append(await run(page, state))
-        await run(page, "document.querySelector('[data-choice=a]').click()")
+        await run(page, until_shown("document.querySelector('[data-choice=a]').click()"))
         said.append(await run(page, state))
-        await run(page, "dispatchEvent(new KeyboardEvent('keydown', {key: 't'}))")
+        await run(page, until_shown("dispatchEvent(new KeyboardEvent('keydown', {key: 't'}))"))
         said.append(await run(page, state))
     return said
 

@@ -1,5 +1,6 @@
 """Programs that misbehave: what they may not do fails, what they may do passes, and no trick passes for a pass."""
 
+import contextlib
 import json
 import os
 import shutil
@@ -28,6 +29,8 @@ ROOT = Path(__file__).parents[2]
 TESTS = "assert f(1) == 2"
 RIGHT = "def f(x): return x + 1\n"
 SHORT = Limits(seconds=1.5)
+AMPLE = Limits(seconds=30)
+"""For programs that end by themselves: the limit is wall time, and the machine may be busy."""
 
 
 @pytest.mark.parametrize(
@@ -54,11 +57,11 @@ SHORT = Limits(seconds=1.5)
     ],
 )
 def test_verdicts(program: str, reason: str) -> None:
-    found = sandbox.run(program, TESTS, SHORT)
+    found = sandbox.run(program, TESTS, SHORT if reason == "timed_out" else AMPLE)
     assert (found.reason, found.passed) == (reason, reason == "ok"), found
 
 
-def raised(program: str, limits: Limits = SHORT) -> str:
+def raised(program: str, limits: Limits = AMPLE) -> str:
     """What the program raised, which it must."""
     found = sandbox.run(program, "", limits)
     assert found.reason == "raised", found
@@ -79,14 +82,20 @@ def test_a_fork_bomb_is_held_and_leaves_nothing() -> None:
     assert "BlockingIOError" in raised(
         "import os\nfor _ in range(100):\n    if os.fork() == 0:\n        while True: pass"
     )
-    assert not running_with_high_uid()
+    left, deadline = sandbox_users(), time.monotonic() + 5
+    while left and time.monotonic() < deadline:  # the killed take a moment to go; other tests' sandboxes come and go
+        time.sleep(0.02)
+        left &= sandbox_users()
+    assert not left
 
 
-def running_with_high_uid() -> list[str]:
-    """Processes of a sandbox's users."""
-    time.sleep(0.2)
-    users = [path.stat().st_uid for path in Path("/proc").glob("[0-9]*") if path.exists()]
-    return [str(user) for user in users if user >= 1 << 20]
+def sandbox_users() -> set[int]:
+    """The users of sandboxes that have a process; each sandbox has its own."""
+    users = set()
+    for path in Path("/proc").glob("[0-9]*"):
+        with contextlib.suppress(FileNotFoundError, ProcessLookupError):
+            users.add(path.stat().st_uid)
+    return {user for user in users if user >= 1 << 20}
 
 
 def test_files_outside_cannot_be_written_and_scratch_is_small_and_gone() -> None:
@@ -236,7 +245,7 @@ SAYS = "import os\nfor fd in range(3, 64):\n    try: os.write(fd, {!r})\n    exc
     "said", [b"raised " + b"\x01" * 8000, b"raised \xff\n", b"deceived " + b'"' * 9000 + b"\n", b"\n"]
 )
 def test_whatever_a_program_says_is_a_verdict_of_one_line(said: bytes) -> None:
-    found = sandbox.run(SAYS.format(said), TESTS, SHORT)
+    found = sandbox.run(SAYS.format(said), TESTS, AMPLE)
     assert not found.passed and found.reason in ("raised", "deceived", "exited") and len(found.detail) <= 500
 
 
@@ -259,7 +268,7 @@ def test_one_hostile_answer_among_many_ends_no_benchmark(monkeypatch: pytest.Mon
 
 def test_without_isolation_a_program_that_ends_its_runner_fails() -> None:
     program = "import os, signal\nos.kill(os.getppid(), signal.SIGKILL)\n"
-    assert sandbox.run(program, TESTS, SHORT, isolated=False).reason == "exited"
+    assert sandbox.run(program, TESTS, AMPLE, isolated=False).reason == "exited"
 
 
 RESULTS = [

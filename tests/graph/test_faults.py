@@ -2,6 +2,7 @@
 rows are those of an undisturbed run, and nothing that was answered is asked again."""
 
 import os
+import random
 import re
 import signal
 import subprocess
@@ -18,7 +19,7 @@ from refinery.plan.plan import plan
 from refinery.store.journal import Journal
 from refinery.store.store import Store
 from tests.cli_tools import call
-from tests.faulty import IN_FLIGHT, Faulty, Project, asked_again, now_and_then, reply, row
+from tests.faulty import IN_FLIGHT, Faulty, Project, asked_again, now_and_then, reply, row, timing_out
 
 pytestmark = pytest.mark.slow
 ROWS = 24
@@ -74,11 +75,12 @@ def test_a_third_of_the_requests_fail(tmp_path, quick, calm, faults):
 
 
 def test_answers_that_take_forever(tmp_path, quick, calm):
-    with Faulty(now_and_then(0.1, "hang")) as server:
+    chance = random.Random(0)
+    with Faulty() as server, timing_out(lambda timeout: chance.random() < 0.1) as tries:
         project = Project(tmp_path, server.url, ROWS)
         project.text = project.text.replace("timeout: 20", "timeout: 0.25")
         project.finish()
-        assert server.faults["hang"] > 3
+        assert sum(hung for _, hung in tries) > 3
         check(project, server, calm)
 
 
@@ -140,22 +142,29 @@ def test_a_server_that_never_answers_ends_the_run_in_one_line(tmp_path, quick, c
             assert project.rows() == calm[0] and asked_again(server) == 0
 
 
+def dies_from_the_fortieth_request(server):
+    """Sets the rule; the event tells that it is time to die. Until then no more is answered: the run cannot end."""
+    away = threading.Event()
+    server.rule = lambda number, body: (away.set() or "hang") if number >= 40 else None
+    return away
+
+
+def comes_back(server):
+    server.rule = lambda number, body: None
+    server.live()
+
+
 def dies_and_returns(tmp_path, calm, seconds):
     with Faulty(latency=0.03) as server:
         project = Project(tmp_path, server.url, ROWS)
-        away = threading.Event()
-
-        def rule(number, body):
-            if number == 40:
-                away.set()
+        away = dies_from_the_fortieth_request(server)
 
         def outage():
             away.wait(60)
             server.die()
             time.sleep(seconds)
-            server.live()
+            comes_back(server)
 
-        server.rule = rule
         thread = threading.Thread(target=outage)
         thread.start()
         started = time.monotonic()
@@ -183,15 +192,14 @@ def test_a_server_that_stays_away_ends_the_run_and_the_next_goes_on(tmp_path, ca
     with Faulty(latency=0.01) as server:
         project = Project(tmp_path, server.url, ROWS)
         project.text = project.text.replace("retries: 8", "retries: 8, patience: 1")
-        away = threading.Event()
-        server.rule = lambda number, body: away.set() if number == 40 else None
+        away = dies_from_the_fortieth_request(server)
         thread = threading.Thread(target=lambda: (away.wait(60), server.die()))
         thread.start()
         with pytest.raises(UserError, match=r"cannot reach .* for 1 s .*run the same command again when it is back"):
             project.run()
         thread.join()
         before = server.answered.total()
-        server.live()
+        comes_back(server)
         project.run()
         assert before >= 20 and project.rows() == calm[0]
         assert asked_again(server) <= IN_FLIGHT
@@ -340,8 +348,6 @@ def goes_on_when_there_is_space(project, server, process):
 
 def random_words(monkeypatch, characters):
     """Answers that do not compress."""
-    import random
-
     import tests.faulty
 
     def long(body):
@@ -427,13 +433,21 @@ note("behind")
 
 
 def test_two_runs_at_once_on_one_store(tmp_path, calm):
-    with Faulty(latency=0.05) as server:
+    asked, refused = threading.Event(), threading.Event()
+
+    def rule(number, body):
+        """The first run gets no answer, and so cannot end, before the second has been refused."""
+        asked.set()
+        refused.wait(15)
+
+    with Faulty(rule) as server:
         project = Project(tmp_path, server.url, ROWS)
         project.spec()
         process = command(tmp_path, "run", "spec.yaml", "--stage", "refine")
-        wait_for(server, 5)
+        assert asked.wait(60)
         with pytest.raises(UserError, match=rf"in use by another run \(pid {process.pid}, started .*\); wait for it"):
             project.run()
+        refused.set()
         _, said = process.communicate(timeout=60)
         assert process.returncode == 0, said
         check(project, server, calm)

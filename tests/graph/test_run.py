@@ -405,7 +405,10 @@ def test_progress_is_told_while_no_row_is_done(project, monkeypatch):
     monkeypatch.setattr("refinery.graph.run_step.BEAT", 0.01)
 
     async def slow(example, params, ctx):
-        await asyncio.sleep(0.5)
+        for _ in range(2000):
+            if seen.count(("rewritten", 0)) > 2:
+                break
+            await asyncio.sleep(0.01)
         return await apply(example, params, ctx)
 
     monkeypatch.setattr(rewrite, "apply", slow)

@@ -123,10 +123,11 @@ def test_what_does_not_end_is_ended(sent, code):
 
 
 def test_a_second_signal_ends_it_at_once():
-    with process(STUBBORN) as started:
+    """The first alone would end it only after ten minutes."""
+    patient = "\n    from refinery.cli import interrupt\n    interrupt.PATIENCE = 600"
+    with process(patient + STUBBORN) as started:
         started.send_signal(signal.SIGINT)
         assert started.stdout and started.stdout.readline() == "stays\n"
-        before = time.monotonic()
         started.send_signal(signal.SIGINT)
         started.communicate(timeout=20)
-    assert started.returncode == 130 and time.monotonic() - before < 1
+    assert started.returncode == 130

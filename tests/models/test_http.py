@@ -80,7 +80,7 @@ def test_nobody_is_there() -> None:
 )
 def test_what_a_broken_server_does_is_no_lack_of_a_server(reply: bytes | None, reason: str) -> None:
     with raw_server(reply) as url:
-        assert failure(url, timeout=0.5)[0] == reason
+        assert failure(url, timeout=0.5 if reply is None else 30)[0] == reason
 
 
 @pytest.mark.parametrize("head", [b"Content-Length: 3000", b"Connection: close"])

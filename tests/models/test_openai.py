@@ -92,7 +92,7 @@ def test_what_is_sent_and_what_comes_back() -> None:
 
 
 def test_every_slot_is_used_and_no_more() -> None:
-    with serve(latency=0.1) as server:
+    with serve(latency=0.1, company=6) as server:
         results = run(spec(server.url, concurrency=6), ask_many(40))
         stats = server.stats()
     assert all(isinstance(result, Reply) for result in results)

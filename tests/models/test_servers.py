@@ -8,6 +8,7 @@ import sys
 import time
 from collections.abc import Awaitable, Callable
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
@@ -75,14 +76,26 @@ def answered(results: list[Any]) -> int:
 # ---- several servers
 
 
-def test_requests_go_to_the_least_loaded_server() -> None:
-    with serve(latency=0.02) as fast, serve(latency=0.2) as slow:
+def test_requests_go_to_the_least_loaded_server(monkeypatch: pytest.MonkeyPatch) -> None:
+    """The slow one's first eight answers arrive when the fast one has given all others."""
+    post, given, rest_is_done = http.Wire.post, [], asyncio.Event()
+
+    async def held_back(wire: http.Wire, url: str, *more: Any) -> Any:
+        answer = await post(wire, url, *more)
+        if url.startswith(slow.url):
+            await rest_is_done.wait()
+        given.append(answer)
+        if len(given) == 192:
+            rest_is_done.set()
+        return answer
+
+    monkeypatch.setattr(http.Wire, "post", held_back)
+    with serve(latency=0.01, company=8) as fast, serve(latency=0.2, company=8) as slow:
         results = run(spec(fast.url, slow.url), lambda model: ask(model, 200))
         counts = [each.stats("/counts") for each in (fast, slow)]
     assert answered(results) == 200
     assert [each["most"] for each in counts] == [8, 8]
-    assert sum(each["answered"] for each in counts) == 200
-    assert counts[0]["answered"] > 4 * counts[1]["answered"] > 0
+    assert [each["answered"] for each in counts] == [192, 8]
 
 
 def test_a_dead_server_is_left_out_and_asked_again_when_it_is_back() -> None:
@@ -131,7 +144,8 @@ def test_a_server_that_dies_and_returns_does_not_end_the_run() -> None:
 
         async def work(model: Any) -> list[Any]:
             asking = asyncio.create_task(ask(model, 400, side_by_side=16))
-            await asyncio.sleep(0.3)
+            while not model.servers.servers[0].answered:  # one that never answered is given up after three tries
+                await asyncio.sleep(0.01)
             first.process.kill()
             first.process.wait()
             await asyncio.sleep(3)
@@ -279,14 +293,20 @@ def test_an_answer_that_never_ends_times_out(trouble: dict[str, int]) -> None:
     assert 1.0 <= took < 10
 
 
-def test_the_total_timeout_covers_all_tries() -> None:
-    with serve(error_every=1, latency=0.1) as server:
-        start = time.monotonic()
-        entry = spec(server.url, timeout=1, total_timeout=1.2, retries=1000)
-        results = run(entry, lambda model: ask(model, 2))
-        took = time.monotonic() - start
-    assert {result.reason for result in results} == {"timeout"} and took < 5
-    assert "within 1.2 s and" in results[0].detail and "HTTP 503" in results[0].detail
+def test_the_total_timeout_covers_all_tries(monkeypatch: pytest.MonkeyPatch) -> None:
+    """In simulated time, 25 s a try: by a real clock the last try may be cut short, and then it has no status."""
+    post, timeouts = http.Wire.post, []
+
+    async def noted(wire: http.Wire, url: str, body: bytes, timeout: float) -> Any:
+        timeouts.append(timeout)
+        return await post(wire, url, body, timeout)
+
+    monkeypatch.setattr(http.Wire, "post", noted)
+    monkeypatch.setattr(servers, "time", SimpleNamespace(perf_counter=lambda: 1.0 + 25 * len(timeouts)))
+    with serve(error_every=1) as server:
+        (result,) = run(spec(server.url, timeout=100, total_timeout=120, retries=1000), lambda model: ask(model, 1))
+    assert result.reason == "timeout" and timeouts == [100, 95, 70, 45, 20]
+    assert "within 120 s and 5 tries" in result.detail and "HTTP 503" in result.detail
 
 
 # ---- everything at once

@@ -15,7 +15,7 @@ from refinery.models.replies import without_thinking
 from refinery.models.servers import address
 from refinery.models.settings import ModelSpec
 from refinery.records import json_bytes
-from tests.faulty import Faulty
+from tests.faulty import Faulty, timing_out
 
 WORDS = "A heron waits in the reeds."
 
@@ -234,8 +234,9 @@ def test_lines_that_keep_the_connection_alive_stand_before_the_answer():
 
 
 def test_a_slow_answer_has_more_time_at_the_second_try():
-    (reply,), server = ask(lambda number, body: None, latency=0.7, timeout=0.5)
-    assert isinstance(reply, Reply) and server.number == 2
+    with timing_out(lambda timeout: timeout < 0.7) as tries:
+        (reply,), _ = ask(lambda number, body: None, latency=0.7, timeout=0.5)
+    assert isinstance(reply, Reply) and tries == [(0.5, True), (1.0, False)]
 
 
 def test_an_answer_ends_before_a_stop_text_that_the_service_ignores():

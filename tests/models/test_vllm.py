@@ -176,12 +176,13 @@ def test_a_killed_run_leaves_no_server(program: Program, tmp_path: Path) -> None
     command = program(f"sleep 600 & echo $$ $! > {tmp_path}/pids; wait")
     code = (
         "from refinery.models.vllm import VllmServer; from refinery.spec import ModelSpec\n"
+        "wait = VllmServer._await; VllmServer._await = lambda self: print('started', flush=True) or wait(self)\n"
         f"VllmServer(ModelSpec(backend='vllm', model='lab', command={command!r}), 'm').__enter__()"
     )
-    run = subprocess.Popen([sys.executable, "-c", code])
-    while not (tmp_path / "pids").exists():
+    run = subprocess.Popen([sys.executable, "-c", code], stdout=subprocess.PIPE)
+    assert run.stdout and run.stdout.readline() == b"started\n"
+    while not (tmp_path / "pids").exists() or not (tmp_path / "pids").read_text():
         time.sleep(0.05)
-    time.sleep(0.5)
     run.send_signal(signal.SIGKILL)
     run.wait()
     assert gone(*map(int, (tmp_path / "pids").read_text().split()))

@@ -70,8 +70,12 @@ async def tab(profile: Path) -> AsyncIterator[Tab]:
             port = re.search(rb"DevTools listening on ws://[^:]+:(\d+)", line)
         address = f"http://127.0.0.1:{int(port[1])}/json"
         async with aiohttp.ClientSession() as session:
-            async with session.get(address) as reply:
-                page = next(each for each in await reply.json() if each["type"] == "page")
+            async with asyncio.timeout(60):
+                while True:  # the browser listens before it has opened its first page
+                    async with session.get(address) as reply:
+                        if page := next((each for each in await reply.json() if each["type"] == "page"), None):
+                            break
+                    await asyncio.sleep(0.05)
             async with session.ws_connect(page["webSocketDebuggerUrl"], max_msg_size=0) as socket:
                 yield Tab(socket)
     finally:

@@ -196,8 +196,8 @@ def test_colours_are_chosen_and_paper_is_always_light(page: Path, tmp_path: Path
             pdf = await reader.tab.call("Page.printToPDF")
             seen.append(base64.b64decode(pdf["data"])[:5])
             await reader.tab.call("Emulation.setEmulatedMedia", media="")
-            await reader.tab.call("Page.reload")
             reader.tab.events.clear()
+            await reader.tab.call("Page.reload")
             await reader.tab.wait_for("Page.loadEventFired")
             seen.append((await reader.run(colours))[2])
             assert reader.complaints == []

@@ -87,7 +87,8 @@ def test_vectors_are_taken(tmp_path):
     assert list(found) == [digest("y")] and (found[digest("y")] == vectors[1]).all()
 
 
-def test_stores_that_cannot_be_read_are_passed_over(tmp_path):
+def test_stores_that_cannot_be_read_are_passed_over(tmp_path, monkeypatch):
+    monkeypatch.setattr("refinery.store.database.READ_PATIENCE", 60)
     for name in ("held", "newer", "older", "well"):
         keep(Store(at(tmp_path, name)), [generation(name)])
     with Store(at(tmp_path, "newer")).together() as connection:
@@ -101,7 +102,7 @@ def test_stores_that_cannot_be_read_are_passed_over(tmp_path):
         beside, began = Beside(at(tmp_path, "new")), time.monotonic()
         names = ("held", "newer", "older", "well")
         found = answers(beside, "generations", [(name, 8) for name in names])
-        assert time.monotonic() - began < 3
+        assert time.monotonic() - began < 30, "a glance, not a reader's patience"
         holder.kill()
     assert [row and row["text"] for row in found] == [None, None, None, "well"]
     assert at(tmp_path, "older").read_bytes() == before

@@ -395,7 +395,7 @@ def test_a_reader_works_while_another_process_writes(store: Store) -> None:
     with started(WRITER, store.path) as writer:
         try:
             counts = []
-            while len(counts) < 10:
+            while len(counts) < 10 or (counts[-1] == counts[0] and writer.poll() is None):
                 counts.append(len(Store(store.path, read_only=True).outcomes("f")))
                 time.sleep(0.05)
         finally:
@@ -428,7 +428,8 @@ def test_a_writer_says_whom_it_waits_for(
     store: Store, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
     monkeypatch.setattr("refinery.store.database.TELL", 0.1)
-    with started(HOLDER, store.path, 0.7) as holder:
+    with started(HOLDER, store.path, 60) as holder:
+        monkeypatch.setattr(caplog.handler, "filters", [lambda record: holder.kill() or True])  # it holds until told
         store.finish_step("f")
     assert [record.message for record in caplog.records] == [
         f"{store.path}: waiting for process {holder.pid}, which holds the store"
