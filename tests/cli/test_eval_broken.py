@@ -29,7 +29,7 @@ def made(tmp_path_factory) -> Path:
     template.write_text("{# told otherwise #}" + template.read_text())
     adapted = get_peft_model(AutoModelForCausalLM.from_pretrained(BASE), LoraConfig(r=2, target_modules="all-linear"))
     adapted.peft_config["default"].base_model_name_or_path = "org/other-base"
-    adapted.save_pretrained(folder / "lora")
+    adapted.save_pretrained(folder / "lora", save_embedding_layers=False)  # else peft asks the hub for that base
     return folder
 
 

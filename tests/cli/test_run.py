@@ -22,7 +22,7 @@ from refinery.pipeline.stored_spec import spec_text
 from refinery.spec.load import load_spec
 from refinery.spec.spec import Spec
 from refinery.store.store import Store
-from tests.cli_tools import call, project
+from tests.cli_tools import SPEC, call, project
 from tests.models.server import serve
 
 ROOT = Path(__file__).parents[2]
@@ -41,9 +41,10 @@ def wait_for(server, requests):
 
 
 def test_ctrl_c_stops_within_two_seconds_says_how_to_go_on_and_loses_nothing(tmp_path, monkeypatch):
+    """Once four requests hang, they hold all four slots: the run has recorded every answer that the server gave."""
     monkeypatch.chdir(tmp_path)
-    with serve(answer="play", hang_every=10, keep_bodies=1) as server:
-        project(tmp_path, server.url)
+    with serve(answer="play", hang_every=10) as server:
+        project(tmp_path, server.url, spec=SPEC.replace("retries: 0", "retries: 0, concurrency: 4"))
         process = start(tmp_path, "run", "spec.yaml", "--stage", "refine")
         wait_for(server, 40)
         answered = server.stats("/counts")["answered"]
