@@ -46,6 +46,14 @@ def test_the_spec_that_is_shown_is_valid(tmp_path: Path, monkeypatch: pytest.Mon
     assert list(load_spec(tmp_path / "spec.yaml").graph) == ["rewritten", "close"]
 
 
+def test_the_real_models_figures_are_those_of_the_results() -> None:
+    shown = README.partition("SmolLM2-135M-Instruct")[2].partition("The demo (")[0].replace("−", "-")
+    results = (ROOT / "tests/bench/results/tables/README.md").read_text("utf-8")
+    known = results.partition("## smollm2\n")[2].partition("\n## ")[0]
+    figures = re.findall(r"[-+]?\d+\.\d \[.*?\]", shown)
+    assert len(figures) > 20 and [each for each in figures if f"| {each} |" not in known] == []
+
+
 def test_make_targets_exist() -> None:
     for target in re.findall(r"^    make (\w+)", README, re.MULTILINE):
         subprocess.run(["make", "--dry-run", target], cwd=ROOT, check=True, capture_output=True)

@@ -30,7 +30,8 @@ def late_bar(name: str) -> Any:
 
     class Late(tqdm):
         def __init__(self, *args: Any, **options: Any):
-            super().__init__(*args, **{**options, "delay": 2, "desc": f"downloading {name}"})
+            label = f"{name}: {options.get('desc') or 'downloading'}"  # the hub shows three bars at once
+            super().__init__(*args, **{**options, "delay": 2, "desc": label})
 
         def refresh(self, *args: Any, **options: Any) -> None:
             if not self.disable and self.format_dict["elapsed"] >= self.delay:  # the hub refreshes whatever the delay

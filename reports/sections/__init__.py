@@ -16,8 +16,9 @@ with nothing to say returns []. This is a whole one, longest.py:
         rows = [{"Row": Mono(e.id[:12]), "Words": numbers.count(len(e.response.split()))} for e in examples[:3]]
         return [Heading("The longest answers"), Table.of(rows, note="Of the rows that the methods learn from.")]
 
-Cells are text. `data.store.outcomes("counted")` gives the action, reason and scores of every row of a step, dropped
-ones too. The section's test goes into tests/reports/, where the fixture `data` holds a small finished run:
+Cells are text. For a step of `data.steps`, `data.store.outcomes(step.fingerprint)` gives the action, reason and scores
+of every row, dropped ones too. The section's test goes into tests/reports/, where the fixture `data` holds a small
+finished run:
 
     def test_three_rows_are_shown(data):
         assert len(longest.render(data)[1].rows) == 3

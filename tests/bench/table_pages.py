@@ -30,6 +30,8 @@ def page(table: str, spec: Spec, known: Sequence[Line]) -> str:
         return f"{table}: nothing has run"
     assert spec.train
     rows = table_rows(spec, known)
+    if _ways(known):
+        rows += ["", *writing_rows(spec, known)]
     if spec.matrix:
         rows += ["", *point_rows(spec, known)]
     if spec.train.stages:
@@ -108,7 +110,7 @@ def _share(found: Contrast) -> Contrast:
     return replace(found, low=max(0.0, found.low), high=min(1.0, found.high))
 
 
-def _less(known: Sequence[Line], spec: Spec, name: str, of: str) -> str:
+def _less(known: Sequence[Line], spec: Spec, name: str, of: Of) -> str:
     baseline = spec.report.baseline
     found = contrast(known, {name: 1.0, baseline: -1.0}, of) if baseline and name not in (BASE, baseline) else None
     return percent(found, sign=True) if found else ""
@@ -151,6 +153,17 @@ def _average(values: Iterable[float | None]) -> str:
     if not found:
         return ""
     return f"{np.mean(found):,.0f}" if np.mean(found) >= 100 else f"{np.mean(found):.3g}"
+
+
+def writing_rows(spec: Spec, known: Sequence[Line]) -> list[str]:
+    """Each method's paired difference from the base and from the baseline on the benchmarks with written answers."""
+    assert spec.train
+    written = _ways(known)["by writing"]
+    found = ["| by writing | less base | less baseline |", "|---|---:|---:|"]
+    for name in spec.train.methods:
+        if change := contrast(known, {name: 1.0, BASE: -1.0}, written):
+            found.append(f"| {name} | {percent(change, sign=True)} | {_less(known, spec, name, written)} |")
+    return found
 
 
 def point_rows(spec: Spec, known: Sequence[Line]) -> list[str]:
