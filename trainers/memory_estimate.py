@@ -9,7 +9,8 @@
     activations   rows x tokens x layers x (16 hidden + 2 inner) x bytes of the compute dtype, for the longest row and
                   full-length rollouts; with gradient_checkpointing one hidden state per layer plus one full layer. Rows
                   that are packed, or that a CPU computes without padding (refinery/models/local/passes.py),
-                  count at their actual length
+                  count at their actual length. A teacher's pass needs no gradients and holds one layer at a time; it
+                  counts only where that is more than the student's
 
 Activations are the roughest part: they exclude attention kernels, generation caches and fragmentation.
 """
@@ -120,44 +121,46 @@ def _linear(model: Any, layers: Sequence[str] | None = None) -> list[tuple[int, 
 
 def _activations(job: TrainJob, course: Course, config: Any, width: int, on_cpu: int) -> int:
     """`on_cpu`: the model's parameter count when training on a CPU, else 0."""
-    from refinery.models.local.passes import WORK
-
-    params = job.params
+    params, every = job.params, course.prepared.rows
     rows = params.micro_batch_size or params.batch_size
-    asked = max(max(len(row.prompt), len(row.teacher_prompt)) for row in course.prepared.rows)
     context = getattr(config, "max_position_embeddings", None)
-    learnt = rows * max(row.tokens for row in course.prepared.rows)
-    if params.packing or learnt * on_cpu >= WORK:
-        learnt = min(learnt, _largest([row.tokens for row in course.prepared.rows], rows))
+    tokens = learnt = _batch([row.tokens for row in every], rows, on_cpu, params.packing)
+    taught = 0
     if isinstance(params, DistillParams):
-        tokens = _rolled_out(params, course, rows, asked, context)
+        own = [_rolled_out(params, len(row.prompt), len(row.answer), context) for row in every]
+        shown = [_rolled_out(params, len(row.teacher_prompt), len(row.answer), context) for row in every]
+        tokens, taught = _batch(own, rows, on_cpu), _batch(shown, rows, on_cpu)
         if isinstance(params, BalancedParams):
             tokens += learnt
         elif params.SUPERVISED:  # one phase after the other
             tokens = max(tokens, learnt)
     elif several := getattr(params, "num_generations", None):  # rollouts of every row, and their length
+        asked = max(max(len(row.prompt), len(row.teacher_prompt)) for row in every)
         tokens = (params.rollouts_per_pass or rows * several) * _within(context, asked + params.max_completion_length)
-    else:
-        tokens = learnt
     hidden, layers = config.hidden_size, config.num_hidden_layers
     inner = getattr(config, "intermediate_size", None) or 4 * hidden
     layer = 16 * hidden + 2 * inner
     kept = layers * hidden + layer if params.gradient_checkpointing else layers * layer
-    return int(tokens * kept * width)
+    return int(max(tokens * kept, taught * layer) * width)
 
 
-def _largest(lengths: Sequence[int], rows: int) -> int:
-    """Return a token count that few unpadded batches of `rows` rows exceed: the mean plus two standard deviations."""
-    return round(rows * fmean(lengths) + 2 * pstdev(lengths) * rows**0.5)
+def _batch(lengths: Sequence[int], rows: int, on_cpu: int, packed: bool = False) -> int:
+    """Tokens of a batch of `rows` rows, padded to the longest. Without padding, a count that few batches exceed: the
+    mean plus two standard deviations."""
+    from refinery.models.local.passes import WORK
+
+    padded = rows * max(lengths)
+    if not packed and padded * on_cpu < WORK:
+        return padded
+    return min(padded, round(rows * fmean(lengths) + 2 * pstdev(lengths) * rows**0.5))
 
 
-def _rolled_out(params: DistillParams, course: Course, rows: int, asked: int, context: int | None) -> int:
-    """Tokens of the rollouts of `rows` rows, each with its prompt or its teacher's."""
-    stored = max(max(len(row.prompt), len(row.teacher_prompt)) + len(row.answer) for row in course.prepared.rows)
+def _rolled_out(params: DistillParams, prompt: int, answer: int, context: int | None) -> int:
+    """Tokens of one row's rollouts, each with the prompt."""
     if params.rollout_source == "stored":
-        return rows * stored
-    drawn = params.rollouts * _within(context, asked + params.max_completion_length)
-    return rows * (drawn if params.on_policy == 1 else max(drawn, stored))
+        return prompt + answer
+    drawn = params.rollouts * _within(context, prompt + params.max_completion_length)
+    return drawn if params.on_policy == 1 else max(drawn, prompt + answer)
 
 
 def _within(context: int | None, tokens: int) -> int:

@@ -86,7 +86,7 @@ def test_activations_grow_with_rows_and_shrink_with_checkpointing(job: JobMaker)
 
 
 def test_rollouts_are_counted(job: JobMaker) -> None:
-    """In tokens of `sft` with its batch of 4: what a row's prompt, the teacher's, its answer and a rollout have."""
+    """In tokens of `sft` with its batch of 4: what a row's prompt, its answer and a rollout have."""
     rows = course(job("raft"), AutoTokenizer.from_pretrained(tiny_model())).prepared.rows
     answered = max(len(row.prompt) + len(row.answer) for row in rows)
     shown, blind = max(len(row.teacher_prompt) for row in rows), max(len(row.prompt) for row in rows)
@@ -98,14 +98,22 @@ def test_rollouts_are_counted(job: JobMaker) -> None:
         return estimate(job(method, **params)).activations / each
 
     prompt = job("raft").params.teacher_prompt  # type: ignore[attr-defined]
-    assert tokens("sdft", teacher_prompt=prompt, max_completion_length=100) == 4 * (shown + 100)
-    assert tokens("sdft", teacher_prompt=prompt, max_completion_length=10, rollouts=3) == 12 * (shown + 10)
+    assert tokens("sdft", teacher_prompt=prompt, max_completion_length=100) == 4 * (blind + 100)
+    assert tokens("sdft", teacher_prompt=prompt, max_completion_length=90, rollouts=3) == 12 * (blind + 90)
     assert tokens("sdft", teacher_prompt=prompt, max_completion_length=4000) == 4 * CONTEXT
-    assert tokens("raft", max_completion_length=100) == 4 * (shown + 100) + 4 * answered
+    assert tokens("raft", max_completion_length=100) == 4 * (blind + 100) + 4 * answered
     assert tokens("sdpo", rollouts=8, max_completion_length=100) == 32 * (blind + 100)
     assert tokens("gkd", rollout_source="stored", max_completion_length=100) == 4 * answered
     assert tokens("reinvoke", max_completion_length=100) == 4 * (blind + 100)
     assert tokens("reinvoke", max_completion_length=1) == 4 * answered
+
+
+def test_a_long_prompt_of_the_teacher_counts_for_one_layer(job: JobMaker) -> None:
+    one = job("sdft", teacher_prompt="Look. " * 20 + "{{ question }} {{ answer }}", max_completion_length=1)
+    rows = course(one, AutoTokenizer.from_pretrained(tiny_model())).prepared.rows
+    config = skeleton(str(tiny_model()), None, False).config
+    layer = 4 * (16 * config.hidden_size + 2 * config.intermediate_size)  # bytes a token
+    assert estimate(one).activations == 4 * (max(len(row.teacher_prompt) for row in rows) + 1) * layer
 
 
 def test_the_teacher_s_weights(job: JobMaker) -> None:
