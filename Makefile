@@ -12,7 +12,7 @@ test: .venv/ready
 	OMP_NUM_THREADS=1 $(BIN)/python -m pytest -m "not slow" --numprocesses 2 --dist loadfile
 
 test-slow: .venv/ready  # three processes for two cores: many of these tests wait
-	OMP_NUM_THREADS=1 $(BIN)/python -m pytest -m slow -o timeout=1800 --numprocesses 3 --dist worksteal
+	OMP_NUM_THREADS=1 $(BIN)/python -m pytest -m slow -o timeout=1800 --numprocesses 3 --dist loadfile --no-loadscope-reorder
 
 test-zero: .venv/zero
 	OMP_NUM_THREADS=1 DS_ACCELERATOR=cpu PYTHONPATH=.venv/zero $(BIN)/python -m pytest tests/trainers/test_split_weights.py -k "died and not 0-"

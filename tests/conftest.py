@@ -1,11 +1,11 @@
-"""Ctrl-C reaches the programs that tests start, however the tests themselves were started; what collecting the tests
-has imported is looked through for garbage once and not after every training; and new stores are copies of an empty one.
-"""
+"""The tests' surroundings. Ctrl-C reaches the programs that tests start. For speed, temporary files live in memory,
+garbage collection skips imported libraries, and new stores are copies of an empty one."""
 
 import functools
 import gc
 import os
 import signal
+import tempfile
 from collections.abc import Iterator
 from contextlib import suppress
 from pathlib import Path
@@ -17,6 +17,23 @@ from refinery.store.database import Database
 
 if signal.getsignal(signal.SIGINT) == signal.SIG_IGN:  # as a shell starts what runs in the background
     signal.signal(signal.SIGINT, signal.default_int_handler)
+
+MEMORY, ROOM = "/dev/shm", 8e9
+LONGEST = """
+    specs/test_smollm2 graph/test_reuse graph/test_faults trainers/test_kills cluster/test_cluster graph/test_kill
+    cli/test_several_processes specs/test_alpaca cluster/test_bucket specs/test_specs evals/benchmarks/test_exact
+    evals/test_harness cluster/test_evaluations specs/test_reinforcement trainers/test_attribution
+    trainers/test_rewriting trainers/test_weight_methods trainers/test_split_weights
+""".split()
+"""The second tier's longest files. A worker takes whole files, so that it sets up their fixtures once."""
+
+
+def pytest_configure() -> None:
+    """DuckDB waits for the disk at every commit, which doubles the time of a small write."""
+    with suppress(OSError, AttributeError):  # not Linux
+        there = os.statvfs(MEMORY)
+        if there.f_bavail * there.f_frsize > ROOM and not there.f_flag & (os.ST_NOEXEC | os.ST_RDONLY):
+            os.environ.setdefault("PYTEST_DEBUG_TEMPROOT", MEMORY)
 
 
 @pytest.hookimpl(wrapper=True)
@@ -30,11 +47,25 @@ def pytest_collection() -> Iterator[None]:
         gc.enable()
 
 
+def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
+    """The longest files begin first, so that no worker runs alone at the end."""
+    places = {Path(__file__).parent / f"{name}.py": place for place, name in enumerate(LONGEST)}
+    items.sort(key=lambda item: places.get(item.path, len(places)))
+
+
 @pytest.fixture(scope="module", autouse=True)
 def _what_stays_is_frozen() -> None:
     """Libraries that earlier tests loaded: accelerate collects garbage several times a training."""
     gc.collect()
     gc.freeze()
+
+
+@pytest.fixture(scope="session", autouse=True)
+def _frozen_objects_are_counted_once() -> Iterator[None]:
+    """Every run of a graph asks whether any are frozen, and counting a million takes 0.1 s."""
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(gc, "get_freeze_count", functools.cache(gc.get_freeze_count))
+        yield
 
 
 def pytest_unconfigure() -> None:
@@ -50,12 +81,12 @@ def _new_stores_are_copies(tmp_path_factory: pytest.TempPathFactory) -> Iterator
 
     @functools.wraps(begin)
     def begin_as_copy(self: Database, path: Path | str, **options: Any) -> None:
-        if not options.get("read_only") and not Path(path).exists() and Path(path).parent.is_dir():
-            copy = folder / f"{id(self)}"
-            copy.write_bytes(empty)
-            with suppress(OSError):  # another thread was first, or it is another disk
-                os.link(copy, path)
-            copy.unlink()
+        if not options.get("read_only") and not Path(path).exists():
+            with suppress(OSError):  # another thread was first, or the product is to say why it cannot write
+                Path(path).parent.mkdir(parents=True, exist_ok=True)
+                with tempfile.NamedTemporaryFile(dir=Path(path).parent) as copy:
+                    Path(copy.name).write_bytes(empty)
+                    os.link(copy.name, path)
         begin(self, path, **options)
 
     with pytest.MonkeyPatch.context() as patch:

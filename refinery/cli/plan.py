@@ -52,7 +52,7 @@ def plan(spec: SpecPath, set_: Overrides = [], json: Json = False) -> None:  # n
         out.print(f"note: {note}", markup=False, soft_wrap=True)
     if loaded.train:
         parts = f"{len(loaded.train.methods)} methods, {len(loaded.train.seeds)} seeds"
-        out.print(f"train: at most {trainings(loaded)} runs ({parts})")
+        out.print(f"train: at most {trainings(loaded)} runs ({parts}); `train --plan` says which are done")
     if loaded.evaluate:
         out.print(f"evaluate: {', '.join([*loaded.evaluate.domain, *loaded.evaluate.general])}")
 

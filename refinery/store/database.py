@@ -57,6 +57,8 @@ ENGINE: dict[str, str | bool | int | float | list[str]] = {
 
 SCAN = "160MB"
 """The engine's memory limit during `Database.scan`."""
+SMALL = 16_000_000
+"""Bytes of a file that is scanned without that limit: setting it takes longer than the scan."""
 
 NAMES = 100_000
 """Example digests fetched at a time."""
@@ -159,7 +161,8 @@ class Database:
         """A low-memory `query` for counts or sums over the short columns of a whole table. DuckDB caches every block it
         reads up to its memory limit, but a scan never reads a block twice."""
         with self._open(write=False) as connection:
-            if not self._turn.writing:  # running out of memory would end the transaction
+            # running out of memory would end a transaction
+            if not self._turn.writing and self.path.stat().st_size > SMALL:
                 try:
                     with suppress(duckdb.OutOfMemoryException):
                         connection.execute(f"SET memory_limit = '{SCAN}'")

@@ -1,6 +1,7 @@
 """Faults that a run must survive, against servers that really misbehave. After each: every row has one outcome, the
 rows are those of an undisturbed run, and nothing that was answered is asked again."""
 
+import base64
 import os
 import random
 import re
@@ -355,7 +356,7 @@ def random_words(monkeypatch, characters):
         message = found["choices"][0]["message"]
         if message["content"].startswith("answer "):
             chance = random.Random(message["content"])
-            filler = "".join(chance.choices("abcdefghijklmnopqrstuvwxyz0123456789", k=characters))
+            filler = base64.b64encode(chance.randbytes(characters), b"ab").decode()[:characters]
             message["content"] = f"{filler} {message['content']}"
         return found
 

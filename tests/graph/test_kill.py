@@ -4,6 +4,7 @@ import collections
 import contextlib
 import json
 import random
+import signal
 import subprocess
 import sys
 import time
@@ -16,6 +17,7 @@ from refinery.spec.load import load_spec
 from refinery.store.store import Store
 from tests.accounts import check_accounts
 from tests.models.server import serve
+from tests.trainers import killing
 
 CONCURRENCY = 32
 """Of both models together: what may be on the wire when the process is killed."""
@@ -58,7 +60,6 @@ from refinery.spec import load_spec
 from refinery.store import Store
 spec = load_spec(sys.argv[1])
 results = run_graph(spec, Store(spec.store_path))
-assert "torch" not in sys.modules
 """
 
 
@@ -73,24 +74,30 @@ def project(folder, url, rows):
     return folder / "spec.yaml"
 
 
-def refine(spec):
-    return subprocess.Popen([sys.executable, "-c", REFINE, str(spec)], stderr=subprocess.PIPE, text=True)
+def finish(spec):
+    code = f"{REFINE}assert 'torch' not in sys.modules"
+    done = subprocess.run([sys.executable, "-c", code, str(spec)], stderr=subprocess.PIPE, text=True, timeout=500)
+    assert done.returncode == 0, done.stderr
 
 
-def finish(process):
-    _, errors = process.communicate(timeout=500)
-    assert process.returncode == 0, errors
+def begin(spec):
+    """A run in a forked process, which need not import anything first."""
+    code = REFINE.replace("sys.argv[1]", repr(str(spec)))
+    process = killing.context().Process(target=exec, args=(code, {}))
+    process.start()
+    return process
 
 
 def kill_in(process, server, goal, delay):
     """Kill once the server has seen `goal` requests, after a further `delay` in seconds; False where the run ended
     before that."""
-    while server.stats("/counts")["requests"] < goal and process.poll() is None:
+    while server.stats("/counts")["requests"] < goal and process.is_alive():
         time.sleep(0.01)
     time.sleep(delay)
     process.kill()
-    process.communicate()
-    return process.returncode != 0
+    process.join()
+    assert process.exitcode in (0, -signal.SIGKILL)
+    return process.exitcode != 0
 
 
 def recorded(path):
@@ -132,7 +139,7 @@ def lost_to_kills(tmp_path, rows, kills, seed):
     options = {"latency": 0.05, "answer": "play", "keep_bodies": 1}
     with serve(**options) as server:
         calm = project(tmp_path / "calm", server.url, rows)
-        finish(refine(calm))
+        finish(calm)
         expected = asked(server)
     assert set(expected.values()) == {1}, "no request is sent twice"
     lost = []
@@ -143,11 +150,11 @@ def lost_to_kills(tmp_path, rows, kills, seed):
             left = expected.total() - (len(recorded(path)) if lost else 0)
             step = moments.randrange(2 * left // (kills - len(lost)) + CONCURRENCY // 2)
             goal = server.stats("/counts")["requests"] + step
-            if not kill_in(refine(path), server, goal, moments.choice([0, 0.05, 0.3]) * moments.random()):
+            if not kill_in(begin(path), server, goal, moments.choice([0, 0.05, 0.3]) * moments.random()):
                 break
             lost.append(server.stats("/counts")["requests"] - len(recorded(path)) - sum(lost))
             steps |= under_way(path)
-        finish(refine(path))
+        finish(path)
         found = asked(server)
     assert found.keys() == expected.keys()
     assert found.total() - expected.total() == sum(lost), "nothing recorded is asked again"

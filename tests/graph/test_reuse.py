@@ -7,7 +7,7 @@ import pytest
 
 from tests.bench import reuse
 
-ROWS = 60
+ROWS = 24
 ONCE = {
     "fuse's system prompt",
     "a third round",

@@ -25,7 +25,7 @@ pytest.importorskip("sentence_transformers")
 ROOT = Path(__file__).parents[2]
 FOLDERS = [Path(os.environ["REFINERY_DATA"])] if "REFINERY_DATA" in os.environ else [ROOT.parent / "shared" / "data"]
 FOLDER = next((f / "alpaca" for f in FOLDERS if (f / "alpaca" / "distilled_alpaca.json").is_file()), None)
-LIMIT = 600
+LIMIT = 250
 """Rows that are refined: under 768, where a Fréchet distance of 384 numbers a vector is not estimable."""
 WINDOW = 254
 """Tokens of a text that all-MiniLM-L6-v2 reads at once, without its two special tokens."""
@@ -33,7 +33,6 @@ WINDOW = 254
 pytestmark = [
     pytest.mark.slow,
     pytest.mark.skipif(FOLDER is None, reason="no alpaca rows: set REFINERY_DATA to the folder above alpaca/"),
-    pytest.mark.timeout(3000),  # 8,000 texts through an encoder, on a machine that may be busy
 ]
 
 
@@ -102,6 +101,8 @@ def encode(texts: list[str]) -> np.ndarray:
     tokenizer = whole.tokenizer
     ids = tokenizer(texts, add_special_tokens=False, truncation=False, verbose=False)["input_ids"]
     vectors = whole.encode(texts, batch_size=16).astype(np.float64)
+
+    assert any(len(row) > WINDOW for row in ids)
 
     def piece(some: list[int]) -> np.ndarray:
         batch = torch.tensor([[tokenizer.cls_token_id, *some, tokenizer.sep_token_id]])

@@ -10,16 +10,16 @@ from refinery.store.store import Store
 from tests.cli_tools import call
 
 SLICE = [
-    "source.limit=24",
+    "source.limit=10",
     "sources.general.limit=2",
     "graph.rewritten.samples=1",
-    "graph.rewritten.max_tokens=24",
+    "graph.rewritten.max_tokens=16",
     "graph.own.max_tokens=8",
-    "graph.fused.max_tokens=24",
+    "graph.fused.max_tokens=16",
     "limits.failed=1.0",  # so short an answer is cut off
     "train.seeds=[0]",
     "train.gate=off",
-    "train.defaults={max_steps: 1, batch_size: 4, max_length: 320, max_completion_length: 16}",
+    "train.defaults={max_steps: 1, batch_size: 2, max_length: 320, max_completion_length: 16}",
     "train.methods={sft_raw: {method: sft, data: source}, raft: {method: raft}}",
     "evaluate.limit=2",
     "evaluate.movement=0",

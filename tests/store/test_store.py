@@ -212,6 +212,14 @@ def test_memory_does_not_grow_with_the_data_set(store: Store, monkeypatch: pytes
     assert store.outcomes("f") == [each for _, each in given]
 
 
+def test_only_a_large_file_is_scanned_with_less_memory(store: Store, monkeypatch: pytest.MonkeyPatch) -> None:
+    sql = "SELECT current_setting('memory_limit') AS most"
+    usual = store.query(sql)
+    assert store.scan(sql) == usual
+    monkeypatch.setattr("refinery.store.database.SMALL", store.path.stat().st_size - 1)
+    assert store.scan(sql) == [{"most": "152.5 MiB"}] != usual == store.query(sql)
+
+
 def test_an_outcome_written_again_replaces_the_first(store: Store) -> None:
     store.add_outcomes("f", [(0, kept(0)), (1, Outcome("e1", "dropped", "server_error", None, transient=True))])
     store.add_outcomes("f", [(1, kept(1))])

@@ -18,6 +18,7 @@ from trainers.job import TrainJob
 PRELOADED = ["trainers.distill.trainer", "trainers.sft.trainer", "trainers.distill.build",
              "trainers.sft.replay", "trainers.sft.anchors", "trainers.sft.lwf", "trainers.train",
              "refinery.models.transformers", "refinery.store.store", "peft", "transformers.models.llama.modeling_llama",
+             "refinery.graph.run", "refinery.models.openai", "refinery.lab",
              "tests.trainers.killing", "tests.trainers.two_processes", "deepspeed"]  # fmt: skip
 """The server skips what is not installed."""
 
