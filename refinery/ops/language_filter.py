@@ -6,6 +6,7 @@ texts.
 """
 
 import re
+from copy import copy
 from functools import lru_cache
 from importlib.util import find_spec
 from typing import Annotated, Any, Literal
@@ -114,9 +115,10 @@ def recognise(text: str, params: Params) -> tuple[str | None, float | None]:
 
 @lru_cache(maxsize=16)
 def _identifier(among: tuple[str, ...]) -> Any:
+    if among:
+        identifier = copy(_identifier(()))  # reading the model takes a second
+        identifier.set_languages([*among])
+        return identifier
     with needed_by("language_filter"):
         from py3langid.langid import MODEL_FILE, LanguageIdentifier
-    identifier = LanguageIdentifier.from_model_file(MODEL_FILE, norm_probs=True)
-    if among:
-        identifier.set_languages([*among])
-    return identifier
+    return LanguageIdentifier.from_model_file(MODEL_FILE, norm_probs=True)

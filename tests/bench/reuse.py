@@ -240,7 +240,8 @@ class Bench:
     def run(self, project: Project, folder: Path, store: Path) -> dict[str, list[Outcome]]:
         spec, opened = self.load(project, folder), Store(store)
         run_graph(spec, opened)
-        return {name: opened.outcomes(found) for name, found in step_fingerprints(spec, opened).items()}
+        with opened.held(write=False):
+            return {name: opened.outcomes(found) for name, found in step_fingerprints(spec, opened).items()}
 
     def after(self, change: Change) -> Result:
         self.number += 1

@@ -203,10 +203,8 @@ def test_every_hypothesis_stands_there() -> None:
     assert list(dict.fromkeys(numbers)) == [f"H{n}" for n in range(1, 12)]
 
 
-@pytest.mark.parametrize(
-    ("path", "make"),
-    [(hypotheses.PAGE, hypotheses.page), pytest.param(hypotheses.INDEX, hypotheses.index, marks=pytest.mark.slow)],
-)
+@pytest.mark.slow
+@pytest.mark.parametrize(("path", "make"), [(hypotheses.PAGE, hypotheses.page), (hypotheses.INDEX, hypotheses.index)])
 def test_the_committed_pages_are_of_the_committed_results(path: Path, make) -> None:
     """Word by word; numbers to a few units of their last digit, which resampling on another machine may move."""
     number = re.compile(r"[-+]?\d[\d,]*\.?\d*")

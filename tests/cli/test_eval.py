@@ -62,6 +62,7 @@ def scores(folder: Path) -> dict[tuple[str, int], dict[str, float]]:
     return found
 
 
+@pytest.mark.slow
 def test_every_weight_is_scored_as_lm_eval_alone_scores_it(weights, evaluated, monkeypatch):
     from lm_eval import evaluator
     from lm_eval.tasks import TaskManager
@@ -89,6 +90,7 @@ def test_every_weight_is_scored_as_lm_eval_alone_scores_it(weights, evaluated, m
     assert value == found["noisy", 0]["lab_facts"]
 
 
+@pytest.mark.slow
 def test_how_far_each_has_moved(evaluated):
     store = Store(evaluated / "refinery.duckdb", read_only=True)
     names = {row["fingerprint"]: row["name"] for row in store.checkpoints()}
@@ -107,6 +109,7 @@ def test_how_far_each_has_moved(evaluated):
     assert "How far they moved" in (evaluated / "report.html").read_text()
 
 
+@pytest.mark.slow
 def test_all_seeds_of_a_name_count(evaluated):
     """noisy has two, the others one: none is thrown away because another has fewer."""
     text = (evaluated / "report.md").read_text()
@@ -133,6 +136,7 @@ def test_what_is_no_version_of_the_base_is_scored_and_reported_all_the_same(weig
     assert (tmp_path / "out" / "report.html").exists()
 
 
+@pytest.mark.slow
 def test_the_spec_it_wrote_says_the_same_and_runs(evaluated, weights):
     spec = yaml.safe_load((evaluated / "eval.yaml").read_text())
     assert spec["checkpoints"]["noisy"] == [f"{weights}/full0", f"{weights}/full1"] and spec["evaluate"]["limit"] == 8

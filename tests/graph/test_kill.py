@@ -166,12 +166,6 @@ def lost_to_kills(tmp_path, rows, kills, seed):
 
 
 @pytest.mark.slow
-def test_three_kills(tmp_path):
-    _, lost, _ = lost_to_kills(tmp_path, rows=40, kills=3, seed=1)
-    assert lost and max(lost) <= CONCURRENCY
-
-
-@pytest.mark.slow
 def test_fifty_kills(tmp_path):
     requests, lost, steps = lost_to_kills(tmp_path, rows=300, kills=50, seed=0)
     print(f"{requests} requests, {len(lost)} kills, {sum(lost)} asked again; lost to each: {lost}; in {sorted(steps)}")

@@ -20,13 +20,15 @@ ONCE = {
 }
 """Whether these settings count is tested on the graph of row steps. The other graphs would only repeat how a changed
 prompt, or no change, passes through them."""
+BEHIND_THE_GATE = {"the check: contains", "fuse's prompt"}
+"""These change nothing that the encoder sees."""
 
 
 def cases(*graphs):
     for graph in graphs:
         kind = {reuse.ROWS: "rows", reuse.ENCODED: "encoder", reuse.TABLES: "tables"}[graph]
         for name in reuse.changes(graph):
-            if graph == reuse.ROWS or name not in ONCE:
+            if name not in {"rows": (), "tables": ONCE, "encoder": ONCE | BEHIND_THE_GATE}[kind]:
                 yield pytest.param(graph, name, id=f"{kind}: {name}")
 
 

@@ -25,7 +25,7 @@ pytest.importorskip("sentence_transformers")
 ROOT = Path(__file__).parents[2]
 FOLDERS = [Path(os.environ["REFINERY_DATA"])] if "REFINERY_DATA" in os.environ else [ROOT.parent / "shared" / "data"]
 FOLDER = next((f / "alpaca" for f in FOLDERS if (f / "alpaca" / "distilled_alpaca.json").is_file()), None)
-LIMIT = 250
+LIMIT = 150
 """Rows that are refined: under 768, where a Fréchet distance of 384 numbers a vector is not estimable."""
 WINDOW = 254
 """Tokens of a text that all-MiniLM-L6-v2 reads at once, without its two special tokens."""

@@ -24,7 +24,7 @@ SLICE = [
     "evaluate.limit=2",
     "evaluate.movement=0",
     "evaluate.max_tokens=16",
-    "evaluate.lengths={ifeval: 16, free_writing: 16}",
+    "evaluate.lengths={ifeval: 16, free_writing: 16, openfunctions: 16}",
 ]
 
 

@@ -90,6 +90,7 @@ def test_penalty_and_gradient_of_adapters() -> None:
     assert torch.allclose(b.grad, 3.0 * weighted @ a.detach().t(), atol=1e-12)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("lora", [None, {"rank": 4}])
 @pytest.mark.parametrize("method", ["l2sp", "ewc", "lwf"])
 def test_micro_batches_change_nothing_and_no_weight_is_plain_sft(

@@ -43,6 +43,7 @@ def trained(trainer: Any) -> list[float]:
     return heard.losses
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("divergence", "beta"), [("forward", 0.0), ("jsd", 0.5), ("reverse", 1.0)])
 def test_twenty_steps_of_trl_itself(job: JobMaker, tmp_path: Path, divergence: str, beta: float) -> None:
     one = job(

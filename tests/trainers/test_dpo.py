@@ -31,6 +31,7 @@ def examples() -> list[Example]:
     return [replace(each, meta={"rejected": f"no, {each.question}"}) for each in make_examples(10)]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("loss", "lora"), [("sigmoid", None), ("ipo", None), ("sigmoid", {"rank": 4})])
 def test_the_steps_of_trl_itself(job: JobMaker, examples: list[Example], tmp_path: Path, loss: str, lora: Any) -> None:
     one = job("dpo", **SETTINGS, beta=0.3, loss=loss, lora=lora, micro_batch_size=2)

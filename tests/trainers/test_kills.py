@@ -126,6 +126,7 @@ def test_every_trained_method_is_here() -> None:
         assert hasattr(method, "change") or by_reward or name in MADE, name
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("method", ["sft", "raft", "sdft"])
 @pytest.mark.parametrize("lora", [None, {"rank": 4}])
 def test_checkpoints_load_in_plain_libraries(job: JobMaker, method: str, lora: Any) -> None:

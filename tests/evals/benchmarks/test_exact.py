@@ -220,7 +220,8 @@ def test_mmlu_is_the_mean_over_all_subjects(shots: int | None, data: Path, qwen:
 @pytest.mark.slow
 def test_prompts_have_the_template_only_where_they_should(data: Path, qwen: Path, tmp_path: Path) -> None:
     store = Store(tmp_path / "store.duckdb")
-    settings = EvaluateSpec(data=str(data), batch_size=8, limit=2, max_tokens=8, run_code=True)
+    lengths = dict.fromkeys(WRITTEN, 8)
+    settings = EvaluateSpec(data=str(data), batch_size=8, limit=2, lengths=lengths, run_code=True)
     for name, (_, chat, _) in TASKS.items():
         (score, *_) = harness.evaluate("ckpt", str(qwen), [name], settings, store=store)
         assert (score.settings["chat_template"] is not None) == chat, name
