@@ -30,8 +30,8 @@ def page(table: str, spec: Spec, known: Sequence[Line]) -> str:
         return f"{table}: nothing has run"
     assert spec.train
     rows = table_rows(spec, known)
-    if _ways(known):
-        rows += ["", *writing_rows(spec, known)]
+    if written := _ways(known).get("by writing"):
+        rows += ["", *writing_rows(spec, known, written)]
     if spec.matrix:
         rows += ["", *point_rows(spec, known)]
     if spec.train.stages:
@@ -155,10 +155,9 @@ def _average(values: Iterable[float | None]) -> str:
     return f"{np.mean(found):,.0f}" if np.mean(found) >= 100 else f"{np.mean(found):.3g}"
 
 
-def writing_rows(spec: Spec, known: Sequence[Line]) -> list[str]:
+def writing_rows(spec: Spec, known: Sequence[Line], written: Of) -> list[str]:
     """Each method's paired difference from the base and from the baseline on the benchmarks with written answers."""
     assert spec.train
-    written = _ways(known)["by writing"]
     found = ["| by writing | less base | less baseline |", "|---|---:|---:|"]
     for name in spec.train.methods:
         if change := contrast(known, {name: 1.0, BASE: -1.0}, written):

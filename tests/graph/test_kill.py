@@ -54,11 +54,10 @@ graph:
 """
 
 REFINE = """
-import sys
 from refinery.graph import run_graph
 from refinery.spec import load_spec
 from refinery.store import Store
-spec = load_spec(sys.argv[1])
+spec = load_spec({spec!r})
 results = run_graph(spec, Store(spec.store_path))
 """
 
@@ -75,15 +74,14 @@ def project(folder, url, rows):
 
 
 def finish(spec):
-    code = f"{REFINE}assert 'torch' not in sys.modules"
-    done = subprocess.run([sys.executable, "-c", code, str(spec)], stderr=subprocess.PIPE, text=True, timeout=500)
+    code = REFINE.format(spec=str(spec)) + "import sys; assert 'torch' not in sys.modules"
+    done = subprocess.run([sys.executable, "-c", code], stderr=subprocess.PIPE, text=True, timeout=500)
     assert done.returncode == 0, done.stderr
 
 
 def begin(spec):
     """A run in a forked process, which need not import anything first."""
-    code = REFINE.replace("sys.argv[1]", repr(str(spec)))
-    process = killing.context().Process(target=exec, args=(code, {}))
+    process = killing.context().Process(target=exec, args=(REFINE.format(spec=str(spec)), {}))
     process.start()
     return process
 

@@ -22,13 +22,19 @@ ONCE = {
 prompt, or no change, passes through them."""
 BEHIND_THE_GATE = {"the check: contains", "fuse's prompt"}
 """These change nothing that the encoder sees."""
+GRAPHS = {
+    reuse.ROWS: ("rows", set()),
+    reuse.TABLES: ("tables", ONCE),
+    reuse.ENCODED: ("encoder", ONCE | BEHIND_THE_GATE),
+}
+"""Each graph's name, and the changes that it leaves out."""
 
 
 def cases(*graphs):
     for graph in graphs:
-        kind = {reuse.ROWS: "rows", reuse.ENCODED: "encoder", reuse.TABLES: "tables"}[graph]
+        kind, left_out = GRAPHS[graph]
         for name in reuse.changes(graph):
-            if name not in {"rows": (), "tables": ONCE, "encoder": ONCE | BEHIND_THE_GATE}[kind]:
+            if name not in left_out:
                 yield pytest.param(graph, name, id=f"{kind}: {name}")
 
 
