@@ -6,7 +6,8 @@ export PYTHONDONTWRITEBYTECODE =# with bytecode kept, the commands that tests st
 .PHONY: demo test test-slow test-zero lint generate bench clean
 
 demo: .venv/ready
-	$(BIN)/refinery run specs/lab.yaml
+	$(BIN)/refinery init specs/lab_clinic.jsonl --model lab --answer-column remedy --to runs
+	$(BIN)/refinery run runs/lab_clinic.yaml
 
 test: .venv/ready
 	OMP_NUM_THREADS=1 $(BIN)/python -m pytest -m "not slow" --numprocesses 2 --dist loadfile

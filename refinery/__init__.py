@@ -1,5 +1,10 @@
 """Refine fine-tuning data, train on it, and prove what the model gained and what it forgot.
 
+From a file of rows to a model, and from a damaged model to a repaired one:
+
+    refinery.run(refinery.init("rows.jsonl", model="HuggingFaceTB/SmolLM2-135M-Instruct"))
+    refinery.repair("out/sft", base="HuggingFaceTB/SmolLM2-135M-Instruct", rows="rows.jsonl")
+
 From Python, with what `refinery init quickstart` wrote:
 
     import refinery
@@ -19,7 +24,9 @@ The packages of refinery/, each of which imports only what stands above it:
     ops                    operations on rows, one file each
     graph                  runs the steps of a spec, their rows on a cluster too
     diagnostics, plan      how the answers of two steps differ; what a run would do
-    pipeline, cli          refine, train, evaluate and report; the same as commands
+    pipeline               refine, train, evaluate and report
+    recipe                 writes the spec for a file of rows, and the one that repairs a checkpoint
+    cli                    the same as commands
 
 Beside it lie trainers/ (rows to checkpoints), evals/ (checkpoints to scores and differences) and reports/. The first
 lines of their `__init__.py` say what each file in them does.
@@ -52,14 +59,18 @@ if TYPE_CHECKING:
     from refinery.pipeline.stored_spec import open_store
     from refinery.pipeline.view import view
     from refinery.plan.plan import plan
+    from refinery.recipe.finetune import init
+    from refinery.recipe.repair import repair
     from refinery.records import Example
     from refinery.spec.load import load_spec
 
-__all__ = ["Example", "compare", "load_spec", "open_store", "plan", "report", "run", "view"]
+__all__ = ["Example", "compare", "init", "load_spec", "open_store", "plan", "repair", "report", "run", "view"]
 
 WHERE = {
     "Example": "refinery.records",
     "compare": "refinery.pipeline.compare",
+    "init": "refinery.recipe.finetune",
+    "repair": "refinery.recipe.repair",
     "load_spec": "refinery.spec.load",
     "open_store": "refinery.pipeline.stored_spec",
     "report": "refinery.pipeline.report",

@@ -22,6 +22,9 @@ Message = dict[str, str]
 SOURCE = "source"
 """The name of the unprocessed source rows in a spec's `from:` and `data:`."""
 
+UNFINISHED = "response_unfinished"
+"""The column that is true where the token limit ended the response. Trainers add no end token to it."""
+
 TOOL_RESULT = "<tool_response>"
 """Prefix of a user turn that holds a tool's result (refinery/data/turns.py)."""
 

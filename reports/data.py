@@ -208,7 +208,9 @@ def benchmarks(spec: Spec) -> dict[str, str]:
 def origin(spec: Spec) -> str:
     """Return where the spec's rows come from, or "" if it has no source."""
     source = spec.source
-    return str(source.lab or source.path or (source.hub and source.hub.id) or "a query") if source else ""
+    if source is None:
+        return ""
+    return str(source.lab or source.path or source.shipped or (source.hub and source.hub.id) or "a query")
 
 
 def behind(spec: Spec, name: str) -> list[str]:

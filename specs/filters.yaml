@@ -34,6 +34,7 @@ graph:
     max_copied: 0.8
     max_repetition: 0.3
   close: {op: semantic_filter, from: wording, min_cosine: 0.6, max_cosine: 0.99}
+  grounded: {op: grounding_filter, from: prose} # apart from those: no names or numbers that the row does not have
 
   # Answers, by the check that fits their kind. Of several candidates the first that agrees becomes the response.
   is_last_word: {op: sql, from: drafted, query: SELECT id FROM drafted WHERE kind = 'last_word'}
@@ -65,6 +66,7 @@ graph:
     kind: json_schema
     json_schema:
       {type: object, required: [city, millions], properties: {city: {type: string}, millions: {type: number}}}
+  json: {op: check_answer, from: is_json_schema, kind: json} # the same rows by their values, not by their shape
 
   # All of them together again.
   checked:

@@ -16,7 +16,7 @@ from refinery import old_names
 from refinery.errors import RowError, UserError
 from refinery.models.files.chat_template import PLAIN
 from refinery.models.tokens import render_chat
-from refinery.records import Example, Message
+from refinery.records import UNFINISHED, Example, Message
 from refinery.templates import render
 
 CHECKED = 16
@@ -116,7 +116,7 @@ def prepare(
     chat = Chat(tokenizer)
     dropped: Counter[str] = Counter()
     texts: list[tuple[str, str, str, str]] = []  # per row: id, prompt, answer, teacher's prompt
-    thinking = 0
+    thinking, unfinished = 0, {example.id for example in examples if example.meta.get(UNFINISHED) is True}
     for example in examples:
         try:
             if answered and not example.response:
@@ -127,6 +127,8 @@ def prepare(
             dropped[error.reason] += 1
             continue
         prompt, answer = chat.turn(example.prompt, example.response) if answered else (chat.prompt(example.prompt), "")
+        if answered and example.id in unfinished:  # a template would close its reasoning
+            prompt, answer = chat.prompt(example.prompt), example.response
         thinking += answered and chat.ends_thoughts and not _CLOSED.search(prompt)
         texts.append((example.id, prompt, answer, chat.prompt(teacher) if teacher else ""))
     rows, end = [], chat.ending
@@ -146,6 +148,7 @@ def prepare(
     prompts = {"chat_template": str(tokenizer.chat_template), "first_prompt": texts[0][1]}
     if teacher_prompt:
         prompts |= {"teacher_prompt": teacher_prompt, "first_teacher_prompt": texts[0][3]}
+    rows = [replace(row, answer=row.answer[:-1]) if row.id in unfinished else row for row in rows]
     return Prepared(rows, dropped, prompts, end, thinking)
 
 

@@ -70,6 +70,8 @@ class TrainJob:
     """Switches of the model's chat template."""
     next_stop: float | None = None
     """The `stop_after` of a longer training run that will resume from this one."""
+    init_identity: str = ""
+    """Digest of the weights that the parameter `init` names."""
 
     @property
     def load_options(self) -> dict[str, Any]:
@@ -86,6 +88,7 @@ def configuration(job: TrainJob) -> dict[str, Any]:
     Save and probe intervals are excluded, as are the names of the steps that supply extra rows."""
     named = {str(path[0]) for path, _ in marked(job.params, "step")}
     shaping = job.params.shaping() | ({"teacher": job.teacher_identity} if job.teacher_identity else {})
+    shaping |= {"init": job.init_identity} if job.init_identity else {}
     found = {
         "method": job.method,
         "method_version": module(METHODS, job.method).VERSION,

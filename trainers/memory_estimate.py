@@ -15,6 +15,7 @@
 Activations are the roughest part: they exclude attention kernels, generation caches and fragmentation.
 """
 
+import math
 from collections.abc import Sequence
 from dataclasses import dataclass
 from statistics import fmean, pstdev
@@ -25,6 +26,8 @@ from trainers.distill.params import BalancedParams, DistillParams, OtherModel
 from trainers.job import Course, TrainJob
 from trainers.params import TrainParams
 
+GENERAL_PROMPT = 64
+"""Tokens assumed for a general prompt with its chat template."""
 GRADIENT = 4
 MOMENTS = {"adamw": 8, "adamw_8bit": 2, "paged_adamw_8bit": 0}
 HELD = {4: 0.5 + 1 / 64 + 1 / 64 / 64, 8: 1.0}
@@ -134,6 +137,9 @@ def _activations(job: TrainJob, course: Course, config: Any, width: int, on_cpu:
             tokens += learnt
         elif params.SUPERVISED:  # one phase after the other
             tokens = max(tokens, learnt)
+    elif hasattr(params, "kl_rows"):  # lwf's general rows, spread over the micro-batches
+        general = math.ceil((params.kl_rows or params.batch_size) * rows / params.batch_size)
+        tokens += general * _within(context, GENERAL_PROMPT + params.max_completion_length)
     elif several := getattr(params, "num_generations", None):  # rollouts of every row, and their length
         asked = max(max(len(row.prompt), len(row.teacher_prompt)) for row in every)
         tokens = (params.rollouts_per_pass or rows * several) * _within(context, asked + params.max_completion_length)

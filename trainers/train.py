@@ -34,6 +34,7 @@ from trainers.folder import (
     step_of,
     write_json,
 )
+from trainers.initial_weights import initial_folder, starting_from_init
 from trainers.job import (
     Diverged,
     Progress,
@@ -72,15 +73,16 @@ def train(job: TrainJob, progress: Progress | None = None, say: Say = lambda lin
         job, say = replace(job, store=None), lambda line: None
     manifest = processes.shared(lambda: read_json(folder / MANIFEST))
     if manifest is None:
-        parts = train(parent(job, method.AFTER), progress, say) if hasattr(method, "change") else None
+        derived = hasattr(method, "change")
+        parts = train(parent(job, method.AFTER), progress, say) if derived and not job.params.init else None
         processes.shared(lambda: claim(folder, configuration(job)))
         _patiently(lambda: _start(job, folder), say)
         started = time.time()
         with quiet(), tracked(job.params.report_to, folder), _failing(job, folder):
-            if parts is None:
-                made = _trained(job, folder, progress, say)
+            if derived:
+                made = processes.shared(lambda: _changed(job, folder, parts or initial_folder(job, folder)))
             else:
-                made = processes.shared(lambda: _changed(job, folder, parts))
+                made = _trained(starting_from_init(job, folder), folder, progress, say)
             before = (read_json(folder / STATE / MANIFEST) or {}).get("seconds", 0.0)  # see _hand_on
             manifest = {**_head(job), **made, **_foot(started - before)}
             processes.shared(lambda: _hand_on(job, manifest, say))
@@ -163,8 +165,15 @@ def _forget_embeddings() -> None:
 
 def _changed(job: TrainJob, folder: Path, tuned: Path) -> dict[str, Any]:
     """Derive and save weights from a finished checkpoint, without training; return the entries for the manifest."""
-    trained = read_json(tuned / MANIFEST) or {}
     model, tokenizer = module(METHODS, job.method).change(job, tuned)
+    if job.params.init:
+        import torch
+
+        bfloat16 = arithmetic(dtype=job.params.dtype)[1] == torch.bfloat16
+        write_weights(model, tokenizer, folder, bfloat16=bfloat16)
+        untrained = {"rows_trained": 0, "rows_dropped": {}, "steps": 0, "answer_tokens": 0, "prompts": {}}
+        return {**untrained, "bfloat16": bfloat16, "device": "cpu", "made_of": job.params.init}
+    trained = read_json(tuned / MANIFEST) or {}
     write_weights(model, tokenizer, folder, bfloat16=trained["bfloat16"])
     kept = ("rows_trained", "rows_dropped", "steps", "answer_tokens", "prompts", "end_token", "bfloat16", "device")
     return {**{key: trained[key] for key in kept}, "made_of": tuned.name}

@@ -123,7 +123,7 @@ def written(
     return _with_rows(task, items, changes)
 
 
-FINDS = ("number", "boxed", "choice", "tool_call")
+FINDS = ("number", "boxed", "choice", "tool_call", "json")
 """The rules of refinery/checks that look for something an answer may lack."""
 
 

@@ -1,27 +1,43 @@
 """The spec's own held-out rows as a benchmark: `heldout` is its test split, `heldout_validation` the validation split.
 
-Each row is sent as a chat, answered greedily, and checked by a rule from refinery/checks/.
+Each row is sent as a chat, answered greedily, and checked by a rule from refinery/checks/ (`evaluate.check`). Prose has
+no such rule. For it the test split is also `heldout_judged`, graded by `evaluate.judge`, and `heldout_similarity` and
+`heldout_loss` (_prose.py); `train.select.by` chooses the same for the validation split.
 """
 
 from collections.abc import Sequence
 from typing import Any
 
+from evals.benchmarks._judged import Judge, Judged, chosen, judged
+from evals.benchmarks._prose import measure_prose
 from evals.benchmarks._tasks import dataset as _dataset
-from evals.benchmarks._tasks import finds
+from evals.benchmarks._tasks import finds, item
+from evals.benchmarks.knowledge import asks, read
 from refinery import templates
 from refinery.checks import READINGS, agrees
 from refinery.errors import UserError
 from refinery.records import Example
-from refinery.spec.sections import SelectSpec
+from refinery.spec.sections import EvaluateSpec, SelectSpec
 
-SPLITS = {"heldout": "test", "heldout_validation": "validation"}
+PROSE = {"heldout_judged": "judge", "heldout_similarity": "similarity", "heldout_loss": "loss"}
+SPLITS = {"heldout": "test", "heldout_validation": "validation", **dict.fromkeys(PROSE, "test")}
+NEEDS_JUDGE = ("heldout_judged",)
+RANKED = ("heldout_loss",)
 
 
 def names() -> Sequence[str]:
     return tuple(SPLITS)
 
 
-def task(name: str, *, examples: Sequence[Example] | None, select: SelectSpec, **_: Any) -> dict[str, Any]:
+def task(
+    name: str,
+    *,
+    examples: Sequence[Example] | None,
+    select: SelectSpec,
+    settings: EvaluateSpec | None = None,
+    judge: Judge | None = None,
+    **_: Any,
+) -> dict[str, Any]:
     """Build an lm-eval task from the `examples` of this split. Raises UserError if there are none.
 
     Validation uses at most `select.limit` rows; the test split is always evaluated in full.
@@ -31,7 +47,15 @@ def task(name: str, *, examples: Sequence[Example] | None, select: SelectSpec, *
     rows = rows[: select.limit] if split == "validation" else rows
     if not rows:
         raise UserError(f"benchmark {name}: the source has no {split} rows (source.split.{split})")
+    settings = settings or EvaluateSpec()
+    if name == "heldout" and settings.check:
+        select = select.model_copy(update={"check": settings.check})
     docs = [_doc(example, select) for example in rows]
+    if (measure := select.by if split == "validation" else PROSE.get(name, "check")) != "check":
+        items = [item(doc["messages"], doc["reference"], asked=doc["question"]) for doc in docs]
+        if measure == "judge":
+            return judged(name, items, Judged(chosen(name, judge), asks, read), ("strict", "lenient"), settings)
+        return measure_prose(name, measure, items, settings)
     return {
         "task": name,
         "output_type": "generate_until",

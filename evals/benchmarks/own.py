@@ -18,6 +18,7 @@ from pathlib import Path
 from typing import Any
 
 from evals.benchmarks._judged import Judge, Judged, chosen, judged
+from evals.benchmarks._prose import MEASURES, measure_prose
 from evals.benchmarks._tasks import Task, finds, item, ranked, written
 from evals.benchmarks.knowledge import asks, read
 from refinery import templates
@@ -45,6 +46,8 @@ def task(name: str, *, settings: EvaluateSpec, judge: Judge | None = None, **_: 
         return ranked(name, items, settings, chat=bool(own.chat_template))
     if own.check == "judge":
         return judged(name, items, Judged(chosen(name, judge), asks, read), ("strict", "lenient"), settings)
+    if own.check in MEASURES:
+        return measure_prose(name, own.check, items, settings)
     found = written(
         name, [each | {"check": own.check} for each in items], score, ("acc",), settings, parses=finds(own.check)
     )

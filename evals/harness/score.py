@@ -17,7 +17,7 @@ from typing import Any
 import numpy as np
 
 from evals.harness import answer_form as answers
-from evals.harness import fingerprints, offline, parts, results
+from evals.harness import base_cache, fingerprints, offline, parts, results
 from evals.harness.models import Subject, Weights, opened
 from evals.harness.resume import Memory
 from evals.harness.tasks import running, tasks_of
@@ -70,8 +70,13 @@ def evaluate(
                 found = [s for s in standing if s.benchmark == benchmark and s.fingerprint == fingerprint]
                 if not found:
                     notes = store.path.parent / "evaluating" / f"{digest([checkpoint, benchmark, fingerprint])}.jsonl"
+                    shared = _is_shared(checkpoint, benchmark, model, settings)
+                    if shared:
+                        base_cache.restore_answers(notes)
                     with Memory(model.lm, notes, partial(progress, benchmark) if progress else None) as lm:
                         raw = _run(lm, tasks, model, settings)
+                    if shared:
+                        base_cache.share_answers(notes)
                     described |= {
                         "prompts_cut": fingerprints.prompts_cut(tasks, model),
                         "own_max_tokens": fingerprints.shortened(tasks),
@@ -88,6 +93,14 @@ def evaluate(
                     store.add_scores(found)  # the most recently requested evaluation counts
             scores += found
     return scores
+
+
+def _is_shared(checkpoint: str, benchmark: str, subject: Subject, settings: EvaluateSpec) -> bool:
+    """Whether other specs may reuse the answers. Only a base model is named by the digest of its weights; answers to
+    the user's own rows stay in the run's folder."""
+    name = parts.whole(benchmark)
+    public = name in settings.general and name not in settings.own and not name.startswith("heldout")
+    return public and checkpoint.startswith("weights:") and isinstance(subject, Weights)
 
 
 def check(

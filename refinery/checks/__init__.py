@@ -16,7 +16,7 @@ from refinery.checks.words import words
 from refinery.params import Marker
 
 Rule = Literal[
-    "last_word", "exact", "contains", "number", "boxed", "choice", "math", "tool_call", "numbers", "entities"
+    "last_word", "exact", "contains", "number", "boxed", "choice", "math", "tool_call", "numbers", "entities", "json"
 ]
 """The rules that need nothing but the two texts."""
 Kind = Annotated[Rule, Marker("check")]
@@ -144,6 +144,7 @@ def value_of(check: Check | str, text: str) -> Hashable | None:
     tool_call    the function calls, in order (refinery/checks/calls.py)
     numbers      all numbers; the empty set is a value too, None only if the text is blank
     entities     all proper names and quoted texts (refinery/checks/names.py); the empty set is a value too
+    json         the object or array that is the whole text or its one code fence; key order and spacing do not count
     regex        the last match of the pattern, with white space collapsed; raises TimeoutError
     json_schema  the text, which is not compared with anything
 
@@ -170,6 +171,7 @@ _READERS: dict[str, Callable[[str, Check], Hashable | None]] = {
     "tool_call": lambda text, _: calls.read(text),
     "numbers": lambda text, _: frozenset(numbers.all_numbers(text)) if text.strip() else None,
     "entities": lambda text, _: names.read(text) if text.strip() else None,
+    "json": lambda text, _: formats.json_value(text),
     "regex": lambda text, check: formats.last_match(check.pattern, text),
     "json_schema": lambda text, _: text,
 }

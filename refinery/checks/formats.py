@@ -117,6 +117,19 @@ def without_fence(text: str) -> str:
     return (fenced[1] if fenced else text).strip()
 
 
+def json_value(text: str) -> str | None:
+    """Return the JSON object or array that is the whole text, with sorted keys and 1.0 as 1; None if it is not one."""
+    try:
+        value = json.loads(without_fence(text), object_pairs_hook=_unique, parse_constant=_refuse, parse_float=_whole)
+        return json.dumps(value, sort_keys=True) if isinstance(value, dict | list) else None
+    except (ValueError, RecursionError):
+        return None
+
+
+def _whole(text: str) -> float | int:
+    return int(number) if (number := float(text)).is_integer() else number
+
+
 def _unique(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
     found = dict(pairs)
     if len(found) < len(pairs):

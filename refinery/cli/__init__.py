@@ -14,10 +14,11 @@ from refinery.errors import Bugs, UserError
 from refinery.versions import needed_by
 
 COMMANDS = {
-    "init": "Write a runnable spec, and the schema with which editors complete it, into a folder.",
+    "init": "Write a spec: a ready one, or with --model one that fine-tunes that model on your file of rows.",
     "validate": "Check a spec: every mistake at once, with file, line and column; then what its operations have to "
     "say.",
-    "run": "Refine, train, evaluate and report. What stands is skipped, so the same command continues after any stop.",
+    "run": "Refine, train, evaluate and report: a spec, or with --model a file of rows. Resumes after any stop.",
+    "repair": "Bring general skill back to a fine-tuned model or adapter from any trainer, and keep what it learnt.",
     "train": "Train every method and seed on refined rows. What stands is skipped, what failed is tried again.",
     "retry": "Ask again for the rows that failed for a reason that may pass, then redo what later steps made of them.",
     "schema": "Print the JSON Schema of a spec, for editors.",
@@ -44,7 +45,8 @@ COMMANDS = {
 }
 """Name to help."""
 MODULES = {"validate": "init", "schema": "init", "train": "run", "retry": "run", "preview": "show", "view": "show"} | {
-    "diff": "plan", "doctor": "plan", "runs": "status", "import": "compare", "card": "report", "attribute": "diagnose"
+    "diff": "plan", "doctor": "plan", "runs": "status", "import": "compare", "card": "report",
+    "attribute": "diagnose", "repair": "run",
 }  # fmt: skip
 """Modules of the commands that share one; any other module is named after its command."""
 SETTINGS: dict[str, Any] = {"add_completion": False, "pretty_exceptions_enable": False, "rich_markup_mode": None}

@@ -5,6 +5,7 @@ The equivalent spec is written next to the results, so that the evaluation can b
 
 import itertools
 import re
+import shlex
 import textwrap
 from collections.abc import Mapping, Sequence
 from pathlib import Path
@@ -92,7 +93,7 @@ def evaluate(
     write(overridden(_yaml(spec), set_), path, force)
     with interruptible(loaded):
         run(loaded, ["evaluate", "report"], Display())
-    typer.echo(next_words(loaded))
+    typer.echo("\n".join([next_words(loaded), *suggest_repairs(loaded)]))
     gates()
 
 
@@ -201,6 +202,24 @@ def measurable() -> str:
     names = [name for name in catalog.benchmarks() if not name.startswith("heldout")]  # these need a source
     single = textwrap.fill(", ".join(names), 78, initial_indent="  ", subsequent_indent="  ")
     return "\n".join(["suites:", *lines, "benchmarks, besides any task of lm-eval:", single])
+
+
+def suggest_repairs(spec: Spec) -> list[str]:
+    """Return a line for each local checkpoint that lost general skill."""
+    from refinery.store.store import Store
+    from reports.gather import models
+    from reports.verdict import has_lost
+
+    store = Store(spec.store_path, read_only=True)
+    comparison = models.comparison(store, spec, *models.checkpoints(store, spec, []), [])[1]
+    lines = []
+    for name, method in comparison.methods.items() if comparison else ():
+        weights = spec.checkpoints[name][0]
+        written = method.general_apart.get("written")  # ranked benchmarks can hide its loss in the mean
+        if (has_lost(method.general_mean) or has_lost(written)) and not weights.startswith(SERVED):
+            command = shlex.join(["refinery", "repair", weights, "--base", spec.model, "--rows", "FILE"])
+            lines.append(f"      {command}  (brings back what {name} lost)")
+    return lines
 
 
 def next_words(spec: Spec) -> str:

@@ -13,6 +13,7 @@ from rich.console import Console
 from rich.table import Table
 
 from refinery import old_names
+from refinery.cli import options
 from refinery.cli.options import Json, Overrides, SpecPath
 from refinery.cli.printing import print_json
 from refinery.errors import UserError, did_you_mean
@@ -26,11 +27,24 @@ NOT_STARTERS = ("alpaca", "lab_tuned")
 
 
 def init(
-    template: Annotated[str, typer.Argument(help="Which ready spec; --list shows what there is.")] = "lab",
+    template: Annotated[
+        str, typer.Argument(help="A ready spec (--list shows them), or with --model a file of rows.")
+    ] = "lab",
     list_: Annotated[bool, typer.Option("--list", help="List the ready specs and what they do.")] = False,
     to: Annotated[Path, typer.Option("--to", help="Folder to write into.")] = Path(),
-    force: Annotated[bool, typer.Option("--force", help="Overwrite files that exist.")] = False,
+    force: Annotated[bool, typer.Option("--force", help="Overwrite a ready spec's files.")] = False,
+    model: options.Model = None,
+    test: options.TestRows = None,
+    answers: options.AnswerKind = None,
+    prompt_column: options.PromptColumn = None,
+    answer_column: options.AnswerColumn = None,
+    judge: options.JudgeModel = None,
+    judge_url: options.JudgeUrl = None,
 ) -> None:
+    about_rows = {"test": test, "answers": answers, "prompt_column": prompt_column, "answer_column": answer_column}
+    about_rows |= {"judge": judge, "judge_url": judge_url}
+    if written := options.write_spec_for_rows(Path(template), model, **about_rows, **({"to": to} if model else {})):
+        return typer.echo(f"next: {shlex.join(['refinery', 'run', str(written)])}")
     folder = _ready_specs()
     starters = sorted(path.stem for path in folder.glob("*.yaml") if path.stem not in NOT_STARTERS)
     if list_:

@@ -2,13 +2,15 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable, Sequence
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated
+from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
 from refinery.cli.printing import console
+from refinery.errors import UserError
 
 if TYPE_CHECKING:
     from refinery.pipeline.gates import Judged, NotDecided
@@ -23,6 +25,32 @@ OverridesOfAll = Annotated[list[str], typer.Option("--set", help="Override one k
 Processes = Annotated[
     int | None,
     typer.Option("--processes", min=1, help="How many train together: one for each GPU, unless fewer are wanted."),
+]
+Model = Annotated[
+    str | None,
+    typer.Option("--model", help="With a file of rows: the chat model to fine-tune, as a hub id or a folder."),
+]
+TestRows = Annotated[
+    Path | None,
+    typer.Option("--test", help="A file of test rows. Default: test.jsonl beside train.jsonl, else held-out rows."),
+]
+AnswerKind = Annotated[
+    str | None,
+    typer.Option("--answers", metavar="KIND", help="labels, facts, numbers, calls, json or prose. Default: detected."),
+]
+PromptColumn = Annotated[
+    str | None, typer.Option("--prompt-column", help="The column of the prompts, if it has no usual name.")
+]
+AnswerColumn = Annotated[
+    str | None, typer.Option("--answer-column", help="The column of the answers, if it has no usual name.")
+]
+JudgeModel = Annotated[
+    str | None,
+    typer.Option("--judge", help="A model that grades prose: a hub id, a folder, or its name at --judge-url."),
+]
+JudgeUrl = Annotated[
+    str | None,
+    typer.Option("--judge-url", help="The judge's OpenAI-compatible server, up to /v1; its key is $OPENAI_API_KEY."),
 ]
 Json = Annotated[bool, typer.Option("--json", help="Print JSON alone on stdout.")]
 FailIf = Annotated[
@@ -41,6 +69,36 @@ FailUnless = Annotated[
         help='Exit code 1 unless this is proven: "general_mean > -2pp" demands proof that no more is lost. Repeatable.',
     ),
 ]
+
+
+def write_spec_for_rows(rows: Path, model: str | None, **options: Any) -> Path | None:
+    """With --model, write the spec for a file of rows, or find the one written before, and return its path. Without,
+    return None. `options`: those of refinery.init."""
+    from refinery.data.files import YAML, names_rows
+
+    is_yaml = rows.suffix.lower() in YAML
+    if model is None:
+        if (names_rows(str(rows)) and not is_yaml and not _holds_spec(rows)) or any(options.values()):
+            raise UserError(f"{rows}: to fine-tune on a file of rows, name the model: --model ORG/NAME or a folder")
+        return None
+    if _holds_spec(rows):
+        raise UserError(f"{rows} is a spec, and --model goes with a file of rows; use --set model={model}")
+    from refinery.recipe.finetune import init
+
+    return init(rows, model, **options)._file
+
+
+def _holds_spec(path: Path) -> bool:
+    """A spec may be written as JSON, and rows as YAML."""
+    if path.suffix.lower() not in (".json", ".yaml", ".yml") or not path.is_file():
+        return False
+    with path.open("rb") as file:
+        head = file.read(1 << 16).decode("utf-8-sig", "replace")
+    if path.suffix.lower() == ".json":
+        return re.search(r'"(graph|train|evaluate|checkpoints|source)"\s*:\s*\{', head) is not None and (
+            head.lstrip().startswith("{") and re.search(r"\}\s*\n\s*\{", head) is None
+        )
+    return re.search(r"^(source|checkpoints)\s*:", head, re.MULTILINE) is not None
 
 
 def gates_after(spec: Spec, fail_if: Sequence[str], fail_unless: Sequence[str]) -> Callable[[], None]:

@@ -79,7 +79,9 @@ class Display(progress.Progress):
 
 
 def show_report(spec: Spec, data: Sequence[ReportData], files: Sequence[tuple[str, Path]]) -> None:
-    """Print what changed and what was forgotten, then caveats, then the report files."""
+    """Print what changed and what was forgotten, then caveats, the report files, and any verdict."""
+    from reports.verdict import judge_chosen
+
     out = Console(highlight=False)
     if not spec.matrix:
         _show_comparison(out, data[0])
@@ -87,6 +89,11 @@ def show_report(spec: Spec, data: Sequence[ReportData], files: Sequence[tuple[st
         out.print(f"{kind} report: {path}", soft_wrap=True)
     if spec.matrix:
         _show_matrix(out, spec)
+    elif verdict := judge_chosen(data[0]):
+        out.print()
+        for line in str(verdict).splitlines():
+            style = "bold" if line in (verdict.domain, verdict.general) else "yellow" if line in verdict.advice else ""
+            out.print(Text(line, style=style), soft_wrap=True)
 
 
 def _show_comparison(out: Console, data: ReportData) -> None:

@@ -1,11 +1,13 @@
-"""`refinery run`, `refinery train` and `refinery retry`: the main flow, or parts of it, with live progress."""
+"""`refinery run`, `repair`, `train` and `retry`: the main flow, or parts of it, with live progress."""
 
-from typing import Annotated
+from pathlib import Path
+from typing import Annotated, Any
 
 import typer
 from rich.console import Console
 
 from refinery import old_names
+from refinery.cli import options
 from refinery.cli.interrupt import interruptible
 from refinery.cli.options import FailIf, FailUnless, Json, Overrides, Processes, SpecPath, gates_after
 from refinery.cli.progress import Display
@@ -15,7 +17,10 @@ from refinery.spec.load import load_spec
 
 
 def run(
-    spec: SpecPath,
+    spec: Annotated[
+        Path,
+        typer.Argument(metavar="SPEC|ROWS", help="The YAML spec, or with --model a file of rows.", show_default=False),
+    ],
     stage: Annotated[
         list[str], typer.Option("--stage", help="Run only this stage: refine, train, evaluate or report. Repeatable.")
     ] = [],  # noqa: B006
@@ -31,12 +36,56 @@ def run(
     fail_if: FailIf = [],  # noqa: B006
     fail_unless: FailUnless = [],  # noqa: B006
     processes: Processes = None,
+    model: options.Model = None,
+    test: options.TestRows = None,
+    answers: options.AnswerKind = None,
+    prompt_column: options.PromptColumn = None,
+    answer_column: options.AnswerColumn = None,
+    judge: options.JudgeModel = None,
+    judge_url: options.JudgeUrl = None,
 ) -> None:
-    loaded = load_spec(spec, set_)
+    about_rows = {"test": test, "answers": answers, "prompt_column": prompt_column, "answer_column": answer_column}
+    about_rows |= {"judge": judge, "judge_url": judge_url}
+    loaded = load_spec(options.write_spec_for_rows(spec, model, **about_rows) or spec, set_)
     gates = gates_after(loaded, fail_if, fail_unless)
     with interruptible(loaded, *(["--on", on] if on else [])):
         run_pipeline(loaded, stage, Display(), on=on, processes=processes)
     gates()
+
+
+def repair(
+    tuned: Annotated[
+        str, typer.Argument(help="A folder or hub id of full weights or a LoRA adapter.", show_default=False)
+    ],
+    base: Annotated[str, typer.Option("--base", help="The model that it was trained from.", show_default=False)],
+    rows: Annotated[
+        Path | None,
+        typer.Option("--rows", help="Its training rows, or others like them: the domain is then held and checked."),
+    ] = None,
+    out: Annotated[
+        Path | None, typer.Option("--out", help="Folder for model, spec and report. Default: runs/TUNED-repaired.")
+    ] = None,
+    test: options.TestRows = None,
+    answers: options.AnswerKind = None,
+    prompt_column: options.PromptColumn = None,
+    answer_column: options.AnswerColumn = None,
+    judge: options.JudgeModel = None,
+    judge_url: options.JudgeUrl = None,
+    set_: Overrides = [],  # noqa: B006
+) -> None:
+    from refinery.recipe.repair import write_repair_spec
+
+    about_rows: dict[str, Any] = {
+        "test": test,
+        "answers": answers,
+        "prompt_column": prompt_column,
+        "answer_column": answer_column,
+    }
+    about_rows |= {"judge": judge, "judge_url": judge_url}
+    written = write_repair_spec(tuned, base, rows=rows, out=out, **about_rows)
+    loaded = load_spec(str(written._file), set_)
+    with interruptible(loaded):
+        run_pipeline(loaded, [], Display())
 
 
 def train_command(

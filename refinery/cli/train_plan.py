@@ -214,6 +214,8 @@ def measured(job: TrainJob, there: int | None = None) -> dict[str, Any]:
     from trainers.memory_estimate import footprint
 
     method = module(METHODS, job.method)
+    if hasattr(method, "change") and job.params.init:
+        return {"rows": 0, "steps": 0, "tokens": 0, "memory": None, "told": [], "advice": ""}
     if hasattr(method, "change"):
         return measured(parent(job, method.AFTER), there)
     switches = json.dumps(dict(job.chat_template_kwargs))

@@ -2,7 +2,7 @@
 
 from typing import Annotated, Any, Literal
 
-from pydantic import BeforeValidator, Field, PositiveInt, model_validator
+from pydantic import BeforeValidator, Field, PositiveInt, model_serializer, model_validator
 
 from refinery.params import Name, Section, Template
 
@@ -65,7 +65,7 @@ def _hub_id(value: Any) -> Any:
 
 
 class SourceSpec(Section):
-    """Where rows come from: exactly one of lab, path, hub and sql.
+    """Where rows come from: exactly one of lab, path, hub, sql and shipped.
 
     Columns with the usual names (messages; prompt and completion; instruction, input, output; question and answer; ...)
     need no templates, nor do context, history, choices, tools and system_prompt beside them. A template names the
@@ -84,6 +84,10 @@ class SourceSpec(Section):
     folder or pattern (parts/*.jsonl) of such files, or a folder written by datasets' save_to_disk."""
     hub: Annotated[HubSource, BeforeValidator(_hub_id)] | None = None
     sql: SqlSource | None = None
+    shipped: Literal["general_prompts", "lab_prompts"] | None = None
+    """general_prompts: 400 model-written prompts without answers, of 26 kinds of task in 17 languages, for a `generate`
+    step to answer. They are shuffled, so `limit` takes a fair mix, and none is an item of a benchmark. lab_prompts:
+    the same for the lab's models, from their general skills."""
     prompt: Template | None = None
     """The user turn, as a template over the row's columns: "{{ question }}"."""
     answer: Template | None = None
@@ -96,9 +100,14 @@ class SourceSpec(Section):
     limit: PositiveInt | None = None
     """Read only the first N rows."""
 
+    @model_serializer(mode="wrap")
+    def _as_released(self, dump: Any):  # type: ignore[no-untyped-def]  # a return type would replace the JSON Schema
+        """Leave out `shipped` where it is unset, so that the settings equal those in stores from before that key."""
+        return {key: value for key, value in dump(self).items() if key != "shipped" or value}
+
     @model_validator(mode="after")
     def _exactly_one(self) -> "SourceSpec":
-        given = [kind for kind in ("lab", "path", "hub", "sql") if getattr(self, kind) is not None]
+        given = [kind for kind in ("lab", "path", "hub", "sql", "shipped") if getattr(self, kind) is not None]
         if len(given) != 1:
             found = f"not {' and '.join(given)} together" if given else "and none is given"
             raise ValueError(f"a source is exactly one of lab, path, hub and sql, {found}")

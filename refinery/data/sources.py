@@ -57,7 +57,7 @@ class Reading:
         raws = map(laid_open, islice(_raw_rows(source), source.limit))
         with ExitStack() as stack:
             converted = stack.enter_context(Spool())
-            if source.prompt is not None and source.answer is not None:
+            if source.shipped or (source.prompt is not None and source.answer is not None):
                 self._convert(converted, raws, ())
             else:  # the prompt and answer columns can be chosen only once all columns are known
                 spool, columns = _spooled(raws)
@@ -162,6 +162,7 @@ def reading_key(source: SourceSpec) -> str | None:
     """Return a digest of the source's files and settings: equal keys give equal rows. None for a hub source, whose
     content is unknown until it is read."""
     named = [source.path] if source.path else list(source.sql.tables.values()) if source.sql else []
+    named += [str(_shipped_file(source.shipped))] if source.shipped else []
     read = [files.files_of(Path(name))[0] for name in named]
     if source.hub is not None or not all(read) or any(files.is_saved(Path(name)) for name in named):
         return None
@@ -210,9 +211,15 @@ def peek(source: SourceSpec, spec: Path | None = None) -> tuple[list[str] | None
     return None, []
 
 
+def _shipped_file(name: str) -> Path:
+    return Path(__file__).with_name(f"{name}.jsonl")
+
+
 def _raw_rows(source: SourceSpec) -> Iterator[Raw]:
     if source.path is not None:
         yield from files.read_path(Path(source.path))
+    elif source.shipped:
+        yield from files.read_path(_shipped_file(source.shipped))
     elif source.hub is not None:
         hub = source.hub
         yield from read_hub(hub.id, hub.config, hub.split, hub.revision)
@@ -240,6 +247,9 @@ def _converted(
         if raw.values is None:
             raise RowError(raw.reason, raw.cause or raw.detail)
         values = {name: value if type(value) is str else plain(value) for name, value in raw.values.items()}
+        if source.shipped:  # prompts alone; the answer stays empty until a step writes one
+            unanswered = source.model_copy(update={"answer": "?"})
+            return convert(unanswered, columns, values)[0], "", values
         by = source.split.by
         if by is not None and values.get(by) is None:
             raise RowError("missing_column", by)

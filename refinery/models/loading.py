@@ -6,6 +6,7 @@ from collections.abc import Iterable
 from typing import Any, Literal
 
 from refinery.errors import UserError, one_line
+from refinery.models.local import cpu
 from refinery.models.quiet import quiet
 from refinery.models.weights import adapter_folder, resolve, tokenizer_place, why
 from refinery.versions import needed_by
@@ -59,6 +60,8 @@ def load(
     loaded = with_adapter(loaded, adapter, tokenizer=tokenizer) if adapter else loaded
     if bits is not None:
         _keep_trainable(loaded)
+    if where.type == "cpu" and loaded.num_parameters() > cpu.LARGE:
+        cpu.reuse_freed_memory()
     return loaded.to(where).eval(), tokenizer
 
 

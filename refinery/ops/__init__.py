@@ -37,6 +37,7 @@ restores the reference, and a raised RowError("reason") records a failure. `ctx`
 
     requests(params)         requests for each row, at most, for the plan; with EACH_CANDIDATE, for each candidate of it
     notes(params)            what to know before a run
+    advice(params, outcomes) what to say after a run in which rows fell back, from its first outcomes
     columns(params)          columns that it adds to its rows
     libraries(params)        optional libraries that it needs
     scored_by(params)        models that must give likelihoods

@@ -8,16 +8,17 @@ which no request is sent, and in rows that fail.
 
 import re
 from dataclasses import replace
-from typing import Annotated, Any
+from typing import Annotated, Any, Literal
 
-from pydantic import AfterValidator, Field
+from pydantic import AfterValidator, Field, model_validator
 
 from refinery.checks.formats import Schema, conforming, without_fence
 from refinery.errors import RowError
+from refinery.models.replies import said
 from refinery.ops._context import Context
-from refinery.ops._row import WriterParams, conversation, refusals, same_texts, settle, write_all
-from refinery.params import Template
-from refinery.records import Example, Outcome
+from refinery.ops._row import WriterParams, conversation, refusals, same_texts, sampling, settle, write_all
+from refinery.params import Later, Template
+from refinery.records import UNFINISHED, Example, Message, Outcome
 
 VERSION = 1
 
@@ -45,6 +46,16 @@ class Params(WriterParams):
     into: Annotated[str, AfterValidator(_place)] = "response"
     """"response", or "meta.NAME": a column that holds the text, or the parsed JSON with `json_schema`; with several
     samples, a list of these."""
+    cut_off: Annotated[Literal["refuse", "keep"], Later] = "refuse"
+    """What to do with a text that reaches max_tokens. keep: it becomes the response, the column response_unfinished is
+    true, and trainers add no end token to it, so the model does not learn to stop midway. For replay, where dropping
+    the long answers would teach the model to be brief."""
+
+    @model_validator(mode="after")
+    def _one_plain_text(self) -> "Params":
+        others = ("samples", "json_schema", "into", "prefill", "banned", "banned_starts")
+        self.refuse_unused(self.cut_off == "keep", "with cut_off: keep", *others)
+        return self
 
 
 async def apply(example: Example, params: Params, ctx: Context) -> Outcome:
@@ -55,6 +66,8 @@ async def apply(example: Example, params: Params, ctx: Context) -> Outcome:
     of any sample fails the row too.
     """
     messages = conversation(example, params.prompt, params.system, example.fields())
+    if params.cut_off == "keep":
+        return await _answer_within_limit(example, messages, params, ctx)
     samples = await write_all(example, params, ctx, messages, range(params.samples), schema=params.json_schema)
     values = [_value(sample, params) for sample in samples]
     usable = [i for i, value in enumerate(values) if not isinstance(value, RowError)]
@@ -72,6 +85,14 @@ async def apply(example: Example, params: Params, ctx: Context) -> Outcome:
     return replace(outcome, detail=f"{params.into}: {found[0]}"[:500])
 
 
+async def _answer_within_limit(example: Example, messages: list[Message], params: Params, ctx: Context) -> Outcome:
+    reply = await ctx.ask(params.model, messages, sample=0, **sampling(params))
+    text = said(replace(reply, finish_reason="stop"), params.thinking).strip()
+    unfinished = reply.finish_reason == "length"
+    marked = replace(example, meta={**example.meta, UNFINISHED: unfinished})
+    return settle(marked, text, [text], {"valid": 1, "refused": {}}, "unfinished" if unfinished else "ok")
+
+
 def _value(sample: str | RowError, params: Params) -> Any:
     """Return the text or, with a schema, its parsed JSON."""
     if isinstance(sample, RowError) or params.json_schema is None:
@@ -84,6 +105,8 @@ def _value(sample: str | RowError, params: Params) -> Any:
 
 def columns(params: Params) -> list[str]:
     """Columns that the step adds, for the templates of later ones."""
+    if params.cut_off == "keep":
+        return [UNFINISHED]
     return [] if params.into == "response" else [params.into.removeprefix("meta.")]
 
 

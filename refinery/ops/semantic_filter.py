@@ -4,15 +4,21 @@
 
 A cosine misses a changed number or a negation: put check_answer after this step if answers can be compared. A bound may
 also be a quantile of the step's own rows, and an upper bound rejects mere copies.
+
+A reference of a few words lies far from every sentence: "London" has a cosine near 0.5 with "Mark Strong was born in
+London". `short_references: with_question` compares such rows in a way that works.
 """
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
-from typing import Annotated, Any
+from typing import Annotated, Any, Literal
 
 import numpy as np
 from pydantic import Field, model_validator
 
+from refinery.checks import agrees
+from refinery.checks.answer_kinds import SHORT_WORDS
+from refinery.checks.words import count
 from refinery.errors import RowError
 from refinery.ops._context import Context
 from refinery.ops._cosines import cosine as cosine  # operations import it from here
@@ -45,6 +51,9 @@ class Params(RowParams):
     """In place of min_cosine: 0.25 sets the lower bound so that a quarter of the rows' best cosines lie below it."""
     max_quantile: Annotated[float | None, Later] = Field(None, gt=0, lt=1)
     """In place of max_cosine: 0.9 sets the upper bound so that a tenth of the rows' best cosines lie above it."""
+    short_references: Annotated[Literal["alone", "with_question"], Later] = "alone"
+    """For references of at most five words. with_question: a candidate must contain the reference (else its cosine
+    counts as 0), and is also compared with the question followed by the reference; the higher cosine counts."""
 
     @model_validator(mode="after")
     def _one_bound_an_end(self) -> "Params":
@@ -122,4 +131,25 @@ async def apply(example: Example, params: Params, ctx: Context) -> Outcome:
 
 
 async def _cosines(example: Example, params: Params, ctx: Context) -> list[float]:
-    return await cosines(ctx, params.encoder, render(params.against, example.fields()), candidates_of(example))
+    reference, candidates = render(params.against, example.fields()), candidates_of(example)
+    alone = await cosines(ctx, params.encoder, reference, candidates)
+    if params.short_references == "alone" or count(reference) > SHORT_WORDS:
+        return alone
+    with_question = await cosines(ctx, params.encoder, f"{example.question} {reference}", candidates)
+    both = zip(candidates, alone, with_question, strict=True)
+    return [max(first, second) if agrees("contains", text, reference) else 0.0 for text, first, second in both]
+
+
+def advice(params: Params, outcomes: Iterable[Outcome]) -> str | None:
+    """Return a note after the run if most rows fell back because their references are short."""
+    judged = short = 0
+    for outcome in outcomes:
+        judged += outcome.reason != "fell_back_earlier"
+        if outcome.reason == "below_threshold" and outcome.example is not None:
+            short += count(render(params.against, outcome.example.fields())) <= SHORT_WORDS
+    if params.short_references == "with_question" or short <= judged / 2:
+        return None
+    return (
+        f"{short:,} of {judged:,} rows fell back whose reference has at most {SHORT_WORDS} words, which no sentence is "
+        "close to; set `short_references: with_question`"
+    )

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any
 
 from refinery.errors import UserError, check_known, did_you_mean
 from refinery.records import SOURCE
-from refinery.spec.spec import Spec
+from refinery.spec.spec import Spec, order
 from refinery.store.store import Row, Store
 from refinery.versions import needed_by
 from reports.data import RAW, Swept
@@ -23,6 +23,10 @@ if TYPE_CHECKING:
 def diagnose_steps(spec: Spec, run: RunContext) -> None:
     """Measure the effect of refining, for the report. Stored measurements are reused."""
     steps = run.rows_of_steps(spec)
+    for name in order(spec):  # shipped prompts have no raw answers to compare with
+        upstream = spec.graph[name].upstream
+        if all(each not in steps or getattr(spec.all_sources.get(each), "shipped", None) for each in upstream):
+            steps.pop(name, None)
     if not steps.keys() & spec.graph.keys():
         return
     work = Diagnosis(run.store, spec, steps)

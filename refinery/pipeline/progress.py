@@ -156,8 +156,12 @@ class Progress:
 
     def report(self, spec: Spec, data: Sequence[ReportData], files: Sequence[tuple[str, Path]]) -> None:
         """Announce the report written from `data`; `files` holds (format, file) pairs."""
+        from reports.verdict import judge_chosen
+
         for kind, path in files:
             self.note(f"{kind} report: {path}")
+        for verdict in filter(None, map(judge_chosen, data)):
+            self.note(str(verdict))
 
     def _note(self, name: str, done: int, total: int, notes: list[str], spent: int = 0, unit: str = "") -> None:
         with self.lock:

@@ -3,6 +3,7 @@
 import time
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from itertools import islice
 
 from refinery.data.notes import named_in, unused
 from refinery.errors import UserError, check_known, together
@@ -12,6 +13,7 @@ from refinery.graph.row_totals import fates
 from refinery.graph.run import StepResult, run_graph
 from refinery.graph.steps import Resolved
 from refinery.lab import MODELS
+from refinery.models.local.cpu import limit_spinning
 from refinery.pipeline.context import RunContext
 from refinery.pipeline.progress import Progress, describe, seconds
 from refinery.pipeline.rewriters import train_rewriters
@@ -42,6 +44,7 @@ def run(
     Raises UserError if nothing could be done, or at the end if something failed; all other results are in the store. A
     second concurrent run on the same store is refused.
     """
+    limit_spinning()
     for name in stages:
         check_known("stage", name, STAGES)
     wanted = [name for name in STAGES if not stages or name in stages]
@@ -107,6 +110,7 @@ def refine(spec: Spec, run: RunContext) -> list[str]:
             run.known[point.id] = Resolved({name: each.fingerprint for name, each in results.items()}, [])
             lines = [_told(result, point.spec) for result in results.values()]
             lines += [*_edited(results.values(), run.store), *_unused(results.values(), point.spec, run)]
+            lines += _advice(results.values(), point.spec, run.store)
             for line in [*lines, *losses(results.values(), point.spec)]:
                 if line not in told:
                     told[line] = None
@@ -132,6 +136,16 @@ def _edited(results: Iterable[StepResult], store: Store) -> Iterator[str]:
         step = store.step(result.fingerprint) if result.op != SOURCE and not result.ran else None
         if step and catalog.edited_since(result.op, step["started_at"]):
             yield f"note: {result.op}.py was edited after {result.name} ran; if its results change, raise VERSION"
+
+
+def _advice(results: Iterable[StepResult], spec: Spec, store: Store) -> Iterator[str]:
+    """Notes of operations that can tell from a step's first outcomes why its rows fell back."""
+    for result in results:
+        if result.name in spec.graph and any(action == "fell_back" for action, _ in result.counts):
+            advise = getattr(catalog.module(catalog.OPS, result.op), "advice", None)
+            outcomes = (outcome for _, outcome in islice(store.stream(result.fingerprint), 1000))
+            if advise and (note := advise(spec.graph[result.name].params, outcomes)):
+                yield f"note: {result.name}: {note}"
 
 
 def _unused(results: Iterable[StepResult], spec: Spec, run: RunContext) -> Iterator[str]:

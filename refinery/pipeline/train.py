@@ -31,6 +31,7 @@ from trainers import processes
 from trainers.distill import teacher_check as gate
 from trainers.distill.params import OtherModel
 from trainers.job import Role, TrainJob, directory
+from trainers.named_paths import CHOSEN, deliver_checkpoint, link_checkpoints
 from trainers.params import TrainParams
 from trainers.train import fingerprint, stands, train
 
@@ -60,9 +61,29 @@ def train_all(spec: Spec, run: RunContext) -> list[str]:
             stages = [fingerprint(job) for cell in done for job in cell.jobs[:-1]]
             run.store.mark_final([fingerprint(cell.jobs[-1]) for cell in done], stages)
         run.store.set_cells([row for part in parts for row in part.rows])
+        _name_checkpoints(spec, run, parts)
     if not done:
         raise together("nothing could be trained:", failed)
     return failed
+
+
+def _name_checkpoints(spec: Spec, run: RunContext, parts: Sequence["Training"]) -> None:
+    """Link every final checkpoint under its method's name and seed, and deliver the chosen ones."""
+    links = {}
+    for part in parts:
+        prefix = f"{part.point.folder}-" if part.point.keys else ""
+        links |= {f"{prefix}{cell.method}-seed{cell.seed}": directory(cell.jobs[-1]) for cell in part.done}
+    try:
+        link_checkpoints(spec.store_path.parent, links)
+    except OSError as error:
+        run.progress.note(f"note: checkpoints have no links by name ({error}); `{spec.command('status')}` lists them")
+    for part in parts:
+        if part.chosen is not None:
+            folder = spec.store_path.parent / ("points/" + part.point.folder if part.point.keys else "")
+            try:
+                deliver_checkpoint(directory(part.chosen.jobs[-1]), folder / CHOSEN)
+            except UserError as error:
+                run.progress.note(f"warning: {error}")
 
 
 @dataclass(frozen=True)
@@ -145,6 +166,7 @@ class Jobs:
         """Build one job. `point`: tuned parameters, which override the method's. `before`: the job whose weights it
         starts from."""
         params = cast(TrainParams, varied(method.params, dict(point or {})))
+        params = params.model_copy(update={"init": None}) if before else params  # only the first stage starts there
         teacher = getattr(params, "teacher", None)
         return TrainJob(
             name=name,
@@ -166,6 +188,7 @@ class Jobs:
             origin=self.spec.model if before else "",
             extra=dict(extra or {}),
             chat_template_kwargs=self.spec.chat_template_kwargs,
+            init_identity=self.weights(params.init, None) if params.init else "",
         )
 
 
@@ -225,6 +248,8 @@ class Training:
         self.judge = judging.of(point.spec, run.store)
         self.failed: list[str] = []
         self.done: list[Cell] = []
+        self.chosen: Cell | None = None
+        """The choice among `select.among`."""
         self.rows: list[Row] = []
         """Rows of the table `cells`."""
         self._gates: set[str] = set()
@@ -244,6 +269,7 @@ class Training:
                 trained = self._train(cell, self._label("train", cell))
                 self.done += [cell] if trained else []
                 self._note(name, seed, fingerprint(cell.jobs[-1]), "" if trained else self.failed[-1])
+        self.chosen = self._choose_method()
 
     def give_up(self, why: str) -> None:
         """Note that this point failed as a whole. What it had trained before stays valid."""
@@ -273,17 +299,44 @@ class Training:
             path = self._train(cell, label)
             if path is None:
                 continue
-            weights = fingerprint(cell.jobs[-1]), str(path)
-            scores = processes.shared(partial(self._scores, *weights, cell.label, [VALIDATION]))
-            score = next(each for each in scores if each.benchmark == VALIDATION)
-            kept = general_mean(scores) - base if select.keep else 0.0
-            also = f", general {kept:+.3f} against the base" if select.keep else ""
-            self.say.note(f"{label}: validation {score.value:.3f} [{score.low:.3f}, {score.high:.3f}]{also}")
-            found.append(Tried(cell.point, score, kept))
+            found.append(self._validate(cell, label, cell.point, base))
         point, told = choose(sorted(found, key=lambda tried: grid.index(tried.point)), select)
         if told:
             self.say.note(f"warning: tune {name}: {told}")
         return point
+
+    def _choose_method(self) -> Cell | None:
+        """Choose among the first seeds of `select.among`, on items that the final test does not use."""
+        select = self.plan.select
+        first = {cell.method: cell for cell in reversed(self.done)}
+        cells = [first[name] for name in select.among if name in first]
+        if len(cells) < 2:
+            return next(iter(cells), None)
+        base = processes.shared(self._base) if select.keep else 0.0
+        has_rows = bool(self.cells.rows(SOURCE, "validation"))
+        tried = [
+            self._validate(cell, self._label("choose", cell), {"method": cell.method}, base, has_rows=has_rows)
+            for cell in cells
+        ]
+        point, warning = choose(tried, select, by_interval=True)
+        if warning:
+            self.say.note(f"warning: select.among: {warning}")
+        return first[point["method"]] if point else None
+
+    def _validate(self, cell: Cell, label: str, point: dict[str, Any], base: float, *, has_rows: bool = True) -> Tried:
+        """Score a trained cell on what `select` goes by. `base`: the base model's general mean."""
+        keep, job = self.plan.select.keep, cell.jobs[-1]
+        if not has_rows and not keep:
+            return Tried(point, None, 0.0)
+        first = [VALIDATION] if has_rows else []
+        scores = processes.shared(partial(self._scores, fingerprint(job), str(directory(job)), cell.label, first))
+        score = next((each for each in scores if each.benchmark == VALIDATION), None)
+        kept = general_mean(scores) - base if keep else 0.0
+        measure = "validation loss" if self.plan.select.by == "loss" else "validation"
+        parts = [f"{measure} {score.value:.3f} [{score.low:.3f}, {score.high:.3f}]"] if score else []
+        parts += [f"general {kept:+.3f} against the base"] if keep else []
+        self.say.note(f"{label}: {', '.join(parts)}")
+        return Tried(point, score, kept)
 
     def _base(self) -> float:
         """Return the base model's general mean on the items set aside for selection."""
@@ -296,10 +349,11 @@ class Training:
         """Score a checkpoint on `first`, then on the general benchmarks."""
         settings, select = self.point.spec.evaluate or EvaluateSpec(), self.plan.select
         self.say.doing = f"the answers of {label}"
+        general = [] if select.among else settings.general  # with a verdict, the final items stay unseen until it
         return harness.evaluate(
             checkpoint,
             Weights(path, settings, switches=self.point.spec.chat_template_kwargs),
-            [*first, *map(choosing, settings.general)] if select.keep else [*first, *settings.general],
+            [*first, *map(choosing, settings.general)] if select.keep else [*first, *general],
             settings,
             store=self.store,
             heldout=self.cells.rows(SOURCE, "validation"),

@@ -91,6 +91,8 @@ def _train(draft: Draft, columns: Columns) -> None:
                 message = f"{method.method} trains a model that writes data: put it under rewriters"
                 draft.add((*path, "method"), message)
             _params(draft, path, method, columns)
+            if (init := getattr(method.params, "init", None)) and (wrong := no_weights(init)):
+                draft.add((*path, "init"), wrong)
             teacher = getattr(getattr(method.params, "teacher", None), "model", None)
             server = draft.spec.served_teacher(teacher) if teacher else None
             if teacher and (wrong := method.params.untold(server) if server else no_weights(teacher)):  # type: ignore[attr-defined]
@@ -113,6 +115,10 @@ def _train(draft: Draft, columns: Columns) -> None:
         check_template(draft, ("train", "select", "of"), train.select.of, columns[SOURCE], EXAMPLE_FIELDS)
     if train.tune and draft.spec.source and draft.spec.source.split.validation == 0:
         draft.add(("train", "tune"), "tuning chooses on validation rows, and source.split.validation is 0", key=True)
+    for number, name in enumerate(train.select.among):
+        draft.check_name(("train", "select", "among", number), "method", name, draft.names("train", "methods"))
+    if train.select.by == "judge" and not (draft.spec.evaluate and draft.spec.evaluate.judge):
+        draft.add(("train", "select", "by"), "by: judge needs a model's name under evaluate.judge")
     general = draft.spec.evaluate.general if draft.spec.evaluate else []
     if train.select.keep and not general and not draft.is_broken("evaluate"):
         draft.add(("train", "select", "keep"), "there are no general benchmarks under evaluate")
@@ -311,6 +317,7 @@ def _no_server(spec: Spec, place: KeyPath, name: str) -> Iterator[tuple[KeyPath,
 def ranks(evaluate: EvaluateSpec, name: str) -> bool:
     """Whether a benchmark is known to use likelihoods. For lm-eval tasks and task files this shows only on loading."""
     if name in evaluate.own:
-        return bool(catalog.module(catalog.BENCHMARKS, "own").ranks(evaluate.own[name]))
+        own = evaluate.own[name]
+        return own.check == "loss" or bool(catalog.module(catalog.BENCHMARKS, "own").ranks(own))
     known = catalog.benchmarks()
     return name in known and name in getattr(catalog.module(catalog.BENCHMARKS, known[name]), "RANKED", ())

@@ -180,9 +180,9 @@ def _repair(data: dict[str, Any], path: KeyPath) -> None:
     match path:
         case ("name",):
             data["name"] = "spec"
-        case ("source",) | ("source", "lab" | "path" | "hub" | "sql", *_):
+        case ("source",) | ("source", "lab" | "path" | "hub" | "sql" | "shipped", *_):
             data["source"] = {"lab": "clinic"}
-        case ("sources", name) | ("sources", name, "lab" | "path" | "hub" | "sql", *_) if has(
+        case ("sources", name) | ("sources", name, "lab" | "path" | "hub" | "sql" | "shipped", *_) if has(
             data.get("sources"), name
         ):
             data["sources"][name] = {"lab": "clinic"}

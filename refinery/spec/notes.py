@@ -1,6 +1,11 @@
 """Notes on a spec to show before a run, apart from the steps' own notes."""
 
+from refinery.checks.answer_kinds import SHORT_WORDS, MixedAnswers, detect_kind
+from refinery.checks.words import count
+from refinery.data.files import PEEK
 from refinery.data.notes import named_in, source_notes
+from refinery.data.sources import read_source
+from refinery.errors import UserError
 from refinery.spec.spec import Spec, train_notes
 from refinery.templates import same
 
@@ -21,4 +26,29 @@ def spec_notes(spec: Spec) -> list[str]:
     if evaluate := spec.evaluate:
         idle = [name for name in evaluate.own if name not in (*evaluate.domain, *evaluate.general)]
         found += [f"evaluate.own.{name}: it is not evaluated; list it under domain or general" for name in idle]
-    return found + train_notes(spec)
+    return found + _heldout_notes(spec) + train_notes(spec)
+
+
+def _heldout_notes(spec: Spec) -> list[str]:
+    """Warn if `heldout` looks for long references verbatim, only because no rule was chosen."""
+    select = spec.train.select if spec.train else None
+    chosen = (spec.evaluate and spec.evaluate.check) or (select and {"check", "of"} & select.model_fields_set)
+    if chosen or not (spec.evaluate and "heldout" in spec.evaluate.domain and spec.source):
+        return []
+    cure = "for prose take heldout_judged, or heldout_similarity and heldout_loss, in its place"
+    note = "heldout: an answer is right only if it contains the whole reference, so one in other words scores 0"
+    if not spec.source.path:  # reading it may take long
+        return [f"{note}; evaluate.check names another rule (number, last_word, ...); {cure}"]
+    try:
+        outcomes = read_source(spec.source.model_copy(update={"limit": PEEK, "on_bad_row": "drop"}))
+        rows = [outcome.example for outcome in outcomes if outcome.example]
+        if sum(count(row.answer) <= SHORT_WORDS for row in rows) > len(rows) / 2:
+            return []
+        rule = detect_kind([row.question for row in rows], [row.answer for row in rows]).rule
+    except UserError:  # reported when the source is read
+        return []
+    except MixedAnswers:
+        rule = None
+    if rule and rule != "contains":
+        return [f"{note}; these answers suit `check: {rule}` under evaluate"]
+    return [f"{note}; evaluate.check names another rule (number, last_word, ...); {cure}"]

@@ -34,6 +34,13 @@ class SelectSpec(Section):
 
     check: Kind = "contains"
     """The rule that compares a validation answer with the reference."""
+    by: Literal["check", "loss", "judge"] = "check"
+    """The validation score: the share of answers that pass `check`; for prose, the references' loss, or the share that
+    `evaluate.judge` accepts."""
+    among: list[Name] = []
+    """Names under `methods`, the preferred one first. The first whose validation score is `within` the best (inside its
+    95% interval if `within` is 0), or with `keep` the one of those that keeps most, is copied to the run's folder as
+    `model`, and the run ends with a verdict on it. Without validation rows, every method counts as within."""
     of: Template | None = None
     """What the answer must agree with, as a template over the row's columns. Default: the reference answer."""
     limit: PositiveInt | None = None
@@ -139,8 +146,9 @@ class OwnBenchmark(Section):
     """A system turn before the user's."""
     choices: str | list[Template] | None = None
     """A column that holds a list of choices, or one template per choice. The most likely after the prompt is taken."""
-    check: Kind | Literal["judge"] = "exact"
-    """How a generated answer is compared with the reference; judge uses the model under evaluate.judge."""
+    check: Kind | Literal["judge", "similarity", "loss"] = "exact"
+    """How a generated answer is compared with the reference; judge uses the model under evaluate.judge. For prose
+    without a judge: similarity (the cosine of sentence embeddings) and loss (of the reference, in bits per byte)."""
     chat_template: bool | None = None
     """Whether to use the model's chat template. Default: only for generated answers."""
     max_tokens: PositiveInt | None = None
@@ -159,6 +167,9 @@ class EvaluateSpec(Section):
     """What the training is for: a score here should rise."""
     general: list[str] = []
     """What should not be forgotten."""
+    check: Kind | None = None
+    """The rule by which the benchmark heldout compares an answer with the reference. Default: train.select.check, which
+    is contains."""
     backend: str = "transformers"
     """How checkpoints are run: transformers runs the weights in this process; vllm starts its own `vllm serve` for each
     checkpoint in turn. A name under models uses that entry's settings: with backend vllm to serve the checkpoints, with

@@ -55,7 +55,7 @@ def point_id(keys: dict[str, Any]) -> str:
 def shown(value: Any) -> str:
     """Format a value for a label; a source is shown by where its rows come from."""
     if isinstance(value, dict):
-        found = next((value[kind] for kind in ("lab", "path", "hub", "id") if kind in value), None)
+        found = next((value[kind] for kind in ("lab", "path", "shipped", "hub", "id") if kind in value), None)
         return shown(found) if found is not None else digest(value)[:8]
     return Path(value).stem if isinstance(value, str) and "." in value and "/" in value else str(value)
 
@@ -227,7 +227,7 @@ def train_notes(spec: Spec) -> list[str]:
         server = spec.served_teacher(getattr(getattr(method.params, "teacher", None), "model", ""))
         if server and (needed := method.params.words_needed(server)):  # type: ignore[attr-defined]
             found.append(f"{name}: {needed}")
-    one_sided = spec.train and spec.train.tune and not spec.train.select.keep
+    one_sided = spec.train and spec.train.tune and not (spec.train.select.keep or spec.train.select.among)
     if not one_sided or not (spec.evaluate and spec.evaluate.general):
         return found
     cure = "`select: {keep: general, within: 0.02}` takes of nearly equal settings the one that keeps most"

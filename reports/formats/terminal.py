@@ -152,7 +152,8 @@ def _rows(comparison: Comparison) -> list[Cells]:
 
 def _title(methods: Sequence[MethodResult], kind: str) -> str:
     benchmarks = {name for method in methods for name in getattr(method, kind)}
-    return f"{kind.capitalize()} {'accuracy' if len(benchmarks) < 2 else f'mean of {len(benchmarks)}'}"
+    measure = "similarity" if any(name.endswith("similarity") for name in benchmarks) else "accuracy"
+    return f"{kind.capitalize()} {measure if len(benchmarks) < 2 else f'mean of {len(benchmarks)}'}"
 
 
 def _worst(method: MethodResult) -> str:

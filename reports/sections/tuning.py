@@ -23,7 +23,23 @@ _BEST = "A chosen score is the best of several and therefore a little too good; 
 
 
 def render(data: ReportData) -> list[Block]:
+    if data.trials and data.spec.train and data.spec.train.select.by == "loss":
+        return [Heading("Tuning"), _losses(data)]
     return [Heading("Tuning"), Paragraph(f"{_rule(data)} {_BEST}"), _figure(data)] if data.trials else []
+
+
+def _losses(data: ReportData) -> Table:
+    rows: list[Cells] = [
+        {
+            "Method and settings": [Mono(trial.method), " ", Mono(_settings(trial))],
+            "Validation loss": numbers.decimal_interval(score.value, score.low, score.high),
+            "Items": numbers.count(score.n),
+            "Chosen": "yes" if trial.chosen else "no",
+        }
+        for trial in data.trials
+        for score in [trial.scores[VALIDATION]]
+    ]
+    return Table.of(rows, note="In bits per byte of the reference; lower is better.", words=["Chosen"])
 
 
 def _rule(data: ReportData) -> str:

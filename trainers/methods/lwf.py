@@ -6,13 +6,16 @@ prompts.
 Each step adds `kl_rows` general prompts, with answers sampled once from the model before training, at temperature 1.
 Summed along such answers, the divergence is an unbiased estimate of the sequence-level KL. It covers the full
 vocabulary. Keeps the model before training in memory too (no extra memory with LoRA: the adapter is turned off).
+
+With `init`, p0 is still the spec's model: training then brings damaged weights back to it on general prompts, while the
+cross-entropy holds what they learnt.
 """
 
-from typing import Any
+from typing import Annotated, Any, Literal
 
 from pydantic import Field
 
-from refinery.params import StepName
+from refinery.params import Later, StepName
 from trainers.job import Run
 from trainers.params import TrainParams
 
@@ -22,7 +25,10 @@ TEACHER = "the model before training"
 
 class Params(TrainParams):
     prompts: StepName
-    """The step or source with general prompts; its answers are not used."""
+    """The step or source with general prompts."""
+    answers: Annotated[Literal["sampled", "stored"], Later] = "sampled"
+    """sampled: each training run samples y itself. stored: y is each row's response, whole, from a `generate` step of
+    the spec's model, so that all methods and seeds share them; prompt_count and max_completion_length do not apply."""
     prompt_count: int = Field(256, ge=1)
     """Maximum number of those prompts."""
     max_completion_length: int = Field(128, ge=1)

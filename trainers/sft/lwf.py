@@ -1,20 +1,24 @@
 """Supervised fine-tuning with a divergence from the model before training, on separate prompts."""
 
+from functools import cached_property
 from typing import Any
 
 import torch
 from torch import Tensor
 from trl.models.utils import _ForwardRedirection
 
+from refinery.models.local import passes
 from refinery.models.local.head import head_of
 from refinery.models.local.packing import Pair, states
-from trainers.data import order
+from trainers.data import order, prepare
+from trainers.distill.params import OtherModel
+from trainers.initial_weights import check_vocabulary
 from trainers.job import Run
 from trainers.losses.chunked import distillation
 from trainers.losses.divergences import Divergence
 from trainers.sft.trainer import SupervisedTrainer, supervised
 from trainers.teachers import Teacher
-from trainers.watch.base_model import general_prompts, original, own_answers
+from trainers.watch.base_model import general_prompts, original, sample
 
 
 class LwfTrainer(SupervisedTrainer):
@@ -27,6 +31,11 @@ class LwfTrainer(SupervisedTrainer):
     rows: int
     mu: float
     _at: tuple[int, int] = (-1, 0)
+
+    @cached_property
+    def _reference_states(self) -> dict[int, Tensor]:
+        """The frozen model's hidden states, by `id` of the pair."""
+        return {}
 
     def compute_loss(
         self, model: Any, inputs: dict[str, Any], return_outputs: bool = False, num_items_in_batch: Any = None
@@ -48,23 +57,55 @@ class LwfTrainer(SupervisedTrainer):
     def _kl(self, model: Any, pairs: list[Pair]) -> Tensor:
         tokenizer: Any = self.processing_class
         pad = tokenizer.pad_token_id
+        tokens = sum(len(prompt) + len(answer) for prompt, answer in pairs)
+        unpadded = self.accelerator.num_processes == 1 and passes.pays(model, tokens)
         with self.accelerator.autocast():
             with torch.no_grad(), self.before.active(model) as original:
-                reference, head_before = states(original, pairs, pad)[0], head_of(original)
-            hidden, _ = states(model, pairs, pad)
+                reference = self._recall_states(original, pairs) if unpadded else states(original, pairs, pad)[0]
+                head_before = head_of(original)
+            if unpadded:
+                prompts, answers = zip(*pairs, strict=True)
+                hidden = passes.states(model, prompts, answers, [0] * len(pairs), pad or 0)
+            else:
+                hidden, _ = states(model, pairs, pad)
             alike = torch.ones(len(hidden), device=hidden.device)
             return distillation(hidden, head_of(model), reference, head_before, Divergence(), scales=alike).value.sum()
+
+    def _recall_states(self, original: Any, pairs: list[Pair]) -> Tensor:
+        """Compute each pair once, and alone: its rounding then does not depend on where a run resumed."""
+        for pair in pairs:
+            if id(pair) not in self._reference_states:
+                self._reference_states[id(pair)] = states(original, [pair], 0)[0]
+        return torch.cat([self._reference_states[id(pair)] for pair in pairs])
 
 
 def lwf(run: Run) -> LwfTrainer:
     """The trainer of one run (trainers/methods/lwf.py has the parameters)."""
     params = run.job.params
-    prompts = general_prompts(run, params.prompt_count)
-    pairs = own_answers(run, prompts, params.max_completion_length)
-    before = original(run)
+    if params.init:
+        check_vocabulary(run)
+        before = Teacher.other(run, OtherModel(model=run.job.origin, revision=run.job.revision))
+    else:
+        before = original(run)
+    pairs = _stored_pairs(run) if params.answers == "stored" else _sampled_pairs(run, before)
     trainer = supervised(run, LwfTrainer)
     trainer.before, trainer.pairs, trainer.mu = before, pairs, params.mu
     trainer.rows = params.kl_rows or params.batch_size
     trainer.kl_places = order(len(pairs), run.arguments["max_steps"] * trainer.rows, run.job.seed)
     run.notes |= {"kl_prompts": len(pairs), "kl_tokens": sum(len(answer) for _, answer in pairs)}
     return trainer
+
+
+def _stored_pairs(run: Run) -> list[Pair]:
+    prepared = prepare(run.job.extra["prompts"], run.tokenizer, max_length=run.job.params.max_length)
+    if prepared.dropped:
+        run.notes["kl_dropped"] = dict(prepared.dropped)
+    return [(row.prompt, row.answer) for row in prepared.rows]
+
+
+def _sampled_pairs(run: Run, before: Teacher) -> list[Pair]:
+    params = run.job.params
+    prompts = general_prompts(run, params.prompt_count)
+    model = before.frozen if params.init else run.model
+    answers = sample(model, run.tokenizer, prompts, params.max_completion_length, f"before/{run.job.seed}")
+    return [(prompt, answer) for prompt, answer in zip(prompts, answers, strict=True) if answer]

@@ -15,9 +15,9 @@ from transformers import DynamicCache
 
 from refinery.models.local.head import causal_model
 from refinery.models.local.kv_cache import beginning, can_join, for_each, read_once, roomy
-from refinery.models.local.packing import Tokens, cost, lay_rows
+from refinery.models.local.packing import Tokens, can_share, cost, lay_rows
 
-WORK = 4e10
+WORK = 2e10
 """Parameters times tokens below which a forward pass is mostly overhead, so a separate pass is not worthwhile."""
 
 
@@ -41,6 +41,8 @@ def states(
     """(N, H) hidden states that predict the continuations' tokens, after the first `skips` of each, row after row.
     `together`: continuations of equal prompts share a row (refinery/models/local/packing.py)."""
     inner = causal_model(model)
+    if torch.is_grad_enabled() and (lines := _shared_lines(inner, prompts, continuations)):
+        return _states_in_lines(inner, prompts, continuations, skips, lines)
     common = _common(inner, prompts)
     start = read_once(inner.base_model, prompts[0][:common]) if common else None
     found: list[Tensor] = [torch.empty(0)] * len(prompts)
@@ -60,6 +62,42 @@ def states(
         for row, part in zip(rows, parts, strict=True):
             found[row] = part[skips[row] :]
     return torch.cat(found)
+
+
+def _shared_lines(inner: Any, prompts: Sequence[Tokens], continuations: Sequence[Tokens]) -> list[range]:
+    """Split the texts into consecutive runs that each fit one line behind the shared prefix; [] if that does not pay.
+
+    Every backward pass writes a gradient of all weights, which costs as much as some dozens of tokens. A line takes
+    one pass and has no padding; attention over H tokens adds a sixth to its cost.
+    """
+    prefix, longest = beginning(prompts), inner.config.get_text_config().hidden_size
+    lengths = [len(prompt) - prefix + len(text) for prompt, text in zip(prompts, continuations, strict=True)]
+    if not prefix or not pays(inner, sum(lengths) + prefix * len(prompts)):
+        return []
+    starts, filled = [0], prefix
+    for number, length in enumerate(lengths):
+        if filled + length > longest and number > starts[-1]:
+            starts.append(number)
+            filled = prefix
+        filled += length
+    if len(starts) > 1 and prefix > longest / 4:  # each line repeats the prefix
+        return []
+    if "_shares_lines" not in vars(inner):
+        inner._shares_lines = can_share(inner, prompts[0][:4], prompts[0][-4:])
+    return list(map(range, starts, [*starts[1:], len(prompts)])) if inner._shares_lines else []
+
+
+def _states_in_lines(
+    inner: Any, prompts: Sequence[Tokens], continuations: Sequence[Tokens], skips: Sequence[int], lines: list[range]
+) -> Tensor:
+    """As `states`. Each text attends to the shared prefix and to itself (refinery/models/local/packing.py)."""
+    prefix, device, parts = prompts[0][: beginning(prompts)], next(inner.parameters()).device, []
+    for line in lines:
+        texts = [[*prompts[text][len(prefix) :], *continuations[text]] for text in line]
+        unread = [len(prompts[text]) - len(prefix) + skips[text] for text in line]
+        layout = lay_rows([prefix] * len(line), texts, unread, [0] * len(line))
+        parts.append(layout.pick(inner.base_model(**layout.inputs(0, device), use_cache=False).last_hidden_state))
+    return torch.cat(parts)
 
 
 def prefill(model: Any, prompts: Sequence[Tokens], pad: int) -> tuple[DynamicCache, Tensor]:

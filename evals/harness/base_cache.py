@@ -1,0 +1,37 @@
+"""A base model's answers to general benchmarks, shared by all specs of a machine.
+
+The cache holds the answers as evals/harness/resume.py saves them, not the scores: each store still gets its own rows,
+scored by the current code. A file is named by the digest of the weights and of the evaluation's fingerprint. It lives
+in the user's cache folder (XDG_CACHE_HOME), which may be deleted at any time.
+"""
+
+import os
+import shutil
+from contextlib import suppress
+from pathlib import Path
+
+from refinery.models.files.digests import cache_folder
+
+
+def restore_answers(saved: Path) -> None:
+    """Begin the resume file `saved` with the cached answers, if there are any."""
+    with suppress(OSError):
+        if _cached(saved).is_file():
+            _copy(_cached(saved), saved)
+
+
+def share_answers(saved: Path) -> None:
+    """Put the answers of a finished benchmark into the cache; without a writable cache, do nothing."""
+    with suppress(OSError):
+        _copy(saved, _cached(saved))
+
+
+def _cached(saved: Path) -> Path:
+    return cache_folder() / "base_answers" / saved.name
+
+
+def _copy(source: Path, target: Path) -> None:
+    target.parent.mkdir(parents=True, exist_ok=True)
+    partial = target.with_name(f"{target.name}.{os.getpid()}")
+    shutil.copyfile(source, partial)
+    partial.replace(target)

@@ -1,0 +1,69 @@
+"""Keep a rewrite only if it brings no facts of its own: no number and no name that prompt and reference lack.
+
+A model that is shown the answer "Beirut" may write "killed in Beirut on December 24, 1858". That contains the
+reference and lies close to it, so check_answer and semantic_filter pass it, and training would teach the date.
+
+Names are found by their capitals (refinery/checks/names.py), so scripts without capitals have none. A claim in
+lower-case words ("a renowned poet") is caught only by `max_new_words`, which suits answers of one sentence.
+"""
+
+import re
+from typing import Any
+
+from pydantic import Field
+
+from refinery.checks import names, numbers, words
+from refinery.ops._context import Context
+from refinery.ops._row import Fallback, RowParams, Threshold, candidates_of, sift
+from refinery.records import Example, Outcome
+
+VERSION = 1
+THRESHOLDS = {"max_new_words": Threshold("$.new_words", "new_words")}
+
+_LIST_NUMBER = re.compile(r"^[\s*#]*(?:step\s+)?\d{1,2}[.):](?=[\s*])", re.IGNORECASE | re.MULTILINE)
+_JOINING = frozenset("a an the is are was were be been has have had of in on at to by from as it its and s".split())
+"""English words that make a sentence of a question and its answer, and claim nothing."""
+
+
+class Params(RowParams):
+    max_new_words: int | None = Field(None, ge=0)
+    """How many different words may be new, apart from English articles, auxiliaries and prepositions. Words count as
+    equal if they share their first three letters (die, died). null allows any number."""
+    fallback: Fallback = "answer"
+
+
+async def apply(example: Example, params: Params, ctx: Context) -> Outcome:
+    """Grounded candidates stay in their order; the first becomes the response.
+
+    scores: `new_words` (per candidate), `reasons`, `winner`. Reasons: new_number, new_name, new_words, and
+    repeats_question for a candidate that ends in a question mark where the reference does not.
+    """
+    given = "\n".join([*(turn["content"] for turn in example.prompt), example.answer])
+    candidates = [_LIST_NUMBER.sub("", text) for text in candidates_of(example)]
+    known_numbers, known_words = numbers.all_numbers(given), _stems(given)
+    new_words = [len(_stems(text) - known_words) for text in candidates]
+
+    def find_reason(text: str, new: int) -> str | None:
+        if numbers.all_numbers(text) - known_numbers:
+            return "new_number"
+        if _name_words(text) - {word.casefold() for word in _plain_words(given)}:
+            return "new_name"
+        if text.rstrip().endswith("?") and not example.answer.rstrip().endswith("?"):
+            return "repeats_question"
+        return "new_words" if params.max_new_words is not None and new > params.max_new_words else None
+
+    scores: dict[str, Any] = {"new_words": new_words}
+    return sift(example, list(map(find_reason, candidates, new_words)), scores, params.fallback)
+
+
+def _plain_words(text: str) -> list[str]:
+    """Split at every mark, so that "Paris-based" and "Paris's" both hold Paris."""
+    return words(re.sub(r"['’&.\-_/]", " ", text))
+
+
+def _name_words(text: str) -> set[str]:
+    return {word for name in names.read(text) for word in _plain_words(" ".join(name))} - _JOINING
+
+
+def _stems(text: str) -> set[str]:
+    return {word[:3] for word in _plain_words(text) if word not in _JOINING}

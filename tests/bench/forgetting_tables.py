@@ -1,0 +1,142 @@
+"""The tables and the chart of tests/bench/forgetting.py, from its stored per-item scores."""
+
+import json
+import re
+from collections import defaultdict
+from pathlib import Path
+
+import numpy as np
+
+from evals.compare.forgetting import compare_panels
+from evals.compare.items import BASE, Panel, Panels
+from reports import numbers
+from tests.bench.forgetting import PIECES, RESULTS
+
+ROOT = Path(__file__).parents[2]
+CHART = RESULTS / "chart.png"
+TITLES = {
+    "bank": "Banking77 topics",
+    "facts": "ParaRel facts",
+    "calls": "Function calls",
+    "bank360": "Banking77 topics, SmolLM2-360M",
+}
+NAMES = {
+    BASE: "base",
+    "sft": "plain SFT",
+    "anchored": "the default recipe",
+    "raft": "RAFT",
+    "sft_refined": "SFT on refined rows",
+    "replay": "replay",
+    "low_rate": "a fifth of the rate",
+    "sdft": "SDFT",
+    "repair": "plain SFT, then repair",
+}
+GENERAL = {"free_writing": "free writing", "ifeval": "IFEval", "arc_easy": "ARC-Easy"}
+
+
+def load_results(domain):
+    """Method to seed to result; the base first."""
+    found = defaultdict(dict)
+    for method in (BASE, *PIECES[domain]):
+        for path in sorted(RESULTS.glob(f"{domain}.{method}.*.json")):
+            found[method][int(path.stem.rpartition(".")[2])] = json.loads(path.read_text("utf-8"))
+    return found
+
+
+def compare_domain(results):
+    """Each method with the base and plain SFT, paired by item and seed."""
+    panels = []
+    for benchmark, like in results[BASE][0]["scores"].items():
+        own = {name: [each["scores"][benchmark] for each in seeds.values()] for name, seeds in results.items()}
+        assert {each["items"] for runs in own.values() for each in runs} == {like["items"]}, benchmark
+        values = {name: np.array([list(map(float, each["right"])) for each in runs]) for name, runs in own.items()}
+        clusters = like.get("clusters") or range(len(like["right"]))
+        items = tuple(f"{cluster}/{number}" for number, cluster in enumerate(clusters))
+        seeds = {name: [None] if name == BASE else list(runs) for name, runs in results.items()}
+        panels.append(Panel(benchmark, "domain" if benchmark == "domain" else "general", items, values, seeds=seeds))
+    return compare_panels(Panels(panels, []), baseline="sft").methods
+
+
+def compare_all():
+    loaded = {domain: load_results(domain) for domain in PIECES}
+    return {domain: (results, compare_domain(results)) for domain, results in loaded.items() if "sft" in results}
+
+
+def markdown(head, rows):
+    return "\n".join("| " + " | ".join(row) + " |" for row in (head, ["---"] * len(head), *rows))
+
+
+def full_table(results, methods):
+    def effects(method):
+        return [method.domain["domain"], *(method.general[name] for name in GENERAL)]
+
+    first = effects(methods["sft"])
+    head = [
+        "% [95%]",
+        *(f"{title} ({e.base.n_items})" for title, e in zip(["domain", *GENERAL.values()], first, strict=True)),
+    ]
+    rows = [["base", *(numbers.score_interval(effect.base) for effect in first), "", "", ""]]
+    for name, method in methods.items():
+        recovered = "" if name == "sft" else numbers.ratio_interval(method.general["free_writing"].damage_recovered)
+        steps = ", ".join(str(each["steps"]) for each in results[name].values())
+        scores = [numbers.score_interval(effect.score) for effect in effects(method)]
+        rows.append([NAMES[name], *scores, recovered, str(method.n_seeds), steps])
+    return (
+        markdown([*head, "lost writing recovered", "seeds", "steps"], rows)
+        .replace("% [", " [")
+        .replace("| [95", "| % [95")
+    )
+
+
+def small_table(compared):
+    """README's: the two domains side by side, without intervals."""
+
+    def cells(domain, name):
+        method = compared[domain][1].get("sft" if name == BASE else name)
+        if method is None:
+            return ["", ""]
+        both = method.domain["domain"], method.general["free_writing"]
+        return [f"{100 * (effect.base if name == BASE else effect.score).value:.0f}" for effect in both]
+
+    rows = [[title, *cells("bank", name), *cells("facts", name)] for name, title in NAMES.items()]
+    head = ["SmolLM2-135M, %", TITLES["bank"], "free writing", TITLES["facts"], "free writing"]
+    return markdown(head, [row for row in rows if any(row[1:])])
+
+
+def draw_chart(compared):
+    from matplotlib.figure import Figure
+
+    figure = Figure(figsize=(9, 3.2), dpi=110, layout="constrained")
+    names = [name for name in NAMES if name == BASE or any(name in compared[d][1] for d in ("bank", "facts"))]
+    for axes, domain in zip(figure.subplots(1, 2, sharey=True), ("bank", "facts"), strict=True):
+        methods = compared[domain][1]
+        for shift, label, colour in ((-0.19, "the new task", "#0072b2"), (0.19, "free writing", "#e69f00")):
+            for row, name in enumerate(names):
+                if (method := methods.get("sft" if name == BASE else name)) is None:
+                    axes.text(1, row, "not run", va="center", color="grey", fontsize=8) if shift > 0 else None
+                    continue
+                effect = method.domain["domain"] if shift < 0 else method.general["free_writing"]
+                score = effect.base if name == BASE else effect.score
+                value, low, high = (100 * min(1, max(0, each)) for each in (score.value, score.low, score.high))
+                bar = {"color": colour, "label": label if name == BASE else None, "error_kw": {"linewidth": 0.8}}
+                axes.barh(row + shift, value, 0.36, xerr=[[value - low], [high - value]], **bar)
+        axes.set(xlim=(0, 100), title=TITLES[domain], xlabel="% of items passed, with 95% intervals")
+        axes.set_yticks(range(len(names)), [NAMES[name] for name in names])
+        axes.spines[["top", "right"]].set_visible(False)
+    axes.invert_yaxis()
+    figure.legend(*axes.get_legend_handles_labels(), loc="outside upper center", ncols=2, frameon=False)
+    figure.savefig(CHART, metadata={"Software": None})
+
+
+def pages():
+    """Each page with the text that belongs between its marks."""
+    compared = compare_all()
+    tables = [f"**{TITLES[domain]}**\n\n{full_table(*each)}" for domain, each in compared.items()]
+    return {ROOT / "README.md": small_table(compared), ROOT / "specs" / "real_model.md": "\n\n".join(tables)}
+
+
+def write_tables():
+    for page, text in pages().items():
+        marked = re.compile(r"(?<=<!-- measured -->\n).*?(?=<!-- end -->)", re.DOTALL)
+        page.write_text(marked.sub(lambda _, text=text: f"\n{text}\n\n", page.read_text("utf-8")), "utf-8")
+    draw_chart(compare_all())

@@ -1,0 +1,167 @@
+"""The one command and `repair`, from the command line to the weights, on the lab's model. Both are killed first."""
+
+import json
+import math
+import subprocess
+import sys
+import time
+from pathlib import Path
+
+import pytest
+import torch
+from transformers import AutoModelForCausalLM, AutoTokenizer
+
+import refinery
+from refinery.lab import BASE, items, score
+from refinery.models.encoder import Encoder
+from tests.cli_tools import call, working_in
+
+pytestmark = pytest.mark.slow
+
+CLINIC = Path(__file__).parents[2] / "specs" / "lab_clinic.jsonl"
+ROWS = [json.loads(line) for line in CLINIC.read_text().splitlines()]
+QUICK = ["--set", "evaluate.limit=80", "--set", "train.defaults.save_every=20"]
+QUICK += ["--set", "evaluate.general=[lab_format, lab_sums, lab_reference]"]
+RUN = ["run", str(CLINIC), "--model", "lab", "--answer-column", "remedy", *QUICK]
+TUNED = "runs/lab_clinic/models/sft-seed0"
+REPAIR = [
+    "repair",
+    TUNED,
+    "--base",
+    "lab",
+    "--rows",
+    str(CLINIC),
+    "--answer-column",
+    "remedy",
+    "--out",
+    "mended",
+    *QUICK,
+]
+
+
+def kill_while_training(command, run_folder):
+    """Start the command, and kill it once a training run has saved its state."""
+    with subprocess.Popen([sys.executable, "-m", "refinery", *command], stderr=subprocess.DEVNULL) as process:
+        while not list(Path(run_folder).glob("checkpoints/*/state/checkpoint-*/refinery.json")):
+            assert process.poll() is None
+            time.sleep(0.05)
+        process.kill()
+
+
+def manifests(run_folder):
+    return [json.loads(path.read_text()) for path in Path(run_folder).glob("checkpoints/*/manifest.json")]
+
+
+def measure(folder):
+    """(share of remedies, share of sums) that plain transformers gets right with these weights."""
+    model = AutoModelForCausalLM.from_pretrained(folder)
+    tokenizer = AutoTokenizer.from_pretrained(folder, padding_side="left")
+
+    def answer(questions):
+        chats = [[{"role": "user", "content": question}] for question in questions]
+        inputs = tokenizer.apply_chat_template(chats, add_generation_prompt=True, padding=True, return_tensors="pt")
+        written = model.generate(**inputs, max_new_tokens=40, do_sample=False)[:, inputs["input_ids"].shape[1] :]
+        return tokenizer.batch_decode(written, skip_special_tokens=True)
+
+    rows, sums = ROWS[:60], items("lab_sums")[-60:]
+    remedies = zip(answer(row["question"] for row in rows), rows, strict=True)
+    added = zip(sums, answer(item["question"] for item in sums), strict=True)
+    return sum(text == row["remedy"] for text, row in remedies) / 60, sum(score(*each) for each in added) / 60
+
+
+@pytest.fixture(scope="module")
+def trained(tmp_path_factory):
+    with working_in(tmp_path_factory.mktemp("one_command")):
+        kill_while_training(RUN, "runs/lab_clinic")
+        done = call(*RUN)
+        assert done.code == 0, done.err
+        yield done
+
+
+def test_one_command_resumes_and_gives_a_model_that_learnt_and_did_not_forget(trained):
+    assert "lab_clinic.yaml is there already" in trained.err
+    assert any(each["resumed_at_step"] and each["params"].get("stop_after") for each in manifests("runs/lab_clinic"))
+    (domain, general), (plain_domain, plain_general) = measure("runs/lab_clinic/model"), measure(TUNED)
+    assert min(domain, plain_domain) > 0.8 and general > 0.75 and plain_general < general - 0.3
+
+
+def test_the_verdict_ends_the_run_and_opens_the_report(trained):
+    *_, domain, general, weights = [line for line in trained.out.splitlines() if "Next, in" not in line]
+    assert domain.startswith("anchored learnt the task") and "recovers" in general
+    assert weights.endswith("runs/lab_clinic/model") and trained.out.count("\n> ") == 3 and "<|" not in trained.out
+    store = refinery.open_store("lab_clinic")
+    chosen = json.loads(Path("runs/lab_clinic/model/manifest.json").read_text())["fingerprint"]
+    (stored,) = [each for each in store.scores(chosen) if each.benchmark == "heldout"]
+    assert f"on {stored.n} test rows it scores {stored.value:.0%}" in domain
+    assert Path("runs/lab_clinic/report.md").read_text().split("## ")[1].startswith("Verdict")
+
+
+def test_eval_names_repair_and_takes_the_bases_answers_from_the_other_spec(trained, monkeypatch):
+    from evals.harness.inprocess import InProcess
+
+    generate, asked = InProcess.generate_until, []
+    monkeypatch.setattr(InProcess, "generate_until", lambda *given: asked.append(1) or generate(*given))
+    settings = refinery.load_spec("lab_clinic.yaml").evaluate
+    same = [
+        "--limit",
+        "80",
+        "--batch-size",
+        str(settings.batch_size),
+        "--set",
+        f"evaluate.max_tokens={settings.max_tokens}",
+    ]
+    done = call("eval", TUNED, "--base", "lab", "--general", "lab_sums", *same)
+    assert f"refinery repair {TUNED} --base lab --rows FILE" in done.out and len(asked) == 1
+
+
+def test_repair_resumes_and_brings_general_skill_back(trained):
+    kill_while_training(REPAIR, "mended")
+    done = call(*REPAIR)
+    assert done.code == 0, done.err
+    assert any(each.get("resumed_at_step") for each in manifests("mended"))
+    (domain, general), (tuned_domain, tuned_general) = measure("mended/model"), measure(TUNED)
+    assert domain > tuned_domain - 0.1 and general > tuned_general + 0.3
+    store = refinery.open_store("mended")
+    base = next(row["fingerprint"] for row in store.checkpoints() if row["role"] == "base")
+    chosen_on, tested_on = ({s.item for s in store.samples(base, name)} for name in ("lab_sums@choosing", "lab_sums"))
+    assert chosen_on and tested_on and chosen_on.isdisjoint(tested_on)
+    assert all(name in Path("mended/report.md").read_text() for name in ("base", "tuned", "repaired", "interpolated"))
+
+
+def test_repair_of_an_adapter_without_rows_says_that_the_domain_is_unchecked(trained):
+    from peft import LoraConfig, get_peft_model
+
+    torch.manual_seed(0)
+    config = LoraConfig(r=4, lora_alpha=2, target_modules="all-linear", init_lora_weights=False)
+    get_peft_model(AutoModelForCausalLM.from_pretrained(BASE), config).save_pretrained("adapter")
+    done = call("repair", "adapter", "--base", "lab", "--out", "blind", *QUICK, "--set", "train.defaults.max_steps=6")
+    assert done.code == 0, done.err
+    assert "The domain could not be checked" in done.out and Path("blind/model/model.safetensors").exists()
+
+
+def test_prose_is_measured_by_loss_and_similarity(tmp_path):
+    with working_in(tmp_path):
+        Path("prose.jsonl").write_text("".join(json.dumps(row) + "\n" for row in ROWS[:60]))
+        done = call("run", "prose.jsonl", "--model", "lab", *QUICK, "--set", "train.defaults.max_steps=20")
+        assert done.code == 0, done.err
+        assert "similarity of" in done.out and "bits per byte" in done.out and "Domain accuracy" not in done.out
+        store = refinery.open_store("prose")
+        base = next(row["fingerprint"] for row in store.checkpoints() if row["role"] == "base")
+        similar, loss = (store.samples(base, name)[0] for name in ("heldout_similarity", "heldout_loss"))
+    first, second = Encoder().encode([similar.response, similar.target])
+    assert similar.value == pytest.approx(float(first @ second), abs=1e-4)
+    model, tokenizer = AutoModelForCausalLM.from_pretrained(BASE), AutoTokenizer.from_pretrained(BASE)
+    prompt = tokenizer(loss.prompt.rstrip(), add_special_tokens=False)["input_ids"]
+    ids = torch.tensor([tokenizer(loss.prompt + loss.target, add_special_tokens=False)["input_ids"]])
+    logprobs = model(ids).logits[0, len(prompt) - 1 : -1].log_softmax(-1).gather(1, ids[0, len(prompt) :, None])
+    assert loss.value == pytest.approx(-logprobs.sum().item() / math.log(2) / len(loss.target.encode()), rel=1e-3)
+
+
+def test_quickstart_shows_a_gain_and_a_loss(tmp_path):
+    with working_in(tmp_path):
+        call("init", "quickstart")
+        only = "train.methods={sft_raw: {method: sft, data: source}}"
+        store = refinery.run(refinery.load_spec("quickstart.yaml", [only, "evaluate.limit=80"]))
+        assert sum(not row.fell_back for row in store.examples("fused")) > 200
+        changes = {line.name: line.second - line.first for line in refinery.compare(store, "sft_raw").lines}
+    assert changes["heldout"] > 0.7 and min(changes.values()) < -0.15

@@ -1,0 +1,187 @@
+"""`refinery init ROWS --model MODEL`: what the spec decides, and which files are refused before any download."""
+
+import json
+import shutil
+from pathlib import Path
+
+import pytest
+import yaml
+from transformers import AutoTokenizer, Qwen2Config
+
+import refinery
+from refinery.checks.words import ngrams, words
+from refinery.data.settings import SourceSpec
+from refinery.data.sources import read_source
+from refinery.errors import UserError
+from refinery.lab import SKILLS, items
+from refinery.recipe.rows import RowOptions, survey_rows
+from refinery.recipe.settings import Machine, choose_settings
+from refinery.recipe.spec_file import format_entry
+from refinery.spec.notes import spec_notes
+from refinery.spec.yaml import parse
+from tests.cli_tools import call
+from tests.tiny import tiny_model
+
+ROOT = Path(__file__).parents[2]
+SPECS = ROOT / "specs"
+
+
+@pytest.fixture(autouse=True)
+def in_an_empty_folder(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+
+
+def write_rows(name, rows):
+    Path(name).write_text("".join(json.dumps(row) + "\n" for row in rows))
+    return name
+
+
+def labelled(count=60):
+    return [{"question": f"What is {n}?", "answer": "odd" if n % 2 else "even"} for n in range(count)]
+
+
+def worked(count=60):
+    return [{"question": f"Twice {n}?", "answer": f"We add {n} to {n} and get\n#### {2 * n}"} for n in range(count)]
+
+
+@pytest.mark.parametrize(
+    ("rows", "steps", "domain", "select"),
+    [
+        ("bank/train.jsonl", [], ["test"], ("exact", "check")),
+        ("facts/train.jsonl", ["rewrite", "check_answer", "grounding_filter"], ["test"], ("contains", "check")),
+        ("smollm2/function_calls.jsonl", [], ["heldout"], ("tool_call", "check")),
+        (
+            "smollm2/general.jsonl",
+            ["rewrite", "semantic_filter", "grounding_filter"],
+            ["heldout_similarity", "heldout_loss"],
+            ("contains", "loss"),
+        ),
+    ],
+)
+def test_spec_for_each_kind_of_rows(rows, steps, domain, select):
+    spec = refinery.init(SPECS / rows, "lab")
+    assert [step.op for step in spec.graph.values()] == ["generate", *steps]
+    assert spec.evaluate.domain == domain and (spec.train.select.check, spec.train.select.by) == select
+    control, cure = (spec.train.methods[name] for name in reversed(spec.train.select.among))
+    assert (control.method, control.data, cure.data) == ("sft", "source", "grounded" if steps else "source")
+    uncommented = spec._file.read_text().replace("    # raft:", "    raft:").replace("    # sdft:", "    sdft:")
+    spec._file.write_text(uncommented)
+    assert {"raft", "sdft"} < set(refinery.load_spec(spec._file).train.methods)
+
+
+def test_facts_that_are_asked_once_are_all_trained_and_asked_again():
+    rows = write_rows("once.jsonl", [{"question": f"Where is firm{n}?", "answer": f"Town{n}"} for n in range(40)])
+    spec = refinery.init(rows, "lab")
+    assert (spec.source.split.train, spec.evaluate.domain, spec.train.tune) == (1.0, ["recall"], {})
+
+
+def test_a_judge_grades_prose_and_its_key_stays_out_of_the_file(monkeypatch):
+    monkeypatch.setenv("OPENAI_API_KEY", "sk-secret")
+    spec = refinery.init(SPECS / "quickstart.jsonl", "lab", judge="big", judge_url="http://127.0.0.1:9/v1")
+    assert (spec.evaluate.domain, spec.train.select.by) == (["heldout_judged"], "judge")
+    assert spec.models["judge"].api_key.get_secret_value() == "sk-secret" and "sk-" not in spec._file.read_text()
+
+
+def test_columns_of_other_names_and_a_few_bad_rows():
+    lines = ["Message text,Topic", *(f"note {n},{'ab'[n % 2]}x" for n in range(40)), "note without a topic,"]
+    Path("my rows.csv").write_text("\n".join(lines))
+    spec = refinery.init("my rows.csv", "lab", prompt_column="Message text", answer_column="topic")
+    outcomes = read_source(spec.source)
+    assert (outcomes[0].example.question, outcomes[0].example.answer) == ("note 0", "ax")
+    assert outcomes[-1].reason == "empty_answer" and "1 rows are left out" in Path("my_rows.yaml").read_text()
+
+
+@pytest.mark.parametrize(
+    ("rows", "cause"),
+    [
+        ([], "no rows"),
+        (labelled(5), "5 rows are too few"),
+        ([{"question": f"{n}?"} for n in range(60)], "no answers"),
+        ([{"id": n, "question": f"{n}?"} for n in range(60)], "--answer-column"),
+        ([{"question": f"{n}?", "answer": ""} for n in range(60)], "empty_answer"),
+        ([{"messages": [{"role": "user", "content": f"{n}?"}]} for n in range(60)], "no_answer"),
+        ([*labelled(), *({"question": f"{n}?", "answer": ""} for n in range(60))], "60 of 120 rows"),
+        ([{"question": f"{n}?", "answer": "TODO"} for n in range(60)], "every row has the answer"),
+        ([*labelled(), *worked()], "50% worked numbers, 50% labels"),
+    ],
+)
+@pytest.mark.parametrize("verb", ["run", "init"])
+def test_unusable_rows_get_one_line_before_the_model_is_looked_for(rows, cause, verb, monkeypatch):
+    monkeypatch.setattr("refinery.models.weights.folder", lambda *_, **__: pytest.fail("a download"))
+    done = call(verb, write_rows("rows.jsonl", rows), "--model", "some/model")
+    assert done.code == 2 and done.err.count("\n") == 1 and "rows.jsonl" in done.err and cause in done.err
+    assert "on_bad_row" not in done.err and [path.name for path in Path().iterdir()] == ["rows.jsonl"]
+
+
+def test_rows_need_a_model_and_a_spec_takes_none():
+    assert "--model" in call("run", write_rows("rows.jsonl", labelled())).err
+    assert "--set model=lab" in call("run", str(SPECS / "lab.yaml"), "--model", "lab").err
+
+
+def test_an_existing_spec_is_never_overwritten():
+    assert call("init", write_rows("rows.jsonl", labelled()), "--model", "lab").out == "next: refinery run rows.yaml\n"
+    edited = Path("rows.yaml").read_text().replace("seeds: [0]", "seeds: [7]")
+    Path("rows.yaml").write_text(edited)
+    assert refinery.init("rows.jsonl", "lab").train.seeds == [7]
+    for other in (["--model", "lab-small"], ["--model", "lab", "--answers", "prose", "--force"]):
+        done = call("init", "rows.jsonl", *other)
+        assert done.code == 2 and "never overwritten" in done.err
+    assert Path("rows.yaml").read_text() == edited
+
+
+def test_rows_in_yaml_keep_their_file():
+    Path("rows.yaml").write_text(text := yaml.safe_dump(labelled()))
+    assert call("init", "rows.yaml", "--model", "lab").out.endswith("rows_spec.yaml\n")
+    assert Path("rows.yaml").read_text() == text
+
+
+@pytest.mark.parametrize("text", ["no", "1e3", "a: b # c", "${HOME}", "two\nlines", "é\u2028", "{x}", "null", "a,b"])
+def test_any_text_stays_that_text_in_the_spec(text):
+    assert parse("\n".join(format_entry("key", {"inner": text}, text)), "spec").data == {"key": {"inner": text}}
+
+
+def qwen_shaped(folder, hidden, inner, layers, heads):
+    """The configuration of a Qwen2.5 model, without weights."""
+    sizes = {"hidden_size": hidden, "intermediate_size": inner, "num_hidden_layers": layers}
+    Qwen2Config(**sizes, num_attention_heads=heads, num_key_value_heads=2, vocab_size=151_936).save_pretrained(folder)
+    AutoTokenizer.from_pretrained(tiny_model()).save_pretrained(folder)
+    return str(folder)
+
+
+def test_settings_follow_the_model_and_the_card(tmp_path):
+    rows = survey_rows(write_rows("rows.jsonl", labelled(3000)), RowOptions())
+    small, large = qwen_shaped(tmp_path / "a", 896, 4864, 24, 14), qwen_shaped(tmp_path / "b", 3584, 18944, 28, 28)
+
+    def settings(model, gigabytes):
+        return choose_settings(model, rows, Machine("cuda", gigabytes * 2**30))
+
+    assert (settings(small, 24).memory_savers, settings(small, 24).learning_rate) == ({}, 5e-5)
+    assert settings(large, 24).memory_savers["lora"] is True and settings(large, 24).learning_rate == 1e-4
+    assert settings(large, 12).memory_savers["lora"] == {"bits": 4}
+    with pytest.raises(UserError, match="take a smaller model"):
+        settings(large, 4)
+
+
+def test_shipped_prompts_are_no_items_of_a_benchmark():
+    general, lab = (
+        [outcome.example.question for outcome in read_source(SourceSpec(shipped=name))]
+        for name in ("general_prompts", "lab_prompts")
+    )
+    tested = [each["ask"] for each in yaml.safe_load((ROOT / "evals/benchmarks/free_writing.yaml").read_text("utf-8"))]
+    tested += [line for path in (SPECS / "smollm2").glob("*/*.jsonl") for line in path.read_text("utf-8").splitlines()]
+    phrases = {phrase for text in tested for phrase in ngrams(words(text), 8)}
+    assert len(set(general)) == 400 and not set(general) & set(tested)
+    assert not [prompt for prompt in general if not phrases.isdisjoint(ngrams(words(prompt), 8))]
+    assert len(lab) == 400 and not set(lab) & {item["question"] for skill in SKILLS for item in items(f"lab_{skill}")}
+
+
+def test_heldout_names_the_rule_that_suits_long_references():
+    shutil.copy(SPECS / "bank/train.jsonl", "short.jsonl")
+    write_rows("long.jsonl", worked())
+
+    def notes(rows, more=""):
+        Path("spec.yaml").write_text(f"source: {rows}\nevaluate: {{domain: [heldout]{more}}}")
+        return [note for note in spec_notes(refinery.load_spec("spec.yaml")) if note.startswith("heldout")]
+
+    assert "`check: number`" in notes("long.jsonl")[0]
+    assert notes("long.jsonl", ", check: number") == notes("short.jsonl") == []

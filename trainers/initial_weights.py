@@ -1,0 +1,47 @@
+"""Start from weights that were fine-tuned elsewhere (the parameter `init`). Light: torch is imported on first use."""
+
+from dataclasses import replace
+from pathlib import Path
+
+from refinery.errors import UserError
+from refinery.models import weights
+from refinery.models.loading import load, tokenizer_of
+from trainers import processes
+from trainers.folder import STATE
+from trainers.job import Run, TrainJob
+
+
+def starting_from_init(job: TrainJob, folder: Path) -> TrainJob:
+    """Return the job with `init` as its model and the spec's model as its origin; the same job if it has no `init`."""
+    if not job.params.init:
+        return job
+    return replace(job, model=str(processes.shared(lambda: initial_folder(job, folder))), origin=job.model)
+
+
+def initial_folder(job: TrainJob, folder: Path) -> Path:
+    """Return a folder with the full weights of `init`. An adapter is merged into the spec's model, and kept with the
+    training state until the checkpoint in `folder` is complete."""
+    given = weights.folder(job.params.init, fetch=True)
+    assert given is not None
+    if wrong := weights.broken(given, weights.folder_here(job.model, job.revision), job.model):
+        raise UserError(f"{job.name}: init {job.params.init}: {wrong}")
+    if not (given / "adapter_config.json").is_file():
+        return given
+    merged = folder / STATE / "init"
+    if not merged.exists():
+        model, tokenizer = load(job.model, "float32", device="cpu", adapter=str(given), **job.load_options)
+        partial = merged.with_suffix(".tmp")
+        model.save_pretrained(partial)
+        tokenizer.save_pretrained(partial)
+        partial.rename(merged)
+    return merged
+
+
+def check_vocabulary(run: Run) -> None:
+    """Raise UserError if the spec's model cannot be compared with `init` token by token."""
+    base = tokenizer_of(run.job.origin, **run.job.load_options).get_vocab()
+    if changed := len(run.tokenizer.get_vocab().items() - base.items()):
+        raise UserError(
+            f"{run.job.name}: the tokenizer of {run.job.params.init} has {changed:,} tokens that {run.job.origin} "
+            "lacks or numbers differently: name a base model with the same tokenizer"
+        )

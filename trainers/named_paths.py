@@ -1,0 +1,66 @@
+"""Readable paths to checkpoints, whose own folders are named by fingerprint. Beside `checkpoints/` lie
+
+models/METHOD-seedN   a relative link to each final checkpoint
+model/                the weights that `train.select.among` chose: a folder of its own, which can be moved or uploaded
+"""
+
+import os
+import shutil
+from collections.abc import Mapping
+from contextlib import suppress
+from pathlib import Path
+from typing import Any
+
+from refinery.errors import UserError
+from trainers.folder import CONFIGURATION, MANIFEST, STATE, read_json
+
+LINKS, CHOSEN = "models", "model"
+
+
+def link_checkpoints(run_folder: Path, checkpoints: Mapping[str, Path]) -> None:
+    """Make the links, by name, and remove those of earlier runs. Raises OSError on a file system without links."""
+    folder = run_folder / LINKS
+    folder.mkdir(exist_ok=True)
+    for link in folder.iterdir():
+        if link.is_symlink() and link.readlink().parent.name == "checkpoints":
+            link.unlink()
+    for name, checkpoint in checkpoints.items():
+        (folder / name).symlink_to(os.path.relpath(checkpoint, folder), target_is_directory=True)
+
+
+def deliver_checkpoint(checkpoint: Path, folder: Path) -> None:
+    """Make `folder` a copy of the checkpoint, in which the weights are hard links where possible. Raises UserError if
+    it holds something that was not delivered here."""
+    earlier = read_delivered(folder)
+    if earlier and earlier["fingerprint"] == checkpoint.name:
+        return
+    if folder.exists() and not earlier:
+        raise UserError(f"{folder}: the chosen weights go here, but it holds something else; move that away")
+    partial, replaced = (folder.with_name(f".{folder.name}.{word}") for word in ("partial", "replaced"))
+    for left_over in (partial, replaced):
+        shutil.rmtree(left_over, ignore_errors=True)
+    shutil.copytree(
+        checkpoint, partial, ignore=shutil.ignore_patterns(STATE, CONFIGURATION), copy_function=_link_or_copy
+    )
+    if earlier:
+        for added in folder.iterdir():  # a converted file of the earlier weights would pass for one of these
+            if not (checkpoint.with_name(earlier["fingerprint"]) / added.name).exists():
+                shutil.rmtree(partial)
+                raise UserError(f"{folder}: other weights are chosen now, but {added.name} was added; move it away")
+        folder.rename(replaced)
+    partial.rename(folder)
+    shutil.rmtree(replaced, ignore_errors=True)
+
+
+def read_delivered(folder: Path) -> dict[str, Any] | None:
+    """Return the manifest of the checkpoint in `folder`, or None if there is none."""
+    manifest = read_json(folder / MANIFEST) if folder.is_dir() else None
+    return manifest if isinstance(manifest, dict) and "fingerprint" in manifest else None
+
+
+def _link_or_copy(source: str, target: str) -> None:
+    """Small files are copied: an edit of a config must not reach the checkpoint."""
+    if source.endswith(".safetensors"):
+        with suppress(OSError):
+            return os.link(source, target)
+    shutil.copy2(source, target)
