@@ -1,6 +1,6 @@
 # Run: refinery run specs/lab.yaml
 # yaml-language-server: $schema=refinery.schema.json
-# The demo: the shipped small model, a made-up domain, and three ways of training on it, in minutes on two cores.
+# The shipped small model, a made-up domain, and three ways of training on it, in minutes on two cores.
 name: lab
 seed: 0
 model: lab # the shipped small model; or a hub id, or a folder

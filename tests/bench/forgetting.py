@@ -19,7 +19,7 @@ from refinery.recipe.spec_file import format_value
 from refinery.records import digest
 from reports.data import is_primary
 
-SPECS = Path(__file__).parents[2] / "specs"
+SPECS = (Path(__file__).parents[2] / "specs").resolve()
 RESULTS = Path(__file__).parent / "results" / "forgetting"
 
 DOMAINS = {
