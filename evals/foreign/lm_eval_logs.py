@@ -16,6 +16,7 @@ from evals.foreign.log import Evaluation, beginning, json_of, rows_of
 from evals.harness import results
 from evals.harness.fingerprints import LIMITS as LENGTHS
 from refinery.errors import UserError
+from refinery.errors.secrets import mask_foreign
 from refinery.records import Score, digest
 
 HF_LENGTH = 256
@@ -45,7 +46,7 @@ def read(path: Path) -> list[Evaluation]:
     stamped = STAMP.search(path.stem)
     stamp = stamped[0] if stamped else path.stem.removeprefix("results_")
     config = found.get("config") or {}
-    model = str(found.get("model_name") or config.get("model_args") or config.get("model") or "unknown")
+    model = str(found.get("model_name") or mask_foreign(config.get("model_args")) or config.get("model") or "unknown")
     about = {"tool": "lm-eval", "backend": config.get("model"), "model_args": config.get("model_args")}
     about |= {"revision": config.get("model_revision"), "sha": config.get("model_sha")}
     evaluations = []

@@ -14,6 +14,7 @@ from evals.compare.comparable import grouped
 from evals.foreign import inspect_logs, lm_eval_logs
 from evals.foreign.log import ROLE, Evaluation
 from refinery.errors import UserError
+from refinery.errors.secrets import mask_foreign
 from refinery.records import Score, digest
 from refinery.store.store import Store
 
@@ -78,7 +79,7 @@ def write(store: Store, found: Sequence[Evaluation], name: str = "", seed: int |
 def _write_one(store: Store, own: Sequence[Evaluation], name: str, seed: int | None) -> Imported:
     model, about = own[0].model, own[0].about
     checkpoint = digest([ROLE, name, seed])
-    params = {"model": model, **about, "seeded": seed is not None}
+    params = {"model": model, **mask_foreign(about), "seeded": seed is not None}
     before = store.checkpoint(checkpoint)
     if before and before["params"].get("model") != model:
         raise UserError(f"{name} is {before['params'].get('model')} in {store.path.name}, not {model}: choose a --name")

@@ -11,6 +11,8 @@ from typer.core import TyperCommand
 
 from refinery import old_names
 from refinery.errors import Bugs, UserError
+from refinery.errors.disks import describe_disk_error
+from refinery.errors.terminal import masked_output
 from refinery.versions import needed_by
 
 COMMANDS = {
@@ -79,18 +81,24 @@ for each, text in COMMANDS.items():
 
 
 def main() -> None:
-    """Entry point. A `UserError` or a missing library prints one line and exits with code 2; a bug keeps its
-    traceback."""
+    """Entry point. A `UserError`, a missing library or a full disk prints one line and exits with code 2; a bug keeps
+    its traceback."""
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))
-    try:
-        with needed_by("this"):
-            app()
-    except UserError as error:
-        typer.echo(f"error: {error}", err=True)
-        sys.exit(2)
-    except Bugs as error:
-        typer.echo(f"{error}", err=True)
-        sys.exit(1)
+    with masked_output():
+        try:
+            with needed_by("this"):
+                app()
+        except UserError as error:
+            typer.echo(f"error: {error}", err=True)
+            sys.exit(2)
+        except Bugs as error:
+            typer.echo(f"{error}", err=True)
+            sys.exit(1)
+        except Exception as error:
+            if not (line := describe_disk_error(error)):
+                raise
+            typer.echo(f"error: {UserError(line)}", err=True)
+            sys.exit(2)
 
 
 old_names.keep(__name__)

@@ -24,7 +24,7 @@ from refinery.cli.options import (
     not_decided,
     verdict,
 )
-from refinery.cli.printing import add, console, print_json, table
+from refinery.cli.printing import add, console, echo, print_json, table
 from refinery.errors import UserError
 from refinery.pipeline.compare import asked, compared
 from refinery.pipeline.comparison_table import Compared
@@ -66,7 +66,7 @@ def compare_command(
         print_json({"comparisons": [_plain(each) for each in found], "gates": judged, "gates_not_decided": left_open})
         raise typer.Exit(any(each.failed for each in judged))
     if markdown:
-        typer.echo(_markdown(found, judged, left_open), nl=False)
+        echo(_markdown(found, judged, left_open), nl=False)
         raise typer.Exit(any(each.failed for each in judged))
     out = console()
     for each in found:

@@ -229,6 +229,7 @@ def attribute(
     if json:
         rows = [{"row": row.example.id, **{name: getattr(row, name) for name in COLUMNS}} for row in found.rows]
         about = {"method": found.method, "seed": found.seed, "lost": found.lost, "gained": found.gained}
+        about |= {"explained": found.explained}
         about |= {"share_of_the_costliest_tenth": found.share(found.rows[: found.tenth]), "rows": rows}
         return print_json(about | ({"proof": proof, "was_it_them": proof.found} if proof else {}))
     if proof:
@@ -259,6 +260,8 @@ def show_attribution(found: "Attribution", path: Path, top: int) -> None:
         if items:
             listed = ", ".join(f"{name} {count}" for name, count in items.most_common())
             say(f"{found.method} {words} {items.total()} items: {listed}")
+    if found.explained is not None and found.explained < found.lost.total():
+        say(f"The costs are measured on {found.explained} of the lost items.")
     if found.learnt:
         costliest = found.rows[: found.tenth]
         say(

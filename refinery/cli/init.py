@@ -14,7 +14,7 @@ from rich.table import Table
 
 from refinery import old_names
 from refinery.cli.options import Json, Overrides, SpecPath
-from refinery.cli.printing import print_json
+from refinery.cli.printing import echo, print_json
 from refinery.errors import UserError, did_you_mean
 from refinery.spec.load import load_spec
 from refinery.spec.notes import spec_notes
@@ -99,7 +99,7 @@ def validate(spec: SpecPath, set_: Overrides = [], json: Json = False) -> None: 
     points = f", {len(loaded.points)} points of a matrix" if loaded.matrix else ""
     typer.echo(f"{spec}: valid ({len(loaded.graph)} steps, {methods} methods{points})")
     for note in notes:
-        typer.echo(f"note: {note}")
+        echo(f"note: {note}")
 
 
 def schema(

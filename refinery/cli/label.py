@@ -15,6 +15,7 @@ import typer
 
 from refinery.cli.diagnose import diagnosis
 from refinery.cli.options import Overrides, SpecOrStore
+from refinery.cli.printing import echo
 from refinery.data.content import text_of
 from refinery.diagnostics._asked import prompts_of
 from refinery.diagnostics._judging import Item, Sheet, differing, first_side, items
@@ -59,14 +60,12 @@ def label(
         return _read(work.store, sheet, read, rater)
     if to:
         to.write_text(page(sheet, asked, {}), "utf-8")
-        typer.echo(
-            f"wrote {to}: judge there, download answers.json, then run the same command with --read answers.json"
-        )
+        echo(f"wrote {to}: judge there, download answers.json, then run the same command with --read answers.json")
         return None
     server = Server(work.store, sheet, asked, rater, port)
-    typer.echo(f"judge {len(sheet.pairs)} rows at {server.address}\nanswers are saved as they come; Ctrl-C ends")
+    echo(f"judge {len(sheet.pairs)} rows at {server.address}\nanswers are saved as they come; Ctrl-C ends")
     server.serve(browser=browser)
-    typer.echo(f"\n{len(server.answers())} of {len(asked)} judged; the same command goes on")
+    echo(f"\n{len(server.answers())} of {len(asked)} judged; the same command goes on")
 
 
 def _sheet(work: Diagnosis, step: str, against: str, rows: int, seed: int) -> tuple[Sheet, dict[str, str]]:
@@ -97,7 +96,7 @@ def _read(store: Store, sheet: Sheet, path: Path, rater: str) -> None:
             f"{path}: these answers are to other rows or texts; use the --rows, --seed and --against that wrote it"
         )
     store.add_preferences([sheet.row(answer, rater) for answer in answers])
-    typer.echo(f"read {len(answers)} judgements of {rater}")
+    echo(f"read {len(answers)} judgements of {rater}")
 
 
 def _ask(work: Diagnosis, judges: Sequence[str], sheet: Sheet, asked: Sequence[Item]) -> None:
@@ -117,7 +116,7 @@ def _ask(work: Diagnosis, judges: Sequence[str], sheet: Sheet, asked: Sequence[I
                 rows, failures = await ask_judge(Context("label", spec.seed, services), name, identity, sheet, asked)
                 work.store.add_preferences(rows)
                 failed = "".join(f", {n} gave none ({reason})" for reason, n in failures.items())
-                typer.echo(f"{name}: {len(rows)} of {len(asked)} judgements{failed}")
+                echo(f"{name}: {len(rows)} of {len(asked)} judgements{failed}")
         finally:
             await services.close()
 

@@ -1,17 +1,21 @@
 """Output of the read-only commands: tables that fit 80 columns, and JSON alone on stdout under --json."""
 
 import json
+import re
 import sys
 from collections.abc import Iterable, Sequence
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Any
 
 import orjson
-from rich.console import Console
+import typer
+from rich.console import Console, ConsoleOptions, RenderableType
+from rich.segment import Segment
 from rich.table import Table
 from rich.text import Text
 
 from refinery import old_names
+from refinery.errors.terminal import printable
 from refinery.pipeline.progress import seconds
 from refinery.records import json_bytes
 from refinery.spec.spec import Spec
@@ -23,11 +27,35 @@ if TYPE_CHECKING:  # it loads duckdb
 def print_json(value: Any) -> None:
     """Indented JSON of plain data and dataclasses; NaN and infinities become null, times become ISO text."""
     how = orjson.OPT_INDENT_2 | orjson.OPT_NAIVE_UTC | orjson.OPT_UTC_Z
-    sys.stdout.write(json_bytes(value, how).decode() + "\n")
+    text = json_bytes(value, how).decode()
+    # JSON leaves these control characters unescaped
+    sys.stdout.write(re.sub("[\x7f-\x9f\u202a-\u202e\u2066-\u2069]", lambda c: f"\\u{ord(c[0]):04x}", text) + "\n")
+
+
+def echo(text: object = "", *, err: bool = False, nl: bool = True) -> None:
+    """`typer.echo` for text that may come from rows, files or servers."""
+    typer.echo(printable(str(text)), err=err, nl=nl)
+
+
+class TextConsole(Console):
+    """Prints text as text: no markup, emoji codes or control characters. Credentials are masked before lines are
+    wrapped, which would hide them from the mask on the stream."""
+
+    def __init__(self, width: int | None = None, stderr: bool = False):
+        super().__init__(highlight=False, markup=False, emoji=False, width=width, stderr=stderr)
+
+    def render_str(self, text: str, **options: Any) -> Text:
+        return super().render_str(printable(text), **options)
+
+    def render(self, renderable: RenderableType, options: ConsoleOptions | None = None) -> Iterable[Segment]:
+        if isinstance(renderable, Text) and (text := printable(renderable.plain)) != renderable.plain:
+            renderable = renderable.copy()
+            renderable.plain = text
+        return super().render(renderable, options)
 
 
 def console(width: int | None = None) -> Console:
-    return Console(highlight=False, width=width)
+    return TextConsole(width)
 
 
 def table(*columns: str, right: Iterable[str] = ()) -> Table:
@@ -41,7 +69,7 @@ def table(*columns: str, right: Iterable[str] = ()) -> Table:
 
 def add(found: Table, *cells: object) -> None:
     """A row of plain text: nothing in it is read as markup."""
-    found.add_row(*(Text("" if cell is None else str(cell)) for cell in cells))
+    found.add_row(*(Text("" if cell is None else printable(str(cell))) for cell in cells))
 
 
 def funnel_table(steps: Sequence["Funnel"], states: Sequence[str] = ()) -> Table:
@@ -64,7 +92,7 @@ def fields(pairs: Sequence[tuple[str, str | None]], indent: int = 2) -> Table:
     grid.add_column(overflow="fold")
     for name, value in pairs:
         if value is not None:
-            grid.add_row(Text(" " * indent + name), Text(value if value.strip() else "(empty)"))
+            grid.add_row(Text(" " * indent + printable(name)), Text(printable(value) if value.strip() else "(empty)"))
     return grid
 
 

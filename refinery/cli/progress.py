@@ -15,7 +15,7 @@ from rich.table import Table
 from rich.text import Text
 
 from refinery import old_names
-from refinery.cli.printing import add, table
+from refinery.cli.printing import TextConsole, add, console, table
 from refinery.pipeline import progress
 
 if TYPE_CHECKING:
@@ -28,7 +28,7 @@ class Display(progress.Progress):
     """Progress on stderr. If that is not a terminal, prints plain lines, or nothing if `lines` is false."""
 
     def __init__(self, lines: bool = True):
-        self.console = Console(stderr=True, highlight=False, markup=False, emoji=False)
+        self.console = TextConsole(stderr=True)
         super().__init__(lambda line: self.console.print(line, soft_wrap=True))
         self.lines = lines and not self.console.is_terminal
         self._live: Live | None = None
@@ -80,7 +80,7 @@ class Display(progress.Progress):
 
 def show_report(spec: Spec, data: Sequence[ReportData], files: Sequence[tuple[str, Path]]) -> None:
     """Print what changed and what was forgotten, then caveats, then the report files."""
-    out = Console(highlight=False)
+    out = console()
     if not spec.matrix:
         _show_comparison(out, data[0])
     for kind, path in files:

@@ -6,6 +6,7 @@ from typing import Annotated
 import typer
 
 from refinery.cli.options import Overrides, OverridesOfAll
+from refinery.cli.printing import echo
 from refinery.cli.progress import Display
 from refinery.data.export import push as upload
 from refinery.errors import UserError, did_you_mean
@@ -41,8 +42,8 @@ def report(
     else:
         made = write_report(loaded, out, format_, measuring=measuring)
     for line in made.missing:
-        typer.echo(f"left out: {line}", err=True)
-    typer.echo(made, nl=bool(made.files))
+        echo(f"left out: {line}", err=True)
+    echo(made, nl=bool(made.files))
 
 
 def _paper(paper: str, specs: list[Spec], out: Path | None, formats: list[str], measuring: Progress | None) -> Report:
@@ -51,7 +52,7 @@ def _paper(paper: str, specs: list[Spec], out: Path | None, formats: list[str], 
     found, missing = gathered(specs, measuring)
     blocks, title = paper_tables(paper, found), f"The tables of {paper.upper()} with our runs"
     if out is None:
-        typer.echo(markdown.render(title, [], blocks), nl=False)
+        echo(markdown.render(title, [], blocks), nl=False)
     files = write_blocks(title, [], blocks, [], out, kinds) if out else {}
     return Report(list(files.items()), found, missing)
 
@@ -92,11 +93,13 @@ def card(
     folder = Path(row["path"])
     if push and not folder.is_dir():
         raise UserError(f"card: the weights are not at {folder} any more, so that there is nothing to push")
+    if not out and not folder.is_dir():
+        raise UserError(f"card: the weights are not at {folder} any more; --out FILE writes the card elsewhere")
     path = out or folder / "README.md"
-    if path.exists() and not any(mark in path.read_text("utf-8") for mark in (MARK, *TEMPLATES)):
+    if path.exists() and not any(mark in path.read_text("utf-8", "replace") for mark in (MARK, *TEMPLATES)):
         raise UserError(f"card: {path} is somebody's own; --out FILE writes another")
     path.parent.mkdir(parents=True, exist_ok=True)
     path.write_text(model_card(data, chosen, row, license_ or None), "utf-8")
-    typer.echo(f"wrote {path}")
+    echo(f"wrote {path}")
     if push:
-        typer.echo(f"uploaded to {upload(folder, push, private=not public, kind='model')}")
+        echo(f"uploaded to {upload(folder, push, private=not public, kind='model')}")

@@ -11,6 +11,7 @@ from typing import Any, NoReturn, TypeVar
 import orjson
 
 from refinery.errors import RowError, UserError
+from refinery.errors.secrets import mask_known
 from refinery.models import tokens
 from refinery.models.cache import canonical_messages, generation_digest
 from refinery.models.fields import Fields
@@ -174,7 +175,7 @@ class OpenAIModel:
         if message.get("refusal") or reason in FILTERED:
             raise RowError("refused", self.servers.clean(str(message.get("refusal") or reason)))
         if reason and reason not in WHOLE + CUT:
-            raise Failure("server_error", f"finish_reason {reason}")
+            raise Failure("server_error", self.servers.clean(f"finish_reason {reason}"))
         if text is not None and not isinstance(text, str):
             raise Failure("bad_response", "content is not text")
         for stop in sampling.stop:  # not every service supports stop texts
@@ -188,6 +189,8 @@ class OpenAIModel:
         if SURELY <= read < (least := tokens_at_least(prompt)):
             lost = f"the server read {read:,} tokens of a prompt of {least:,} or more: raise its context (num_ctx)"
             raise RowError("prompt_too_long", lost)
+        if (masked := mask_known(text)) != text and not _holds_secret(prompt):
+            text = masked  # a gateway that answers with its own error, headers included
         return Reply(text, "length" if reason in CUT else "stop", read, written)
 
     def _parsed(self, content: bytes) -> Any:
@@ -271,6 +274,13 @@ def _text(content: Any) -> Any:
     if not isinstance(content, list):
         return content
     return "".join(str(block.get("text") or "") for block in content if block.get("type") == "text")
+
+
+def _holds_secret(prompt: Prompt | list[int]) -> bool:
+    """Whether the prompt itself has a credential's text, as rows on vLLM have the example key of its manual."""
+    if isinstance(prompt, list) and prompt and isinstance(prompt[0], int):
+        return False
+    return any(mask_known(text) != text for text in texts_of(prompt))  # type: ignore[arg-type]
 
 
 def tokens_at_least(prompt: Prompt | list[int]) -> int:

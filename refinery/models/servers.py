@@ -11,6 +11,7 @@ from typing import TypeVar
 
 from refinery import old_names
 from refinery.errors import RowError, UserError
+from refinery.errors.secrets import MASK, mask_secrets, remember_secret, remember_url, url_secrets
 from refinery.models.http import Answer, Failure, Pace, Wire, wait_before
 from refinery.models.interface import Counts
 from refinery.models.refusals import Refusal, heard, meaning
@@ -84,6 +85,7 @@ class ServerPool:
     def __init__(self, urls: Sequence[str], place: str, settings: ModelSpec):
         self.place, self.settings, self.counts = place, settings, Counts()
         self.key = settings.api_key.get_secret_value() if settings.api_key else ""
+        remember_secret(self.key)  # a vLLM engine's is made for the run
         self.move(urls)
         self._wire: Wire | None = None
         self._loop: asyncio.AbstractEventLoop | None = None
@@ -160,6 +162,9 @@ class ServerPool:
 
     def move(self, urls: Sequence[str]) -> None:
         """Send requests to these addresses from now on."""
+        for url in urls:
+            remember_url(url)
+        self._secrets = [secret for url in urls for secret in url_secrets(url)] + [self.key] * bool(self.key)
         self.servers = [Endpoint(url.rstrip("/"), Pace(self.settings.concurrency)) for url in urls]
 
     def halt(self, error: UserError) -> None:
@@ -179,8 +184,11 @@ class ServerPool:
             self._wire = None
 
     def clean(self, text: str) -> str:
-        """Return a server's message as one short line, with the API key masked."""
-        return " ".join((text.replace(self.key, "***") if self.key else text).split())[:300]
+        """Return a server's message as one short line, with credentials masked, however short they are."""
+        text = mask_secrets(text[:10_000])
+        for secret in self._secrets:
+            text = text.replace(secret, MASK)
+        return " ".join(text.split())[:300]
 
     def error_for(self, refusal: Refusal, address: str = "") -> Exception:
         """Return the exception to raise for this refusal."""

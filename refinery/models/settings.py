@@ -4,8 +4,9 @@ import shutil
 from pathlib import Path
 from typing import Any, Literal
 
-from pydantic import Field, NonNegativeFloat, PositiveFloat, PositiveInt, SecretStr
+from pydantic import Field, NonNegativeFloat, PositiveFloat, PositiveInt, SecretStr, field_validator
 
+from refinery.errors.secrets import remember_secret, remember_settings
 from refinery.params import Section
 
 
@@ -89,6 +90,21 @@ class ModelSpec(Section):
     extra_body: dict[str, Any] = {}
     """Sent unchanged with every request, for server options beyond the OpenAI fields; null removes a field: {seed:
     null}. Fields that a server rejects by name are omitted or renamed automatically."""
+
+    @field_validator("api_key")
+    @classmethod
+    def _trim_key(cls, key: SecretStr | None) -> SecretStr | None:
+        """A key that was copied, or read from a file, often comes with a line end."""
+        if key is None:
+            return None
+        text = key.get_secret_value().strip()
+        remember_secret(text)
+        if not (text.isascii() and text.isprintable()):
+            raise ValueError("api_key holds a line break or a character that is not ASCII; copy the key again")
+        return SecretStr(text)
+
+    def model_post_init(self, context: Any, /) -> None:
+        remember_settings({"urls": self.urls, "args": self.args, "extra_body": self.extra_body}, in_model=True)
 
     @property
     def urls(self) -> list[str]:

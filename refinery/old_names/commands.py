@@ -26,6 +26,7 @@ from refinery.pipeline.retry import retry
 from refinery.plan.preview import Choice
 from refinery.spec.load import load_spec
 from refinery.spec.spec import Spec
+from refinery.spec.yaml import read_text
 from refinery.store import history
 from refinery.store.runs import OVERRIDE
 from refinery.store.store import Store
@@ -99,7 +100,7 @@ def spec_text(path: Path, overrides: Sequence[str]) -> str:
     """Return the spec file's text with its overrides appended as comments. API keys can only be given as ${NAME}, so
     neither contains one; an `api_key` override is omitted anyway."""
     lines = [f"{OVERRIDE}{override}" for override in overrides if "api_key" not in override]
-    return "\n".join([path.read_text("utf-8").rstrip("\n"), *lines, ""])
+    return "\n".join([read_text(path).rstrip("\n"), *lines, ""])
 
 
 def overrides_in(text: str) -> list[str]:

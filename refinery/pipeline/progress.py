@@ -11,6 +11,7 @@ from contextlib import contextmanager
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
+from refinery.errors.terminal import printable
 from refinery.records import SOURCE
 
 if TYPE_CHECKING:
@@ -108,7 +109,7 @@ def _rate(value: float) -> str:
 
 
 def to_stderr(line: str) -> None:
-    print(line, file=sys.stderr, flush=True)
+    print(printable(line), file=sys.stderr, flush=True)
 
 
 class Progress:

@@ -1,5 +1,6 @@
 """Test whether the costliest rows caused the loss: retrain without them, and without as many random rows."""
 
+import json
 from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
@@ -112,12 +113,15 @@ def plan(spec: Spec, found: Attribution, costs: Path, settings: Sequence[str] = 
     """Return the experiment's spec, kept in its own folder beside the costs file."""
     path = costs.parent / f"without-{found.method}-{found.seed}" / "spec.yaml"
     if path.exists():
-        return load_spec(path, settings)
+        here = {"store": path.with_name("refinery.duckdb"), "source.path": costs}
+        written = load_spec(path, files=False).store_path
+        moved = written.parent.name == path.parent.name and written.resolve() != here["store"].resolve()
+        return load_spec(path, [*(f"{key}={json.dumps(str(file))}" for key, file in here.items() if moved), *settings])
     text = yaml.safe_dump(_written(spec, found, costs, path.parent), sort_keys=False)
     planned = checked(parse(text, str(path), settings), path)
     path.parent.mkdir(parents=True, exist_ok=True)
-    written = parse(text, str(path), settings, environment=False).data  # no key is written out
-    path.write_text(HEAD + yaml.safe_dump(written, sort_keys=False), "utf-8")
+    data = parse(text, str(path), settings, environment=False).data  # no key is written out
+    path.write_text(HEAD + yaml.safe_dump(data, sort_keys=False), "utf-8")
     return planned
 
 

@@ -10,7 +10,7 @@ from refinery.errors import UserError
 from refinery.spec.load import checked, load_spec
 from refinery.spec.problems import SpecErrors
 from refinery.spec.spec import Spec
-from refinery.spec.yaml import parse
+from refinery.spec.yaml import parse, read_text
 from refinery.store.runs import OVERRIDE, RUNS, spec_and_overrides, store_in
 from refinery.store.store import Row, Store
 
@@ -57,10 +57,10 @@ def spec_of(path: Path, overrides: Sequence[str] = ()) -> Spec:
 
 def spec_text(spec: Spec) -> str:
     """Return the spec text stored with a run: its file, followed by its overrides as comments. It never holds an API
-    key: specs refer to keys as ${NAME}, and overrides of `api_key` are left out."""
+    key: specs refer to keys as ${NAME}, overrides of `api_key` are left out, and the store masks other credentials."""
     if spec._file is None or not spec._file.exists():  # made in Python, or read from a store
         return str(yaml.safe_dump(spec.public(), sort_keys=False))
-    text = spec._file.read_text("utf-8")
+    text = read_text(spec._file)
     lines = [f"{OVERRIDE}{override}" for override in spec._overrides if "api_key" not in override]
     return "\n".join([text.rstrip("\n"), *lines, ""])
 

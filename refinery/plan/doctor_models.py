@@ -3,6 +3,7 @@
 API keys are only reported as present or missing. Each hint names the steps affected.
 """
 
+import base64
 import json
 import os
 import re
@@ -16,7 +17,7 @@ from importlib.util import find_spec
 from pathlib import Path
 from types import MappingProxyType
 from typing import Any, Literal, NoReturn
-from urllib.parse import urlsplit
+from urllib.parse import unquote, urlsplit
 
 import jinja2
 import yaml
@@ -33,6 +34,7 @@ from refinery.models.weights import folder, resolve, settings_in, weight_files, 
 from refinery.plan.longest_prompts import Longest, Probed
 from refinery.records import Message
 from refinery.spec.spec import Spec, asking
+from refinery.spec.yaml import read_text
 
 Level = Literal["ok", "warn", "fail"]
 Chats = Mapping[tuple[str, ...], tuple[int, list[Message]]]
@@ -91,10 +93,10 @@ def in_bytes(size: float) -> str:
 def _keys(path: Path) -> dict[str, str]:
     """Map each model name to the environment variable in its api_key."""
     try:
-        written = yaml.safe_load(path.read_text("utf-8"))["models"]
+        written = yaml.safe_load(read_text(path))["models"]
         found = {name: re.match(r"\$\{(\w+)", str(model.get("api_key") or "")) for name, model in written.items()}
         return {name: match[1] for name, match in found.items() if match}
-    except (OSError, yaml.YAMLError, KeyError, TypeError, AttributeError):
+    except (UserError, yaml.YAMLError, KeyError, TypeError, AttributeError):
         return {}
 
 
@@ -141,6 +143,10 @@ def _server(
 def _listed(base_url: str, key: str) -> list[dict[str, Any]]:
     """Return the models from GET /models. Raises ValueError if the response is not a list of models."""
     headers = {"Authorization": f"Bearer {key}"} if key else {}
+    if "@" in (parts := urlsplit(base_url)).netloc:  # urllib would take the password for a port
+        login, _, host = parts.netloc.rpartition("@")
+        basic = base64.b64encode(unquote(login if ":" in login else f"{login}:").encode()).decode()
+        headers, base_url = {"Authorization": f"Basic {basic}"}, parts._replace(netloc=host).geturl()
     request = urllib.request.Request(address(base_url, "/models"), headers=headers)
     near = urlsplit(base_url).hostname in ("localhost", "127.0.0.1", "::1")
     opener = urllib.request.build_opener(*([urllib.request.ProxyHandler({})] if near else []))

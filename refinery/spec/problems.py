@@ -6,6 +6,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 
 from refinery.errors import UserError
+from refinery.errors.secrets import mask_secrets
 from refinery.params import ENV_KEY
 
 _KEY = re.compile(
@@ -49,6 +50,7 @@ class Place:
         """The line with a caret under the column; a key or token written out in it is masked."""
         text = _KEY.sub(lambda match: match.group(1) + "*" * len(match.group(3)), self.text.rstrip("\n"))
         text = _PASSWORD.sub(lambda match: match.group(1) + "*" * len(match.group(2)), text)
+        text = mask_secrets(text)
         start = max(0, self.column - 1 - SNIPPET // 2) if len(text) > SNIPPET else 0
         before = text[start : self.column - 1]
         pad = "".join("\t" if c == "\t" else " " * _width(c) for c in before)
@@ -74,7 +76,7 @@ class Problem:
     def plain(self) -> dict[str, str | int]:
         """For editors and CI. Lines and columns count from 1."""
         place = self.place
-        return {"file": place.file, "line": place.line, "column": place.column, "message": self.message}
+        return {"file": place.file, "line": place.line, "column": place.column, "message": mask_secrets(self.message)}
 
 
 class SpecErrors(UserError):

@@ -10,6 +10,7 @@ from typing import Any
 from pydantic import Field, PrivateAttr, model_validator
 
 from refinery.data.settings import SourceSpec, SplitSpec
+from refinery.errors.secrets import mask_values
 from refinery.models.settings import ModelSpec
 from refinery.params import Name, Section, added_later, marked
 from refinery.records import SOURCE, digest
@@ -201,7 +202,7 @@ class Spec(Section):
         for part in (data["graph"], data.get("rewriters", {}), (data["train"] or {}).get("methods", {})):
             for entry in part.values():
                 entry.update(entry.pop("params"))
-        return data
+        return mask_values(data)
 
 
 def needs(spec: Spec, step: StepSpec) -> list[str]:

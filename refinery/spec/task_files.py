@@ -29,6 +29,9 @@ def _mistakes(path: Path, allow_code: bool, seen: set[Path]) -> Iterator[str]:
     except (OSError, UnicodeDecodeError) as error:
         yield f"there is no readable task file {path} ({getattr(error, 'strerror', None) or 'not UTF-8'})"
         return
+    except RecursionError:
+        yield f"{path} is nested too deeply"
+        return
     except yaml.YAMLError as error:
         yield f"{path} is not YAML: {getattr(error, 'problem', None) or error}"
         return

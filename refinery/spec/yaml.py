@@ -19,6 +19,7 @@ from typing import Any
 import yaml
 
 from refinery.errors import UserError
+from refinery.errors.secrets import remember_settings, remember_variable
 from refinery.spec.problems import Place, Problem
 
 KeyPath = tuple[str | int, ...]
@@ -26,11 +27,13 @@ KeyPath = tuple[str | int, ...]
 
 MAX_NODES = 50_000
 """Counted after expanding aliases, which may repeat a node."""
+MAX_BYTES = 2_000_000
+"""Size of a spec's file: a larger one is data that was named by mistake, and would take minutes to parse."""
 
 _BREAK = re.compile("\r\n|[\n\r\x85\u2028\u2029]")
 _FENCES = re.compile(r"\A(\s*)```.*|^```(?=\s*\Z)", re.MULTILINE)
 """Markdown code fences that were copied along with a spec."""
-_INT = re.compile(r"[-+]?[0-9]+|0o[0-7]+|0x[0-9a-fA-F]+")
+_INT = re.compile(r"[-+]?[0-9]{1,4000}|0o[0-7]{1,3000}|0x[0-9a-fA-F]{1,3000}")  # Python converts up to 4,300 digits
 _FLOAT = re.compile(r"[-+]?(\.[0-9]+|[0-9]+(\.[0-9]*)?)([eE][-+]?[0-9]+)?")
 _ENV = re.compile(r"\$?\$\{([A-Z_][A-Z0-9_]*)(?::-([^}]*))?\}")
 _HOME = re.compile(r"~/[^\n]*")
@@ -83,6 +86,8 @@ class Document:
                 self.data = self._value(root, ())
             except RecursionError:
                 self.problems.append(Problem(Place(file, 1, 1, root.start_mark.lines), TOO_DEEP))
+            if environment:
+                remember_settings(self.data)
 
     def place(self, path: KeyPath, *, key: bool = False) -> Place:
         """Return the position of the value (or its key); for a missing path, that of its nearest parent's key."""
@@ -165,11 +170,17 @@ class Document:
         if value is None and default is None:
             message = f"the environment variable {name} is not set (a default is written ${{{name}:-value}})"
             self._unreadable(node.start_mark.find(whole), path, message)
-        return value or default or ""
+        remember_variable(name, value or default or "")
+        return (value or default or "").rstrip("\r")  # from a .env file that was saved on Windows
 
 
-def _entries(node: yaml.MappingNode) -> Iterator[tuple[yaml.Node, yaml.Node]]:
-    """The mapping's own entries, then those merged by `<<: *anchor`; own entries win."""
+def _entries(node: yaml.MappingNode, seen: set[int] | None = None) -> Iterator[tuple[yaml.Node, yaml.Node]]:
+    """The mapping's own entries, then those merged by `<<: *anchor`; own entries win. `seen`: the mappings merged so
+    far, which have nothing to add a second time."""
+    seen = set() if seen is None else seen
+    if id(node) in seen:
+        return
+    seen.add(id(node))
     known: set[Any] = set()
     merged: list[yaml.Node] = []
     for key, value in node.value:
@@ -179,7 +190,7 @@ def _entries(node: yaml.MappingNode) -> Iterator[tuple[yaml.Node, yaml.Node]]:
             known.add(key.value if isinstance(key, yaml.ScalarNode) else key)
             yield key, value
     for other in merged:
-        for key, value in _entries(other) if isinstance(other, yaml.MappingNode) else ():
+        for key, value in _entries(other, seen) if isinstance(other, yaml.MappingNode) else ():
             if key.value not in known:
                 known.add(key.value)
                 yield key, value
@@ -223,10 +234,7 @@ class Unreadable(Exception):
 
 def read(path: Path, overrides: Sequence[str] = ()) -> Document:
     """Read and `parse` a file. Raises UserError if it cannot be read."""
-    try:
-        raw = path.read_bytes()
-    except OSError as error:
-        raise UserError(f"{path}: {(error.strerror or str(error)).lower()}") from None
+    raw = _read_bytes(path)
     try:
         return parse(raw.decode(json.detect_encoding(raw)), str(path), overrides)
     except UnicodeDecodeError as error:
@@ -235,6 +243,24 @@ def read(path: Path, overrides: Sequence[str] = ()) -> Document:
         place = _at(str(path), len(before), raw.decode("utf-8", "replace"))
         document.problems.append(Problem(place, "not UTF-8 text: save the file as UTF-8"))
         return document
+
+
+def read_text(path: Path) -> str:
+    """Return a spec's text with \\n line endings, in any encoding that `read` takes. Raises UserError like `read`."""
+    raw = _read_bytes(path)
+    return re.sub(r"\r\n?", "\n", raw.decode(json.detect_encoding(raw), "replace"))
+
+
+def _read_bytes(path: Path) -> bytes:
+    try:
+        with path.open("rb") as file:
+            raw = file.read(MAX_BYTES + 1)
+    except OSError as error:
+        raise UserError(f"{path}: {(error.strerror or str(error)).lower()}") from None
+    if len(raw) > MAX_BYTES:
+        cure = "rows go into a file of their own, which the spec names under source:"
+        raise UserError(f"{path}: too large for a spec: more than {MAX_BYTES // 10**6} MB; {cure}")
+    return raw
 
 
 def parse(text: str, file: str, overrides: Sequence[str] = (), *, environment: bool = True) -> Document:

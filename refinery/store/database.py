@@ -25,6 +25,7 @@ import duckdb
 import numpy as np
 
 from refinery.errors import UserError
+from refinery.errors.disks import FREE_SPACE, full_disk_reason
 from refinery.records import as_json, from_json
 from refinery.store.digest_set import Names
 from refinery.store.lock import exclusive
@@ -60,6 +61,9 @@ SCAN = "160MB"
 SMALL = 16_000_000
 """Bytes of a file that is scanned without that limit: setting it takes longer than the scan."""
 
+COPIES = 12
+"""Bytes of the engine's memory for each character that is written at once."""
+
 NAMES = 100_000
 """Example digests fetched at a time."""
 
@@ -90,6 +94,9 @@ STORAGE = "v1.4.0"
 GROUP = 4096
 """Rows per row group. Every write rewrites the last group, which at DuckDB's default of 122,880 rows would be most of
 the table."""
+
+DAMAGED = re.compile("Could not read (enough|all) bytes|Corrupt database file|Failed to deserialize|Data Corruption")
+"""DuckDB's words for a file that ends early or fails its checksums."""
 
 _turns: dict[Path, _Turn] = {}
 
@@ -156,6 +163,12 @@ class Database:
                 self._turn.gigabytes *= 2
                 connection.execute(self._turn.limit)
         return read()
+
+    def _make_room(self, connection: Any, characters: int) -> None:
+        """Raise the memory limit before a large write: unlike a read, it cannot be tried again."""
+        if (gigabytes := 1 + COPIES * characters // 10**9) > self._turn.gigabytes:
+            self._turn.gigabytes = gigabytes
+            connection.execute(self._turn.limit)
 
     def scan(self, sql: str, params: Sequence[Any] = ()) -> list[Row]:
         """A low-memory `query` for counts or sums over the short columns of a whole table. DuckDB caches every block it
@@ -253,8 +266,10 @@ class Database:
         try:
             yield
         except (duckdb.OperationalError, duckdb.FatalException) as error:  # disk full, gone, memory capped
-            raise UserError(f"{self.path}: {_first_line(error)}") from error
-        except (duckdb.InvalidInputException, UnicodeEncodeError) as error:
+            raise UserError(_cure(self.path, error) or f"{self.path}: {_first_line(error)}") from error
+        except (duckdb.Error, UnicodeEncodeError) as error:
+            if DAMAGED.search(_first_line(error)):
+                raise UserError(_cure(self.path, error)) from error
             if "surrogate" not in str(error):
                 raise
             raise UserError(f"{self.path}: refused text that is not valid Unicode ({_first_line(error)})") from error
@@ -323,6 +338,7 @@ class Database:
         which is 100x faster than executemany, costs a quarter as much as list parameters, and needs no pyarrow."""
         types = self._columns(connection, table)
         texts = {n: np.array(as_texts([row[n] for row in rows], types[n]), dtype=object) for n in names}
+        self._make_room(connection, sum(len(text) for column in texts.values() for text in column if text))
         connection.register("given", texts)
         yield f"SELECT {', '.join(_typed(name, types[name]) for name in names)} FROM given"
         connection.unregister("given")
@@ -382,7 +398,8 @@ def quoted(text: object) -> str:
 def _attach(engine: Any, path: Path, write: bool, patience: float) -> None:
     place, began, told = quoted(path), time.monotonic(), False
     how = f"READ_WRITE, ROW_GROUP_SIZE {GROUP}" if write else "READ_ONLY"
-    how += "" if path.exists() else f", STORAGE_VERSION '{STORAGE}'"
+    is_new = not path.exists()
+    how += "" if not is_new else f", STORAGE_VERSION '{STORAGE}'"
     while True:
         try:
             engine.execute(f"ATTACH {place} AS store ({how})")
@@ -390,6 +407,8 @@ def _attach(engine: Any, path: Path, write: bool, patience: float) -> None:
         except duckdb.Error as error:
             # "already attached": another engine of this process is still detaching the file
             if not any(words in str(error) for words in ("Could not set lock", "already attached")):
+                if is_new and full_disk_reason(error):  # half a header would be taken for a damaged store
+                    path.unlink(missing_ok=True)
                 raise UserError(_why(path, error)) from error
             waited, pid = time.monotonic() - began, re.search(r"PID (\d+)", str(error))
             holder = f"process {pid[1]}" if pid else "another process"
@@ -402,8 +421,26 @@ def _attach(engine: Any, path: Path, write: bool, patience: float) -> None:
             time.sleep(random.uniform(0.005, 0.03))
 
 
+def _cure(path: Path, error: Exception) -> str:
+    """Return the line for a full disk or a damaged file, else ""."""
+    text = _first_line(error)
+    if full_disk_reason(error):
+        return f"{path}: {text}; {FREE_SPACE}"
+    if DAMAGED.search(text) or ("not a valid DuckDB" in text and _is_cut_header(path)):
+        return f"{path}: the store is cut short or damaged; copy it again, or move it away to start anew"
+    return ""
+
+
+def _is_cut_header(path: Path) -> bool:
+    """Whether a file ends within DuckDB's header, which begins with a checksum of 8 bytes and "DUCK"."""
+    with path.open("rb") as file:
+        return file.read(12)[8:] in (b"", b"DUCK")
+
+
 def _why(path: Path, error: Exception) -> str:
     text = _first_line(error)
+    if cure := _cure(path, error):
+        return cure
     if "not a valid DuckDB database" in text:
         return f"{path} is not a Refinery store (not a DuckDB file); name another path or move it away"
     if "version number" in text:

@@ -21,6 +21,7 @@ import numpy as np
 import orjson
 
 from refinery.errors import RowError, UserError
+from refinery.errors.disks import FREE_SPACE, full_disk_reason
 from refinery.records import Example, Outcome, json_bytes
 from refinery.store import database
 from refinery.store.answers import ANSWERS
@@ -215,7 +216,8 @@ class Journal:
                     self._file = self._path(self._number).open("ab", buffering=0)
                 _write_whole(self._file, text + b"\n")
             except OSError as error:
-                raise UserError(f"{self.store.path}: cannot write its journal ({error.strerror})") from error
+                cure = f"; {FREE_SPACE}" if full_disk_reason(error) else ""
+                raise UserError(f"{self.store.path}: cannot write its journal ({error.strerror}){cure}") from error
         if self._bytes > BACKLOG:
             with self._flushing:
                 self._due.set()

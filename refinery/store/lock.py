@@ -4,7 +4,7 @@ import fcntl
 import json
 import os
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any
@@ -32,9 +32,10 @@ def exclusive(path: Path, what: str) -> Iterator[None]:
             raise UserError(f"{what} is in use by another run{who}; wait for it or stop it") from None
         except OSError as error:
             raise UserError(f"{path}: no locks on this file system ({error.strerror}); move {what}") from error
-        os.ftruncate(descriptor, 0)
         started = datetime.now(UTC).strftime("%Y-%m-%d %H:%M:%S UTC")
-        os.pwrite(descriptor, json.dumps({"pid": os.getpid(), "started": started}).encode(), 0)
+        with suppress(OSError):  # a full disk is reported by the first write that matters
+            os.ftruncate(descriptor, 0)
+            os.pwrite(descriptor, json.dumps({"pid": os.getpid(), "started": started}).encode(), 0)
         yield
     finally:
         os.close(descriptor)

@@ -41,13 +41,14 @@ def status_of(store: Store, names: Iterable[str] = ()) -> Status:
              FROM scores s JOIN checkpoints c ON c.fingerprint = s.checkpoint
              WHERE c.role IN ('base', 'final', 'imported') AND NOT starts_with(s.benchmark, 'answers/')
              ORDER BY s.benchmark, s.metric, s.fingerprint, c.role, c.name, c.seed"""
+    checkpoints = store.query(f"SELECT {columns} FROM checkpoints ORDER BY role, name, seed, started_at")
     return Status(
         store=str(store.path),
         bytes=store.path.stat().st_size,
         run=listed[0] if listed else None,
         running=running,
         steps=funnel(store, latest(store, names)),
-        checkpoints=store.query(f"SELECT {columns} FROM checkpoints ORDER BY role, name, seed, started_at"),
+        checkpoints=store.locate_weights(checkpoints),
         scores=store.query(sql),
     )
 

@@ -9,6 +9,7 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import TYPE_CHECKING, Any
 
+from refinery.errors.secrets import mask_spec, mask_values
 from refinery.records import Sample, Score, as_json
 from refinery.store.answers import StoredAnswers
 from refinery.store.database import GLANCE, Row, only
@@ -21,6 +22,8 @@ if TYPE_CHECKING:
 
 ELSEWHERE = "elsewhere"
 """The `method` value of weights that Refinery did not train."""
+WEIGHTS = "checkpoints"
+"""The folder beside the store that holds trained weights, each under its fingerprint."""
 
 __all__ = ["ELSEWHERE", "Row", "Store", "now"]
 
@@ -44,8 +47,8 @@ class Store(StoredRows, StoredAnswers):
     # ---- runs
 
     def start_run(self, name: str, spec_text: str, spec_digest: str, versions: Mapping[str, Any]) -> str:
-        """Record a run and return its id. `spec_text` must not contain an API key."""
-        run: Row = {"id": uuid.uuid4().hex, "name": name, "spec": spec_text, "spec_digest": spec_digest}
+        """Record a run and return its id. Credentials in `spec_text` are masked."""
+        run: Row = {"id": uuid.uuid4().hex, "name": name, "spec": mask_spec(spec_text), "spec_digest": spec_digest}
         run |= {"versions": dict(versions), "status": "running", "started_at": now(), "finished_at": None}
         self.replace("runs", [run], ["id"])
         return run["id"]
@@ -88,13 +91,13 @@ class Store(StoredRows, StoredAnswers):
     ) -> None:
         """Record weights about to be made. `role`: final, tuning, stage, part, rewriter, former or base."""
         row: Row = {"fingerprint": fingerprint, "run_id": run_id, "name": name, "method": method, "role": role}
-        row |= {"seed": seed, "params": dict(params), "data_fingerprint": data_fingerprint, "base": base}
+        row |= {"seed": seed, "params": mask_values(params), "data_fingerprint": data_fingerprint, "base": base}
         row |= {"path": str(path), "status": "running", "manifest": None, "started_at": now(), "finished_at": None}
         self.replace("checkpoints", [row], ["fingerprint"])
 
     def finish_checkpoint(self, fingerprint: str, manifest: Mapping[str, Any], status: str = "complete") -> None:
         sql = "UPDATE checkpoints SET status = ?, manifest = ?, finished_at = ? WHERE fingerprint = ?"
-        self.execute(sql, [status, as_json(dict(manifest)), now(), fingerprint])
+        self.execute(sql, [status, as_json(mask_values(manifest)), now(), fingerprint])
 
     def fail_checkpoint(self, fingerprint: str, detail: Mapping[str, Any]) -> None:
         """Mark a training run as failed, storing `detail` in place of the manifest. The next run retries it."""
@@ -117,12 +120,22 @@ class Store(StoredRows, StoredAnswers):
         self.execute(sql, [ELSEWHERE, list(fingerprints)])
 
     def checkpoint(self, fingerprint: str) -> Row | None:
-        return only(self.query("SELECT * FROM checkpoints WHERE fingerprint = ?", [fingerprint]))
+        return only(self.locate_weights(self.query("SELECT * FROM checkpoints WHERE fingerprint = ?", [fingerprint])))
 
     def checkpoints(self, run_id: str | None = None) -> list[Row]:
         """Return the checkpoints of one run, or of all; oldest first."""
         sql = "SELECT * FROM checkpoints WHERE run_id = coalesce(?, run_id) ORDER BY started_at, fingerprint"
-        return self.query(sql, [run_id])
+        return self.locate_weights(self.query(sql, [run_id]))
+
+    def locate_weights(self, rows: list[Row]) -> list[Row]:
+        """Point rows of `checkpoints` at the weights beside this store: its folder may have been moved or copied since
+        the paths were recorded."""
+        for row in rows:
+            recorded = Path(row["path"] or "")
+            beside = self.path.parent / WEIGHTS / recorded.name
+            if recorded.parts[-2:] == (WEIGHTS, row["fingerprint"]) and beside.is_dir():
+                row["path"] = row["path"] if recorded.resolve() == beside.resolve() else str(beside)
+        return rows
 
     def set_cells(self, rows: Sequence[Mapping[str, Any]]) -> None:
         """Replace the stored cells with those that the spec trains now."""

@@ -8,8 +8,10 @@ from typing import Any
 from urllib.parse import parse_qsl, urlsplit
 
 from refinery.errors import UserError
+from refinery.errors.secrets import mask_spec
 from refinery.records import json_bytes
 from refinery.spec.spec import Spec
+from refinery.spec.yaml import read_text
 from refinery.store import costs
 from refinery.store.database import Held
 from refinery.store.history import latest, named
@@ -56,7 +58,7 @@ class Run:
     def written(self) -> tuple[str, str]:
         """Return the spec's (text, file): from disk if the file exists, else from the store's last run."""
         if self.spec and self.spec._file and self.spec._file.exists():
-            return self.spec._file.read_text("utf-8"), str(self.spec._file)
+            return mask_spec(read_text(self.spec._file)), str(self.spec._file)
         last = next(iter(self.store.runs()), None)
         return (spec_and_overrides(last)[0], f"{last['name']}.yaml") if last else ("", "")
 

@@ -3,6 +3,8 @@
 A `UserError` is something the user can fix: one clear line, exit code 2, no traceback. A `RowError` is a row that
 could not be processed: it is caught where rows are run and stored as that row's outcome, never raised further.
 Everything else is a bug and keeps its traceback.
+
+No message holds a credential (secrets.py) or a control character (terminal.py). disks.py words file system errors.
 """
 
 import difflib
@@ -10,9 +12,16 @@ import traceback
 import unicodedata
 from collections.abc import Collection, Iterable, Sequence
 
+from refinery.errors.disks import describe_disk_error
+from refinery.errors.secrets import mask_known, mask_secrets
+from refinery.errors.terminal import escape_controls
+
 
 class UserError(Exception):
     """A mistake the user can fix. The message is one line with the location, the problem and the fix."""
+
+    def __str__(self) -> str:
+        return escape_controls(mask_secrets(super().__str__()))
 
 
 class Bug(str):
@@ -23,8 +32,10 @@ class Bug(str):
 
     @classmethod
     def of(cls, label: str, error: Exception) -> "Bug":
-        line = cls(f"{label}: {type(error).__name__}: {str(error).partition(chr(10))[0]}")
-        line.traceback = "".join(traceback.format_exception(error))
+        """The traceback is empty if the cause is no bug after all, but a full disk or the like."""
+        disk = describe_disk_error(error)
+        line = cls(mask_secrets(f"{label}: " + (disk or f"{type(error).__name__}: {str(error).partition(chr(10))[0]}")))
+        line.traceback = "" if disk else mask_secrets("".join(traceback.format_exception(error)))
         return line
 
 
@@ -35,8 +46,8 @@ class Bugs(Exception):
 def together(head: str, lines: Sequence[str]) -> Exception:
     """Combine the failed parts into one error: Bugs if any is a bug, else UserError."""
     text = "\n".join([head, *lines])
-    traces = [line.traceback for line in lines if isinstance(line, Bug)]
-    return Bugs("\n".join([*traces, text])) if traces else UserError(text)
+    traces = [line.traceback for line in lines if isinstance(line, Bug) and line.traceback]
+    return Bugs(escape_controls(mask_secrets("\n".join([*traces, text])))) if traces else UserError(text)
 
 
 class RowError(Exception):
@@ -47,13 +58,14 @@ class RowError(Exception):
     """
 
     def __init__(self, reason: str, detail: str = "", *, transient: bool = False):
+        detail = mask_known(detail)
         super().__init__(f"{reason}: {detail}" if detail else reason)
         self.reason, self.detail, self.transient = reason, detail, transient
 
 
 def one_line(error: BaseException, most: int = 300) -> str:
     """Return the error's message on one line, truncated to `most`. Its first line alone often ends in a colon."""
-    text = " ".join(str(error).split())
+    text = " ".join(mask_known(str(error)).split())
     return text if len(text) <= most else f"{text[: most - 4]} ..."
 
 
