@@ -33,7 +33,7 @@ ModelName = Annotated[str, Marker("model")]
 """A name under the spec's `models:`."""
 
 Template = Annotated[str, Marker("template")]
-"""A sandboxed Jinja template over an example's fields and the op's VARIABLES (refinery/templates.py)."""
+"""A sandboxed Jinja template over an example's fields and the op's VARIABLES (refinery/templates/)."""
 
 EncoderName = Annotated[str, Marker("encoder")]
 """A sentence encoder: the name all-MiniLM-L6-v2, a local folder, or a hub id such as org/name."""

@@ -122,3 +122,17 @@ def test_mistakes_are_one_line(folder: Path) -> None:
         sql.query("SELECT 1", {"t": folder / "notes.md"})
     with pytest.raises(UserError, match="sql: table t: "):
         sql.query("SELECT 1", {"t": folder / "none.csv"})
+
+
+@pytest.mark.parametrize("answers", [("12", "-3"), ("0.5", "2.25"), ("007", "1")])
+def test_a_table_of_numbers_gives_the_same_rows_by_path_and_by_query(tmp_path: Path, answers: tuple[str, str]) -> None:
+    from refinery.data.settings import SourceSpec
+    from refinery.data.sources import read_source
+
+    (path := tmp_path / "a.csv").write_text(f"question,answer\n144,{answers[0]}\n9,{answers[1]}\n")
+    by_query = read_source(SourceSpec(sql={"query": "FROM t WHERE question > 5", "tables": {"t": str(path)}}))
+    assert [(each.example.question, each.example.answer) for each in by_query] == [
+        ("144", answers[0]),
+        ("9", answers[1]),
+    ]
+    assert by_query == read_source(SourceSpec(path=str(path)))

@@ -1,6 +1,5 @@
 """inspect_ai's logs: a .eval file (a zip of a header and one JSON per sample), or the same as one .json."""
 
-import json
 import math
 import re
 from collections.abc import Iterator, Mapping
@@ -8,7 +7,7 @@ from pathlib import Path
 from typing import Any
 
 from evals.compare.comparable import NO_SETTINGS, UNKNOWN
-from evals.foreign.log import Evaluation, beginning, json_of, members
+from evals.foreign.log import Evaluation, beginning, json_of, members, parse_json
 from evals.harness import results
 from refinery.errors import UserError
 from refinery.records import Sample, Score, digest
@@ -68,10 +67,10 @@ def _zip(path: Path) -> tuple[dict[str, Any], Iterator[dict[str, Any]]]:
     if "header.json" not in names:
         raise UserError(f"{path}: a log without its header, of a run that did not come to its end")
     parts = [name for name in names if name.startswith("samples/") and name.endswith(".json")]
-    header = json.loads(archive.read("header.json"))
+    header = parse_json(archive.read("header.json"), str(path))
     if REDUCTIONS in names:
-        header["reductions"] = json.loads(archive.read(REDUCTIONS))
-    return header, (json.loads(archive.read(name)) for name in parts)
+        header["reductions"] = parse_json(archive.read(REDUCTIONS), str(path))
+    return header, (parse_json(archive.read(name), f"{path}, {name}") for name in parts)
 
 
 def _json(path: Path) -> tuple[dict[str, Any], Iterator[dict[str, Any]]]:

@@ -7,7 +7,8 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
-from refinery.data.content import look, text_of
+from refinery.data import limits
+from refinery.data.content import look, readable, text_of, unchanged
 from refinery.errors import UserError
 from refinery.records import Sample, Score
 
@@ -44,28 +45,39 @@ def beginning(path: Path, size: int = 400) -> str:
 
 def json_of(path: Path) -> Any:
     """Parse a JSON file, or raise UserError. Uses Python's parser, which accepts the NaN that other tools write."""
+    return parse_json(text_of(path), str(path))
+
+
+def parse_json(text: str | bytes, place: str) -> Any:
     try:
-        return json.loads(text_of(path))
+        return json.loads(text)
     except ValueError as error:
-        raise UserError(f"{path}: no JSON ({error})") from error
+        raise UserError(f"{place}: no JSON ({error})") from error
+    except RecursionError:
+        raise UserError(f"{place}: {limits.too_deep(place).cause}") from None
 
 
 def rows_of(path: Path) -> Iterator[dict[str, Any]]:
-    """The objects of JSON lines, or of one array."""
+    """The objects of JSON lines, or of one array. As in a source, blank lines are skipped."""
     content = look(path)
     if content.beginning().startswith("["):
         yield from json_of(path)
         return
-    with content.text() as lines:
-        for number, line in enumerate(lines, 1):
-            try:
-                yield json.loads(line)
-            except ValueError as error:
-                raise UserError(f"{path}:{number}: no JSON ({error})") from error
+    with unchanged([path]), readable(path), content.text() as file:
+        for number, line in enumerate(limits.bounded_lines(file), 1):
+            if line is None:
+                raise UserError(f"{path}:{number}: {limits.too_long('').detail}")
+            if line := line.lstrip("\ufeff").strip():
+                if not isinstance(row := parse_json(line, f"{path}:{number}"), dict):
+                    raise UserError(f"{path}:{number}: a row is an object, this is {type(row).__name__}")
+                yield row
 
 
 def members(path: Path) -> zipfile.ZipFile:
     try:
-        return zipfile.ZipFile(path)
+        archive = zipfile.ZipFile(path)
     except zipfile.BadZipFile as error:
         raise UserError(f"{path}: no inspect_ai log ({error})") from error
+    unpacked = sum(member.file_size for member in archive.infolist())
+    limits.check_unpacked(unpacked, path.stat().st_size, str(path), "convert it to JSON with `inspect log convert`")
+    return archive

@@ -13,8 +13,9 @@ from typing import Literal, NamedTuple
 
 from refinery.data import Raw, json_rows, tables
 from refinery.data.columns import tells
-from refinery.data.content import look, readable
+from refinery.data.content import look, readable, unchanged
 from refinery.data.hub import read_saved
+from refinery.data.limits import bounded_rows
 from refinery.data.turns import laid_open
 from refinery.errors import UserError, did_you_mean
 
@@ -46,7 +47,7 @@ def read_path(path: Path) -> Iterator[Raw]:
     if message := absent(path):
         raise UserError(message)
     path = path.expanduser()
-    return read_saved(path) if is_saved(path) else _each(path)
+    return bounded_rows(read_saved(path)) if is_saved(path) else _each(path)
 
 
 def columns(path: Path) -> list[str]:
@@ -79,8 +80,9 @@ def head(path: Path) -> tuple[list[tuple[str, ...]], list[str], set[str]]:
 def _each(path: Path) -> Iterator[Raw]:
     files, note = files_of(path)
     for file in files:
-        with readable(file):
+        with unchanged([file]), readable(file):
             found = opened(file)
+            found = found._replace(rows=bounded_rows(found.rows, measured=found.kind == "lines"))
             if (note or found.note) and (first := next(found.rows, None)):
                 yield first._replace(note="; ".join(filter(None, (note, found.note, first.note))))
                 note = ""
@@ -130,6 +132,8 @@ def absent(path: Path, spec: Path | None = None) -> str | None:
     found = path.expanduser()
     if found.is_dir() and not is_saved(found) and not files_of(found)[0]:
         return f"{path} is a folder, but not one that save_to_disk of datasets has written, and no file in it has rows"
+    if found.exists() and not found.is_dir() and not found.is_file():
+        return f"{path} is a pipe or a device, and a source is read more than once: save its rows to a file"
     if found.exists() or files_of(found)[0]:
         return None
     if spec and not found.is_absolute() and (there := spec.parent / path).exists():

@@ -8,17 +8,17 @@ from typing import Any, TextIO
 
 import orjson
 
-from refinery.data import Raw
+from refinery.data import Raw, limits
 from refinery.data.columns import shape, tells
-from refinery.data.content import Content
+from refinery.data.content import HEAD, Content, readable
 from refinery.errors import UserError
 from refinery.records import exact
 
 CHUNK = 1 << 20
 """Characters read at a time."""
 SPACE = " \t\r\n"
-DEEPEST = 200
-"""Maximum nesting depth of lists and objects: parts of a run could not serialize deeper values."""
+BLANK = re.compile(r"\s*")
+DEEPEST = limits.DEPTH
 SLIPS = {
     ("```",): "a Markdown fence",
     ("//", "/*", "#"): "a comment, which JSON does not allow",
@@ -45,6 +45,8 @@ def begins(content: Content) -> bool:
 def is_lines(content: Content) -> bool:
     """Whether the first line is a separate value and more lines follow."""
     first, _, rest = content.beginning().partition("\n")
+    if first.startswith("{") and not rest and len(content.head) == HEAD:
+        return _has_second_line(content)
     if not rest.strip() or first.startswith("["):
         return False
     try:
@@ -54,6 +56,15 @@ def is_lines(content: Content) -> bool:
             _DECODER.raw_decode(f"{first}\n{rest}")  # a value over several lines
             return False
     return True
+
+
+def _has_second_line(content: Content) -> bool:
+    """Whether a first line that is longer than the head ends an object, and another object follows."""
+    with readable(content.path), content.text() as file:
+        ending = ""
+        while (piece := file.readline(CHUNK)) and not (ending := (ending + piece)[-100:]).endswith("\n"):
+            pass
+        return ending.rstrip().endswith("}") and file.read(100).lstrip().startswith("{")
 
 
 def _is_deep(text: str | bytes) -> bool:
@@ -79,25 +90,40 @@ def read_lines(content: Content) -> Iterator[Raw]:
     list_, object_ = (b"[", b"{") if utf8 else ("[", "{")
     with content.bytes() if utf8 else content.text() as file:
         line: Any  # bytes if the file is UTF-8
-        for number, line in enumerate(file, 1):
+        for number, line in enumerate(limits.bounded_lines(file), 1):
             place = f"{path}:{number}"
+            if line is None:
+                yield limits.too_long(place)
+                continue
+            if line.isspace():
+                continue
             if line.count(list_) + line.count(object_) > DEEPEST and _is_deep(line):
-                yield Raw(place, None, "bad_json", "nested too deeply")
+                yield limits.too_deep(place)
                 continue
             with suppress(orjson.JSONDecodeError):  # 3x faster; lines that orjson rejects take the slow path
                 yield _row(place, exact(line, orjson.loads(line)))
                 continue
             try:
                 text = str(line, "utf-8-sig" if number == 1 else "utf-8") if isinstance(line, bytes) else line
-                text = text.strip()
-                while text:  # two objects on a line, if a concatenated file lacked its final newline
-                    value, end = _DECODER.raw_decode(text)
-                    yield _row(place, value)
-                    text = text[end:].lstrip()
+                for value in _concatenated(text.strip()):
+                    deep = isinstance(value, dict) and limits.measure(value)[1] > DEEPEST
+                    yield limits.too_deep(place) if deep else _row(place, value)
             except UnicodeDecodeError:
                 yield Raw(place, None, "invalid_text", "not UTF-8")
             except (ValueError, RecursionError) as error:
                 yield Raw(place, None, "bad_json", str(error) or "nested too deeply", cause=_slip(error))
+
+
+def _concatenated(text: str) -> Iterator[Any]:
+    """Yield the values of a line: several if a concatenated file lacked its final newline, or lines end in \\r."""
+    start = 0
+    while start < len(text):
+        try:
+            value, end = _DECODER.raw_decode(text, start)
+        except json.JSONDecodeError as error:  # its position is part of a bad row's id, and counts from the value
+            raise json.JSONDecodeError(error.msg, text[start:], error.pos - start) from None
+        yield value
+        start = BLANK.match(text, end).end()  # type: ignore[union-attr]
 
 
 def _slip(error: Exception) -> str:
@@ -139,7 +165,7 @@ class _Values:
     """Iterates over (line, value) for each JSON value in a text, reading in chunks."""
 
     def __init__(self, content: Content, file: TextIO):
-        self.path, self.file = content.path, file
+        self.content, self.path, self.file = content, content.path, file
         self.text, self.at, self.line, self.seen = file.read(CHUNK).removeprefix("\ufeff"), 0, 1, 0
         self.had_array = False
 
@@ -189,18 +215,37 @@ class _Values:
                 value, end = _DECODER.raw_decode(self.text, self.at)
                 if end < len(self.text) or not self._more(size):  # else a number may be truncated
                     break
-            except (ValueError, RecursionError) as error:
+            except RecursionError:
+                raise self._over(limits.too_deep("").cause) from None
+            except ValueError as error:
                 said = getattr(error, "msg", str(error))
                 cut = getattr(error, "pos", 0) > len(self.text) - 10 or said.startswith("Unterminated")
-                if not cut or not self._more(size):
+                if not cut or not self._more(self._allowed(size)):
                     raise self._wrong(_slip(error) or said) from None
             size *= 2
         brackets = self.text.count("[", self.at, end) + self.text.count("{", self.at, end)
         if brackets > DEEPEST and _is_deep(self.text[self.at : end]):
-            raise self._wrong("nested too deeply")
+            raise self._over(limits.too_deep("").cause)
         self._count()
         self.at = end
         return self.line, value
+
+    def _allowed(self, size: int) -> int:
+        """Return how many more characters to read for the current value, `size` at most if it is a row. Raises
+        UserError if it is over its limit."""
+        room = limits.ROW_BYTES - (len(self.text) - self.at)
+        if room >= 0:
+            return min(size, room + 1)
+        if self.had_array or not self.text.startswith("{", self.at):
+            raise self._over(f"a row is too long: {limits.too_long('').detail}; remove it")
+        if self.content.is_larger_than(limits.DOCUMENT_BYTES):  # one object may hold all rows
+            limit = f"more than the limit of {limits.megabytes(limits.DOCUMENT_BYTES)}"
+            raise self._over(f"too large for one JSON object: {limit}; save its rows as JSON lines")
+        return -1
+
+    def _over(self, limit: str) -> UserError:
+        self._count()
+        return UserError(f"{self.path}:{self.line}: {limit}")
 
     def _wrong(self, what: str) -> UserError:
         self._count()

@@ -41,7 +41,8 @@ def source_notes(sources: Mapping[str, SourceSpec], spec: Mapping[str, Any]) -> 
 def unused(name: str, source: SourceSpec, columns: Sequence[str], named: Set[str]) -> list[str]:
     """Return a note on the columns that neither the source nor the rest of the spec (`named`) uses, or [] if all are
     used."""
-    left = [each for each in columns if each not in used(source, columns) and same(each) not in named]
+    taken = used(source, columns)
+    left = [each for each in columns if each not in taken and same(each) not in named]
     if not left or {*columns} == COSTS:
         return []
     rest = f" and {len(left) - SHOWN} more" if len(left) > SHOWN else ""

@@ -219,9 +219,7 @@ def _raw_rows(source: SourceSpec) -> Iterator[Raw]:
     elif source.sql is not None:
         from refinery.data import sql
 
-        tables = {name: Path(file) for name, file in source.sql.tables.items()}
-        for number, values in enumerate(sql.query(source.sql.query, tables), 1):
-            yield Raw(f"sql, row {number}", values)
+        yield from sql.source_rows(source)
     elif source.lab is not None:
         from refinery.lab import source_rows
 

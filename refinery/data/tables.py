@@ -6,15 +6,16 @@ Lines above the header, empty rows and columns, and repeated headers (concatenat
 import csv
 import datetime
 import re
-from collections import deque
-from collections.abc import Iterable, Iterator, Sequence
+from collections import Counter, deque
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import suppress
+from functools import partial
 from io import StringIO
 from itertools import islice
 from pathlib import Path
 from typing import Any
 
-from refinery.data import Raw
+from refinery.data import Raw, limits
 from refinery.data.columns import tells
 from refinery.data.content import HEAD, Content
 from refinery.errors import UserError, one_line
@@ -22,12 +23,16 @@ from refinery.errors import UserError, one_line
 SEPARATORS = ",;\t|"
 LOOKED_AT = 100
 """Rows sampled to detect the separator and the header."""
-MOST = 1 << 23
+MOST = limits.ROW_BYTES
 """Maximum characters per cell, so that an unclosed quote does not pull the whole file into memory."""
+LONG_LINE = "\ud800\n"
+"""Stands for a line over the limit. No file decodes to it."""
+TOO_LONG = "too_long"
 SPACED = re.compile(r'"[ \t]+(?=[,;|\r\n]|$)')
 
 Record = tuple[int, list[str] | None, str]
-"""(line or row number, cells, how ambiguous cells were read); cells is None if the quotes cannot be parsed."""
+"""(line or row number, cells, how ambiguous cells were read); cells is None if the quotes cannot be parsed, or if
+the record is TOO_LONG."""
 
 
 def separated(content: Content, usual: str) -> Iterator[Raw]:
@@ -36,7 +41,9 @@ def separated(content: Content, usual: str) -> Iterator[Raw]:
     spaced = len(header) > 1 and all(name.startswith(" ") for name in header[1:])
     csv.field_size_limit(MOST)
     with content.text() as file:
-        yield from _rows(_records(file, separator, len(header), spaced), above, f"{content.path}:")
+        lines = (line or LONG_LINE for line in limits.bounded_lines(file))
+        records = _records(lines, separator, len(header), spaced, partial(_quoted_lines, content, separator))
+        yield from _rows(records, above, f"{content.path}:")
 
 
 def is_table(content: Content) -> bool:
@@ -50,13 +57,16 @@ def sheet(path: Path) -> Iterator[Raw]:
     """Yield the rows of a workbook's first sheet with a table, every value as text."""
     import python_calamine as calamine
 
+    from refinery.data.workbooks import check_workbook
+
+    check_workbook(path)
     try:
         book = calamine.CalamineWorkbook.from_path(str(path))
         shown = [each.name for each in book.sheets_metadata if each.visible == calamine.SheetVisibleEnum.Visible]
         tables = {name: _unmerged(book.get_sheet_by_name(name)) for name in shown}
     except (calamine.CalamineError, OSError) as error:
         raise UserError(f"{path}: no workbook that can be read: {one_line(error)}") from None
-    found = {name: [[_cell(cell) for cell in row] for row in rows] for name, rows in tables.items()}
+    found = {name: [_cells(row) for row in rows] for name, rows in tables.items()}
     found = {name: rows for name, rows in found.items() if sum(any(row) for row in rows) > 1}
     if not found:
         raise UserError(f"{path}: no sheet has a header and a row under it")
@@ -74,6 +84,10 @@ def _unmerged(sheet: Any) -> list[list[Any]]:
         for row in rows[top + 1 : bottom + 1]:
             row[left : left + 1] = rows[top][left : left + 1]
     return rows
+
+
+def _cells(row: list[Any]) -> list[str]:
+    return row if row.count("") == len(row) else [_cell(cell) for cell in row]  # a stray cell adds a million empty rows
 
 
 def _cell(value: Any) -> str:
@@ -129,13 +143,18 @@ def _rows(records: Iterable[Record], above: int, where: str) -> Iterator[Raw]:
     rest = iter(records)
     for _ in range(above):
         next(rest, None)
-    line, header, _ = next(rest, (1, None, ""))
+    line, header, how = next(rest, (1, None, ""))
+    if how == TOO_LONG:
+        raise UserError(f"{where}{line}: the header is {limits.too_long('').detail}")
     if not header:
         raise UserError(f"{where.rstrip(':')}: empty; the first line names the columns")
     names, nameless = _names(header, f"{where}{line}")
     note = f"{where}{line} is read as the header; the lines above it are skipped" if above else ""
     again = {mark + name for name in names for mark in ("", "\ufeff")}
     for line, cells, how in rest:
+        if how == TOO_LONG:
+            yield limits.too_long(f"{where}{line}")
+            continue
         if cells is None:
             yield Raw(f"{where}{line}", None, "open_quote", "a quote is not closed, or text follows the closing one")
             continue
@@ -167,7 +186,8 @@ def _name(cell: str) -> str:
 def _names(header: Sequence[str], place: str) -> tuple[list[str], list[str]]:
     """Return (all column names, the names of the columns that the header leaves blank)."""
     names = [_name(cell) for cell in header]
-    if doubled := sorted({name for name in names if name and names.count(name) > 1}):
+    limits.check_columns(sum(map(bool, names)), place)
+    if doubled := sorted(name for name, count in Counter(names).items() if name and count > 1):
         raise UserError(f"{place}: the column {doubled[0]!r} is there twice")
     nameless = [at for at, name in enumerate(names) if not name]
     for at in nameless[1:]:
@@ -178,9 +198,12 @@ def _names(header: Sequence[str], place: str) -> tuple[list[str], list[str]]:
 # -- quotes -----------------------------------------------------------------------------------------------------------
 
 
-def _records(lines: Iterator[str], separator: str, width: int, spaced: bool) -> Iterator[Record]:
+def _records(
+    lines: Iterator[str], separator: str, width: int, spaced: bool, quoted_lines: Callable[[int], int]
+) -> Iterator[Record]:
     """Yield the records of a text, `width` cells each. A record with unbalanced quotes is repaired or rejected, and
-    reading continues on the next line, so that an open quote does not swallow other rows."""
+    reading continues on the next line, so that an open quote does not swallow other rows. `quoted_lines`: see
+    `_quoted_lines`."""
     line, waiting, taken = 1, deque[str](), list[str]()
     while True:
         reader = csv.reader(_fed(waiting, lines, taken), delimiter=separator, strict=True, skipinitialspace=spaced)
@@ -188,16 +211,31 @@ def _records(lines: Iterator[str], separator: str, width: int, spaced: bool) -> 
             for cells in reader:
                 if len(taken) > 1 and len(cells) != width and _mended(taken, separator, width)[0]:
                     raise csv.Error
-                yield line, cells, ""
+                yield (line, None, TOO_LONG) if LONG_LINE in taken else (line, cells, "")
                 line += len(taken)
                 taken.clear()
             return
-        except csv.Error:
-            mended, used, how = _mended(taken, separator, width)
+        except csv.Error as error:
+            if "field limit" in str(error) and (used := quoted_lines(line)):
+                mended, how = None, TOO_LONG
+                taken.extend(islice(_fed(waiting, ("" for _ in lines), []), max(0, used - len(taken))))
+            else:
+                mended, used, how = _mended(taken, separator, width)
             yield line, mended, how
             line += used
             waiting.extendleft(reversed(taken[used:]))
             taken.clear()
+
+
+def _quoted_lines(content: Content, separator: str, first: int) -> int:
+    """Return the number of lines of the record that begins in line `first` with a cell too long to parse, or 0 if its
+    quote is never closed: then the next quote, if any, opens another cell."""
+    with content.text() as file:
+        for count, line in enumerate(islice(limits.bounded_lines(file), first, None), 2):
+            _, quote, after = (line or "").replace('""', "").partition('"')
+            if quote:
+                return count if after[:1] in ("", "\r", "\n", separator) else 0
+    return 0
 
 
 def _fed(waiting: deque[str], lines: Iterator[str], taken: list[str]) -> Iterator[str]:

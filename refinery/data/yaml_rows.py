@@ -6,13 +6,25 @@ from typing import Any
 
 import yaml
 
-from refinery.data import Raw
+from refinery.data import Raw, limits
 from refinery.data.content import text_of
 from refinery.errors import UserError, one_line
 
+MAX_BYTES = 64_000_000
+"""PyYAML takes minutes for a file of this size."""
+
 
 class _Texts(yaml.SafeLoader):
-    pass
+    depth = 0
+
+    def compose_node(self, parent: Any, index: Any) -> Any:
+        self.depth += 1
+        try:
+            if self.depth > limits.DEPTH + 1:  # the scalar at the bottom is a node too
+                raise RecursionError
+            return super().compose_node(parent, index)
+        finally:
+            self.depth -= 1
 
 
 _Texts.yaml_implicit_resolvers = {
@@ -22,19 +34,27 @@ _Texts.yaml_implicit_resolvers = {
 
 
 def read_yaml(path: Path) -> Iterator[Raw]:
-    loader: Any = _Texts(text_of(path))
+    """Yield the rows one by one: the nodes of a whole file would take a hundred times its size."""
+    text, place, expanded = text_of(path, MAX_BYTES), str(path), 0
     try:
-        node = loader.get_single_node()
-        if not isinstance(node, yaml.SequenceNode):
-            raise UserError(f"{path}: a YAML file of rows is a list, each row beginning with -")
-        for item in node.value:
-            place = f"{path}:{item.start_mark.line + 1}"
-            value = loader.construct_document(item)
+        loader: Any = _Texts(text)
+        for event in (yaml.StreamStartEvent, yaml.DocumentStartEvent, yaml.SequenceStartEvent):
+            if not isinstance(loader.get_event(), event):
+                raise UserError(f"{path}: a YAML file of rows is a list, each row beginning with -")
+        while not loader.check_event(yaml.SequenceEndEvent):
+            place = f"{path}:{loader.peek_event().start_mark.line + 1}"
+            value = loader.construct_document(loader.compose_node(None, None))
             if isinstance(value, dict):
+                expanded += min(limits.measure(value)[0], limits.ROW_BYTES)
+                limits.check_unpacked(expanded, len(text), place, "write out what its aliases stand for")
                 yield Raw(place, {str(key): each for key, each in value.items()})
             else:
                 yield Raw(place, None, "wrong_type", f"a row is an object, this is {type(value).__name__}")
-    except yaml.YAMLError as error:
+        loader.get_event(), loader.get_event()  # the ends of the list and of the document
+        if not loader.check_event(yaml.StreamEndEvent):
+            line = loader.peek_event().start_mark.line + 1
+            raise UserError(f"{path}:{line}: a second document begins here; a YAML file of rows is one list")
+    except RecursionError:
+        raise UserError(f"{place}: {limits.too_deep(place).cause}") from None
+    except (yaml.YAMLError, ValueError) as error:  # ValueError: a tag that does not fit its value
         raise UserError(f"{path}: not YAML: {one_line(error)}") from None
-    finally:
-        loader.dispose()

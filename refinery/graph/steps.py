@@ -18,7 +18,8 @@ from typing import Any
 from pydantic import BaseModel
 
 from refinery import models
-from refinery.data import sources
+from refinery.data import files, sources
+from refinery.data.content import changed_meanwhile, unchanged
 from refinery.data.sources import Reading
 from refinery.errors import UserError
 from refinery.models.settings import ModelSpec
@@ -96,12 +97,17 @@ def readings(spec: Spec, store: Store, known: Mapping[str, str] | None = None) -
             if known and name in known and is_complete(store, known[name]):
                 found[name] = known[name]
                 continue
-            key = sources.reading_key(source)
-            before = store.reading(key) if key else None
-            if before and is_complete(store, before):
-                found[name] = before
-            else:
+            paths = [source.path] if source.path else list(source.sql.tables.values()) if source.sql else []
+            with unchanged(file for path in paths for file in files.files_of(Path(path))[0]):
+                key = sources.reading_key(source)
+                before = store.reading(key) if key else None
+                if before and is_complete(store, before):
+                    found[name] = before
+                    continue
                 found[name] = stack.enter_context(Reading(source, name, key))
+                # the rows are cached under this key, and some file systems keep times to the second only
+                if key and sources.reading_key(source) != key:
+                    raise changed_meanwhile(", ".join(paths))
         yield found
 
 

@@ -8,6 +8,7 @@ from collections.abc import Collection, Sequence
 from pathlib import Path
 from typing import Any
 
+from refinery import templates
 from refinery.params import OpParams
 from refinery.records import SOURCE
 from refinery.spec import catalog, check_rows, check_stages, matrix, yaml
@@ -50,6 +51,9 @@ def checked(document: Document, path: Path, overrides: Sequence[str] = (), files
         document.add((), f"a spec is a mapping (key: value), this is {kind}")
     if not isinstance(document.data, dict):
         raise SpecErrors(document.problems)
+    for key, node in document.nodes.items():
+        if "{" in (text := document.typed(key) or ""):
+            templates.note_place(text, str(node.start_mark))
     found: list[Point] = []
     whole = document.data.get(matrix.KEY) is None
     for keys, one in [({}, document)] if whole else matrix.documents(document):

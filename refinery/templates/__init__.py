@@ -14,12 +14,15 @@ from functools import lru_cache
 from typing import Any
 
 from jinja2 import StrictUndefined, Template, TemplateSyntaxError, Undefined, meta, nodes
-from jinja2.sandbox import ImmutableSandboxedEnvironment
 
 from refinery.errors import RowError, UserError
+from refinery.templates.limits import BUDGET, BoundedEnvironment, Budget, OverLimit, spend
+
+_places: dict[str, str] = {}
+"""Maps a template to where a spec has it: "spec.yaml:4:11"."""
 
 
-class _Environment(ImmutableSandboxedEnvironment):
+class _Environment(BoundedEnvironment):
     def getattr(self, obj: Any, attribute: str) -> Any:
         """Prefer a dict key to a method of the same name, so that a column called `values` gives the row's value."""
         return obj[attribute] if isinstance(obj, dict) and attribute in obj else super().getattr(obj, attribute)
@@ -36,13 +39,19 @@ def _written(value: Any) -> Any:
     return json.dumps(value if isinstance(value, dict) else list(value), ensure_ascii=False)
 
 
-def _environment() -> ImmutableSandboxedEnvironment:
+def _counted(value: Any) -> Any:
+    text = _written(value)
+    spend(len(text) if isinstance(text, str) else 1)
+    return text
+
+
+def _environment() -> _Environment:
     env = _Environment(
         undefined=StrictUndefined,
         trim_blocks=True,
         lstrip_blocks=True,
         autoescape=False,
-        finalize=_written,
+        finalize=_counted,
     )
     del env.globals["lipsum"], env.filters["random"]  # neither gives the same text twice
     return env
@@ -54,7 +63,9 @@ _ENV = _environment()
 @lru_cache(maxsize=512)
 def _compile(template: str) -> Template:
     try:
-        return _ENV.from_string(template)
+        return _ENV.from_string(_ENV.metered(template))
+    except (RecursionError, SyntaxError):  # Python's compiler takes 20 nested loops, and 100 levels of indentation
+        raise UserError("template: nested too deeply") from None
     except TemplateSyntaxError as error:
         spaced = re.search(r"{{\s*(\w+(?: +\w+)+)\s*}}", template)
         hint = f' (the column "{spaced[1]}" is written {{{{ {variable(spaced[1])} }}}})' if spaced else ""
@@ -80,20 +91,32 @@ def missing(template: str, names: Iterable[str]) -> set[str]:
 
 def render(template: str, fields: Mapping[str, Any]) -> str:
     """Fill `template` from `fields`. Raises RowError("template_error") if it fails on these fields (a missing variable,
-    a wrong type), and UserError if the template is malformed, which `check` finds beforehand."""
+    a wrong type), and UserError if the template is malformed, which `check` finds beforehand, or exceeds a
+    limit."""
     parts = _plain(template)
     if parts is not None:
         try:
             return "".join([text if name is None else _text(fields[name]) for name, text in parts])
         except (KeyError, TypeError):
             pass  # let Jinja report the error
+    budget = BUDGET.set(Budget())
     try:
         if lost := variables(template).difference(fields):
             known = {same(name): value for name, value in fields.items()}
             fields = {**fields, **{name: known[same(name)] for name in lost if same(name) in known}}
         return _compile(template).render(fields)
+    except OverLimit as error:
+        which = f"{_places[template]}: the template" if template in _places else f"the template {template[:60]!r}"
+        raise UserError(f"{which} {error}; check its loops and repetitions") from None
     except Exception as error:  # whatever the template's expressions raise is this row's failure
         raise RowError("template_error", f"{type(error).__name__}: {error}") from None
+    finally:
+        BUDGET.reset(budget)
+
+
+def note_place(template: str, place: str) -> None:
+    """Record where a template is written, for the message if it exceeds a limit."""
+    _places[template] = place
 
 
 def _text(value: Any) -> str:
@@ -132,7 +155,7 @@ def check(template: str) -> str | None:
 def variables(template: str) -> frozenset[str]:
     """Return every name the template looks up. Raises UserError if it is malformed."""
     _compile(template)
-    return frozenset(meta.find_undeclared_variables(_ENV.parse(template)))
+    return frozenset(meta.find_undeclared_variables(_ENV.metered(template)))
 
 
 @lru_cache(maxsize=512)
@@ -140,7 +163,7 @@ def required(template: str) -> frozenset[str]:
     """Return the names that rendering needs: `variables` minus those guarded with `is defined` or `default(...)`.
     Raises UserError if the template is malformed."""
     _compile(template)
-    tree = _ENV.parse(template)
+    tree = _ENV.metered(template)
     guarded = {
         node.node.name
         for node in tree.find_all((nodes.Filter, nodes.Test))

@@ -1,0 +1,129 @@
+"""Refuse a workbook that is too large to load, before it is loaded.
+
+calamine allocates every cell between a sheet's first and last used one, and aborts the process if it cannot. So the
+last used row and column are first read from the archive, in one pass with little memory. An .xls sheet has at most
+65,536 by 256 cells and needs no check.
+"""
+
+import re
+import zipfile
+import zlib
+from collections.abc import Iterator
+from contextlib import suppress
+from pathlib import Path
+from typing import IO
+from xml.etree import ElementTree
+from xml.parsers import expat
+
+from refinery.data import limits
+from refinery.errors import UserError
+
+USED_CELL = re.compile(rb"""<(?:\w+:)?c\s[^<>]*?\br=["']([A-Z]{1,3})(\d{1,10})["'][^<>]*(?<!/)>(?!</)""")
+"""A cell with content; one that is only formatted has none, and calamine skips it."""
+BINARY_ROW, BINARY_CELLS = 0, range(2, 12)
+"""Record types of .xlsb: BrtRowHdr, and BrtCellRk to BrtFmlaError. Each begins with its row or column, from 0."""
+
+Extent = tuple[str, int, int]
+"""(sheet, last used row, last used column), counted from 1."""
+
+
+def check_workbook(path: Path) -> None:
+    """Raise UserError if the workbook is over a limit. A damaged one passes: its reader says what is wrong."""
+    damaged = zipfile.BadZipFile, zlib.error, ElementTree.ParseError, expat.ExpatError
+    with suppress(*damaged, KeyError, ValueError, NotImplementedError), zipfile.ZipFile(path) as archive:
+        unpacked = sum(member.file_size for member in archive.infolist())
+        limits.check_unpacked(unpacked, path.stat().st_size, str(path), "save its sheet as CSV")
+        for sheet, rows, columns in _extents(archive):
+            if rows * columns > limits.CELLS:
+                raise UserError(
+                    f'{path}: the sheet "{sheet}" is used up to row {rows:,} and column {_letters(columns)}, which is '
+                    f"more than the limit of {limits.CELLS:,} cells; delete stray cells (Ctrl+End finds the last), or "
+                    "save the sheet as CSV"
+                )
+
+
+def _extents(archive: zipfile.ZipFile) -> Iterator[Extent]:
+    names = archive.namelist()
+    if "content.xml" in names:
+        with archive.open("content.xml") as file:
+            yield from _open_document_extents(file)
+    elif "xl/workbook.xml" in names:
+        for sheet, member in _visible_sheets(archive):
+            with archive.open(member) as file:
+                yield sheet, *_xml_extent(file)
+    else:
+        for member in (name for name in names if re.fullmatch(r"xl/worksheets/[^/]+\.bin", name)):
+            with archive.open(member) as file:
+                yield Path(member).stem, *_binary_extent(file)
+
+
+def _visible_sheets(archive: zipfile.ZipFile) -> Iterator[tuple[str, str]]:
+    """Yield (name, member of the archive)."""
+    relations = ElementTree.fromstring(archive.read("xl/_rels/workbook.xml.rels"))
+    targets = {each.attrib["Id"]: each.attrib["Target"] for each in relations}
+    for sheet in ElementTree.fromstring(archive.read("xl/workbook.xml")).iterfind(".//{*}sheet"):
+        ids = [value for key, value in sheet.attrib.items() if key.endswith("}id")]
+        if ids and sheet.get("state", "visible") == "visible":
+            yield sheet.attrib["name"], "xl/" + targets[ids[0]].removeprefix("/").removeprefix("xl/")
+
+
+def _xml_extent(file: IO[bytes]) -> tuple[int, int]:
+    rows, letters, overlap = 0, set[bytes](), b""
+    while chunk := file.read(limits.CHUNK):
+        cells = USED_CELL.findall(overlap + chunk)
+        rows = max([rows, *(int(row) for _, row in cells)])
+        letters.update(column for column, _ in cells)
+        overlap = chunk[-500:]
+    numbers = (sum((code - 64) * 26**power for power, code in enumerate(each[::-1])) for each in letters)
+    return rows, max(numbers, default=0)
+
+
+def _binary_extent(file: IO[bytes]) -> tuple[int, int]:
+    row = rows = columns = 0
+    while (kind := _variable_integer(file)) is not None:
+        index = int.from_bytes(file.read(_variable_integer(file) or 0)[:4], "little") + 1
+        if kind == BINARY_ROW:
+            row = index
+        elif kind in BINARY_CELLS:
+            rows, columns = max(rows, row), max(columns, index)
+    return rows, columns
+
+
+def _variable_integer(file: IO[bytes]) -> int | None:
+    """Read up to four bytes of seven bits each, the lowest first; None at the end of the file."""
+    value = 0
+    for shift in range(0, 28, 7):
+        if not (byte := file.read(1)):
+            return None
+        value |= (byte[0] & 0x7F) << shift
+        if byte[0] < 0x80:
+            break
+    return value
+
+
+def _open_document_extents(file: IO[bytes]) -> list[Extent]:
+    """OpenDocument gives no cell's position, only how often a row or a cell is repeated."""
+    extents: list[Extent] = []
+    row = column = 0
+
+    def start(tag: str, attributes: dict[str, str]) -> None:
+        nonlocal row, column
+        if tag == "table:table":
+            row = 0
+            extents.append((attributes.get("table:name", ""), 0, 0))
+        elif tag == "table:table-row":
+            row, column = row + int(attributes.get("table:number-rows-repeated", 1)), 0
+        elif tag in ("table:table-cell", "table:covered-table-cell"):
+            column += int(attributes.get("table:number-columns-repeated", 1))
+            if "office:value-type" in attributes and extents:
+                extents[-1] = extents[-1][0], row, max(column, extents[-1][2])
+
+    parser = expat.ParserCreate()
+    parser.StartElementHandler = start
+    parser.ParseFile(file)
+    return extents
+
+
+def _letters(column: int) -> str:
+    """A column's name: A for 1, AA for 27."""
+    return _letters((column - 1) // 26) + chr(65 + (column - 1) % 26) if column else ""
