@@ -2,6 +2,7 @@
 
 items.read        arms (a model each, with its runs) -> a panel of scores for each benchmark, and what was left out
 comparable.judge  which scores are comparable
+changes           the items that one run lost and gained against another, and their texts
 estimates         differences, means and ratios of panels, with intervals over seeds and items
 pairs.compare     two models: `refinery compare`
 forgetting        all methods of a spec against its base and a baseline: reports

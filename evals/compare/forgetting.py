@@ -97,7 +97,7 @@ def _effect(panels: Sequence[Panel], name: str, baseline: str, margin: float, se
     pooled = paired.ratio(panels, [name, baseline], paired.as_they_are, "the baseline's score", missing)
     one = len({panel.benchmark for panel in panels}) == 1
     runs = [pair for panel in panels if one for pair in zip(*paired.rows(panel, [name, BASE]), strict=True)]
-    changes = [(int((base > method).sum()), int((method > base).sum())) for method, base in runs]
+    changes = [stats.changes(base, method) for method, base in runs]
     return Effect(
         score=paired.mean(panels, [name], lambda m: m, seed),
         base=paired.mean(panels, [BASE], lambda b: b, seed),
@@ -110,9 +110,9 @@ def _effect(panels: Sequence[Panel], name: str, baseline: str, margin: float, se
         relative_gain=paired.mean_of_ratios(panels, name, baseline, seed, missing),
         pooled_gain=replace(pooled, value=pooled.value - 1, low=pooled.low - 1, high=pooled.high - 1),
         within_margin=vs_base.low > -margin,
-        lost=tuple(lost for lost, _ in changes),
-        gained=tuple(gained for _, gained in changes),
-        mcnemar=tuple(stats.mcnemar(lost, gained) for lost, gained in changes),
+        lost=tuple(each.lost for each in changes),
+        gained=tuple(each.gained for each in changes),
+        mcnemar=tuple(each.mcnemar for each in changes),
     )
 
 

@@ -117,6 +117,10 @@ class Panel:
         return self.like is not None and self.like.settings.get("max_tokens") is not None
 
     @property
+    def higher_is_better(self) -> bool:
+        return self.like is None or self.like.higher_is_better
+
+    @property
     def clusters(self) -> list[str] | None:
         return clusters(self.items, self.in_parts)
 

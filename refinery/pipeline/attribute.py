@@ -15,7 +15,8 @@ from typing import Any, cast
 import numpy as np
 from scipy.special import stdtrit
 
-from evals.compare.items import BASE
+from evals.compare.changes import find_changes, read_answers
+from evals.compare.items import BASE, Arm, read
 from evals.harness.models import Weights
 from refinery.data.files import absent
 from refinery.data.settings import SourceSpec, SplitSpec
@@ -37,12 +38,6 @@ NEAR = 3
 """Number of most similar lost items stored with a row."""
 COLUMNS = ("cost", "error", "gain", "loss", "near")
 """The fields of Cost that are stored and reported for a row."""
-CHANGED = """
-    SELECT a.benchmark, a.item, a.prompt, a.response AS before, b.response AS after, b.value < a.value AS lost
-    FROM samples a JOIN samples b USING (benchmark, metric, item, fingerprint)
-    WHERE a.checkpoint = ? AND b.checkpoint = ? AND a.prompt <> '' AND a.value <> b.value AND a.response <> b.response
-      AND list_contains(?::VARCHAR[], a.benchmark)
-"""
 
 
 @dataclass(frozen=True, slots=True)
@@ -68,7 +63,7 @@ class Attribution:
     method: str
     seed: Any
     lost: Counter[str]
-    """Number of items whose gradients were taken, by benchmark."""
+    """Number of general items that were lost, by benchmark, as `refinery compare` counts them."""
     gained: Counter[str]
     rows: list[Cost]
     """The costliest first."""
@@ -76,6 +71,8 @@ class Attribution:
     """Fingerprint of the trained weights."""
     learnt: bool = True
     """Whether the model was trained on these rows; otherwise they are candidates to mix in."""
+    explained: int | None = None
+    """Number of lost items whose gradients were taken: at most MOST, and only those whose answer differs."""
 
     @property
     def tenth(self) -> int:
@@ -127,7 +124,11 @@ def attribute(
         context = RunContext(store, "", told)
         # external weights were trained on all rows of their file, regardless of this spec's split
         examples = context.examples(spec, step, "train" if own or rehearse else None)
-        lost, gained = _changed(store, checkpoints, place.kinds())
+        changed = changed_answers(place.arm(BASE), place.arm(name), runs[chosen], place.kinds())
+        lost, gained = map(_sampled, changed)
+        if not lost:
+            why = "has a stored answer that differs from the base's" if changed[0] else "was lost"
+            raise UserError(f"no item of a general benchmark {why}, so that no row can have cost any")
         inputs = digest([checkpoints, handed_digest(examples), length, lost, gained, bool(rehearse)])
         by_id = {each.id: each for each in examples}
         found = [Cost(by_id[row["example_id"]], **{c: row[c] for c in COLUMNS}) for row in costs.kept(store, inputs)]
@@ -138,8 +139,8 @@ def attribute(
             for number, row in enumerate(found, 1)
         ]
         costs.keep(store, checkpoints[1], context.steps(spec)[step], kept, learnt=not rehearse)
-    counts = [Counter(str(item["benchmark"]) for item in items) for items in (lost, gained)]
-    return Attribution(name, chosen, counts[0], counts[1], found, checkpoints[1], learnt=not rehearse)
+    counts = [Counter(str(item["benchmark"]) for item in items) for items in changed]
+    return Attribution(name, chosen, counts[0], counts[1], found, checkpoints[1], not rehearse, explained=len(lost))
 
 
 def _found(spec: Spec, rows: str) -> tuple[Spec, str]:
@@ -154,16 +155,34 @@ def _found(spec: Spec, rows: str) -> tuple[Spec, str]:
     return spec.model_copy(update={"sources": {**spec.sources, rows: source}}), rows
 
 
-def _changed(store: Store, checkpoints: tuple[str, str], kinds: dict[str, str]) -> tuple[list[Row], list[Row]]:
-    """Return the lost general items and the gained domain items, at most MOST of each."""
-    found = []
-    for kind, lost in (("general", True), ("domain", False)):
-        names = [name for name, each in kinds.items() if each == kind]
-        items = [row for row in store.query(CHANGED, [*checkpoints, names]) if row["lost"] == lost]
-        found.append(sorted(items, key=lambda row: (hashlib.md5(row["item"].encode()).digest(), *row.values()))[:MOST])
-    if not found[0]:
-        raise UserError("no item of a general benchmark was lost, so that no row can have cost any")
-    return found[0], found[1]
+def changed_answers(base: Arm, method: Arm, checkpoint: str, kinds: dict[str, str]) -> tuple[list[Row], list[Row]]:
+    """Return the general items that one run of a method lost and the domain items that it gained, with both answers.
+    Raises UserError if no general benchmark can be compared."""
+    index = [run.checkpoint for run in method.runs].index(checkpoint)
+    store, before, after = base.runs[0].store, (base.name, 0), (method.name, index)
+    panels = read([base, method], kinds)
+    compared = [panel for panel in panels.found if method.name in panel.values]
+    if panels.notes and not any(panel.kind == "general" for panel in compared):
+        raise UserError(f"no general benchmark can be compared: {'; '.join(panels.notes)}")
+    changed: dict[str, list[Row]] = {"general": [], "domain": []}
+    for panel in compared:
+        changes, is_general = find_changes(panel, before, after), panel.kind == "general"
+        items = [panel.items[each] for each in (changes.lost if is_general else changes.gained)]
+        old = read_answers(store, base.runs[0].checkpoint, panel, before, items)
+        prompts = [old[item]["prompt"] if item in old else "" for item in items]
+        new = read_answers(store, checkpoint, panel, after, items, prompts)
+        for item, prompt in zip(items, prompts, strict=True):
+            texts = (old[item]["response"], new[item]["response"]) if item in old and item in new else ("", "")
+            answers = {"before": texts[0], "after": texts[1]}
+            row = {"benchmark": panel.benchmark, "item": item, "prompt": prompt, **answers, "lost": is_general}
+            changed[panel.kind].append(row)
+    return changed["general"], changed["domain"]
+
+
+def _sampled(items: Sequence[Row]) -> list[Row]:
+    """Return at most MOST of the items whose answers differ; the others have no direction to push in."""
+    differing = (row for row in items if row["before"] != row["after"])
+    return sorted(differing, key=lambda row: (hashlib.md5(row["item"].encode()).digest(), *row.values()))[:MOST]
 
 
 def _costs(

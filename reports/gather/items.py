@@ -7,6 +7,7 @@ from typing import NamedTuple
 
 import numpy as np
 
+from evals.compare.changes import find_changes, read_answers
 from evals.compare.items import BASE, Panel, seed_of
 from evals.compare.results import Comparison
 from refinery.store.store import Row, Store
@@ -58,10 +59,14 @@ def explorer(
 
 
 def _differences(panel: Panel, shown: Mapping[str, Shown]) -> np.ndarray:
-    """Return scores minus the base's, shape (arms except the base, items); 0 if an arm was not measured."""
-    base = panel.values[BASE][0]
-    arms = {arm: run.row for arm, run in shown.items() if arm != BASE}
-    return np.stack([panel.values[arm][row] - base if arm in panel.values else 0 * base for arm, row in arms.items()])
+    """Return -1 for lost and 1 for gained items, shape (arms except the base, items); 0 if an arm was not measured."""
+    arms = [(arm, run.row) for arm, run in shown.items() if arm != BASE]
+    signs = np.zeros((len(arms), len(panel.items)), dtype=np.int8)
+    for row, side in zip(signs, arms, strict=True):
+        if side[0] in panel.values:
+            changed = find_changes(panel, (BASE, 0), side)
+            row[changed.lost], row[changed.gained] = -1, 1
+    return signs
 
 
 def _chosen(panel: Panel, differences: np.ndarray) -> Iterator[int]:
@@ -85,15 +90,11 @@ def _digest(item: str) -> bytes:
 
 def _texts(store: Store, panel: Panel, shown: Mapping[str, Shown], names: Sequence[str]) -> dict[str, dict[str, Row]]:
     """Map item to arm to its texts, which are stored only with the primary metric."""
-    sql = """SELECT item, prompt, target, response FROM samples
-             WHERE benchmark = ? AND checkpoint = ? AND fingerprint = ? AND list_contains(?::VARCHAR[], item)
-               AND prompt <> ''"""
     found: dict[str, dict[str, Row]] = {name: {} for name in names}
-    for arm, run in shown.items() if names else ():
-        if arm in panel.evaluations:
-            asked = [panel.benchmark, run.checkpoint, panel.evaluations[arm][run.row], names]
-            for row in store.query(sql, asked):
-                found[row["item"]][arm] = row
+    for arm, run in shown.items():
+        prompts = [own[BASE]["prompt"] if BASE in own else "" for own in found.values()]
+        for name, row in read_answers(store, run.checkpoint, panel, (arm, run.row), names, prompts).items():
+            found[name][arm] = row
     return found
 
 
@@ -163,8 +164,9 @@ def forgotten(
     known = {name: mean.score.value for name, mean in means.items() if mean}
     arms = [baseline, *([max(known, key=known.__getitem__)] if known else [])]
     shown = {BASE: Shown(base["fingerprint"], 0), **{arm: Shown(finals[arm][0]["fingerprint"], 0) for arm in arms}}
-    lost = (worst.values[BASE][0] >= 1) & (worst.values[baseline][0] <= 0)
-    chosen = sorted((worst.items[place] for place in np.flatnonzero(lost)), key=_digest)[:ITEMS_SHOWN]
+    lost = find_changes(worst, (BASE, 0), (baseline, 0)).lost
+    wholly = lost[(worst.values[BASE][0][lost] >= 1) & (worst.values[baseline][0][lost] <= 0)]
+    chosen = sorted((worst.items[place] for place in wholly), key=_digest)[:ITEMS_SHOWN]
     texts = [own for own in _texts(store, worst, shown, chosen).values() if len(own) == len(shown)]
     answers = [{arm: row["response"] for arm, row in own.items()} for own in texts]
     asked = [(own[BASE]["prompt"], own[BASE]["target"]) for own in texts]

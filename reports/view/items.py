@@ -6,9 +6,9 @@ from dataclasses import dataclass
 from functools import lru_cache
 from typing import Any
 
-import numpy as np
-
+from evals.compare.changes import find_changes, read_answers
 from evals.compare.items import Arm, Panel, Panels, Run, is_movement, read
+from evals.stats.paired import ChangedItems
 from refinery.store.store import Row, Store
 from reports.view.rows import PAGE, Wanted, whole
 
@@ -48,11 +48,8 @@ def _found(first: Checkpoint, second: Checkpoint) -> dict[str, Panel]:
     return {p.benchmark: p for p in panels if SECOND in p.values and not is_movement(p.benchmark)}
 
 
-def _differences(panel: Panel) -> np.ndarray:
-    """Return each item's score difference, positive if the second checkpoint is better."""
-    better = 1 if panel.like is None or panel.like.higher_is_better else -1
-    found: np.ndarray = better * (panel.values[SECOND][0] - panel.values[FIRST][0])
-    return found
+def _changed(panel: Panel) -> ChangedItems:
+    return find_changes(panel, (FIRST, 0), (SECOND, 0))
 
 
 def changes(first: Checkpoint, second: Checkpoint) -> dict[str, Any]:
@@ -60,9 +57,9 @@ def changes(first: Checkpoint, second: Checkpoint) -> dict[str, Any]:
     other benchmarks cannot be compared."""
     found = []
     for name, panel in _found(first, second).items():
-        differences = _differences(panel)
+        changed = _changed(panel)
         means = {"first": float(panel.values[FIRST].mean()), "second": float(panel.values[SECOND].mean())}
-        counts = {"lost": int((differences < 0).sum()), "gained": int((differences > 0).sum())}
+        counts = {"lost": len(changed.lost), "gained": len(changed.gained)}
         found.append({"name": name, "items": len(panel.items), **means, **counts, "notes": list(panel.warnings)})
     panels = _panels(first, second)
     refused = {p.benchmark: p.refused[SECOND] for p in panels.found if SECOND in p.refused} | dict(panels.refused)
@@ -72,16 +69,16 @@ def changes(first: Checkpoint, second: Checkpoint) -> dict[str, Any]:
 def items(first: Checkpoint, second: Checkpoint, asked: Mapping[str, str]) -> dict[str, Any]:
     """Return {total, first, rows}: a page of lost items, then gained ones. Optional filters are `change` (lost or
     gained), `benchmark` and `search` (text). Items are sorted by name digest, so that they are not cherry-picked."""
-    signs = {"lost": [-1], "gained": [1]}.get(asked.get("change", ""), [-1, 1])
+    kinds = [asked["change"]] if asked.get("change") in ("lost", "gained") else ["lost", "gained"]
     panels = _found(first, second)
     wanted = [panel for name, panel in panels.items() if asked.get("benchmark") in (None, "", name)]
     found: list[tuple[Panel, int]] = []
-    for sign, panel in ((sign, panel) for sign in signs for panel in wanted):
-        places = np.flatnonzero(np.sign(_differences(panel)) == sign).tolist()
+    for kind, panel in ((kind, panel) for kind in kinds for panel in wanted):
+        places = getattr(_changed(panel), kind).tolist()
         if text := asked.get("search", ""):
             names = [panel.items[place] for place in places]
             sides = (first, FIRST), (second, SECOND)
-            held = {row["item"] for side in sides for row in _read(*side, panel, _HOLDING, names, text)}
+            held = {row["item"] for side in sides for row in _search(*side, panel, names, text)}
             places = [place for place in places if panel.items[place] in held]
         ordered = sorted(places, key=lambda place: hashlib.md5(panel.items[place].encode()).digest())
         found += [(panel, place) for place in ordered]
@@ -98,34 +95,27 @@ def items(first: Checkpoint, second: Checkpoint, asked: Mapping[str, str]) -> di
 
 def _texts(first: Checkpoint, second: Checkpoint, panel: Panel, places: Sequence[int]) -> Iterator[dict[str, Any]]:
     names = [panel.items[place] for place in places]
-    own = {row["item"]: row for row in _read(first, FIRST, panel, _NAMED, names)}
-    others = _read(second, SECOND, panel, _ASKED, names, [row["prompt"] for row in own.values()])
-    by_item, by_prompt = ({row[key]: row["response"] for row in others} for key in ("item", "prompt"))
-    differences = _differences(panel)
+    own = read_answers(first.store, first.fingerprint, panel, (FIRST, 0), names)
+    prompts = [own[name]["prompt"] if name in own else "" for name in names]
+    others = read_answers(second.store, second.fingerprint, panel, (SECOND, 0), names, prompts)
+    lost = set(_changed(panel).lost.tolist())
     for name, place in zip(names, places, strict=True):
         row = own.get(name, {"prompt": "", "target": "", "response": ""})
         yield {
             "benchmark": panel.benchmark,
             "item": name,
-            "change": "lost" if differences[place] < 0 else "gained",
+            "change": "lost" if place in lost else "gained",
             "prompt": whole(row["prompt"]),
             "target": whole(row["target"]),
-            "answers": [whole(row["response"]), whole(by_item.get(name, by_prompt.get(row["prompt"], "")))],
+            "answers": [whole(row["response"]), whole(others[name]["response"] if name in others else "")],
             "values": [float(panel.values[side][0][place]) for side in (FIRST, SECOND)],
         }
 
 
-def _read(side: Checkpoint, arm: str, panel: Panel, which: str, names: Sequence[str], more: Any = None) -> list[Row]:
-    """Read the items' texts, which are stored only with the primary metric."""
-    sql = f"""SELECT item, prompt, target, response FROM samples
-              WHERE checkpoint = $1 AND fingerprint = $2 AND prompt <> '' AND {which}"""
-    return side.store.query(
-        sql, [side.fingerprint, panel.evaluations[arm][0], list(names), *([] if more is None else [more])]
-    )
-
-
-_NAMED = "item IN (SELECT unnest($3::VARCHAR[]))"
-_ASKED = f"({_NAMED} OR prompt IN (SELECT unnest($4::VARCHAR[])))"
-"""Also matches by prompt, since other tools may name the items differently."""
-_HOLDING = f"""{_NAMED} AND (contains(lower(prompt), lower($4)) OR contains(lower(target), lower($4))
-               OR contains(lower(response), lower($4)))"""
+def _search(side: Checkpoint, arm: str, panel: Panel, names: Sequence[str], text: str) -> list[Row]:
+    """Return those of the items whose prompt, target or response contains the text."""
+    sql = """SELECT item FROM samples
+             WHERE checkpoint = $1 AND fingerprint = $2 AND prompt <> '' AND item IN (SELECT unnest($3::VARCHAR[]))
+               AND (contains(lower(prompt), lower($4)) OR contains(lower(target), lower($4))
+                    OR contains(lower(response), lower($4)))"""
+    return side.store.query(sql, [side.fingerprint, panel.evaluations[arm][0], list(names), text])
