@@ -14,16 +14,15 @@ import signal
 import socket
 import threading
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager
 from typing import Any
 
 from refinery.errors import UserError, one_line
+from refinery.graph.cluster.local import prepare_import, start_local, temporary_home
 from refinery.graph.rows import Cluster
 
 HERE = "ray"
 """The address of a single-machine cluster that lives as long as the run."""
-ALONE = "RAY_ENABLE_WINDOWS_OR_OSX_CLUSTER"
-"""If 0, Ray listens only on 127.0.0.1, on any OS. Otherwise other machines could reach the local cluster."""
 PATIENCE = 10.0
 """Seconds in which a cluster must answer."""
 
@@ -39,8 +38,7 @@ def connected(address: str) -> Iterator[Cluster | None]:
     _knock(address)
     os.environ.setdefault("RAY_USAGE_STATS_ENABLED", "0")
     if address == HERE:
-        os.environ[ALONE] = "0"  # read when ray is imported
-        os.environ.setdefault("RAY_worker_niceness", "0")  # at Ray's default of 15, workers get only spare CPU
+        prepare_import()
     import ray
 
     from refinery.graph.cluster.driver import RayCluster
@@ -49,21 +47,20 @@ def connected(address: str) -> Iterator[Cluster | None]:
         yield RayCluster()
         return
     handler = signal.getsignal(signal.SIGTERM)
-    try:
-        quiet: dict[str, Any] = {"log_to_driver": False, "logging_level": logging.ERROR}
-        if address == HERE:
-            ray.init("local", include_dashboard=False, **quiet)
-        else:
-            ray.init(address, **quiet)
-    except Exception as error:  # Ray raises many types, none from our code
-        raise UserError(f"--on {address}: {one_line(error)}") from error
-    finally:
-        if threading.current_thread() is threading.main_thread():
-            signal.signal(signal.SIGTERM, handler)  # Ray installed its own handler
-    try:
+    with ExitStack() as stack:
+        try:
+            quiet: dict[str, Any] = {"log_to_driver": False, "logging_level": logging.ERROR}
+            if address == HERE:
+                start_local(ray, stack.enter_context(temporary_home()), **quiet)
+            else:
+                ray.init(address, **quiet)
+        except Exception as error:  # Ray raises many types, none from our code
+            raise UserError(f"--on {address}: {one_line(error)}") from error
+        finally:
+            if threading.current_thread() is threading.main_thread():
+                signal.signal(signal.SIGTERM, handler)  # Ray installed its own handler
+        stack.callback(ray.shutdown)
         yield RayCluster()
-    finally:
-        ray.shutdown()
 
 
 def _knock(address: str) -> None:
