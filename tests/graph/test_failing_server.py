@@ -2,7 +2,6 @@
 
 import json
 import socket
-import time
 
 import pytest
 
@@ -31,14 +30,13 @@ def refine(folder, url, rows=30, extra_words=0):
     return run_graph(spec, Store(spec.store_path))["rewritten"]
 
 
-def test_no_server_is_one_line_soon(tmp_path):
+def test_no_server_is_one_line_after_one_try(tmp_path):
     with socket.socket() as free:
         free.bind(("127.0.0.1", 0))
         port = free.getsockname()[1]
-    started = time.monotonic()
     with pytest.raises(UserError, match=rf"models.self: cannot reach http://127.0.0.1:{port}/v1") as error:
         refine(tmp_path, f"http://127.0.0.1:{port}/v1")
-    assert "\n" not in str(error.value) and time.monotonic() - started < 60
+    assert "\n" not in str(error.value) and str(error.value).endswith(", 1 tries)")
 
 
 @pytest.mark.parametrize(

@@ -1,7 +1,6 @@
 """The OpenAI backend against a real server on the loopback."""
 
 import asyncio
-import time
 from collections.abc import Awaitable, Callable
 from typing import Any
 
@@ -120,14 +119,14 @@ def test_passing_trouble_is_retried(trouble: dict[str, Any]) -> None:
     assert stats["answered"] == 24 and stats["requests"] > 24
 
 
-def test_retry_after_is_honoured() -> None:
+def test_retry_after_is_honoured(monkeypatch: pytest.MonkeyPatch) -> None:
+    waits, sleep = [], asyncio.sleep
+    monkeypatch.setattr(asyncio, "sleep", lambda seconds: (waits.append(seconds), sleep(0))[1])
     with serve(rate_limit_every=1, retry_after="0.4") as server:
-        start = time.monotonic()
         results = run(spec(server.url, retries=2), ask_many(2))
-        took = time.monotonic() - start
         stats = server.stats()
     assert reasons(results) == {("rate_limited", True)} and stats["requests"] == 6
-    assert 0.8 <= took < 30
+    assert len(waits) == 4 and all(0.4 <= wait <= 0.5 for wait in waits)
 
 
 @pytest.mark.parametrize(

@@ -286,11 +286,9 @@ def test_what_was_sent_again_is_counted() -> None:
 @pytest.mark.parametrize("trouble", [{"hang_every": 1}, {"endless_every": 1}])
 def test_an_answer_that_never_ends_times_out(trouble: dict[str, int]) -> None:
     with serve(**trouble) as server:
-        start = time.monotonic()
         results = run(spec(server.url, timeout=0.5, retries=1), lambda model: ask(model, 2))
-        took = time.monotonic() - start
     assert {(result.reason, result.transient) for result in results} == {("timeout", True)}
-    assert 1.0 <= took < 10
+    assert {result.detail for result in results} == {"no answer within 1 s"}  # the second try has twice as long
 
 
 def test_the_total_timeout_covers_all_tries(monkeypatch: pytest.MonkeyPatch) -> None:

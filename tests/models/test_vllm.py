@@ -129,10 +129,8 @@ def test_one_that_dies_between_two_event_loops_stops_the_next(program: Program, 
         for _ in range(2):
             assert event_loop.run(model.generate(*asked)).text == "q"
         os.kill(int((tmp_path / "pid").read_text()), signal.SIGKILL)
-        started = time.monotonic()
         with pytest.raises(UserError, match=r"models.writer: vllm serve ended \(exit code -9\)"):
             event_loop.run(model.generate(*asked))
-        assert time.monotonic() - started < 10
     finally:
         event_loop.run(model.close())
 

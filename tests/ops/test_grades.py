@@ -78,9 +78,9 @@ def test_what_would_have_to_be_guessed(text: str) -> None:
 
 @pytest.mark.parametrize("piece", ["{", "[{", "facts ", "facts (", "| facts ", "facts**", "yes "])
 def test_hostile_replies_are_read_in_time(piece: str) -> None:
-    started = time.perf_counter()
+    started = time.process_time()
     parse_rubric(piece * 5000, ["facts", "tone"], (1, 4)), parse(piece * 5000), parse_verdict(piece * 5000)
-    assert time.perf_counter() - started < 5
+    assert time.process_time() - started < 5
 
 
 @pytest.mark.parametrize(

@@ -2,7 +2,6 @@
 
 import asyncio
 import shutil
-import time
 from pathlib import Path
 
 import numpy as np
@@ -98,11 +97,11 @@ def test_stores_that_cannot_be_read_are_passed_over(tmp_path, monkeypatch):
     before = at(tmp_path, "older").read_bytes()
     at(tmp_path, "junk").parent.mkdir()
     at(tmp_path, "junk").write_text("no database")
-    with started(HOLDER, at(tmp_path, "held"), 60) as holder:
-        beside, began = Beside(at(tmp_path, "new")), time.monotonic()
+    with started(HOLDER, at(tmp_path, "held"), 3600) as holder:
+        beside = Beside(at(tmp_path, "new"))
         names = ("held", "newer", "older", "well")
         found = answers(beside, "generations", [(name, 8) for name in names])
-        assert time.monotonic() - began < 30, "a glance, not a reader's patience"
+        assert holder.poll() is None, "a glance, not a wait until the store is free"
         holder.kill()
     assert [row and row["text"] for row in found] == [None, None, None, "well"]
     assert at(tmp_path, "older").read_bytes() == before

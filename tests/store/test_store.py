@@ -425,10 +425,8 @@ def test_a_short_hold_is_waited_out_and_a_long_one_told(store: Store, monkeypatc
 
 def test_metrics_are_refused_at_once_while_somebody_looks_at_the_store(store: Store) -> None:
     with started(HOLDER, store.path, 60) as holder:
-        start = time.monotonic()
-        with pytest.raises(Held, match=f"process {holder.pid}"):
+        with pytest.raises(Held, match=f"process {holder.pid} has held the store for 0 s"):
             store.add_training_metrics("c1", [(1, "loss", 2.0)])
-        assert time.monotonic() - start < 5
         holder.kill()
 
 
