@@ -4,13 +4,35 @@ The scores come from a `Panel`, which holds one evaluation per run, so no item i
 """
 
 from collections.abc import Sequence
+from dataclasses import dataclass
+
+import numpy as np
 
 from evals.compare.items import Panel
-from evals.stats.paired import ChangedItems, changed_items
 from refinery.store.store import Row, Store
 
 Side = tuple[str, int]
 """An arm's name, and the index of one of its runs in the panel's values."""
+
+
+@dataclass(frozen=True, slots=True)
+class ChangedItems:
+    """Indices of the items on which the second of two runs is worse, and better."""
+
+    lost: np.ndarray
+    gained: np.ndarray
+    n: int
+
+    @property
+    def counts(self) -> tuple[int, int, int]:
+        """(lost, gained, all), as `evals.stats.Changes` takes them."""
+        return len(self.lost), len(self.gained), self.n
+
+
+def changed_items(first: np.ndarray, second: np.ndarray, higher_is_better: bool = True) -> ChangedItems:
+    """The one definition of lost and gained items, given two runs' scores on the same items, (n,) each."""
+    fell, rose = np.flatnonzero(first > second), np.flatnonzero(second > first)
+    return ChangedItems(fell, rose, len(first)) if higher_is_better else ChangedItems(rose, fell, len(first))
 
 
 def find_changes(panel: Panel, first: Side, second: Side) -> ChangedItems:

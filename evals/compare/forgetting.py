@@ -15,6 +15,7 @@ from dataclasses import replace
 
 from evals import stats
 from evals.compare import estimates as paired
+from evals.compare.changes import changed_items
 from evals.compare.comparable import judge
 from evals.compare.items import BASE, Panel, Panels, apart, of_refusals
 from evals.compare.results import Comparison, Effect, MethodResult
@@ -97,7 +98,7 @@ def _effect(panels: Sequence[Panel], name: str, baseline: str, margin: float, se
     pooled = paired.ratio(panels, [name, baseline], paired.as_they_are, "the baseline's score", missing)
     one = len({panel.benchmark for panel in panels}) == 1
     runs = [pair for panel in panels if one for pair in zip(*paired.rows(panel, [name, BASE]), strict=True)]
-    changes = [stats.changes(base, method) for method, base in runs]
+    changes = [stats.Changes(*changed_items(base, method).counts) for method, base in runs]
     return Effect(
         score=paired.mean(panels, [name], lambda m: m, seed),
         base=paired.mean(panels, [BASE], lambda b: b, seed),

@@ -11,11 +11,11 @@ from dataclasses import dataclass, field, replace
 import numpy as np
 
 from evals import stats
+from evals.compare.changes import changed_items
 from evals.compare.comparable import grouped
 from evals.compare.estimates import blocks, difference, rows, unpaired, unsure
 from evals.compare.items import Arm, Panel, apart, read
 from evals.stats import Changes, Mean
-from evals.stats.paired import changed_items
 from refinery.errors import UserError
 from refinery.records import Score
 
@@ -158,12 +158,13 @@ def _sides(panel: Panel, names: tuple[str, str]) -> list[np.ndarray]:
 
 def _line(panel: Panel, names: tuple[str, str], seed: int) -> Line:
     (first, second), labels, like = _sides(panel, names), panel.clusters, _of(panel)
+    changed = [changed_items(a, b, like.higher_is_better) for a, b in zip(first, second, strict=False)]
     binary = all(np.isin(each, (0.0, 1.0)).all() for each in (first, second))
     return replace(
         _mean(panel.benchmark, [panel], names, seed),
         kind=panel.kind,
         metric=like.metric,
-        changes=tuple(changed_items(a, b, like.higher_is_better).counts for a, b in zip(first, second, strict=False)),
+        changes=tuple(Changes(*each.counts) for each in changed),
         sign_flip=stats.sign_flip(second.mean(0) - first.mean(0), labels, seed=seed),
         cohens_h=stats.cohens_h(float(first.mean()), float(second.mean())) if binary else math.nan,
         cohens_d=stats.cohens_d(second.mean(0) - first.mean(0)),

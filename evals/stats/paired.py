@@ -27,28 +27,9 @@ class Changes:
         return mcnemar(self.lost, self.gained)
 
 
-@dataclass(frozen=True, slots=True)
-class ChangedItems:
-    """Indices of the items on which the second of two runs is worse, and better."""
-
-    lost: np.ndarray
-    gained: np.ndarray
-    n: int
-
-    @property
-    def counts(self) -> Changes:
-        return Changes(len(self.lost), len(self.gained), self.n)
-
-
-def changed_items(first: np.ndarray, second: np.ndarray, higher_is_better: bool = True) -> ChangedItems:
-    """The one definition of lost and gained items, given two runs' scores on the same items, (n,) each."""
-    fell, rose = np.flatnonzero(first > second), np.flatnonzero(second > first)
-    return ChangedItems(fell, rose, len(first)) if higher_is_better else ChangedItems(rose, fell, len(first))
-
-
 def changes(first: np.ndarray, second: np.ndarray) -> Changes:
     """Counts what changed between two runs' scores on the same items, (n,) each."""
-    return changed_items(first, second).counts
+    return Changes(int((first > second).sum()), int((second > first).sum()), len(first))
 
 
 def mcnemar(lost: int, gained: int) -> float:

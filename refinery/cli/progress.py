@@ -28,7 +28,7 @@ class Display(progress.Progress):
     """Progress on stderr. If that is not a terminal, prints plain lines, or nothing if `lines` is false."""
 
     def __init__(self, lines: bool = True):
-        self.console = TextConsole(stderr=True)
+        self.console: Console = TextConsole(stderr=True)
         super().__init__(lambda line: self.console.print(line, soft_wrap=True))
         self.lines = lines and not self.console.is_terminal
         self._live: Live | None = None

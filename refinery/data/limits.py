@@ -4,7 +4,7 @@ Each limit is tested before the memory for what exceeds it is spent, as far as t
 """
 
 from collections.abc import Iterable, Iterator, Mapping
-from typing import IO, Any, AnyStr
+from typing import IO, Any
 
 from refinery.data import Raw
 from refinery.errors import UserError
@@ -50,7 +50,7 @@ def check_unpacked(unpacked: int, packed: int, place: str, cure: str) -> None:
         raise UserError(f"{place}: too large: it unpacks to {limit}; {cure}")
 
 
-def bounded_lines(file: IO[AnyStr]) -> Iterator[AnyStr | None]:
+def bounded_lines(file: IO[Any]) -> Iterator[Any]:
     """Yield a file's lines, and None for each that is longer than ROW_BYTES, which is never held whole."""
     while line := file.readline(ROW_BYTES + 1):
         if len(line) <= ROW_BYTES:

@@ -231,7 +231,7 @@ def _as_text(found: re.Match[str]) -> str:
 def _read_numbers(connection: duckdb.DuckDBPyConnection, target: str) -> None:
     """Convert a text column to numbers if every value survives the round trip to a number and back."""
     columns = ['"' + name.replace('"', '""') + '"' for name, *_ in connection.execute(f"DESCRIBE {target}").fetchall()]
-    kinds = {}
+    kinds: dict[str, str] = {}
     for start, kind in product(range(0, len(columns), TYPED_AT_ONCE), ("DOUBLE", "BIGINT")):
         some = columns[start : start + TYPED_AT_ONCE]
         same = [f"coalesce(CAST(TRY_CAST({each} AS {kind}) AS VARCHAR) = {each}, {each} IS NULL)" for each in some]

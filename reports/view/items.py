@@ -6,9 +6,8 @@ from dataclasses import dataclass
 from functools import lru_cache
 from typing import Any
 
-from evals.compare.changes import find_changes, read_answers
+from evals.compare.changes import ChangedItems, find_changes, read_answers
 from evals.compare.items import Arm, Panel, Panels, Run, is_movement, read
-from evals.stats.paired import ChangedItems
 from refinery.store.store import Row, Store
 from reports.view.rows import PAGE, Wanted, whole
 

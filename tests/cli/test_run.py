@@ -120,7 +120,7 @@ def test_the_display_is_gone_before_the_report_is_printed(tmp_path, monkeypatch)
     console = mock.Mock(side_effect=lambda **_: Console(file=screen, force_terminal=True, width=80))
     measure = mock.Mock(side_effect=lambda spec, run: run.progress.update("diagnostics", 1, 1))
     with (
-        mock.patch("refinery.cli.progress.Console", console),
+        mock.patch.multiple("refinery.cli.progress", TextConsole=console, console=console),
         mock.patch("refinery.pipeline.report.diagnose_steps", measure),
     ):
         run(load_spec(Path("spec.yaml")), ["report"], Display())
