@@ -9,7 +9,7 @@ import math
 import pickle
 import tempfile
 import threading
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, fields, is_dataclass, replace
 from pathlib import Path
 from typing import Any, Literal
@@ -23,7 +23,13 @@ SOURCE = "source"
 """The name of the unprocessed source rows in a spec's `from:` and `data:`."""
 
 TOOL_RESULT = "<tool_response>"
-"""Prefix of a user turn that holds a tool's result (refinery/data/turns.py)."""
+"""Prefix of a user turn that holds a tool's result (refinery/data/chats.py)."""
+
+NOT_LEARNT = "refinery_not_learnt"
+"""A row's column that numbers the assistant turns of its prompt, from 0, that are marked as not to be trained on."""
+
+WITHHELD = "refinery_withheld"
+"""A row's column that lists those of its columns that exports leave out, because a step removed text that they hold."""
 
 Action = Literal["kept", "changed", "fell_back", "dropped", "created"]
 
@@ -138,6 +144,33 @@ def _finite(value: Any) -> Any:
     return [_finite(item) for item in value] if isinstance(value, list | tuple) else value
 
 
+def is_question(turn: Message) -> bool:
+    """Whether the user wrote the turn: tools' results have the role "user" too."""
+    return turn["role"] == "user" and not turn["content"].startswith(TOOL_RESULT)
+
+
+def find_question(turns: Sequence[Message]) -> int | None:
+    """Return the index of the last turn that the user wrote. Tool calls and their results may follow it."""
+    return next((index for index in reversed(range(len(turns))) if is_question(turns[index])), None)
+
+
+def replace_question(turns: Sequence[Message], text: str) -> list[Message]:
+    """Copy the turns with `text` in place of the last one that the user wrote, or after them if there is none."""
+    copies, index = [dict(turn) for turn in turns], find_question(turns)
+    if index is None:
+        return [*copies, {"role": "user", "content": text}]
+    copies[index]["content"] = text
+    return copies
+
+
+def format_conversation(turns: Sequence[Message]) -> str:
+    """Write a prompt as one text: a single turn as it is, several each after its speaker."""
+    if len(turns) == 1:
+        return turns[0]["content"]
+    speakers = ("tool" if turn["role"] == "user" and not is_question(turn) else turn["role"] for turn in turns)
+    return "\n\n".join(f"{speaker}: {turn['content']}" for speaker, turn in zip(speakers, turns, strict=True))
+
+
 @dataclass(frozen=True, slots=True)
 class Example:
     """One training item. Its id survives every row step, so any two steps can be joined row by row."""
@@ -172,14 +205,31 @@ class Example:
     @property
     def question(self) -> str:
         """The text of the last user turn that is not a tool result."""
-        said = (m["content"] for m in reversed(self.prompt) if m["role"] == "user")
-        return next((text for text in said if not text.startswith(TOOL_RESULT)), "")
+        index = find_question(self.prompt)
+        return "" if index is None else self.prompt[index]["content"]
+
+    @property
+    def conversation(self) -> str:
+        """The whole prompt as one text: the system turn, earlier turns, the question, tool calls and their results."""
+        return format_conversation(self.prompt)
+
+    @property
+    def unlearnt_turns(self) -> set[int]:
+        """Indices into `prompt` of the assistant turns that the source marks as not to be trained on."""
+        numbers = self.meta.get(NOT_LEARNT) or ()
+        answers = (index for index, turn in enumerate(self.prompt) if turn["role"] == "assistant")
+        return {index for number, index in enumerate(answers) if number in numbers}
 
     def fields(self) -> dict[str, Any]:
         """Return the template variables: the source columns, overridden by question, answer, response, candidates and
         id."""
         own = {"question": self.question, "answer": self.answer, "response": self.response, "id": self.id}
         return {**self.meta, **own, "candidates": list(self.candidates)}
+
+    def standalone_fields(self) -> dict[str, Any]:
+        """Return `fields` for a text that is read without the row's other turns, such as a judge's prompt: there
+        `question` is the whole conversation."""
+        return {**self.fields(), "question": self.conversation}
 
 
 def handed_digest(examples: Iterable[Example]) -> str:

@@ -16,7 +16,7 @@ from refinery import old_names
 from refinery.errors import RowError, UserError
 from refinery.models.files.chat_template import PLAIN
 from refinery.models.tokens import render_chat
-from refinery.records import Example, Message
+from refinery.records import Example, Message, find_question, replace_question
 from refinery.templates import render
 
 CHECKED = 16
@@ -154,11 +154,13 @@ def _ids(tokenizer: Any, texts: list[str]) -> list[list[int]]:
 
 
 def every_turn(examples: Sequence[Example]) -> list[Example]:
-    """Return one row per assistant turn, with the preceding turns as its prompt."""
+    """Return one row per assistant turn, with the preceding turns as its prompt; none for a turn that the source marks
+    as not to be trained on."""
     found = []
     for example in examples:
+        unlearnt = example.unlearnt_turns
         for place, turn in enumerate(example.prompt):
-            if turn["role"] == "assistant" and (said := turn["content"]).strip():
+            if turn["role"] == "assistant" and place not in unlearnt and (said := turn["content"]).strip():
                 before, name = example.prompt[:place], f"{example.id}/{place}"
                 found.append(replace(example, id=name, prompt=before, answer=said, response=said))
         found.append(example)
@@ -176,13 +178,12 @@ def prompt_ids(examples: Sequence[Example], tokenizer: Any, *, max_length: int) 
 
 
 def teacher_messages(example: Example, template: str, fields: Mapping[str, Any]) -> list[Message]:
-    """Return the example's chat with the last user turn replaced by the template, rendered from `fields`. Raises
-    RowError if that fails."""
+    """Return the example's chat with its question replaced by the template, rendered from `fields`; tool calls and
+    results after it stay. Raises RowError if that fails."""
     content = render(template, fields)
-    last = max((i for i, m in enumerate(example.prompt) if m["role"] == "user"), default=None)
-    if last is None:
+    if find_question(example.prompt) is None:
         raise RowError("template_error", "the prompt has no user turn")
-    return [{**m, "content": content} if i == last else m for i, m in enumerate(example.prompt)]
+    return replace_question(example.prompt, content)
 
 
 class Chat:

@@ -12,6 +12,7 @@ from typing import Any
 import numpy as np
 
 from refinery.checks.formats import parse_json
+from refinery.models.replies import without_thinking
 from refinery.records import Message
 
 GRADES = ("incorrect", "partly_correct", "correct")
@@ -68,7 +69,7 @@ def question(asked: str, reference: str, answer: str) -> list[Message]:
 
 def grade(reply: str) -> str | None:
     """The grade in a judge's reply: {"grade": ...}, alone or in a code fence, or the bare word; else None."""
-    text = reply.strip()
+    text = without_thinking(reply).strip()
     if text in GRADES:
         return text
     try:

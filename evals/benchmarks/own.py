@@ -64,7 +64,7 @@ def items_of(name: str, own: OwnBenchmark) -> list[dict[str, Any]]:
     except UserError as error:  # a source may leave rows out, a benchmark may not
         raise UserError(str(error).partition(" (mend them")[0]) from error
     if not ranking:
-        return [item(row.prompt, row.answer, asked=row.question, **_cluster(own, row)) for row in rows]
+        return [item(row.prompt, row.answer, asked=row.conversation, **_cluster(own, row)) for row in rows]
     try:
         return _ranks(name, own, rows, bool(own.chat_template))
     except RowError as error:  # from a template under `choices`
@@ -75,12 +75,16 @@ RIGHT = ("answer", "answerkey", "answeridx", "correct", "correctanswer", "correc
 """Column names for the correct choice; the first one present is used."""
 
 
+class _Items(SourceSpec):
+    holds_out = False  # a benchmark's test files are what it is there for
+
+
 def _source(own: OwnBenchmark) -> SourceSpec:
     answer = own.answer
     if answer is None and ranks(own):
         known = {same(name): name for name in _columns(own)}
         answer = next((f"{{{{ {variable(known[name])} }}}}" for name in RIGHT if name in known), None)
-    return SourceSpec(path=own.path, prompt=own.prompt, answer=answer, system=own.system, limit=own.limit)
+    return _Items(path=own.path, prompt=own.prompt, answer=answer, system=own.system, limit=own.limit)
 
 
 def ranks(own: OwnBenchmark) -> bool:
@@ -118,7 +122,12 @@ def _ranks(name: str, own: OwnBenchmark, rows: Sequence[Example], chat: bool) ->
     the file's values show that."""
     known = [_choices(own, row) for row in rows]
     wanted = [(row.answer.strip(), choices) for row, choices in zip(rows, known, strict=True)]
-    numbers = [(int(each), len(choices)) for each, choices in wanted if each.isdecimal() and each not in choices]
+    by_position = _answers_are_positions(name, own, rows, known)
+    numbers = [
+        (int(each), len(choices))
+        for each, choices in wanted
+        if each.isdecimal() and (by_position or each not in choices)
+    ]
     given = sorted({number for number, _ in numbers})
     first = int(0 not in given and any(number == last for number, last in numbers))
     if given and not first and 0 not in given and own.choices is None:
@@ -134,13 +143,45 @@ def _ranks(name: str, own: OwnBenchmark, rows: Sequence[Example], chat: bool) ->
                 f"evaluate.own.{name}: row {place} has no list of two or more choices: give each choice a column "
                 '(A, B, C, D), or write the list as JSON: ["yes", "no"]'
             )
-        gold = _gold(row.answer.strip(), choices, first)
+        gold = _gold(row.answer.strip(), choices, first, by_position)
         if gold is None or not choices[gold].strip():
             raise UserError(f"evaluate.own.{name}: the answer of row {place}, {row.answer!r}, is none of its choices")
         question = "\n\n".join(turn["content"] for turn in row.prompt)
         one = {"question": question, "choices": texts, "gold": sum(1 for text in choices[:gold] if text.strip())}
         found.append(one | _cluster(own, row) | ({"messages": row.prompt} if chat else {}))
     return found
+
+
+def _answers_are_positions(name: str, own: OwnBenchmark, rows: Sequence[Example], known: Sequence[list[str]]) -> bool:
+    """Whether an answer that is both one choice's text and another's number or letter means the latter, as 2 among
+    3, 2, 1, 0. The rows that can be read in one way only decide, else the answers' type. Raises UserError if neither
+    does."""
+    kinds: set[str] = set()
+    unclear: tuple[int, str] | None = None
+    for number, (row, choices) in enumerate(zip(rows, known, strict=True), 1):
+        answer = row.answer.strip()
+        letters = [chr(ord("A") + index) for index in range(len(choices))]
+        is_position = answer in letters or (answer.isdecimal() and len(answer) < 4 and int(answer) <= len(choices))
+        if is_position != (answer in choices):
+            kinds.add("position" if is_position else "text")
+        elif is_position and answer not in (letters[choices.index(answer)], str(choices.index(answer))):
+            unclear = unclear or (number, answer)
+    template = _source(own).answer or ""
+    if unclear is None or re.search(r"{{\s*\w[\w.]*\[", template):  # such as {{ choices[label] }}: a text
+        return False
+    if len(kinds) == 1:
+        return kinds == {"position"}
+    number, answer = unclear
+    values = {same(column): value for column, value in rows[number - 1].meta.items()}
+    named = [values.get(same(each)) for each in templates.variables(template)]
+    listed = values.get(same(own.choices if isinstance(own.choices, str) else "choices"))
+    are_texts = isinstance(listed, list) and all(isinstance(choice, str) for choice in listed)
+    if not kinds and (not answer.isdecimal() or (are_texts and [type(each) for each in named] == [int])):
+        return answer.isdecimal() or "'[" in template  # the cure below gives letters
+    raise UserError(
+        f"{own.path}: the answer of row {number}, {answer}, is one choice's text and another's position: write the "
+        "answers as letters, such as answer: \"{{ 'ABCD'[answer | int] }}\" for positions from 0"
+    )
 
 
 def _choices(own: OwnBenchmark, row: Example) -> list[str]:
@@ -160,11 +201,11 @@ def _choices(own: OwnBenchmark, row: Example) -> list[str]:
         return []
 
 
-def _gold(wanted: str, choices: Sequence[str], first: int) -> int | None:
+def _gold(wanted: str, choices: Sequence[str], first: int, by_position: bool = False) -> int | None:
     """Return the index of the correct choice."""
     letters = [chr(ord("A") + place) for place in range(len(choices))]
     numbers = [str(place + first) for place in range(len(choices))]
-    for known in (choices, letters, numbers):
+    for known in (letters, numbers, choices) if by_position else (choices, letters, numbers):
         if wanted in known:
             return known.index(wanted)
     texts = [text.strip().casefold() for text in choices]

@@ -9,33 +9,70 @@ from fractions import Fraction
 Number = tuple[Fraction, bool]
 """(value, whether a percent sign follows): 60% is neither 60 nor 0.6."""
 
-_DIGITS = r"(?:[0-9]{1,3}(?:,[0-9]{3})+(?![0-9])|[0-9]+)"
+_COMMA = r"(?:,|\{,\}|,\\!\ ?)"
+_GROUP = rf"(?:{_COMMA}|\\[,;:\ ]\ ?|\\thinspace\ ?|['’_\u00a0\u2009\u202f])"
+"""What stands between groups of thousands, in print and in LaTeX."""
+_GROUPED = rf"(?:[0-9]{{1,3}}(?:{_GROUP}[0-9]{{3}})+|[0-9]{{1,2}}(?:,[0-9]{{2}})+,[0-9]{{3}})(?![0-9])"
+"""1,250,000, or as in India 12,50,000."""
+SCALES = {"thousand": 3, "million": 6, "billion": 9, "trillion": 12, "万": 4, "萬": 4, "亿": 8, "億": 8}
+"""Words after a number, each with its power of ten."""
 NUMBER = re.compile(
     rf"""
     (?<![A-Za-z0-9_])(?<![0-9]\.)                       # not inside a word (H2O) or a version (3.14.15)
-    (?P<sign>(?<![\w)\]])[-+](?!\ ))?\ ?[$£€¥]?        # no sign: the minus of 3-4, a range, and of "- 4"
+    (?P<sign>(?<![\w)\]])[-+](?!\ ))?\ ?(?:\\?\$|[£€¥])?  # no sign: the minus of 3-4, a range, and of "- 4"
     (?:
-      \\d?frac\{{(?P<over>-?[0-9]+)\}}\{{(?P<under>[0-9]+)\}}
-    | (?<![0-9]/)(?:(?P<whole>[0-9]+)\ )?(?P<top>[0-9]+)\ ?/\ ?(?P<bottom>[0-9]+)(?!/?[0-9])(?!\.[0-9])
-    | (?P<plain>{_DIGITS}(?:\.[0-9]+)?|(?<!\.)\.[0-9]+)
+      (?:(?P<units>[0-9]+)\ ?)?\\[dt]?frac\{{(?P<over>-?[0-9]+)\}}\{{(?P<under>[0-9]+)\}}
+    | (?<![0-9]/)(?:(?P<whole>[0-9]+)\ )?(?P<top>[0-9]+)\ ?/\ ?(?P<bottom>[0-9]+)(?!/?[0-9])(?![.,][0-9])
+    | (?P<plain>(?:{_GROUPED}|[0-9]+)(?:(?:\.|\{{[.,]\}})[0-9]+)?|(?<!\.)\.[0-9]+)
       (?:[eE](?P<exponent>[-+]?[0-9]{{1,3}})(?![\w])
        | \ ?(?:×|x|\*|\\times|\\cdot)\ ?10\^\{{?(?P<power>-?[0-9]{{1,3}})\}}?)?
     )
+    (?:\ ?(?P<scale>(?i:thousand|million|billion|trillion)\b|[万萬亿億]))?
     (?P<percent>\s?\\?%|\s?per\ ?cent\b)?
     """,
     re.VERBOSE,
 )
+_UNIT_POWER = re.compile(r"(?:(?<![A-Za-z\\])(?:[kcdm]?m|ft|in|yd|mi|s|units?|meters?|feet|inches)\}?)\^\{?-?[123]\}?")
+"""The power in cm^2, which is not a number of the text."""
+_BEFORE_FRAGMENT = re.compile(
+    r"""(?: [0-9](?:[,:/]|\}\{) | [0-9][万萬亿億千]              # 3,5  3:45  12/05/2024  3万5000
+          | (?:\^|_|√|\\sqrt(?:\[\w\])?|\bsqrt)[({]? | \\[dt]?frac\{(?:[^{}]*\}\{)? | \}\}\{
+          | (?:\\pi|π|\b[a-z])\ ?/\ ? )$""",
+    re.VERBOSE,
+)
+_AFTER_FRAGMENT = re.compile(r"\^(?!\{?\\circ)|[²³¼-¾⅐-⅞]|\ ?(?:\\pi\b|π|\\sqrt|√)|/[a-z]\b(?<![hsmgld])|k\b")
+_LIST = re.compile(r"[0-9],[0-9]{1,2},$")
+"""The start of 1,2,3, whose commas are neither decimal nor between thousands."""
+_SPACED_GROUP = re.compile(r"(?<![0-9.,])[0-9]{1,3} [0-9]{3}(?![0-9])")
 
 
 def last_number(text: str) -> Number | None:
     """(value, whether a percent sign follows) of the last number in `text`, exact, or None.
 
-    Reads 1,234.50, .5, -3, $5, 3/4, 1 1/2, \\frac{3}{4}, 2e-5 and 1.5 × 10^3. A comma groups thousands only. Words
-    ("seven"), intervals and dates are not understood: of 12/05/2024 the last number is 2024. A sign touches its number
-    or the currency before it: "10 - 4" and the bullet "- 4" hold 4.
+    Reads 1,234.50, 7{,}250, 7\\,250, .5, -3, $5, 3/4, 1 1/2, \\frac{3}{4}, 2e-5, 1.5 × 10^3 and 2 million. A comma
+    groups thousands only. Words ("seven") and intervals are not understood. A sign touches its number or the currency
+    before it: "10 - 4" and the bullet "- 4" hold 4. If the last digits are only a part of a value (2^10, \\sqrt{2},
+    3:45, 12/05/2024) or can be read in two ways (3,5 and 7 250), the result is None.
     """
-    matches = list(NUMBER.finditer(text.replace("−", "-")))
-    return _number(matches[-1]) if matches else None
+    text = _UNIT_POWER.sub(" ", text.replace("−", "-"))
+    matches = list(NUMBER.finditer(text))
+    return _number(matches[-1]) if matches and not _is_fragment(matches[-1]) else None
+
+
+def _is_fragment(match: re.Match[str]) -> bool:
+    text, start = match.string, match.end() - len(match[0].lstrip())
+    before = text[max(start - 40, 0) : start]
+    if _LIST.search(before):
+        return False
+    if _BEFORE_FRAGMENT.search(before) or _AFTER_FRAGMENT.match(text, match.end()):
+        return True
+    groups = (_SPACED_GROUP.match(text, index) for index in range(max(start - 4, 0), start))
+    return any(group and group.end() == start + 3 for group in groups)
+
+
+def ungroup_digits(text: str) -> str:
+    """Remove what LaTeX and print put between thousands, but for plain commas, which may part the items of a tuple."""
+    return re.sub(rf"(?<![0-9.]){_GROUPED}", lambda number: re.sub(r"[^0-9]{2,}|[^0-9,]", "", number[0]), text)
 
 
 def places(text: str, wanted: Number) -> list[tuple[int, int]]:
@@ -77,6 +114,8 @@ def _share(wanted: Iterable[Number], found: Iterable[Number], tolerance: float) 
 
 def _number(match: re.Match[str]) -> Number | None:
     value = _fraction(match)
+    if value is not None and match["scale"]:
+        value *= 10 ** SCALES[match["scale"].lower()]
     return None if value is None else (-value if match["sign"] == "-" else value, match["percent"] is not None)
 
 
@@ -84,8 +123,12 @@ def _fraction(match: re.Match[str]) -> Fraction | None:
     """Exact value of one match of `NUMBER` without its sign; None for a division by zero."""
     top, bottom = match["over"] or match["top"], match["under"] or match["bottom"]
     if top is None:
-        value = Fraction(Decimal(match["plain"].replace(",", "")))
+        digits = re.sub(r"\{\.\}|\{,\}(?![0-9]{3}(?![0-9]))|(?<=^0)\{,\}", ".", match["plain"])  # 3{,}5 is 3.5
+        digits = re.sub(r"[^0-9.]", "", digits)
+        if digits.count(".") > 1:
+            return None
+        value = Fraction(Decimal(digits))
         return value * Fraction(10) ** int(match["exponent"] or match["power"] or 0)
     if Decimal(bottom) == 0:
         return None
-    return Fraction(Decimal(match["whole"] or 0)) + Fraction(Decimal(top)) / Fraction(Decimal(bottom))
+    return Fraction(Decimal(match["whole"] or match["units"] or 0)) + Fraction(Decimal(top)) / Fraction(Decimal(bottom))

@@ -5,7 +5,7 @@ import unicodedata
 from collections.abc import Hashable
 from functools import cache, lru_cache
 
-from refinery.checks.numbers import NUMBER, last_number
+from refinery.checks.numbers import NUMBER, last_number, ungroup_digits
 from refinery.checks.words import CHARACTER, UNSPACED, is_unspaced, marks
 
 # --- words
@@ -130,19 +130,38 @@ def same_ending(found: str, wanted: str) -> bool:
 # --- boxes
 
 
+_BETWEEN_BOXES = re.compile(
+    r"(?:[\s$,;]|\\[()\[\],;]|\\q?quad|\\text\{|\}|\b(?:and|or)\b|\b[a-z](?:_\{?\d\}?)? ?=){1,20}"
+)
+"""What stands between the boxes of one answer: \\boxed{2} or x = \\boxed{3}."""
+
+
 def last_box(text: str) -> str | None:
-    """Return the content of the last \\boxed{...} with balanced braces; None if there is none or it never closes."""
-    opens = list(re.finditer(r"\\boxed\s*\{", text))
-    if not opens:
-        return None
-    start, depth, i = opens[-1].end(), 1, opens[-1].end()
-    while i < len(text):
+    """Return the content of the last \\boxed{...} with balanced braces; None if there is none or it never closes.
+
+    Boxes with only a comma, "and" or "or" between them are one answer, and their contents are joined by commas.
+    """
+    contents: list[str] = []
+    following = len(text)
+    for opening in reversed(list(re.finditer(r"\\boxed\s*\{", text))):
+        end = _closing_brace(text, opening.end(), following)
+        between = "" if end is None else text[end + 1 : following]
+        if end is None or (contents and not (_BETWEEN_BOXES.fullmatch(between) and re.search(",|and|or", between))):
+            break
+        contents.append(text[opening.end() : end])
+        following = opening.start()
+    return ", ".join(dict.fromkeys(reversed(contents))) if contents else None
+
+
+def _closing_brace(text: str, start: int, stop: int) -> int | None:
+    depth, i = 1, start
+    while i < stop:
         if text[i] == "\\":  # \{ and \\ are not braces
             i += 2
             continue
         depth += {"{": 1, "}": -1}.get(text[i], 0)
         if depth == 0:
-            return text[start:i]
+            return i
         i += 1
     return None
 
@@ -150,7 +169,8 @@ def last_box(text: str) -> str | None:
 def box_value(content: str) -> Hashable | None:
     """Strip formatting from a box's content; return (value, is_percent) if it is one number. 1\\frac{1}{2} and 1 1/2
     are 3/2."""
-    text = re.sub(r"\\(?:left|right|displaystyle|,|!|;|:)|\$", "", content).replace("\\dfrac", "\\frac")
+    text = re.sub(r"\\(?:left|right|displaystyle|,|!|;|:)|\\?\$", "", ungroup_digits(content))
+    text = re.sub(r"\\[dt]frac", r"\\frac", text)
     text = re.sub(r"\\(?:text|mathrm|mathbf)\{([^{}]*)\}", r"\1", text)
     text = re.sub(r"\\frac\s*([0-9])\s*([0-9])", r"\\frac{\1}{\2}", text)
     text = " ".join(text.split()).rstrip(". ").replace("−", "-")

@@ -11,6 +11,7 @@ from importlib.util import find_spec
 from typing import Any
 
 from refinery.checks.formats import strict_json
+from refinery.checks.numbers import ungroup_digits
 from refinery.checks.texts import last_box
 
 MEMORY = 4 << 30
@@ -74,6 +75,7 @@ def _expressions(text: str) -> list[Any]:
     """
     from math_verify import parse
 
+    text = ungroup_digits(text)
     if "\\boxed" in text:
         content = last_box(text)
         if content is None:

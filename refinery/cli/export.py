@@ -14,6 +14,7 @@ from refinery.data import export as exporting
 from refinery.data.export import SPLITS
 from refinery.errors import UserError, check_known, did_you_mean
 from refinery.ops.pairs import noting, pairs_of
+from refinery.params import added_later
 from refinery.pipeline.stored_spec import opened
 from refinery.spec.spec import Spec
 from refinery.store import history as looking
@@ -41,6 +42,9 @@ def export_command(
     push: Annotated[str, typer.Option("--push", help="Upload the hf folder to this dataset repository too.")] = "",
     public: Annotated[bool, typer.Option("--public", help="With --push: make the repository public.")] = False,
     set_: Overrides = [],  # noqa: B006
+    columns: Annotated[
+        str, typer.Option("--columns", help="Write only these columns, with commas between them: messages.")
+    ] = "",
 ) -> None:
     kind = _format(format_, to)
     splits = _splits(split or ("all" if kind == "hf" else "train"))
@@ -57,7 +61,8 @@ def export_command(
         rows = noting(pairs_of(store, row["fingerprint"], min_difference), without)
     else:
         rows = (outcome for _, outcome in store.stream(row["fingerprint"]))
-    counts = exporting.export(rows, to, kind, replace(info, license=license_ or None), splits, pairs=pairs)
+    info, names = replace(info, license=license_ or None), columns.replace(",", " ").split()
+    counts = exporting.export(rows, to, kind, info, splits, pairs=pairs, columns=names)
     what = "pairs" if pairs else "rows"
     typer.echo(f"wrote {', '.join(f'{n:,} {name}' for name, n in counts.items())} {what} to {to}")
     if without:
@@ -111,9 +116,9 @@ def _as_written(spec: Spec, steps: dict[str, Row], row: Row) -> bool:
         return bool(row["params"] == spec.all_sources[name].model_dump(mode="json"))
     step = spec.graph[name]
     reads = [steps[upstream]["fingerprint"] if upstream in steps else None for upstream in step.upstream]
-    return bool(
-        row["op"] == step.op and row["params"] == step.params.model_dump(mode="json") and row["upstream"] == reads
-    )
+    unknown_then = added_later(step.params) - set(row["params"])
+    params = step.params.model_dump(mode="json", exclude=unknown_then)
+    return bool(row["op"] == step.op and row["params"] == params and row["upstream"] == reads)
 
 
 old_names.keep(__name__)

@@ -26,6 +26,7 @@ from refinery.models import event_loop
 from refinery.models.services import Services
 from refinery.ops._context import Context
 from refinery.pipeline.diagnose import Diagnosis
+from refinery.records import format_conversation
 from refinery.store.journal import Journal
 from refinery.store.store import Store
 from reports.view.loopback import Handler, Loopback
@@ -77,12 +78,8 @@ def _sheet(work: Diagnosis, step: str, against: str, rows: int, seed: int) -> tu
     found = differing(read_pairs(work.store, refined, raw), rows, seed)
     if not found:
         raise UserError(f"no row of {step} differs from {against}: there is nothing to prefer")
-    questions = {}
-    for example_id, prompt in prompts_of(work.store, refined, [pair.id for pair in found]).items():
-        turns = [turn for turn in prompt if turn["role"] != "system"]
-        questions[example_id] = (
-            turns[0]["content"] if len(turns) == 1 else "\n\n".join(f"{t['role']}: {t['content']}" for t in turns)
-        )
+    prompts = prompts_of(work.store, refined, [pair.id for pair in found])
+    questions = {example_id: format_conversation(prompt) for example_id, prompt in prompts.items()}
     return Sheet(refined, raw, seed, {pair.id: pair for pair in found}), questions
 
 

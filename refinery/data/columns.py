@@ -17,12 +17,14 @@ CHAT_COLUMNS = ("messages", "conversations")
 PROMPTS = ("prompt", "instruction", "question", "query")
 ANSWERS = ("completion", "output", "answer", "response")
 """Matching prompt and answer names share an index; other combinations are tried after them, in this order."""
-OTHER_PROMPTS = ("input", "problem", "user", "human")
-OTHER_ANSWERS = ("output", "solution", "assistant", "gpt", "chosen")
+OTHER_PROMPTS = ("input", "problem", "user", "human", "input_text")
+OTHER_ANSWERS = ("output", "solution", "assistant", "gpt", "output_text", "chosen", "chosen_response")
 """Tried in the same way if the names above are absent."""
 OTHER_CHATS = ("conversation", "dialogue", "dialog", "chosen")
 """Tried if there is no pair of prompt and answer columns."""
 SYSTEM = ("system", "system_prompt", "system_message", "system_instruction")
+THOUGHTS = ("reasoning_content", "reasoning", "thinking", "thought")
+REJECTED = ("rejected", "rejected_response", "rejected_messages")
 CONTEXT = ("context", "passage")
 CHOICES = ("choices", "options")
 LETTERS = re.compile("(option|choice|)([a-z])")
@@ -47,6 +49,7 @@ class Shape:
     """One column with all choices, or one column per choice."""
     unseen: tuple[str, ...]
     judged: str | None
+    thought: str | None = None
 
     def is_whole(self) -> bool:
         return bool(self.chat or (self.prompt and self.answer))
@@ -80,6 +83,7 @@ def shape(columns: tuple[str, ...]) -> Shape:
         choices(columns),
         tuple(known[name] for name in UNSEEN if name in known),
         first(JUDGED),
+        first(THOUGHTS),
     )
 
 
@@ -139,6 +143,8 @@ def used(source: SourceSpec, columns: Sequence[str]) -> set[str]:
         names |= {found.prompt, found.history, *found.after, *found.choices}
     if source.answer is None:
         names.add(found.answer)
-        if "chosen" in (same(name) for name in (found.answer, found.chat) if name):
-            names |= {name for name in columns if same(name) == "rejected"}
+        if found.chat or same(found.answer or "").startswith("chosen"):
+            names |= {name for name in columns if same(name) in map(same, REJECTED)}
+    if source.thinking == "keep":
+        names.add(found.thought)
     return {name for name in names if name}

@@ -58,6 +58,10 @@ class About:
     """The spec text of the run that made the step."""
     license: str | None = None
     source_licenses: Mapping[str, str] = field(default_factory=dict)
+    literals: tuple[str, ...] = ()
+    """The quoted texts of queries and of templates that mask. The card hides them: they may be what was masked."""
+    masked_columns: frozenset[str] = frozenset()
+    """The columns that such templates read, normalized by `same`."""
 
 
 def slug(name: str) -> str:
@@ -103,7 +107,10 @@ def card(info: About, counts: Mapping[str, int], columns: Mapping[str, str], fol
     ]
     if info.spec:
         parts.append(f"## Spec\n\nThe run that made these rows was asked for:\n\n{fenced(redacted(info.spec), 'yaml')}")
-    return "\n\n".join(parts) + "\n"
+    text = "\n\n".join(parts) + "\n"
+    for literal in info.literals:
+        text = re.sub(rf"""(?<=['"]){re.escape(literal)}(?=\\?['"])""", "...", text)
+    return text
 
 
 def says_licences(text: str, license: str | None, source_licenses: Mapping[str, str]) -> bool:

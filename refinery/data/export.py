@@ -2,14 +2,16 @@
 
 Every row has the full conversation (`messages`) and the same split in two (`prompt`, `completion`); a preference pair
 has `prompt`, `chosen` and `rejected`. Columns that begin with "refinery_" hold the provenance. Scores and the row's
-custom columns are JSON text, because readers of such files need a single type per column.
+custom columns are JSON text, because readers of such files need a single type per column. `columns` selects fewer,
+for services that refuse any but their own.
 """
 
 import json
 import re
 from collections import Counter
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import ExitStack
+from dataclasses import replace
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from types import MappingProxyType
@@ -19,10 +21,11 @@ from refinery.data import sql
 from refinery.data.dataset_card import FIELDS, MARK, About, card, dataset_info, says_licences
 from refinery.data.pairs import rejected
 from refinery.data.parquet import read_parquet
-from refinery.errors import UserError
-from refinery.records import SOURCE, Outcome, as_json
+from refinery.errors import UserError, check_known
+from refinery.records import SOURCE, WITHHELD, Example, Outcome, as_json
 from refinery.store.history import funnel
 from refinery.store.store import Row, Store
+from refinery.templates import same, variables
 from refinery.versions import needed_by
 
 Format = Literal["jsonl", "parquet", "hf"]
@@ -31,6 +34,8 @@ COLUMNS = {name: kind for name, (kind, _) in FIELDS.items() if name not in ("cho
 """Column to DuckDB type."""
 PAIRS = {name: kind for name, (kind, _) in FIELDS.items() if name not in ("messages", "completion")}
 """The same for preference pairs, as TRL's DPOTrainer reads them."""
+LITERAL = re.compile(r"""(?<=[(,=\s])['"]((?:[^'"\n]|''){3,})['"]""")
+"""A quoted text of a query or a template."""
 
 
 def about(store: Store, fingerprint: str, called: Mapping[str, str] = MappingProxyType({})) -> About:
@@ -48,7 +53,40 @@ def about(store: Store, fingerprint: str, called: Mapping[str, str] = MappingPro
     own = steps[fingerprint]
     run = next((run for run in store.runs() if run["id"] == own["run_id"]), None)
     title = f"{run['name']}-{own['name']}" if run else own["name"]
-    return About(title, own["name"], fingerprint, funnel(store, rows), sources, run["spec"] if run else "")
+    queries = [(row["params"].get("sql") or row["params"]).get("query") for row in rows if row["op"] in (SOURCE, "sql")]
+    masking = [text for part in sources.values() for text in _masking_templates(part)]
+    literals = sorted({text for code in (*filter(None, queries), *masking) for text in LITERAL.findall(code)})
+    info = About(title, own["name"], fingerprint, funnel(store, rows), sources, run["spec"] if run else "")
+    masked = frozenset(same(name) for text in masking for name in variables(text))
+    return replace(info, literals=tuple(literals), masked_columns=masked)
+
+
+def _masking_templates(source: Row) -> list[str]:
+    """Return the templates of a source that replace parts of its columns."""
+    return [
+        text for key in ("prompt", "answer", "system") if re.search(r"\breplace\s*\(", text := source.get(key) or "")
+    ]
+
+
+def _exported_columns(example: Example, info: About) -> dict[str, Any]:
+    """Return a row's own columns, without those that hold text which a query or a template took out. WITHHELD names
+    them."""
+    withheld = set(example.meta.get(WITHHELD) or ())
+    if info.masked_columns:
+        texts = f"{example.conversation}\n{example.answer}"
+        masked = (name for name in example.meta if same(name) in info.masked_columns)
+        withheld.update(name for name in masked if str(example.meta[name]) not in texts)
+    if not withheld:
+        return example.meta
+    return {**{name: value for name, value in example.meta.items() if name not in withheld}, WITHHELD: sorted(withheld)}
+
+
+def select_columns(names: Sequence[str], *, pairs: bool) -> dict[str, str]:
+    """Return the named columns with their types, or all if none is named. Raises UserError for an unknown name."""
+    known = PAIRS if pairs else COLUMNS
+    for name in names:
+        check_known("column", name, known, " to export")
+    return {name: known[name] for name in names} or known
 
 
 def record(outcome: Outcome, info: About, *, pairs: bool = False) -> dict[str, Any]:
@@ -75,7 +113,7 @@ def record(outcome: Outcome, info: About, *, pairs: bool = False) -> dict[str, A
         "refinery_candidates": list(example.candidates),
         "refinery_parents": list(example.parents),
         "refinery_scores": as_json(outcome.scores),
-        "refinery_columns": as_json(example.meta),
+        "refinery_columns": as_json(_exported_columns(example, info)),
     }
 
 
@@ -87,22 +125,23 @@ def export(
     splits: Iterable[str] = SPLITS,
     *,
     pairs: bool = False,
+    columns: Sequence[str] = (),
 ) -> dict[str, int]:
     """Write the rows of these splits and return the count per split. Dropped rows are skipped. `pairs`: write each row
-    as a preference pair (refinery/data/pairs.py).
+    as a preference pair (refinery/data/pairs.py). `columns`: write only these.
 
     `to` is a file (jsonl, parquet: the rows of all splits, in order) or a folder (hf: one file per split). Existing
     content is replaced once everything is written. Raises UserError if writing fails, if `to` is a source file or a
     folder with other content, or if there are no rows.
     """
     check_target(to, kind, info)
-    wanted = list(splits)
+    wanted, types = list(splits), select_columns(columns, pairs=pairs)
     left = Counter[str]()
     rows = _written(outcomes, wanted, left)
     try:
         to.parent.mkdir(parents=True, exist_ok=True)
         with TemporaryDirectory(dir=to.parent, prefix=".export-") as folder:
-            counts = _write_jsonl(rows, Path(folder), info, apart=kind == "hf", pairs=pairs)
+            counts = _write_jsonl(rows, Path(folder), info, kind, types, pairs=pairs)
             if not counts:
                 why = ", ".join(f"{reason} {count:,}" for reason, count in left.items())
                 what = f"preference pair ({why or 'no rows'})" if pairs else f"row of the split {' or '.join(wanted)}"
@@ -110,10 +149,10 @@ def export(
             if kind == "jsonl":
                 (Path(folder) / "all.jsonl").replace(to)
             elif kind == "parquet":
-                sql.write_parquet(Path(folder) / "all.jsonl", Path(folder) / "all.parquet", PAIRS if pairs else COLUMNS)
+                sql.write_parquet(Path(folder) / "all.jsonl", Path(folder) / "all.parquet", types)
                 (Path(folder) / "all.parquet").replace(to)
             else:
-                _write_folder(Path(folder), to, counts, info, pairs=pairs)
+                _write_folder(Path(folder), to, counts, info, types)
     except OSError as error:
         raise UserError(f"export: cannot write {to} ({error.strerror or error})") from None
     return counts
@@ -167,7 +206,9 @@ def _text(path: Path) -> str:
     return path.read_text("utf-8", "replace") if path.is_file() else ""
 
 
-def _write_jsonl(rows: Iterator[Outcome], folder: Path, info: About, *, apart: bool, pairs: bool) -> dict[str, int]:
+def _write_jsonl(
+    rows: Iterator[Outcome], folder: Path, info: About, kind: Format, columns: Mapping[str, str], *, pairs: bool
+) -> dict[str, int]:
     """Write all.jsonl, or one {split}.jsonl per split; return the row count per split."""
     counts: dict[str, int] = {}
     with ExitStack() as stack:
@@ -175,18 +216,21 @@ def _write_jsonl(rows: Iterator[Outcome], folder: Path, info: About, *, apart: b
         for outcome in rows:
             assert outcome.example is not None
             split = outcome.example.split
-            name = split if apart else "all"
+            name = split if kind == "hf" else "all"
             if name not in files:
                 files[name] = stack.enter_context((folder / f"{name}.jsonl").open("w", encoding="utf-8"))
-            files[name].write(json.dumps(record(outcome, info, pairs=pairs), ensure_ascii=False) + "\n")
+            row = record(outcome, info, pairs=pairs)
+            if kind == "jsonl" and not pairs:  # OpenAI's mark; Parquet's turns have only role and content
+                for index in outcome.example.unlearnt_turns:
+                    row["messages"][index] = {**row["messages"][index], "weight": 0}
+            files[name].write(json.dumps({column: row[column] for column in columns}, ensure_ascii=False) + "\n")
             counts[split] = counts.get(split, 0) + 1
     return {split: counts[split] for split in SPLITS if split in counts}
 
 
-def _write_folder(rows: Path, to: Path, counts: Mapping[str, int], info: About, *, pairs: bool) -> None:
-    """Write data/{split}.parquet, the card, and LLaMA-Factory's dataset_info.json (not for pairs, which it reads in
+def _write_folder(rows: Path, to: Path, counts: Mapping[str, int], info: About, columns: Mapping[str, str]) -> None:
+    """Write data/{split}.parquet, the card, and LLaMA-Factory's dataset_info.json (only for `messages`: it reads pairs in
     another format)."""
-    columns = PAIRS if pairs else COLUMNS
     (to / "data").mkdir(parents=True, exist_ok=True)
     for split in SPLITS:
         target = to / "data" / f"{split}.parquet"
@@ -195,7 +239,7 @@ def _write_folder(rows: Path, to: Path, counts: Mapping[str, int], info: About, 
             (rows / f"{split}.parquet").replace(target)
         else:
             target.unlink(missing_ok=True)
-    if pairs:
+    if "messages" not in columns:
         (to / "dataset_info.json").unlink(missing_ok=True)
     else:
         info_json = dataset_info(info.name, counts)

@@ -1,4 +1,4 @@
-"""Warnings about sources before a run: unused columns, and files that can be read in two ways."""
+"""Warnings about sources before a run: unused columns and keys, held-out rows, and ambiguous files."""
 
 from collections.abc import Iterator, Mapping, Sequence, Set
 from itertools import islice
@@ -8,6 +8,8 @@ from typing import Any
 from refinery.data import files
 from refinery.data.columns import of_row, used
 from refinery.data.settings import SourceSpec, SqlSource
+from refinery.data.sources import sample_left_out, train_files
+from refinery.data.splits import read_split_mark, without_held_out
 from refinery.errors import UserError
 from refinery.templates import same, variable, variables
 
@@ -32,10 +34,35 @@ def source_notes(sources: Mapping[str, SourceSpec], spec: Mapping[str, Any]) -> 
             found += [f"{name}: {note}" for note in notes]
             columns = tuple(dict.fromkeys(column for row in rows for column in row))
             here = {same(column) for row in rows for column in (*opened, *used(source, of_row(columns, row)))}
-            found += unused(name, source, columns, named | here) if source.path else []
+            if source.path:
+                row_notes, marking = _row_notes(source)
+                found += [f"{name}: {note}" for note in (*train_files(source)[1], *row_notes)]
+                found += unused(name, source, columns, named | here | marking)
+            else:
+                held_out = without_held_out(files.files_of(Path(file))[0], file)[1]
+                found += [f"{name}: {file}: the query reads its test or validation files too"] * bool(held_out)
         if source.sql:
             found += unused(name, source, _selected(source.sql), named)
     return found
+
+
+def _row_notes(source: SourceSpec) -> tuple[list[str], set[str]]:
+    """Return (notes on the first rows of a file, the columns that name their splits)."""
+    try:
+        raws = list(islice(files.read_path(Path(source.path or "")), files.PEEK))
+        left_out = sample_left_out(source, raws)
+    except UserError:  # reported when the source is read
+        return [], set()
+    notes = []
+    if left_out.keys:
+        notes.append(f"rows are read without {', '.join(left_out.keys[:SHOWN])}, for which their turns have no place")
+    if "thoughts_left_out" in left_out.labels and source.thinking == "drop":
+        notes.append("the answers' reasoning is left out; `thinking: keep` puts it before each answer")
+    marks = (read_split_mark(raw.values) for raw in raws if raw.values and source.split.as_marked)
+    columns = {mark[0] for mark in marks if mark}
+    cure = ", unless all are; `split: {as_marked: false}` ignores it"
+    notes += [f"rows that the column {each} marks as test or validation are held out{cure}" for each in sorted(columns)]
+    return notes, set(map(same, columns))
 
 
 def unused(name: str, source: SourceSpec, columns: Sequence[str], named: Set[str]) -> list[str]:

@@ -7,7 +7,9 @@ import re
 from collections.abc import Mapping
 from typing import Any
 
-from refinery.data.turns import as_text, parsed, turns_of, without_end
+from refinery.data import columns
+from refinery.data.chats import ROLES, LeftOut, holds_turns, read_turns
+from refinery.data.turns import as_text, parsed, without_end
 from refinery.errors import RowError
 from refinery.records import Example, Message
 from refinery.templates import same
@@ -22,7 +24,8 @@ def rejected(example: Example) -> str:
     Raises RowError: no_rejected if there is none, same_text if it equals the response, other_prompt if it answers
     another prompt, or any error from parsing chat turns.
     """
-    name = next((name for name in (REJECTED, *example.meta) if same(name) == REJECTED and example.meta.get(name)), None)
+    known = set(map(same, columns.REJECTED))
+    name = next((name for name in (REJECTED, *example.meta) if same(name) in known and example.meta.get(name)), None)
     if name is None:
         raise RowError("no_rejected")
     text = without_end(_last(example, example.meta[name], name))
@@ -35,16 +38,33 @@ def rejected(example: Example) -> str:
 
 def _last(example: Example, value: Any, column: str) -> str:
     found = parsed(value)
-    if isinstance(found, str) or (isinstance(value, str) and len(found) < 2):  # a JSON answer, not a chat
+    if isinstance(value, str) and not holds_turns(found) and not _is_pairs(found):  # a text or a JSON answer
+        return value
+    if not isinstance(found, list | tuple | Mapping):
         return as_text(value, column)
-    turns = turns_of(found, column)
-    last = max((place for place, turn in enumerate(turns) if turn["role"] == "assistant"), default=None)
+    turns = read_turns(found, column, LeftOut())
+    last = max((place for place, turn in enumerate(turns) if turn.role == "assistant"), default=None)
     if last is None:
         raise RowError("no_answer", f"{column} has no assistant turn")
-    before = _said(turns[:last])
-    if before and before != _said(example.prompt):
+    before = _said([{"role": turn.role, "content": turn.text} for turn in turns[:last]])
+    thinking = _said([turn.as_message(True, LeftOut()) for turn in turns[:last]])
+    if before and _said(example.prompt) not in (before, thinking):
         raise RowError("other_prompt", f"{column} answers another prompt")
-    return turns[last]["content"]
+    return turns[last].as_message(example.answer.startswith("<think>"), LeftOut())["content"]
+
+
+def _is_pairs(value: Any) -> bool:
+    """Whether a value is a chat without roles: [question, answer] pairs, or objects keyed by their speakers."""
+    return (
+        isinstance(value, list)
+        and len(value) > 1
+        and all(
+            len(each) == 2
+            if isinstance(each, list)
+            else isinstance(each, Mapping) and all(same(key) in ROLES for key in each)
+            for each in value
+        )
+    )
 
 
 def _said(turns: list[Message]) -> list[Message]:

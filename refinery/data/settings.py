@@ -1,18 +1,34 @@
 """A spec's data settings: where rows come from, and how they are split into train, validation and test."""
 
-from typing import Annotated, Any, Literal
+from typing import Annotated, Any, ClassVar, Literal
 
-from pydantic import BeforeValidator, Field, PositiveInt, model_validator
+from pydantic import (
+    BeforeValidator,
+    Field,
+    PositiveInt,
+    SerializerFunctionWrapHandler,
+    model_serializer,
+    model_validator,
+)
 
-from refinery.params import Name, Section, Template
+from refinery.params import Later, Name, Section, Template, added_later
 
 
-class SplitSpec(Section):
+class _Stored(Section):
+    """Settings that stores record. Keys marked Later are left out at their default, so that older records stay equal."""
+
+    @model_serializer(mode="wrap")
+    def _without_later(self, dump: SerializerFunctionWrapHandler) -> Any:
+        later = added_later(self)
+        return {key: value for key, value in dump(self).items() if key not in later}
+
+
+class SplitSpec(_Stored):
     """How rows are split: the graph refines train, validation selects settings, and test is the final test.
 
     The default is 0.7, 0.1 and 0.2. If only some fractions are given, an omitted `train` takes the rest and other
-    omitted ones are 0. Rows with the same value in the column `by` stay in one split; without `by`, identical rows do.
-    A held-out row whose prompt also occurs in train is counted as asked_in_train.
+    omitted ones are 0. Rows with the same value in the column `by` stay in one split; without `by`, identical rows do,
+    and rows cut from one conversation. A held-out row whose prompt also occurs in train is counted as asked_in_train.
     """
 
     train: float | None = Field(default=None, gt=0, le=1)
@@ -25,6 +41,9 @@ class SplitSpec(Section):
     """A column name: rows with the same value stay in one split."""
     seed: int | None = None
     """Defaults to the spec's seed."""
+    as_marked: Annotated[bool, Later] = True
+    """Rows that a column such as `split` marks as test or validation go to that split, in place of its share. false
+    ignores the column."""
 
     @model_validator(mode="after")
     def _sums_to_one(self) -> "SplitSpec":
@@ -64,7 +83,7 @@ def _hub_id(value: Any) -> Any:
     return {"id": value} if isinstance(value, str) else value
 
 
-class SourceSpec(Section):
+class SourceSpec(_Stored):
     """Where rows come from: exactly one of lab, path, hub and sql.
 
     Columns with the usual names (messages; prompt and completion; instruction, input, output; question and answer; ...)
@@ -74,8 +93,15 @@ class SourceSpec(Section):
     Kept rows are counted by what looks wrong in them or was left out: chat_markup (chat template markup inside a text),
     nan_as_answer, cut_by_excel (Excel cells hold 32,767 characters), quotes_as_text, text_as_turns, end_token_left_out,
     later_turns_left_out (turns after the last answer to train on), thoughts_left_out (a turn's reasoning_content or
-    similar), placeholder_left_out ("nan" or similar in a column that accompanies the prompt).
+    similar), placeholder_left_out ("nan" or similar in a column that accompanies the prompt), keys_left_out (keys of a
+    turn or part that have no place in a text, such as a speaker's name), system_left_out and earlier_turns_left_out
+    (replaced by a template), other_answers_left_out (a logged reply's further choices), marked_text_left_out (the start
+    of an answer, marked as not to be trained on), marked_as_test, marked_as_validation. A row is counted under the
+    first; its detail has all, and the keys.
     """
+
+    holds_out: ClassVar[bool] = True
+    """Whether the files of a folder that are named as a test or validation split are left out."""
 
     lab: str | None = None
     """A domain of the shipped small world."""
@@ -90,6 +116,9 @@ class SourceSpec(Section):
     """The reference answer, as a template over the row's columns."""
     system: Template | None = None
     """A system turn before the user's."""
+    thinking: Annotated[Literal["drop", "keep"], Later] = "drop"
+    """Reasoning that stands apart from an answer, in a key, a part or a column: keep puts it before the answer, as a
+    `<think>` block."""
     on_bad_row: Literal["refuse", "drop"] = "refuse"
     """refuse stops and lists the bad rows; drop leaves them out, each counted with its reason."""
     split: SplitSpec = Field(default_factory=SplitSpec)

@@ -1,12 +1,13 @@
 """Turn the spec's `source` into Outcome rows: read, convert, assign ids and splits, or drop with a reason.
 
 A source is streamed once and spooled to disk while it is needed, so that its rows do not fill memory. The data that ids
-and splits depend on (earlier identical rows, all groups) takes 32 bytes per row.
+and splits depend on (earlier identical rows, all groups) takes about 50 bytes per row.
 """
 
 import datetime
 import decimal
 import hashlib
+from array import array
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import ExitStack, suppress
 from itertools import islice
@@ -17,14 +18,16 @@ import numpy as np
 
 from refinery.checks.words import FOREIGN
 from refinery.data import Raw, files
+from refinery.data.chats import LeftOut, is_empty
 from refinery.data.columns import CHAT_COLUMNS, of_row, shape
 from refinery.data.columns import unreadable as unreadable_columns
 from refinery.data.hub import read_hub
 from refinery.data.pairs import with_prompt
 from refinery.data.settings import SourceSpec, SplitSpec
-from refinery.data.turns import convert, laid_open
+from refinery.data.splits import Conversations, read_split_mark, without_held_out
+from refinery.data.turns import convert_row, laid_open, open_nested
 from refinery.errors import RowError, UserError, did_you_mean
-from refinery.records import Example, Outcome, Spool, canonical, digest, file_digest
+from refinery.records import NOT_LEARNT, Example, Outcome, Spool, canonical, digest, file_digest
 from refinery.templates import same
 
 LAB_COLUMNS = ("question", "answer", "key", "case", "domain")
@@ -34,6 +37,10 @@ VERSION = 2
 FOREIGN_VERSION = 3
 """The version of a source in which over 1% of rows use a FOREIGN script: steps count its words, compare its answers and
 embed its texts differently than under VERSION."""
+CHAT_VERSION = 4
+"""The version of a source with chats, or with splits of its own. It is no part of the fingerprint: only sources whose
+rows come out differently are stored again."""
+CHANGES = {CHAT_VERSION: "all parts of turns are read, and held-out rows stay out of train"}
 SPLITS = ("train", "validation", "test")
 
 
@@ -54,10 +61,11 @@ class Reading:
         `list_choices`: whether to list a question's choices in its prompt."""
         self.source, self.name, self.key, self.list_choices = source, name, key, list_choices
         self.rows = self.train_rows = 0
-        raws = map(laid_open, islice(_raw_rows(source), source.limit))
+        templated = source.prompt is not None and source.answer is not None
+        raws = map(open_nested if templated else laid_open, islice(_raw_rows(source), source.limit))
         with ExitStack() as stack:
             converted = stack.enter_context(Spool())
-            if source.prompt is not None and source.answer is not None:
+            if templated:
                 self._convert(converted, raws, ())
             else:  # the prompt and answer columns can be chosen only once all columns are known
                 spool, columns = _spooled(raws)
@@ -80,20 +88,29 @@ class Reading:
     def _convert(self, converted: Spool, raws: Iterable[Raw], columns: tuple[str, ...]) -> None:
         contents, asked, groups, good, rest = bytearray(), bytearray(), bytearray(), bytearray(), hashlib.sha256()
         how, words = bytearray(), {"ok": 0}
-        foreign = 0
+        details, texts = array("I"), {"": 0}
+        marks, conversations = bytearray(), Conversations()
+        foreign, chats = 0, False
         split = self.source.split
         by = self.source.split.by
         bad: list[Any] = []
         for raw in raws:
-            told = [raw.reason] if raw.reason and (columns or not raw.opened) else []
-            row = _converted(self.source, columns, raw, self.list_choices, told)
+            left_out = LeftOut([raw.reason] if raw.reason and (columns or not raw.opened) else [])
+            row = _converted(self.source, columns, raw, self.list_choices, left_out)
+            told = left_out.labels
             if len(row) == 2:
                 content = digest(["bad", raw.values if raw.values is not None else raw.detail])
                 if len(bad) < SHOWN:
                     bad.append(row)
+                conversations.skip()
             else:
                 content = digest([row[0], row[1]])
                 foreign += any(map(_is_foreign, (row[1], *(turn["content"] for turn in row[0]))))
+                conversations.add(row[0], row[1])
+                chats = chats or len(row[0]) > 1 or bool(columns and shape(columns).chat)
+            mark = read_split_mark(row[2]) if len(row) == 3 and split.as_marked else None
+            marks.append(SPLITS.index(mark[1]) if mark else 0)
+            details.append(texts.setdefault(_describe(left_out), len(texts)))
             converted.add(row)
             how.append(words.setdefault(told[0] if told else "ok", len(words)))
             contents += bytes.fromhex(content)
@@ -112,25 +129,39 @@ class Reading:
             raise UserError(f"{self.name}: no rows" if not wrong else f"{self.name}: all {wrong} rows are bad: {shown}")
         self._ids, first = _ids(contents)
         del contents
+        marked = np.frombuffer(marks, dtype=np.uint8).copy()
+        if marked[kept].all():  # a file of test rows alone: whoever names it means them
+            marked[:] = 0
+        shares = _without_marked(split, marked)
         self._splits = np.full(self.rows, 255, dtype=np.uint8)
-        if split.train == 1.0:
-            self._splits[kept] = 0
-        else:
+        self._splits[kept] = marked[kept]
+        if shares.train != 1.0:
             if by is None:
                 for i in map(int, first):
                     groups += bytes.fromhex(digest(self._id(i)))
-            self._splits[kept] = _assigned(np.frombuffer(groups, dtype="S16")[kept], split)
+            keys, free = np.frombuffer(groups, dtype="S16"), kept & (marked == 0)
+            for rows in conversations.find_groups() if by is None else ():
+                keys[rows] = min(keys[rows])
+            self._splits[free] = _assigned(keys[free], shares)
         train, prompts = self._splits == 0, np.frombuffer(asked, dtype=np.uint64)
         self._how = np.frombuffer(how, dtype=np.uint8).copy()
         held, trained = np.flatnonzero(kept & ~train), np.sort(prompts[train])  # np.isin makes several copies
         again = trained.searchsorted(prompts[held], "right") > trained.searchsorted(prompts[held])
-        self._how[held[again]] = words.setdefault("asked_in_train", len(words))
-        self._words = list(words)
+        again |= conversations.find_inside(train)[held]
+        self._words, self._details, self._detail_texts = list(words), details, list(texts)
+        for code in (1, 2):
+            self._count_as(f"marked_as_{SPLITS[code]}", np.flatnonzero(marked == code))
+        self._count_as("asked_in_train", held[again])
         self.train_rows = int(train.sum())
-        self.version = FOREIGN_VERSION if 100 * foreign > self.rows else VERSION
+        version = FOREIGN_VERSION if 100 * foreign > self.rows else VERSION
+        self.version = CHAT_VERSION if chats or marked.any() or _held_out_files(self.source) else version
         # prompts and answers are in the ids
-        whole = [b"source %d\n" % self.version, self._ids, self._splits.tobytes(), rest.digest()]
+        whole = [b"source %d\n" % version, self._ids, self._splits.tobytes(), rest.digest()]
         self._fingerprint = hashlib.sha256(b"".join(whole)).hexdigest()[:32]
+
+    def _count_as(self, reason: str, rows: np.ndarray) -> None:
+        self._how[rows] = len(self._words)
+        self._words.append(reason)
 
     def _id(self, row: int) -> str:
         """The row's id. It does not depend on other rows, except equal ones before it."""
@@ -146,12 +177,42 @@ class Reading:
             prompt, answer, meta = row
             split = SPLITS[self._splits[i]]
             example = Example(id=example_id, prompt=prompt, answer=answer, response=answer, split=split, meta=meta)
-            yield Outcome(example_id, "kept", self._words[self._how[i]], example)
+            yield Outcome(
+                example_id, "kept", self._words[self._how[i]], example, {}, self._detail_texts[self._details[i]]
+            )
 
     def fingerprint(self) -> str:
         """Return a digest of the rows, not of their origin. Moving a file, or writing a template that gives the same
         prompts, reruns no step."""
         return self._fingerprint
+
+
+def _describe(left_out: LeftOut) -> str:
+    """Return a kept row's detail: its labels, with the keys that were left out."""
+    keys = f" ({', '.join(left_out.keys)})".encode("utf-8", "replace").decode("utf-8") if left_out.keys else ""
+    return ", ".join(label + keys * (label == "keys_left_out") for label in left_out.labels)
+
+
+def _without_marked(split: SplitSpec, marked: np.ndarray) -> SplitSpec:
+    """Return the shares for the rows that are not marked as held out: a split that has marked rows gets no others."""
+    if not marked.any():
+        return split
+    validation, test = (0.0 if code in marked else share for code, share in ((1, split.validation), (2, split.test)))
+    return SplitSpec(validation=validation, test=test, seed=split.seed)
+
+
+def train_files(source: SourceSpec) -> tuple[list[Path], list[str]]:
+    """Return (the files that `source.path` stands for, without held-out ones; notes on these)."""
+    path = Path(source.path or "")
+    if source.path is None or files.is_saved(path.expanduser()):
+        return [], []
+    every = files.files_of(path)[0]
+    return without_held_out(every, source.path) if source.holds_out else (every, [])
+
+
+def _held_out_files(source: SourceSpec) -> bool:
+    kept, notes = train_files(source)
+    return bool(notes) and len(kept) < len(files.files_of(Path(source.path or ""))[0])
 
 
 def _is_foreign(text: str) -> bool:
@@ -166,7 +227,8 @@ def reading_key(source: SourceSpec) -> str | None:
     if source.hub is not None or not all(read) or any(files.is_saved(Path(name)) for name in named):
         return None
     found = [file_digest(file) for each in read for file in each]
-    version = [FOREIGN_VERSION, 2] if source.sql else FOREIGN_VERSION
+    version = [CHAT_VERSION, 2] if source.sql else CHAT_VERSION
+    found += [file.name for file in train_files(source)[0]] if _held_out_files(source) else []
     return digest({"version": version, "files": found, "settings": source.model_dump(mode="json")})
 
 
@@ -212,7 +274,8 @@ def peek(source: SourceSpec, spec: Path | None = None) -> tuple[list[str] | None
 
 def _raw_rows(source: SourceSpec) -> Iterator[Raw]:
     if source.path is not None:
-        yield from files.read_path(Path(source.path))
+        for path in train_files(source)[0] if _held_out_files(source) else [Path(source.path)]:
+            yield from files.read_path(path)
     elif source.hub is not None:
         hub = source.hub
         yield from read_hub(hub.id, hub.config, hub.split, hub.revision)
@@ -233,9 +296,9 @@ def _raw_rows(source: SourceSpec) -> Iterator[Raw]:
 
 
 def _converted(
-    source: SourceSpec, columns: tuple[str, ...], raw: Raw, list_choices: bool, told: list[str]
+    source: SourceSpec, columns: tuple[str, ...], raw: Raw, list_choices: bool, left_out: LeftOut
 ) -> tuple[Any, ...]:
-    """Return (prompt, answer, meta), or (reason, detail with location) for a bad row. `told`: see `convert`."""
+    """Return (prompt, answer, meta), or (reason, detail with location) for a bad row. Adds to `left_out`."""
     try:
         if raw.values is None:
             raise RowError(raw.reason, raw.cause or raw.detail)
@@ -247,14 +310,34 @@ def _converted(
         if columns and source.prompt is None and source.answer is None:
             chat = shape(columns).chat
             values = with_prompt(values, chat) if chat and same(chat) == "chosen" else values
-        prompt, answer = convert(source, columns, values, list_choices=list_choices, told=told)
+        row = convert_row(source, columns, values, list_choices=list_choices)
     except RowError as error:
         detail = f"{raw.place}: {error.detail}" if error.detail else raw.place
         return error.reason, detail.encode("utf-8", "replace").decode("utf-8")
-    for name in (*CHAT_COLUMNS, (columns and shape(columns).chat) or ""):
-        if name:
-            values.pop(name, None)
-    return prompt, answer, values
+    left_out.labels += row.left_out.labels
+    left_out.keys += row.left_out.keys
+    chat = (columns and shape(columns).chat) or ""
+    chat_value = values.get(chat)
+    for name in filter(None, (*CHAT_COLUMNS, chat)):
+        value = values.pop(name, None)
+        if chat and not is_empty(value) and value != chat_value and name not in raw.opened:
+            left_out.add_key(name)
+    if row.unlearnt:
+        values[NOT_LEARNT] = row.unlearnt
+    return row.prompt, row.answer, values
+
+
+def sample_left_out(source: SourceSpec, raws: Iterable[Raw]) -> LeftOut:
+    """Return what reading these rows of a source leaves out."""
+    total = LeftOut()
+    for raw in map(laid_open, raws):
+        left_out = LeftOut()
+        _converted(source, tuple(raw.values or ()), raw, True, left_out)
+        for label in left_out.labels:
+            total.add(label)
+        for key in left_out.keys:
+            total.add_key(key)
+    return total
 
 
 def _ids(contents: bytes | bytearray) -> tuple[bytes, np.ndarray]:

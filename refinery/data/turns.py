@@ -1,35 +1,26 @@
 """Convert a data set row to a prompt (a list of messages) and an answer, from the formats other tools write.
 
-Tool calls and tool results are turns too. They are written as text, in the tags that Qwen and Hermes models are trained
-on, because some chat templates and services accept them only as text.
+refinery/data/chats.py reads the turns inside a column.
 """
 
-import ast
 import json
 import re
 from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass, field
 from typing import Any
 
 from refinery.data import Raw
-from refinery.data.columns import ANSWERS, PROMPTS, Shape, shape, tells
+from refinery.data.chats import ROLES as ROLES
+from refinery.data.chats import TOOLS, LeftOut, Turn, as_written, holds_turns, is_empty, read_text, read_turns
+from refinery.data.chats import as_text as as_text
+from refinery.data.chats import parsed as parsed
+from refinery.data.columns import Shape, shape, tells
+from refinery.data.requests import unpack_request
 from refinery.data.settings import SourceSpec
 from refinery.errors import RowError
-from refinery.records import TOOL_RESULT, Message, json_bytes
+from refinery.records import Message, json_bytes
 from refinery.templates import missing, render, same, variable
 
-ROLES = {
-    **dict.fromkeys(("system", "developer"), "system"),
-    **dict.fromkeys(("user", "human", "prompter", "input", *PROMPTS), "user"),
-    **dict.fromkeys(("assistant", "gpt", "model", "chatgpt", "chatbot", "bot", "ai", *ANSWERS), "assistant"),
-    **dict.fromkeys(("functioncall", "toolcall"), "call"),
-    **dict.fromkeys(("tool", "function", "observation", "ipython", "toolresponse", "functionresponse"), "result"),
-}
-"""The keys are role names normalized by `same`."""
-TEXT = (None, "text", "input_text", "output_text")
-"""Content part types that are text."""
-SAID = ("content", "value", "parts", "text")
-THOUGHT = ("reasoning_content", "reasoning", "thinking")
-"""Keys of a turn: its content (SAID), and the model's reasoning before it (THOUGHT)."""
 NOTHING = ("nan", "none", "null", "n/a", "<noinput>")
 """Placeholders that programs write into empty cells."""
 ENDS = (
@@ -41,6 +32,17 @@ MARKUP = re.compile(r"<\|\w+\|>|<(start|end)_of_turn>|\[/?INST\]")
 """Markup that chat templates put around turns."""
 
 
+@dataclass(slots=True)
+class Converted:
+    """One row as a prompt and an answer."""
+
+    prompt: list[Message]
+    answer: str
+    left_out: LeftOut
+    unlearnt: list[int] = field(default_factory=list)
+    """Numbers of the prompt's assistant turns that are marked as not to be trained on."""
+
+
 def convert(
     source: SourceSpec,
     columns: Sequence[str],
@@ -49,33 +51,51 @@ def convert(
     list_choices: bool = True,
     told: list[str] | None = None,
 ) -> tuple[list[Message], str]:
-    """Return (prompt messages, answer) for one row of a dataset with these columns (default: the row's own). Without
-    `list_choices`, a question's choices are left out of its prompt.
+    """Return (prompt messages, answer) of `convert_row`, and append its labels to `told`."""
+    converted = convert_row(source, columns, row, list_choices=list_choices)
+    if told is not None:
+        told += converted.left_out.labels
+    return converted.prompt, converted.answer
 
-    Appends a label to `told` for each thing that looks wrong or was left out; settings.SourceSpec lists them.
+
+def convert_row(
+    source: SourceSpec, columns: Sequence[str], row: Mapping[str, Any], *, list_choices: bool = True
+) -> Converted:
+    """Convert one row of a dataset with these columns (default: the row's own). Without `list_choices`, a question's
+    choices are left out of its prompt.
+
+    The result has a label for each thing that looks wrong or was left out; settings.SourceSpec lists them.
 
     Raises RowError: missing_column, wrong_type, empty_prompt, empty_turn, empty_answer, no_answer (a chat without an
-    assistant turn), unsupported_role, unwanted_answer (one that is marked as bad), template_error, invalid_text (half
-    of a surrogate pair, which no file can hold).
+    assistant turn), unsupported_role, unsupported_part, unwanted_answer (one that is marked as bad), template_error,
+    invalid_text (half of a surrogate pair, which no file can hold).
     """
-    found = shape(tuple(columns or row))
-    told = [] if told is None else told
-    prompt: list[Message] | None = None
-    answer: str | None = None
+    found, left_out = shape(tuple(columns or row)), LeftOut()
+    turns: list[Turn] | None = None
+    last: Turn | None = None
     if source.prompt is None or source.answer is None:
         _refuse(found, row)
-        several = not found.chat and isinstance(said := row.get(found.answer or ""), list) and len(said) > 1
+        several = not found.chat and _is_dialogue(row.get(found.answer or ""))
         if chat := found.answer if several else found.chat:  # a chosen answer may include the earlier turns
-            prompt, answer = _chat(source, found, chat, row, told)
+            turns, last = _chat(source, found, chat, row, left_out)
+        if several and turns is not None and source.prompt is None:
+            turns = _after_prompt(found, row, turns, list_choices, left_out)
     if source.prompt is not None:
-        prompt = [{"role": "user", "content": _render(source.prompt, row, "prompt")}]
-    elif prompt is None:
-        prompt = _prompt(found, row, list_choices, told)
+        if turns and len(turns) > 1:
+            left_out.add("earlier_turns_left_out")
+        turns = [Turn("user", _render(source.prompt, row, "prompt"))]
+    elif turns is None:
+        turns = _prompt(found, row, list_choices, left_out)
     if source.answer is not None:
-        answer = _render(source.answer, row, "answer")
-    elif answer is None:
-        answer = _answer(_get(row, found.answer or ""), found.answer or "")
-    prompt = _with_system(source, found, row, prompt, told)
+        last = Turn("assistant", _render(source.answer, row, "answer"))
+    elif last is None:
+        last = _answer(_get(row, found.answer or ""), found.answer or "", left_out)
+    keep = source.thinking == "keep"
+    if keep and found.thought and not last.thought:
+        last = Turn(last.role, last.text, _beside(row, found.thought, left_out))
+    answer = last.as_message(keep, left_out)["content"]
+    prompt = _with_system(source, found, row, [turn.as_message(keep, left_out) for turn in turns], left_out)
+    told = left_out.labels
     empty = [turn for turn in prompt if not turn["content"].strip() and turn["role"] != "system"]
     if empty or not prompt or prompt[-1]["role"] != "user":
         if not any(turn["role"] == "user" and turn not in empty for turn in prompt):
@@ -92,29 +112,73 @@ def convert(
     odd["cut_by_excel"] = any(len(text) == 32_767 for text in texts)
     told[:0] = [word for word, is_so in odd.items() if is_so]
     _check_text([*texts, *row], row)
-    return prompt, answer
+    answers = (turn for turn in turns if turn.role == "assistant")
+    return Converted(prompt, answer, left_out, [number for number, turn in enumerate(answers) if not turn.learnt])
+
+
+def _is_dialogue(answer: Any) -> bool:
+    """Whether an answer column holds several turns."""
+    answer = parsed(answer) if isinstance(answer, str) and holds_turns(answer) else answer
+    return isinstance(answer, list) and len(answer) > 1
+
+
+def _after_prompt(
+    found: Shape, row: Mapping[str, Any], turns: list[Turn], list_choices: bool, left_out: LeftOut
+) -> list[Turn]:
+    """Return the turns before the answer, given those that the answer column holds: these are the whole chat, or, if
+    they begin with a tool call, go on from the prompt column."""
+    if not found.prompt or is_empty(row.get(found.prompt)):
+        return turns
+    if not turns or turns[0].role == "assistant":
+        return [*_prompt(found, row, list_choices, left_out), *turns]
+    texts = [turn.text for turn in turns]
+    for column in filter(None, (found.prompt, found.history, *found.after)):
+        value = row.get(column)
+        given = [turn.text for turn in read_turns(value, column, left_out)] if holds_turns(value) else [value]
+        if not all(is_empty(each) or any(str(each).strip() in text for text in texts) for each in given):
+            left_out.add_key(column)
+    return turns
 
 
 def _chat(
-    source: SourceSpec, found: Shape, column: str, row: Mapping[str, Any], told: list[str]
-) -> tuple[list[Message], str | None]:
+    source: SourceSpec, found: Shape, column: str, row: Mapping[str, Any], left_out: LeftOut
+) -> tuple[list[Turn], Turn | None]:
     """Return (turns before the answer, answer), or (all turns, None) if another column has the answer."""
-    said = parsed(_get(row, column))
-    learnt = len(said) if isinstance(said, list) else 0
-    while learnt and isinstance(said[learnt - 1], Mapping) and said[learnt - 1].get("weight") == 0:
-        learnt -= 1  # in OpenAI's format, weight 0 excludes an answer from training
-    turns = turns_of(said[:learnt] if learnt else said, column)
-    last = max((i for i, turn in enumerate(turns) if turn["role"] == "assistant"), default=None)
-    apart = source.answer is not None or bool(found.answer and found.answer != column and row.get(found.answer))
-    if apart and last != len(turns) - 1:
+    turns = read_turns(_get(row, column), column, left_out)
+    other = row.get(found.answer) if found.answer and found.answer != column else None
+    answers = [index for index, turn in enumerate(turns) if turn.role == "assistant"]
+    if (source.answer is not None or other) and answers[-1:] != [len(turns) - 1]:
         return turns, None
-    if last is None:
+    if not answers:
         raise RowError("no_answer", f"{column} has no assistant turn to learn")
-    if last < len(turns) - 1 or (learnt and learnt < len(said)):
-        told.append("later_turns_left_out")
-    if isinstance(said, list) and any(turn.get(key) for turn in said if isinstance(turn, Mapping) for key in THOUGHT):
-        told.append("thoughts_left_out")
-    return turns[:last], turns[last]["content"]
+    last = next((index for index in reversed(answers) if turns[index].learnt), None)
+    if last is None:
+        raise RowError("unwanted_answer", f"every answer in {column} is marked as not to be trained on")
+    if last < len(turns) - 1:
+        left_out.add("later_turns_left_out")
+    if source.answer is None and other and not _repeats(other, turns[last].text):
+        left_out.add_key(found.answer or "")
+    if last and turns[last - 1].role == "assistant":  # the start of the same answer, with another mark
+        left_out.add("marked_text_left_out")
+        return turns[: last - 1], turns[last]
+    return turns[:last], turns[last]
+
+
+def _repeats(value: Any, answer: str) -> bool:
+    """Whether an answer column beside a chat says what the chat's answer does, or is the response that it came from."""
+    if isinstance(value, str) and value.strip() in answer:
+        return True
+    value = parsed(value)
+    texts = [text.strip() for text in _strings(value) if text.strip()]
+    return not isinstance(value, str) and (answer.startswith("<tool_call>") or any(map(answer.startswith, texts)))
+
+
+def _strings(value: Any) -> Iterator[str]:
+    if isinstance(value, str):
+        yield value
+    elif isinstance(value, Mapping | list | tuple):
+        for each in value.values() if isinstance(value, Mapping) else value:
+            yield from _strings(each)
 
 
 def without_end(text: str) -> str:
@@ -161,11 +225,11 @@ def _get(row: Mapping[str, Any], column: str) -> Any:
     return value[0] if isinstance(value, list) and len(value) == 1 and isinstance(value[0], str) else value
 
 
-def _beside(row: Mapping[str, Any], column: str | None, told: list[str]) -> str:
+def _beside(row: Mapping[str, Any], column: str | None, left_out: LeftOut) -> str:
     """Return the text of an optional column."""
-    text = _content(row.get(column), column) if column else ""
+    text = read_text(row.get(column), column, left_out) if column else ""
     if text.strip().lower() in NOTHING:
-        told.append("placeholder_left_out")
+        left_out.add("placeholder_left_out")
         return ""
     return text
 
@@ -179,51 +243,76 @@ def _render(template: str, row: Mapping[str, Any], what: str) -> str:
         raise RowError(error.reason, f"{what}: {error.detail}") from None
 
 
-def _prompt(found: Shape, row: Mapping[str, Any], list_choices: bool, told: list[str]) -> list[Message]:
+def _prompt(found: Shape, row: Mapping[str, Any], list_choices: bool, left_out: LeftOut) -> list[Turn]:
     column = found.prompt or ""
     value = _get(row, column)
-    if isinstance(value, list | tuple):
-        return turns_of(value, column)
+    history = found.history if found.history and row.get(found.history) else None
+    earlier = read_turns(row[history], history, left_out) if history else []
+    if isinstance(value, list | tuple) or holds_turns(value):
+        for name in (*found.after, *(found.choices if list_choices else ())):
+            if not is_empty(row.get(name)):
+                left_out.add_key(name)
+        turns = read_turns(value, column, left_out)
+        return turns if turns[: len(earlier)] == earlier else [*earlier, *turns]
     text = as_text(value, column)
     for name in found.after:
-        more = _beside(row, name, told)
+        more = _beside(row, name, left_out)
         if more.strip() and more not in text:
             text = f"{text}\n\n{more}"
     if list_choices and found.choices and (listed := chosen_from(row, found.choices)):
         lines = [f"{chr(ord('A') + place)}. {choice}" for place, choice in enumerate(listed)]
         text = "\n".join([text, "", *lines])
-    earlier = turns_of(row[found.history], found.history) if found.history and row.get(found.history) else []
-    return [*earlier, {"role": "user", "content": text}]
+    return [*earlier, Turn("user", text)]
 
 
-def _answer(value: Any, column: str) -> str:
-    if isinstance(value, list | tuple):
-        turns = turns_of(value, column)
-        if [turn["role"] for turn in turns] != ["assistant"]:
-            raise RowError("wrong_type", f"{column} must hold one assistant turn")
-        return turns[0]["content"]
-    return as_text(value, column)
+def _answer(value: Any, column: str, left_out: LeftOut) -> Turn:
+    if not isinstance(value, list | tuple) and not holds_turns(value):
+        return Turn("assistant", as_text(value, column))
+    turns = read_turns(value, column, left_out)
+    if [turn.role for turn in turns] != ["assistant"]:
+        if isinstance(value, str):  # an answer that is JSON, and happens to look like a turn
+            return Turn("assistant", value)
+        raise RowError("wrong_type", f"{column} must hold one assistant turn")
+    if not turns[0].learnt:
+        raise RowError("unwanted_answer", f"{column} is marked as not to be trained on")
+    return turns[0]
 
 
 def _with_system(
-    source: SourceSpec, found: Shape, row: Mapping[str, Any], prompt: list[Message], told: list[str]
+    source: SourceSpec, found: Shape, row: Mapping[str, Any], prompt: list[Message], left_out: LeftOut
 ) -> list[Message]:
     """Set the system turn from the spec's template, else the row's system turn, else its column `system`; then append
-    the tool list."""
+    the tool list, unless the turn has it already."""
     tools = parsed(row.get(found.tools)) if found.tools else None
+    own = [turn["content"] for turn in prompt if turn["role"] == "system"]
     if source.system is not None:
         text = _render(source.system, row, "system")
-    elif own := next((turn for turn in prompt if turn["role"] == "system"), None):
-        if not tools:
+        if any(each.strip() not in text for each in own):
+            left_out.add("system_left_out")
+    elif own:
+        column = _strings(row.get(found.system or ""))
+        if any(
+            each.strip() not in "".join(own) and each.lower() not in (*NOTHING, "system", "text") for each in column
+        ):
+            left_out.add_key(found.system or "")
+        if not tools or _lists_tools("\n".join(own), tools):
             return prompt
-        text = own["content"]
+        text = "\n\n".join(own)
     else:
-        text = _beside(row, found.system, told)
+        text = _beside(row, found.system, left_out)
     prompt = [turn for turn in prompt if turn["role"] != "system"]
-    if tools:
-        listed = tools if isinstance(tools, str) else json.dumps(tools, ensure_ascii=False)
-        text = f"{text}\n\nTools that you can call:\n{listed}".lstrip()
+    if tools and not _lists_tools(text, tools):
+        text = f"{text}\n\n{TOOLS}\n{as_written(tools)}".lstrip()
     return [{"role": "system", "content": text}, *prompt] if text.strip() else prompt
+
+
+def _lists_tools(system: str, tools: Any) -> bool:
+    """Whether a system turn has every name and description of the tools, in quotes as JSON or Python write them."""
+    if isinstance(tools, str) or not system:
+        return bool(system) and tools in system
+    texts = [text for text in _strings(tools) if text != "function"]
+    forms = ((json.dumps(text), json.dumps(text, ensure_ascii=False), repr(text)) for text in texts)
+    return bool(texts) and all(any(form in system for form in each) for each in forms)
 
 
 def chosen_from(row: Mapping[str, Any], columns: Sequence[str]) -> list[str]:
@@ -239,103 +328,9 @@ def chosen_from(row: Mapping[str, Any], columns: Sequence[str]) -> list[str]:
     return [text for value in values if (text := as_text(value, columns[0])).strip()]
 
 
-# ---- a chat, as other tools write it
-
-
 def turns_of(value: Any, column: str) -> list[Message]:
-    """Parse turns from a chat, a list of [question, answer] pairs, or JSON text of either.
-
-    Raises RowError wrong_type or unsupported_role.
-    """
-    value = parsed(value)
-    if not isinstance(value, list | tuple):
-        raise RowError("wrong_type", f"{column} is {type(value).__name__}, not a list of turns")
-    turns: list[Message] = []
-    for turn in value:
-        if not isinstance(turn, Mapping):
-            if isinstance(turn, str):
-                cure = f'"{{{{ {variable(column)}[0] }}}}"'
-                raise RowError("wrong_type", f"{column} is a list of texts, of which a template takes one: {cure}")
-            if not isinstance(turn, list | tuple) or len(turn) != 2:
-                raise RowError("wrong_type", f"a turn of {column} is {type(turn).__name__}, not an object")
-            turn = dict(zip(("user", "assistant"), turn, strict=True))
-        for role, text in _said(turn, column):
-            before = turns[-1]["content"] if turns else ""
-            if text.startswith(TOOL_RESULT) and before.startswith(TOOL_RESULT):  # templates need alternating roles
-                turns[-1]["content"] = f"{before}\n{text}"
-            else:
-                turns.append({"role": role, "content": text})
-    return turns
-
-
-def parsed(value: Any) -> Any:
-    """Parse a list or object stored as JSON or Python repr text; return other values unchanged."""
-    if not isinstance(value, str) or not value.lstrip().startswith(("[", "{")):
-        return value
-    for read in (json.loads, ast.literal_eval):
-        try:
-            return read(value)
-        except (ValueError, SyntaxError, RecursionError, MemoryError):
-            continue
-    return value
-
-
-def as_text(value: Any, what: str) -> str:
-    """Return the string, or "" for null."""
-    if value is None:
-        return ""
-    if not isinstance(value, str):
-        hint = f' (a template makes it text: "{{{{ {what} }}}}")' if isinstance(value, int | float) else ""
-        raise RowError("wrong_type", f"{what} is {type(value).__name__}, not text{hint}")
-    return value
-
-
-def _said(turn: Mapping[str, Any], column: str) -> Iterator[tuple[str, str]]:
-    """(role, text) of one turn: {"role", "content"}, {"from", "value"}, or {"human": ..., "assistant": ...}."""
-    role = turn.get("role") or turn.get("from")
-    if role is None and turn and all(same(str(key)) in ROLES for key in turn):
-        for key, value in turn.items():
-            yield from _said({"role": key, "content": value}, column)
-        return
-    kind = ROLES.get(same(role)) if isinstance(role, str) else None
-    if kind is None:
-        raise RowError("unsupported_role", f"{role!r} in {column}, not system, user, assistant or tool")
-    content = next((turn[key] for key in SAID if turn.get(key) is not None), None)
-    if kind in ("call", "result") and isinstance(content, Mapping):
-        content = json.dumps(content, ensure_ascii=False)
-    text = _content(content, f"a turn of {column}")
-    if kind == "result":
-        yield "user", f"{TOOL_RESULT}\n{text}\n</tool_response>"
-        return
-    calls = [text] if kind == "call" else []
-    for call in parsed(turn.get("tool_calls")) or [turn.get("function_call")]:
-        if call:
-            calls.append(_call(call.get("function") or call if isinstance(call, Mapping) else call))
-    text = "" if kind == "call" else text
-    yield ("assistant" if kind == "call" else kind), "\n".join([text] * bool(text) + [_tagged(call) for call in calls])
-
-
-def _tagged(call: str) -> str:
-    return f"<tool_call>\n{call}\n</tool_call>"
-
-
-def _call(call: Any) -> str:
-    """Return a tool call's name and arguments as JSON. OpenAI's format stores the arguments as JSON text."""
-    if not isinstance(call, Mapping):
-        return str(call)
-    return json.dumps({"name": call.get("name"), "arguments": parsed(call.get("arguments"))}, ensure_ascii=False)
-
-
-def _content(value: Any, what: str) -> str:
-    """Return the text, or its joined text parts. Raises RowError for non-text parts."""
-    if isinstance(value, Mapping) and "parts" in value:
-        value = value["parts"]
-    if isinstance(value, list | tuple) and all(isinstance(part, Mapping) for part in value):
-        for part in value:
-            if part.get("type") not in TEXT:
-                raise RowError("wrong_type", f"{what} holds {part.get('type')}, which a text model cannot see")
-        return "".join(as_text(part.get("text"), f"a part of {what}") for part in value)
-    return as_text(value, what)
+    """Parse turns as `read_turns` does, without their reasoning."""
+    return [{"role": turn.role, "content": turn.text} for turn in read_turns(value, column, LeftOut())]
 
 
 # ---- question and answer inside one column
@@ -349,6 +344,11 @@ TURN = re.compile(
 
 
 def laid_open(raw: Raw) -> Raw:
+    """Unpack a row whose prompt or answer is nested: a request with its reply, or what `open_nested` finds."""
+    return unpack_request(raw) or open_nested(raw)
+
+
+def open_nested(raw: Raw) -> Raw:
     """If a row has no prompt or answer column, unpack a nested one: an annotation tool's object, a list of turns, or
     text rendered by a chat template."""
     row = raw.values
@@ -359,7 +359,9 @@ def laid_open(raw: Raw) -> Raw:
     if inner and shape(tuple(values)).is_whole():
         return raw._replace(values=values, opened=tuple(inner))
     for name, each in row.items():
-        if isinstance(each, list) and each and isinstance(each[0], dict) and "role" in each[0]:
+        listed = parsed(each)
+        first = listed[0] if isinstance(listed, list) and listed else None
+        if isinstance(first, dict) and ("role" in first or "parts" in first or holds_turns(first)):
             return raw._replace(values={**row, "messages": each}, opened=(name,))
         if isinstance(each, str) and (turns := _turns_in(each)):
             return raw._replace(values={**row, "messages": turns}, reason="text_as_turns", opened=(name,))

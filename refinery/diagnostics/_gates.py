@@ -9,7 +9,7 @@ from typing import Any
 from refinery.checks import Check, compare
 from refinery.errors import RowError
 from refinery.ops._row import Threshold
-from refinery.records import digest
+from refinery.records import digest, is_question
 from refinery.spec import catalog
 from refinery.spec.spec import Spec
 from refinery.store.store import Row, Store
@@ -263,7 +263,7 @@ def _example(row: Row, score: float, reference: Reference | None) -> Row:
     """The candidate that has this score, with its question and reference."""
     scores = _listed(row["found"])
     place = scores.index(score)
-    question = next((turn["content"] for turn in reversed(row["prompt"]) if turn["role"] == "user"), "")
+    question = next((turn["content"] for turn in reversed(row["prompt"]) if is_question(turn)), "")
     target = reference.target({**row["meta"], "answer": row["answer"]}) if reference else ""
     found = {"id": row["example_id"], "score": scores[place], "question": question}
     text = _candidates(row)[place]

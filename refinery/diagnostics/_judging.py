@@ -8,6 +8,7 @@ from typing import Any
 from refinery.diagnostics._pairs import Pair, Pairs
 from refinery.diagnostics.preference import texts_digest
 from refinery.errors import RowError, UserError
+from refinery.models.replies import without_thinking
 from refinery.ops._context import Context
 from refinery.ops._row import refusals
 from refinery.records import digest
@@ -109,7 +110,7 @@ async def judge(
     async def one(item: Item) -> Row:
         prompt = PROMPT.format(question=item.question, a=item.a, b=item.b)
         reply = await ctx.ask(model, [{"role": "user", "content": prompt}], max_tokens=16)
-        found = _REPLY.fullmatch(reply.text.strip())
+        found = _REPLY.fullmatch(without_thinking(reply.text).strip())
         if found is None:
             raise RowError("unparsable", reply.text[:80])
         answer = {"id": item.id, "turn": item.turn, "choice": found[1].lower()}

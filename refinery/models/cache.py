@@ -26,6 +26,7 @@ from refinery.models.interface import (
     continues,
     texts_of,
 )
+from refinery.models.replies import without_thinking
 from refinery.records import Message, digest
 from refinery.store.answers import ANSWERS, LOOKUP_BATCH, reusable
 from refinery.store.journal import KEYS, Journal
@@ -94,7 +95,12 @@ class CachedModel:
         return await self._once((name, sampling.max_tokens), self._generated, prompt, sampling, sample, name)
 
     async def _generated(self, prompt: Prompt, sampling: Sampling, sample: int, name: str) -> Reply:
-        if found := await self._known("generations", name, sampling.max_tokens):
+        found = await self._known("generations", name, sampling.max_tokens)
+        if not found and sampling.reasoning:  # an answer that has its reasoning inline need not be paid for again
+            plain = generation_digest(self.identity, prompt, replace(sampling, reasoning=False), sample)
+            found = await self._known("generations", plain, sampling.max_tokens)
+            found = found if found and without_thinking(found["text"]) != found["text"] else None
+        if found:
             tokens = found["prompt_tokens"], found["completion_tokens"]
             return Reply(found["text"], found["finish_reason"], *tokens, cached=True)
         if self._named:
@@ -219,6 +225,7 @@ def _shape(sampling: Sampling) -> dict[str, Any]:
         "stop": list(sampling.stop),
         "seed": sampling.seed,
     }
+    shape |= {"reasoning": True} if sampling.reasoning else {}
     shape |= {} if sampling.schema is None else {"schema": sampling.schema}
     return shape if sampling.repetition_penalty == 1 else {**shape, "repetition_penalty": sampling.repetition_penalty}
 

@@ -30,6 +30,8 @@ class Sampling:
     repetition_penalty: float = 1.0
     """Above 1 the tokens of the prompt and of the answer so far are less likely (CTRL, arXiv:1909.05858, section 4.1).
     vLLM-like servers support it; OpenAI does not."""
+    reasoning: bool = False
+    """Whether reasoning that a server sends apart from the answer begins the reply's text, as a <think> block."""
 
 
 @dataclass(frozen=True, slots=True)

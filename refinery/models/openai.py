@@ -17,6 +17,7 @@ from refinery.models.fields import Fields
 from refinery.models.http import Failure
 from refinery.models.interface import Likelihood, Prompt, Reply, Sampling, check_text, continues, texts_of
 from refinery.models.refusals import NO_ENDPOINT, VERSIONED, heard
+from refinery.models.replies import read_reasoning, with_thinking
 from refinery.models.servers import ServerPool
 from refinery.models.settings import ModelSpec
 from refinery.records import Message
@@ -188,6 +189,7 @@ class OpenAIModel:
         if SURELY <= read < (least := tokens_at_least(prompt)):
             lost = f"the server read {read:,} tokens of a prompt of {least:,} or more: raise its context (num_ctx)"
             raise RowError("prompt_too_long", lost)
+        text = with_thinking(read_reasoning(message), text) if sampling.reasoning else text
         return Reply(text, "length" if reason in CUT else "stop", read, written)
 
     def _parsed(self, content: bytes) -> Any:

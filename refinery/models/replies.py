@@ -1,7 +1,9 @@
 """Extract the text of a model's reply, without its thinking."""
 
 import re
-from typing import Literal
+from bisect import bisect_right
+from collections.abc import Iterator, Mapping
+from typing import Any, Literal
 
 from refinery.errors import RowError
 from refinery.models.interface import Reply
@@ -23,14 +25,61 @@ OPENED = re.compile(rf"[<\[]{TAGS}[>\]]\s*$", re.IGNORECASE)
 """Matches an opening tag at the end of a prompt: the reply then starts with thinking."""
 
 
+CODE = re.compile(r"```.*?```|`[^`\n]+`", re.DOTALL)
+QUOTES = {"`": "`", '"': '"', "'": "'", "“": "”", "‘": "’", "(": ")", "「": "」"}
+REASONING_KEYS = ("reasoning_content", "reasoning")
+"""Where servers put the reasoning that they have taken out of a message's content."""
+
+
 def without_thinking(text: str, opened: bool = False) -> str:
     """Return the text after the leading reasoning block, or "" if the block never ends. A chat template may open the
     block in the prompt, so that the text has only the closing tag. If that is known (`opened`), a text without the
-    closing tag is all thinking."""
-    begun, end = BEGUN.match(text), ENDED.search(text)
-    if end and (begun or end[0].replace("/", "", 1) not in text[: end.start()]):
+    closing tag is all thinking. A tag that the text only mentions, in code, quotes or a sentence, closes nothing."""
+    begun = BEGUN.match(text)
+    thinks = bool(begun or opened)
+    tags = [tag for tag in ENDED.finditer(text) if not _is_quoted(tag)]
+    if begun:
+        tags = [tag for tag in tags if tag[1].lower() == begun[1].lower()] or tags
+    end = next(_outside_prose_and_code(tags, text), tags[0] if thinks and tags else None) if tags else None
+    if end and (thinks or end[0].replace("/", "", 1) not in text[: end.start()]):
         return text[end.end() :]
-    return "" if (begun or opened) and not end and "<answer>" not in text else text
+    return "" if thinks and "<answer>" not in text else text
+
+
+def _is_quoted(tag: re.Match[str]) -> bool:
+    before, after = tag.string[max(tag.start() - 1, 0) : tag.start()], tag.string[tag.end() : tag.end() + 1]
+    return QUOTES.get(before) == after
+
+
+def _outside_prose_and_code(tags: list[re.Match[str]], text: str) -> Iterator[re.Match[str]]:
+    """Yield the tags that are neither in code nor a word of a sentence."""
+    edges = [edge for code in CODE.finditer(text) for edge in code.span()]
+    for tag in tags:
+        before, after = text[max(tag.start() - 2, 0) : tag.start()], text[tag.end() : tag.end() + 2]
+        in_sentence = re.fullmatch(r"[\w,:] ", before) and after != "\n\n" and not re.match(r" ?[A-Z0-9]", after)
+        goes_on = re.match(r" [a-z]|[.,;](?:\s|$)|[。，]", after) and not re.search(r"[.!?\n] ?$", before)
+        if bisect_right(edges, tag.start()) % 2 == 0 and not in_sentence and not goes_on:
+            yield tag
+
+
+def with_thinking(reasoning: str, text: str) -> str:
+    """Put reasoning that came apart from its answer before it, in the block that thinking models write."""
+    if not reasoning.strip() or BEGUN.match(text):
+        return text
+    return f"<think>\n{reasoning.strip()}\n</think>\n\n{text.lstrip()}"
+
+
+def read_reasoning(message: Mapping[str, Any]) -> str:
+    """Return the reasoning of a server's message: a field beside its content, or the content's thinking blocks."""
+    for key in REASONING_KEYS:
+        if isinstance(message.get(key), str) and message[key].strip():
+            return str(message[key])
+    blocks = message["content"] if isinstance(message.get("content"), list) else []
+    pieces = []
+    for thinking in (block.get("thinking") or "" for block in blocks if block.get("type") == "thinking"):
+        chunks = thinking if isinstance(thinking, list) else [thinking]
+        pieces += [str(chunk.get("text") or "") if isinstance(chunk, dict) else str(chunk) for chunk in chunks]
+    return "".join(pieces)
 
 
 def said(reply: Reply, thinking: Thinking = "drop", most: int = 0) -> str:
@@ -43,6 +92,6 @@ def said(reply: Reply, thinking: Thinking = "drop", most: int = 0) -> str:
         full = f" of {most}: the context was full" if 0 < reply.completion_tokens < most else ""
         thought = "" if text.strip() or not reply.text.strip() else ", all of them thoughts"
         raise RowError("cut_off", f"after {reply.completion_tokens} tokens{full}{thought}")
-    if not text.strip():
+    if not (without_thinking(text) if thinking == "keep" else text).strip():
         raise RowError("empty_response", "nothing but thinking" if reply.text.strip() else "")
     return text

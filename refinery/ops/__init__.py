@@ -46,6 +46,8 @@ restores the reference, and a raised RowError("reason") records a failure. `ctx`
     missing(params, reads)   of an op that writes files: what is gone
     row_bytes(params)        of a table op: memory that it takes for a short row, 500 by default
     most_rows(params, rows)  the most rows that it returns, if that differs from the number it gets
+    raw_defaults(params)     other defaults for a step whose rows nothing has rewritten (refinery/spec/raw_rows.py)
+    CHANGES                  version to what changed in it; `refinery plan` shows it
     VARIABLES                names that its templates know besides the row's fields
     READS                    least and most steps that it reads, (1, 1) by default; None for no limit
     THRESHOLDS               parameters that `refinery diagnose --sweep` can move

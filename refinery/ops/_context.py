@@ -43,8 +43,9 @@ class Context:
         distinguishes samples of one prompt.
 
         `sampling` takes the fields of `Sampling`: temperature (default 0), top_p, top_k, max_tokens (512), stop,
-        schema. Messages that end with an assistant turn are continued: the reply's text is the continuation. `schema`
-        is a JSON Schema that the server is asked to enforce; not every backend can, so parse the answer strictly.
+        schema, reasoning. Messages that end with an assistant turn are continued: the reply's text is the continuation.
+        `schema` is a JSON Schema that the server is asked to enforce; not every backend can, so parse the answer
+        strictly.
         """
         return await (await self._provider.model(model)).generate(messages, self._sampling(sampling), sample)
 

@@ -2,7 +2,7 @@
 
 Judges often add to the requested format: a preamble, a reason, a table, quotes around numbers. Unambiguous grades are
 still parsed, from JSON, a table or "name: number". Nothing is guessed: two different numbers for one criterion, a
-number off the scale, a word or a boolean give no grade.
+number off the scale, the scale or the options repeated, a word or a boolean give no grade.
 """
 
 import json
@@ -30,7 +30,7 @@ def parse_rubric(text: str, criteria: Iterable[str], scale: tuple[int, int]) -> 
     names = {_plain(name): name for name in criteria}
     said = unicodedata.normalize("NFKC", without_thinking(text))
     for read in (_in_json, _in_tables, _in_lines):
-        found = read(said, list(names), scale[1])
+        found = read(said, list(names), scale)
         if all(found.get(name) for name in names):
             scores = {name: set(found[plain]) for plain, name in names.items()}
             if all(len(each) == 1 and scale[0] <= min(each) <= scale[1] for each in scores.values()):
@@ -46,20 +46,25 @@ def parse(text: str) -> float | None:
     alone = re.compile(rf"{_MARKS}(0(?:\.[0-9]+)?|1(?:\.0+)?|\.[0-9]+)\.?{_MARKS}")
     found = [float(match[1]) for line in said.splitlines() if (match := alone.fullmatch(line))]
     for read in (_in_json, _in_lines):
-        found += [number for numbers in read(said, _LABELS, 1).values() for number in numbers]
+        found += [number for numbers in read(said, _LABELS, (0, 1)).values() for number in numbers]
     return found[0] if len(set(found)) == 1 and 0 <= found[0] <= 1 else None
 
 
 _VERDICT = re.compile(
-    r"^[\W_]*(?:(?:final\s+)?(?:answer|verdict)[\W_]*)?\b(yes|no)\b(?!\s*[^\W_]|,?\s*(?:but|however)\b|[.)]\s*[0-9])",
+    r"^[^\w\n]*(?:_+[^\w\n]*)?(?:(?:final\s+)?(?:answer|verdict)[\W_]*)?(?<![^\W_])(yes|no)"
+    r"(?![ \t]*[^\W_]|[ \t,(:*]*(?:but|however|if|unless)\b|[.)][ \t]*[0-9]|\**\?|-\w|[ \t]*=)",
     re.IGNORECASE | re.MULTILINE,
 )
+_OPTIONS = re.compile(
+    r"\b(?:yes|no)[\"'*`]{0,2} ?(?:(?:[/|]|or\b) ?[\"'*`]{0,2}(?:yes|no)\b|[,;.] ?(?:yes|no)\b(?! *\w))", re.IGNORECASE
+)
+"""The two options side by side, as a judge repeats them from its prompt."""
 
 
 def parse_verdict(text: str) -> bool | None:
     """Return True for YES or False for NO at the start of a line, with or without a label ("Verdict: YES"). Return None
-    if neither or both occur."""
-    found = {word.lower() for word in _VERDICT.findall(without_thinking(text))}
+    if neither or both occur. "YES/NO" and "YES if ..." are options, not verdicts."""
+    found = {word.lower() for word in _VERDICT.findall(_OPTIONS.sub("", without_thinking(text)))}
     return found.pop() == "yes" if len(found) == 1 else None
 
 
@@ -67,10 +72,11 @@ def _plain(name: str) -> str:
     return " ".join(unicodedata.normalize("NFKC", name).casefold().strip("\"'*_` \t").split())
 
 
-def _in_json(text: str, names: Iterable[str], top: int) -> Found:
+def _in_json(text: str, names: Iterable[str], scale: tuple[int, int]) -> Found:
     """Find scores in the reply's JSON objects, including nested ones: {"style": 4}, {"style": {"score": "4/5", "why":
     ...}} and [{"criterion": "style", "score": 4}]."""
     found: dict[str, list[float]] = defaultdict(list)
+    top = scale[1]
 
     def look(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
         for key, value in pairs:
@@ -105,10 +111,11 @@ def _value(value: Any, top: int) -> float | None:
     return float(value) if isinstance(value, int | float) and not isinstance(value, bool) else None
 
 
-def _in_tables(text: str, names: Iterable[str], top: int) -> Found:
+def _in_tables(text: str, names: Iterable[str], scale: tuple[int, int]) -> Found:
     """Find scores in a Markdown table with one criterion per row or per column."""
     found: dict[str, list[float]] = defaultdict(list)
     heads: dict[int, str] = {}
+    top = scale[1]
     for line in text.splitlines():
         if line.count("|") < 2:
             heads = {}
@@ -126,15 +133,42 @@ def _in_tables(text: str, names: Iterable[str], top: int) -> Found:
     return found
 
 
-def _in_lines(text: str, names: Iterable[str], top: int) -> Found:
+def _in_lines(text: str, names: Iterable[str], scale: tuple[int, int]) -> Found:
     """Find scores that follow a name: "style: 4", "**Style** (tone): 4/5 - fluent", "Style (4)"."""
     found: dict[str, list[float]] = defaultdict(list)
     for name in names:
         words = r"\s+".join(map(re.escape, name.split()))
         label = rf"(?<!\w){words}{_MARKS}(?:(?:score|rating)\b{_MARKS})?"
-        given = rf"(?:\([^()\n]*\){_MARKS})?(?:[:=]|->|[→–—-]\s|\bis\b){_MARKS}\(?{_NUMBER}{_END}"
+        given = rf"(?:\([^()\n]*\){_MARKS})?(?:[:=]|->|[→–—-]\s|\bis\b){_MARKS}(?:\(|\[\[)?{_NUMBER}{_END}"
         for pattern in (label + given, rf"{label}\(\s*{_NUMBER}\s*\)"):
             for match in re.finditer(pattern, text, re.IGNORECASE):
-                if "\n" not in match[0].strip() and match["top"] in (None, str(top)):
+                on_scale = "\n" not in match[0].strip() and match["top"] in (None, str(scale[1]))
+                if on_scale and not _is_scale(match, names, scale):
                     found[name].append(float(match["number"]))
     return found
+
+
+_RANGE = re.compile(r"(?:\bout of|/)\s*(?P<top>[0-9]+)|[0-9]+\s*(?:to|[-–])\s*(?P<end>[0-9]+)")
+_ALTERNATIVE = re.compile(r"\W*?(?:\([^()]*\)\s*(?:to|or|through|[-–—,])|[(,]\s*(?:to|or|maybe|perhaps))\s*[0-9]")
+_LEGEND = re.compile(r"\n[ \t*•-]*([0-9]+)\s*[(=:–-]")
+
+
+def _is_scale(grade: re.Match[str], names: Iterable[str], scale: tuple[int, int]) -> bool:
+    """Whether the number only begins a scale or a list of options, as in "1 (poor) to 5 (best)" or "1 - poor, 5 -
+    best", or is a grade on another scale, as in "4 (out of 10)"."""
+    following = grade.string[grade.end() : grade.end() + 200].casefold()
+    following = following[: min((following.find(name) for name in names if name in following), default=None)]
+    line = following.partition("\n")[0]
+    stated = _RANGE.search(line) if line.lstrip().startswith("(") else None
+    if _ALTERNATIVE.match(line) or (stated and (stated["top"] or stated["end"]) != str(scale[1])):
+        return True
+    number = float(grade["number"])
+    if grade["top"] or number not in scale:
+        return False
+    other_end = scale[0] if number == scale[1] else scale[1]
+    labelled = re.findall(
+        r"(?<![\w.])([0-9]+(?:\.0)?)\s*(?:[(=:–—-]|(?:is|for|means|being|if)\b)", _RANGE.sub("", line)
+    )
+    return other_end in map(float, labelled) or (
+        bool(line.strip()) and other_end in map(float, _LEGEND.findall(following))
+    )

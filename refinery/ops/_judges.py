@@ -46,6 +46,7 @@ class ModelJudge(OpParams):
 
     model: ModelName
     prompt: Template = PROMPT
+    """Its `question` is the row's whole conversation."""
     temperature: float = Field(0.0, ge=0)
     max_tokens: int = Field(256, ge=1)
 
@@ -115,7 +116,7 @@ async def judge_all(
 
 
 async def _ask(judge: ModelJudge, example: Example, candidate: str, ctx: Context) -> float:
-    content = render(judge.prompt, {**example.fields(), "candidate": candidate})
+    content = render(judge.prompt, {**example.standalone_fields(), "candidate": candidate})
     message = [{"role": "user", "content": content}]
     reply = await ctx.ask(judge.model, message, temperature=judge.temperature, max_tokens=judge.max_tokens)
     score = parse(reply.text) if reply.finish_reason == "stop" else None

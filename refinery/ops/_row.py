@@ -14,13 +14,17 @@ from refinery.errors import RowError
 from refinery.models.replies import Thinking, said, without_thinking
 from refinery.ops._context import Context, settled
 from refinery.params import Later, ModelName, OpParams, Template
-from refinery.records import Example, Message, Outcome
+from refinery.records import Example, Message, Outcome, replace_question
 from refinery.templates import render
 
 Judgements = Callable[[dict[str, Any]], Sequence[float | None]]
 """Extracts each candidate's judgement from a row's scores, in input order: higher is better, None is unknown."""
+WRITER_CHANGES = "tool results are sent, and an answer is not cut at a tag that it mentions"
+JUDGE_CHANGES = "judges see the whole conversation, and a scale or a list of options is no grade"
+"""For the CHANGES of the ops that share this code: `plan` shows why their steps run again."""
 Fallback = Literal["answer", "drop"]
-"""What becomes of a row that fails: "answer" puts the reference back into `response`, "drop" takes the row out."""
+"""What becomes of a row that fails: "answer" puts the reference back into `response`, "drop" takes the row out. A
+filter on rows that no step has rewritten drops by default (refinery/spec/raw_rows.py)."""
 
 
 class RowParams(OpParams):
@@ -51,7 +55,8 @@ class WriterParams(RowParams):
     prefill: Annotated[Template | None, Later] = None
     """The start of the model's turn. The model continues from it, and the text includes it."""
     thinking: Annotated[Thinking, Later] = "drop"
-    """What to do with a reasoning model's leading `<think>` block: keep makes it part of the supervision."""
+    """What to do with a reasoning model's leading `<think>` block: keep makes it part of the supervision. Reasoning
+    that a server sends apart (`reasoning_content`) is put into such a block, except with a prefill or a JSON Schema."""
 
 
 def with_preset(data: Any, presets: Mapping[str, Mapping[str, Any]], default: str) -> Any:
@@ -64,18 +69,21 @@ def with_preset(data: Any, presets: Mapping[str, Mapping[str, Any]], default: st
 
 
 def conversation(example: Example, prompt: str, system: str | None, fields: Mapping[str, Any]) -> list[Message]:
-    """The chat to send: the example's, with its last user turn replaced by the rendered `prompt`.
+    """The chat to send: the example's, with its question replaced by the rendered `prompt`.
 
-    Earlier turns of a longer conversation are part of the question and stay. `system` follows the example's own
-    system message in the same turn. Raises RowError("template_error").
+    Earlier turns stay, as do the tool calls and results after the question. `system` follows the example's own system
+    message in the same turn. Raises RowError("template_error").
     """
-    turns = [dict(turn) for turn in example.prompt]
-    last = max((i for i, turn in enumerate(turns) if turn["role"] == "user"), default=len(turns))
-    turns[last:] = [{"role": "user", "content": render(prompt, fields)}]
+    turns = replace_question(example.prompt, render(prompt, fields))
     if system is not None:
         own = [turns.pop(0)["content"]] if turns[0]["role"] == "system" else []
         turns.insert(0, {"role": "system", "content": "\n\n".join([*own, render(system, fields)])})
     return turns
+
+
+def dialogue_texts(example: Example) -> list[str]:
+    """The prompt's texts without the system turn, which may name a phrase only to forbid it."""
+    return [turn["content"] for turn in example.prompt if turn["role"] != "system"]
 
 
 def refuse_banned(text: str, banned: Sequence[str], starts: Sequence[str], example: Example) -> None:
@@ -85,7 +93,7 @@ def refuse_banned(text: str, banned: Sequence[str], starts: Sequence[str], examp
     is allowed: it is the subject, not a leak. `starts` are banned only at the start of the text, ignoring leading white
     space and punctuation.
     """
-    given = f"{example.question}\n{example.answer}"
+    given = "\n".join([*dialogue_texts(example), example.answer])
     for phrase in [*(p for p in banned if holds(p, text)), *(p for p in starts if begins(p, text))]:
         if not holds(phrase, given):
             raise RowError("banned_phrase", phrase)
@@ -112,7 +120,8 @@ async def write(
     """
     start = "" if params.prefill is None else render(params.prefill, example.fields())
     turns = [*messages, {"role": "assistant", "content": start}] if start else [*messages]
-    reply = await ctx.ask(params.model, turns, sample=sample, **sampling(params), schema=schema)
+    wanted = {"reasoning": True} if params.thinking == "keep" and not start and schema is None else {}
+    reply = await ctx.ask(params.model, turns, sample=sample, **sampling(params), schema=schema, **wanted)
     text = said(reply, params.thinking, params.max_tokens)
     refuse_banned(text, params.banned if banned is None else banned, params.banned_starts, example)
     return ((start if params.thinking == "keep" else without_thinking(start)) + text).strip()
@@ -145,7 +154,7 @@ def refusals(samples: Iterable[Any]) -> dict[str, int]:
 async def answer_key(kind: Kind, of: str, fields: Mapping[str, Any]) -> str:
     """Return the text that an answer must agree with under the check `kind`. Raises RowError unreadable_reference if
     the rule finds nothing to compare in it: the row is at fault, not its answers."""
-    key = render(of, fields)
+    key = without_thinking(render(of, fields))
     value = await asyncio.to_thread(reference_value, kind, key) if kind in SLOW else reference_value(kind, key)
     if value is None:
         raise RowError("unreadable_reference", f"no {kind} in {key[:80]!r}")
@@ -154,7 +163,7 @@ async def answer_key(kind: Kind, of: str, fields: Mapping[str, Any]) -> str:
 
 async def is_right(kind: Kind, text: str, key: str) -> bool | None:
     """Whether the answer in `text` agrees with `key`; None if the rule timed out."""
-    check = Check(kind)
+    check, text = Check(kind), without_thinking(text)
     return (await asyncio.to_thread(compare, check, text, key) if kind in SLOW else compare(check, text, key)).agrees
 
 

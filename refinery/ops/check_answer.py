@@ -10,6 +10,7 @@ from refinery import old_names
 from refinery.checks import SLOW, Check, Finding, Rule, compare, reference_value
 from refinery.checks.formats import Pattern, Schema
 from refinery.errors import RowError
+from refinery.models.replies import without_thinking
 from refinery.ops._context import Context, settled
 from refinery.ops._grades import parse_verdict
 from refinery.ops._row import Fallback, Judgements, RowParams, Threshold, candidates_of, give_up, settle, unable
@@ -17,7 +18,8 @@ from refinery.params import Later, Marker, ModelName, Template
 from refinery.records import Example, Outcome
 from refinery.templates import render
 
-VERSION = 2
+VERSION = 3
+CHANGES = {3: "answers are read whole and without their reasoning, and a judge sees the whole conversation"}
 VARIABLES: tuple[str, ...] = ("candidate", "reference")
 """In `prompt`: the text to judge, and what it must agree with."""
 
@@ -127,12 +129,15 @@ async def apply(example: Example, params: Params, ctx: Context) -> Outcome:
     """
     candidates = candidates_of(example)
     reference = render(params.of, example.fields())
+    answers = list(candidates)
+    if params.kind != "regex":  # a pattern may ask for the reasoning's tags
+        answers, reference = [without_thinking(text) for text in candidates], without_thinking(reference)
     if params.kind == "judge":
-        findings = await _ask_all(example, candidates, reference, params, ctx)
+        findings = await _ask_all(example, answers, reference, params, ctx)
     elif params.kind in SLOW:
-        findings = await asyncio.to_thread(_compare_all, params, candidates, reference)
+        findings = await asyncio.to_thread(_compare_all, params, answers, reference)
     else:
-        findings = _compare_all(params, candidates, reference)
+        findings = _compare_all(params, answers, reference)
     verdicts = [finding.agrees for finding in findings]
     right = [candidate for candidate, verdict in zip(candidates, verdicts, strict=True) if verdict]
     scores: dict[str, Any] = {
@@ -175,7 +180,7 @@ async def _ask_all(
 
 async def _ask(example: Example, candidate: str, reference: str, params: Params, ctx: Context) -> Finding:
     assert params.model is not None
-    fields = {**example.fields(), "candidate": candidate, "reference": reference}
+    fields = {**example.standalone_fields(), "candidate": candidate, "reference": reference}
     message = [{"role": "user", "content": render(params.prompt or PROMPT, fields)}]
     reply = await ctx.ask(params.model, message, max_tokens=params.max_tokens or 256)
     if reply.finish_reason == "length":

@@ -15,6 +15,7 @@ from refinery.errors import RowError
 from refinery.ops import rewrite
 from refinery.ops._context import Context
 from refinery.ops._row import (
+    WRITER_CHANGES,
     Fallback,
     WriterParams,
     answer_key,
@@ -30,7 +31,8 @@ from refinery.ops._row import (
 from refinery.params import Template
 from refinery.records import Example, Outcome
 
-VERSION = 1
+VERSION = 2
+CHANGES = {2: WRITER_CHANGES}
 
 SHOWN = """\
 Below are a question and the answer to which it should lead.

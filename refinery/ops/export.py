@@ -13,14 +13,16 @@ from typing import Annotated, Any, Literal
 
 from pydantic import Field, model_validator
 
-from refinery.data.export import SPLITS, About, about, export, holds, licensed, push
+from refinery.data.export import SPLITS, About, about, export, holds, licensed, push, select_columns
+from refinery.errors import UserError
 from refinery.ops._context import Context
 from refinery.ops._table import Table, TableParams, kept
 from refinery.ops.pairs import noting, pairs_of
 from refinery.params import Later
-from refinery.records import Outcome
+from refinery.records import Outcome, digest, file_digest
 
-VERSION = 2
+VERSION = 3
+CHANGES = {3: "text that a step removed is left out of the rows' own columns too"}
 
 
 class Params(TableParams):
@@ -33,6 +35,9 @@ class Params(TableParams):
     that judges candidates, the pairs that `pairs` would make. Rows without a pair are passed on but not written."""
     min_difference: Annotated[float, Later] = Field(0.0, ge=0)
     """With pairs made from judged candidates: as in `pairs`."""
+    columns: Annotated[tuple[str, ...], Later] = ()
+    """Write only these columns: [messages] for a service that refuses others. A hidden file beside the rows then
+    records where they came from."""
     license: str | None = None
     """The exported dataset's licence, for the card; "unknown" by default."""
     source_licenses: dict[str, str] = Field(default_factory=dict)
@@ -47,6 +52,10 @@ class Params(TableParams):
         self.refuse_unused(self.format != "hf", "without format: hf", "license", "source_licenses", "push_to_hub")
         self.refuse_unused(not self.push_to_hub, "without push_to_hub", "private")
         self.refuse_unused(not self.pairs, "without pairs", "min_difference")
+        try:
+            select_columns(self.columns, pairs=self.pairs)
+        except UserError as error:
+            raise ValueError(str(error)) from None
         return self
 
 
@@ -74,10 +83,44 @@ def _export(table: Table, params: Params) -> dict[str, str]:
         rows = noting(pairs_of(store, info.fingerprint, params.min_difference), without)
     else:
         rows = _rows(table, None if params.format == "hf" else "train")
-    export(rows, to, params.format, info, SPLITS if params.format == "hf" else ("train",), pairs=params.pairs)
+    splits = SPLITS if params.format == "hf" else ("train",)
+    export(rows, to, params.format, info, splits, pairs=params.pairs, columns=params.columns)
+    _write_origin(params, info.fingerprint)
     if params.push_to_hub:
         push(to, params.push_to_hub, private=params.private)
     return without
+
+
+def _rows_file(params: Params) -> Path:
+    return Path(params.to) / "data" / "train.parquet" if params.format == "hf" else Path(params.to)
+
+
+def _origin_file(params: Params) -> Path:
+    file = _rows_file(params)
+    return file.with_name(f".{file.name}.origin")
+
+
+def _origin(params: Params, fingerprint: str) -> str:
+    """A digest of the written file and of what it was written from."""
+    return digest([fingerprint, params.columns, params.pairs, file_digest(_rows_file(params))])
+
+
+def _write_origin(params: Params, fingerprint: str) -> None:
+    """Rows without the provenance columns do not say which step they are from."""
+    try:
+        if params.columns and _rows_file(params).is_file():
+            _origin_file(params).write_text(_origin(params, fingerprint), "utf-8")
+        else:
+            _origin_file(params).unlink(missing_ok=True)
+    except OSError as error:
+        raise UserError(f"export: cannot write {_origin_file(params)} ({error.strerror or error})") from None
+
+
+def _is_current(params: Params, fingerprint: str) -> bool:
+    origin = _origin_file(params)
+    if params.columns or origin.is_file():
+        return origin.is_file() and origin.read_text("utf-8", "replace") == _origin(params, fingerprint)
+    return holds(_rows_file(params), "jsonl" if params.format == "jsonl" else "parquet") == fingerprint
 
 
 def _called(store: Any, table: Table, params: Params) -> dict[str, str]:
@@ -98,11 +141,10 @@ def _rows(table: Table, split: str | None) -> Iterator[Outcome]:
 def missing(params: Params, reads: Sequence[str]) -> list[str]:
     """Return the reasons why the finished step must rerun. `reads` holds the input step's fingerprint."""
     to = Path(params.to)
-    files = [to / "README.md", to / "data" / "train.parquet"] if params.format == "hf" else [to]
+    files = [to / "README.md", _rows_file(params)] if params.format == "hf" else [to]
     if gone := [f"{file} is gone" for file in files if not file.is_file()]:
         return gone
-    kind: Literal["jsonl", "parquet"] = "jsonl" if params.format == "jsonl" else "parquet"
-    if holds(files[-1], kind) != reads[0]:
+    if not _is_current(params, reads[0]):
         return [f"{files[-1]} holds other rows"]
     if params.format == "hf" and not licensed(to, params.license, params.source_licenses):
         return [f"{files[0]} says other licences"]

@@ -27,6 +27,8 @@ from refinery.ops._context import Context
 from refinery.ops._cosines import cosines
 from refinery.ops._judges import Judge, ModelJudge, Rule, judge_all
 from refinery.ops._row import (
+    JUDGE_CHANGES,
+    WRITER_CHANGES,
     Judgements,
     Threshold,
     WriterParams,
@@ -42,7 +44,8 @@ from refinery.params import EncoderName, Later, ModelName, Template
 from refinery.records import Example, Outcome
 from refinery.templates import render
 
-VERSION = 1
+VERSION = 2
+CHANGES = {2: f"{WRITER_CHANGES}; {JUDGE_CHANGES}"}
 VARIABLES = ("rewrite", "candidate", "candidates", "reasoning", "final")
 """`rewrite` is the response that is to be fused; `candidate`, in a judge's prompt, the text to judge; `reasoning` and
 `final`, in the `text` of rule concatenate, its two parts."""

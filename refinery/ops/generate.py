@@ -15,11 +15,12 @@ from pydantic import AfterValidator, Field
 from refinery.checks.formats import Schema, conforming, without_fence
 from refinery.errors import RowError
 from refinery.ops._context import Context
-from refinery.ops._row import WriterParams, conversation, refusals, same_texts, settle, write_all
+from refinery.ops._row import WRITER_CHANGES, WriterParams, conversation, refusals, same_texts, settle, write_all
 from refinery.params import Template
 from refinery.records import Example, Outcome
 
-VERSION = 1
+VERSION = 2
+CHANGES = {2: WRITER_CHANGES}
 
 OWN_FIELDS = ("question", "answer", "response", "candidates", "id")
 

@@ -14,12 +14,13 @@ from pydantic import Field, model_validator
 from refinery.errors import RowError
 from refinery.ops._context import Context
 from refinery.ops._grades import parse_rubric
-from refinery.ops._row import Fallback, Judgements, RowParams, Threshold, give_up, settle, unable
+from refinery.ops._row import JUDGE_CHANGES, Fallback, Judgements, RowParams, Threshold, give_up, settle, unable
 from refinery.params import ModelName, Template
 from refinery.records import Example, Outcome
 from refinery.templates import render
 
-VERSION = 2
+VERSION = 3
+CHANGES = {3: JUDGE_CHANGES}
 VARIABLES = ("candidate", "rubric", "low", "high")
 """`candidate` is the text to grade, `rubric` the criteria with what they mean, `low` and `high` the scale's ends."""
 THRESHOLDS = {"min_score": Threshold("$.texts[*].mean", unknown_passes=False)}
@@ -49,6 +50,15 @@ Give each of these criteria a score from {{ low }} (not at all) to {{ high }} (w
 
 Reply with a JSON object that has these criteria as its keys and the scores, as numbers, as its values; nothing else."""
 
+RAW_RUBRIC = {
+    "correctness": "it says nothing that is wrong",
+    "completeness": "it covers the whole question",
+    "clarity": "it reads fluently, as a direct answer",
+}
+RAW_PROMPT = PROMPT.replace(" A reference answer, known to be right, is there to compare with.", "").replace(
+    "Reference answer:\n{{ answer }}\n\n", ""
+)
+
 
 class Params(RowParams):
     judges: tuple[ModelName, ...] = Field(("self",), min_length=1)
@@ -57,6 +67,8 @@ class Params(RowParams):
     scale: tuple[int, int] = (1, 5)
     """The lowest and highest grade; a grade outside the scale is unknown."""
     prompt: Template = PROMPT
+    """Its `question` is the row's whole conversation. On rows that no step has rewritten, the default prompt and rubric
+    name no reference, since the reference is what is graded."""
     system: Template | None = None
     temperature: float = Field(0.0, ge=0)
     max_tokens: int = Field(256, ge=1)
@@ -121,7 +133,7 @@ async def _grade(example: Example, text: str, params: Params, ctx: Context) -> t
     """Run every judge on one text; also return the error of the first judge that gave no grade. A transient failure is
     raised, so that the row is retried."""
     low, high = params.scale
-    fields = {**example.fields(), "candidate": text, "rubric": params.rubric, "low": low, "high": high}
+    fields = {**example.standalone_fields(), "candidate": text, "rubric": params.rubric, "low": low, "high": high}
     messages = [{"role": "user", "content": render(params.prompt, fields)}]
     if params.system is not None:
         messages.insert(0, {"role": "system", "content": render(params.system, fields)})
@@ -168,6 +180,11 @@ def _schema(params: Params) -> dict[str, Any]:
 def _mean(values: list[float | None]) -> float | None:
     known = [value for value in values if value is not None]
     return sum(known) / len(known) if known else None
+
+
+def raw_defaults(params: Params) -> dict[str, Any]:
+    """A raw row's text is its reference: a judge told that the reference is right would find no fault in it."""
+    return {} if "prompt" in params.model_fields_set else {"prompt": RAW_PROMPT, "rubric": RAW_RUBRIC}
 
 
 def judgements(params: Params) -> Judgements:

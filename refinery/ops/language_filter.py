@@ -15,10 +15,11 @@ from pydantic import AfterValidator, Field, model_validator
 
 from refinery.ops._context import Context
 from refinery.ops._row import Fallback, RowParams, candidates_of, sift
-from refinery.records import Example, Outcome
+from refinery.records import Example, Outcome, is_question
 from refinery.versions import needed_by
 
-VERSION = 1
+VERSION = 2
+CHANGES = {2: "the language of a short last question is that of the earlier ones"}
 THRESHOLDS = {
     "min_confidence": "the language of a text below it is not stored",
     "min_letters": "how many letters a text has is not stored",
@@ -81,6 +82,8 @@ async def apply(example: Example, params: Params, ctx: Context) -> Outcome:
     wanted: tuple[str, ...] | None = params.languages
     if params.same_as is not None:
         language, _ = recognise(example.question if params.same_as == "question" else example.answer, params)
+        if language is None and params.same_as == "question":  # such as "Yes, please."
+            language, _ = recognise("\n".join(turn["content"] for turn in example.prompt if is_question(turn)), params)
         wanted = None if language is None else (language,)
     reasons = [_reason(language, wanted, params) for language, _ in found]
     scores = {

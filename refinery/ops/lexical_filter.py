@@ -18,12 +18,13 @@ from refinery.checks.phrases import begins, holds
 from refinery.checks.words import copied, repeated, rouge_l, words
 from refinery.errors import RowError
 from refinery.ops._context import Context
-from refinery.ops._row import Fallback, RowParams, Threshold, candidates_of, ordered, sift, within
+from refinery.ops._row import Fallback, RowParams, Threshold, candidates_of, dialogue_texts, ordered, sift, within
 from refinery.params import Template
 from refinery.records import Example, Outcome
 from refinery.templates import render
 
-VERSION = 2
+VERSION = 3
+CHANGES = {3: "raw rows do not excuse themselves, and earlier turns count as given"}
 THRESHOLDS = {
     "min_rouge_l": Threshold("$.rouge_l", "rouge_low"),
     "max_rouge_l": Threshold("$.rouge_l", "rouge_high"),
@@ -58,7 +59,8 @@ class Params(RowParams):
     """Regular expressions that must all match somewhere."""
     unless_given: bool = True
     """Allows a banned phrase, start or pattern that the question or the reference also contains, since it is their
-    subject, and a refusal if the reference refuses too. With false there are no exceptions."""
+    subject, and a refusal if the reference refuses too. With false there are no exceptions; that is the default
+    on rows that no step has rewritten."""
     refusals: bool = False
     """true refuses texts that open with "I'm sorry, but I can't" and the like."""
     against: Template = "{{ answer }}"
@@ -73,6 +75,10 @@ class Params(RowParams):
     """rep-4: 1 minus the share of distinct four-word sequences (unlikelihood training, arXiv:1908.04319)."""
     fallback: Fallback = "answer"
 
+    @property
+    def bans(self) -> bool:
+        return bool(self.banned or self.banned_starts or self.banned_patterns or self.refusals)
+
     @model_validator(mode="after")
     def _asks_something(self) -> "Params":
         rules = ("banned", "banned_starts", "banned_patterns", "required", "required_patterns", "refusals")
@@ -81,8 +87,7 @@ class Params(RowParams):
             raise ValueError(f"no rule is given: name at least one of {', '.join((*rules, *bounds))}")
         alone = self.min_rouge_l is None and self.max_rouge_l is None and self.max_copied is None
         self.refuse_unused(alone, "without min_rouge_l, max_rouge_l or max_copied", "against")
-        allowed = not (self.banned or self.banned_starts or self.banned_patterns or self.refusals)
-        self.refuse_unused(allowed, "where nothing is banned", "unless_given")
+        self.refuse_unused(not self.bans, "where nothing is banned", "unless_given")
         ordered(self.min_rouge_l, self.max_rouge_l, "rouge_l")
         for name in ("banned", "banned_starts", "required"):
             if any(not phrase.split() for phrase in getattr(self, name)):
@@ -112,6 +117,11 @@ async def apply(example: Example, params: Params, ctx: Context) -> Outcome:
         raise RowError("pattern_timed_out") from None
     reasons = [why or _out_of_bounds(i, scores, params) for i, (why, _) in enumerate(broken)]
     return sift(example, reasons, {**scores, "found": [found for _, found in broken]}, params.fallback)
+
+
+def raw_defaults(params: Params) -> dict[str, Any]:
+    """A raw row's reference is its text, and would excuse whatever is in it."""
+    return {"unless_given": False} if params.bans else {}
 
 
 def libraries(params: Params) -> list[str]:
@@ -145,7 +155,7 @@ def _out_of_bounds(i: int, scores: dict[str, Any], params: Params) -> str | None
 
 def _broken(example: Example, params: Params, text: str) -> tuple[str | None, str | None]:
     """Return (the first phrase rule that `text` breaks, the phrase or pattern involved)."""
-    given = [example.question, example.answer] if params.unless_given else []
+    given = [*dialogue_texts(example), example.answer] if params.unless_given else []
     for phrase in params.banned:
         if holds(phrase, text) and not any(holds(phrase, other) for other in given):
             return "banned_phrase", phrase

@@ -28,7 +28,8 @@ from refinery.params import ModelName, Template
 from refinery.records import Example, Message, Outcome
 from refinery.templates import render
 
-VERSION = 1
+VERSION = 2
+CHANGES = {2: "a reply is not cut at a tag that it mentions"}
 VARIABLES = ("article", "n", "kind", "task", "form")
 """`article` is the text, `n` how many pairs, `kind` direct or indirect, `task` the instruction for that kind, `form`
 the output format."""

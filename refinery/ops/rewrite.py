@@ -29,11 +29,21 @@ from pydantic import Field, model_validator
 
 from refinery.errors import RowError
 from refinery.ops._context import Context
-from refinery.ops._row import WriterParams, conversation, refusals, same_texts, settle, with_preset, write_all
+from refinery.ops._row import (
+    WRITER_CHANGES,
+    WriterParams,
+    conversation,
+    refusals,
+    same_texts,
+    settle,
+    with_preset,
+    write_all,
+)
 from refinery.params import Later, Template
 from refinery.records import Example, Outcome
 
-VERSION = 1
+VERSION = 2
+CHANGES = {2: WRITER_CHANGES}
 
 PROMPT = """\
 Below are a question and an answer to it that is known to be right.

@@ -18,12 +18,13 @@ from refinery.ops import _judges
 from refinery.ops._context import Context, settled
 from refinery.ops._cosines import cosine, cosines, embed
 from refinery.ops._judges import ModelJudge, judge_all
-from refinery.ops._row import Judgements, RowParams, candidates_of, settle
+from refinery.ops._row import JUDGE_CHANGES, Judgements, RowParams, candidates_of, settle
 from refinery.params import EncoderName, ModelName, Template
 from refinery.records import Example, Outcome
 from refinery.templates import render
 
-VERSION = 1
+VERSION = 2
+CHANGES = {2: JUDGE_CHANGES}
 VARIABLES: tuple[str, ...] = ("candidate",)
 """`candidate`, in a judge's prompt: the text to judge."""
 

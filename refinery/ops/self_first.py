@@ -29,6 +29,8 @@ from refinery.ops import _judges, rewrite
 from refinery.ops._context import Context
 from refinery.ops._judges import ModelJudge, judge_all
 from refinery.ops._row import (
+    JUDGE_CHANGES,
+    WRITER_CHANGES,
     Fallback,
     WriterParams,
     answer_key,
@@ -44,7 +46,8 @@ from refinery.ops._row import (
 from refinery.params import Template
 from refinery.records import Example, Outcome
 
-VERSION = 1
+VERSION = 2
+CHANGES = {2: f"{WRITER_CHANGES}; {JUDGE_CHANGES}"}
 VARIABLES = ("candidate",)
 """In the judge's prompt: the text to judge."""
 THRESHOLDS = {"min_score": "the stages after an accepted text were never asked"}

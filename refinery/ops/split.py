@@ -14,6 +14,7 @@ from pydantic import Field, model_validator
 
 from refinery.data.settings import SplitSpec
 from refinery.data.sources import assign
+from refinery.data.splits import Conversations
 from refinery.errors import RowError
 from refinery.ops._context import Context
 from refinery.ops._draw import Column
@@ -21,7 +22,8 @@ from refinery.ops._table import Table, TableParams, changed, dropped, kept
 from refinery.records import Outcome, digest
 from refinery.templates import render
 
-VERSION = 1
+VERSION = 2
+CHANGES = {2: "identical rows, and rows cut from one conversation, stay in one split"}
 
 
 class Params(TableParams):
@@ -30,7 +32,8 @@ class Params(TableParams):
     test: float = Field(0.0, ge=0, lt=1)
     """Share of the rows to move to test; the rest stays in train."""
     by: Column | None = None
-    """A column or template: rows with the same value stay together, as do rows without a value."""
+    """A column or template: rows with the same value stay together, as do rows without a value. Without it,
+    identical rows stay together, and rows cut from one conversation."""
     seed: int | None = None
     """Defaults to the spec's seed."""
 
@@ -47,11 +50,16 @@ async def apply_all(tables: Sequence[Table], params: Params, ctx: Context) -> It
     (table,) = tables
     groups: dict[str, str] = {}
     failures: dict[str, RowError] = {}
+    conversations = Conversations()
     for example in table:
+        conversations.add(example.prompt, example.answer)
         try:
             groups[example.id] = render(params.by, example.fields()) if params.by else example.id
         except RowError as error:
             failures[example.id] = error
+    ids = list(groups)
+    for rows in conversations.find_groups(identical=True) if params.by is None else ():
+        groups |= dict.fromkeys((ids[row] for row in rows), min(ids[row] for row in rows))
     seed = ctx.seed if params.seed is None else params.seed
     shares = SplitSpec(validation=params.validation, test=params.test, seed=seed)
     names = assign(list(groups.values()), shares)

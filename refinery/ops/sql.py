@@ -4,6 +4,11 @@ A table has the columns id, question, answer, response, split and fell_back, the
 parents, then the rows' own columns (as JSON if they hold lists, objects or mixed types). A result row with a known id
 updates that row. One without an id, or with an unknown id, creates a row. A row that is not in the result is dropped.
 Without ORDER BY, rows come in DuckDB's order.
+
+`question` is the last turn that the user wrote, `prompt` has all turns. On rows that no step has rewritten, an edit of
+`answer`, `response` or the column that they were read from reaches all three. A text that is replaced by a placeholder
+such as [mail] is replaced everywhere in its row. Columns that still hold removed text, or that a SELECT of question and
+answer leaves out, stay for later steps but are not exported.
 """
 
 import asyncio
@@ -17,10 +22,12 @@ from refinery.data import sql
 from refinery.data.sources import plain
 from refinery.errors import RowError, UserError
 from refinery.ops._context import Context
+from refinery.ops._edits import spread_edits
 from refinery.ops._table import Table, TableParams, changed, created, derived_id, dropped, kept
-from refinery.records import Example, Message, Outcome, digest
+from refinery.records import Example, Message, Outcome, digest, replace_question
 
-VERSION = 1
+VERSION = 2
+CHANGES = {2: "edits reach every copy of a text, and `question` never replaces a tool result"}
 READS = (1, None)
 
 OWN = {
@@ -48,8 +55,9 @@ async def apply_all(tables: Sequence[Table], params: Params, ctx: Context) -> It
     """The result's rows in the query's order, then the dropped ones.
 
     If several result rows have the same known id, the first is that row and the others are created from it. Extra
-    columns become the row's own columns. Reasons: ok, made, repeated, not_selected. Raises UserError with DuckDB's
-    message, or naming the invalid result row.
+    columns become the row's own columns. Reasons: ok, made, repeated, not_selected; for edited rows also
+    removed_text_remains, earlier_turns_unchanged, response_unchanged. Raises UserError with DuckDB's message, or naming
+    the invalid result row.
     """
     found: dict[str, Example] = {}
     for table in tables:
@@ -114,9 +122,12 @@ def _outcomes(result: list[dict[str, Any]], found: dict[str, Example], as_json: 
             after = _example(row, before, as_json)
         except (RowError, ValueError) as error:
             raise UserError(f"sql: row {number} of the result: {error}") from None
+        reason, detail = "ok", ""
+        if before is not None:
+            after, reason, detail = spread_edits(before, after, {name.lower() for name in row})
         if before is not None and before.id not in done:
             done.add(before.id)
-            yield kept(before) if after == before else changed(after)
+            yield kept(before) if after == before else replace(changed(after, reason), detail=detail)
             continue
         content = digest([row_id, after.prompt, after.answer, after.response, after.meta])
         copies[content] += 1
@@ -174,19 +185,25 @@ def _decoded(value: Any) -> Any:
 
 
 def _prompt(row: dict[str, Any], base: Example) -> list[Message]:
-    """The turns of the chat. A `question` that the query changed replaces the last user turn."""
+    """The turns of the chat. A `question` that the query changed replaces the last turn that the user wrote."""
     turns: Any = row.get("prompt")
     turns = json.loads(turns) if isinstance(turns, str) else turns
-    turns = [dict(turn) for turn in (base.prompt if turns is None else turns)]
+    turns = base.prompt if turns is None else turns
+    if not isinstance(turns, list) or not all(_is_message(turn) for turn in turns):
+        raise ValueError("prompt is not a list of turns with role and content")
+    turns = [dict(turn) for turn in turns]
     question = row.get("question")
     if question is not None and not isinstance(question, str):
         raise ValueError("question is not text")
     if question is not None and (not base.id or question != base.question):
-        last = max((i for i, turn in enumerate(turns) if turn["role"] == "user"), default=len(turns))
-        turns[last : last + 1] = [{"role": "user", "content": question}]
+        turns = replace_question(turns, question)
     if not any(turn.get("role") == "user" and str(turn.get("content", "")).strip() for turn in turns):
         raise ValueError("it has no question")
     return turns
+
+
+def _is_message(turn: Any) -> bool:
+    return isinstance(turn, dict) and isinstance(turn.get("role"), str) and isinstance(turn.get("content"), str)
 
 
 def _list(row: dict[str, Any], name: str, otherwise: tuple[str, ...]) -> tuple[str, ...]:

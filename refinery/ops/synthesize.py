@@ -33,7 +33,8 @@ from refinery.params import EncoderName, Later, ModelName, Template
 from refinery.records import Example, Outcome
 from refinery.templates import render
 
-VERSION = 1
+VERSION = 2
+CHANGES = {2: "example rows are shown and compared with their whole conversation"}
 VARIABLES = ("demonstrations",)
 """`demonstrations`: rows as templates see them, each with question, answer, response and its columns."""
 THRESHOLDS = {"min_cosine": "questions that were refused are only counted"}
@@ -144,7 +145,7 @@ class Rehearsal:
         return list(found.values())
 
     async def write(self, attempt: int) -> Reply:
-        prompt = render(self.prompt, {"demonstrations": [row.fields() for row in self.shown(attempt)]})
+        prompt = render(self.prompt, {"demonstrations": [row.standalone_fields() for row in self.shown(attempt)]})
         return await self.ctx.complete(self.model, prompt, sample=attempt, **self.sampling)
 
     def parents(self, attempt: int) -> tuple[str, ...]:
@@ -250,8 +251,8 @@ async def _start(table: Table, params: Params, ctx: Context) -> _Search:
     search = _Search(known=set())
     texts: list[str] = []
     for example in table:
-        search.known.add(_normal(example.question))
-        texts.append(example.question)
+        search.known.add(_normal(example.conversation))
+        texts.append(example.conversation)
     if params.min_cosine is not None:
         for start in range(0, len(texts), 1024):
             part = texts[start : start + 1024]
@@ -346,6 +347,7 @@ async def _answer(
                 [{"role": "user", "content": item[0].text}],
                 temperature=params.answer_temperature,
                 max_tokens=params.max_tokens,
+                **({"reasoning": True} if params.thinking == "keep" else {}),
             )
             return said(reply, params.thinking).strip()
 

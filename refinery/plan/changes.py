@@ -8,6 +8,7 @@ from typing import Any, Literal
 
 from pydantic import BaseModel
 
+from refinery.data.sources import CHANGES as SOURCE_CHANGES
 from refinery.graph.steps import Step, lost, recorded, resolve, tally
 from refinery.params import added_later, marked
 from refinery.records import SOURCE, differences
@@ -131,7 +132,8 @@ def why_source(spec: Spec, name: str, last: Row | None, version: int = 0) -> lis
     if last is None:
         return ["new"]
     if last.get("version", version) < version:
-        return [f"source version {last['version']} -> {version}"]
+        why = f" ({SOURCE_CHANGES[version]})" if version in SOURCE_CHANGES else ""
+        return [f"source version {last['version']} -> {version}{why}"]
     return changed_keys(last["params"], spec.all_sources[name].model_dump(mode="json")) or ["its rows changed"]
 
 

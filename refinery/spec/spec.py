@@ -14,6 +14,7 @@ from refinery.models.settings import ModelSpec
 from refinery.params import Name, Section, added_later, marked
 from refinery.records import SOURCE, digest
 from refinery.spec import catalog
+from refinery.spec.raw_rows import FILTERS, find_raw_steps, note_raw_step, with_raw_defaults
 from refinery.spec.sections import (
     EvaluateSpec,
     GateSpec,
@@ -136,6 +137,8 @@ class Spec(Section):
                 source.split = SplitSpec(train=1.0)
             if source.split.seed is None:
                 source.split.seed = self.seed
+        for name in find_raw_steps(self.graph, self.all_sources):
+            self.graph[name].params = with_raw_defaults(self.graph[name])
         if self.train:
             self.train.data = self.train.data or (list(self.graph)[-1] if self.graph else SOURCE)
             for method in self.train.methods.values():
@@ -217,6 +220,8 @@ def step_notes(spec: Spec, name: str) -> list[str]:
     found = list(module.notes(step.params)) if "notes" in vars(module) else []
     if hasattr(module, "unchecked") and not any(_checks(spec, later) for later in _later(spec, name)):
         found += module.unchecked(step.params)
+    if step.op in FILTERS and name in find_raw_steps(spec.graph, spec.all_sources):
+        found += note_raw_step(step)
     return found
 
 

@@ -1,0 +1,87 @@
+"""Steps on raw rows, whose response is still the reference because no step before them writes text.
+
+A filter's defaults are made for rewrites: a text that fails gives way to the reference. On raw rows that would put back
+the very text that failed, so there a filter drops the row. Keys that a spec sets are never changed.
+"""
+
+import re
+from collections.abc import Collection, Mapping
+from graphlib import CycleError, TopologicalSorter
+from typing import Any
+
+from pydantic import BaseModel
+
+from refinery.params import varied
+from refinery.spec import catalog
+from refinery.spec.sections import StepSpec
+
+FILTERS = ("length_filter", "lexical_filter", "language_filter", "semantic_filter", "check_answer", "judge")
+KEEP_TEXT = (*FILTERS, "deduplicate", "drop_costly", "sample", "split", "mix", "export")
+"""Ops that hand on the responses that they get."""
+ANSWER = "{{ answer }}"
+
+
+def find_raw_steps(graph: Mapping[str, StepSpec], sources: Collection[str]) -> list[str]:
+    """Return the steps that get only raw rows."""
+    try:
+        order = list(TopologicalSorter({name: step.upstream for name, step in graph.items()}).static_order())
+    except CycleError:  # reported when the spec is checked
+        return []
+    raw, steps = set(sources), []
+    for name in order:
+        if name in graph and raw.issuperset(graph[name].upstream):
+            steps.append(name)
+            raw.update([name] if _keeps_text(graph[name]) else [])
+    return steps
+
+
+def _keeps_text(step: StepSpec) -> bool:
+    if step.op == "sql":
+        query = getattr(step.params, "query", "")
+        sets_response = re.search(r'\bAS\s+"?(response|candidates)\b', query, re.IGNORECASE)
+        return not sets_response or re.search(r'\(\s*(\w+\.)?"?response\b', query, re.IGNORECASE) is not None
+    return step.op in KEEP_TEXT or (step.op == "generate" and getattr(step.params, "into", "response") != "response")
+
+
+def _compares_with_itself(op: str, params: Any) -> bool:
+    """Whether the step measures a text against the reference, which for a raw row is that text."""
+    if op == "check_answer":
+        return params.of == ANSWER and params.kind not in ("json_schema", "regex") and params.prompt is None
+    bounds = ("min_ratio", "max_ratio", "min_rouge_l", "max_rouge_l", "max_copied")
+    measures = op == "semantic_filter" or any(getattr(params, name, None) is not None for name in bounds)
+    return op in FILTERS and measures and params.against == ANSWER
+
+
+def with_raw_defaults(step: StepSpec) -> BaseModel:
+    """Return the parameters of a step on raw rows, with the defaults for those."""
+    params: Any = step.params
+    if step.op not in catalog.names(catalog.OPS):
+        return step.params
+    module = catalog.module(catalog.OPS, step.op)
+    if not isinstance(params, module.Params):
+        return step.params
+    defaults = dict(module.raw_defaults(params)) if hasattr(module, "raw_defaults") else {}
+    rejects = step.op in FILTERS and (step.op != "judge" or params.min_score is not None)
+    if rejects and not _compares_with_itself(step.op, params):
+        defaults["fallback"] = "drop"
+    defaults = {key: value for key, value in defaults.items() if key not in params.model_fields_set}
+    try:
+        return varied(params, defaults) if defaults else step.params
+    except ValueError:  # the parameters as written are wrong, which has been reported
+        return step.params
+
+
+def note_raw_step(step: StepSpec) -> list[str]:
+    """Return what to know about a filter on raw rows."""
+    params: Any = step.params
+    if step.op not in FILTERS or (step.op == "judge" and params.min_score is None):
+        return []
+    notes = []
+    if _compares_with_itself(step.op, params):
+        key = "of" if step.op == "check_answer" else "against"
+        notes.append(f"no step before it rewrites, so each answer is compared with itself; set `{key}` to a column")
+    elif params.fallback == "answer":
+        notes.append("no step before it rewrites, so a row that fails keeps its text; `fallback: drop` takes it out")
+    if step.op == "lexical_filter" and params.unless_given and params.bans:
+        notes.append("`unless_given` lets every raw row pass, since its reference is its text; set it to false")
+    return notes
