@@ -36,7 +36,7 @@ _UNIT_POWER = re.compile(r"(?:(?<![A-Za-z\\])(?:[kcdm]?m|ft|in|yd|mi|s|units?|me
 """The power in cm^2, which is not a number of the text."""
 _BEFORE_FRAGMENT = re.compile(
     r"""(?: [0-9](?:[,:/]|\}\{) | [0-9][万萬亿億千]              # 3,5  3:45  12/05/2024  3万5000
-          | (?:\^|_|√|\\sqrt(?:\[\w\])?|\bsqrt)[({]? | \\[dt]?frac\{(?:[^{}]*\}\{)? | \}\}\{
+          | (?:\^|_\{|√|\\sqrt(?:\[\w\])?|\bsqrt)[({]? | \\[dt]?frac\{(?:[^{}]*\}\{)? | \}\}\{
           | (?:\\pi|π|\b[a-z])\ ?/\ ? )$""",
     re.VERBOSE,
 )

@@ -229,8 +229,8 @@ def _write_jsonl(
 
 
 def _write_folder(rows: Path, to: Path, counts: Mapping[str, int], info: About, columns: Mapping[str, str]) -> None:
-    """Write data/{split}.parquet, the card, and LLaMA-Factory's dataset_info.json (only for `messages`: it reads pairs in
-    another format)."""
+    """Write data/{split}.parquet, the card, and LLaMA-Factory's dataset_info.json (only for `messages`: it reads
+    pairs in another format)."""
     (to / "data").mkdir(parents=True, exist_ok=True)
     for split in SPLITS:
         target = to / "data" / f"{split}.parquet"

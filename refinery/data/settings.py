@@ -15,7 +15,7 @@ from refinery.params import Later, Name, Section, Template, added_later
 
 
 class _Stored(Section):
-    """Settings that stores record. Keys marked Later are left out at their default, so that older records stay equal."""
+    """Settings that stores record. Keys marked Later are left out at their default, so that old records stay equal."""
 
     @model_serializer(mode="wrap")
     def _without_later(self, dump: SerializerFunctionWrapHandler) -> Any:

@@ -99,13 +99,13 @@ class _Rows:
 async def apply_all(tables: Sequence[Table], params: Params, ctx: Context) -> Iterable[Outcome]:
     """Rows stay in their order.
 
-    scores: `match` ("exact", "near", "contained", or null), `group` (the id of the kept row; its own id if this row is kept),
-    `nearest` (the nearest kept row that was preferred to it) and its `cosine`, `size` (rows that this one represents,
-    itself included), `min_cosine`; for a contaminated row `item`, `item_text` and the cosine to it, or the share
-    `contained`. Reasons: ok, duplicate, near_duplicate, contaminated, reference_set (the items), shared_text (kept: near
-    another row only through text that they share), nothing_to_compare (kept: an empty text), unknown_to_encoder (kept:
-    compared only as text), template_error, not_a_number. Raises UserError if the encoder does not know the script of
-    over a tenth of the texts.
+    scores: `match` ("exact", "near", "contained", or null), `group` (the id of the kept row; its own id if this row is
+    kept), `nearest` (the nearest kept row that was preferred to it) and its `cosine`, `size` (rows that this one
+    represents, itself included), `min_cosine`; for a contaminated row `item`, `item_text` and the cosine to it, or the
+    share `contained`. Reasons: ok, duplicate, near_duplicate, contaminated, reference_set (the items), shared_text
+    (kept: near another row only through text that they share), nothing_to_compare (kept: an empty text),
+    unknown_to_encoder (kept: compared only as text), template_error, not_a_number. Raises UserError if the encoder does
+    not know the script of over a tenth of the texts.
     """
     references, rest = _apart(tables, params)
     items = _read_items(references, params.against_of or params.of)

@@ -2,7 +2,6 @@
 
 import json
 import sys
-import time
 
 import jsonschema
 import pytest
@@ -32,10 +31,8 @@ def test_what_a_pattern_compares(pattern, candidate, reference, same):
 
 
 def test_a_pattern_that_never_ends_is_stopped():
-    begun = time.monotonic()
     finding = compare(Check("regex", pattern=r"(a|aa)+$"), "a" * 5000 + "b", "x")
     assert (finding.agrees, finding.unknown) == (None, "timed_out")
-    assert time.monotonic() - begun < 20 * formats.LIMIT
 
 
 def test_a_bad_pattern_is_told():

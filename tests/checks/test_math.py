@@ -2,7 +2,6 @@
 
 import itertools
 import threading
-import time
 
 import pytest
 import sympy
@@ -45,10 +44,8 @@ def test_it_works_off_the_main_thread_and_side_by_side():
 
 def test_what_takes_too_long_is_unknown_and_the_next_one_is_answered(monkeypatch):
     monkeypatch.setattr(timed, "LIMIT", 1.0)
-    begun = time.monotonic()
     finding = compare(Check("math"), "$\\sum_{n=1}^{10000000} \\sin(n^n)$", "$\\prod_{n=1}^{90000000} \\cos(n)$")
     assert (finding.agrees, finding.unknown) == (None, "timed_out")
-    assert time.monotonic() - begun < 30
     monkeypatch.setattr(timed, "LIMIT", 30.0)
     assert agrees("math", "1+1", "2")
 

@@ -227,6 +227,20 @@ def test_blocks_of_thinking_are_no_answer():
     assert reply.text == WORDS and server.number == 1
 
 
+@pytest.mark.parametrize(
+    "answer",
+    [
+        whole(reasoning_content="Birds..."),
+        whole(reasoning="Birds...", reasoning_content=None),
+        whole([{"type": "thinking", "thinking": [{"text": "Birds..."}]}, {"type": "text", "text": WORDS}]),
+    ],
+)
+def test_reasoning_that_comes_apart_is_kept_on_request(answer):
+    (plain,), _ = ask(lambda number, body: (200, answer))
+    (kept,), _ = ask(lambda number, body: (200, answer), sampling=Sampling(0.7, reasoning=True))
+    assert (plain.text, kept.text) == (WORDS, f"<think>\nBirds...\n</think>\n\n{WORDS}")
+
+
 def test_lines_that_keep_the_connection_alive_stand_before_the_answer():
     for before in ("\n\n", ": PROCESSING\n\n: PROCESSING\n\n"):
         (reply,), server = ask(lambda number, body, said=before: (200, said + json_bytes(whole()).decode()))

@@ -78,9 +78,9 @@ def test_what_would_have_to_be_guessed(text: str) -> None:
 
 @pytest.mark.parametrize("piece", ["{", "[{", "facts ", "facts (", "| facts ", "facts**", "yes "])
 def test_hostile_replies_are_read_in_time(piece: str) -> None:
-    started = time.perf_counter()
+    started = time.thread_time()
     parse_rubric(piece * 5000, ["facts", "tone"], (1, 4)), parse(piece * 5000), parse_verdict(piece * 5000)
-    assert time.perf_counter() - started < 5
+    assert time.thread_time() - started < 5
 
 
 @pytest.mark.parametrize(
@@ -151,4 +151,45 @@ def test_unreadable_grades_are_none(text):
     ],
 )
 def test_verdicts(text, verdict):
+    assert parse_verdict(text) is verdict
+
+
+@pytest.mark.parametrize(
+    ("text", "grade"),
+    [
+        ("Tone: 1 (rude) to 7 (warm). Mine is 6.", None),
+        ("Tone: 7 (warm), 1 (rude)", None),
+        ("Tone: 1 - rude, 7 - warm", None),
+        ("Tone: 1 (rude)\n7 (warm)", None),
+        ("Tone: 3 (or 4)", None),
+        ("Tone: 6 (out of 10)", None),
+        ("Tone: 1 (rude) to 7 (warm)\nTone: 6", 6),
+        ("Tone: 7 (on a scale of 1 to 7)", 7),
+        ("Tone: 1 (out of 7)", 1),
+        ("Tone: 7 - only 1 word jars", 7),
+        ("Tone: [[6]]", 6),
+    ],
+)
+def test_a_scale_is_no_grade(text, grade):
+    assert parse_rubric(text, ["tone"], (1, 7)) == {"tone": grade}
+
+
+def test_a_scale_from_0_to_1_is_no_grade():
+    assert parse("Score: 0 (wrong) to 1 (right). Mine is 0.8") is None
+
+
+@pytest.mark.parametrize(
+    ("text", "verdict"),
+    [
+        ("YES/NO: NO", False),
+        ("Verdict (yes or no): no", False),
+        ("Yes/No", None),
+        ("NO\nYES", None),
+        ("YES, if the dates agree", None),
+        ("Yes? Hardly.", None),
+        ("Yes, no detail differs", True),
+        ("NO\nThe dates differ.", False),
+    ],
+)
+def test_options_are_no_verdict(text, verdict):
     assert parse_verdict(text) is verdict

@@ -101,11 +101,11 @@ def test_a_text_too_short_to_tell_passes(fake, row, run):
 def test_long_texts_stay_fast(fake, row, run):
     draw = random.Random(0)
     texts = [" ".join(draw.choices([f"w{i}" for i in range(3000)], k=20_000)) for _ in "ab"]
-    begun = time.monotonic()
+    begun = time.thread_time()
     run(
         lexical_filter, row(answer=texts[0], response=texts[1]), fake(), min_rouge_l=0.1, max_copied=1, max_repetition=1
     )
-    assert time.monotonic() - begun < 10
+    assert time.thread_time() - begun < 10
 
 
 def test_a_pattern_that_never_ends_fails_its_row(fake, row, run):

@@ -7,7 +7,7 @@ import pytest
 from refinery.errors import RowError
 from refinery.models.interface import Reply
 from refinery.models.replies import said, without_thinking
-from refinery.ops import demonstrate, fuse, generate, questions, rewrite, self_first
+from refinery.ops import check_answer, demonstrate, fuse, generate, questions, rewrite, self_first
 from refinery.ops._grades import parse_verdict
 from tests.ops.tables import Rows
 
@@ -90,3 +90,29 @@ def test_questions_are_read_behind_it(fake, row, form):
 
 def test_a_judges_prompt_may_have_opened_it():
     assert parse_verdict("They agree.</think>\nYES") is True
+
+
+@pytest.mark.parametrize(
+    "answer",
+    [
+        "Strip `</think>` first.",
+        'It prints "</thinking>" twice.',
+        "The block ends at </think> and the answer follows.",
+        "Such models close with </think>.",
+        "```html\n</reasoning>\n```\nThat is the tag.",
+    ],
+)
+def test_a_mentioned_tag_closes_nothing(answer):
+    assert without_thinking(answer) == answer
+    assert without_thinking(f"<think>They ask about `</think>` here.</think>{answer}") == answer
+
+
+def test_checks_read_the_answer_and_not_its_reasoning(fake, row, run):
+    example = row("Paris", "<think>Paris, or Lyon?</think>Lyon.")
+    assert run(check_answer, example, fake(), kind="contains").reason == "disagrees"
+
+
+def test_only_keep_requests_the_servers_reasoning(fake, row, run):
+    ctx = fake(lambda *_: "Paris.")
+    run(generate, row(), ctx), run(generate, row(), ctx, thinking="keep")
+    assert [request.get("reasoning", False) for request in ctx.requests] == [False, True]
