@@ -230,8 +230,8 @@ def _inner(value: Mapping[str, Any]) -> tuple[list[Any] | None, str]:
 
 def _is_chat(key: str, first: dict[str, Any]) -> bool:
     """Whether a list inside an object holds one row's turns rather than rows."""
-    chats = ("messages", "conversations", "conversation", "contents")
-    return key.lower() in chats or ("role" in first and not tells(tuple(first)))
+    is_turn = ("role" in first or "parts" in first) and not tells(tuple(first))
+    return is_turn or key.lower() in ("messages", "conversations", "conversation")
 
 
 def _row(place: str, value: Any, note: str = "") -> Raw:

@@ -92,6 +92,6 @@ def said(reply: Reply, thinking: Thinking = "drop", most: int = 0) -> str:
         full = f" of {most}: the context was full" if 0 < reply.completion_tokens < most else ""
         thought = "" if text.strip() or not reply.text.strip() else ", all of them thoughts"
         raise RowError("cut_off", f"after {reply.completion_tokens} tokens{full}{thought}")
-    if not (without_thinking(text) if thinking == "keep" else text).strip():
+    if not text.strip():
         raise RowError("empty_response", "nothing but thinking" if reply.text.strip() else "")
     return text

@@ -46,7 +46,7 @@ class ModelJudge(OpParams):
 
     model: ModelName
     prompt: Template = PROMPT
-    """Its `question` is the row's whole conversation."""
+    """The user turn that is sent; its `question` is the row's whole conversation."""
     temperature: float = Field(0.0, ge=0)
     max_tokens: int = Field(256, ge=1)
 

@@ -67,8 +67,8 @@ class Params(RowParams):
     scale: tuple[int, int] = (1, 5)
     """The lowest and highest grade; a grade outside the scale is unknown."""
     prompt: Template = PROMPT
-    """Its `question` is the row's whole conversation. On rows that no step has rewritten, the default prompt and rubric
-    name no reference, since the reference is what is graded."""
+    """The user turn that is sent; its `question` is the row's whole conversation. On rows that no step has rewritten,
+    the default prompt and rubric name no reference, since the reference is what is graded."""
     system: Template | None = None
     temperature: float = Field(0.0, ge=0)
     max_tokens: int = Field(256, ge=1)

@@ -145,7 +145,7 @@ def test_a_later_table_step_loses_no_row_for_the_column(tmp_path, monkeypatch):
 models: {{self: {{backend: openai, model: m, base_url: "{server.url}"}}}}
 source: {{path: rows.jsonl, split: {{validation: 0, test: 0}}}}
 graph:
-  right: {{op: check_answer, from: source, of: "{{{{ gold }}}}"}}
+  right: {{op: check_answer, from: source, of: "{{{{ gold }}}}", fallback: answer}}
   topics: {{op: generate, from: right, into: meta.topic, max_tokens: 2}}
   part: {{op: sample, from: topics, n: 3, by: topic}}
 """)

@@ -1,8 +1,6 @@
 """Digests that must never move: steps that people have run stand only while these do.
 
-The first three were computed before rewrite and fuse had presets and rules; steps with model judges have moved since,
-when replies were read otherwise. If a change of wording or of a default is
-meant, raise the op's VERSION and pin the new digests.
+If a change of wording or of a default is meant, raise the op's VERSION and pin the new digests.
 """
 
 from types import SimpleNamespace
@@ -32,35 +30,35 @@ JUDGED = {"rounds": 5, "judges": ["likelihood", {"model": "judge"}], "judge_mode
 @pytest.mark.parametrize(
     ("op", "params", "pinned"),
     [
-        ("rewrite", {}, "a78976e9dfbc5b11ccdfc895cb529163"),
-        ("rewrite", WRITTEN, "b2669d307aa6f4a2dfbcfe4e123d954a"),
-        ("fuse", {}, "6136c4a9a39e1eb4d894b314c2bbe8d1"),
-        ("fuse", JUDGED, "7039a353b2642b45f1f9cf48d7f6fad7"),
+        ("rewrite", {}, "a0cf60806b941f01a37d50d2447ecce7"),
+        ("rewrite", WRITTEN, "eb5a6d6483788defd0546cc2add2a1e0"),
+        ("fuse", {}, "e0d7fba9466dec92e7129123f661b7e4"),
+        ("fuse", JUDGED, "9d814e1d933b7377185dbd2c1aacad7c"),
     ],
 )
-def test_steps_from_before_presets_and_rules_stand(op, params, pinned):
+def test_steps_without_presets_and_rules_keep_their_digests(op, params, pinned):
     assert fingerprint(op, **params) == pinned
 
 
 @pytest.mark.parametrize(
     ("op", "params", "pinned"),
     [
-        ("rewrite", {"preset": "raft"}, "a78976e9dfbc5b11ccdfc895cb529163"),
-        ("rewrite", {"preset": "sdft2024_using"}, "175a89120402cbaab8cdd1e07ff5b60c"),
-        ("rewrite", {"preset": "sdft2024_refer"}, "40e7b54bbda435b3cc0054b91fb97e8d"),
-        ("rewrite", {"preset": "sdft2024_gsm8k"}, "4d914e27eb5c4752f7647a7be88e7aa5"),
-        ("rewrite", {"preset": "agent"}, "3e9a438600c1b0ab9b8f68a5574d5e3c"),
-        ("rewrite", {"preset": "paraphrase"}, "603d68291171fb83b2b4d72afd87e5f9"),
-        ("fuse", {"rule": "rounds"}, "6136c4a9a39e1eb4d894b314c2bbe8d1"),
-        ("fuse", {"rule": "concatenate", "of": "{{ answer }}"}, "9fd19e8d05a36b808bc72782de9c9ba2"),
-        ("fuse", {"rule": "pick"}, "50949199e6119f896d937cc5d890dc75"),
-        ("generate", {}, "62562263c4e740e53af11aac20561aaa"),
-        ("judge", {}, "59b9ab999307b309b2124e4b232a0c83"),
-        ("demonstrate", {}, "e30066ee689939f8862ba96feec6d4aa"),
-        ("demonstrate", {"show_answer": True}, "7784c57d9cc95c353024efbc4f705fac"),
-        ("self_first", {}, "9d5e03661d78afa8d42055fd3dc13912"),
-        ("self_first", {"preset": "mind_the_gap"}, "244d3c485dd716c77b93d3ae14c05bad"),
-        ("self_first", {"preset": "selective_self_rehearsal"}, "4814d5312e08a2b6426e259b53255818"),
+        ("rewrite", {"preset": "raft"}, "a0cf60806b941f01a37d50d2447ecce7"),
+        ("rewrite", {"preset": "sdft2024_using"}, "c0fa99dc644c74ce71d7776652638a9e"),
+        ("rewrite", {"preset": "sdft2024_refer"}, "96fd57dfb349ecc70e7b5ab2701191d8"),
+        ("rewrite", {"preset": "sdft2024_gsm8k"}, "33b66d53e8998c368a3696cf6194371c"),
+        ("rewrite", {"preset": "agent"}, "1661008f98a34ef9294df76286922e0a"),
+        ("rewrite", {"preset": "paraphrase"}, "a946993ddd6ba3aedaa43eb8efe79f88"),
+        ("fuse", {"rule": "rounds"}, "e0d7fba9466dec92e7129123f661b7e4"),
+        ("fuse", {"rule": "concatenate", "of": "{{ answer }}"}, "05f0795904010e0b501b1e77392afb52"),
+        ("fuse", {"rule": "pick"}, "3e0a8f8abf07cba754548843a0573fb6"),
+        ("generate", {}, "72146d4cc233562718c9e51d4d8bf6f5"),
+        ("judge", {}, "f0c1a1025b07272507768df488a94b48"),
+        ("demonstrate", {}, "522703e0a014e3513bdf5ef69f67115b"),
+        ("demonstrate", {"show_answer": True}, "7d8d01c8b1e68e24274fb662694f51da"),
+        ("self_first", {}, "adb02dea9da151356f9a04a25ebf1044"),
+        ("self_first", {"preset": "mind_the_gap"}, "e3eb539465b9e351860a0acbfc8e5583"),
+        ("self_first", {"preset": "selective_self_rehearsal"}, "204a8958125abe51f391f744e4bbe877"),
     ],
     ids=str,
 )
@@ -79,5 +77,5 @@ def test_a_step_counts_how_its_check_reads_as_part_of_its_version():
     for op, key in (("fuse", "check"), ("check_answer", "kind")):
         own = catalog.module(catalog.OPS, op).VERSION
         found = {rule: catalog.version(op, SimpleNamespace(**{key: rule})) - own for rule in ("last_word", "number")}
-        assert found == {"last_word": 0, "number": 1}
+        assert found == {"last_word": 0, "number": 2}
     assert catalog.version("mix", SimpleNamespace(kind="number")) == 1

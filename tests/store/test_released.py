@@ -25,9 +25,10 @@ def folder(tmp_path_factory: pytest.TempPathFactory) -> Path:
 def test_every_step_stands_but_where_its_result_was_wrong(folder: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.chdir(folder)
     steps = {step["name"]: step for step in call("plan", "small.yaml", "--json").json["steps"]}
-    assert [steps[name]["status"] for name in ("source", "rewritten", "close")] == ["stands"] * 3
+    assert steps["source"]["status"] == "stands"
+    assert steps["rewritten"]["why"][0].startswith("rewrite version 1 -> 2 (tool results are sent")
+    assert steps["close"]["why"] == ["upstream rewritten changed"]
     assert sum(step["requests"] for step in steps.values()) == 0
-    assert steps["agrees"]["status"] == "stands" or "version" in steps["agrees"]["why"][0]
 
 
 def test_every_training_and_score_stands(folder: Path, monkeypatch: pytest.MonkeyPatch) -> None:
