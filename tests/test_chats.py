@@ -131,6 +131,12 @@ def test_parallel_calls_are_one_turn_and_results_follow_their_order(tmp_path: Pa
     ]
 
 
+def test_a_logged_reply_that_was_cut_off_or_has_rivals_is_counted(tmp_path: Path) -> None:
+    replies = [[{"message": ANSWER, "finish_reason": "length"}], [{"message": ANSWER}, {"message": WORSE}]]
+    rows = [{"body": {"messages": [USER]}, "response": {"body": {"choices": each}}} for each in replies]
+    assert [row.reason for row in read_source(source(tmp_path, *rows))] == ["answer_cut_off", "other_answers_left_out"]
+
+
 def test_tools_are_listed_once(tmp_path: Path) -> None:
     tools = [{"name": "hours", "description": "When a lock is open"}]
     rows = [

@@ -140,11 +140,13 @@ def is_turn(value: Any) -> bool:
 def holds_turns(value: Any) -> bool:
     """Whether a value, or the JSON text that it is, is a turn or a list that begins with one."""
     value = parsed(value)
-    return is_turn(parsed(value[0]) if isinstance(value, list) and value else value)
+    return not isinstance(value, str) and is_turn(parsed(value[0]) if isinstance(value, list) and value else value)
 
 
 def read_text(value: Any, what: str, left_out: LeftOut) -> str:
     """Return a text, or the joined text parts of a system prompt or a context. Raises RowError for anything else."""
+    if isinstance(value, str):
+        return value
     reader = _Reader(what, left_out)
     if isinstance(value, Mapping) and ("parts" in value or is_turn(value)):
         key = _first_key(value, SAID)
@@ -224,6 +226,10 @@ class _Reader:
     # ---- turns
 
     def add_turn(self, turn: Mapping[str, Any]) -> None:
+        plain, text = turn.get("role"), turn.get("content")
+        if len(turn) == 2 and type(text) is str and plain in ("system", "user", "assistant"):  # most are: half the time
+            self.flush_results()
+            return self._append(Turn(plain, text))
         turn = self._unwrapped(turn)
         speaker = _first_key(turn, SPEAKER)
         role = turn.get(speaker)
@@ -326,18 +332,21 @@ class _Reader:
         if results and len(results) == len(pieces):
             return None
         self.flush_results()
-        text = _joined("\n", "".join(texts("text")), *(_tagged("tool_call", call) for call in texts("call")))
+        runs = itertools.groupby(pieces, lambda piece: piece.kind == "text")  # texts on both sides of a call
+        said = ["".join(piece.text for piece in run) for is_text, run in runs if is_text]
+        text = _joined("\n", *said, *(_tagged("tool_call", call) for call in texts("call")))
         text = _joined("\n\n", text, *(f"{TOOLS}\n{tools}" for tools in texts("tools")))
         turn = Turn(role, text, _joined("\n\n", *texts("thought")), learnt)
         return self._append(turn, follows_result=bool(results))
 
     def flush_results(self) -> None:
         """Add the waiting results in the order of their calls: as text they have no ids, only their order."""
+        if not self._results:
+            return
         results, self._results = self._results, []
         if all(str(piece.call_id) in self._call_order for piece in results):
             results.sort(key=lambda piece: self._call_order[str(piece.call_id)])
-        if results:
-            self._append(Turn("user", "\n".join(_tagged("tool_response", piece.text) for piece in results)))
+        self._append(Turn("user", "\n".join(_tagged("tool_response", piece.text) for piece in results)))
 
     def _append(self, turn: Turn, follows_result: bool = False) -> None:
         last = self.turns[-1] if self.turns else None
@@ -438,7 +447,8 @@ class _Reader:
 def _part_kind(part: Mapping[str, Any]) -> tuple[Kind | None, str]:
     """Return (what the part is, the key that holds it if the part has no `type`)."""
     if part.get("type") is not None:
-        return PARTS.get(same(str(part["type"]))), ""
+        name = same(str(part["type"]))
+        return ("result" if name.endswith("toolresult") else PARTS.get(name)), ""
     keys = [str(key) for key, value in part.items() if not is_empty(value)]
     if any(medium in same(key) for key in keys for medium in MEDIA):
         return None, ""

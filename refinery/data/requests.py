@@ -7,7 +7,7 @@ from collections.abc import Mapping
 from typing import Any
 
 from refinery.data import Raw
-from refinery.data.chats import holds_turns, is_empty, parsed
+from refinery.data.chats import holds_turns, is_empty, is_turn, parsed
 
 HOLDERS = ("input", "inputs", "request", "body", "params", "attributes")
 """Columns that may hold the request, if the row itself is not one."""
@@ -19,6 +19,7 @@ REPLIES = ("preferred_output", "gen_ai.output.messages", "response", "output", "
 """Keys of a row, or of the request's holder, that may hold the reply."""
 WRAPPERS = ("body", "choices", "candidates", "output", "message", "messages", "content")
 """Keys on the way from a service's response to its turns."""
+ENDINGS = ("finish_reason", "finishReason", "stop_reason", "stopReason")
 _MARKS = frozenset({*REPLIES, "completions", "attributes", "functions", "toolConfig"})
 
 
@@ -26,6 +27,8 @@ def unpack_request(raw: Raw) -> Raw | None:
     """Return the row with its request and reply as one chat; None if it is not such a row."""
     row = raw.values
     if not row or _MARKS.isdisjoint(row) or "instruction" in row:
+        return None
+    if all(type(value) is str and not value.startswith(("[", "{")) for value in row.values()):
         return None
     for holder in ("", *HOLDERS):
         request = parsed(row.get(holder)) if holder else row
@@ -45,7 +48,7 @@ def _unpack(raw: Raw, row: dict[str, Any], holder: str, request: Mapping[str, An
             opened += [] if holder else [given]
     others: list[str] = []
     reply = None
-    if not holds_turns(turns[-1]) or parsed(turns[-1]).get("role") not in ("assistant", "model"):
+    if not is_turn(last := parsed(turns[-1])) or last.get("role") not in ("assistant", "model"):
         reply = _read_scored(row, added, opened) or _read_reply(row, request, added, opened, others)
     if reply is None and (holder or not added):
         return None
@@ -81,9 +84,11 @@ def _read_reply(
 
 
 def _find_turns(reply: Any, others: list[str], depth: int = 0) -> list[Any] | None:
-    """Return the turns inside a service's response. Of several choices the first is taken, and `others` gets a
-    label."""
+    """Return the turns inside a service's response. Of several choices the first is taken. `others` gets a label
+    for that, and for an answer that the service cut off."""
     reply = parsed(reply)
+    if isinstance(reply, Mapping) and any(str(reply.get(key)).lower() in ("length", "max_tokens") for key in ENDINGS):
+        others.insert(0, "answer_cut_off")
     if _is_chat(reply):
         return list(reply)
     if holds_turns(reply):

@@ -96,8 +96,8 @@ class SourceSpec(_Stored):
     similar), placeholder_left_out ("nan" or similar in a column that accompanies the prompt), keys_left_out (keys of a
     turn or part that have no place in a text, such as a speaker's name), system_left_out and earlier_turns_left_out
     (replaced by a template), other_answers_left_out (a logged reply's further choices), marked_text_left_out (the start
-    of an answer, marked as not to be trained on), marked_as_test, marked_as_validation. A row is counted under the
-    first; its detail has all, and the keys.
+    of an answer, marked as not to be trained on), answer_cut_off (a logged reply that hit its token limit),
+    marked_as_test, marked_as_validation. A row is counted under the first; its detail has all, and the keys.
     """
 
     holds_out: ClassVar[bool] = True

@@ -189,6 +189,8 @@ class Reading:
 
 def _describe(left_out: LeftOut) -> str:
     """Return a kept row's detail: its labels, with the keys that were left out."""
+    if not left_out.labels:
+        return ""
     keys = f" ({', '.join(left_out.keys)})".encode("utf-8", "replace").decode("utf-8") if left_out.keys else ""
     return ", ".join(label + keys * (label == "keys_left_out") for label in left_out.labels)
 

@@ -96,6 +96,11 @@ class Conversations:
 
     def add(self, prompt: Sequence[Message], answer: str) -> None:
         """Add the next row."""
+        if len(prompt) == 1:  # most rows
+            exchange = hash((prompt[0]["content"].strip(), answer.strip()))
+            self._endings.append(exchange)
+            self._contents.append(exchange)
+            return
         texts = [*(turn["content"].strip() for turn in prompt), answer.strip()]
         ends = [index for index, turn in enumerate(prompt) if turn["role"] == "assistant" and index]
         exchanges = [hash((texts[index - 1], texts[index])) for index in (*ends, len(prompt))]

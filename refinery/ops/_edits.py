@@ -82,10 +82,10 @@ def _swap(text: str, old: str, new: str, known: bool) -> str:
 
 def _follow_answer(before: Example, after: Example) -> Example:
     """While the response is the reference, an edit of the reference is one of the response, and what is cut from the
-    response is cut from the reference. A response that comes from another column is a new text: the reference stays."""
+    response is cut from the reference. A text that comes from another column is no edit, and stays alone."""
     if before.response == before.answer:
         if after.response == before.response:
-            after = replace(after, response=after.answer)
+            after = after if _is_column(after.answer, before) else replace(after, response=after.answer)
         elif after.answer == before.answer and before.response not in after.response and not _is_new(before, after):
             after = replace(after, answer=after.response)
     if after.response != before.response and after.candidates == before.candidates:
@@ -94,11 +94,17 @@ def _follow_answer(before: Example, after: Example) -> Example:
     return after
 
 
+def _is_column(text: str, example: Example) -> bool:
+    """Whether the text is the value of one of the row's columns, other than the one that the answer was read from."""
+    values = (str(value).strip() for value in example.meta.values() if value != example.answer)
+    return bool(text.strip()) and text.strip() in values
+
+
 def _is_new(before: Example, after: Example) -> bool:
     old, new = before.response.strip(), after.response.strip()
-    if new in old:
-        return False
-    if any(_find_masks(old, new)):
+    if _is_column(new, before):
+        return True
+    if new in old or any(_find_masks(old, new)):
         return False
     others = [text.strip() for text in (*_strings(before.meta), *before.candidates) if text.strip() not in old]
     if any(text in new and 2 * len(text) >= len(new) for text in others):
@@ -108,12 +114,13 @@ def _is_new(before: Example, after: Example) -> bool:
 
 
 def _pair_texts(before: Example, after: Example) -> Iterator[tuple[str, str]]:
-    """Yield (old, new) of each text of the row; a response that was replaced as a whole has not been edited."""
+    """Yield (old, new) of each text of the row; one that was replaced as a whole has not been edited."""
     if len(before.prompt) == len(after.prompt):
         yield from ((old["content"], new["content"]) for old, new in zip(before.prompt, after.prompt, strict=True))
     else:
         yield before.conversation, after.conversation
-    yield before.answer, after.answer
+    if not _is_column(after.answer, before):
+        yield before.answer, after.answer
     if before.response not in (after.response, after.answer) and not _is_new(before, after):
         yield before.response, after.response
     for name, old in before.meta.items():
@@ -191,6 +198,6 @@ def _find_leftovers(before: Example, after: Example, removed: Set[str], masked: 
     earlier = [turn for turn in after.prompt if is_question(turn)][:-1]
     if masked and after.question != before.question and any(turn in before.prompt for turn in earlier):
         return "earlier_turns_unchanged", "question is the last user turn; all turns are in prompt"
-    if after.answer != before.answer and before.answer != before.response == after.response:
+    if before.answer != after.answer != after.response == before.response:
         return "response_unchanged", "response is what is trained on and exported"
     return "ok", ""

@@ -325,9 +325,9 @@ async def _near(
         for group in again:
             assert rest_vectors is not None
             own, start = rest_vectors[start : start + len(group)], start + len(group)
-            reason = found[rows.ids[group[0]]]
+            of_leader = found[rows.ids[group[0]]]  # it stays, as it did in the first round
             groups += _group_rows(rows, group, own, SHARED, params, ctx.seed, found)
-            found[rows.ids[group[0]]] = reason
+            found[rows.ids[group[0]]] = of_leader
     for example_id in (rows.ids[place] for place in unread(rows.texts, vectors)):
         reason, scores = found[example_id]
         found[example_id] = (UNREAD if reason == "ok" else reason, scores)

@@ -108,6 +108,13 @@ def test_a_response_from_another_column_leaves_the_reference():
     assert outcome.example.meta == row.meta
 
 
+def test_a_reference_from_another_column_leaves_the_response_and_says_so():
+    row = example("a", answer="Six times seven is 42", meta={"key": "42"})
+    (outcome,) = apply(sql, Rows("raw", [row]), query="SELECT id, key AS answer FROM raw")
+    assert (outcome.example.answer, outcome.example.response) == ("42", row.response)
+    assert outcome.reason == "response_unchanged"
+
+
 def test_text_that_is_removed_in_one_place_only_is_counted():
     row = example("a", f"Ring {PHONE} now", f"Ringing {PHONE}.")
     (outcome,) = apply(

@@ -35,6 +35,6 @@ def test_letters(text: str, strict: str | None, lenient: str | None) -> None:
 
 
 def test_many_tags_end() -> None:
-    begun = time.monotonic()
+    begun = time.thread_time()
     assert tagged("<answer>" * 30_000 + "B") is None and tagged("<answer>" + "x" * 300_000) is None
-    assert time.monotonic() - begun < 5
+    assert time.thread_time() - begun < 5
