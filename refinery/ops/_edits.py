@@ -86,7 +86,11 @@ def _follow_answer(before: Example, after: Example) -> Example:
     if before.response == before.answer:
         if after.response == before.response:
             after = after if _is_column(after.answer, before) else replace(after, response=after.answer)
-        elif after.answer == before.answer and before.response not in after.response and not _is_new(before, after):
+        elif (
+            after.answer == before.answer
+            and _removed_words(before.response, after.response)
+            and not _is_new(before, after)
+        ):
             after = replace(after, answer=after.response)
     if after.response != before.response and after.candidates == before.candidates:
         candidates = tuple(after.response if text == before.response else text for text in after.candidates)

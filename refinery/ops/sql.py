@@ -6,9 +6,9 @@ updates that row. One without an id, or with an unknown id, creates a row. A row
 Without ORDER BY, rows come in DuckDB's order.
 
 `question` is the last turn that the user wrote, `prompt` has all turns. On rows that no step has rewritten, an edit of
-`answer`, `response` or the column that they were read from reaches all three. A text that is replaced by a placeholder
-such as [mail] is replaced everywhere in its row. Columns that still hold removed text, or that a SELECT of question and
-answer leaves out, stay for later steps but are not exported.
+`answer` or of the column that it was read from is one of `response` too, and what is cut from `response` is cut from
+`answer`. A text that is replaced by a placeholder such as [mail] is replaced everywhere in its row. Columns that still
+hold removed text, or that a SELECT of question and answer leaves out, stay for later steps but are not exported.
 """
 
 import asyncio

@@ -38,8 +38,8 @@ def find_raw_steps(graph: Mapping[str, StepSpec], sources: Collection[str]) -> l
 def _keeps_text(step: StepSpec) -> bool:
     if step.op == "sql":
         query = getattr(step.params, "query", "")
-        sets_response = re.search(r'\bAS\s+"?(response|candidates)\b', query, re.IGNORECASE)
-        return not sets_response or re.search(r'\(\s*(\w+\.)?"?response\b', query, re.IGNORECASE) is not None
+        named = {name.lower() for name in re.findall(r'(?i)\bAS\s+"?(answer|response|candidates)\b', query)}
+        return all(re.search(rf'(?i)\(\s*(\w+\.)?"?{name}\b', query) for name in named)  # edited, not replaced
     return step.op in KEEP_TEXT or (step.op == "generate" and getattr(step.params, "into", "response") != "response")
 
 
