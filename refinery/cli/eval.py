@@ -16,6 +16,7 @@ import yaml
 
 from refinery.cli.interrupt import interruptible
 from refinery.cli.options import FailIf, FailUnless, gates_after
+from refinery.cli.printing import echo
 from refinery.cli.progress import Display
 from refinery.data.files import YAML, names_rows
 from refinery.errors import UserError
@@ -30,7 +31,7 @@ from refinery.spec.load import checked
 from refinery.spec.problems import Problem, SpecErrors
 from refinery.spec.sections import OwnBenchmark
 from refinery.spec.spec import Spec
-from refinery.spec.yaml import parse
+from refinery.spec.yaml import parse, read_text
 
 
 def evaluate(
@@ -93,7 +94,7 @@ def evaluate(
     write(overridden(_yaml(spec), set_), path, force)
     with interruptible(loaded):
         run(loaded, ["evaluate", "report"], Display())
-    typer.echo("\n".join([next_words(loaded), *suggest_repairs(loaded)]))
+    echo("\n".join([next_words(loaded), *suggest_repairs(loaded)]))
     gates()
 
 
@@ -179,7 +180,7 @@ def write(text: str, path: Path, force: bool) -> None:
 
 def _differing(path: Path, text: str) -> str:
     """Describe the first few keys that differ from the spec in the file; "" if none do."""
-    there = parse(path.read_text("utf-8", "replace"), str(path), environment=False).data
+    there = parse(read_text(path), str(path), environment=False).data
     if not isinstance(there, dict):
         return "it cannot be read as a spec"
 

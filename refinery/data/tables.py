@@ -57,7 +57,7 @@ def sheet(path: Path) -> Iterator[Raw]:
     """Yield the rows of a workbook's first sheet with a table, every value as text."""
     import python_calamine as calamine
 
-    from refinery.data.workbooks import check_workbook
+    from refinery.data.formats.workbooks import check_workbook
 
     check_workbook(path)
     try:

@@ -16,11 +16,21 @@ from refinery.checks.formats import Schema, conforming, without_fence
 from refinery.errors import RowError
 from refinery.models.replies import said
 from refinery.ops._context import Context
-from refinery.ops._row import WriterParams, conversation, refusals, same_texts, sampling, settle, write_all
+from refinery.ops._row import (
+    WRITER_CHANGES,
+    WriterParams,
+    conversation,
+    refusals,
+    same_texts,
+    sampling,
+    settle,
+    write_all,
+)
 from refinery.params import Later, Template
 from refinery.records import UNFINISHED, Example, Message, Outcome
 
-VERSION = 1
+VERSION = 2
+CHANGES = {2: WRITER_CHANGES}
 
 OWN_FIELDS = ("question", "answer", "response", "candidates", "id")
 
@@ -86,7 +96,8 @@ async def apply(example: Example, params: Params, ctx: Context) -> Outcome:
 
 
 async def _answer_within_limit(example: Example, messages: list[Message], params: Params, ctx: Context) -> Outcome:
-    reply = await ctx.ask(params.model, messages, sample=0, **sampling(params))
+    reasoning: dict[str, Any] = {"reasoning": True} if params.thinking == "keep" else {}
+    reply = await ctx.ask(params.model, messages, sample=0, **sampling(params), **reasoning)
     text = said(replace(reply, finish_reason="stop"), params.thinking).strip()
     unfinished = reply.finish_reason == "length"
     marked = replace(example, meta={**example.meta, UNFINISHED: unfinished})

@@ -125,7 +125,7 @@ def _data_lines(rows: Rows | None, settings: Settings) -> list[str]:
     many = rows.count_in("train") > MAX_HELD
     lines += format_entry("some", {"op": "sample", "from": "source", "n": MAX_HELD}, indent=2) if many else []
     held = {"op": "generate", "from": "some" if many else "source", "model": "tuned", "temperature": 0}
-    held |= {"max_tokens": settings.answer_tokens, "cut_off": "keep", "thinking": "keep"}
+    held |= {"max_tokens": settings.answer_tokens, "cut_off": "keep", **sections.keep_reasoning(settings)}
     return lines + format_entry("tuned_answers", held, "The tuned model is the teacher on the rows' prompts.", 2)
 
 

@@ -92,12 +92,17 @@ def general_source_lines(settings: Settings) -> list[str]:
     return ["sources:", *format_entry("general", general_source(settings), reason, 2)]
 
 
+def keep_reasoning(settings: Settings) -> dict[str, str]:
+    """Answers without their reasoning would teach the model to skip it."""
+    return {"thinking": "keep"} if settings.reasons else {}
+
+
 def own_answers_lines(settings: Settings) -> list[str]:
     step = {"op": "generate", "from": "general", "max_tokens": settings.general_tokens, "cut_off": "keep"}
     reason = (
         "The base model answers the general prompts. An answer that reaches the limit is kept, without an end token."
     )
-    return format_entry("own_answers", step | {"thinking": "keep", "on_error": "drop"}, reason, 2)
+    return format_entry("own_answers", step | keep_reasoning(settings) | {"on_error": "drop"}, reason, 2)
 
 
 def defaults_lines(settings: Settings) -> list[str]:

@@ -52,6 +52,8 @@ class Settings:
     parameters: int
     is_lab: bool
     chat_template_kwargs: dict[str, Any]
+    reasons: bool
+    """Whether the model may write reasoning before its answers."""
     learning_rate: float
     epochs: float
     batch_size: int
@@ -142,6 +144,7 @@ def choose_settings(model: str, rows: Rows | None, machine: Machine | None = Non
         parameters=parameters,
         is_lab=is_lab,
         chat_template_kwargs=switches,
+        reasons=not switches and THOUGHTS.search(template) is not None,
         learning_rate=choose_learning_rate(parameters, lora="lora" in savers),
         epochs=choose_epochs(rows, parameters) if rows else 1,
         batch_size=batch_size,

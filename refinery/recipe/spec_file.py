@@ -12,7 +12,7 @@ import yaml
 
 from refinery.errors import UserError
 from refinery.spec.load import checked
-from refinery.spec.yaml import parse
+from refinery.spec.yaml import parse, read_text
 
 WRITTEN_BY = "# Written by: "
 WIDTH = 120
@@ -57,7 +57,7 @@ def is_written(path: Path, command: str, cure: str) -> bool:
     """Whether `command` has written this spec before. Raises UserError if the file is another's."""
     if not path.exists():
         return False
-    lines = path.read_text("utf-8", "replace").splitlines() if path.is_file() else []
+    lines = read_text(path).splitlines()
     earlier = next((line.removeprefix(WRITTEN_BY) for line in lines if line.startswith(WRITTEN_BY)), None)
     if earlier != command:
         by = f", written by `{earlier}`" if earlier else ""

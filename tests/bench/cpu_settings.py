@@ -1,10 +1,10 @@
 """What three CPU settings save in a training step, each against the same step without it, in processes of their own.
 
-    python -m tests.bench.cpu_settings
+python -m tests.bench.cpu_settings
 
-    memory   malloc keeps freed blocks (refinery/models/local/cpu.py): SmolLM2-135M on eight bank rows, one thread
-    lines    the rows share one line (refinery/models/local/passes.py), against a padded batch: the same step
-    spins    OpenMP threads soon stop busy-waiting: the lab's model on all cores, beside one busy program
+memory   malloc keeps freed blocks (refinery/models/local/cpu.py): SmolLM2-135M on eight bank rows, one thread
+lines    the rows share one line (refinery/models/local/passes.py), against a padded batch: the same step
+spins    OpenMP threads soon stop busy-waiting: the lab's model on all cores, beside one busy program
 """
 
 import json

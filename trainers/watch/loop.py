@@ -25,6 +25,8 @@ HOPELESS = 5
 WINDOW, TIMES, NATS = 10, 2.0, 3.0
 """The loss has diverged if its mean over WINDOW steps exceeds TIMES x the highest of the first WINDOW steps + NATS."""
 
+SLOWEST = 60.0
+"""Seconds between two writes of metrics at most, however slow the steps."""
 PAUSE = 120.0
 """Seconds to wait before writing metrics again after the store was locked."""
 
@@ -187,8 +189,8 @@ class Stop(TrainerCallback):
 class Watch(TrainerCallback):
     """Sends each step's logs to the store and to the progress callback.
 
-    Writes before each checkpoint and about every two seconds. A resumed run logs the steps after its checkpoint again;
-    the store keeps the later value.
+    Writes before each checkpoint and every ten steps, but 2 to 60 seconds apart. A resumed run logs the steps after its
+    checkpoint again; the store keeps the later value.
     """
 
     def __init__(
@@ -229,7 +231,8 @@ class Watch(TrainerCallback):
         if self.recent and ("kl_loss" in self.recent[-1]) != ("kl_loss" in values):
             self._first, self.recent = [], []  # second phase: its loss is not comparable with the first's
         self.recent = [*self.recent[-9:], values]
-        if now - self._written > self._pause:
+        # after a write DuckDB returns all free heap to the system, and a CPU's next step pays to get it back
+        if now - self._written > max(self._pause, min(SLOWEST, 10 * values["step_seconds"])):
             self.flush()
         if self.progress:
             self.progress(step, len(self.tokens), values["loss"])

@@ -1,0 +1,1 @@
+"""Formats that need a reader of their own: chats, logged requests, and the size of workbooks."""
