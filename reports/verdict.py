@@ -90,7 +90,7 @@ def _against(effect: Effect, baseline: MethodResult | None, other: Effect | None
 
 def _describe_domain(data: ReportData, chosen: MethodResult, baseline: MethodResult | None) -> str:
     if (effect := chosen.domain_mean) is None:
-        return "The domain could not be checked, since no rows were given."
+        return f"{chosen.name} could not be checked on the domain, since no rows were given."
     other, items = baseline and baseline.domain_mean, numbers.count(effect.score.n_items)
     metrics = {panel.like.metric for panel in data.panels if panel.kind == "domain" and panel.like}
     if metrics == {"similarity"}:
@@ -98,9 +98,11 @@ def _describe_domain(data: ReportData, chosen: MethodResult, baseline: MethodRes
         figures = _against(effect, baseline, other, percent=False)
         return f"On {items} test rows the similarity of {chosen.name}'s answers to the references is {figures}{losses}."
     verb = "learnt the task" if effect.vs_base.low > 0 else "shows no sure gain on the task"
+    verb = "got worse at the task" if effect.vs_base.high < 0 else verb
+    rows = "training rows, asked again," if list(chosen.domain) == ["recall"] else "test rows"
     if baseline and other and baseline.name in data.spec.checkpoints:  # it was learnt before
         verb = "lost some of the task" if effect.vs_baseline.high < 0 else "shows no sure loss on the task"
-    rows = "training rows, asked again," if list(chosen.domain) == ["recall"] else "test rows"
+        rows = f"rows that {baseline.name} may have been trained on" if "heldout" in chosen.domain else rows
     return f"{chosen.name} {verb}: on {items} {rows} it scores {_against(effect, baseline, other)}."
 
 
@@ -130,6 +132,8 @@ def _describe_general(chosen: MethodResult, baseline: MethodResult | None) -> st
         verb = "kept nearly all of its general skill"
     elif effect.within_margin:
         verb = "kept its general skill"
+    elif effect.vs_base.value <= -SMALL:
+        verb = "may have lost a little general skill, which so few items cannot tell"
     tested = next(iter(chosen.general)) if len(chosen.general) == 1 else f"{len(chosen.general)} benchmarks"
     figures = _against(effect, baseline, baseline and baseline.general_mean)
     share = effect.damage_recovered
@@ -154,6 +158,10 @@ def _advise(data: ReportData, chosen: MethodResult) -> Iterator[str]:
     gain = chosen.domain_mean
     if gain is None and repairs:
         yield "Try it on your task before you use it, or repair again with --rows."
+    elif gain is not None and repairs and gain.vs_baseline.high < 0:
+        yield f"To hold more of the task, set mu: 0.5 on the method repaired in {file}, or bring more rows."
+    elif gain is not None and gain.vs_base.high < 0:
+        yield f"Look at the wrong answers with `refinery view {file}`; if the check is right, halve learning_rate."
     elif gain is not None and gain.vs_base.low <= 0 and not repairs:
         yield f"To see a gain, bring more rows or double epochs in {file}; `refinery view` shows the wrong answers."
     elif _was_still_learning(data, chosen.name):

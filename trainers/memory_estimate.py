@@ -88,6 +88,8 @@ def footprint(job: TrainJob, course: Course, model: Any, on_gpu: bool) -> Footpr
             frozen = 2 * 4 * model.get_output_embeddings().weight.numel()  # its head, and one tensor in transit
         case "ema":
             frozen = 4 * trained
+        case _ if params.init and hasattr(method, "TEACHER"):  # lwf loads the spec's model, quantised alike
+            frozen = own if params.bits else weights * (2 if narrow else 4)
         case "live":
             frozen = 0
         case _:

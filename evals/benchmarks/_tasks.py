@@ -15,6 +15,7 @@ from evals.benchmarks._files import Rows
 from evals.benchmarks._scoring import pass_at_k, steps
 from refinery.checks import value_of
 from refinery.errors import UserError
+from refinery.models.replies import without_thinking
 from refinery.records import Message, digest
 from refinery.spec.sections import EvaluateSpec
 
@@ -95,6 +96,12 @@ def item(messages: Sequence[Message], reference: str, **more: Any) -> dict[str, 
     """Build an item for `written`: its chat, the reference, and any other fields that scoring needs."""
     last = messages[-1]["content"]
     return {"messages": list(messages), "question": last, "reference": reference, **more}
+
+
+def strip_reasoning(reference: str) -> str:
+    """An answer is scored without its reasoning, so a reference that kept its own could never be matched."""
+    said = without_thinking(reference)
+    return reference if said == reference or not said.strip() else said.strip()
 
 
 def written(

@@ -11,7 +11,7 @@ from typing import Any
 from evals.benchmarks._judged import Judge, Judged, chosen, judged
 from evals.benchmarks._prose import measure_prose
 from evals.benchmarks._tasks import dataset as _dataset
-from evals.benchmarks._tasks import finds, item
+from evals.benchmarks._tasks import finds, item, strip_reasoning
 from evals.benchmarks.knowledge import asks, read
 from refinery import templates
 from refinery.checks import READINGS, agrees
@@ -50,9 +50,12 @@ def task(
     settings = settings or EvaluateSpec()
     if name == "heldout" and settings.check:
         select = select.model_copy(update={"check": settings.check})
-    docs = [_doc(example, select) for example in rows]
-    if (measure := select.by if split == "validation" else PROSE.get(name, "check")) != "check":
-        items = [item(doc["messages"], doc["reference"], asked=doc["question"]) for doc in docs]
+    measure = select.by if split == "validation" else PROSE.get(name, "check")
+    docs = [_doc(example, select, whole=measure == "loss") for example in rows]
+    if measure != "check":
+        items = [
+            item(doc["messages"], doc["reference"], asked=row.conversation) for doc, row in zip(docs, rows, strict=True)
+        ]
         if measure == "judge":
             return judged(name, items, Judged(chosen(name, judge), asks, read), ("strict", "lenient"), settings)
         return measure_prose(name, measure, items, settings)
@@ -77,6 +80,7 @@ def scored(doc: dict[str, Any], responses: list[str]) -> dict[str, float]:
     return {"acc": float(agrees(doc["check"], responses[0], doc["reference"]))}
 
 
-def _doc(example: Example, select: SelectSpec) -> dict[str, Any]:
+def _doc(example: Example, select: SelectSpec, *, whole: bool = False) -> dict[str, Any]:
     reference = example.answer if select.of is None else templates.render(select.of, example.fields())
+    reference = strip_reasoning(reference) if not whole else reference
     return {"messages": example.prompt, "question": example.question, "reference": reference, "check": select.check}

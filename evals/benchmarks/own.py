@@ -19,7 +19,7 @@ from typing import Any
 
 from evals.benchmarks._judged import Judge, Judged, chosen, judged
 from evals.benchmarks._prose import MEASURES, measure_prose
-from evals.benchmarks._tasks import Task, finds, item, ranked, written
+from evals.benchmarks._tasks import Task, finds, item, ranked, strip_reasoning, written
 from evals.benchmarks.knowledge import asks, read
 from refinery import templates
 from refinery.checks import READINGS, agrees
@@ -67,7 +67,8 @@ def items_of(name: str, own: OwnBenchmark) -> list[dict[str, Any]]:
     except UserError as error:  # a source may leave rows out, a benchmark may not
         raise UserError(str(error).partition(" (mend them")[0]) from error
     if not ranking:
-        return [item(row.prompt, row.answer, asked=row.conversation, **_cluster(own, row)) for row in rows]
+        reference = str if own.check == "loss" else strip_reasoning
+        return [item(row.prompt, reference(row.answer), asked=row.conversation, **_cluster(own, row)) for row in rows]
     try:
         return _ranks(name, own, rows, bool(own.chat_template))
     except RowError as error:  # from a template under `choices`

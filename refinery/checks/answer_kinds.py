@@ -24,8 +24,14 @@ LABEL_WORDS = 12
 """An answer that recurs may be a label up to this length."""
 
 _NUMBER = r"[-−+]?[$€£]?\d[\d,]*(?:\.\d+)?(?:/\d+)?\s?%?"
+_SUM = r"\d ?[-+*/x×÷] ?[$€£]?[\d.,]+ ?="
+"""An equals sign alone also ends queries and code."""
 _BARE_NUMBER = re.compile(rf"{_NUMBER}\.?")
-_RESULT = re.compile(rf"(?:####|\b(?:answer|result|total)(?:\s+is)?:?|=|\bso)[\s*]*{_NUMBER}(?: \w+)?[\s.*]*\Z", re.I)
+_RESULT = re.compile(
+    rf"(?:####|\b(?:answer|result|total)(?:\s+is)?:?|{_SUM}|\bso)[\s*]*{_NUMBER}(?: \w+)?[\s.*]*\Z", re.I
+)
+_DIGIT = re.compile(r"\d")
+"""A number is a fact, such as a year, if its prompt has none to compute it from."""
 _CALL = re.compile(r"""\s*(?:```\w*\s*)?(?:[\[{]|<tool_call>|[A-Za-z_][\w.]*\()|.*(?:<tool_call>|Action ?:)""", re.S)
 _CLASSIFYING = re.compile(r"\b(?:classif\w+|categor\w+|label|sentiment|intent|topic)\b", re.IGNORECASE)
 
@@ -61,7 +67,8 @@ def detect_kind(prompts: Sequence[str], answers: Sequence[str]) -> Detected:
         return found("json", f"{structured:,} of {total:,} answers are JSON")
     if short >= MOST * total and _are_labels(prompts, times):
         return found("labels", f"{total:,} answers take {len(times):,} different values")
-    if (numeric := forms["numbers"] + forms["bare_number"]) >= MOST * total:
+    recalled = forms["bare_number"] > total / 2 and sum(map(bool, map(_DIGIT.search, prompts))) < total / 2
+    if not recalled and (numeric := forms["numbers"] + forms["bare_number"]) >= MOST * total:
         return found("numbers", f"{numeric:,} of {total:,} answers end in a result")
     if short >= MOST * total:
         return found("facts", f"{short:,} of {total:,} answers have a few words, and {len(times):,} are different")
@@ -118,11 +125,11 @@ def _are_labels(prompts: Sequence[str], times: Counter[str]) -> bool:
     """Labels come from a closed set. So may the answers of facts (cities), but those are names or numbers, and their
     prompts share no instruction."""
     total = times.total()
-    if len(times) <= sqrt(total):
+    if len(times) <= sqrt(total) or sum(n for answer, n in times.items() if "_" in answer) > total / 2:
         return True
     if len(times) > total / 2:
         return False
-    named = sum(n for answer, n in times.items() if not answer[:1].islower() and "_" not in answer)
+    named = sum(n for answer, n in times.items() if not answer.split()[-1][0].islower())
     shared = max(count(shared_prefix(prompts)), count(shared_prefix([prompt[::-1] for prompt in prompts])))
     instructed = shared >= 6 or sum(_CLASSIFYING.search(prompt) is not None for prompt in prompts) >= MOST * total
     return instructed or named < total / 2

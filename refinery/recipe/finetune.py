@@ -60,13 +60,14 @@ def init(
     if target.resolve() == Path(path).resolve():  # the rows are a YAML list
         target = target.with_name(f"{name}_spec.yaml")
     if is_written(target, command, "move it away"):
-        log(f"{target} is there already, and is used as it is")
+        log(f"{target} is there already, and is used as it is; delete it to have the rows looked at again")
         return load_spec(target)
     surveyed = survey_rows(path, options)
     grader.check(surveyed)
     if wrong := no_weights(model) if "/" in model or Path(model).exists() else None:
         raise UserError(f"--model: {wrong}")
-    log(sections.describe_check(surveyed, grader))
+    for line in sections.describe_rows(surveyed, grader):
+        log(line)
     write_spec(target, command, spec_lines(name, model, surveyed, choose_settings(model, surveyed), grader))
     log(f"wrote {target}")
     return load_spec(target)
@@ -96,6 +97,8 @@ def _rewrite_prompt(rows: Rows, settings: Settings) -> dict[str, str]:
 def _refine_lines(rows: Rows, settings: Settings) -> list[str]:
     if rows.kind in FORMS:
         return format_comment(f"The rows are not rewritten: the form of {rows.kind} is the task.", 2)
+    if rows.reasons:
+        return format_comment("The rows are not rewritten: their reasoning is part of what they teach.", 2)
     short = _has_short_answers(rows)
     samples = 4 if not settings.is_slow else 3 if short else 1
     rewrite: dict[str, Any] = {"op": "rewrite", "from": "source", "samples": samples}
@@ -112,7 +115,7 @@ def _refine_lines(rows: Rows, settings: Settings) -> list[str]:
 
 
 def _train_lines(rows: Rows, settings: Settings, judge: JudgeOptions) -> list[str]:
-    refined = rows.kind not in FORMS
+    refined = rows.kind not in FORMS and not rows.reasons
     data = {"data": "grounded"} if refined else {}
     steps = math.ceil(rows.count_in("train") * settings.epochs / settings.batch_size)
     lines = ["train:", "  data: source", "  seeds: [0] # [0, 1, 2] also shows how much depends on chance"]

@@ -1,7 +1,7 @@
 """The spec that brings general skill back to weights that were fine-tuned elsewhere."""
 
 from collections.abc import Callable
-from dataclasses import asdict
+from dataclasses import asdict, replace
 from pathlib import Path
 from typing import Any
 
@@ -66,12 +66,12 @@ def write_repair_spec(
     if is_written(target, command, "name another folder with --out"):
         log(f"{target} is there already, and is used as it is")
         return load_spec(target)
-    surveyed = survey_rows(path, options) if path else None
+    surveyed = replace(survey_rows(path, options), recall_only=False) if path else None  # tuned has seen them all
     grader.check(surveyed)
     teacher = _find_tuned(tuned, base, folder)
-    if surveyed:
-        log(sections.describe_check(surveyed, grader))
-    settings = choose_settings(base, surveyed)
+    for line in sections.describe_rows(surveyed, grader) if surveyed else ():
+        log(line)
+    settings = choose_settings(base, surveyed, repairs=True)
     parts = [
         [
             *format_entry("name", name_after(str(folder))),
@@ -80,7 +80,7 @@ def write_repair_spec(
             *format_entry("checkpoints", {"tuned": [tuned]}, "the damaged weights, for comparison"),
         ],
         _data_lines(surveyed, settings),
-        _train_lines(tuned, base, surveyed, settings, grader),
+        _train_lines(tuned, surveyed, settings, grader),
         [*sections.evaluate_lines(surveyed, settings, grader), "report: {baseline: tuned}"],
     ]
     write_spec(target, command, [line for part in parts for line in ("", *part)])
@@ -119,7 +119,8 @@ def _find_tuned(tuned: str, base: str, out: Path) -> dict[str, str]:
 def _data_lines(rows: Rows | None, settings: Settings) -> list[str]:
     if rows is None:
         source = sections.general_source(settings) | {"split": {"train": 1.0}}
-        return format_entry("source", source, "Without --rows the domain is neither held nor checked.")
+        lines = format_entry("source", source, "Without --rows the domain is neither held nor checked.")
+        return [*lines, "graph:", *sections.own_answers_lines(settings, "source")]
     lines = [*sections.source_lines(rows), *sections.general_source_lines(settings), "graph:"]
     lines += sections.own_answers_lines(settings)
     many = rows.count_in("train") > MAX_HELD
@@ -129,25 +130,30 @@ def _data_lines(rows: Rows | None, settings: Settings) -> list[str]:
     return lines + format_entry("tuned_answers", held, "The tuned model is the teacher on the rows' prompts.", 2)
 
 
-def _train_lines(tuned: str, base: str, rows: Rows | None, settings: Settings, judge: JudgeOptions) -> list[str]:
+def _train_lines(tuned: str, rows: Rows | None, settings: Settings, judge: JudgeOptions) -> list[str]:
     steps = STEPS_ON_CPU if settings.is_slow else STEPS
     lines = ["train:", "  gate: off", *sections.defaults_lines(settings), *format_entry("init", tuned, indent=4)]
     lines += format_entry("max_steps", steps, "more steps bring back more", 4)
     lines += format_entry("epochs", 100, "so that max_steps alone ends the training", 4)
     if rows:
         reason = "KL divergence from the base along its own answers, and cross-entropy on the tuned model's."
-        method = {"method": "lwf", "data": "tuned_answers", "prompts": "own_answers", "answers": "stored"}
+        method: dict[str, Any] = {
+            "method": "lwf",
+            "data": "tuned_answers",
+            "prompts": "own_answers",
+            "answers": "stored",
+        }
         method |= {"kl_rows": settings.batch_size // 2}
     else:
-        reason = "KL divergence from the base, along the base's answers to general prompts."
-        method = {"method": "opd", "teacher": {"model": base}, "rollout_source": "teacher", "divergence": "forward"}
-        method |= {"estimator": "analytic", "max_completion_length": settings.general_tokens}
+        reason = "KL divergence from the base along its own answers, and cross-entropy on them."
+        method = {"method": "lwf", "data": "own_answers", "prompts": "own_answers", "answers": "stored"}
+        method |= {"batch_size": settings.batch_size // 2}
     lines += ["  methods:", *format_entry("repaired", method, reason, 4)]
     interpolate = {"method": "wise_ft", "data": "source", "coefficient": 0.5}
     lines += format_entry("interpolated", interpolate, "the cheap candidate: half-way back", 4)
     select = {**sections.select_by(rows, judge), "among": ["repaired", "interpolated"], "keep": "general"}
     if rows and select.get("by") != "loss" and rows.count_in("validation"):
         select["within"] = round(min(0.5, max(0.02, 2 / rows.count_in("validation"))), 3)  # one row is noise
-    reason = "Of the candidates that hold the domain on validation rows, the one" if rows else "The candidate"
+    reason = "Of the candidates near the best validation score, the one" if rows else "The candidate"
     reason += " that is best on a quarter of the general items goes to `model`. The final test leaves those items out."
     return [*lines, *format_comment(reason, 2), *format_entry("select", select, indent=2)]

@@ -1,5 +1,6 @@
 """The parts of YAML that the generated specs share, each choice with its reason."""
 
+import textwrap
 from dataclasses import dataclass
 from typing import Any
 
@@ -46,6 +47,19 @@ def describe_check(rows: Rows, judge: JudgeOptions) -> str:
         "names a model that grades them)"
     )
     return f"The answers are taken for {rows.kind}, since {rows.answers.reason}: {how}."
+
+
+def describe_rows(rows: Rows, judge: JudgeOptions) -> list[str]:
+    """Return what to tell the user before the model is fetched. A row as it was read shows a wrong column at once."""
+    row = rows.sample[0]
+    prompt, answer = (textwrap.shorten(text, 200, placeholder=" …") for text in (row.prompt[-1]["content"], row.answer))
+    lines = [f"{rows.count:,} rows, such as: {prompt} → {answer}", describe_check(rows, judge), *rows.notes]
+    if rows.recall_only:
+        lines.append(
+            "Each row has a fact of its own, so all are trained on and the test asks them again; --test FILE gives "
+            "other wordings, and --answers labels holds rows out."
+        )
+    return lines
 
 
 def format_size(parameters: int) -> str:
@@ -97,8 +111,8 @@ def keep_reasoning(settings: Settings) -> dict[str, str]:
     return {"thinking": "keep"} if settings.reasons else {}
 
 
-def own_answers_lines(settings: Settings) -> list[str]:
-    step = {"op": "generate", "from": "general", "max_tokens": settings.general_tokens, "cut_off": "keep"}
+def own_answers_lines(settings: Settings, prompts: str = "general") -> list[str]:
+    step = {"op": "generate", "from": prompts, "max_tokens": settings.general_tokens, "cut_off": "keep"}
     reason = (
         "The base model answers the general prompts. An answer that reaches the limit is kept, without an end token."
     )

@@ -109,8 +109,11 @@ def choose_epochs(rows: Rows, parameters: int) -> float:
     return max(least, round(2 * for_steps) / 2)
 
 
-def choose_settings(model: str, rows: Rows | None, machine: Machine | None = None) -> Settings:
-    """Raises UserError if the model is not found, is no chat model, or fits this machine in no way."""
+def choose_settings(
+    model: str, rows: Rows | None, machine: Machine | None = None, *, repairs: bool = False
+) -> Settings:
+    """`repairs`: training starts from other weights, with the model beside them as the teacher. Raises UserError if
+    the model is not found, is no chat model, or fits this machine in no way."""
     with needed_by("choosing settings"):
         machine = machine or find_machine()
         tokenizer, shapes = _load_shapes(model)
@@ -137,6 +140,9 @@ def choose_settings(model: str, rows: Rows | None, machine: Machine | None = Non
     batch_size = choose_batch_size(rows.count_in("train")) if rows else 8
     params = lwf.Params(
         prompts="general", batch_size=batch_size, max_length=max_length, max_completion_length=general_tokens
+    )
+    params = params.model_copy(
+        update={"kl_rows": batch_size // (2 if repairs else 4), "init": model if repairs else None}
     )
     savers, memory = _fit(model, params, examples, tokenizer, shapes, machine)
     return Settings(
@@ -181,7 +187,6 @@ def _fit(
     model: str, params: lwf.Params, examples: Sequence[Example], tokenizer: Any, shapes: Any, machine: Machine
 ) -> tuple[dict[str, Any], int]:
     """Return the first memory savers with which training fits, and the estimated bytes."""
-    params = params.model_copy(update={"kl_rows": params.batch_size // 4})
     job = TrainJob("estimate", "lwf", params, 0, model, examples, "", Path(), "")
     planned = course(job, tokenizer)
     for savers in _memory_savers(params.batch_size, machine):

@@ -33,7 +33,11 @@ def made(answer, question="Question {}?", count=60):
         (made(lambda n: str(n % 2)), "labels", "exact"),
         (made(lambda n: f"intent_{n % 25}"), "labels", "exact"),
         (made(lambda n: f"Team {n % 20}", "Classify ticket {}"), "labels", "exact"),
+        (made(lambda n: f"card_problem_{n}"), "labels", "exact"),
+        (made(lambda n: f"Card problem {'x' * (1 + n % 25)}"), "labels", "exact"),
         (made(lambda n: str(37 * n)), "numbers", "number"),
+        (made(lambda n: str(1800 + n), "When was she born?"), "facts", "contains"),
+        (made(lambda n: f"SELECT name FROM users WHERE age > 3 AND id = {n}"), "prose", None),
         (
             made(lambda n: f"She has {n} and buys 4, so {n}+4=<<{n}+4={n + 4}>>{n + 4}.\n#### {n + 4}"),
             "numbers",

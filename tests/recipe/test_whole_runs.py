@@ -136,7 +136,7 @@ def test_repair_of_an_adapter_without_rows_says_that_the_domain_is_unchecked(tra
     get_peft_model(AutoModelForCausalLM.from_pretrained(BASE), config).save_pretrained("adapter")
     done = call("repair", "adapter", "--base", "lab", "--out", "blind", *QUICK, "--set", "train.defaults.max_steps=6")
     assert done.code == 0, done.err
-    assert "The domain could not be checked" in done.out and Path("blind/model/model.safetensors").exists()
+    assert "could not be checked on the domain" in done.out and Path("blind/model/model.safetensors").exists()
 
 
 def test_prose_is_measured_by_loss_and_similarity(tmp_path):

@@ -9,6 +9,7 @@ import yaml
 from transformers import AutoTokenizer, Qwen2Config
 
 import refinery
+from evals.benchmarks import heldout
 from refinery.checks.words import ngrams, words
 from refinery.data.settings import SourceSpec
 from refinery.data.sources import read_source
@@ -73,6 +74,28 @@ def test_facts_that_are_asked_once_are_all_trained_and_asked_again():
     rows = write_rows("once.jsonl", [{"question": f"Where is firm{n}?", "answer": f"Town{n}"} for n in range(40)])
     spec = refinery.init(rows, "lab")
     assert (spec.source.split.train, spec.evaluate.domain, spec.train.tune) == (1.0, ["recall"], {})
+
+
+def test_rows_that_a_column_marks_as_test_are_counted_as_the_source_splits_them():
+    rows = [row | {"split": "test" if number < 100 else "train"} for number, row in enumerate(labelled(200))]
+    surveyed = survey_rows(write_rows("rows.jsonl", rows), RowOptions())
+    splits = [outcome.example.split for outcome in read_source(refinery.init("rows.jsonl", "lab").source)]
+    assert all(surveyed.count_in(name) == splits.count(name) for name in ("train", "validation", "test"))
+
+
+def test_labels_after_reasoning_are_labels_and_are_compared_without_it():
+    rows = [row | {"answer": f"<think>\nIt is {row['question']}\n</think>\n{row['answer']}"} for row in labelled()]
+    spec = refinery.init(write_rows("rows.jsonl", rows), "lab")
+    examples = [outcome.example for outcome in read_source(spec.source)]
+    task = heldout.task("heldout", examples=examples, select=spec.train.select)
+    assert spec.train.select.check == "exact" and set(task["custom_dataset"]()["test"]["reference"]) == {"odd", "even"}
+
+
+def test_text_and_category_need_no_option_and_an_unusable_test_file_is_named():
+    Path("train.csv").write_text("\n".join(["text,category", *(f"note {n},{'ab'[n % 2]}x" for n in range(40))]))
+    Path("test.csv").write_text("text,category\nnote,\nanother,ax")
+    done = call("init", "train.csv", "--model", "lab")
+    assert done.code == 0 and "note 0 → ax" in done.err and "test.csv:2" in done.err
 
 
 def test_a_judge_grades_prose_and_its_key_stays_out_of_the_file(monkeypatch):
@@ -158,6 +181,7 @@ def test_settings_follow_the_model_and_the_card(tmp_path):
     assert (settings(small, 24).memory_savers, settings(small, 24).learning_rate) == ({}, 5e-5)
     assert settings(large, 24).memory_savers["lora"] is True and settings(large, 24).learning_rate == 1e-4
     assert settings(large, 12).memory_savers["lora"] == {"bits": 4}
+    assert choose_settings(large, rows, Machine("cuda", 24 * 2**30), repairs=True).memory_savers["lora"] == {"bits": 4}
     with pytest.raises(UserError, match="take a smaller model"):
         settings(large, 4)
 

@@ -52,6 +52,14 @@ def test_lwf_from_init_measures_the_divergence_from_the_base(job, tmp_path, monk
     assert logged[0] > 0.01
 
 
+def test_lwf_from_an_adapter_in_four_bits_saves_merged_weights(job):
+    tuned = train(job("sft", lora={}))
+    anchor = {"prompts": "general", "answers": "stored", "_extra": {"prompts": GENERAL}, "_init_identity": "tuned"}
+    folder = train(job("lwf", init=str(tuned / "adapter"), lora={"bits": 4}, learning_rate=1e-6, **anchor))
+    for name, value in weights(tuned).items():
+        torch.testing.assert_close(weights(folder)[name], value, atol=1e-4, rtol=0)
+
+
 def test_init_is_known_by_its_weights_and_not_by_its_path(job):
     first, moved, other = (
         fingerprint(job("sft", init=path, _init_identity=identity))

@@ -7,11 +7,11 @@ import torch
 from torch import Tensor
 from trl.models.utils import _ForwardRedirection
 
+from refinery.models.loading import load
 from refinery.models.local import passes
-from refinery.models.local.head import head_of
+from refinery.models.local.head import check_head, head_of
 from refinery.models.local.packing import Pair, states
 from trainers.data import order, prepare
-from trainers.distill.params import OtherModel
 from trainers.initial_weights import check_vocabulary
 from trainers.job import Run
 from trainers.losses.chunked import distillation
@@ -84,7 +84,7 @@ def lwf(run: Run) -> LwfTrainer:
     params = run.job.params
     if params.init:
         check_vocabulary(run)
-        before = Teacher.other(run, OtherModel(model=run.job.origin, revision=run.job.revision))
+        before = Teacher("copy", _load_base(run))
     else:
         before = original(run)
     pairs = _stored_pairs(run) if params.answers == "stored" else _sampled_pairs(run, before)
@@ -94,6 +94,15 @@ def lwf(run: Run) -> LwfTrainer:
     trainer.kl_places = order(len(pairs), run.arguments["max_steps"] * trainer.rows, run.job.seed)
     run.notes |= {"kl_prompts": len(pairs), "kl_tokens": sum(len(answer) for _, answer in pairs)}
     return trainer
+
+
+def _load_base(run: Run) -> Any:
+    """The spec's model, frozen; quantised like the trained one, so that two of 7B fit a card of 24 GB."""
+    dtype, first = "bfloat16" if run.arguments["bf16"] else "float32", run.prepared.rows[0]
+    base, _ = load(run.job.origin, dtype, bits=run.job.params.bits, **run.job.load_options)
+    run.prepared.ending.teach(base)
+    check_head(base, first.prompt + first.answer)
+    return base.requires_grad_(False)
 
 
 def _stored_pairs(run: Run) -> list[Pair]:
