@@ -153,13 +153,13 @@ def _advise(data: ReportData, chosen: MethodResult) -> Iterator[str]:
         else:
             cure = "raise max_steps and the number of general prompts" if repairs else "halve learning_rate"
             anchored = any(method.method == "lwf" for method in data.spec.train.methods.values())
-            also = ", or double kl_rows and set mu: 2" if anchored else ""
+            also = ", or double kl_rows and mu" if anchored else ""
             yield f"No recipe kept general skill. Next, in {file}: {cure}{also}."
     gain = chosen.domain_mean
     if gain is None and repairs:
         yield "Try it on your task before you use it, or repair again with --rows."
     elif gain is not None and repairs and gain.vs_baseline.high < 0:
-        yield f"To hold more of the task, set mu: 0.5 on the method repaired in {file}, or bring more rows."
+        yield f"To hold more of the task, halve mu of the method repaired in {file}, or bring more rows."
     elif gain is not None and gain.vs_base.high < 0:
         yield f"Look at the wrong answers with `refinery view {file}`; if the check is right, halve learning_rate."
     elif gain is not None and gain.vs_base.low <= 0 and not repairs:

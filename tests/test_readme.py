@@ -9,11 +9,12 @@ import pytest
 from refinery.checks import agrees
 from refinery.cli import COMMANDS
 from refinery.spec import load_spec
+from tests.bench import forgetting_tables
 
 ROOT = Path(__file__).parent.parent
 README = (ROOT / "README.md").read_text("utf-8")
 PAGES = [
-    Path("README.md"),
+    *map(Path, ("README.md", "specs/from_rows.md", "specs/real_model.md")),
     *(Path(part, "README.md") for part in ("specs", "trainers", "evals", "reports", "refinery/lab", "tests/bench")),
 ]
 RECIPES = (ROOT / "specs" / "README.md").read_text("utf-8")
@@ -46,12 +47,13 @@ def test_the_spec_that_is_shown_is_valid(tmp_path: Path, monkeypatch: pytest.Mon
     assert list(load_spec(tmp_path / "spec.yaml").graph) == ["rewritten", "close"]
 
 
-def test_the_real_models_figures_are_those_of_the_results() -> None:
-    shown = README.partition("SmolLM2-135M-Instruct")[2].partition("The demo (")[0].replace("−", "-")
-    results = (ROOT / "tests/bench/results/tables/README.md").read_text("utf-8")
-    known = results.partition("## smollm2\n")[2].partition("\n## ")[0]
-    figures = re.findall(r"[-+]?\d+\.\d \[.*?\]", shown)
-    assert len(figures) > 20 and [each for each in figures if f"| {each} |" not in known] == []
+def test_the_real_models_tables_and_answers_are_those_of_the_stored_scores() -> None:
+    for page, tables in forgetting_tables.pages().items():
+        assert tables in page.read_text("utf-8"), "python -m tests.bench.forgetting --tables"
+    results, shown = forgetting_tables.load_results("bank"), " ".join(README.split())
+    for method in ("sft", "anchored"):
+        (answer,) = results[method][0]["answers"].values()
+        assert " ".join(answer.split())[:60] in shown
 
 
 def test_make_targets_exist() -> None:

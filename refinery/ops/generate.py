@@ -20,6 +20,7 @@ from refinery.ops._row import (
     WRITER_CHANGES,
     WriterParams,
     conversation,
+    give_up,
     refusals,
     same_texts,
     sampling,
@@ -56,15 +57,15 @@ class Params(WriterParams):
     into: Annotated[str, AfterValidator(_place)] = "response"
     """"response", or "meta.NAME": a column that holds the text, or the parsed JSON with `json_schema`; with several
     samples, a list of these."""
-    cut_off: Annotated[Literal["refuse", "keep"], Later] = "refuse"
-    """What to do with a text that reaches max_tokens. keep: it becomes the response, the column response_unfinished is
-    true, and trainers add no end token to it, so the model does not learn to stop midway. For replay, where dropping
-    the long answers would teach the model to be brief."""
+    cut_off: Annotated[Literal["refuse", "drop", "keep"], Later] = "refuse"
+    """What to do with a text that reaches max_tokens. refuse: the row fails, which counts towards `limits.failed`.
+    drop: the row is left out and is no failure. keep: the text becomes the response, the column response_unfinished is
+    true, and trainers add no end token to it, so the model does not learn to stop midway."""
 
     @model_validator(mode="after")
     def _one_plain_text(self) -> "Params":
         others = ("samples", "json_schema", "into", "prefill", "banned", "banned_starts")
-        self.refuse_unused(self.cut_off == "keep", "with cut_off: keep", *others)
+        self.refuse_unused(self.cut_off != "refuse", f"with cut_off: {self.cut_off}", *others)
         return self
 
 
@@ -76,7 +77,7 @@ async def apply(example: Example, params: Params, ctx: Context) -> Outcome:
     of any sample fails the row too.
     """
     messages = conversation(example, params.prompt, params.system, example.fields())
-    if params.cut_off == "keep":
+    if params.cut_off != "refuse":
         return await _answer_within_limit(example, messages, params, ctx)
     samples = await write_all(example, params, ctx, messages, range(params.samples), schema=params.json_schema)
     values = [_value(sample, params) for sample in samples]
@@ -98,8 +99,10 @@ async def apply(example: Example, params: Params, ctx: Context) -> Outcome:
 async def _answer_within_limit(example: Example, messages: list[Message], params: Params, ctx: Context) -> Outcome:
     reasoning: dict[str, Any] = {"reasoning": True} if params.thinking == "keep" else {}
     reply = await ctx.ask(params.model, messages, sample=0, **sampling(params), **reasoning)
-    text = said(replace(reply, finish_reason="stop"), params.thinking).strip()
     unfinished = reply.finish_reason == "length"
+    if unfinished and params.cut_off == "drop":
+        return give_up(example, "drop", "unfinished", detail=f"after {reply.completion_tokens} tokens")
+    text = said(replace(reply, finish_reason="stop"), params.thinking).strip()
     marked = replace(example, meta={**example.meta, UNFINISHED: unfinished})
     return settle(marked, text, [text], {"valid": 1, "refused": {}}, "unfinished" if unfinished else "ok")
 
@@ -116,7 +119,7 @@ def _value(sample: str | RowError, params: Params) -> Any:
 
 def columns(params: Params) -> list[str]:
     """Columns that the step adds, for the templates of later ones."""
-    if params.cut_off == "keep":
+    if params.cut_off != "refuse":
         return [UNFINISHED]
     return [] if params.into == "response" else [params.into.removeprefix("meta.")]
 

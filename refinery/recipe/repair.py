@@ -148,6 +148,7 @@ def _train_lines(tuned: str, rows: Rows | None, settings: Settings, judge: Judge
         reason = "KL divergence from the base along its own answers, and cross-entropy on them."
         method = {"method": "lwf", "data": "own_answers", "prompts": "own_answers", "answers": "stored"}
         method |= {"batch_size": settings.batch_size // 2}
+    method |= {"mu": 3, "learning_rate": settings.learning_rate / 2}  # at the full rate the divergence rises again
     lines += ["  methods:", *format_entry("repaired", method, reason, 4)]
     interpolate = {"method": "wise_ft", "data": "source", "coefficient": 0.5}
     lines += format_entry("interpolated", interpolate, "the cheap candidate: half-way back", 4)

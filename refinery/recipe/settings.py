@@ -158,7 +158,7 @@ def choose_settings(
         memory_savers=savers,
         memory=memory,
         answer_tokens=min(answer_tokens, context // 2),
-        general_prompts=64 if slow else 400,
+        general_prompts=(128 if repairs else 64) if slow else 400,
         general_tokens=general_tokens,
         generation_batch_size=_fit_generation(shapes, max_length, machine, scores=bool(rows and rows.kind == "prose")),
     )

@@ -1,6 +1,7 @@
 """Training from weights that were fine-tuned elsewhere, and replay of answers that the token limit ended."""
 
 import asyncio
+from dataclasses import replace
 
 import pytest
 import torch
@@ -58,6 +59,25 @@ def test_lwf_from_an_adapter_in_four_bits_saves_merged_weights(job):
     folder = train(job("lwf", init=str(tuned / "adapter"), lora={"bits": 4}, learning_rate=1e-6, **anchor))
     for name, value in weights(tuned).items():
         torch.testing.assert_close(weights(folder)[name], value, atol=1e-4, rtol=0)
+
+
+def test_lwf_has_the_same_divergence_with_recalled_states_over_several_passes(job, tmp_path, monkeypatch):
+    """From tuned weights: at a divergence of 0, Adam would blow its rounding up to whole steps."""
+    general = [replace(GENERAL[0], id=str(n), response="apple " * (n + 1) + "bread") for n in range(3)]
+    anchor = {"prompts": "general", "answers": "stored", "kl_rows": 2, "_extra": {"prompts": general}}
+    tuned, store, logged = str(train(job("sft"))), Store(tmp_path / "store.duckdb"), []
+    for work in (1.0, 1e30):
+        monkeypatch.setattr(passes, "WORK", work)
+        start = {"init": tuned, "_init_identity": str(work), "_store": store}
+        folder = train(job("lwf", max_steps=6, learning_rate=1e-3, **start, **anchor))
+        logged.append([row["value"] for row in store.training_metrics(folder.name) if row["name"] == "kl_loss"])
+    assert len(logged[0]) == 6 and logged[0] == pytest.approx(logged[1], rel=1e-3)
+
+
+def test_an_unfinished_answer_can_be_dropped_without_counting_as_a_failure():
+    context = FakeContext(lambda *_: Reply("one two three", "length", 5, 3))
+    outcome = asyncio.run(generate.apply(GENERAL[0], generate.Params(cut_off="drop", max_tokens=3), context))
+    assert (outcome.action, outcome.reason, outcome.failed) == ("dropped", "unfinished", False)
 
 
 def test_init_is_known_by_its_weights_and_not_by_its_path(job):
