@@ -51,7 +51,7 @@ def test_the_real_models_tables_and_answers_are_those_of_the_stored_scores() -> 
     for page, tables in forgetting_tables.pages().items():
         assert tables in page.read_text("utf-8"), "python -m tests.bench.forgetting --tables"
     results, shown = forgetting_tables.load_results("bank"), " ".join(README.split())
-    for method in ("sft", "anchored"):
+    for method in ("sft", "repair"):
         (answer,) = results[method][0]["answers"].values()
         assert " ".join(answer.split())[:60] in shown
 

@@ -53,10 +53,6 @@ class TrainParams(OpParams):
     PACKS: ClassVar[bool] = True
     """Whether the method can pack rows."""
 
-    init: Annotated[str | None, Later] = None
-    """Weights that were fine-tuned from the spec's model elsewhere, to start from: a folder or hub id with full weights
-    or a LoRA adapter. lwf still stays close to the spec's model. wise_ft and fapm train nothing, and take these as
-    their fine-tuned weights."""
     learning_rate: float = Field(5e-6, gt=0)
     epochs: float = Field(3, gt=0)
     """Passes over the rows. Batches span passes, so every batch is full; 0.5 is half a pass."""
@@ -101,6 +97,10 @@ class TrainParams(OpParams):
     """The step whose first prompts are probed. Default: the training rows."""
     probe_rows: Annotated[int, Later] = Field(32, ge=1)
     """How many prompts a probe answers."""
+    init: Annotated[str | None, Later] = None
+    """Weights that were fine-tuned from the spec's model elsewhere, to start from: a folder or hub id with full weights
+    or a LoRA adapter. lwf still stays close to the spec's model. wise_ft and fapm train nothing, and take these as
+    their fine-tuned weights."""
 
     @model_validator(mode="wrap")
     @classmethod

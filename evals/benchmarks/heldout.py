@@ -32,8 +32,8 @@ def names() -> Sequence[str]:
 def task(
     name: str,
     *,
-    examples: Sequence[Example] | None,
-    select: SelectSpec,
+    examples: Sequence[Example] | None = None,
+    select: SelectSpec | None = None,
     settings: EvaluateSpec | None = None,
     judge: Judge | None = None,
     **_: Any,
@@ -42,7 +42,9 @@ def task(
 
     Validation uses at most `select.limit` rows; the test split is always evaluated in full.
     """
-    split = SPLITS[name]
+    split, select = SPLITS[name], select or SelectSpec()
+    measure = select.by if split == "validation" else PROSE.get(name, "check")
+    grader = chosen(name, judge) if measure == "judge" else None
     rows = [example for example in examples or [] if example.split == split]
     rows = rows[: select.limit] if split == "validation" else rows
     if not rows:
@@ -50,14 +52,13 @@ def task(
     settings = settings or EvaluateSpec()
     if name == "heldout" and settings.check:
         select = select.model_copy(update={"check": settings.check})
-    measure = select.by if split == "validation" else PROSE.get(name, "check")
     docs = [_doc(example, select, whole=measure == "loss") for example in rows]
     if measure != "check":
         items = [
             item(doc["messages"], doc["reference"], asked=row.conversation) for doc, row in zip(docs, rows, strict=True)
         ]
-        if measure == "judge":
-            return judged(name, items, Judged(chosen(name, judge), asks, read), ("strict", "lenient"), settings)
+        if grader is not None:
+            return judged(name, items, Judged(grader, asks, read), ("strict", "lenient"), settings)
         return measure_prose(name, measure, items, settings)
     return {
         "task": name,

@@ -126,7 +126,7 @@ def _train_lines(rows: Rows, settings: Settings, judge: JudgeOptions) -> list[st
     anchor = {"method": "lwf", **data, "prompts": "own_answers", "answers": "stored"}
     lines += ["  methods:", *format_entry("sft", {"method": "sft"}, "the control: plain fine-tuning", 4)]
     reason = "The recipe: SFT, plus the KL divergence from the base model along its own answers to general prompts."
-    lines += format_entry("anchored", anchor | {"kl_rows": settings.batch_size // 4, "mu": 3}, reason, 4)
+    lines += format_entry("anchored", anchor | {"kl_rows": settings.batch_size // 4}, reason, 4)
     rollout = {"max_completion_length": settings.answer_tokens}
     others = {
         "replay": {"method": "sft_replay", **data, "replay": "own_answers", "ratio": 0.15},

@@ -144,6 +144,9 @@ def choose_settings(
     params = params.model_copy(
         update={"kl_rows": batch_size // (2 if repairs else 4), "init": model if repairs else None}
     )
+    epochs = choose_epochs(rows, parameters) if rows else 1
+    # the divergence on a prompt is higher at its second visit than at its first, so longer trainings get more prompts
+    is_short = rows is not None and not repairs and rows.count_in("train") * epochs / batch_size < 50
     savers, memory = _fit(model, params, examples, tokenizer, shapes, machine)
     return Settings(
         machine=machine,
@@ -152,13 +155,13 @@ def choose_settings(
         chat_template_kwargs=switches,
         reasons=not switches and THOUGHTS.search(template) is not None,
         learning_rate=choose_learning_rate(parameters, lora="lora" in savers),
-        epochs=choose_epochs(rows, parameters) if rows else 1,
+        epochs=epochs,
         batch_size=batch_size,
         max_length=max_length,
         memory_savers=savers,
         memory=memory,
         answer_tokens=min(answer_tokens, context // 2),
-        general_prompts=(128 if repairs else 64) if slow else 400,
+        general_prompts=(64 if is_short else 128) if slow else 400,
         general_tokens=general_tokens,
         generation_batch_size=_fit_generation(shapes, max_length, machine, scores=bool(rows and rows.kind == "prose")),
     )

@@ -72,7 +72,7 @@ def full_table(results, methods):
 
     first = effects(methods["sft"])
     head = [
-        "% [95%]",
+        "with 95% intervals",
         *(f"{title} ({e.base.n_items})" for title, e in zip(["domain", *GENERAL.values()], first, strict=True)),
     ]
     rows = [["base", *(numbers.score_interval(effect.base) for effect in first), "", "", ""]]
@@ -81,11 +81,7 @@ def full_table(results, methods):
         steps = ", ".join(str(each["steps"]) for each in results[name].values())
         scores = [numbers.score_interval(effect.score) for effect in effects(method)]
         rows.append([NAMES[name], *scores, recovered, str(method.n_seeds), steps])
-    return (
-        markdown([*head, "lost writing recovered", "seeds", "steps"], rows)
-        .replace("% [", " [")
-        .replace("| [95", "| % [95")
-    )
+    return markdown([*head, "lost writing recovered", "seeds", "steps"], rows)
 
 
 def small_table(compared):

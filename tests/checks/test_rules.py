@@ -8,6 +8,7 @@ import pytest
 from refinery import checks
 
 AGREE = [
+    ("json", '{"b": 2, "a": 1.0}', '{"a": 1, "b": 2}'),
     ("last_word", "It is **Paris**.", "paris"),
     ("last_word", "The answer is Paris . ", "So: PARIS!"),
     ("last_word", "She said “zurbo”.", "zurbo"),
@@ -83,6 +84,7 @@ AGREE = [
 ]
 
 DIFFER = [
+    ("json", '{"a": "1"}', '{"a": 1}'),
     ("last_word", "Paris it is", "Paris"),
     ("last_word", "", ""),
     ("last_word", "...", "..."),

@@ -86,7 +86,7 @@ def test_init_into_another_folder_says_where_to_run(tmp_path: Path) -> None:
     assert done.out.splitlines()[-1] == "next: cd 'a look' && refinery run quickstart.yaml"
     done = called("validate", "a look/quickstart.yaml", cwd=tmp_path)
     assert done.code == 2
-    assert "there is one beside the spec: a look/quickstart.jsonl; run from there" in done.err
+    assert "there is one beside the spec: a look/lab_clinic.jsonl; run from there" in done.err
     assert called("validate", "quickstart.yaml", cwd=tmp_path / "a look").code == 0
     assert called("init", "quickstart", cwd=tmp_path).out.endswith("next: refinery run quickstart.yaml\n")
 

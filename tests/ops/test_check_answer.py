@@ -38,6 +38,7 @@ def test_an_unreadable_reference_is_told_from_disagreement(fake, row, run):
 
 
 PER_KIND = [
+    ("json", {}, '{"b":2,"a":1}', '{"a": 1}', '{"a": 1, "b": 2}'),
     ("last_word", {}, "It is Paris.", "Lyon", "Paris"),
     ("exact", {}, "a b", "a c", "a  b"),
     ("contains", {}, "so it is 3 cm", "it is 4 cm", "3 cm"),
