@@ -91,7 +91,7 @@ def _against(effect: Effect, baseline: MethodResult | None, other: Effect | None
 def _describe_domain(data: ReportData, chosen: MethodResult, baseline: MethodResult | None) -> str:
     if (effect := chosen.domain_mean) is None:
         return f"{chosen.name} could not be checked on the domain, since no rows were given."
-    other, items = baseline and baseline.domain_mean, numbers.count(effect.score.n_items)
+    other, items = baseline.domain_mean if baseline else None, numbers.count(effect.score.n_items)
     metrics = {panel.like.metric for panel in data.panels if panel.kind == "domain" and panel.like}
     if metrics == {"similarity"}:
         losses = _describe_losses(data, [chosen.name, BASE, *([baseline.name] if baseline else [])])
@@ -135,7 +135,7 @@ def _describe_general(chosen: MethodResult, baseline: MethodResult | None) -> st
     elif effect.vs_base.value <= -SMALL:
         verb = "may have lost a little general skill, which so few items cannot tell"
     tested = next(iter(chosen.general)) if len(chosen.general) == 1 else f"{len(chosen.general)} benchmarks"
-    figures = _against(effect, baseline, baseline and baseline.general_mean)
+    figures = _against(effect, baseline, baseline.general_mean if baseline else None)
     share = effect.damage_recovered
     recovered = f", so it recovers {numbers.ratio_interval(share)} of that loss" if baseline and share.estimable else ""
     return f"It {verb}: on {numbers.count(effect.score.n_items)} items of {tested} it scores {figures}{recovered}."

@@ -43,8 +43,8 @@ def init(
 ) -> None:
     about_rows = {"test": test, "answers": answers, "prompt_column": prompt_column, "answer_column": answer_column}
     about_rows |= {"judge": judge, "judge_url": judge_url}
-    if written := options.write_spec_for_rows(Path(template), model, **about_rows, **({"to": to} if model else {})):
-        return typer.echo(f"next: {shlex.join(['refinery', 'run', str(written)])}")
+    if for_rows := options.write_spec_for_rows(Path(template), model, **about_rows, **({"to": to} if model else {})):
+        return typer.echo(f"next: {shlex.join(['refinery', 'run', str(for_rows)])}")
     folder = _ready_specs()
     starters = sorted(path.stem for path in folder.glob("*.yaml") if path.stem not in NOT_STARTERS)
     if list_:

@@ -69,7 +69,7 @@ def train_all(spec: Spec, run: RunContext) -> list[str]:
 
 def _name_checkpoints(spec: Spec, run: RunContext, parts: Sequence["Training"]) -> None:
     """Link every final checkpoint under its method's name and seed, and deliver the chosen ones."""
-    links = {}
+    links: dict[str, Path] = {}
     for part in parts:
         prefix = f"{part.point.folder}-" if part.point.keys else ""
         links |= {f"{prefix}{cell.method}-seed{cell.seed}": directory(cell.jobs[-1]) for cell in part.done}

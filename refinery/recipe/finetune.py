@@ -52,7 +52,7 @@ def init(
     limit_spinning()
     path, name = str(Path(rows)), name_after(str(rows))
     options, grader = (
-        RowOptions(test and str(test), answers, prompt_column, answer_column),
+        RowOptions(str(test) if test else None, answers, prompt_column, answer_column),
         JudgeOptions(judge, judge_url),
     )
     command = format_command("init", path, model=model, **asdict(options), judge=judge, judge_url=judge_url)

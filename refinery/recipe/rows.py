@@ -122,7 +122,7 @@ def _find_templates(path: str, options: RowOptions) -> dict[str, str]:
     text, label = (next((each for each in present if same(each) in names), None) for names in (TEXTS, LABELS))
     if len(present) == 2 and text and label and not any(named.values()):
         named = {"prompt": text, "answer": label}
-    templates = {}
+    templates: dict[str, str] = {}
     for key, column in named.items():
         if column is not None and same(column) not in map(same, present):
             there = did_you_mean(column, present) or f"; there are: {', '.join(present)}"

@@ -138,12 +138,9 @@ def choose_settings(
     max_length = min(context, _round_up(max(longest, 384 + general_tokens), 128))
 
     batch_size = choose_batch_size(rows.count_in("train")) if rows else 8
-    params = lwf.Params(
-        prompts="general", batch_size=batch_size, max_length=max_length, max_completion_length=general_tokens
-    )
-    params = params.model_copy(
-        update={"kl_rows": batch_size // (2 if repairs else 4), "init": model if repairs else None}
-    )
+    shape = {"batch_size": batch_size, "max_length": max_length, "max_completion_length": general_tokens}
+    anchor = {"prompts": "general", "kl_rows": batch_size // (2 if repairs else 4), "init": model if repairs else None}
+    params = lwf.Params.model_validate({**shape, **anchor})
     epochs = choose_epochs(rows, parameters) if rows else 1
     # the divergence on a prompt is higher at its second visit than at its first, so longer trainings get more prompts
     is_short = rows is not None and not repairs and rows.count_in("train") * epochs / batch_size < 50
