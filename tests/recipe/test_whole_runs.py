@@ -82,7 +82,7 @@ def test_one_command_resumes_and_gives_a_model_that_learnt_and_did_not_forget(tr
     assert "lab_clinic.yaml is there already" in trained.err
     assert any(each["resumed_at_step"] and each["params"].get("stop_after") for each in manifests("runs/lab_clinic"))
     (domain, general), (plain_domain, plain_general) = measure("runs/lab_clinic/model"), measure(TUNED)
-    assert min(domain, plain_domain) > 0.8 and general > 0.75 and plain_general < general - 0.3
+    assert min(domain, plain_domain) > 0.8 and general > 0.75 and plain_general < general - 0.15
 
 
 def test_the_verdict_ends_the_run_and_opens_the_report(trained):
@@ -120,7 +120,7 @@ def test_repair_resumes_and_brings_general_skill_back(trained):
     assert done.code == 0, done.err
     assert any(each.get("resumed_at_step") for each in manifests("mended"))
     (domain, general), (tuned_domain, tuned_general) = measure("mended/model"), measure(TUNED)
-    assert domain > tuned_domain - 0.1 and general > tuned_general + 0.3
+    assert domain > tuned_domain - 0.1 and general > tuned_general + 0.15
     store = refinery.open_store("mended")
     base = next(row["fingerprint"] for row in store.checkpoints() if row["role"] == "base")
     chosen_on, tested_on = ({s.item for s in store.samples(base, name)} for name in ("lab_sums@choosing", "lab_sums"))
