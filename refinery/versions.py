@@ -1,9 +1,13 @@
 """Installed library versions, recorded with results, and the extra that provides each optional library."""
 
+import json
 import platform
+import shlex
 from collections.abc import Iterator
 from contextlib import contextmanager
 from functools import cache
+from typing import Any
+from urllib.parse import unquote, urlsplit
 
 from refinery.errors import UserError
 
@@ -44,6 +48,35 @@ def versions() -> dict[str, str]:
     return found
 
 
+def install_command(extras: str) -> str:
+    """Return the pip command that adds `extras` ("train,eval") from wherever this copy was installed. Our name is not
+    on the package index, so a command with the bare name would find nothing, or somebody else's package."""
+    origin = _read_origin()
+    url = urlsplit(origin.get("url", ""))
+    if url.scheme == "file" and "vcs_info" not in origin:
+        editable = "-e " if origin.get("dir_info", {}).get("editable") else ""
+        return f"pip install {editable}{_quote(f'{unquote(url.path)}[{extras}]')}"
+    if not url.scheme:
+        return f'pip install ".[{extras}]" in the folder of Refinery'
+    address = origin["url"]  # pip records it without credentials
+    if vcs := origin.get("vcs_info"):
+        address = f"{vcs['vcs']}+{address}@{vcs['commit_id']}"
+    return f"pip install {_quote(f'{DISTRIBUTION}[{extras}] @ {address}')}"
+
+
+def _quote(argument: str) -> str:
+    return shlex.quote(argument) if set(argument) & set('"$`\\!') else f'"{argument}"'
+
+
+def _read_origin() -> dict[str, Any]:
+    """Return the installer's record of where this distribution came from (direct_url.json, PEP 610)."""
+    from importlib.metadata import distributions
+
+    # A checkout also holds an egg-info of this name, which has no such record.
+    records = (each.read_text("direct_url.json") for each in distributions(name=DISTRIBUTION))
+    return json.loads(next(filter(None, records), "{}"))
+
+
 class NotInstalled(UserError):
     """An optional library is missing."""
 
@@ -57,5 +90,5 @@ def needed_by(what: str) -> Iterator[None]:
         library = (error.name or "").partition(".")[0]
         if library not in EXTRAS:
             raise
-        cure = f'pip install "{DISTRIBUTION}[{EXTRAS[library]}]"'
+        cure = install_command(EXTRAS[library])
         raise NotInstalled(f"{what} needs {library}, which is not installed: {cure}") from error

@@ -3,7 +3,7 @@
 #
 # A 7B model on one GPU of 24 GB: adapters on 4-bit weights (QLoRA, arXiv:2305.14314), with short rows packed. The
 # checkpoint is the full model with the adapter merged into it, and the adapter beside it.
-#   pip install "refinery-llm[all,quantization]"
+#   pip install ".[all,quantization]"
 # Your rows: DATA=mine.jsonl refinery run specs/qlora.yaml
 name: qlora
 model: Qwen/Qwen2.5-7B-Instruct # or lab, to see it work without a GPU

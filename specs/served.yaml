@@ -6,7 +6,7 @@
 # among the drafts. `refinery doctor` asks what it needs of them before a run does; `refinery plan` says how many
 # requests and tokens that is, and with a price what it may cost. Keys come from the environment alone.
 #
-# Without a GPU leave the scorer and the step likeliest out: models.scorer needs vLLM (pip install "refinery-llm[vllm]").
+# Without a GPU leave the scorer and the step likeliest out: models.scorer needs vLLM (pip install ".[vllm]").
 name: served
 model: "${REFINERY_MODEL:-Qwen/Qwen2.5-7B-Instruct}"
 

@@ -101,7 +101,7 @@ def test_a_function_that_left_its_neighbours_is_found_under_its_old_name(old: st
 def test_folders_can_be_taken_in_at_a_glance() -> None:
     for folder in {path.parent for path in SOURCES.values()}:
         if (name := str(folder.relative_to(ROOT))) not in PLUGINS:
-            entries = [each.name for each in folder.iterdir() if each.name != "__pycache__"]
+            entries = [each.name for each in folder.iterdir() if each.name not in ("__pycache__", "py.typed")]
             assert len(entries) <= 22, f"{name} has {len(entries)} entries"
 
 
@@ -153,11 +153,16 @@ def test_what_is_said_to_be_installed_is_ours_and_there() -> None:
     project = tomllib.loads((ROOT / "pyproject.toml").read_text("utf-8"))["project"]
     assert project["name"] == DISTRIBUTION and versions()["refinery"] == project["version"]
     files = [
-        path for kind in ("py", "yaml", "md") for p in (*PACKAGES, "specs") for path in (ROOT / p).rglob(f"*.{kind}")
+        path
+        for kind in ("py", "yaml", "md")
+        for p in (*PACKAGES, "specs", "docs")
+        for path in (ROOT / p).rglob(f"*.{kind}")
     ]
-    said = re.findall(r'pip install "?([\w.-]+)\[([\w,]+)\]', "\n".join(path.read_text("utf-8") for path in files))
-    assert len(said) > 10 and {name for name, _ in said} == {DISTRIBUTION}
-    assert {extra for _, extras in said for extra in extras.split(",")} <= set(project["optional-dependencies"])
+    text = "\n".join(path.read_text("utf-8") for path in files)
+    assert not re.findall(r'pip install "?refinery[\w-]*(?:\[[\w,]+\])?(?:"|$)', text, re.MULTILINE)
+    named = re.findall(r"""install_command\(["']([\w,]+)|pip install "\.\[([\w,]+)\]""", text)
+    extras = {extra for pair in named for extra in "".join(pair).split(",")}
+    assert len(extras) > 5 and extras <= set(project["optional-dependencies"])
 
 
 TOLD = tuple(

@@ -6,6 +6,7 @@ methods/          one file per method: Params, and `build(run)`, which makes the
                   custom rows or a custom row order
 data              rows as token ids, by the model's own chat template
 sft/ distill/ rl/ the trainers, each a thin subclass of TRL's; losses/ holds their losses
+weights/          where the weights start, which ones LoRA adapts, and how they are saved
 watch/loop        what all trainers have in common: order of rows, checkpoints, metrics
 folder            what a checkpoint's folder holds
 """

@@ -15,12 +15,13 @@ from typing import Any
 
 from refinery.errors import UserError
 from refinery.models.files.gguf import stored_as
-from refinery.models.loading import arithmetic, load, lost, quiet, refuse
+from refinery.models.loading import load, quiet
+from refinery.models.local.devices import arithmetic
 from refinery.models.tokens import switch
 from refinery.models.weights import resolve
 from refinery.spec.catalog import METHODS, module
 from refinery.store.database import Held
-from refinery.versions import DISTRIBUTION, EXTRAS, versions
+from refinery.versions import EXTRAS, install_command, versions
 from trainers import processes
 from trainers.folder import (
     CONFIGURATION,
@@ -34,7 +35,6 @@ from trainers.folder import (
     step_of,
     write_json,
 )
-from trainers.initial_weights import initial_folder, starting_from_init
 from trainers.job import (
     Diverged,
     Progress,
@@ -50,8 +50,11 @@ from trainers.job import (
 from trainers.memory_estimate import footprint
 from trainers.watch.energy import Meter
 from trainers.watch.trackers import tracked, tracking
+from trainers.weights.initial import initial_folder, starting_from_init
+from trainers.weights.lora import build_lora_config
+from trainers.weights.saving import gather_and_save, save, write_weights
 
-__all__ = ["CONFIGURATION", "Progress", "TrainJob", "fingerprint", "train"]
+__all__ = ["CONFIGURATION", "Progress", "TrainJob", "fingerprint", "save", "train"]
 
 
 SPLIT = any(os.environ.get(f"ACCELERATE_USE_{way}") for way in ("FSDP", "DEEPSPEED"))
@@ -137,7 +140,7 @@ def _trained(job: TrainJob, folder: Path, progress: Progress | None, say: Say) -
         if job.params.optimizer != "adamw":
             _forget_embeddings()
     _patiently(watch.finish, say)
-    _gather_and_save(trainer, run, folder)
+    gather_and_save(trainer, run, folder)
     prepared, places = run.prepared, run.places[: len(run.places) * run.last_step // run.course.steps]
     return {
         "rows_trained": len(prepared.rows),
@@ -237,7 +240,7 @@ def _prepare(job: TrainJob, folder: Path) -> Run:
     found = course(job, tokenizer)
     found.prepared.ending.teach(model)
     arguments = _arguments(job, folder, found.steps, model.device)
-    run = Run(job, model, tokenizer, found, arguments, _adapter(job), found.notes)
+    run = Run(job, model, tokenizer, found, arguments, build_lora_config(job, model), found.notes)
     arguments |= _splitting(run)
     return run
 
@@ -260,7 +263,7 @@ def _there(job: TrainJob) -> None:
     """Raise UserError if the job needs a library that is not installed."""
     for library in job.params.libraries:
         if find_spec(library) is None:
-            cure = f'pip install "{DISTRIBUTION}[{EXTRAS[library]}]"'
+            cure = install_command(EXTRAS[library])
             raise UserError(f"{job.name}: lora.bits and 8-bit optimizers need {library}: {cure}")
 
 
@@ -302,18 +305,6 @@ def _arguments(job: TrainJob, folder: Path, total: int, device: Any) -> dict[str
         "dataloader_pin_memory": device.type == "cuda",
         "remove_unused_columns": False,
     }
-
-
-def _adapter(job: TrainJob) -> Any:
-    lora = job.params.lora
-    if lora is None:
-        return None
-    from peft import LoraConfig
-
-    layers = lora.layers or "all-linear"
-    return LoraConfig(
-        r=lora.rank, lora_alpha=lora.alpha, lora_dropout=lora.dropout, target_modules=layers, task_type="CAUSAL_LM"
-    )
 
 
 def _trainer(run: Run, folder: Path, progress: Progress | None) -> tuple[Any, Any, Path | None]:
@@ -360,54 +351,6 @@ def _trainer(run: Run, folder: Path, progress: Progress | None) -> tuple[Any, An
 
 
 # ---- after
-
-
-def _gather_and_save(trainer: Any, run: Run, folder: Path) -> None:
-    """Save the model. Sharded weights are gathered first, which needs all processes."""
-    split = processes.split(trainer.accelerator)
-    whole = trainer.accelerator.get_state_dict(trainer.deepspeed or trainer.model) if split else None
-    processes.load_whole_models()
-    if trainer.accelerator.is_main_process:
-        save(trainer, run, folder, whole)
-
-
-def save(trainer: Any, run: Run, folder: Path, whole: dict[str, Any] | None) -> None:
-    """Save weights and tokenizer in the compute dtype. An adapter is saved both separately and merged."""
-    model = trainer.accelerator.unwrap_model(trainer.model) if whole is None else _filled(run, whole)
-    if run.adapter is not None:
-        model.save_pretrained(folder / "adapter")
-        if run.job.params.bits is None:
-            model = model.merge_and_unload()
-        else:  # merge into the unquantised model
-            dtype = "bfloat16" if run.arguments["bf16"] else "float32"
-            model = _before(run, dtype, adapter=str(folder / "adapter"))
-    write_weights(model, run.tokenizer, folder, bfloat16=run.arguments["bf16"])
-
-
-def _before(run: Run, dtype: str, **options: Any) -> Any:
-    """Load the model from before training on the CPU, with the current generation settings."""
-    model = load(run.job.model, dtype, device="cpu", **run.job.load_options, **options)[0]
-    model.generation_config = run.model.generation_config
-    return model
-
-
-def _filled(run: Run, whole: dict[str, Any]) -> Any:
-    """Return a new model on the CPU with these weights, including adapters if they were trained."""
-    model = _before(run, "float32")
-    if run.adapter is not None:
-        from peft import get_peft_model
-
-        model = get_peft_model(model, run.adapter)
-    missing, unexpected = model.load_state_dict(whole, strict=False)
-    refuse("gathered weights", lost(model, missing), set(unexpected))
-    return model
-
-
-def write_weights(model: Any, tokenizer: Any, folder: Path, *, bfloat16: bool) -> None:
-    import torch
-
-    model.to(torch.bfloat16 if bfloat16 else torch.float32).save_pretrained(folder)
-    tokenizer.save_pretrained(folder)
 
 
 def _head(job: TrainJob) -> dict[str, Any]:

@@ -33,6 +33,7 @@ from refinery.checks.words import count, repeated
 from refinery.errors import UserError
 from refinery.ops.language_filter import Params, recognise
 from refinery.spec.sections import EvaluateSpec
+from refinery.versions import install_command
 
 PROMPTS = Path(__file__).with_suffix(".yaml")
 VERSION = 1
@@ -44,7 +45,7 @@ SPOKEN = ("en", "es", "fr", "de", "it", "pt", "ru", "zh", "hi", "mr")
 
 def task(name: str, *, settings: EvaluateSpec, **_: Any) -> Task:
     if find_spec("py3langid") is None:
-        raise UserError(f'benchmark {name} needs py3langid: pip install "refinery-llm[eval]"')
+        raise UserError(f"benchmark {name} needs py3langid: {install_command('eval')}")
     prompts = yaml.safe_load(PROMPTS.read_text("utf-8"))
     items = [item([{"role": "user", "content": each["ask"]}], "", wants=json.dumps(each)) for each in prompts]
     found = written(name, items, score, ("whole", *DEFECTS), settings, metadata={"version": VERSION})

@@ -8,7 +8,7 @@ dropped).
 from importlib.util import find_spec
 
 from refinery.checks import timed
-from refinery.versions import NotInstalled
+from refinery.versions import NotInstalled, install_command
 
 
 def same(candidate: str, reference: str) -> tuple[bool | None, dict[str, float | None], str]:
@@ -25,4 +25,4 @@ def read(text: str) -> str | None:
 
 def _installed() -> None:
     if find_spec("math_verify") is None:
-        raise NotInstalled('check math needs math-verify: pip install "refinery-llm[checks]"')
+        raise NotInstalled(f"check math needs math-verify: {install_command('checks')}")

@@ -7,6 +7,8 @@ from typing import Any
 
 import numpy as np
 
+from refinery.versions import install_command
+
 Row = dict[str, Any]
 Interval = tuple[float | None, float | None]
 Meanings = dict[str, tuple[str, str]]
@@ -140,4 +142,4 @@ def p_value(observed: float, under_exchange: np.ndarray) -> float:
 def missing_extra(library: str) -> str:
     """Return an install hint if a library of the extra `diagnose` is missing, else ""."""
     name = {"sklearn": "scikit-learn"}.get(library, library)
-    return "" if find_spec(library) else f'needs {name}: pip install "refinery-llm[diagnose]"'
+    return "" if find_spec(library) else f"needs {name}: {install_command('diagnose')}"

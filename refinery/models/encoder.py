@@ -22,7 +22,7 @@ from refinery.models.quiet import late_bar, quiet
 from refinery.models.tokens import plain_ids
 from refinery.models.weights import settings_in
 from refinery.records import digest, file_digest
-from refinery.versions import NotInstalled
+from refinery.versions import NotInstalled, install_command
 
 if TYPE_CHECKING:  # it loads duckdb, and a spec is checked without it
     from refinery.store.store import Store
@@ -57,7 +57,7 @@ class Encoder:
 
     def __init__(self, name: str = DEFAULT, *, device: str | None = None):
         if find_spec("sentence_transformers") is None:
-            raise NotInstalled('the encoder needs sentence-transformers: pip install "refinery-llm[embed]"')
+            raise NotInstalled(f"the encoder needs sentence-transformers: {install_command('embed')}")
         self.name, self.device = name, device
         self.folder = resolve(name)
         self._lock = threading.Lock()

@@ -7,6 +7,7 @@ from typing import Any, Literal
 
 from refinery.errors import UserError, one_line
 from refinery.models.local import cpu
+from refinery.models.local.devices import arithmetic
 from refinery.models.quiet import quiet
 from refinery.models.weights import adapter_folder, resolve, tokenizer_place, why
 from refinery.versions import needed_by
@@ -85,22 +86,6 @@ def _keep_trainable(model: Any) -> None:
     for each in model.modules():
         if getattr(each, "support_avx512bf16_for_cpu", False):
             each.support_avx512bf16_for_cpu = False
-
-
-def arithmetic(device: str = "auto", dtype: str = "auto") -> tuple[Any, Any]:
-    """Return (torch.device, torch.dtype). Device auto is a GPU (including Apple's) if there is one. Dtype auto is
-    bfloat16 on a GPU with native support, else float32, since bfloat16 is many times slower there."""
-    import torch
-
-    if device == "auto":
-        device = "cuda" if torch.cuda.is_available() else "mps" if torch.backends.mps.is_available() else "cpu"
-    where = torch.device(device)
-    if dtype == "auto":
-        narrow = where.type == "cuda" and torch.cuda.is_bf16_supported(including_emulation=False)
-        return where, torch.bfloat16 if narrow else torch.float32
-    if not isinstance(kind := getattr(torch, dtype, None), torch.dtype):
-        raise UserError(f"dtype {dtype!r} is none of auto, float32, bfloat16, float16")
-    return where, kind
 
 
 def tokenizer_of(model: str, adapter: str | None = None, **options: Any) -> Any:

@@ -28,6 +28,7 @@ from refinery.models.openai import OpenAIModel
 from refinery.models.settings import ModelSpec, program
 from refinery.models.weights import adapter_folder, resolve, tokenizer_place
 from refinery.records import Message
+from refinery.versions import install_command
 
 START = 1800.0
 """Seconds in which a server must come up: a large model's weights may have to be downloaded first."""
@@ -62,7 +63,7 @@ class VllmServer:
         path = program(self.spec.command)
         if not path:
             raise UserError(
-                f'{self.place}: no program {self.spec.command!r}: pip install "refinery-llm[vllm]", or name the one of '
+                f"{self.place}: no program {self.spec.command!r}: {install_command('vllm')}, or name the one of "
                 "another environment (command: /path/to/bin/vllm)"
             )
         port = _free_port()

@@ -35,6 +35,7 @@ from refinery.plan.longest_prompts import Longest, Probed
 from refinery.records import Message
 from refinery.spec.spec import Spec, asking
 from refinery.spec.yaml import read_text
+from refinery.versions import install_command
 
 Level = Literal["ok", "warn", "fail"]
 Chats = Mapping[tuple[str, ...], tuple[int, list[Message]]]
@@ -162,7 +163,7 @@ def _local(
 ) -> Iterator[Finding]:
     """Check a local model. `chats`: the chats it is trained on."""
     if model.backend == "vllm" and program(model.command) is None:
-        cure = 'pip install "refinery-llm[vllm]", or name the program: command: PATH'
+        cure = f"{install_command('vllm')}, or name the program: command: PATH"
         yield Finding("fail", what, f"there is no program {model.command}", cure)
     if model.adapter is not None and not Path(model.adapter).is_dir():
         yield Finding("fail", what, f"there is no folder {model.adapter}", "adapter: names a folder written by peft")

@@ -14,7 +14,7 @@ from refinery.models.files.gguf import is_gguf
 from refinery.params import OpParams, marked
 from refinery.spec import catalog
 from refinery.spec.spec import Spec, asking
-from refinery.versions import EXTRAS, NotInstalled, needed_by
+from refinery.versions import EXTRAS, NotInstalled, install_command, needed_by
 
 
 @contextmanager
@@ -39,7 +39,7 @@ def libraries(spec: Spec) -> tuple[list[str], list[str], str]:
     missing = [name for name in needed if find_spec(name) is None]
     extras = ",".join(dict.fromkeys(EXTRAS[name] for name in missing))
     why = dict.fromkeys(owner for name in missing for owner in needed[name])
-    return list(needed), missing, f'pip install "refinery-llm[{extras}]" (for {", ".join(why)})'
+    return list(needed), missing, f"{install_command(extras)} (for {', '.join(why)})"
 
 
 def _needs(spec: Spec) -> Iterator[tuple[tuple[str, ...], list[str]]]:

@@ -102,5 +102,5 @@ def test_a_missing_library_is_said_in_one_line(check, library, monkeypatch):
     formats.compiled.cache_clear()
     monkeypatch.setattr(maths, "find_spec", lambda name: None)
     monkeypatch.setitem(sys.modules, "regex", None)
-    with pytest.raises(UserError, match=r'pip install "refinery-llm\[checks\]"'):
+    with pytest.raises(UserError, match=r'pip install .*\[checks\]"'):
         compare(check, "1", "1")

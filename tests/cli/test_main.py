@@ -8,6 +8,7 @@ from pathlib import Path
 
 import pytest
 
+from refinery.versions import install_command
 from tests.cli_tools import Done, call
 
 ROOT = Path(__file__).parents[2]
@@ -132,5 +133,5 @@ def test_libraries_that_are_not_installed_are_one_line(tmp_path: Path, verb: str
     command = [sys.executable, "-c", f"{code}; from refinery.cli import main; main()"]
     done = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, timeout=300)
     assert done.returncode == 2 and "Traceback" not in done.stderr
-    said = f'error: not installed: {", ".join(hidden)}: pip install "refinery-llm[train,embed,eval]" (for step '
+    said = f"error: not installed: {', '.join(hidden)}: {install_command('train,embed,eval')} (for step "
     assert done.stderr.splitlines()[-1].startswith(said)

@@ -6,7 +6,7 @@ import sys
 import pytest
 
 from refinery.graph.cluster.worker import Place, lacking
-from refinery.versions import versions
+from refinery.versions import install_command, versions
 from tests.cli_tools import call, working_in
 
 HERE = versions()["refinery"]
@@ -40,7 +40,7 @@ def test_what_is_no_address(spec):
 
 def test_ray_is_missing(spec, monkeypatch):
     monkeypatch.setitem(sys.modules, "ray", None)
-    assert refused(spec, "--on", "ray") == 'this needs ray, which is not installed: pip install "refinery-llm[ray]"'
+    assert refused(spec, "--on", "ray") == f"this needs ray, which is not installed: {install_command('ray')}"
 
 
 def test_training_is_not_a_clusters(spec):

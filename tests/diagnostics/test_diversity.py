@@ -9,6 +9,7 @@ from nltk.translate.bleu_score import sentence_bleu
 
 from refinery.diagnostics import _numbers, diversity
 from refinery.diagnostics._pairs import paired
+from refinery.versions import install_command
 
 RANDOM = random.Random(0)
 WORDS = [f"word{i}" for i in range(25)]
@@ -50,7 +51,7 @@ def test_without_sacrebleu_the_rest_is_measured(monkeypatch):
     monkeypatch.setattr(_numbers, "find_spec", lambda name: None)
     rows = {r["name"]: r for r in diversity.measure(paired([sentence()] * 5, [sentence()] * 5))}
     assert rows["self_bleu_raw"]["value"] is None
-    assert rows["self_bleu_raw"]["detail"]["note"] == 'needs sacrebleu: pip install "refinery-llm[diagnose]"'
+    assert rows["self_bleu_raw"]["detail"]["note"] == f"needs sacrebleu: {install_command('diagnose')}"
     assert rows["compression_raw"]["value"] is not None
 
 

@@ -13,6 +13,7 @@ from refinery.diagnostics._numbers import (
     side_rows,
     wilson,
 )
+from refinery.versions import install_command
 
 
 def test_histogram_counts_what_lies_outside_at_its_ends():
@@ -56,4 +57,4 @@ def test_ratio_interval_agrees_with_a_bootstrap_over_rows():
 
 def test_a_missing_library_is_named_with_its_extra():
     assert missing_extra("json") == ""
-    assert missing_extra("nothing_of_that_name") == 'needs nothing_of_that_name: pip install "refinery-llm[diagnose]"'
+    assert missing_extra("nothing_of_that_name") == f"needs nothing_of_that_name: {install_command('diagnose')}"

@@ -9,6 +9,7 @@ from sklearn.metrics import roc_auc_score
 
 from refinery.diagnostics import _numbers, separability
 from refinery.diagnostics._pairs import paired
+from refinery.versions import install_command
 
 
 def corpus(n, words, seed, extra=""):
@@ -79,4 +80,4 @@ def test_too_few_no_words_and_no_library(monkeypatch):
     assert row["value"] is None and "no words" in row["detail"]["note"]
     monkeypatch.setattr(_numbers, "find_spec", lambda name: None)
     (row,) = separability.measure(paired(["a b"] * 30, ["b c"] * 30))
-    assert row["detail"]["note"] == 'needs scikit-learn: pip install "refinery-llm[diagnose]"'
+    assert row["detail"]["note"] == f"needs scikit-learn: {install_command('diagnose')}"

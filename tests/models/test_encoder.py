@@ -200,6 +200,6 @@ def test_wrong_folders_are_refused_in_one_line(tmp_path):
 def test_a_missing_extra_is_named(monkeypatch):
     find = module.find_spec
     monkeypatch.setattr(module, "find_spec", lambda name: None if name == "sentence_transformers" else find(name))
-    cure = r'pip install "refinery-llm\[embed\]"$'
+    cure = r'pip install .*\[embed\]"$'
     with pytest.raises(UserError, match=f"^the encoder needs sentence-transformers: {cure}"):
         Encoder()

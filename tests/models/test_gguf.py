@@ -142,7 +142,7 @@ def test_without_the_library_the_cure_is_named(whole, tmp_path, monkeypatch) -> 
     monkeypatch.setattr(
         "refinery.models.files.gguf.find_spec", lambda name: None if name == "gguf" else find_spec(name)
     )
-    with pytest.raises(UserError, match=r'a GGUF file needs gguf: pip install "refinery-llm\[gguf\]"'):
+    with pytest.raises(UserError, match=r'a GGUF file needs gguf: pip install .*\[gguf\]"'):
         load(str(file))
 
 

@@ -81,5 +81,5 @@ def test_without_the_library(fake, row, run, monkeypatch):
     language_filter._identifier.cache_clear()
     monkeypatch.setattr(language_filter, "find_spec", lambda name: None)
     monkeypatch.setitem(sys.modules, "py3langid.langid", None)
-    with pytest.raises(UserError, match=r'pip install "refinery-llm\[checks\]"'):
+    with pytest.raises(UserError, match=r'pip install .*\[checks\]"'):
         run(language_filter, row(response=EN), fake(), languages=["en"])

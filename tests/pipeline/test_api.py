@@ -12,6 +12,7 @@ import yaml
 
 import refinery
 from refinery.pipeline.stored_spec import stored_spec
+from refinery.versions import install_command
 from tests.tiny import tiny_model
 
 EXAMPLE = re.search(r"^    import refinery\n(?:\n|    .*\n)+", refinery.__doc__, re.MULTILINE)[0]
@@ -117,5 +118,5 @@ refinery.compare"""
     done = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True)
     out = done.stdout.split()
     assert int(out[0]) < 5 and set(refinery.__all__) <= set(out)
-    missing = 'refinery.compare needs scipy, which is not installed: pip install "refinery-llm[eval]"'
+    missing = f"refinery.compare needs scipy, which is not installed: {install_command('eval')}"
     assert done.stderr.splitlines()[-1] == f"refinery.versions.NotInstalled: {missing}"

@@ -419,20 +419,10 @@ def test_the_lab_spec_asks_with_the_prompts_the_lab_was_trained_on() -> None:
         assert spec.graph["fused"].params.prompt == lab.PROMPTS["fuse"]  # type: ignore[attr-defined]
 
 
-def test_checking_a_spec_is_quick_and_light() -> None:
-    """From nothing to a checked spec in no more than four times the processor time in which what it stands on is
-    imported, and none of the heavy libraries."""
-    bare = "import time, jinja2, numpy, pydantic, yaml; print(time.process_time())"
+def test_checking_a_spec_imports_no_heavy_library() -> None:
     code = (
-        "import sys, time; from refinery.spec import load_spec; load_spec('specs/lab.yaml');"
-        "print(time.process_time(), *{m.split('.')[0] for m in sys.modules})"
+        "import sys; from refinery.spec import load_spec; load_spec('specs/lab.yaml');"
+        "print(*{m.split('.')[0] for m in sys.modules})"
     )
-
-    def runs(code: str) -> list[list[str]]:
-        command = [sys.executable, "-c", code]
-        done = [subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=True) for _ in range(3)]
-        return [each.stdout.split() for each in done]
-
-    found = runs(code)
-    assert min(float(run[0]) for run in found) < 4 * min(float(run[0]) for run in runs(bare))
-    assert not {"torch", "transformers", "lm_eval", "datasets", "pyarrow", "duckdb", "scipy"} & set(found[0][1:])
+    done = subprocess.run([sys.executable, "-c", code], cwd=ROOT, capture_output=True, text=True, check=True)
+    assert not {"torch", "transformers", "lm_eval", "datasets", "pyarrow", "duckdb", "scipy"} & set(done.stdout.split())

@@ -20,7 +20,8 @@ from tests.trainers.test_distill_trl import trained
 from tests.trainers.test_train import Killed, killer, manifest
 from trainers.data import order
 from trainers.job import fingerprint
-from trainers.train import _adapter, train
+from trainers.train import train
+from trainers.weights.lora import build_lora_config
 
 STEPS, BATCH = 6, 4
 SETTINGS = {"max_steps": STEPS, "epochs": 9, "batch_size": BATCH, "learning_rate": 1e-3, "warmup_ratio": 0.1}
@@ -59,7 +60,7 @@ def test_the_steps_of_trl_itself(job: JobMaker, examples: list[Example], tmp_pat
     theirs = InOrder(
         model=AutoModelForCausalLM.from_pretrained(tiny_model(), dtype=torch.float32), args=config,
         train_dataset=Dataset.from_list(data), processing_class=AutoTokenizer.from_pretrained(tiny_model()),
-        peft_config=_adapter(one),
+        peft_config=build_lora_config(one),
     )  # fmt: skip
     assert len(losses) == STEPS and losses == pytest.approx(trained(theirs), rel=1e-4, abs=2e-5)
     found, expected = ours.model.state_dict(), theirs.model.state_dict()

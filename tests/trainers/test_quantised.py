@@ -97,5 +97,5 @@ def test_moments_in_8_bits_move_the_weights_alike(job: JobMaker, tmp_path: Path)
 def test_a_missing_library_is_one_line(job: JobMaker, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("trainers.train.find_spec", lambda name: None)
     for params in ({"lora": {"bits": 4}}, {"optimizer": "adamw_8bit"}):
-        with pytest.raises(UserError, match=r'need bitsandbytes: pip install "refinery-llm\[quantization\]"'):
+        with pytest.raises(UserError, match=r'need bitsandbytes: pip install .*\[quantization\]"'):
             train(job("sft", **params))

@@ -162,7 +162,7 @@ def test_what_cannot_be_is_refused(job: JobMaker) -> None:
     with pytest.raises(UserError, match="rollouts_per_pass 3 does not divide the 8 rollouts"):
         train(job("grpo", **SMALL, rollouts_per_pass=3))
     if find_spec("vllm") is None:
-        with pytest.raises(UserError, match="rollouts by vllm need it"):
+        with pytest.raises(UserError, match="`vllm` needs vLLM"):
             train(job("grpo", **SMALL, vllm={}))
 
 

@@ -103,7 +103,7 @@ def installed(monkeypatch: pytest.MonkeyPatch, vllm: Any) -> None:
 
 def test_where_vllm_cannot_be_it_says_so(job: JobMaker, monkeypatch: pytest.MonkeyPatch) -> None:
     installed(monkeypatch, None)
-    with pytest.raises(UserError, match=r'rollout_engine: vllm needs vLLM: pip install "refinery-llm\[train,vllm\]"'):
+    with pytest.raises(UserError, match=r'rollout_engine: vllm needs vLLM: pip install .*\[train,vllm\]"'):
         train(job("raft", rollout_engine="vllm"))
     installed(monkeypatch, object())
     monkeypatch.setattr(torch.cuda, "is_available", lambda: False)

@@ -11,6 +11,7 @@ from refinery import templates
 from refinery.errors import UserError, one_line
 from refinery.models.tokens import context_of
 from refinery.records import Example
+from refinery.versions import install_command
 from trainers import data
 from trainers.distill.params import BalancedParams, DistillParams, OtherModel
 from trainers.job import Run, TrainJob, base_config, learnt
@@ -209,7 +210,7 @@ def _engine(run: Run, limit: int) -> dict[str, Any]:
     if params.rollout_engine == "transformers":
         return {}
     if importlib.util.find_spec("vllm") is None:
-        raise UserError(f'rollout_engine: {params.rollout_engine} needs vLLM: pip install "refinery-llm[train,vllm]"')
+        raise UserError(f"rollout_engine: {params.rollout_engine} needs vLLM: {install_command('train,vllm')}")
     if not torch.cuda.is_available():
         raise UserError(f"rollout_engine: {params.rollout_engine} needs a GPU")
     one = params.vllm

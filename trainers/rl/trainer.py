@@ -20,6 +20,7 @@ from datasets import Dataset
 from trl import GRPOConfig, GRPOTrainer
 
 from refinery.errors import UserError
+from refinery.versions import install_command
 from trainers.distill.build import rollout_limit
 from trainers.job import Run
 from trainers.watch.loop import Loop
@@ -160,7 +161,7 @@ def _config(run: Run, limit: int) -> GRPOConfig:
     given["save_steps"] = math.ceil(given["save_steps"] / whole) * whole  # a generation is never resumed half-way
     if params.vllm is not None:
         if importlib.util.find_spec("vllm") is None:
-            raise UserError('rollouts by vllm need it: pip install "refinery-llm[vllm]", or leave vllm out')
+            raise UserError(f"`vllm` needs vLLM: {install_command('vllm')}, or remove the key")
         given["generation_kwargs"] = {"stop_token_ids": [run.prepared.ending.token_id]}
         given |= {"use_vllm": True, **{f"vllm_{key}": value for key, value in params.vllm.model_dump().items()}}
     if run.job.revision is not None:

@@ -12,13 +12,13 @@ from refinery.models.local import passes
 from refinery.models.local.head import check_head, head_of
 from refinery.models.local.packing import Pair, states
 from trainers.data import order, prepare
-from trainers.initial_weights import check_vocabulary
 from trainers.job import Run
 from trainers.losses.chunked import distillation
 from trainers.losses.divergences import Divergence
 from trainers.sft.trainer import SupervisedTrainer, supervised
 from trainers.teachers import Teacher
 from trainers.watch.base_model import general_prompts, original, sample
+from trainers.weights.initial import check_vocabulary
 
 
 class LwfTrainer(SupervisedTrainer):

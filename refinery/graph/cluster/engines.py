@@ -14,6 +14,7 @@ from pathlib import Path
 
 from refinery.errors import UserError
 from refinery.models.settings import ModelSpec, program
+from refinery.versions import install_command
 
 Machine = tuple[str, int]
 """A node's id, and how many of its GPUs a worker takes."""
@@ -50,5 +51,5 @@ def lacking_program(current: Path, command: str) -> str:
         os.chdir(current)
     if program(command):
         return ""
-    cure = 'pip install "refinery-llm[vllm]" there, or name the one of another environment (command: /path/to/bin/vllm)'
+    cure = f"{install_command('vllm')} there, or name the one of another environment (command: /path/to/bin/vllm)"
     return f"machine {socket.gethostname()} has no program {command!r}: {cure}"

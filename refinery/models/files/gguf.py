@@ -18,7 +18,7 @@ from refinery.errors import UserError, one_line
 from refinery.models.files.digests import cache_folder, file_digests
 from refinery.models.quiet import quiet
 from refinery.records import digest
-from refinery.versions import EXTRAS, NotInstalled
+from refinery.versions import EXTRAS, NotInstalled, install_command
 
 VERSION = 1
 """Part of the identity: increment it when the same file converts to different weights or a different tokenizer."""
@@ -74,7 +74,7 @@ def unpacked(model: str, *, make: bool = True) -> Path | None:
     if place.is_dir() or not make:
         return place if place.is_dir() else None
     if missing := next(filter(lambda name: find_spec(name) is None, NEEDED), None):
-        raise NotInstalled(f'model {model}: a GGUF file needs {missing}: pip install "refinery-llm[{EXTRAS[missing]}]"')
+        raise NotInstalled(f"model {model}: a GGUF file needs {missing}: {install_command(EXTRAS[missing])}")
     from filelock import FileLock
 
     half = place.with_name(f"{place.name}.half")
