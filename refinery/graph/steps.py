@@ -10,7 +10,7 @@ import json
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from pathlib import Path
 from types import ModuleType
 from typing import Any
@@ -26,6 +26,7 @@ from refinery.models.settings import ModelSpec
 from refinery.params import marked
 from refinery.records import Example, handed_digest
 from refinery.spec import catalog
+from refinery.spec.additions import Operation
 from refinery.spec.spec import Spec, fingerprints, model_identity, order, rewriter_identity
 from refinery.store.store import Store
 
@@ -45,20 +46,25 @@ class Step:
     """Their fingerprints."""
     models: dict[str, str]
     """Name in the spec to identity, for every model it names."""
+    operation: Operation = field(init=False, repr=False, compare=False)
+    """The hooks of `module`."""
+
+    def __post_init__(self) -> None:
+        object.__setattr__(self, "operation", Operation.read(self.module))
 
     @property
     def is_table(self) -> bool:
-        return hasattr(self.module, "apply_all")
+        return self.operation.is_table
 
     @property
     def columns(self) -> list[str]:
         """The columns that a row step adds."""
-        return catalog.added_columns(self.op, self.params)
+        return [] if self.is_table else self.operation.columns(self.params)
 
     @property
     def needs_all(self) -> bool:
         """Whether a row's outcome depends on the other rows; if so, redoing any row redoes all."""
-        return self.is_table or (hasattr(self.module, "needs_all") and self.module.needs_all(self.params))
+        return self.is_table or self.operation.needs_all(self.params)
 
 
 @dataclass(frozen=True)
@@ -129,19 +135,19 @@ def resolve(spec: Spec, source: Mapping[str, str], *, fetch: bool = False) -> li
     steps = []
     for name in order(spec):
         step = spec.graph[name]
-        module = catalog.module(catalog.OPS, step.op)
-        if message := catalog.wrong_reads(module, step.op, len(step.upstream)):
+        operation = catalog.operation(step.op)
+        if message := catalog.wrong_reads(operation.module, step.op, len(step.upstream)):
             raise UserError(f"step {name}: {message}")
         named = {model: model_identity(spec, model, identity, known) for _, model in marked(step.params, "model")}
-        _check_scoring(name, module, step.params, spec)
+        _check_scoring(name, operation, step.params, spec)
         reads = [known[upstream] for upstream in step.upstream]
-        steps.append(Step(name, step.op, module, step.params, known[name], list(step.upstream), reads, named))
+        steps.append(Step(name, step.op, operation.module, step.params, known[name], list(step.upstream), reads, named))
     return steps
 
 
-def _check_scoring(name: str, module: ModuleType, params: BaseModel, spec: Spec) -> None:
+def _check_scoring(name: str, operation: Operation, params: BaseModel, spec: Spec) -> None:
     """Raise UserError if the step needs likelihoods that its model cannot give, before hours of rewriting are spent."""
-    for model in module.scored_by(params) if hasattr(module, "scored_by") else []:
+    for model in operation.scored_by(params):
         if not spec.models[model].scores_text:
             raise UserError(
                 f"step {name}: judging by likelihood needs a model that scores text, and models.{model} is a server; "
@@ -284,7 +290,7 @@ def ask_again(store: Store, fingerprint: str, reasons: Sequence[str]) -> None:
 
 def lost(step: Step) -> list[str]:
     """Return a step's missing output files (the op's `missing`). If there are any, even a finished step reruns."""
-    return step.module.missing(step.params, step.reads) if hasattr(step.module, "missing") else []
+    return step.operation.missing(step.params, step.reads) if step.operation.missing else []
 
 
 def is_complete(store: Store, fingerprint: str) -> bool:
@@ -324,7 +330,7 @@ def start(store: Store, step: Step, run_id: str) -> None:
 
 
 def _is_table(op: str) -> bool:
-    return op in catalog.names(catalog.OPS) and hasattr(catalog.module(catalog.OPS, op), "apply_all")
+    return op in catalog.names(catalog.OPS) and catalog.operation(op).is_table
 
 
 def data_fingerprint(store: Store, fingerprint: str) -> str:

@@ -25,7 +25,8 @@ async def run_table(step: Step, store: Store, run_id: str, ctx: Context, progres
     draft = step.fingerprint + DRAFT
     store.drop_outcomes(draft)
     tables = [StoredTable(name, store, reads) for name, reads in zip(step.upstream, step.reads, strict=True)]
-    outcomes: Iterable[Outcome] = await step.module.apply_all(tables, step.params, ctx)
+    assert step.operation.apply_all is not None
+    outcomes = await step.operation.apply_all(tables, step.params, ctx)
     for batch in batches(enumerate(_once(step, outcomes))):
         store.add_outcomes(draft, batch, new=True)
         progress(batch[-1][0] + 1)
@@ -37,14 +38,14 @@ async def run_table(step: Step, store: Store, run_id: str, ctx: Context, progres
 
 def without_writing(step: Step) -> Step:
     """Replace a step that writes files (an op with `missing`) by a pass-through; return other steps unchanged."""
-    if not hasattr(step.module, "missing"):
+    if not step.operation.writes_files:
         return step
 
     async def apply_all(tables: Sequence[StoredTable], params: Any, ctx: Context) -> list[Outcome]:
         rows = {example.id: example for table in tables for example in table}
         return [Outcome(example.id, "kept", "ok", example) for example in rows.values()]
 
-    module: Any = SimpleNamespace(VERSION=step.module.VERSION, apply_all=apply_all)
+    module: Any = SimpleNamespace(Params=step.operation.Params, VERSION=step.operation.VERSION, apply_all=apply_all)
     return replace(step, module=module)
 
 

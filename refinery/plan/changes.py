@@ -189,9 +189,9 @@ def _differing(
 
 def _version(op: str, params: BaseModel, then: int) -> list[str]:
     """Describe the op's version change, if any, with the matching entries of its CHANGES."""
-    now, own = catalog.version(op, params), catalog.module(catalog.OPS, op).VERSION
-    told = getattr(catalog.module(catalog.OPS, op), "CHANGES", {})
-    why = "; ".join(what for version, what in told.items() if own - (now - then) < version <= own)
+    operation = catalog.operation(op)
+    now, own = catalog.version(op, params), operation.VERSION
+    why = "; ".join(what for version, what in operation.CHANGES.items() if own - (now - then) < version <= own)
     return [f"{op} version {then} -> {now}" + (f" ({why})" if why else "")] if then != now else []
 
 

@@ -1,10 +1,9 @@
 """Which optional libraries a spec needs, and how to install those that are missing."""
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from importlib.util import find_spec
 from pathlib import Path
-from types import ModuleType
 
 from pydantic import BaseModel
 
@@ -37,9 +36,11 @@ def libraries(spec: Spec) -> tuple[list[str], list[str], str]:
         for name in names if owners else ():
             needed[name] = list(dict.fromkeys([*needed.get(name, []), *owners]))
     missing = [name for name in needed if find_spec(name) is None]
-    extras = ",".join(dict.fromkeys(EXTRAS[name] for name in missing))
+    extras = ",".join(dict.fromkeys(EXTRAS[name] for name in missing if name in EXTRAS))
+    cures = [install_command(extras)] if extras else []
+    cures += [f"install the package that provides {name}" for name in missing if name not in EXTRAS]  # a plugin's
     why = dict.fromkeys(owner for name in missing for owner in needed[name])
-    return list(needed), missing, f"{install_command(extras)} (for {', '.join(why)})"
+    return list(needed), missing, f"{'; '.join(cures)} (for {', '.join(why)})"
 
 
 def _needs(spec: Spec) -> Iterator[tuple[tuple[str, ...], list[str]]]:
@@ -62,23 +63,22 @@ def _needs(spec: Spec) -> Iterator[tuple[tuple[str, ...], list[str]]]:
     yield ("gguf",), [name for name, each in weights if is_gguf(each)]
     sets = [name for name, each in spec.all_sources.items() if each.hub or (each.path and Path(each.path).is_dir())]
     yield ("datasets",), [f"source {name}" for name in sets]
-    for what, module, params in _parts(spec):
-        own = (*getattr(module, "libraries", lambda _: ())(params), *getattr(params, "libraries", ()))
-        yield (*own, *(LIBRARIES[rule] for _, rule in marked(params, "check") if rule in LIBRARIES)), [what]
+    for what, declared, params in _parts(spec):
+        for_checks = (LIBRARIES[rule] for _, rule in marked(params, "check") if rule in LIBRARIES)
+        yield (*declared, *getattr(params, "libraries", ()), *for_checks), [what]
 
 
-def _parts(spec: Spec) -> Iterator[tuple[str, ModuleType | None, BaseModel]]:
-    """(name, module, parameters) of each part of the spec that may need libraries of its own."""
+def _parts(spec: Spec) -> Iterator[tuple[str, Sequence[str], BaseModel]]:
+    """(name, the libraries that its file declares, parameters) of each part of the spec."""
     for name, step in spec.graph.items():
-        yield f"step {name} ({step.op})", catalog.module(catalog.OPS, step.op), step.params
+        yield f"step {name} ({step.op})", catalog.operation(step.op).libraries(step.params), step.params
     trained = {"rewriters": spec.rewriters, "train.methods": spec.train.methods if spec.train else {}}
     for part, methods in trained.items():
         for name, method in methods.items():
-            yield f"{part}.{name}", catalog.module(catalog.METHODS, method.method), method.params
+            yield f"{part}.{name}", catalog.method(method.method).libraries(method.params), method.params
     if spec.train:
-        yield "train.select", None, spec.train.select
+        yield "train.select", (), spec.train.select
     if spec.evaluate:
         for name in (*spec.evaluate.domain, *spec.evaluate.general):
-            file = catalog.benchmarks().get(name)
-            module = catalog.module(catalog.BENCHMARKS, file) if file else None
-            yield f"benchmark {name}", module, spec.evaluate.own.get(name, OpParams())
+            file, params = catalog.benchmarks().get(name), spec.evaluate.own.get(name, OpParams())
+            yield f"benchmark {name}", catalog.benchmark(file).libraries(params) if file else (), params

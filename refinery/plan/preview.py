@@ -166,11 +166,10 @@ def _notes(spec: Spec, results: Mapping[str, StepResult], n: int) -> list[str]:
     """Notes on what a few rows cannot show."""
     whole, notes = [], []
     for name, step in spec.graph.items():
-        module: Any = catalog.module(catalog.OPS, step.op)
-        needs_all = getattr(module, "needs_all", None)
+        operation = catalog.operation(step.op)
         if step.op == "synthesize" and (wanted := getattr(step.params, "n", 0)) > n:
             notes.append(f"{name} makes {wanted:,} rows in a run, and was asked for {n}")
-        if (hasattr(module, "apply_all") and not hasattr(module, "missing")) or (needs_all and needs_all(step.params)):
+        if (operation.is_table and not operation.writes_files) or operation.needs_all(step.params):
             whole.append(name)
     if not whole:
         return notes

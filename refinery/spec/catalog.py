@@ -1,62 +1,78 @@
-"""Look up ops, methods, benchmarks and report sections by name; each is one file."""
+"""Look up operations, methods, benchmarks and report sections by name: Refinery's own, each one file, and plugins."""
 
 import importlib
 import importlib.util
 import pkgutil
 import traceback
-from collections.abc import Callable
 from datetime import UTC, datetime
 from functools import lru_cache
 from pathlib import Path
 from types import ModuleType
-from typing import Any
 
 from refinery.errors import UserError
-
-OPS, METHODS, BENCHMARKS, SECTIONS = "refinery.ops", "trainers.methods", "evals.benchmarks", "reports.sections"
-
-NEEDED = {
-    OPS: {
-        "Params": "class Params(OpParams), or of its subclass RowParams",
-        "VERSION": "VERSION = 1",
-        "apply apply_all": "async def apply(example, params, ctx), or apply_all of a table operation",
-    },
-    METHODS: {"Params": "class Params(TrainParams)", "VERSION": "VERSION = 1", "build change": "def build(run)"},
-    BENCHMARKS: {"task": "def task(name, *, settings, **_)"},
-    SECTIONS: {"render": "def render(data)"},
-}
-"""What a file must define: the accepted names, and the definition to show in the error message."""
-KINDS: dict[str, Callable[[Any], bool]] = {"Params": lambda found: hasattr(found, "model_fields")}
-"""Type checks for definitions that are easy to get wrong."""
+from refinery.errors.shadowing import refuse_shadowed
+from refinery.spec.additions import BENCHMARKS as BENCHMARKS
+from refinery.spec.additions import METHODS as METHODS
+from refinery.spec.additions import OPS as OPS
+from refinery.spec.additions import RECORDS, Benchmark, Method, Operation, Section
+from refinery.spec.additions import SECTIONS as SECTIONS
+from refinery.spec.plugins import find_plugins
 
 
 def names(package: str) -> list[str]:
-    """The public modules of a package, sorted, without importing them."""
-    return list(_names(package))
+    """The public modules of a package and the plugins of its kind, sorted."""
+    return sorted({*_shipped(package), *(plugin.name for plugin in find_plugins(package))})
 
 
 @lru_cache
-def _names(package: str) -> tuple[str, ...]:
+def _shipped(package: str) -> tuple[str, ...]:
+    refuse_shadowed(package.partition(".")[0])
     spec = importlib.util.find_spec(package)
     folders = list(spec.submodule_search_locations or []) if spec else []
-    return tuple(sorted(m.name for m in pkgutil.iter_modules(folders) if not m.name.startswith("_")))
+    return tuple(m.name for m in pkgutil.iter_modules(folders) if not m.name.startswith("_"))
+
+
+def operation(name: str) -> Operation:
+    return Operation.read(_import(OPS, name))
+
+
+def method(name: str) -> Method:
+    return Method.read(_import(METHODS, name))
+
+
+def benchmark(file: str) -> Benchmark:
+    """`file`: the name of the module, as `benchmarks` gives it."""
+    return Benchmark.read(_import(BENCHMARKS, file))
+
+
+def section(name: str) -> Section:
+    return Section.read(_import(SECTIONS, name))
 
 
 def module(package: str, name: str) -> ModuleType:
-    """Import the module. Raises UserError if it lacks a required definition, or has a syntax error or an undefined
-    name itself; other errors keep their traceback."""
+    """Import the module. Raises UserError if it lacks a required definition."""
+    imported = _import(package, name)
+    if package in RECORDS and not name.startswith("_"):
+        RECORDS[package].read(imported)
+    return imported
+
+
+def _import(package: str, name: str) -> ModuleType:
+    """Raises UserError if two additions have the name, if a plugin cannot be imported, or if one of our own files has
+    a syntax error or an undefined name; other errors keep their traceback."""
+    plugins = [plugin for plugin in find_plugins(package) if plugin.name == name]
+    origins = [*(["Refinery"] if name in _shipped(package) else []), *(plugin.origin for plugin in plugins)]
+    if len(origins) > 1:
+        raise UserError(f'{origins[1]}: {origins[0]} already has the {RECORDS[package].KIND} "{name}"; rename it')
+    if plugins:
+        return plugins[0].load()
     try:
-        found = importlib.import_module(f"{package}.{name}")
+        return importlib.import_module(f"{package}.{name}")
     except (NameError, SyntaxError) as error:
         last = error if isinstance(error, SyntaxError) else traceback.extract_tb(error.__traceback__)[-1]
         if Path(last.filename or "").stem != name:
             raise
         raise UserError(f"{last.filename}:{last.lineno}: {type(error).__name__}: {error.args[0]}") from error
-    for needed, written in NEEDED.get(package, {}).items() if not name.startswith("_") else ():
-        there = [each for each in needed.split() if hasattr(found, each)]
-        if not any(each not in KINDS or KINDS[each](getattr(found, each)) for each in there):
-            raise UserError(f"{found.__file__} does not define {written}")
-    return found
 
 
 def edited_since(op: str, moment: datetime) -> bool:
@@ -72,15 +88,15 @@ def edited_since(op: str, moment: datetime) -> bool:
 
 def added_columns(op: str, params: object) -> list[str]:
     """Return the columns that a row operation adds to its rows."""
-    found = module(OPS, op)
-    return found.columns(params) if hasattr(found, "columns") and not hasattr(found, "apply_all") else []
+    hooks = operation(op)
+    return [] if hooks.is_table else hooks.columns(params)
 
 
 def version(op: str, params: object) -> int:
     """Return the version of an op's results: its VERSION (or `version(params)`), combined with the version of the
     answer check that its parameters name."""
-    found = module(OPS, op)
-    own: int = found.version(params) if hasattr(found, "version") else found.VERSION
+    hooks = operation(op)
+    own = hooks.version(params) if hooks.version else hooks.VERSION
     if added_columns(op, params):
         own += 1  # rows that fell back get the columns too
     check = getattr(params, "kind" if op == "check_answer" else "check", None)
@@ -93,7 +109,7 @@ def version(op: str, params: object) -> int:
 
 def wrong_reads(module: ModuleType, op: str, given: int) -> str | None:
     """Return an error message if the op cannot read `given` steps, else None."""
-    low, high = getattr(module, "READS", (1, 1))
+    low, high = Operation.read(module).READS
     if given < low:
         return f"op {op} reads {low} steps or more, not {given}"
     if high is not None and given > high:
@@ -106,14 +122,14 @@ def suites() -> dict[str, tuple[str, ...]]:
     return dict(module(BENCHMARKS, "_suites").SUITES)
 
 
-@lru_cache(maxsize=1)
 def benchmarks() -> dict[str, str]:
-    """Map each benchmark's name to its module in evals/benchmarks. A module with several defines `names()`."""
-    found: dict[str, str] = {}
+    """Map each benchmark's name to the name of its module. A module with several defines `names()`."""
+    files: dict[str, str] = {}
     for file in names(BENCHMARKS):
-        provider = module(BENCHMARKS, file)
-        for name in provider.names() if hasattr(provider, "names") else [file]:
-            if name in found:
-                raise RuntimeError(f"benchmark {name} is in both {found[name]} and {file}")
-            found[name] = file
-    return dict(sorted(found.items()))
+        provider = benchmark(file)
+        for name in provider.names() if provider.names else [file]:
+            if name in files:
+                other = benchmark(files[name]).module.__file__
+                raise UserError(f'{provider.module.__file__} and {other} both have the benchmark "{name}"; rename one')
+            files[name] = file
+    return dict(sorted(files.items()))

@@ -55,11 +55,10 @@ def check(draft: Draft) -> Columns:
         known = _together(columns.get(upstream) for upstream in step.upstream)
         columns[name] = None
         if sound:
-            module = catalog.module(catalog.OPS, step.op)
-            check_params(draft, ("graph", name), f"op {step.op}", step.params, known, getattr(module, "VARIABLES", ()))
-            if isinstance(step.params, module.Params):
-                own = module.columns(step.params) if hasattr(module, "columns") else []
-                columns[name] = _together([known, own])
+            operation = catalog.operation(step.op)
+            check_params(draft, ("graph", name), f"op {step.op}", step.params, known, operation.VARIABLES)
+            if isinstance(step.params, operation.Params):
+                columns[name] = _together([known, operation.columns(step.params)])
     return columns
 
 
@@ -281,11 +280,11 @@ def _graph(draft: Draft) -> list[str]:
 
 def _unfit(draft: Draft, step: StepSpec) -> str | None:
     """Return why the op cannot read its upstream step (from the op's `unfit`), or None."""
-    module = catalog.module(catalog.OPS, step.op)
-    for name in step.upstream if hasattr(module, "unfit") else ():
+    unfit = catalog.operation(step.op).unfit
+    for name in step.upstream:
         above = draft.spec.graph.get(name)
         if name in draft.rows and not draft.is_broken("graph", name):
-            return module.unfit(above.op if above else SOURCE, above.params if above else OpParams())
+            return unfit(above.op if above else SOURCE, above.params if above else OpParams())
     return None
 
 

@@ -3,7 +3,6 @@ methods accept the grid's values."""
 
 from collections.abc import Iterator
 from pathlib import Path
-from typing import Any
 
 from pydantic import ValidationError
 
@@ -14,6 +13,7 @@ from refinery.models.weights import no_weights
 from refinery.params import varied
 from refinery.records import SOURCE
 from refinery.spec import catalog, task_files
+from refinery.spec.additions import Benchmark
 from refinery.spec.check_rows import (
     EXAMPLE_FIELDS,
     Columns,
@@ -26,7 +26,7 @@ from refinery.spec.draft import Draft
 from refinery.spec.messages import explain
 from refinery.spec.sections import EvaluateSpec, MethodSpec
 from refinery.spec.spec import Spec
-from refinery.spec.words import hint, key_hint
+from refinery.spec.words import hint, hint_addition, key_hint
 from refinery.spec.yaml import KeyPath
 
 SERVED = "models."
@@ -68,8 +68,7 @@ def _rewriters(draft: Draft, columns: Columns) -> None:
         draft.check_name((*path, "data"), "step", rewriter.data, draft.rows)
         if draft.is_broken(*path, "method"):
             continue
-        method = catalog.module(catalog.METHODS, rewriter.method)
-        if not hasattr(method, "REWRITES"):
+        if not catalog.method(rewriter.method).REWRITES:
             draft.add((*path, "method"), f"{rewriter.method} trains the spec's model: put it under train.methods")
         if draft.spec.models[name].from_ is None:
             draft.add(
@@ -87,7 +86,7 @@ def _train(draft: Draft, columns: Columns) -> None:
         if method.data != train.data:
             draft.check_name((*path, "data"), "step", method.data, draft.rows)
         if not draft.is_broken(*path, "method"):
-            if hasattr(catalog.module(catalog.METHODS, method.method), "REWRITES"):
+            if catalog.method(method.method).REWRITES:
                 message = f"{method.method} trains a model that writes data: put it under rewriters"
                 draft.add((*path, "method"), message)
             _params(draft, path, method, columns)
@@ -133,7 +132,7 @@ def _train(draft: Draft, columns: Columns) -> None:
 
 
 def _params(draft: Draft, path: KeyPath, spec: MethodSpec, columns: Columns) -> None:
-    variables = getattr(catalog.module(catalog.METHODS, spec.method), "VARIABLES", ())
+    variables = catalog.method(spec.method).VARIABLES
     check_params(draft, path, f"method {spec.method}", spec.params, columns.get(spec.data), variables)
 
 
@@ -189,8 +188,7 @@ def _evaluate(draft: Draft) -> None:
 
 def _evaluate_options(draft: Draft, evaluate: EvaluateSpec, used: set[str]) -> None:
     """Check the other `evaluate` keys: their files must exist, and their names must be known or in use."""
-    modules = [catalog.module(catalog.BENCHMARKS, file) for file in catalog.names(catalog.BENCHMARKS)]
-    known = sorted({module.DATA for module in modules if hasattr(module, "DATA")})
+    known = sorted({catalog.benchmark(file).DATA for file in catalog.names(catalog.BENCHMARKS)} - {""})
     for name in evaluate.data if isinstance(evaluate.data, dict) else ():
         draft.check_name(("evaluate", "data", name), "data set", name, known, key=True)
     for name, own in evaluate.own.items():
@@ -225,30 +223,32 @@ def _benchmark(draft: Draft, name: str) -> str | None:
     if name not in known and files.names_rows(name):
         return f"a file needs a name: write own: {{quiz: {{path: {name}}}}} under evaluate, and quiz here"
     if name not in known and (name.startswith(("lab_", "heldout")) or not builtin.exists(name)):
-        return f'there is no benchmark "{name}"{hint(name, [*known, *catalog.suites(), *evaluate.own])}'
+        return f'there is no benchmark "{name}"{hint_addition(name, [*known, *catalog.suites(), *evaluate.own])}'
     split = catalog.module(catalog.BENCHMARKS, "heldout").SPLITS.get(name)
     if split and (draft.spec.source is None or getattr(draft.spec.source.split, split) == 0):
         return "there are no held-out rows: " + (f"source.split.{split} is 0" if draft.spec.source else "no source")
-    module = catalog.module(catalog.BENCHMARKS, known[name]) if name in known else None
-    if getattr(module, "RUNS_CODE", False) and not evaluate.run_code:
+    if name not in known:
+        return None
+    benchmark = catalog.benchmark(known[name])
+    if benchmark.RUNS_CODE and not evaluate.run_code:
         return f"{name} runs code that the model writes; a spec lets it with evaluate.run_code: true, in a sandbox"
-    if draft.files and (wrong := _files(evaluate, name, module)):
+    if draft.files and (wrong := _files(evaluate, name, benchmark)):
         return wrong
-    if name in getattr(module, "NEEDS_JUDGE", ()) and not evaluate.judge:
+    if name in benchmark.NEEDS_JUDGE and not evaluate.judge:
         return f"{name} is graded by a model: name one of models under evaluate.judge"
     return None
 
 
-def _files(evaluate: EvaluateSpec, name: str, module: Any) -> str | None:
+def _files(evaluate: EvaluateSpec, name: str, benchmark: Benchmark) -> str | None:
     """Return what is wrong with the location of a benchmark's data files, or None."""
-    if not hasattr(module, "DATA"):
+    if not benchmark.DATA:
         return None
     try:
-        place = catalog.module(catalog.BENCHMARKS, "_files").root(evaluate, module.DATA)
+        place = catalog.module(catalog.BENCHMARKS, "_files").root(evaluate, benchmark.DATA)
     except UserError as error:
         return str(error)
-    if place is None and hasattr(module, "LOCAL_ONLY"):
-        return f"{name} reads local files: its data, {module.DATA}, must be named under evaluate.data"
+    if place is None and benchmark.LOCAL_ONLY:
+        return f"{name} reads local files: its data, {benchmark.DATA}, must be named under evaluate.data"
     return None
 
 
@@ -258,7 +258,8 @@ def _report(draft: Draft) -> None:
     if report.baseline is not None:
         draft.check_name(("report", "baseline"), "method", report.baseline, methods)
     for number, section in enumerate(report.sections):
-        draft.check_name(("report", "sections", number), "section", section, catalog.names(catalog.SECTIONS))
+        if section not in (known := catalog.names(catalog.SECTIONS)):
+            draft.add(("report", "sections", number), f'there is no section "{section}"{hint_addition(section, known)}')
 
 
 # -- servers -----------------------------------------------------------------------------------------------------------
@@ -320,4 +321,4 @@ def ranks(evaluate: EvaluateSpec, name: str) -> bool:
         own = evaluate.own[name]
         return own.check == "loss" or bool(catalog.module(catalog.BENCHMARKS, "own").ranks(own))
     known = catalog.benchmarks()
-    return name in known and name in getattr(catalog.module(catalog.BENCHMARKS, known[name]), "RANKED", ())
+    return name in known and name in catalog.benchmark(known[name]).RANKED

@@ -16,7 +16,7 @@ from refinery.spec.draft import Draft
 from refinery.spec.messages import has
 from refinery.spec.problems import Place, Problem, SpecErrors
 from refinery.spec.spec import Point, Spec
-from refinery.spec.words import hint, key_hint, meant
+from refinery.spec.words import hint_addition, key_hint, meant
 from refinery.spec.yaml import Document, KeyPath
 
 PAPER_GRAPH: dict[str, dict[str, Any]] = {
@@ -151,7 +151,7 @@ def _split(
     if not isinstance(name, str):
         return kept  # the outer model reports the error
     if name not in known:
-        draft.add((*path, kind), f'there is no {kind} "{name}"{hint(name, known)}')
+        draft.add((*path, kind), f'there is no {kind} "{name}"{hint_addition(name, known)}')
         return kept
     params = catalog.module(package, name).Params
     own = {key: value for key, value in written.items() if key not in kept}

@@ -6,6 +6,8 @@ from refinery.data.files import PEEK
 from refinery.data.notes import named_in, source_notes
 from refinery.data.sources import read_source
 from refinery.errors import UserError
+from refinery.spec import catalog
+from refinery.spec.additions import Addition
 from refinery.spec.spec import Spec, train_notes
 from refinery.templates import same
 
@@ -26,7 +28,18 @@ def spec_notes(spec: Spec) -> list[str]:
     if evaluate := spec.evaluate:
         idle = [name for name in evaluate.own if name not in (*evaluate.domain, *evaluate.general)]
         found += [f"evaluate.own.{name}: it is not evaluated; list it under domain or general" for name in idle]
-    return found + _heldout_notes(spec) + train_notes(spec)
+    return found + _heldout_notes(spec) + train_notes(spec) + _typo_notes(spec)
+
+
+def _typo_notes(spec: Spec) -> list[str]:
+    """Name misspelt hooks in the files that the spec uses. Such a file still works, so it is not refused."""
+    methods = [*spec.rewriters.values(), *(spec.train.methods.values() if spec.train else ())]
+    additions: list[Addition] = [catalog.operation(op) for op in {step.op for step in spec.graph.values()}]
+    additions += [catalog.method(name) for name in {each.method for each in methods}]
+    if spec.evaluate:
+        files, used = catalog.benchmarks(), {*spec.evaluate.domain, *spec.evaluate.general}
+        additions += [catalog.benchmark(file) for file in {files[name] for name in used & files.keys()}]
+    return sorted(line for addition in additions for line in addition.describe_typos())
 
 
 def _heldout_notes(spec: Spec) -> list[str]:

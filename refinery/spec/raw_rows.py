@@ -17,7 +17,7 @@ from refinery.spec.sections import StepSpec
 
 FILTERS = ("length_filter", "lexical_filter", "language_filter", "semantic_filter", "check_answer", "judge")
 KEEP_TEXT = (*FILTERS, "grounding_filter", "deduplicate", "drop_costly", "sample", "split", "mix", "export")
-"""Ops that hand on the responses that they get."""
+"""Our ops that pass on the responses that they get; any other op says so with KEEPS_TEXT."""
 ANSWER = "{{ answer }}"
 
 
@@ -40,7 +40,9 @@ def _keeps_text(step: StepSpec) -> bool:
         query = getattr(step.params, "query", "")
         named = {name.lower() for name in re.findall(r'(?i)\bAS\s+"?(answer|response|candidates)\b', query)}
         return all(re.search(rf'(?i)\(\s*(\w+\.)?"?{name}\b', query) for name in named)  # edited, not replaced
-    return step.op in KEEP_TEXT or (step.op == "generate" and getattr(step.params, "into", "response") != "response")
+    if step.op == "generate":
+        return getattr(step.params, "into", "response") != "response"
+    return step.op in KEEP_TEXT or (step.op in catalog.names(catalog.OPS) and catalog.operation(step.op).KEEPS_TEXT)
 
 
 def _compares_with_itself(op: str, params: Any) -> bool:
@@ -57,10 +59,10 @@ def with_raw_defaults(step: StepSpec) -> BaseModel:
     params: Any = step.params
     if step.op not in catalog.names(catalog.OPS):
         return step.params
-    module = catalog.module(catalog.OPS, step.op)
-    if not isinstance(params, module.Params):
+    operation = catalog.operation(step.op)
+    if not isinstance(params, operation.Params):
         return step.params
-    defaults = dict(module.raw_defaults(params)) if hasattr(module, "raw_defaults") else {}
+    defaults = dict(operation.raw_defaults(params)) if operation.raw_defaults else {}
     rejects = step.op in FILTERS and (step.op != "judge" or params.min_score is not None)
     if rejects and not _compares_with_itself(step.op, params):
         defaults["fallback"] = "drop"

@@ -3,9 +3,11 @@
 Trainers (TRL, transformers, axolotl, LLaMA-Factory, Unsloth, torchtune, verl), servers, and pipelines of steps.
 """
 
+import os
 import re
 import unicodedata
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
+from pathlib import Path
 
 from refinery.errors import closest
 
@@ -104,6 +106,14 @@ def hint(word: object, known: Iterable[object]) -> str:
         return f' (did you mean "{outer}: {{{inner}: ...}}"?)' if inner else f' (did you mean "{found}"?)'
     more = f" and {len(names) - SHOWN} more" if len(names) > SHOWN else ""
     return f" (there are: {', '.join(names[:SHOWN])}{more})" if names else " (there are none)"
+
+
+def hint_addition(name: str, known: Collection[str]) -> str:
+    """`hint` for the name of an operation, method, benchmark or report section, which a plugin may provide."""
+    file = Path(f"{name}.py")
+    if name.isidentifier() and os.path.isfile(file):  # noqa: PTH113 (Path.is_file raises for a name that is too long)
+        return f"; to load {file}, add `--plugin {file}`"
+    return hint(name, known) + ("" if meant(name, known) else "; add your own with `--plugin FILE`")
 
 
 SHOWN = 20

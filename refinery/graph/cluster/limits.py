@@ -20,14 +20,15 @@ def check_tables(steps: Sequence[Step], store: Store, coming: Mapping[str, int])
     rows, there = dict(coming), memory()
     for step in (each for each in steps if not is_complete(store, each.fingerprint)):
         given = sum(rows[read] if read in rows else handed_on(store, [read]) for read in step.reads)
-        most = there // getattr(step.module, "row_bytes", lambda _: ROW_BYTES)(step.params)
+        row_bytes = step.operation.row_bytes
+        most = there // (row_bytes(step.params) if row_bytes else ROW_BYTES)
         if step.is_table and given > most:
             raise UserError(
                 f"step {step.name}: {step.op} runs on this machine, whose {there / 2**30:.0f} GiB hold about {most:,} "
                 f"rows, and may get {given:,}; take a larger machine, or run the spec without it first where the steps "
                 "before it drop enough"
             )
-        rows[step.fingerprint] = getattr(step.module, "most_rows", lambda _, n: n)(step.params, given)
+        rows[step.fingerprint] = step.operation.most_rows(step.params, given)
 
 
 def memory() -> int:

@@ -1,0 +1,186 @@
+"""Additions from outside Refinery: single files (`--plugin FILE`), and the entry points of installed packages.
+
+The files are listed in the environment, so every process that a run starts has them too. Each is imported as a
+submodule of this module: a process that unpickles a plugin's parameters thereby imports the code that finds the file.
+"""
+
+import linecache
+import os
+import sys
+import traceback
+from collections.abc import Mapping
+from dataclasses import dataclass
+from functools import cache
+from importlib import import_module
+from importlib.machinery import ModuleSpec
+from importlib.util import decode_source, spec_from_file_location
+from pathlib import Path
+from types import ModuleType
+
+from refinery.errors import UserError, one_line
+from refinery.spec.additions import BENCHMARKS, METHODS, OPS, RECORDS, SECTIONS
+
+VARIABLE = "REFINERY_PLUGINS"
+"""The environment variable that lists plugin files, separated as in PATH."""
+GROUPS = {
+    OPS: "refinery.ops",
+    METHODS: "refinery.methods",
+    BENCHMARKS: "refinery.benchmarks",
+    SECTIONS: "refinery.sections",
+}
+"""The entry point group of each kind."""
+
+__path__: list[str] = []
+_sources: dict[Path, bytes] = {}
+"""The code of each file as it was read, or as a cluster's driver sent it."""
+
+
+@dataclass(frozen=True)
+class Plugin:
+    name: str
+    """The name by which a spec refers to it."""
+    module: str
+    origin: str
+    """The file or the installed package, for messages."""
+
+    def load(self) -> ModuleType:
+        """Import the module. Raises UserError with the file and line if that fails."""
+        try:
+            return import_module(self.module)
+        except UserError:
+            raise
+        except SyntaxError as error:
+            raise UserError(f"{error.filename}:{error.lineno}: SyntaxError: {error.msg}") from error
+        except Exception as error:
+            lines = [
+                f"{frame.f_code.co_filename}:{line}"
+                for frame, line in traceback.walk_tb(error.__traceback__)
+                if frame.f_globals.get("__name__") == self.module
+            ]
+            raise UserError(f"{(lines or [self.origin])[-1]}: {type(error).__name__}: {one_line(error)}") from error
+
+
+def load_plugin(path: Path | str) -> None:
+    """Add the operation, method, benchmark or report section in a Python file, named as the file is.
+
+    Processes that a run starts get it too. Call it again after editing the file. Raises UserError if the file cannot
+    be imported or is none of the four kinds.
+    """
+    file, before = Path(path).expanduser().absolute(), list_files()
+    try:
+        receive_sources({file: _read(file)})
+        _kind_of(_from_file(file).load())
+    except UserError:
+        _set_files([each for each in before if each != file])
+        raise
+
+
+def find_plugins(package: str) -> list[Plugin]:
+    """Return the additions from outside that are of the kind of `package`. Imports the files, but no entry point."""
+    files = [plugin for plugin in map(_from_file, list_files()) if _kind_of(plugin.load()) == package]
+    return [*_entry_points().get(package, ()), *files]
+
+
+def list_files() -> list[Path]:
+    paths = os.environ.get(VARIABLE, "").split(os.pathsep)
+    return list(dict.fromkeys(Path(path).expanduser().absolute() for path in paths if path))
+
+
+def collect_sources() -> dict[Path, bytes]:
+    """Return the code of every plugin file, for a machine that may not have the files."""
+    return {file: _source_of(file) for file in list_files()}
+
+
+def receive_sources(sources: Mapping[Path, bytes]) -> None:
+    """Add plugin files with this code, whatever this machine has at their paths."""
+    for file, source in sources.items():
+        files = list(dict.fromkeys([*list_files(), file]))
+        if twin := next((each for each in files if each.stem == file.stem and each != file), None):
+            raise UserError(f"plugins {twin} and {file} have the same name; rename one")
+        loaded = sys.modules.get(_from_file(file).module)
+        if loaded and (loaded.__file__ != str(file) or _sources.get(file) != source):
+            del sys.modules[loaded.__name__]
+        _sources[file] = source
+        _set_files(files)
+
+
+def _set_files(files: list[Path]) -> None:
+    os.environ[VARIABLE] = os.pathsep.join(map(str, files))
+
+
+def _from_file(file: Path) -> Plugin:
+    if file.suffix != ".py" or not file.stem.isidentifier() or file.stem.startswith("_"):
+        raise UserError(f"plugin {file}: expected a Python file with a name like count_words.py")
+    return Plugin(file.stem, f"{__name__}.{file.stem}", str(file))
+
+
+def _read(file: Path) -> bytes:
+    if os.pathsep in str(file):
+        raise UserError(f'plugin {file}: its path cannot contain "{os.pathsep}"; give `--plugin` once for each file')
+    try:
+        return file.read_bytes()
+    except OSError as error:
+        raise UserError(f"plugin {file}: cannot be read ({error.strerror})") from error
+
+
+def _source_of(file: Path) -> bytes:
+    if file not in _sources:
+        _sources[file] = _read(file)
+    return _sources[file]
+
+
+def _kind_of(module: ModuleType) -> str:
+    """Return the package of the kind whose required definitions the file has. Raises UserError if there is none."""
+    missing = {package: _count_missing(package, module) for package in RECORDS}
+    # An operation or method that lacks something may well import a `render`, and is no section for that.
+    kinds = (OPS, METHODS) if "Params" in vars(module) else RECORDS
+    best = min(kinds, key=lambda package: missing[package] / len(RECORDS[package].REQUIRED))
+    if missing[best] == len(RECORDS[best].REQUIRED):
+        raise UserError(
+            f"{module.__file__} defines none of `apply` (an operation), `build` (a method), `task` (a benchmark) and "
+            "`render` (a report section)"
+        )
+    if missing[best]:
+        RECORDS[best].read(module)  # raises, and says what is missing
+    return best
+
+
+def _count_missing(package: str, module: ModuleType) -> int:
+    hooks = RECORDS[package].find_hooks(module)
+    return sum(hooks.keys().isdisjoint(names) for names in RECORDS[package].REQUIRED)
+
+
+@cache
+def _entry_points() -> dict[str, list[Plugin]]:
+    from importlib.metadata import entry_points
+
+    declared = entry_points()
+    return {
+        package: [
+            Plugin(each.name, each.module, f"entry point {each.name} of {each.dist.name if each.dist else group}")
+            for each in declared.select(group=group)
+        ]
+        for package, group in GROUPS.items()
+    }
+
+
+class _Importer:
+    """Imports plugin files from `_sources`."""
+
+    def find_spec(self, name: str, path: object = None, target: object = None) -> ModuleSpec | None:
+        parent, _, stem = name.rpartition(".")
+        file = next((each for each in list_files() if each.stem == stem), None) if parent == __name__ else None
+        return file and spec_from_file_location(name, file, loader=self)  # type: ignore[arg-type]
+
+    def create_module(self, spec: ModuleSpec) -> None:
+        """Use the import system's default module creation."""
+
+    def exec_module(self, module: ModuleType) -> None:
+        path = str(module.__file__)
+        source = decode_source(_source_of(Path(path)))
+        # A benchmark's fingerprint holds the source of its scorer, which `inspect` takes from this cache.
+        linecache.cache[path] = (len(source), None, source.splitlines(keepends=True), path)
+        exec(compile(source, path, "exec", dont_inherit=True), vars(module))
+
+
+sys.meta_path.append(_Importer())  # type: ignore[arg-type]
