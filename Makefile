@@ -5,7 +5,7 @@ export PYTHONDONTWRITEBYTECODE =# with bytecode kept, the commands that tests st
 
 .PHONY: demo test test-slow test-zero lint generate bench clean
 
-demo: .venv/ready
+demo: .venv/demo
 	$(BIN)/refinery init specs/lab_clinic.jsonl --model lab --answer-column remedy --to runs
 	$(BIN)/refinery run runs/lab_clinic.yaml
 
@@ -25,15 +25,22 @@ lint: .venv/ready
 
 generate: .venv/ready  # what editors and people read of a spec, from the code
 	$(BIN)/refinery schema > specs/refinery.schema.json
-	$(BIN)/refinery schema --markdown > specs/REFERENCE.md
+	$(BIN)/refinery schema --markdown > docs/reference.md
 
 bench: .venv/ready
 	$(BIN)/python tests/bench/distill_memory.py
 
+.venv/demo: pyproject.toml constraints.txt
+	@echo "Installing into .venv; torch is a large download."
+	$(PYTHON) -m venv .venv
+	$(BIN)/python -m pip install --no-compile --constraint constraints.txt --editable ".[train,eval]"
+	touch $@
+
 .venv/ready: pyproject.toml constraints.txt
+	@echo "Installing into .venv, with all extras and the test tools; this takes some minutes."
 	$(PYTHON) -m venv .venv
 	$(BIN)/python -m pip install --quiet --no-compile --constraint constraints.txt --editable ".[all,dev]"
-	touch $@
+	touch .venv/demo $@
 
 .venv/zero: | .venv/ready  # DeepSpeed, apart: on the path it adds seconds of imports to every training
 	$(BIN)/python -m pip install --quiet --no-deps --no-build-isolation --target $@ deepspeed==0.20.3 einops hjson py-cpuinfo

@@ -28,6 +28,7 @@ EXTRAS = {
     **dict.fromkeys(("datasets", "huggingface_hub", "pandas"), "hub"),
     **dict.fromkeys(("mcp", "anyio"), "mcp"),
     "gguf": "gguf",
+    "openai": "batch",
     **dict.fromkeys(("ray", "pyarrow"), "ray"),
     "bitsandbytes": "quantization",
 }

@@ -1,4 +1,4 @@
-"""The largest input that is read, and the checks for it. specs/README.md lists all limits in one table.
+"""The largest input that is read, and the checks for it. docs/limits.md lists all limits in one table.
 
 Each limit is tested before the memory for what exceeds it is spent, as far as the format allows.
 """

@@ -146,7 +146,7 @@ def against(known: list[table_lines.Line]) -> str:
     domains = domains if len(domains) > 1 else []
     parts = [(known, "domain"), (known, "general")]
     parts += [([line for line in known if line["domain"] == domain], "general") for domain in domains]
-    rows = [["costly less", "domain", "general", *(f"general, {domain}" for domain in domains)]]
+    rows = [["costly vs", "domain", "general", *(f"general, {domain}" for domain in domains)]]
     rows.append(["---", *["---:"] * len(parts)])
     for other in ("all", *list(BY)[1:]):
         found = [contrast(lines, {"costly": 1.0, other: -1.0}, of) for lines, of in parts]

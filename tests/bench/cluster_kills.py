@@ -70,7 +70,7 @@ def killed(number: int, nodes: Nodes, folder: Path, calm: tuple[Counter[str], di
 
 
 def page(found: list[dict[str, Any]]) -> str:
-    """The table of README.md."""
+    """The kills as a Markdown table."""
     lines = ["| killed | times | requests asked again, on average | at most | may be in flight |"]
     lines.append("| --- |" + " ---: |" * 4)
     for what, workers in WORKERS.items():

@@ -1,4 +1,4 @@
-"""What cluster_speed.py measured, as the tables of README.md, and what a billion rows would take by it."""
+"""What cluster_speed.py measured, as Markdown tables, and what a billion rows would take by it."""
 
 import statistics
 from pathlib import Path

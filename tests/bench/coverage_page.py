@@ -4,7 +4,7 @@ import math
 from collections.abc import Iterable
 from typing import Any
 
-WANTED = (0.92, 0.99)
+USUAL = (0.92, 0.99)
 MOST_WRONG = 0.06
 FAMILY = (2, 4)
 """Methods and benchmarks of a family of tests."""
@@ -13,7 +13,7 @@ FAMILY = (2, 4)
 def page(found: dict[str, Any], command: str) -> str:
     by_kind = {kind: [e for e in found.values() if e["kind"] == kind] for kind in TABLES}
     seconds = sum(entry["seconds"] for entry in found.values())
-    lines = ["# How often the intervals hold the truth", "", *HEAD, "", f"    {command}", ""]
+    lines = ["# Coverage of the intervals", "", *HEAD, "", f"    {command}", ""]
     lines += [
         f"{seconds / 60:.0f} minutes of one core. Figures in brackets are what chance alone may move a share by.",
         "",
@@ -27,7 +27,7 @@ def outside(found: dict[str, Any]) -> list[str]:
     """The cells that are named, and why."""
     odd = [name for name, e in found.items() if e["kind"] != "family" and not within(e)]
     wrong = [n for n, e in found.items() if e["kind"] == "family" and 1 - e["sums"]["held"] / e["worlds"] > MOST_WRONG]
-    lines = ["## Cells outside of what is wanted", ""]
+    lines = ["## Cells with coverage outside 92 to 99%", ""]
     lines += [
         f"- {name}: {share(found[name]['sums']['held'], found[name]['worlds'])}. {why(found[name])}" for name in odd
     ]
@@ -37,23 +37,23 @@ def outside(found: dict[str, Any]) -> list[str]:
 
 
 def within(entry: dict[str, Any]) -> bool:
-    return WANTED[0] <= entry["sums"]["held"] / entry["worlds"] <= WANTED[1]
+    return USUAL[0] <= entry["sums"]["held"] / entry["worlds"] <= USUAL[1]
 
 
 def why(entry: dict[str, Any]) -> str:
     if entry["seeds"] == 1:
-        return "One training shows nothing of how trainings differ."
+        return "One seed shows nothing of how seeds differ."
     if entry["sums"].get("unbounded", 0) > 0.1 * entry["worlds"]:
         return (
             f"{100 * entry['sums']['unbounded'] / entry['worlds']:.0f}% of the sets are unbounded and hold any ratio."
         )
-    if entry["sums"]["held"] / entry["worlds"] > WANTED[1]:
-        return "Wider than need be: trainings differ little here, which so few seeds cannot show."
+    if entry["sums"]["held"] / entry["worlds"] > USUAL[1]:
+        return "Wider than need be: training runs differ little here, which so few seeds cannot show."
     return "Too narrow."
 
 
 HEAD = [
-    "Simulated experiments whose truth is known: items differ in difficulty, trainings in skill (spread, a standard",
+    "Simulated experiments whose truth is known: items differ in difficulty, seeds in skill (spread, a standard",
     "deviation on the probit scale), answers also take luck; scores are 0 or 1. The functions are those that every",
     "report calls (evals/stats), with their defaults. Made by",
 ]
@@ -62,9 +62,9 @@ SECTIONS = (
     (
         "difference",
         "Two methods",
-        "70% against 60%, both trained with as many seeds. Promised: 95%. Wanted: 92 to 99 in every cell but those "
+        "70% against 60%, both trained with as many seeds. Nominal coverage is 95%. It does not apply to cells "
         "with one seed, whose interval speaks of items alone, as every table that shows one says: with a large spread "
-        "between trainings it holds far less than it promises, and nothing that looks at one training could know.",
+        "between seeds it holds far less than it promises, and nothing that looks at one training could know.",
     ),
     (
         "base",
@@ -95,7 +95,7 @@ SECTIONS = (
         "family",
         "Families of tests without any difference",
         f"{FAMILY[0]} methods on {FAMILY[1]} benchmarks against the base, 300 items, none different: how often one at "
-        "least is called different. Wanted: at most 6% with Holm.",
+        "least is called different. The nominal rate is 5%.",
     ),
 )
 

@@ -13,7 +13,7 @@ from reports import numbers
 from tests.bench.forgetting import PIECES, RESULTS
 
 ROOT = Path(__file__).parents[2]
-CHART = RESULTS / "chart.png"
+CHART, PAGE = ROOT / "docs" / "forgetting.png", ROOT / "docs" / "results.md"
 TITLES = {
     "bank": "Banking77 topics",
     "facts": "ParaRel facts",
@@ -84,33 +84,16 @@ def full_table(results, methods):
     return markdown([*head, "lost writing recovered", "seeds", "steps"], rows)
 
 
-def small_table(compared):
-    """README's: the two domains side by side, without intervals."""
-
-    def cells(domain, name):
-        method = compared[domain][1].get("sft" if name == BASE else name)
-        if method is None:
-            return ["", ""]
-        both = method.domain["domain"], method.general["free_writing"]
-        return [f"{100 * (effect.base if name == BASE else effect.score).value:.0f}" for effect in both]
-
-    rows = [[title, *cells("bank", name), *cells("facts", name)] for name, title in NAMES.items()]
-    head = ["SmolLM2-135M, %", TITLES["bank"], "free writing", TITLES["facts"], "free writing"]
-    return markdown(head, [row for row in rows if any(row[1:])])
-
-
 def draw_chart(compared):
     from matplotlib.figure import Figure
 
-    figure = Figure(figsize=(9, 3.2), dpi=110, layout="constrained")
-    names = [name for name in NAMES if name == BASE or any(name in compared[d][1] for d in ("bank", "facts"))]
-    for axes, domain in zip(figure.subplots(1, 2, sharey=True), ("bank", "facts"), strict=True):
+    figure = Figure(figsize=(9, 2.5), dpi=110, layout="constrained")
+    for axes, domain in zip(figure.subplots(1, 2), ("bank", "facts"), strict=True):
         methods = compared[domain][1]
+        names = [name for name in NAMES if name == BASE or name in methods]
         for shift, label, colour in ((-0.19, "the new task", "#0072b2"), (0.19, "free writing", "#e69f00")):
             for row, name in enumerate(names):
-                if (method := methods.get("sft" if name == BASE else name)) is None:
-                    axes.text(1, row, "not run", va="center", color="grey", fontsize=8) if shift > 0 else None
-                    continue
+                method = methods["sft" if name == BASE else name]
                 effect = method.domain["domain"] if shift < 0 else method.general["free_writing"]
                 score = effect.base if name == BASE else effect.score
                 value, low, high = (100 * min(1, max(0, each)) for each in (score.value, score.low, score.high))
@@ -119,20 +102,16 @@ def draw_chart(compared):
         axes.set(xlim=(0, 100), title=TITLES[domain], xlabel="% of items passed, with 95% intervals")
         axes.set_yticks(range(len(names)), [NAMES[name] for name in names])
         axes.spines[["top", "right"]].set_visible(False)
-    axes.invert_yaxis()
+        axes.invert_yaxis()
     figure.legend(*axes.get_legend_handles_labels(), loc="outside upper center", ncols=2, frameon=False)
     figure.savefig(CHART, metadata={"Software": None})
 
 
-def pages():
-    """Each page with the text that belongs between its marks."""
-    compared = compare_all()
-    tables = [f"**{TITLES[domain]}**\n\n{full_table(*each)}" for domain, each in compared.items()]
-    return {ROOT / "README.md": small_table(compared), ROOT / "specs" / "real_model.md": "\n\n".join(tables)}
+def format_tables():
+    return "\n\n".join(f"**{TITLES[domain]}**\n\n{full_table(*each)}" for domain, each in compare_all().items())
 
 
 def write_tables():
-    for page, text in pages().items():
-        marked = re.compile(r"(?<=<!-- measured -->\n).*?(?=<!-- end -->)", re.DOTALL)
-        page.write_text(marked.sub(lambda _, text=text: f"\n{text}\n\n", page.read_text("utf-8")), "utf-8")
+    marked = re.compile(r"(?<=<!-- measured -->\n).*?(?=<!-- end -->)", re.DOTALL)
+    PAGE.write_text(marked.sub(lambda _: f"\n{format_tables()}\n\n", PAGE.read_text("utf-8")), "utf-8")
     draw_chart(compare_all())

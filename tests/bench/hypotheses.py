@@ -1,6 +1,6 @@
 """What the lab's long tables say of eleven hypotheses about the four papers, from the committed result files alone.
 
-    python -m tests.bench.hypotheses        # writes specs/tables/HYPOTHESES.md and tests/bench/results/tables/README.md
+    python -m tests.bench.hypotheses        # writes claims.md and README.md in results/tables
 
 A hypothesis is a list of tests; each is a figure with an interval and a bound that it must keep:
 
@@ -16,7 +16,6 @@ run is guessed.
 import math
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
-from pathlib import Path
 from typing import Literal
 
 import numpy as np
@@ -27,8 +26,7 @@ from evals.measures.forecasts import r2_interval
 from tests.bench import lab_tables, table_figures, table_pages
 from tests.bench.table_lines import RESULTS, Line, read
 
-ROOT = Path(__file__).parent.parent.parent
-PAGE = ROOT / "specs" / "tables" / "HYPOTHESES.md"
+PAGE = RESULTS / "claims.md"
 INDEX = RESULTS / "README.md"
 TABLES = (
     "main",
@@ -243,7 +241,7 @@ def mean_of(line: Line) -> tuple[float, float]:
 
 def _pair(table: str, first: str, second: str, *, rule: Rule = "above", bound: float = 0.0) -> tuple[Test, Test]:
     return tuple(  # type: ignore[return-value]
-        Test(f"{first} less {second}, {of} ({table})", points(table, of, **{first: 1, second: -1}), rule, bound)
+        Test(f"{first} − {second}, {of} ({table})", points(table, of, **{first: 1, second: -1}), rule, bound)
         for of in ("domain", "general")
     )
 
@@ -253,15 +251,15 @@ def _sdft(preset: str, *more: Test) -> tuple[Test, ...]:
     kept = points("main", "general", **{arm: 1, "sft_raw": -1})
     learnt = points("main", "domain", **{arm: 1, BASE: -1})
     return (
-        Test(f"{arm} less sft_raw, general (main)", kept, bound=MARGIN),
-        Test(f"{arm} less base, domain (main), where the answer lifts the teacher", learnt, bound=MARGIN),
+        Test(f"{arm} − sft_raw, general (main)", kept, bound=MARGIN),
+        Test(f"{arm} − base, domain (main), where the answer lifts the teacher", learnt, bound=MARGIN),
         *more,
     )
 
 
 SHORT = (
-    "A model of 135 million weights, 25 steps at one rate: this says nothing of larger models or longer trainings. "
-    "The test asks for [other calls than were trained](../smollm2/README.md#the-test-measures-transfer)."
+    "A model of 135 million weights, 25 steps at one rate: this says nothing of larger models or longer training. "
+    "The test asks for [other calls than were trained](../../../../docs/results.md#function-calls)."
 )
 FIXED = ("fixed_0.1", "fixed_1", "fixed_10")
 MEANS = {"both": "mean of domain and general"}
@@ -279,14 +277,14 @@ HYPOTHESES = (
             *_pair("raft", "sft_fused", "sft_raw"),
             *(
                 Test(
-                    f"(raft less sft_fused) less (sft_fused less sft_raw), {MEANS.get(of, of)} (raft)",
+                    f"(raft − sft_fused) − (sft_fused − sft_raw), {MEANS.get(of, of)} (raft)",
                     points("raft", of, raft=1, sft_fused=-2, sft_raw=1),
                 )
                 for of in ("domain", "both")
             ),
         ),
         "General skill alone would compare unlike things in the last test: by then RAFT has learnt far more of the "
-        "domain. At equal domain accuracy nothing has been run.",
+        "domain.",
     ),
     Hypothesis(
         "H2 (SmolLM2)",
@@ -294,12 +292,11 @@ HYPOTHESES = (
         (
             *_pair(REAL, "sft_fused", "sft_raw"),
             Test(
-                f"(raft less sft_fused) less (sft_fused less sft_raw), domain ({REAL})",
+                f"(raft − sft_fused) − (sft_fused − sft_raw), domain ({REAL})",
                 points(REAL, "domain", raft=1, sft_fused=-2, sft_raw=1),
             ),
         ),
-        "Most fused rows are the raw ones ([the funnel](../smollm2/README.md#what-refinement-does-to-these-rows)). "
-        + SHORT,
+        "Most fused rows are the raw ones. " + SHORT,
     ),
     Hypothesis(
         "H3",
@@ -309,12 +306,12 @@ HYPOTHESES = (
             *_pair("raft", "fixed_1", "kl_fused_1"),
             *_pair("raft", "raft", "shown_raw"),
             Test(
-                "shuffled_1 less kl_fused_1, domain (raft)",
+                "shuffled_1 − kl_fused_1, domain (raft)",
                 points("raft", "domain", shuffled_1=1, kl_fused_1=-1),
                 "below",
             ),
         ),
-        "Of fixed_1, kl_fused_1 and shuffled_1 the divergence weighs 1. With the averaged weight, which grows without "
+        "fixed_1, kl_fused_1 and shuffled_1 have a KL weight of 1. With the averaged weight, which grows without "
         "limit where the teacher is blind, kl_fused learns nothing at all.",
     ),
     Hypothesis(
@@ -331,20 +328,20 @@ HYPOTHESES = (
             ),
             *(
                 Test(
-                    f"raft less {fixed}, mean of domain and general (raft)",
+                    f"raft − {fixed}, mean of domain and general (raft)",
                     points("raft", "both", **{"raft": 1, fixed: -1}),
                     bound=-MARGIN,
                 )
                 for fixed in FIXED
             ),
             Test(
-                "raft less fixed_10, unseen cells (raft)",
+                "raft − fixed_10, unseen cells (raft)",
                 points("raft", "unseen", raft=1, fixed_10=-1),
                 bound=-MARGIN,
             ),
         ),
-        "Not worse than each of the fixed weights is not worse than the best. The mean of domain and general stands "
-        "for the front of the two; unseen cells follow from the domain's rule and were not trained.",
+        "RAFT is tested against each fixed weight, so also against the best. The mean of domain and general stands "
+        "for the trade-off between them; unseen cells follow from the domain's rule and were not trained.",
     ),
     Hypothesis(
         "H4 (SmolLM2, first half)",
@@ -358,13 +355,12 @@ HYPOTHESES = (
                 False,
             ),
         ),
-        "The second half has not run on this model: three fixed weights with three seeds are nine more trainings.",
     ),
     Hypothesis(
         "H5",
-        "With the rest in one bucket, more than the 64 likeliest words make no difference.",
+        "With the rest in one bucket, more than the top 64 tokens make no difference.",
         _pair("raft", "k512_bucket", "k64_bucket", rule="within", bound=MARGIN),
-        "The lab's vocabulary has 1,024 words: 512 are half of them.",
+        "The lab's vocabulary has 1,024 tokens: 512 are half of them.",
     ),
     Hypothesis(
         "H6 (paper)",
@@ -372,14 +368,14 @@ HYPOTHESES = (
         "fine-tuning, and gains on the domain where what the teacher is shown lifts it.",
         _sdft("paper"),
         "From the base no answer becomes right: it learns the beginning of the answer's word and stops early, because "
-        "the reverse divergence raises the full stop.",
+        "reverse KL raises the probability of the full stop.",
     ),
     Hypothesis(
         "H6 (paper, warm start)",
         "The same learns the domain once two epochs along the forward divergence have gone before.",
         (
             Test(
-                "sdft_paper less its warm start, domain (warm)",
+                "sdft_paper − its warm start, domain (warm)",
                 points("warm", "domain", **{"sdft_paper": 1, "short@warm": -1}),
                 bound=MARGIN,
             ),
@@ -391,37 +387,37 @@ HYPOTHESES = (
         _sdft(
             "released",
             Test(
-                "sdft_blind less base, domain (sdft): no lift",
+                "sdft_blind − base, domain (sdft): no lift",
                 points("sdft", "domain", sdft_blind=1, base=-1),
                 "below",
                 MARGIN,
             ),
             Test(
-                "sdft_answer less sdft_text, domain (knowledge)",
+                "sdft_answer − sdft_text, domain (knowledge)",
                 points("knowledge", "domain", sdft_answer=1, sdft_text=-1),
             ),
         ),
-        "The gate's lifts on the articles stand in the table of `knowledge`.",
+        "The table `knowledge` has the teacher check's lifts on the articles.",
     ),
     Hypothesis(
         "H6 (SmolLM2)",
         "As released, on a real model.",
         (
-            Test(f"sdft less sft_raw, general ({REAL})", points(REAL, "general", sdft=1, sft_raw=-1), bound=MARGIN),
-            Test(f"sdft less base, domain ({REAL})", points(REAL, "domain", sdft=1, base=-1), bound=MARGIN),
+            Test(f"sdft − sft_raw, general ({REAL})", points(REAL, "general", sdft=1, sft_raw=-1), bound=MARGIN),
+            Test(f"sdft − base, domain ({REAL})", points(REAL, "domain", sdft=1, base=-1), bound=MARGIN),
         ),
-        SHORT + " Nearly all rollouts [stop at their limit](../smollm2/README.md#rollouts-are-cut-off).",
+        SHORT + " Nearly all rollouts stop at their token limit.",
     ),
     Hypothesis(
         "H7",
-        "Rows that the base finds likelier make it forget less at equal domain accuracy.",
+        "Rows that the base finds likelier make it forget − at equal domain accuracy.",
         (Test("points of general mean for a nat more in the data (agent, dart)", naturalness, "below"),),
-        "The lab's base never answers a domain by itself, so S3FT's own-answer leg has no rows here, and the 2024 "
+        "The lab's base never answers a domain unaided, so S3FT's own-answer leg has no rows here, and the 2024 "
         "rewriting is `prompted`.",
     ),
     Hypothesis(
         "H8",
-        "What a training forgets is explained by forward divergence on the new task's prompts, whatever the method.",
+        "What a model forgets is explained by forward divergence on the new task's prompts, whatever the method.",
         (Test("R² over methods (main, methods, sdft, raft)", explained, "above", 0.6, False),),
         "At the end of training, along the base's answers to training prompts. Methods that change finished weights "
         "log none.",
@@ -432,14 +428,14 @@ HYPOTHESES = (
         (
             *_pair("agent", "agent", "no_diversity", rule="within", bound=MARGIN),
             Test(
-                "self-BLEU of the rewrites, agent less no_diversity (agent)",
+                "self-BLEU of the rewrites, agent − no_diversity (agent)",
                 apart("agent", "agent", "no_diversity", "data", "self_bleu"),
                 "within",
                 5.0,
                 False,
             ),
             Test(
-                "nats a token of the rewrites, no_alignment less agent (agent): the reward does anything",
+                "nats a token of the rewrites, no_alignment − agent (agent): the reward does anything",
                 apart("agent", "no_alignment", "agent", "data", "nll"),
                 points=False,
                 control=True,
@@ -451,11 +447,11 @@ HYPOTHESES = (
     *(
         Hypothesis(
             f"H10 ({preset})",
-            "A mapper trained by reinforcement writes better rows, at equal volume, than the same mapper untrained and "
+            "A rewriter trained by RL writes better rows, at equal volume, than the same rewriter untrained and "
             "than the likeliest of as many samples.",
             tuple(
                 Test(
-                    f"dart_{preset} less {other}, mean of domain and general (dart)",
+                    f"dart_{preset} − {other}, mean of domain and general (dart)",
                     points("dart", "both", **{f"dart_{preset}": 1, other: -1}),
                 )
                 for other in ("prompted", "best_of_n")
@@ -468,7 +464,7 @@ HYPOTHESES = (
         "On-policy self-distillation learns one task after the other without forgetting those before.",
         tuple(
             Test(
-                f"sdft_released after the last of three tasks less after {task}, on {task} (sequence)",
+                f"sdft_released after the last of three tasks − after {task}, on {task} (sequence)",
                 points("sequence", f"lab_{task}", **{"sdft_released": 1, f"sdft_released@{task}": -1}),
                 bound=-MARGIN,
             )
@@ -482,18 +478,14 @@ HYPOTHESES = (
 # ---- the pages
 
 HEAD = """\
-# What the lab says of eleven hypotheses
+# The papers' claims, tested
 
-Made by `python -m tests.bench.hypotheses` from the files in
-[tests/bench/results/tables](../../tests/bench/results/tables): change nothing here by hand. The lab is a made-up world
-with a model of 1.2 million weights: what stands here says how effects order themselves there, not what a large model
-would score. Those marked SmolLM2 are tested on a real model of 135 million weights.
+Generated by `python -m tests.bench.hypotheses` from the files beside this one. Claims are tested on
+[the lab](../../../../docs/lab.md), which says nothing of large models, or where marked on SmolLM2-135M.
 
-A test is a figure that must keep a bound. **supported**: the 95% interval of every test lies on its side.
-**contradicted**: one lies wholly on the other side, at a confidence that is 95% for all tests of the hypothesis
-together. **cannot decide**: neither, or fewer than three trainings of a method on a domain. **not run**: neither, and
-lines are missing. Differences are in percentage points, paired by seed and item, with intervals over seeds and items;
-domain is the cells that training covered, general the mean of the skills.
+**supported**: the 95% interval of every test lies on the claim's side. **contradicted**: one lies wholly on the other
+side, at 95% for all of the claim's tests together. **cannot decide**: neither, or fewer than three seeds. Differences
+are in percentage points, paired by seed and item; method names are those of [the tables](README.md).
 """
 
 
@@ -512,11 +504,10 @@ def wanted(test: Test) -> str:
 
 def page(tables: Tables) -> str:
     results = [(each, *decided(each, tables)) for each in HYPOTHESES]
-    rows = [HEAD, "| | hypothesis | verdict |", "|---|---|---|"]
-    rows += [f"| {each.name} | {each.says} | **{found}** |" for each, found, _ in results]
+    rows = [HEAD.rstrip()]
     for each, found, tests in results:
         rows += ["", f"## {each.name}: {found}", "", each.says, ""]
-        rows += ["| test | must be | figure | rests on | seeds | |", "|---|---|---:|---|---:|---|"]
+        rows += ["| test | claim | figure | n | seeds | |", "|---|---|---:|---|---:|---|"]
         for test, figure, one in tests:
             rests, seeds = (figure.n, str(figure.seeds)) if figure else ("", "")
             rows.append(f"| {test.says} | {wanted(test)} | {show(test, figure)} | {rests} | {seeds} | {one} |")
@@ -525,30 +516,31 @@ def page(tables: Tables) -> str:
 
 
 INDEX_HEAD = """\
-# The long tables, as far as they have run
+# Result tables
 
-Made by `python -m tests.bench.hypotheses` from the files beside this one: change nothing here by hand. Each table is
-the spec of its name in [specs/tables](../../../../specs/tables), the first two in
-[specs](../../../../specs); `python -m tests.bench.lab_tables NAME` runs what is missing, a
-method and a seed at a time. What they say of eleven hypotheses is in
-[HYPOTHESES.md](../../../../specs/tables/HYPOTHESES.md).
+Generated by `python -m tests.bench.hypotheses` from the files beside this one. Each table is the spec of its name in
+[specs/tables](../../../../specs/tables), the first two in [specs](../../../../specs);
+`python -m tests.bench.lab_tables NAME` runs it. [Results](../../../../docs/results.md) has the findings.
 
-domain: cells that training covered; unseen: cells that follow from the rule. less baseline: paired difference in
-points. forward KL: to the base, nats a token on training prompts. words: length of answers to domain questions.
-seconds: of one training. tokens: generated for one training (data, rewriter and rollouts, where they are counted).
-chosen: by validation, from the spec's grid; where its largest rate was chosen, a better one may lie beyond it. not run:
-nothing is there, and nothing is guessed.
+| column | meaning |
+|---|---|
+| domain, unseen | accuracy on trained cells, and on cells that follow from the rule |
+| vs baseline | paired difference, in points |
+| forward KL | from the base on training prompts, in nats per token |
+| words | length of answers to domain questions |
+| seconds, tokens | of one training run; tokens generated for data, rewriter and rollouts |
+| chosen | by validation from the spec's grid; if it is the largest rate, a better one may lie beyond |
 """
 
 
 NOTES = {
     REAL: "A real model, SmolLM2-135M-Instruct, learns function calls at a learning rate of 1e-4 (`sft_gentle`: 2e-5). "
-    "domain: exact calls of another kind of functions than was trained. by writing: IFEval and free writing.\n\n",
+    "domain: exact calls of another kind of functions than was trained. generative: IFEval and free writing.\n\n",
     SECOND: "The same model on 96 chemistry questions with four options. A guess gets 25%: it learns the form of the "
     "answer, and shows no gain in chemistry.\n\n",
     "warm": "Both methods begin with the same two epochs along the forward divergence (after warm). `short` goes on "
     "with two more of those, `sdft_paper` with ten along the reverse one.\n\n",
-    "backbones": "The learning rate is the same for all sizes and was not tuned: plain fine-tuning learns less of the "
+    "backbones": "The learning rate is the same for all sizes and was not tuned: plain fine-tuning learns − of the "
     "domain here than in `main`, so that RAFT's lead over it is larger than over a tuned one.\n\n",
 }
 

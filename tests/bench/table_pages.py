@@ -30,7 +30,7 @@ def page(table: str, spec: Spec, known: Sequence[Line]) -> str:
         return f"{table}: nothing has run"
     assert spec.train
     rows = table_rows(spec, known)
-    if written := _ways(known).get("by writing"):
+    if written := _ways(known).get("generative"):
         rows += ["", *writing_rows(spec, known, written)]
     if spec.matrix:
         rows += ["", *point_rows(spec, known)]
@@ -44,7 +44,7 @@ def page(table: str, spec: Spec, known: Sequence[Line]) -> str:
 def table_rows(spec: Spec, known: Sequence[Line]) -> list[str]:
     assert spec.train
     apart, ways = _apart(known), _ways(known)
-    heads = ["method", "seeds", "domain", "less baseline", *apart, "general mean", *ways, "less baseline"]
+    heads = ["method", "seeds", "domain", "vs baseline", *apart, "general mean", *ways, "vs baseline"]
     heads += [
         "damage recovered",
         "forward KL",
@@ -52,13 +52,14 @@ def table_rows(spec: Spec, known: Sequence[Line]) -> list[str]:
     ]
     heads += ["words", "seconds", "tokens", "chosen"]
     found = [
-        f"Baseline {spec.report.baseline}. Percent; 95% intervals over seeds and items. Nothing is extrapolated.",
+        f"Baseline {spec.report.baseline}. Percent; 95% intervals over seeds and items.",
         "",
     ]
     found += ["| " + " | ".join(heads) + " |", "|---|" + "---:|" * (len(heads) - 2) + "---|"]
     for name in [BASE, *spec.train.methods]:
-        cells = _cells(spec, known, name, {each: each for each in apart}, ways, heads)
-        found.append(f"| {name} | {' | '.join(cells)} |")
+        if any(line["method"] == name for line in known):
+            cells = _cells(spec, known, name, {each: each for each in apart}, ways, heads)
+            found.append(f"| {name} | {' | '.join(cells)} |")
     return found
 
 
@@ -66,8 +67,6 @@ def _cells(
     spec: Spec, known: Sequence[Line], name: str, apart: Mapping[str, Of], ways: Mapping[str, Of], heads: Sequence[str]
 ) -> list[str]:
     own = [line for line in known if line["method"] == name]
-    if not own:
-        return ["not run", *[""] * (len(heads) - 2)]
     whole = {"domain": "domain", "general": "general"}
     means = {head: _mean(known, name, of) for head, of in {**whole, **apart, **ways}.items()}
     less = {of: _less(known, spec, name, of) for of in ("domain", "general")}
@@ -93,7 +92,7 @@ def _ways(known: Sequence[Line]) -> dict[str, tuple[str, ...]]:
     right = {name: packed for line in known for name, packed in line["right"].items() if packed["kind"] == "general"}
     written = tuple(name for name, packed in right.items() if packed.get("written"))
     ranked = tuple(name for name in right if name not in written)
-    return {"by ranking": ranked, "by writing": written} if written and ranked else {}
+    return {"multiple choice": ranked, "generative": written} if written and ranked else {}
 
 
 def _mean(known: Sequence[Line], name: str, of: Of) -> str:
@@ -158,7 +157,7 @@ def _average(values: Iterable[float | None]) -> str:
 def writing_rows(spec: Spec, known: Sequence[Line], written: Of) -> list[str]:
     """Each method's paired difference from the base and from the baseline on the benchmarks with written answers."""
     assert spec.train
-    found = ["| by writing | less base | less baseline |", "|---|---:|---:|"]
+    found = ["| generative | vs base | vs baseline |", "|---|---:|---:|"]
     for name in spec.train.methods:
         if change := contrast(known, {name: 1.0, BASE: -1.0}, written):
             found.append(f"| {name} | {percent(change, sign=True)} | {_less(known, spec, name, written)} |")
@@ -172,7 +171,7 @@ def point_rows(spec: Spec, known: Sequence[Line]) -> list[str]:
     others = [name for name in spec.train.methods if name != spec.report.baseline]
     heads = [*spec.matrix, "seeds", "base general"]
     heads += [f"{spec.report.baseline} {of}" for of in ("domain", "general")]
-    heads += [f"{name} {of}" for name in others for of in ("domain", "less baseline", "general", "less baseline")]
+    heads += [f"{name} {of}" for name in others for of in ("domain", "vs baseline", "general", "vs baseline")]
     found = ["| " + " | ".join(heads) + " |", "|---|---|" + "---:|" * (len(heads) - 2)]
     groups: dict[str, list[Line]] = {}
     for line in known:
