@@ -13,7 +13,7 @@ from pathlib import Path
 import pytest
 
 from refinery import templates
-from refinery.data import files, limits, sql, tables, yaml_rows
+from refinery.data import Raw, files, limits, sql, tables, yaml_rows
 from refinery.data.settings import SourceSpec
 from refinery.data.sources import read_source
 from refinery.errors import UserError
@@ -259,3 +259,25 @@ def test_a_spec_that_is_huge_or_merges_itself_over_and_over(tmp_path):
     merges = "".join(f"  m{n + 1}: &m{n + 1} {{<<: [*m{n}, *m{n}]}}\n" for n in range(60))
     path.write_text(f"source: {{lab: clinic}}\nmodels:\n  m0: &m0 {{batch_size: 3}}\n{merges}")
     assert load_spec(path).models["m60"].batch_size == 3
+
+
+@pytest.mark.parametrize("call", ["repeat('x', 2000000000)", "lpad(q, 2000000000, 'x')", "repeat([1, 2], 99999999)"])
+def test_a_query_cannot_make_one_huge_value(call):
+    with pytest.raises(UserError, match="longer than the limit of 64 MB for a row"):
+        sql.query(f"SELECT {call} AS a FROM t", {"t": [{"q": "x"}]})
+
+
+def test_bounded_text_functions_give_what_duckdbs_own_give():
+    import duckdb
+
+    query = """SELECT repeat(q, 2), repeat('ab', 3), repeat([1], 2), repeat(NULL::VARCHAR, 2), repeat(q, length(q)),
+        lpad(q, 3, '0'), rpad('a', 2, q), q.lpad(2, '-') FROM t"""
+    [expected] = duckdb.sql(f"WITH t AS (SELECT 'x' AS q) {query}").fetchall()
+    assert tuple(sql.query(query, {"t": [{"q": "x"}]})[0].values()) == expected
+
+
+def test_rows_from_the_hub_have_the_same_limits(monkeypatch, short_rows):
+    rows = [{"question": "q", "answer": "a" * length} for length in (1, limits.ROW_BYTES + 1)]
+    monkeypatch.setattr("refinery.data.sources.read_hub", lambda *_: (Raw("hub", row) for row in rows))
+    source = SourceSpec.model_validate({"hub": {"id": "some/rows"}, "on_bad_row": "drop", "split": {"train": 1.0}})
+    assert [outcome.reason for outcome in read_source(source) if not outcome.example] == ["too_long"]

@@ -22,6 +22,7 @@ from refinery.data.columns import CHAT_COLUMNS, of_row, shape
 from refinery.data.columns import unreadable as unreadable_columns
 from refinery.data.formats.chats import LeftOut, is_empty
 from refinery.data.hub import read_hub
+from refinery.data.limits import bounded_rows
 from refinery.data.pairs import with_prompt
 from refinery.data.settings import SourceSpec, SplitSpec
 from refinery.data.splits import Conversations, read_split_mark, without_held_out
@@ -287,7 +288,7 @@ def _raw_rows(source: SourceSpec) -> Iterator[Raw]:
         yield from files.read_path(_shipped_file(source.shipped))
     elif source.hub is not None:
         hub = source.hub
-        yield from read_hub(hub.id, hub.config, hub.split, hub.revision)
+        yield from bounded_rows(read_hub(hub.id, hub.config, hub.split, hub.revision))
     elif source.sql is not None:
         from refinery.data import sql
 

@@ -83,6 +83,7 @@ def query(sql: str, tables: Mapping[str, Table]) -> list[dict[str, Any]]:
                 _load(connection, name, table)
         seconds, memory = _allowance(connection)
         connection.execute(f"SET memory_limit = '{memory}B'; SET max_temp_directory_size = '{memory}B'")
+        _bound_text_functions(connection)
         for lock in LOCKS:
             connection.execute(lock)
         try:
@@ -124,6 +125,18 @@ def _allowance(connection: duckdb.DuckDBPyConnection) -> tuple[float, int]:
     machine = os.sysconf("SC_PAGE_SIZE") * os.sysconf("SC_PHYS_PAGES")
     memory = min(int(scale) * (MEMORY + MEMORY_A_BYTE * size), int(0.8 * machine))  # DuckDB's default
     return int(scale) * (SECONDS + rows / ROWS_A_SECOND + size / BYTES_A_SECOND), memory
+
+
+def _bound_text_functions(connection: duckdb.DuckDBPyConnection) -> None:
+    """Shadow the functions that make one huge value from a number: DuckDB's memory limit does not count it."""
+    refusal = f"error('a value would be longer than the limit of {limits.megabytes(limits.ROW_BYTES)} for a row')"
+    for name, parameters, size in (
+        ("repeat", "value, n", "strlen(value::VARCHAR) * n::DOUBLE"),
+        ("lpad", "value, n, fill", "n"),
+        ("rpad", "value, n, fill", "n"),
+    ):
+        arguments = parameters.replace(" n", f" CASE WHEN {size} > {limits.ROW_BYTES} THEN {refusal} ELSE n END")
+        connection.execute(f"CREATE TEMP MACRO {name}({parameters}) AS system.main.{name}({arguments})")
 
 
 def _over_limit(what: str) -> UserError:

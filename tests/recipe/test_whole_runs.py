@@ -1,7 +1,9 @@
-"""The one command and `repair`, from the command line to the weights, on the lab's model. Both are killed first."""
+"""The tutorial's commands on fewer test items: the one command and `repair` on the lab's model, both killed first."""
 
 import json
 import math
+import re
+import shlex
 import subprocess
 import sys
 import time
@@ -22,21 +24,10 @@ CLINIC = Path(__file__).parents[2] / "specs" / "lab_clinic.jsonl"
 ROWS = [json.loads(line) for line in CLINIC.read_text().splitlines()]
 QUICK = ["--set", "evaluate.limit=80", "--set", "train.defaults.save_every=20"]
 QUICK += ["--set", "evaluate.general=[lab_format, lab_sums, lab_reference]"]
-RUN = ["run", str(CLINIC), "--model", "lab", "--answer-column", "remedy", *QUICK]
+TUTORIAL = (Path(__file__).parents[2] / "docs" / "tutorial.md").read_text()
+COMMANDS = {words[1]: words[1:] for words in map(shlex.split, re.findall(r"```sh\n(.*)\n```", TUTORIAL))}
+RUN, REPAIR = [*COMMANDS["run"], *QUICK], [*COMMANDS["repair"], *QUICK]
 TUNED = "runs/lab_clinic/models/sft-seed0"
-REPAIR = [
-    "repair",
-    TUNED,
-    "--base",
-    "lab",
-    "--rows",
-    str(CLINIC),
-    "--answer-column",
-    "remedy",
-    "--out",
-    "mended",
-    *QUICK,
-]
 
 
 def kill_while_training(command, run_folder):
@@ -72,6 +63,7 @@ def measure(folder):
 @pytest.fixture(scope="module")
 def trained(tmp_path_factory):
     with working_in(tmp_path_factory.mktemp("one_command")):
+        assert call(*COMMANDS["init"]).code == 0
         kill_while_training(RUN, "runs/lab_clinic")
         done = call(*RUN)
         assert done.code == 0, done.err
@@ -96,6 +88,17 @@ def test_the_verdict_ends_the_run_and_opens_the_report(trained):
     assert Path("runs/lab_clinic/report.md").read_text().split("## ")[1].startswith("Verdict")
 
 
+def test_the_tutorials_other_steps(trained, capsys):
+    assert list(COMMANDS) == ["init", "run", "eval", "repair", "plan"]
+    assert TUTORIAL.partition("```json\n")[2].partition("\n")[0] in Path("lab_clinic.jsonl").read_text()
+    (code,) = re.findall(r"```python\n(.*?)```", TUTORIAL, re.DOTALL)
+    exec(code, {})
+    assert capsys.readouterr().out.strip() == code.rpartition("# ")[2].strip()
+    evaluated = call(*COMMANDS["eval"], "--limit", "40", "--out", "checked")
+    assert evaluated.code == 0 and "refinery repair" in evaluated.out
+    assert call(*COMMANDS["plan"]).code == 0
+
+
 def test_eval_names_repair_and_takes_the_bases_answers_from_the_other_spec(trained, monkeypatch):
     from evals.harness.inprocess import InProcess
 
@@ -115,17 +118,17 @@ def test_eval_names_repair_and_takes_the_bases_answers_from_the_other_spec(train
 
 
 def test_repair_resumes_and_brings_general_skill_back(trained):
-    kill_while_training(REPAIR, "mended")
+    kill_while_training(REPAIR, "repaired")
     done = call(*REPAIR)
     assert done.code == 0, done.err
-    assert any(each.get("resumed_at_step") for each in manifests("mended"))
-    (domain, general), (tuned_domain, tuned_general) = measure("mended/model"), measure(TUNED)
+    assert any(each.get("resumed_at_step") for each in manifests("repaired"))
+    (domain, general), (tuned_domain, tuned_general) = measure("repaired/model"), measure(TUNED)
     assert domain > tuned_domain - 0.1 and general > tuned_general + 0.15
-    store = refinery.open_store("mended")
+    store = refinery.open_store("repaired")
     base = next(row["fingerprint"] for row in store.checkpoints() if row["role"] == "base")
     chosen_on, tested_on = ({s.item for s in store.samples(base, name)} for name in ("lab_sums@choosing", "lab_sums"))
     assert chosen_on and tested_on and chosen_on.isdisjoint(tested_on)
-    assert all(name in Path("mended/report.md").read_text() for name in ("base", "tuned", "repaired", "interpolated"))
+    assert all(name in Path("repaired/report.md").read_text() for name in ("base", "tuned", "repaired", "interpolated"))
 
 
 def test_repair_of_an_adapter_without_rows_says_that_the_domain_is_unchecked(trained):
