@@ -271,7 +271,7 @@ def test_bounded_text_functions_give_what_duckdbs_own_give():
     import duckdb
 
     query = """SELECT repeat(q, 2), repeat('ab', 3), repeat([1], 2), repeat(NULL::VARCHAR, 2), repeat(q, length(q)),
-        lpad(q, 3, '0'), rpad('a', 2, q), q.lpad(2, '-') FROM t"""
+        lpad(q, 3, '0'), rpad('a', '2', q), q.lpad(2, '-') FROM t"""
     [expected] = duckdb.sql(f"WITH t AS (SELECT 'x' AS q) {query}").fetchall()
     assert tuple(sql.query(query, {"t": [{"q": "x"}]})[0].values()) == expected
 

@@ -130,12 +130,13 @@ def _allowance(connection: duckdb.DuckDBPyConnection) -> tuple[float, int]:
 def _bound_text_functions(connection: duckdb.DuckDBPyConnection) -> None:
     """Shadow the functions that make one huge value from a number: DuckDB's memory limit does not count it."""
     refusal = f"error('a value would be longer than the limit of {limits.megabytes(limits.ROW_BYTES)} for a row')"
-    for name, parameters, size in (
-        ("repeat", "value, n", "strlen(value::VARCHAR) * n::DOUBLE"),
-        ("lpad", "value, n, fill", "n"),
-        ("rpad", "value, n, fill", "n"),
+    for name, parameters, size, kind in (
+        ("repeat", "value, n", "strlen(value::VARCHAR) * n::DOUBLE", "BIGINT"),
+        ("lpad", "value, n, fill", "n::DOUBLE", "INTEGER"),
+        ("rpad", "value, n, fill", "n::DOUBLE", "INTEGER"),
     ):
-        arguments = parameters.replace(" n", f" CASE WHEN {size} > {limits.ROW_BYTES} THEN {refusal} ELSE n END")
+        checked = f" CASE WHEN {size} > {limits.ROW_BYTES} THEN {refusal} ELSE n::{kind} END"
+        arguments = parameters.replace(" n", checked)
         connection.execute(f"CREATE TEMP MACRO {name}({parameters}) AS system.main.{name}({arguments})")
 
 
