@@ -36,7 +36,7 @@ def model_card(data: ReportData, name: str, checkpoint: Row, license: str | None
     front = ModelCardData(
         base_model=_on_the_hub(checkpoint, data),
         eval_results=[_result(score) for score in scores] or None,
-        library_name="peft" if checkpoint["params"].get("lora") else "transformers",
+        library_name="peft" if Path(checkpoint["path"] or "", "adapter_config.json").is_file() else "transformers",
         license=license,
         model_name=f"{data.spec.name} {name}",
         pipeline_tag="text-generation",

@@ -72,6 +72,8 @@ class TrainJob:
     """The `stop_after` of a longer training run that will resume from this one."""
     init_identity: str = ""
     """Digest of the weights that the parameter `init` names."""
+    fast_paths: bool = True
+    """False forces the code of transformers and TRL."""
 
     @property
     def load_options(self) -> dict[str, Any]:
@@ -99,6 +101,7 @@ def configuration(job: TrainJob) -> dict[str, Any]:
         "base": job.base_identity,
     }
     found |= {"chat_template_kwargs": dict(job.chat_template_kwargs)} if job.chat_template_kwargs else {}
+    found |= {} if job.fast_paths else {"fast_paths": False}
     extra = {name: rows_digest(job.extra[name]) for name in sorted(named - WATCHING)}
     return {**found, "extra": extra} if extra else found
 

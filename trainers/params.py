@@ -22,7 +22,7 @@ Estimator = Literal["analytic", "sampled", "rao_blackwell"]
 
 
 class LoraParams(BaseModel):
-    """Train low-rank adapters on every linear layer but the head; `lora: {}` takes the defaults.
+    """Train low-rank adapters on the language model's linear layers and experts; `lora: {}` takes the defaults.
 
     The saved checkpoint holds the merged weights, so it loads like any other model; the adapter is saved in `adapter/`.
     """
@@ -64,7 +64,8 @@ class TrainParams(OpParams):
     batch_size: int = Field(16, ge=1)
     """Rows per optimiser step, over all processes."""
     micro_batch_size: int | None = Field(None, ge=1)
-    """Rows per forward pass and process; gradients are accumulated up to `batch_size`. Results do not depend on it."""
+    """Rows per forward pass and process; gradients are accumulated up to `batch_size`. Results do not depend on it.
+    Default: the whole batch. It is lowered automatically until training fits the device."""
     packing: Annotated[bool, Later] = False
     """Concatenate short rows of a micro-batch, with no attention between them, to avoid padding. Only for methods that
     train on given answers alone; rows per step and results do not change."""
@@ -86,7 +87,11 @@ class TrainParams(OpParams):
     dtype: Literal["auto", "float32", "bfloat16"] = "auto"
     """The compute dtype. auto is bfloat16 on a GPU that supports it, else float32. Trained weights and optimiser state
     are in float32."""
+    save_dtype: Annotated[Literal["auto", "float32", "bfloat16"], Later] = "auto"
+    """The checkpoint's dtype. auto is the compute dtype. bfloat16 rounds small updates away; the manifest's
+    `update_kept` is the share that survives. Score a float32 checkpoint with `evaluate.dtype: float32`."""
     gradient_checkpointing: bool = False
+    """Recompute activations in the backward pass: less memory, a third more time. Turned on automatically if needed."""
     save_every: int = Field(100, ge=1)
     """Optimiser steps between checkpoints: the most that an interruption can cost."""
     report_to: Annotated[tuple[Literal["tensorboard", "wandb", "mlflow", "trackio"], ...], Later] = ()

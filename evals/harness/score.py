@@ -116,6 +116,17 @@ def check(
     _Asked(settings, heldout, select or SelectSpec(), judge).refuse(benchmarks, subject)
 
 
+def likelihood_benchmarks(
+    benchmarks: Sequence[str],
+    settings: EvaluateSpec,
+    heldout: Sequence[Example] | None = None,
+    select: SelectSpec | None = None,
+    judge: Any | None = None,
+) -> list[str]:
+    """Return the benchmarks that need log-likelihoods. Loads their data, and no weights."""
+    return _Asked(settings, heldout, select or SelectSpec(), judge).needing_likelihoods(benchmarks)
+
+
 class _Asked:
     """The settings and data needed to turn benchmark names into tasks."""
 
@@ -146,13 +157,13 @@ class _Asked:
             warn(f"warning: {benchmark}: {ends}: the model's context holds {subject.context} with the prompt")
         return tasks, described
 
+    def needing_likelihoods(self, benchmarks: Sequence[str]) -> list[str]:
+        with _as_lm_eval_alone(), offline.nothing_fetched(self._settings.run_code):
+            return [name for name in benchmarks if _by_likelihood(self.tasks(name))]
+
     def refuse(self, benchmarks: Sequence[str], subject: Subject) -> None:
         """Raise UserError listing the benchmarks that need likelihoods, if the subject gives none."""
-        if subject.scores_text:
-            return
-        with _as_lm_eval_alone(), offline.nothing_fetched(self._settings.run_code):
-            wanting = [name for name in benchmarks if _by_likelihood(self.tasks(name))]
-        if wanting:
+        if not subject.scores_text and (wanting := self.needing_likelihoods(benchmarks)):
             raise UserError(
                 f"{subject.place}: it gives no likelihoods of a prompt, which {', '.join(wanting)} need: leave them "
                 "out, or say how it gives them with likelihood: prompt_logprobs (vLLM) or echo"

@@ -22,11 +22,9 @@ from reports.report import write_blocks
 
 def report(
     specs: Annotated[list[Path], typer.Argument(help="Specs, run folders or .duckdb stores.", show_default=False)],
-    out: Annotated[
-        Path | None, typer.Option("--out", help="Folder to write into; that of the store where it is left out.")
-    ] = None,
+    out: Annotated[Path | None, typer.Option("--out", help="Folder to write into. Default: the store's.")] = None,
     format_: Annotated[
-        list[str], typer.Option("--format", help="html, markdown, latex, csv or json; all of them. Repeatable.")
+        list[str], typer.Option("--format", help="html, markdown, latex, csv or json. Default: all. Repeatable.")
     ] = [],  # noqa: B006
     paper: Annotated[
         str, typer.Option("--paper", help="Only a paper's tables with these runs in them: raft or sdft.")
@@ -65,12 +63,12 @@ TEMPLATES = ("[More Information Needed]", "generated_from_trainer")
 
 def card(
     spec: Annotated[Path, typer.Argument(help="The spec, run folder or .duckdb store.", show_default=False)],
-    method: Annotated[str, typer.Argument(help="Which method's checkpoint; the first one by itself.")] = "",
-    seed: Annotated[int | None, typer.Option("--seed", help="Which training of it; the first one by itself.")] = None,
+    method: Annotated[str, typer.Argument(help="The method whose checkpoint it describes. Default: the first.")] = "",
+    seed: Annotated[int | None, typer.Option("--seed", help="Seed of the training run. Default: the first.")] = None,
     out: Annotated[
-        Path | None, typer.Option("--out", help="The file to write; README.md beside the weights by itself.")
+        Path | None, typer.Option("--out", help="The file to write. Default: README.md beside the weights.")
     ] = None,
-    license_: Annotated[str, typer.Option("--license", help="Of the trained weights.")] = "",
+    license_: Annotated[str, typer.Option("--license", help="Licence of the trained weights.")] = "",
     push: Annotated[str, typer.Option("--push", help="Upload weights and card to this model repository.")] = "",
     public: Annotated[bool, typer.Option("--public", help="With --push: make the repository public.")] = False,
     set_: Overrides = [],  # noqa: B006
@@ -102,4 +100,4 @@ def card(
     path.write_text(model_card(data, chosen, row, license_ or None), "utf-8")
     echo(f"wrote {path}")
     if push:
-        echo(f"uploaded to {upload(folder, push, private=not public, kind='model')}")
+        echo(f"uploaded to {upload(folder, push, private=not public, kind='model', card=out)}")

@@ -21,7 +21,7 @@ from refinery.data import sql
 from refinery.data.dataset_card import FIELDS, MARK, About, card, dataset_info, says_licences
 from refinery.data.pairs import rejected
 from refinery.data.parquet import read_parquet
-from refinery.errors import UserError, check_known
+from refinery.errors import UserError, check_known, one_line
 from refinery.records import SOURCE, WITHHELD, Example, Outcome, as_json
 from refinery.store.history import funnel
 from refinery.store.store import Row, Store
@@ -247,16 +247,25 @@ def _write_folder(rows: Path, to: Path, counts: Mapping[str, int], info: About, 
     (to / "README.md").write_text(card(info, counts, columns, to), "utf-8")
 
 
-def push(folder: Path, repo: str, *, private: bool, kind: str = "dataset") -> str:
-    """Upload a folder to the hub as a data set or a "model"; return its URL. Raises UserError if the hub refuses it."""
+def push(folder: Path, repo: str, *, private: bool, kind: str = "dataset", card: Path | None = None) -> str:
+    """Upload a folder to the hub as a data set or a "model", with `card` as its README.md if given; return its URL.
+    Raises UserError if the hub refuses it, or if a `private` upload would go to an existing public repository."""
     with needed_by("pushing"):
         from huggingface_hub import HfApi
         from huggingface_hub.errors import HfHubHTTPError, HFValidationError
     api = HfApi()
     try:
         address = api.create_repo(repo, repo_type=kind, private=private, exist_ok=True)
-        api.upload_folder(folder_path=folder, repo_id=repo, repo_type=kind, commit_message="Upload by Refinery")
+        # the address has the owner, which `repo` may lack; `private` has no effect on a repository that exists
+        if private and api.repo_info(address.repo_id, repo_type=kind).private is False:
+            cure = "ask for a public upload (--public), or name another repository"
+            raise UserError(f"{address.repo_id} exists and is public, so nothing was uploaded; {cure}")
+        target: dict[str, Any] = {"repo_id": address.repo_id, "repo_type": kind, "commit_message": "Upload by Refinery"}
+        api.upload_folder(folder_path=folder, ignore_patterns=["README.md"] if card else None, **target)
+        if card:
+            api.upload_file(path_or_fileobj=card, path_in_repo="README.md", **target)
     except (HfHubHTTPError, HFValidationError, OSError) as error:
-        first = next(iter(str(error).splitlines()), type(error).__name__)
-        raise UserError(f"the hub refused {repo} ({first[:200]})") from None
+        refused = getattr(getattr(error, "response", None), "status_code", None) in (401, 403)
+        cure = "; log in with a token that may write there: `hf auth login`, or HF_TOKEN" if refused else ""
+        raise UserError(f"the hub refused {repo} ({one_line(error) or type(error).__name__}){cure}") from None
     return str(address)

@@ -18,6 +18,7 @@ import numpy as np
 
 from refinery.checks.words import FOREIGN
 from refinery.errors import UserError
+from refinery.models.local.devices import arithmetic, device_lock
 from refinery.models.quiet import late_bar, quiet
 from refinery.models.tokens import plain_ids
 from refinery.models.weights import settings_in
@@ -75,8 +76,9 @@ class Encoder:
 
         # Weights kept in bfloat16 would make a vector depend on the batch it was computed in.
         kwargs = {"dtype": "float32"}
-        with quiet():
-            return SentenceTransformer(str(self.folder), device=self.device, model_kwargs=kwargs).eval()
+        device = str(arithmetic(self.device or "auto")[0])
+        with quiet(), device_lock(device):
+            return SentenceTransformer(str(self.folder), device=device, model_kwargs=kwargs).eval()
 
     def encode(self, texts: Sequence[str]) -> np.ndarray:
         """(n, d) float32 unit vectors, in the order of `texts`, equal to 1e-5 whatever else is in the batch.
@@ -172,9 +174,9 @@ class Encoder:
             where = slice(width - len(row), width) if left else slice(0, len(row))
             ids[i, where] = torch.tensor(row)
             mask[i, where] = 1
-        with torch.inference_mode():
+        with torch.inference_mode(), device_lock(model.device):
             out = model({"input_ids": ids.to(model.device), "attention_mask": mask.to(model.device)})
-        return out["sentence_embedding"].float().cpu().numpy()
+            return out["sentence_embedding"].float().cpu().numpy()
 
 
 def resolve(name: str) -> Path:

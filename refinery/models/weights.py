@@ -42,6 +42,9 @@ PICKLED = ("pytorch_model*.bin", "adapter_model.bin")
 TOKENIZERS = ("tokenizer*", "vocab.*", "spiece.model", "sentencepiece*", "*.tiktoken", "tokenization_*.py")
 """A folder with a tokenizer has at least one of these files."""
 
+COMPANIONS = ("*.index.json", "*processor*.json", "chat_template.json", "tekken.json", "LICENSE*", "*.py")
+"""Small files that are downloaded with a model but are no part of its digest."""
+
 HEADER = 8
 """Leading bytes of a safetensors file, which give the length of the JSON header."""
 
@@ -88,7 +91,7 @@ def folder(model: str, revision: str | None = None, *, fetch: bool = False, weig
         from huggingface_hub.errors import HfHubHTTPError, LocalEntryNotFoundError
 
     def taken(*more: str) -> Path:
-        patterns = [name for name in SHAPING if name != SAFETENSORS] + [*TOKENIZERS, "*.py", *more]
+        patterns = [name for name in SHAPING if name != SAFETENSORS] + [*TOKENIZERS, *COMPANIONS, *more]
         how: dict[str, Any] = {"revision": revision, "local_files_only": not fetch, "tqdm_class": late_bar(hub_id)}
         return Path(snapshot_download(hub_id, allow_patterns=patterns, **how))
 
@@ -98,15 +101,30 @@ def folder(model: str, revision: str | None = None, *, fetch: bool = False, weig
         found = taken(SAFETENSORS)
         found = found if weight_files(found) else taken(*PICKLED)
         return found if fetch or weight_files(found) else None  # a tokenizer alone may have been downloaded
-    except LocalEntryNotFoundError:
+    except LocalEntryNotFoundError as error:
         if fetch:
             cure = "name a folder with its weights, or a GGUF file"
-            raise UserError(f"model {model}: not on this machine, and the hub cannot be reached: {cure}") from None
+            unreachable = f"not on this machine, and the hub cannot be reached: {cure}"
+            raise UserError(f"model {model}: {_explain_refusal(hub_id, error) or unreachable}") from None
         return None
     except (HfHubHTTPError, ValueError) as error:
         if fetch and (here := folder(model, revision, weights=weights)):
             return here  # the hub refuses, or is down
-        raise UserError(f"model {model}: {str(error).strip().splitlines()[0]}") from error
+        raise UserError(f"model {model}: {_explain_refusal(hub_id, error) or one_line(error)}") from error
+
+
+def _explain_refusal(hub_id: str, error: BaseException | None) -> str | None:
+    """Return cause and cure if the hub refused the model; transformers wraps the hub's errors in its own."""
+    if error is None:
+        return None
+    kinds, login = {kind.__name__ for kind in type(error).__mro__}, "log in with `hf auth login`, or set HF_TOKEN"
+    if "GatedRepoError" in kinds:
+        return f"it is gated: request access at https://huggingface.co/{hub_id}, then {login}"
+    if "RepositoryNotFoundError" in kinds:
+        return f"the hub has no such model, or it is private: check the name; for a private one, {login}"
+    if "RevisionNotFoundError" in kinds:
+        return "the hub has no such revision of it: correct `revision`"
+    return _explain_refusal(hub_id, error.__cause__)
 
 
 def folder_here(model: str, revision: str | None = None) -> Path | None:
@@ -274,9 +292,9 @@ def _other_kind(place: Path) -> str | None:
 
 
 def why(model: str, revision: str | None, error: Exception) -> str:
-    """Explain why a library could not load a model: a problem with its files, else the library's own message."""
+    """Explain why a library could not load a model: the hub's refusal, a problem with its files, or its own words."""
     place = folder_here(model, revision)
-    return no_writer(model) or (place and broken(place)) or one_line(error)
+    return _explain_refusal(resolve(model), error) or no_writer(model) or (place and broken(place)) or one_line(error)
 
 
 def damage(file: Path) -> str | None:

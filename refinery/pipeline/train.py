@@ -79,9 +79,8 @@ def _name_checkpoints(spec: Spec, run: RunContext, parts: Sequence["Training"]) 
         run.progress.note(f"note: checkpoints have no links by name ({error}); `{spec.command('status')}` lists them")
     for part in parts:
         if part.chosen is not None:
-            folder = spec.store_path.parent / ("points/" + part.point.folder if part.point.keys else "")
             try:
-                deliver_checkpoint(directory(part.chosen.jobs[-1]), folder / CHOSEN)
+                deliver_checkpoint(directory(part.chosen.jobs[-1]), part.point.spec.point_folder / CHOSEN)
             except UserError as error:
                 run.progress.note(f"warning: {error}")
 
@@ -188,6 +187,7 @@ class Jobs:
             origin=self.spec.model if before else "",
             extra=dict(extra or {}),
             chat_template_kwargs=self.spec.chat_template_kwargs,
+            fast_paths=self.spec.fast_paths,
             init_identity=self.weights(params.init, None) if params.init else "",
         )
 

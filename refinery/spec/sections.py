@@ -176,11 +176,12 @@ class EvaluateSpec(Section):
     backend openai to query the base model (all `checkpoints` must then be served too). Scores from different backends
     are not compared."""
     batch_size: PositiveInt = 64
-    """Items per batch; a server does its own batching."""
+    """Maximum items per batch; fewer if they do not fit the device. A server does its own batching."""
     max_tokens: PositiveInt = 512
     """Token limit of a generated answer, unless its benchmark has its own."""
     limit: PositiveInt | None = None
-    """Use only this many items of each benchmark, from the start."""
+    """Use only this many items of each lm-eval task, from the start, as lm-eval's --limit does. A benchmark may be a
+    group of tasks: for mmlu it counts each of the 57 subjects."""
     allow_code: bool = False
     """Lets task files run the Python code they name."""
     run_code: bool | Literal["unsandboxed"] = False

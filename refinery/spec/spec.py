@@ -5,14 +5,14 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from math import prod
 from pathlib import Path
-from typing import Any
+from typing import Any, Literal
 
 from pydantic import Field, PrivateAttr, model_validator
 
 from refinery.data.settings import SourceSpec, SplitSpec
 from refinery.errors.secrets import mask_values
 from refinery.models.settings import ModelSpec
-from refinery.params import Name, Section, added_later, marked
+from refinery.params import Name, Section, added_later, is_default, marked
 from refinery.records import SOURCE, digest
 from refinery.spec import catalog
 from refinery.spec.raw_rows import FILTERS, find_raw_steps, note_raw_step, with_raw_defaults
@@ -74,6 +74,13 @@ class Spec(Section):
     world."""
     revision: str | None = None
     trust_remote_code: bool = False
+    device: Literal["auto", "cpu", "cuda", "mps"] = "auto"
+    """Where models in this process generate, train and are evaluated. auto takes a GPU (including Apple's) if torch can
+    use one, or what the environment variable REFINERY_DEVICE names; cuda and mps refuse to fall back to the CPU."""
+    fast_paths: bool = True
+    """Use Refinery's own decoder, shared prefixes, packing and chunked losses wherever they agree with the model's
+    plain forward pass (docs/models.md). false forces the code of transformers, TRL and lm-eval, and computes results
+    anew."""
     chat_template_kwargs: dict[str, Any] = Field(default_factory=dict)
     """Switches of the base model's chat template: {enable_thinking: false} for Qwen3 and SmolLM3. They apply wherever
     the template is used: in generation, in training (rollouts and teachers too) and in evaluation. Trained checkpoints
@@ -129,6 +136,8 @@ class Spec(Section):
             base = model.model in ("", self.model) or (name == "self" and model.backend == "openai")
             if base and "chat_template_kwargs" not in {*model.model_fields_set, *model.extra_body}:
                 model.chat_template_kwargs = self.chat_template_kwargs
+            if model.device == "auto":
+                model.device = self.device
             if not model.model:
                 model.model = self.model
                 model.revision = model.revision or self.revision
@@ -157,6 +166,11 @@ class Spec(Section):
     @property
     def store_path(self) -> Path:
         return Path(self.store)
+
+    @property
+    def point_folder(self) -> Path:
+        """The folder of this spec's report and chosen model: the store's, or below it for a point of a matrix."""
+        return self.store_path.parent / (f"points/{self.point.folder}" if self.point.keys else "")
 
     @property
     def weights_folder(self) -> Path:
@@ -194,14 +208,17 @@ class Spec(Section):
         for key in ("sources", "matrix", "rewriters", "chat_template_kwargs", "output"):
             if not data[key]:
                 del data[key]
+        for key in ("device", "fast_paths"):
+            if is_default(self, key):
+                del data[key]
         if self.train and not self.train.stages:
             del data["train"]["stages"]
         if self.train and self.train.gate == GateSpec():
             del data["train"]["gate"]
         for model in data["models"].values():
-            for key in ("from", "chat_template_kwargs"):
-                if not model[key]:
-                    del model[key]
+            for key in ("from", "chat_template_kwargs", "batch"):
+                if not model.get(key):
+                    model.pop(key, None)
         for part in (data["graph"], data.get("rewriters", {}), (data["train"] or {}).get("methods", {})):
             for entry in part.values():
                 entry.update(entry.pop("params"))

@@ -1,6 +1,8 @@
 """The model card: figures of the store, front matter that the hub's reader takes, an upload as the hub has it."""
 
 import json
+from base64 import b64decode
+from collections.abc import Iterator
 from dataclasses import replace
 from http.server import BaseHTTPRequestHandler
 from pathlib import Path
@@ -10,6 +12,7 @@ import pytest
 from huggingface_hub import ModelCard
 
 from refinery.data.export import push
+from refinery.errors import UserError
 from reports.model_card import MARK, model_card
 from tests.models.server import handled_by
 
@@ -42,9 +45,10 @@ class Hub(BaseHTTPRequestHandler):
 
     files: ClassVar[dict[str, str]] = {}
     asked: ClassVar[list[tuple[str, Any]]] = []
+    private = True
 
     def do_GET(self) -> None:
-        self.reply({"id": "org/mine", "sha": "0" * 40, "siblings": []})
+        self.reply({"id": "org/mine", "sha": "0" * 40, "siblings": [], "private": self.private})
 
     def do_POST(self) -> None:
         body = self.rfile.read(int(self.headers["Content-Length"]))
@@ -53,6 +57,8 @@ class Hub(BaseHTTPRequestHandler):
             return self.reply({"url": f"http://{self.headers['Host']}/org/mine"})
         if "validate-yaml" in self.path:
             return self.reply({"errors": [], "warnings": []})
+        if "/org/mine/" not in self.path:  # only create_repo adds the owner to a name
+            return self.send_error(404)
         if "/preupload/" in self.path:
             files = [{"path": each["path"], "uploadMode": "regular"} for each in json.loads(body)["files"]]
             return self.reply({"files": [each | {"shouldIgnore": False} for each in files]})
@@ -71,13 +77,50 @@ class Hub(BaseHTTPRequestHandler):
     def log_message(self, *_: Any) -> None: ...
 
 
-def test_weights_and_card_are_uploaded(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    (tmp_path / "README.md").write_text("a card")
-    (tmp_path / "config.json").write_text("{}")
+@pytest.fixture
+def hub(monkeypatch: pytest.MonkeyPatch) -> Iterator[str]:
+    monkeypatch.setattr(Hub, "files", {})
+    monkeypatch.setattr(Hub, "asked", [])
     with handled_by(Hub) as address:
         given = address, "a-token", None, None, None, None
         monkeypatch.setattr("huggingface_hub.hf_api.HfApi.__init__.__defaults__", given)
-        assert push(tmp_path, "org/mine", private=True, kind="model") == f"{address}/org/mine"
+        yield address
+
+
+@pytest.mark.parametrize("repo", ["org/mine", "mine"])
+def test_weights_and_card_are_uploaded(tmp_path: Path, hub: str, repo: str) -> None:
+    (tmp_path / "README.md").write_text("a card")
+    (tmp_path / "config.json").write_text("{}")
+    assert push(tmp_path, repo, private=True, kind="model") == f"{hub}/org/mine"
     assert set(Hub.files) == {"README.md", "config.json"}
     ((_, body),) = Hub.asked
     assert body["name"] == "mine" and (body.get("visibility") == "private" or body.get("private"))
+
+
+def test_a_card_written_elsewhere_is_the_one_uploaded(tmp_path: Path, hub: str) -> None:
+    (folder := tmp_path / "weights").mkdir()
+    for name, text in {"weights/README.md": "old", "weights/config.json": "{}", "card.md": "new"}.items():
+        (tmp_path / name).write_text(text)
+    push(folder, "org/mine", private=True, kind="model", card=tmp_path / "card.md")
+    assert {name: b64decode(text) for name, text in Hub.files.items()} == {"README.md": b"new", "config.json": b"{}"}
+
+
+def test_a_private_upload_never_goes_to_a_public_repository(tmp_path: Path, hub: str, monkeypatch: Any) -> None:
+    (tmp_path / "config.json").write_text("{}")
+    monkeypatch.setattr(Hub, "private", False)
+    with pytest.raises(UserError, match=r"is public.*--public"):
+        push(tmp_path, "org/mine", private=True, kind="model")
+    assert not Hub.files
+    push(tmp_path, "org/mine", private=False, kind="model")
+    assert set(Hub.files) == {"config.json"}
+
+
+@pytest.mark.parametrize(
+    ("file", "library"), [("adapter/adapter_config.json", "transformers"), ("adapter_config.json", "peft")]
+)
+def test_the_library_is_the_one_that_loads_the_folder(data: Any, tmp_path: Path, file: str, library: str) -> None:
+    (tmp_path / "adapter").mkdir()
+    (tmp_path / file).write_text("{}")
+    row = data.checkpoints["raft"][0]
+    row = {**row, "path": str(tmp_path), "params": {**row["params"], "lora": {"rank": 4}}}
+    assert ModelCard(model_card(data, "raft", row)).data.library_name == library

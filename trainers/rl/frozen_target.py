@@ -64,7 +64,7 @@ class Target:
             with self._reading([pairs[i] for i in some]) as (hidden, head, targets):
                 values = -cross_entropy(hidden, head, targets)
             for i, own in zip(some, values.split([len(pairs[i][1]) for i in some]), strict=True):
-                found[i] = own.double().mean().item()
+                found[i] = own.cpu().double().mean().item()
         return found
 
     def next_probs(self, prompts: Sequence[Ids], ids: Sequence[int]) -> list[list[float]]:
@@ -72,7 +72,7 @@ class Target:
         found: list[list[float]] = []
         for start in range(0, len(prompts), self.size):
             with self._reading([(prompt, [0]) for prompt in prompts[start : start + self.size]]) as (hidden, head, _):
-                found += head.cap(head.project(hidden)).double().softmax(-1)[:, list(ids)].tolist()
+                found += head.cap(head.project(hidden)).cpu().double().softmax(-1)[:, list(ids)].tolist()
         return found
 
     def vectors(self, texts: Sequence[Ids]) -> Tensor:
@@ -81,8 +81,8 @@ class Target:
         for start in range(0, len(texts), self.size):
             some = texts[start : start + self.size]
             with self._reading([(text[:1], [*text[1:], 0]) for text in some]) as (hidden, _, _):  # a state per token
-                found += [own.double().mean(0) for own in hidden.split([len(text) for text in some])]
-        return torch.nn.functional.normalize(torch.stack(found), dim=-1).cpu()
+                found += [own.cpu().double().mean(0) for own in hidden.split([len(text) for text in some])]
+        return torch.nn.functional.normalize(torch.stack(found), dim=-1)
 
     def says(self, prompts: Sequence[Ids], limit: int, seed: int) -> list[str]:
         """One sample at temperature 1 for each prompt, of `limit` tokens at most."""

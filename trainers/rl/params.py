@@ -22,7 +22,7 @@ class VllmRollouts(BaseModel):
     model_config = ConfigDict(extra="forbid")
 
     mode: Literal["colocate", "server"] = "colocate"
-    """Run in the training processes, or use a running `trl vllm-serve`, which gets the weights at each step."""
+    """Run in the training processes, or use a running vLLM server, which gets the weights at each step."""
     server_base_url: str | None = None
     server_timeout: float = Field(240.0, gt=0)
     group_port: int = 51216

@@ -37,12 +37,12 @@ class Anchor:
                     value = self._value(name, module.get_delta_weight("default"))
                 for factor, gradient in zip(factors, torch.autograd.grad(value, factors), strict=True):
                     _add(factor, gradient)
-                total += value.detach().double().cpu()
+                total += value.detach().cpu().double()
             return float(total)
         for name, weight in trained(model):
             change = weight.detach() - self.start[name]
             _add(weight, self._weighted(name, change).mul_(self.mu))
-            total += self._value(name, change).double().cpu()
+            total += self._value(name, change).cpu().double()
         return float(total)
 
     def _value(self, name: str, change: Tensor) -> Tensor:
@@ -101,10 +101,11 @@ def fisher(
                     total.add_(gradient.float().square_())
     for weight in frozen:
         weight.requires_grad_(False)
-    mean = sum(float(total.double().sum()) for total in sums.values()) / sum(total.numel() for total in sums.values())
+    size = sum(total.numel() for total in sums.values())
+    mean = sum(float(total.cpu().double().sum()) for total in sums.values()) / size
     if not mean > 0:
         raise UserError("the Fisher information is zero: the model is certain of all it says to the prompts")
-    return {name: total / mean for name, total in sums.items()}
+    return {name: total.div_(mean) for name, total in sums.items()}
 
 
 class AnchoredTrainer(SupervisedTrainer):

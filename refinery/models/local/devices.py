@@ -1,21 +1,164 @@
-"""The device and dtype that a model in this process computes with."""
+"""The device and dtype that a model in this process computes with, and that device's memory. Light: torch is imported
+on first use."""
 
+import gc
+import os
+import sys
+import threading
+from collections.abc import Iterator
+from contextlib import AbstractContextManager, contextmanager, nullcontext, suppress
+from dataclasses import dataclass
+from pathlib import Path
 from typing import Any
 
 from refinery.errors import UserError
 
+DEVICE_VARIABLE = "REFINERY_DEVICE"
+"""What device `auto` means, if set. An environment variable, so that child processes inherit it."""
+DEVICES = ("auto", "cpu", "cuda", "mps")
+
+_MPS_LOCK = threading.RLock()
+
 
 def arithmetic(device: str = "auto", dtype: str = "auto") -> tuple[Any, Any]:
-    """Return (torch.device, torch.dtype). Device auto is a GPU (including Apple's) if there is one. Dtype auto is
-    bfloat16 on a GPU with native support, else float32, since bfloat16 is many times slower there."""
+    """Return (torch.device, torch.dtype). Device auto is a GPU (including Apple's) if there is one, unless
+    REFINERY_DEVICE names another. Dtype auto is bfloat16 on a GPU with native support, else float32, since bfloat16 is
+    many times slower there."""
     import torch
 
-    if device == "auto":
-        device = "cuda" if torch.cuda.is_available() else "mps" if torch.backends.mps.is_available() else "cpu"
-    where = torch.device(device)
+    where = torch.device(_default_device() if device == "auto" else device)
     if dtype == "auto":
         narrow = where.type == "cuda" and torch.cuda.is_bf16_supported(including_emulation=False)
         return where, torch.bfloat16 if narrow else torch.float32
     if not isinstance(kind := getattr(torch, dtype, None), torch.dtype):
         raise UserError(f"dtype {dtype!r} is none of auto, float32, bfloat16, float16")
     return where, kind
+
+
+def _default_device() -> str:
+    import torch
+
+    usable = {"cuda": torch.cuda.is_available, "mps": torch.backends.mps.is_available, "cpu": lambda: True}
+    wanted = os.environ.get(DEVICE_VARIABLE) or "auto"
+    if wanted not in DEVICES:
+        raise UserError(f"{DEVICE_VARIABLE}={wanted} is none of {', '.join(DEVICES)}")
+    if wanted == "auto":
+        return next(name for name, is_usable in usable.items() if is_usable())
+    if not usable[wanted]():
+        raise UserError(f"device {wanted}: torch sees no such GPU; `refinery doctor` says why, or set `device: auto`")
+    return wanted
+
+
+@contextmanager
+def using_device(device: str) -> Iterator[None]:
+    """Within the block, and in processes that it starts, device `auto` means `device`."""
+    before = os.environ.get(DEVICE_VARIABLE)
+    if device != "auto":
+        os.environ[DEVICE_VARIABLE] = device
+    try:
+        yield
+    finally:
+        os.environ.pop(DEVICE_VARIABLE, None)
+        if before is not None:
+            os.environ[DEVICE_VARIABLE] = before
+
+
+def describe_device(device: str = "auto", dtype: str = "auto") -> str:
+    """ "cuda (NVIDIA L4, 22 GiB) in bfloat16", "the CPU in float32"."""
+    import torch
+
+    where, kind = arithmetic(device, dtype)
+    name = {"cpu": "the CPU", "mps": "mps (Apple GPU)"}.get(where.type, str(where))
+    if where.type == "cuda":
+        card = torch.cuda.get_device_properties(where)
+        name += f" ({card.name}, {format_bytes(card.total_memory)})"
+    return f"{name} in {str(kind).removeprefix('torch.')}"
+
+
+def device_lock(device: Any) -> AbstractContextManager[Any]:
+    """Hold it while computing on `device`. Two threads on an Apple GPU at once crash the process inside Metal."""
+    return _MPS_LOCK if str(device).startswith("mps") else nullcontext()
+
+
+# ---- memory
+
+
+@dataclass(frozen=True)
+class Machine:
+    """The devices that a run has, or is planned for."""
+
+    device: str
+    """cpu, cuda or mps."""
+    memory: int
+    """Bytes of one device."""
+    count: int = 1
+    """Devices that train together."""
+    native_bfloat16: bool = True
+    """False for CUDA cards before Ampere."""
+
+    @property
+    def auto_is_bfloat16(self) -> bool:
+        return self.device == "cuda" and self.native_bfloat16
+
+    def __str__(self) -> str:
+        size = format_bytes(self.memory)
+        if self.count > 1:
+            return f"{self.count} GPUs of {size}"
+        return f"the CPU's {size}" if self.device == "cpu" else f"a GPU of {size}"
+
+
+def find_machine() -> Machine:
+    """Describe the default device. Of several GPUs the smallest counts, and the CPU has what its container allows."""
+    import torch
+
+    device, dtype = arithmetic()
+    if device.type == "cuda":
+        cards = map(torch.cuda.get_device_properties, range(torch.cuda.device_count()))
+        return Machine("cuda", min(card.total_memory for card in cards), native_bfloat16=dtype == torch.bfloat16)
+    memory = os.sysconf("SC_PAGE_SIZE") * os.sysconf("SC_PHYS_PAGES")
+    with suppress(OSError, ValueError):  # no container, or one without a limit ("max")
+        memory = min(memory, int(Path("/sys/fs/cgroup/memory.max").read_text("ascii")))
+    if device.type == "mps":
+        with suppress(AttributeError, RuntimeError):  # without Metal's own figure: it shares the CPU's memory
+            memory = torch.mps.recommended_max_memory()
+    return Machine(device.type, memory)
+
+
+def free_memory(device: Any) -> int | None:
+    """Return the bytes that this process can still allocate on a CUDA device; None for any other."""
+    import torch
+
+    if torch.device(device).type != "cuda":
+        return None
+    cached = torch.cuda.memory_reserved(device) - torch.cuda.memory_allocated(device)
+    return int(torch.cuda.mem_get_info(device)[0] + cached)
+
+
+def release_memory() -> None:
+    """Give back the memory of models that are no longer used. Trainers hold theirs in reference cycles, and torch keeps
+    freed GPU memory from other processes."""
+    if (torch := sys.modules.get("torch")) is None:
+        return
+    gc.collect()
+    if torch.cuda.is_initialized():
+        torch.cuda.empty_cache()
+    elif torch.backends.mps.is_available():
+        with device_lock("mps"):
+            torch.mps.empty_cache()
+
+
+def is_out_of_memory(error: BaseException | None) -> bool:
+    """Whether a device ran out of memory, here or in the error's cause. Only CUDA's allocator has a class for it."""
+    if error is None:
+        return False
+    words = ("out of memory", "_STATUS_ALLOC_FAILED", "can't allocate memory", "Invalid buffer size")
+    by_message = isinstance(error, RuntimeError) and any(each in str(error) for each in words)
+    return type(error).__name__ == "OutOfMemoryError" or by_message or is_out_of_memory(error.__cause__)
+
+
+def format_bytes(size: float) -> str:
+    """12 GiB, 1.4 GiB, 340 MiB."""
+    for scale, unit in ((2**30, "GiB"), (2**20, "MiB")):
+        if size >= scale:
+            return f"{size / scale:.0f} {unit}" if size >= 10 * scale else f"{size / scale:.1f} {unit}"
+    return f"{size / 2**10:.0f} KiB"
