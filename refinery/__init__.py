@@ -5,52 +5,16 @@ From a file of rows to a model, and from a damaged model to a repaired one:
     refinery.run(refinery.init("rows.jsonl", model="HuggingFaceTB/SmolLM2-135M-Instruct"))
     refinery.repair("out/sft", base="HuggingFaceTB/SmolLM2-135M-Instruct", rows="rows.jsonl")
 
-From Python, with what `refinery init quickstart` wrote:
-
-    import refinery
-
-    spec = refinery.load_spec("quickstart.yaml")
-    print(*refinery.plan(spec), sep="\\n")              # what a run would do with each step, and why
-    store = refinery.run(spec)                         # stages=["refine"] makes only the rows; what stands is skipped
-    store.df("fused")                                  # a step's rows as a data frame, or store.examples("fused")
-    print(refinery.compare(store, "sft_raw", "raft"))  # item by item; a notebook shows a table
-    refinery.report(spec, "report/")                   # a notebook shows the page
-
-The packages of refinery/, each of which imports only what stands above it:
-
-    checks, store          whether two answers agree; the one file that holds all that was made
-    data, models           rows in and out of files; who writes, scores and embeds text
-    spec                   the YAML file, checked as a whole
-    ops                    operations on rows, one file each
-    graph                  runs the steps of a spec, their rows on a cluster too
-    diagnostics, plan      how the answers of two steps differ; what a run would do
-    pipeline               refine, train, evaluate and report
-    recipe                 writes the spec for a file of rows, and the one that repairs a checkpoint
-    cli                    the same as commands
-
-Beside it lie trainers/ (rows to checkpoints), evals/ (checkpoints to scores and differences) and reports/. The first
-lines of their `__init__.py` say what each file in them does.
-
-A row is read in data/sources.py, passes the steps in graph/run_step.py and is kept by store/outcomes.py. From there
-pipeline/train.py hands it to a training (trainers/train.py), and store/history.py to the report.
-
-Where to look for
-
-    a row's prompt and answer                   data/turns.py
-    a request that is sent again (HTTP 429)     models/servers.py
-    what makes a step run again                 graph/run_step.py (`bring_up`), by the fingerprints of graph/steps.py
-    what makes a training run again             trainers/job.py
-    defaults                                    trainers/params.py, spec/sections.py, and the file of each operation
-    whether an answer is right                  checks/
-    losses                                      trainers/losses/
-    intervals of a comparison                   evals/stats/crossing.py
-    a message about a mistake in a spec         spec/check_rows.py, spec/check_stages.py
+The public API is what `__all__` lists here (docs/python.md) and in refinery.ops, trainers.methods, evals.benchmarks and
+reports.sections (docs/extending.md). docs/architecture.md says where things are in the code.
 """
 
 from importlib import import_module
+from types import FunctionType
 from typing import TYPE_CHECKING, Any
 
 from refinery import old_names
+from refinery.errors import UserError, shadowing
 
 if TYPE_CHECKING:
     from refinery.pipeline.compare import compare
@@ -58,19 +22,40 @@ if TYPE_CHECKING:
     from refinery.pipeline.run import run
     from refinery.pipeline.stored_spec import open_store
     from refinery.pipeline.view import view
-    from refinery.plan.plan import plan
+    from refinery.plan.plan import StepPlan
     from refinery.recipe.finetune import init
     from refinery.recipe.repair import repair
     from refinery.records import Example
     from refinery.spec.load import load_spec
+    from refinery.spec.plugins import load_plugin
+    from refinery.spec.spec import Spec
 
-__all__ = ["Example", "compare", "init", "load_spec", "open_store", "plan", "repair", "report", "run", "view"]
+    def plan(spec: Spec) -> list[StepPlan]:
+        """Return what a run would do with each source and step, and why. Calls no model and creates no store."""
+
+
+__version__ = "0.2.0"
+__all__ = [
+    "Example",
+    "UserError",
+    "compare",
+    "init",
+    "load_plugin",
+    "load_spec",
+    "open_store",
+    "plan",
+    "repair",
+    "report",
+    "run",
+    "view",
+]
 
 WHERE = {
     "Example": "refinery.records",
     "compare": "refinery.pipeline.compare",
     "init": "refinery.recipe.finetune",
     "repair": "refinery.recipe.repair",
+    "load_plugin": "refinery.spec.plugins",
     "load_spec": "refinery.spec.load",
     "open_store": "refinery.pipeline.stored_spec",
     "report": "refinery.pipeline.report",
@@ -87,12 +72,16 @@ def __getattr__(name: str) -> Any:
         raise AttributeError(f"module 'refinery' has no attribute '{name}'")
     from refinery.versions import needed_by
 
-    with needed_by(f"refinery.{name}"):
-        return getattr(import_module(WHERE[name]), name)
+    with needed_by(f"refinery.{name}"), shadowing.explain_shadowing():
+        member = getattr(import_module(WHERE[name]), name)
+    if isinstance(member, FunctionType) and any(map(shadowing.find_shadow, shadowing.PACKAGES)):
+        return shadowing.explain_shadowing()(member)  # it may import the hidden package later, or never
+    return member
 
 
 def __dir__() -> list[str]:
     return sorted({*globals(), *__all__})
 
 
+shadowing.install()
 old_names.install()

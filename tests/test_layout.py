@@ -68,6 +68,8 @@ def imports(path: Path) -> set[str]:
 def part_of(module: str) -> str:
     if module.startswith("refinery.old_names."):
         return "adapters"
+    if module == "refinery.lab.accept":  # a script, which nothing imports
+        return "cli"
     first, _, rest = module.partition(".")
     return (rest.split(".")[0] or "__init__") if first == "refinery" else first
 

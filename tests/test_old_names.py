@@ -1,7 +1,9 @@
-"""Programs written against the first release: its names work as they did, or say what to use instead."""
+"""Programs written against the first release: its names work as they did."""
 
+import io
 import json
 import re
+from dataclasses import replace
 from importlib import import_module
 from pathlib import Path
 from types import SimpleNamespace
@@ -9,20 +11,24 @@ from typing import Any
 
 import duckdb
 import pytest
+from pydantic import Field
 from rich.console import Console
 
 from refinery.errors import UserError
-from refinery.old_names import GONE, MEMBERS
+from refinery.old_names import MEMBERS
+from refinery.params import ModelName
 from refinery.pipeline.progress import Progress
 from refinery.records import Sample, Score
-from refinery.spec import load_spec
+from refinery.spec import SplitSpec, load_spec
+from refinery.spec.load import build
 from refinery.store.store import Store
+from reports.data import ReportData
 
 pytestmark = pytest.mark.filterwarnings("ignore::DeprecationWarning")
 ROWS = [{"prompt": "One?", "answer": "1"}, {"prompt": "Two, or more?", "answer": "2"}]
 WITH_TORCH = [
     name
-    for name in {**MEMBERS, **GONE}
+    for name in MEMBERS
     if re.search(r"^trainers|put_on|decoding|fitting|cli\.(train_plan|training|cells|scoring|elsewhere)", name)
 ]
 
@@ -32,18 +38,9 @@ def old(name: str) -> Any:
     return getattr(import_module(module), member)
 
 
-def resolves(name: str) -> None:
-    if name in GONE:
-        with pytest.raises(ImportError, match=f"^{name} is gone: use {GONE[name]}$"):
-            exec("from {} import {}".format(*name.rsplit(".", 1)), {})
-    else:
-        assert callable(old(name))
-
-
-def test_every_name_resolves_or_names_its_successor() -> None:
-    for name in {**MEMBERS, **GONE}:
-        if name not in WITH_TORCH:
-            resolves(name)
+def test_every_name_resolves() -> None:
+    for name in MEMBERS:
+        assert name in WITH_TORCH or callable(old(name))
     assert not hasattr(import_module("refinery.cli.printing"), "never_there")
 
 
@@ -65,7 +62,54 @@ def test_every_name_resolves_or_names_its_successor() -> None:
 def test_small_helpers(name: str, given: list[Any], expected: Any) -> None:
     with pytest.deprecated_call() as warned:
         assert old(name)(*given) == expected
-    assert warned[0].filename == __file__
+    assert warned[0].filename == __file__ and f"{name} is deprecated since Refinery 0.2.0: " in str(warned[0].message)
+
+
+def test_a_type_in_words() -> None:
+    words = old("refinery.typewords.type_words")
+    assert words(int, Field(ge=1).metadata, str) == "whole number, ≥ 1"
+    assert words(list[ModelName] | None, [], str) == "list of model's name"
+    assert words(SplitSpec, [], lambda model: f"see {model.__name__}") == "see SplitSpec"
+
+
+def test_a_document_from_positions() -> None:
+    place = old("refinery.yamlpos.Place")("spec.yaml", 3, 5, "a: ${B}")
+    document = old("refinery.yamlpos.Document")("spec.yaml", {"a": 1}, {("a",): place}, written={("a",): "${B}"})
+    document.add(("a", "inner"), "wrong")
+    assert document.problems[0].place == place and document.typed(("a",)) == "${B}"
+    assert isinstance(old("refinery.yamlpos.parse")("a: 1", "spec.yaml"), old("refinery.yamlpos.Document"))
+
+
+def test_the_columns_of_steps() -> None:
+    text = "source: {lab: clinic}\ngraph: {a: {op: generate, from: source, prompt: Hi, into: meta.hint}}"
+    draft = build(old("refinery.yamlpos.parse")(text, "spec.yaml"), "spec")
+    columns_of = old("refinery.spec_checks.columns_of")
+    assert set(columns_of(draft, ["a"], {"source": ["topic"]})) == {"topic", "hint"}
+    assert columns_of(draft, ["a"], {"source": None}) is None
+
+
+def test_report_data_takes_its_former_fields() -> None:
+    before, after = ["spec", "store", [], [], None, [], []], [{"fingerprint": "b"}, {}, {}, [], None, [], [], []]
+    first = ReportData(*before, ["sweep"], ["row"], *after)
+    assert (first.sweeps, first.rows, first.base, first.notes) == (["sweep"], ["row"], after[0], [])
+    assert replace(first, rows=["other"]).rows == ["other"]
+
+
+def test_panels_with_other_settings_are_not_pooled(tmp_path: Path) -> None:
+    scores = {
+        name: Score(name, "quiz", "acc", 0.5, 0, 1, 4, f"{shots}", True, {"shots": shots, "primary_metric": "acc"})
+        for name, shots in {"a": 0, "b": 0, "c": 5}.items()
+    }
+    reports = [
+        SimpleNamespace(label=name, panels=[SimpleNamespace(benchmark="quiz", like=scores[name])]) for name in scores
+    ]
+    panels, (note,) = old("reports.across.comparable")(reports)
+    assert [len(each) for each in panels.values()] == [1, 1, 0] and note.startswith("quiz of c is not pooled")
+    store = Store(tmp_path / "store.duckdb")
+    store.add_scores(list(scores.values()))
+    refused = old("reports.uncompared.settings")(store, {"fingerprint": "a"}, {"sft": [{"fingerprint": "c"}]})
+    assert refused == ["shots"] and "--accept shots`" in old("reports.uncompared.way_out")(store, refused)
+    assert old("reports.headline.blocks")([list("abcdef")])[1].rows == [list("abcdef")]
 
 
 def test_readers(tmp_path: Path) -> None:
@@ -150,6 +194,11 @@ def test_commands(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytes
     export.export_step((path, one), "few", Path("out.jsonl"), export.Wanted())
     assert len(Path("out.jsonl").read_text().splitlines()) == 1
     store = Store(spec.store_path)
+    work = old("refinery.cli.diagnose.opened")(path, one)
+    assert work.pairs(None) == [("raw", "few")] and work.reference() is None
+    assert [step["name"] for step in work.behind(work.fingerprint("few"))] == ["source", "few"]
+    old("refinery.cli.matrix_table.show_matrix")(spec, store, Console(file=io.StringIO()))
+    assert (spec.store_path.parent / "matrix.csv").read_text().startswith("method,seed,benchmark")
     assert run.refine(spec, store, "", Progress()) == []
     assert run.data_lines(spec, store)[0].startswith("few: ")
     retry(path, [], one)
@@ -172,7 +221,7 @@ def test_training() -> None:
     from refinery.models.local.head import head_of
 
     for name in WITH_TORCH:
-        resolves(name)
+        assert callable(old(name))
     model, tokenizer = load(str(BASE), "float32", device="cpu")
     assert old("trainers.data.ending")(tokenizer).token_id == tokenizer.eos_token_id
     with old("trainers.teachers.teaching")(model.train()):

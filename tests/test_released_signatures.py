@@ -9,21 +9,19 @@ from typing import Any
 
 import pytest
 
-from refinery.old_names import GONE, MEMBERS, Command
+from refinery.old_names import MEMBERS, Command
 
 pytestmark = pytest.mark.filterwarnings("ignore::DeprecationWarning")
 TABLE = Path(__file__).with_name("released_signatures.txt").read_text("utf-8")
 WITH_TORCH = re.compile(
     r"trainers|evals\.(subjects|fitting|inprocess|movement|served)|refinery\.models\.(decoding|loading|transformers)"
-    r"|refinery\.cli\.(train|cells|scoring|elsewhere)"
+    r"|refinery\.cli\.(train|cells|scoring|elsewhere)|refinery\.lab\.(accept|grow|tokenizer|train_base)"
 )
 CHANGED = {
     "evals.subjects.Subject.scores_text": "an attribute of the protocol, which its class does not have",
     "refinery.diagnostics._pairs.Pairs": "made by read_pairs, of a Spool",
-    "refinery.yamlpos.Document": "made by parse, of YAML's nodes",
-    "reports.data.ReportData": "made by gather; rows and sweeps are read when they are asked for",
 }
-"""Known exceptions besides GONE, whose names must stay: their objects are still handed out."""
+"""Known exceptions, whose names must stay: their objects are still handed out."""
 
 
 def released() -> Iterator[tuple[str, str, str | None]]:
@@ -33,8 +31,7 @@ def released() -> Iterator[tuple[str, str, str | None]]:
             name, called, parameters = entry.removesuffix(")").partition("(")
             if not name.startswith("."):
                 owner, name = name, ""
-            if module not in GONE and f"{module}.{owner}" not in GONE:
-                yield module, owner + name, parameters if called else None
+            yield module, owner + name, parameters if called else None
 
 
 def signature_of(owner: Any, name: str) -> inspect.Signature:

@@ -4,47 +4,68 @@ instant."""
 import signal
 import sys
 from importlib import import_module
-from typing import Any
+from pathlib import Path
+from typing import Annotated, Any
 
 import typer
-from typer.core import TyperCommand
+from typer.core import TyperCommand, TyperGroup
 
-from refinery import old_names
+from refinery import __version__, old_names
 from refinery.errors import Bugs, UserError
 from refinery.errors.disks import describe_disk_error
+from refinery.errors.shadowing import claim_packages
 from refinery.errors.terminal import masked_output
 from refinery.versions import needed_by
 
-COMMANDS = {
-    "init": "Write a spec: a ready one, or with --model one that fine-tunes that model on your file of rows.",
-    "validate": "Check a spec: every mistake at once, with file, line and column; then what its operations have to "
-    "say.",
-    "run": "Refine, train, evaluate and report: a spec, or with --model a file of rows. Resumes after any stop.",
-    "repair": "Bring general skill back to a fine-tuned model or adapter from any trainer, and keep what it learnt.",
-    "train": "Train every method and seed on refined rows. What stands is skipped, what failed is tried again.",
-    "retry": "Ask again for the rows that failed for a reason that may pass, then redo what later steps made of them.",
-    "schema": "Print the JSON Schema of a spec, for editors.",
-    "plan": "Show the graph: what stands, what would run and why, how many requests that is and what they may cost.",
-    "preview": "Send a few rows through the whole graph and show what each step made of them. Keeps the answers alone.",
-    "diff": "Show what differs between two specs, and which steps that makes run again. Asks no model.",
-    "doctor": "Check what a run needs: servers, keys, templates, context, encoders, libraries, disk (exit code 2: no).",
-    "status": "Show whether a run goes on, what each step made so far, checkpoints and scores.",
-    "runs": "List the runs there were, newest first.",
-    "show": "Show the last run's funnel, a step's rows, one row's history, or the answers to a benchmark's items.",
-    "view": "Open a page over the store: rows, thresholds, items, a map; live while a run goes on. Reads only.",
-    "compare": "Compare item by item: paired differences, intervals, lost and gained items; refused where settings "
-    "differ.",
-    "import": "Bring evaluations made elsewhere into a store: lm-eval result folders, inspect_ai logs.",
-    "diagnose": "Measure how two steps' answers differ: meaning, wording, style, naturalness, truth. Kept for the "
-    "report.",
-    "attribute": "Tell which training rows made a model lose what it lost: the costliest first, and all in a file.",
-    "label": "Judge blind which of two steps' answers are better; `refinery diagnose` then tells who preferred what.",
-    "export": "Write a step's rows as JSONL, Parquet or a Hugging Face dataset with its card.",
-    "card": "Write the model card of a trained checkpoint: gains, losses, data; and push both to a hub.",
-    "eval": "Evaluate weights trained elsewhere beside their base, and report what they gained and forgot.",
-    "mcp": "Offer specs and their results as tools to an assistant (Model Context Protocol). Starts no run.",
-    "report": "Write the report of what stands. Asks no model and trains nothing; works while a run goes on.",
+GROUPS = {
+    "Commands for every day": {
+        "run": "Refine, train, evaluate and report. Takes a spec, or a file of rows with --model. Resumes after any "
+        "stop.",
+        "eval": "Check what a tuned model gained and forgot. Evaluates weights from any trainer beside their base, "
+        "or a served model beside its weights.",
+        "repair": "Restore the general skill of a tuned model. Takes full weights or an adapter from any trainer, and "
+        "keeps what they learnt.",
+        "init": "Write a spec for your rows, or copy a ready one. With --model, the spec fine-tunes that model on your "
+        "file.",
+        "status": "Show a run's progress, checkpoints and scores.",
+        "show": "Print the rows of a step, or a benchmark's answers. Without a step, counts what each step of the last "
+        "run kept and dropped; also shows one row's history.",
+        "compare": "Compare two models item by item. Gives paired differences, intervals, and lost and gained items. "
+        "Refuses scores whose settings differ.",
+        "report": "Write the report from stored results. Calls no model and trains nothing; works during a run.",
+    },
+    "Commands before a run": {
+        "validate": "Check a spec for mistakes. Lists all of them with file, line and column, then notes on its steps.",
+        "plan": "Show which steps would run, why, and at what cost. Counts requests and tokens; calls no model.",
+        "preview": "Send a few rows through every step. Shows each step's output, and stores only the models' replies.",
+        "doctor": "Check servers, keys, libraries and disk space. Also chat templates, context lengths and encoders. "
+        "Exits with code 2 if a run would fail.",
+        "diff": "Show how two specs differ, and what would run again. Calls no model.",
+    },
+    "Commands to look closer": {
+        "view": "Browse rows, thresholds and items in a browser. Read-only, and live during a run.",
+        "attribute": "Find the training rows that caused forgetting. Shows the most harmful, and writes every row's "
+        "influence score to a file.",
+        "diagnose": "Measure how the answers of two steps differ. Covers meaning, wording, style, likelihood and "
+        "correctness; the report includes the results.",
+        "label": "Judge the answers of two steps in a blind test. `refinery diagnose` then reports the preferences.",
+        "runs": "List past runs, newest first.",
+    },
+    "Commands for part of a run": {
+        "train": "Train every method and seed on the refined rows. Skips complete training runs and retries failed "
+        "ones.",
+        "retry": "Retry the rows that failed with a temporary error. Later steps then process those rows again.",
+    },
+    "Commands for other tools": {
+        "export": "Write a step's rows as JSONL, Parquet or a dataset. A Hugging Face dataset comes with its card.",
+        "card": "Write a checkpoint's model card. It gives gains, losses and data; can push both to a hub.",
+        "import": "Import results of lm-eval or inspect_ai into a store.",
+        "schema": "Print the JSON Schema of a spec, for editors.",
+        "mcp": "Serve specs and results to an assistant over MCP. Starts no run.",
+    },
 }
+"""Heading to command to help. `refinery --help` lists the first sentence, which fits a line of 80 columns."""
+COMMANDS = {name: text for group in GROUPS.values() for name, text in group.items()}
 """Name to help."""
 MODULES = {"validate": "init", "schema": "init", "train": "run", "retry": "run", "preview": "show", "view": "show"} | {
     "diff": "plan", "doctor": "plan", "runs": "status", "import": "compare", "card": "report",
@@ -53,8 +74,67 @@ MODULES = {"validate": "init", "schema": "init", "train": "run", "retry": "run",
 """Modules of the commands that share one; any other module is named after its command."""
 SETTINGS: dict[str, Any] = {"add_completion": False, "pretty_exceptions_enable": False, "rich_markup_mode": None}
 
+
+def summarize(name: str) -> str:
+    """Return the first sentence of a command's help."""
+    return COMMANDS[name].partition(". ")[0].removesuffix(".") + "."
+
+
+class Grouped(TyperGroup):
+    def format_commands(self, ctx: Any, formatter: Any) -> None:
+        width = max(map(len, COMMANDS))
+        for heading, group in GROUPS.items():
+            with formatter.section(heading):
+                formatter.write_dl([(name.ljust(width), summarize(name)) for name in group])
+
+
+def _print_version(wanted: bool) -> None:
+    if wanted:
+        typer.echo(f"refinery {__version__}")
+        raise typer.Exit
+
+
+def _load_plugins(files: list[Path] | None) -> None:
+    for file in files or ():
+        from refinery.spec.plugins import load_plugin
+
+        load_plugin(file)
+
+
+Plugins = Annotated[
+    list[Path] | None,
+    typer.Option(
+        "--plugin",
+        metavar="FILE",
+        help="Python file with your own operation, method, benchmark or report section. Repeatable.",
+        callback=_load_plugins,
+        expose_value=False,
+    ),
+]
+Version = Annotated[
+    bool, typer.Option("--version", help="Show the version and exit.", callback=_print_version, is_eager=True)
+]
+
+
+def _root_options(version: Version = False, plugin: Plugins = None) -> None:
+    """Their callbacks do the work."""
+
+
+def _shared_options(plugin: Plugins = None) -> None:
+    """The options that every command takes."""
+
+
+def _click_command(function: Any, name: str) -> Any:
+    alone = typer.Typer(**SETTINGS)
+    alone.command(name, help=COMMANDS[name])(function)
+    return typer.main.get_command(alone)
+
+
 app = typer.Typer(
     name="refinery",
+    cls=Grouped,
+    callback=_root_options,
+    epilog="Start with: refinery run ROWS.jsonl --model MODEL",
     help="Refine fine-tuning data, train on it, and prove what the model gained and what it forgot.",
     no_args_is_help=True,
     **SETTINGS,
@@ -65,10 +145,10 @@ def command(name: str) -> Any:
     """Load a command: the function of that name in its module, or NAME_command if the plain name belongs to a released
     function with other parameters."""
     module = import_module(f"refinery.cli.{MODULES.get(name, name)}")
-    alone = typer.Typer(**SETTINGS)
     plain = {"import": "import_", "eval": "evaluate"}.get(name, name)
-    alone.command(name, help=COMMANDS[name])(vars(module).get(f"{name}_command") or vars(module)[plain])
-    return typer.main.get_command(alone)
+    loaded = _click_command(vars(module).get(f"{name}_command") or vars(module)[plain], name)
+    loaded.params += _click_command(_shared_options, name).params
+    return loaded
 
 
 class Later(TyperCommand):
@@ -85,6 +165,7 @@ for each, text in COMMANDS.items():
 def main() -> None:
     """Entry point. A `UserError`, a missing library or a full disk prints one line and exits with code 2; a bug keeps
     its traceback."""
+    claim_packages()
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))
     with masked_output():
         try:

@@ -17,6 +17,7 @@ from mcp.types import ToolAnnotations
 from pydantic import Field
 
 from refinery.cli.reference import markdown
+from refinery.spec.plugins import list_files, load_plugin
 from refinery.versions import versions
 
 LONGEST = 200_000
@@ -35,9 +36,11 @@ Overrides = Annotated[list[str], Field(description='Keys to override, each as "t
 def mcp(
     folder: Annotated[Path, typer.Argument(help="Where relative paths begin.", exists=True, file_okay=False)] = Path(),
 ) -> None:
+    for file in list_files():  # makes their paths absolute: the tools run in `folder`
+        load_plugin(file)
     if sys.stdin.isatty():
         typer.echo(
-            "waiting for an assistant to speak: name this command to it as an MCP server; Ctrl-C ends it", err=True
+            "waiting for a client: add this command to your assistant as an MCP server; Ctrl-C ends it", err=True
         )
     server(folder).run()
 
@@ -64,7 +67,7 @@ def server(folder: Path) -> MCPServer:
 
     @tools.tool(annotations=LOOKS)
     def reference(about: Annotated[str, Field(description="A heading: raft, semantic_filter, ...")] = "") -> str:
-        """The spec reference: every key, operation, method and benchmark. Without `about`, lists its headings."""
+        """The reference: every key, operation, method, benchmark and command. Without `about`, its headings."""
         return chapter(markdown(), about)
 
     @tools.tool(annotations=LOOKS)
@@ -86,7 +89,9 @@ def server(folder: Path) -> MCPServer:
     ) -> str:
         """Run a few rows through the whole graph and show each step's output. Sends requests to the spec's models."""
         if not agreed:
-            raise ToolError("this sends requests to the spec's models: say what `plan` tells of them, and ask first")
+            raise ToolError(
+                "this sends requests to the spec's models: show the person the cost from `plan`, and ask first"
+            )
         return await said("preview", spec, rows=rows, set=overrides)
 
     @tools.tool(annotations=LOOKS)
@@ -103,7 +108,7 @@ def server(folder: Path) -> MCPServer:
         action: Annotated[str, Field(description="kept, changed, fell_back, dropped or created.")] = "",
         reason: str = "",
         search: Annotated[str, Field(description="Only rows that hold this text.")] = "",
-        row: Annotated[str, Field(description="One row's whole way, by its id.")] = "",
+        row: Annotated[str, Field(description="One row's history, by its id.")] = "",
         rows: int = 5,
     ) -> str:
         """Which rows each step kept, changed or dropped, and why."""

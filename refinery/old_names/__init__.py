@@ -1,4 +1,4 @@
-"""Names that have moved: they resolve with a DeprecationWarning, or fail with an error that names the successor.
+"""Names that have moved: they resolve with a DeprecationWarning that names the successor.
 
 The other files here are adapters that keep old signatures. They are reached only through members.json.
 """
@@ -12,7 +12,9 @@ from importlib.machinery import ModuleSpec
 from importlib.util import find_spec
 from pathlib import Path
 from types import ModuleType
-from typing import Any
+from typing import Any, TypeVar
+
+Class = TypeVar("Class", bound=type)
 
 
 def _table(name: str) -> dict[str, str]:
@@ -23,21 +25,20 @@ MODULES = _table("names.json")
 """Maps an old module to the modules that now hold its names, in search order."""
 MEMBERS = _table("members.json")
 """Maps an old function or class to the one that keeps its contract. Takes precedence over MODULES."""
-GONE = _table("gone.json")
-"""Maps a removed module, function or class to its replacement."""
+SINCE = "0.2.0"
+"""The version that deprecated all of them."""
+
+
+def _warn(old: str, advice: str, stacklevel: int) -> None:
+    message = f"{old} is deprecated since Refinery {SINCE}: {advice}"
+    warnings.warn(message, DeprecationWarning, stacklevel=stacklevel + 1)
 
 
 def _member(old: str) -> Any:
     module, _, name = MEMBERS[old].rpartition(".")
     inner = module.startswith(__name__) or name.startswith("_")
-    said = f"deprecated: see {MEMBERS[old]}" if inner else f"{MEMBERS[old]} now"
-    warnings.warn(f"{old} is {said}", DeprecationWarning, stacklevel=3)
+    _warn(old, f"{'see' if inner else 'use'} {MEMBERS[old]}", stacklevel=3)
     return getattr(import_module(module), name)
-
-
-def _refuse_gone(old: str) -> None:
-    if old in GONE:  # `from module import name` would drop the message of an AttributeError
-        raise ImportError(f"{old} is gone: use {GONE[old]}")
 
 
 def names_of(old: str) -> Callable[[str], Any]:
@@ -45,7 +46,6 @@ def names_of(old: str) -> Callable[[str], Any]:
 
     def found(name: str) -> Any:
         own = f"{old}.{name}"
-        _refuse_gone(own)
         if own in MEMBERS:
             is_module = "__path__" in vars(sys.modules[old]) and find_spec(own)
             return import_module(own) if is_module else _member(own)
@@ -56,7 +56,7 @@ def names_of(old: str) -> Callable[[str], Any]:
             for target in targets:
                 value = vars(import_module(target)).get(name, sys)
                 if not isinstance(value, ModuleType):
-                    warnings.warn(f"{old}.{name} is {target}.{name} now", DeprecationWarning, stacklevel=2)
+                    _warn(own, f"use {target}.{name}", stacklevel=2)
                     return value
         raise AttributeError(f"module {old!r} has no attribute {name!r}")
 
@@ -78,6 +78,26 @@ class Alike(type):
         return isinstance(instance, cls.__bases__[0]) if is_adapter else super().__instancecheck__(instance)
 
 
+def accept_former_fields(*names: str, after: str) -> Callable[[Class], Class]:
+    """Decorator for a keyword-only dataclass that once took its fields by position too, and whose fields `names`, which
+    followed the field `after`, became cached properties."""
+
+    def decorate(cls: Class) -> Class:
+        init, order = vars(cls)["__init__"], list(vars(cls)["__dataclass_fields__"])
+        start = order.index(after) + 1
+        order[start:start] = names
+
+        def __init__(self: Any, *args: Any, **options: Any) -> None:
+            given = dict(**dict(zip(order[: len(args)], args, strict=True)), **options)
+            vars(self).update({name: given.pop(name) for name in names if name in given})
+            init(self, **given)
+
+        cls.__init__ = __init__  # type: ignore[misc]
+        return cls
+
+    return decorate
+
+
 def keep(name: str) -> None:
     """Give a module a `__getattr__` for its old names. Type checkers do not see it, so they still find typos."""
     module = sys.modules[name]
@@ -90,7 +110,6 @@ class Finder:
     """Import hook that creates a module when an old module name is imported."""
 
     def find_spec(self, name: str, path: object = None, target: object = None) -> ModuleSpec | None:
-        _refuse_gone(name)
         return ModuleSpec(name, self, is_package=True) if name in MODULES else None  # type: ignore[arg-type]
 
     def create_module(self, spec: ModuleSpec) -> None:

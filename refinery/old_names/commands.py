@@ -2,15 +2,16 @@
 
 from collections.abc import Callable, Sequence
 from contextlib import ExitStack, suppress
-from dataclasses import dataclass
-from functools import partial
+from dataclasses import dataclass, field
+from functools import cached_property, partial
 from pathlib import Path
-from typing import Self
+from typing import Any, Self
 
 import typer
 from rich.console import Console
 
 from refinery.cli import plan
+from refinery.cli.diagnose import diagnosis
 from refinery.cli.export import export_command
 from refinery.cli.options import gates_after
 from refinery.cli.progress import Display
@@ -21,6 +22,7 @@ from refinery.errors import UserError
 from refinery.pipeline import rewriters
 from refinery.pipeline import run as pipeline
 from refinery.pipeline.context import RunContext
+from refinery.pipeline.diagnose import Diagnosis, Measured
 from refinery.pipeline.progress import Progress
 from refinery.pipeline.retry import retry
 from refinery.plan.preview import Choice
@@ -29,7 +31,7 @@ from refinery.spec.spec import Spec
 from refinery.spec.yaml import read_text
 from refinery.store import history
 from refinery.store.runs import OVERRIDE
-from refinery.store.store import Store
+from refinery.store.store import Row, Store
 
 
 def run(
@@ -191,3 +193,54 @@ def status(path: Path, as_json: bool, overrides: Sequence[str] = ()) -> None:
 
 def runs(path: Path, as_json: bool, overrides: Sequence[str] = ()) -> None:
     runs_command(path, [*overrides], as_json)
+
+
+@dataclass
+class Work:
+    """Wraps a Diagnosis instead of subclassing it, because `reference` and `tools` are now properties."""
+
+    store: Store
+    spec: Spec | None
+    steps: dict[str, Row]
+    tools: dict[str, Any] = field(default_factory=dict)
+    notes: list[str] = field(default_factory=list)
+
+    @cached_property
+    def _diagnosis(self) -> Diagnosis:
+        diagnosis = Diagnosis(self.store, self.spec, self.steps)
+        if self.tools:
+            vars(diagnosis)["tools"] = self.tools, []
+        return diagnosis
+
+    def pairs(self, asked: Sequence[str] | None) -> list[tuple[str, str]]:
+        return self._diagnosis.pairs(asked)
+
+    def fingerprint(self, name: str) -> str:
+        return self._diagnosis.fingerprint(name)
+
+    def compare(self, raw: str, refined: str, model: str, rows: int, max_tokens: int) -> Measured:
+        return self._diagnosis.compare(raw, refined, model, rows, max_tokens)
+
+    def reference(self) -> Any:
+        return self._diagnosis.reference
+
+    def texts_tools(self) -> dict[str, Any]:
+        self.tools, missing = self._diagnosis.tools
+        self.notes += missing
+        return self.tools
+
+    def behind(self, step: str) -> list[Row]:
+        return self._diagnosis._behind(step)
+
+    def asked(self, pairs: Any, step: str, model: str, rows: int, max_tokens: int) -> dict[str, Any]:
+        return self._diagnosis._asked(pairs, step, model, rows, max_tokens, self.notes)
+
+    def sweep(self, param: str, asked: Sequence[str] | None) -> list[Any]:
+        swept, notes = self._diagnosis.sweep(param, asked)
+        self.notes += notes
+        return swept
+
+
+def opened_diagnosis(path: Path, overrides: Sequence[str] = ()) -> Work:
+    current = diagnosis(path, overrides)
+    return Work(current.store, current.spec, current.steps)

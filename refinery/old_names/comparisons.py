@@ -13,11 +13,13 @@ from evals.compare.gates import Gate
 from refinery.cli.compare import _plain, import_
 from refinery.cli.options import not_decided, verdict
 from refinery.cli.printing import console, print_json
+from refinery.cli.progress import _show_matrix
 from refinery.pipeline.compare import Asked, compared
 from refinery.pipeline.comparison_table import Compared
 from refinery.pipeline.gates import Judged, NotDecided, judge, judge_run
+from refinery.pipeline.report import MATRIX, _write_scores, cell_scores
 from refinery.spec.spec import Spec
-from refinery.store.store import Row
+from refinery.store.store import Row, Store
 from reports.formats import terminal
 
 
@@ -80,3 +82,8 @@ def means(rows: Iterable[Row]) -> list[tuple[dict[str, Any], str, dict[str, floa
         _, _, values = groups.setdefault(repr((row["keys"], row["method"])), (row["keys"], row["method"], {}))
         values.setdefault(row["benchmark"], []).append(row["value"])
     return [(k, method, {name: fmean(some) for name, some in values.items()}) for k, method, values in groups.values()]
+
+
+def show_matrix(spec: Spec, store: Store, out: Console) -> None:
+    _write_scores(spec.store_path.parent / MATRIX, spec, cell_scores(spec, store))
+    _show_matrix(out, spec)

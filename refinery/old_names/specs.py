@@ -2,12 +2,12 @@
 
 import asyncio
 import copy
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from pathlib import Path
-from typing import Any
+from typing import Annotated, Any, get_args
 
 import yaml
-from pydantic import BaseModel
+from pydantic import BaseModel, TypeAdapter
 from pydantic.fields import FieldInfo
 
 from refinery.cli import eval as evaluating
@@ -20,10 +20,11 @@ from refinery.plan import doctor_models, dry_run
 from refinery.plan.changes import Change, rows_of
 from refinery.plan.longest_prompts import Longest, Probed, probe
 from refinery.records import differences
-from refinery.spec import check_rows
+from refinery.spec import catalog, check_rows, schema
 from refinery.spec.draft import Draft
 from refinery.spec.load import _remove
 from refinery.spec.problems import Place as PlaceInLines
+from refinery.spec.problems import Problem
 from refinery.spec.schema import yaml_words
 from refinery.spec.spec import Spec
 from refinery.spec.words import SHOWN, hint
@@ -147,3 +148,53 @@ def overridden(spec: Mapping[str, Any], overrides: Sequence[str]) -> dict[str, A
 
 def write(spec: Mapping[str, Any], path: Path, force: bool) -> None:
     evaluating.write(evaluating._yaml(spec), path, force)
+
+
+def columns_of(draft: Draft, steps: Iterable[str], columns: check_rows.Columns) -> list[str] | None:
+    """`columns` need only hold those of the sources."""
+    parts, waiting = [], list(dict.fromkeys(steps))
+    for name in waiting:
+        step = draft.spec.graph.get(name)
+        if step is None:
+            parts.append(columns.get(name))
+            continue
+        if draft.is_broken("graph", name, "op") or not isinstance(step.params, catalog.operation(step.op).Params):
+            return None
+        parts.append(catalog.operation(step.op).columns(step.params))
+        waiting += [upstream for upstream in step.upstream if upstream not in waiting]
+    return check_rows._together(parts)
+
+
+def type_words(annotation: Any, metadata: Iterable[Any], link: Callable[[type[BaseModel]], str]) -> str:
+    def models_in(kind: Any) -> Iterator[type[BaseModel]]:
+        if isinstance(kind, type) and issubclass(kind, BaseModel):
+            yield kind
+        for inner in get_args(kind):
+            yield from models_in(inner)
+
+    models = {model.__name__: model for model in models_in(annotation)}
+    annotated: Any = Annotated
+    described = TypeAdapter(tuple[annotated[annotation, None, *metadata]]).json_schema()["prefixItems"][0]
+    return schema.type_words(described, lambda name: link(models[name]))
+
+
+class PlacedDocument(Document, metaclass=Alike):
+    """A Document made of positions and texts instead of YAML's nodes."""
+
+    def __init__(
+        self,
+        file: str,
+        data: Any = None,
+        values: Mapping[KeyPath, PlaceInLines] | None = None,
+        keys: dict[KeyPath, PlaceInLines] | None = None,
+        written: Mapping[KeyPath, str] | None = None,
+        problems: list[Problem] | None = None,
+        unread: set[KeyPath] | None = None,
+    ):
+        super().__init__(file)
+        self.data, self.values, self.keys, self.written = data, values or {}, keys or {}, written or {}
+        self.problems, self.unread = [] if problems is None else problems, unread or set()
+        self.nodes = {path: yaml.Node("", None, place, place) for path, place in self.values.items()}  # type: ignore[arg-type]
+
+    def typed(self, path: KeyPath) -> str | None:
+        return self.written.get(path)

@@ -43,7 +43,8 @@ def _same_rows(_: Any, rows: int) -> int:
 class Addition:
     KIND: ClassVar[str]
     REQUIRED: ClassVar[Mapping[tuple[str, ...], str]]
-    """Names of which the file must define one, and the definition that an error message shows."""
+    """Names of which the file must define one, and the definition that an error message shows. The last entry is the
+    function by which the kind of a plugin file is recognised."""
 
     module: ModuleType
 

@@ -18,7 +18,7 @@ from pathlib import Path
 from types import ModuleType
 
 from refinery.errors import UserError, one_line
-from refinery.spec.additions import BENCHMARKS, METHODS, OPS, RECORDS, SECTIONS
+from refinery.spec.additions import BENCHMARKS, METHODS, OPS, RECORDS, SECTIONS, Addition
 
 VARIABLE = "REFINERY_PLUGINS"
 """The environment variable that lists plugin files, separated as in PATH."""
@@ -130,24 +130,28 @@ def _source_of(file: Path) -> bytes:
 
 
 def _kind_of(module: ModuleType) -> str:
-    """Return the package of the kind whose required definitions the file has. Raises UserError if there is none."""
-    missing = {package: _count_missing(package, module) for package in RECORDS}
-    # An operation or method that lacks something may well import a `render`, and is no section for that.
-    kinds = (OPS, METHODS) if "Params" in vars(module) else RECORDS
-    best = min(kinds, key=lambda package: missing[package] / len(RECORDS[package].REQUIRED))
-    if missing[best] == len(RECORDS[best].REQUIRED):
-        raise UserError(
-            f"{module.__file__} defines none of `apply` (an operation), `build` (a method), `task` (a benchmark) and "
-            "`render` (a report section)"
-        )
-    if missing[best]:
-        RECORDS[best].read(module)  # raises, and says what is missing
-    return best
+    """Return the package of the kind whose function the file defines. Raises UserError if there is none, or if the
+    file lacks another definition of that kind."""
+    # An operation or a method may well import the `render` of templates, and is no section for that.
+    kinds = [OPS, METHODS] if "Params" in vars(module) else list(RECORDS)
+    for list_hooks in (_defined_hooks, _misspelt_hooks):
+        for package in kinds:
+            *_, functions = RECORDS[package].REQUIRED
+            if not list_hooks(RECORDS[package], module).isdisjoint(functions):
+                RECORDS[package].read(module)
+                return package
+    raise UserError(
+        f"{module.__file__} defines none of `apply` (an operation), `build` (a method), `task` (a benchmark) and "
+        "`render` (a report section)"
+    )
 
 
-def _count_missing(package: str, module: ModuleType) -> int:
-    hooks = RECORDS[package].find_hooks(module)
-    return sum(hooks.keys().isdisjoint(names) for names in RECORDS[package].REQUIRED)
+def _defined_hooks(record: type[Addition], module: ModuleType) -> set[str]:
+    return set(record.find_hooks(module))
+
+
+def _misspelt_hooks(record: type[Addition], module: ModuleType) -> set[str]:
+    return {hook for hook, _ in record.find_typos(module).values()}
 
 
 @cache

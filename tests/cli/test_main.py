@@ -1,13 +1,16 @@
 """The command line as a person meets it: its output and its exit code, and what its process loads."""
 
 import contextlib
+import re
 import resource
 import subprocess
 import sys
+import tomllib
 from pathlib import Path
 
 import pytest
 
+from refinery.cli import COMMANDS
 from refinery.versions import install_command
 from tests.cli_tools import Done, call
 
@@ -54,6 +57,18 @@ def test_help_answers_at_once(tmp_path: Path) -> None:
     code = f"import sys, refinery.cli; print(sorted({heavy} & set(sys.modules)))"
     found = subprocess.run([sys.executable, "-c", code], cwd=ROOT, capture_output=True, text=True, check=True)
     assert found.stdout.strip() == "[]"
+
+
+def test_help_lists_every_command_with_a_whole_sentence_on_one_line() -> None:
+    listed = call("--help").out.partition("Commands for every day:\n")[2]
+    lines = dict(re.findall(r"(?m)^  ([a-z]+)  +(.*)$", listed))
+    assert list(lines) == list(COMMANDS) and next(iter(lines)) == "run"
+    assert all(text.endswith(".") and COMMANDS[name].startswith(text) for name, text in lines.items())
+
+
+def test_the_version_is_the_projects() -> None:
+    project = tomllib.loads((ROOT / "pyproject.toml").read_text("utf-8"))["project"]
+    assert call("--version") == Done(0, f"refinery {project['version']}\n", "")
 
 
 def test_mistakes_for_machines(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -1,4 +1,4 @@
-"""The reference is what the code says, whole, and every link of the documents leads somewhere."""
+"""The reference is what the code says, whole."""
 
 import re
 from pathlib import Path
@@ -8,15 +8,16 @@ import pytest
 from refinery.cli import reference
 from refinery.diagnostics import PACKAGE
 from refinery.spec import catalog
+from refinery.spec.additions import RECORDS, hook_names
 from refinery.spec.spec import Spec
 
 ROOT = Path(__file__).parents[2]
-REFERENCE = ROOT / "specs" / "REFERENCE.md"
-TEXT = REFERENCE.read_text("utf-8")
+REFERENCE = ROOT / "docs" / "reference.md"
+TEXT = reference.markdown()
 
 
 def test_the_committed_reference_is_current() -> None:
-    assert TEXT == reference.markdown(), "run `make generate`"
+    assert REFERENCE.read_text("utf-8") == TEXT, "run `make generate`"
 
 
 def section(heading: str) -> str:
@@ -78,11 +79,11 @@ def test_contents_lead_to_headings() -> None:
     assert named <= set(headings) and len(named) == len(headings)
 
 
-@pytest.mark.parametrize("file", [ROOT / "README.md", REFERENCE], ids=lambda file: file.name)
-def test_relative_links_lead_to_files(file: Path) -> None:
-    for target in re.findall(r"\]\(([^)#\s]+)(?:#[^)]*)?\)", file.read_text("utf-8")):
-        if "://" not in target:
-            assert (file.parent / target).exists(), target
+def test_commands_exports_and_hooks_are_listed() -> None:
+    assert "| `--stage` |" in section("### refinery run") and "| `SPEC` | required |" in section("### refinery plan")
+    assert "| `compare(store, first, second='', *, accept=())` | Compare two" in section("### import refinery")
+    for record in RECORDS.values():
+        assert tuple(parameters(section(f"### {record.KIND} hooks"))) == hook_names(record)
 
 
 def test_a_meaning_with_a_bar_or_a_tag_stays_in_its_cell() -> None:

@@ -15,14 +15,14 @@ import torch
 from safetensors.torch import load_file
 
 from refinery.lab import BASE, CALIBRATION, DOMAINS, MODELS, PROMPTS, items
+from refinery.lab.accept import SIZES as SIZES_FILE
+from refinery.lab.accept import accuracy, from_reference, load
+from refinery.lab.mix import conversation
+from refinery.lab.train_base import IGNORED, SIZES, encode
 from refinery.models import identity
 from refinery.models.settings import ModelSpec
 from refinery.models.weights import resolve
 from refinery.spec.load import load_spec
-from tests.bench.lab.accept import SIZES as SIZES_FILE
-from tests.bench.lab.accept import accuracy, from_reference, load
-from tests.bench.lab.mix import conversation
-from tests.bench.lab.train_base import IGNORED, SIZES, encode
 from tests.models.test_likelihoods import VLLM, agree, run, score, small_vllm, talk
 
 __all__ = ["small_vllm"]
@@ -43,7 +43,7 @@ def model(name: str) -> Any:
 
 @pytest.fixture(scope="module")
 def measured(name: str) -> dict[str, Any]:
-    """What `python -m tests.bench.lab.accept --record` kept."""
+    """What `python -m refinery.lab.accept --record` kept."""
     return json.loads(SIZES_FILE.read_text("utf-8"))[name]
 
 

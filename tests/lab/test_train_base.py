@@ -10,8 +10,7 @@ pytest.importorskip("transformers")
 from safetensors.torch import load_file
 from transformers import AutoTokenizer
 
-from refinery.lab import BASE
-from tests.bench.lab import train_base
+from refinery.lab import BASE, train_base
 
 
 def settings(size, out, **changed):

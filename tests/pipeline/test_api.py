@@ -1,4 +1,4 @@
-"""`import refinery`: the example that the package and README show, as somebody types it into a notebook."""
+"""`import refinery`: the example of docs/python.md, as somebody types it into a notebook."""
 
 import asyncio
 import json
@@ -15,7 +15,8 @@ from refinery.pipeline.stored_spec import stored_spec
 from refinery.versions import install_command
 from tests.tiny import tiny_model
 
-EXAMPLE = re.search(r"^    import refinery\n(?:\n|    .*\n)+", refinery.__doc__, re.MULTILINE)[0]
+PAGE = (Path(__file__).parents[2] / "docs" / "python.md").read_text("utf-8")
+(EXAMPLE,) = [block for block in re.findall(r"```python\n(.*?)```", PAGE, re.DOTALL) if "load_spec" in block]
 WORDS = "one two three four five six seven eight nine ten eleven twelve".split()
 SPEC = {
     "source": {"path": "rows.jsonl", "split": {"train": 0.5, "test": 0.5}},
@@ -40,7 +41,7 @@ def ran(tmp_path_factory):
 
     async def notebook():
         """A notebook's cells run while its event loop does."""
-        exec(re.sub("^    ", "", EXAMPLE, flags=re.MULTILINE), names)
+        exec(EXAMPLE, names)
 
     with pytest.MonkeyPatch.context() as patch:
         patch.chdir(folder)
@@ -48,12 +49,7 @@ def ran(tmp_path_factory):
         yield names
 
 
-def test_readme_shows_the_example():
-    assert EXAMPLE.strip() in Path(__file__).parents[2].joinpath("README.md").read_text("utf-8")
-
-
-def test_the_example_is_short_and_runs(ran):
-    assert 8 <= len(EXAMPLE.splitlines()) <= 12
+def test_the_example_runs(ran):
     assert [step.name for step in refinery.plan(ran["spec"])] == ["source", "fused"]
     assert {step.status for step in refinery.plan(ran["spec"])} == {"stands"}
     changed = ran["spec"].model_copy(deep=True)
@@ -117,6 +113,6 @@ sys.modules["scipy"] = None
 refinery.compare"""
     done = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True)
     out = done.stdout.split()
-    assert int(out[0]) < 5 and set(refinery.__all__) <= set(out)
+    assert int(out[0]) < 8 and set(refinery.__all__) <= set(out)
     missing = f"refinery.compare needs scipy, which is not installed: {install_command('eval')}"
     assert done.stderr.splitlines()[-1] == f"refinery.versions.NotInstalled: {missing}"

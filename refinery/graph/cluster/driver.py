@@ -18,11 +18,12 @@ from ray.util.scheduling_strategies import NodeAffinitySchedulingStrategy
 from refinery.errors import UserError, one_line
 from refinery.graph.cluster.engines import Machine, engines, lacking_program
 from refinery.graph.cluster.twins import ROUNDS, Twins
-from refinery.graph.cluster.worker import Done, Place, Worker
+from refinery.graph.cluster.worker import Done, Place, Worker, prepare_process
 from refinery.graph.rows import Part, Result, Row, Task
 from refinery.models.settings import ModelSpec
 from refinery.ops._context import side_by_side
 from refinery.records import digest
+from refinery.spec.plugins import collect_sources
 from refinery.store.bucket import Bucket
 from refinery.store.parts import ANSWERS, folder, take, take_left
 from refinery.store.relay import Relay
@@ -176,8 +177,8 @@ class RayCluster:
     ) -> Iterator[tuple[int, Result]]:
         room = {"num_gpus": 1, "num_cpus": 0} if any(gpus for _, gpus in _nodes()) else {"num_cpus": 1}
         task = ray.remote(_called).options(max_retries=0, **room)  # Ray would retry forever when out of memory
-        shared, deaths = ray.put(given), Counter[int]()  # as in _round
-        waiting = {task.remote(function, [shared], *call): number for number, call in enumerate(calls)}
+        shared, deaths = [ray.put(collect_sources()), ray.put((function, given))], Counter[int]()  # as in _round
+        waiting = {task.remote(shared, *call): number for number, call in enumerate(calls)}
         try:
             while waiting:
                 (done, *_), _ = ray.wait(list(waiting))
@@ -190,7 +191,7 @@ class RayCluster:
                     deaths[number] += 1
                     if deaths[number] == DEATHS:
                         raise _dying(error) from error
-                    waiting[task.remote(function, [shared], *calls[number])] = number
+                    waiting[task.remote(shared, *calls[number])] = number
                 else:
                     yield number, found
         finally:
@@ -214,7 +215,7 @@ class RayCluster:
                         max_restarts=-1,
                         scheduling_strategy=_on(node),
                     )
-                    .remote(Path.cwd(), uuid.uuid4().hex[:8])
+                    .remote(Path.cwd(), uuid.uuid4().hex[:8], collect_sources())
                 )
         return [self._workers[key] for key in wanted]
 
@@ -237,7 +238,7 @@ async def _serve(
             except RayActorError as error:
                 await parts.back(name, rows, error)
                 logging.getLogger("refinery").warning(f"a worker died: another takes its {len(rows):,} rows")
-                await _ready(worker, place)
+                await _ready(worker, place, task)
                 continue
             parts.pace = len(rows) / (time.monotonic() - began)
             if found.error:
@@ -248,7 +249,7 @@ async def _serve(
             store.beside.taken.update(found.taken)
             await parts.end(Part(counts, found.failures, found.usage))
 
-    await _ready(worker, place)
+    await _ready(worker, place, task)
     await side_by_side(slot() for _ in range(AT_ONCE))
 
 
@@ -261,12 +262,12 @@ def _unsent(workers: Sequence[Any]) -> bytes:
     return found
 
 
-async def _ready(worker: Any, place: Place) -> None:
+async def _ready(worker: Any, place: Place, task: Task) -> None:
     """Wait until the worker is ready. Raises UserError if it never will be."""
-    deaths = 0
+    deaths, package = 0, task.step.module.__name__.partition(".")[0]
     while True:
         try:
-            if lacking := await _answer(worker.ready.remote(place, versions()["refinery"])):
+            if lacking := await _answer(worker.ready.remote(place, versions()["refinery"], package)):
                 raise UserError(lacking)
             return
         except ActorUnavailableError:
@@ -287,8 +288,11 @@ def _exists(path: Path) -> bool:
     return path.exists()
 
 
-def _called(function: Callable[..., Result], given: Sequence[Any], *call: Any) -> Result:
-    return function(ray.get(given[0]), *call)
+def _called(shared: Sequence[Any], *call: Any) -> Any:
+    """`shared`: Ray's references to the plugin files, and to the function with its first argument."""
+    prepare_process(ray.get(shared[0]))
+    function, given = ray.get(shared[1])
+    return function(given, *call)
 
 
 def _dying(error: RayError) -> UserError:

@@ -13,17 +13,20 @@ from contextlib import suppress
 from contextvars import ContextVar
 from dataclasses import dataclass, replace
 from functools import cached_property, partial
+from importlib.util import find_spec
 from pathlib import Path
 from typing import Any
 
 import orjson
 
 from refinery.errors import UserError
+from refinery.errors.shadowing import claim_packages
 from refinery.graph.results import since
 from refinery.graph.rows import Failures, Row, RowWork, Task
 from refinery.models.interface import Counts
 from refinery.models.services import Services
 from refinery.ops._context import Context, side_by_side
+from refinery.spec.plugins import receive_sources
 from refinery.store.bucket import Bucket
 from refinery.store.parts import Known, PartJournal
 from refinery.store.relay import Relay
@@ -65,12 +68,20 @@ class Done:
     """The model whose exhausted budget caused the error."""
 
 
+def prepare_process(plugins: Mapping[Path, bytes]) -> None:
+    """Call it in a process of Ray's before unpickling what the driver sent. Ray puts the driver's folder first on the
+    import path, and other machines may not have the plugin files."""
+    claim_packages()
+    receive_sources(plugins)
+
+
 class Worker:
     """A Ray actor for all steps of a run. If it dies, Ray starts another, which is given the same parts again."""
 
-    def __init__(self, current: Path, name: str):
+    def __init__(self, current: Path, name: str, plugins: Mapping[Path, bytes] | None = None):
         """`current`: the folder that the spec's paths are relative to. `name`: unique, except that a restarted worker
-        keeps its predecessor's."""
+        keeps its predecessor's. `plugins`: the code of the driver's plugin files."""
+        prepare_process(plugins or {})
         self._name = name
         os.environ.pop("OMP_NUM_THREADS", None)  # undo Ray's one-thread limit: there is one worker per machine
         with suppress(OSError):
@@ -80,8 +91,10 @@ class Worker:
         self._turn = asyncio.Lock()
         self._step: _StepWork | None = None
 
-    async def ready(self, place: Place, version: str) -> str:
-        """Return why this machine cannot work for a driver of that version, or "" if it can."""
+    async def ready(self, place: Place, version: str, package: str = "refinery") -> str:
+        """Return why this machine cannot run an operation of `package` for a driver of that version, or ""."""
+        if find_spec(package) is None:
+            return f"machine {socket.gethostname()} has no {package}: install it on all machines"
         return lacking(place, version)
 
     async def work(self, task: Sequence[Any], place: Place, name: str, rows: Sequence[Row]) -> Done:

@@ -1,8 +1,8 @@
-"""Generate the spec reference as Markdown, from the same models that the loader validates with.
+"""Generate the reference as Markdown, from the models that the loader validates with, the commands and `__all__`.
 
 Every section, operation, method, benchmark, report section and measure, with every parameter's type, default and
 meaning, taken from docstrings, the string literals under fields, and the diagnostics' `MEANINGS`. `refinery schema
---markdown` prints it, `make generate` writes specs/REFERENCE.md.
+--markdown` prints it, `make generate` writes docs/reference.md.
 """
 
 import ast
@@ -15,13 +15,16 @@ from typing import Any
 
 from pydantic import BaseModel
 
-from refinery import checks, spec
+from refinery import checks, cli, spec
+from refinery.cli.reference.exports import PUBLIC, list_exports
 from refinery.diagnostics import AFTER_REFINE, PACKAGE
 from refinery.models.settings import Price
 from refinery.params import OpParams
 from refinery.spec import catalog
-from refinery.spec.schema import Described, literals, type_words, yaml_words
+from refinery.spec.additions import RECORDS, Method, Operation
+from refinery.spec.schema import Described, field_docstrings, literals, type_words, yaml_words
 from refinery.spec.sections import OwnBenchmark
+from refinery.versions import NotInstalled, needed_by
 
 LONG = 60
 """Defaults longer than this many characters are printed below their table."""
@@ -48,9 +51,9 @@ PARTS: tuple[tuple[str, type[BaseModel]], ...] = (
 """Heading to model."""
 
 INTRODUCTION = """\
-A spec is one YAML file. `refinery validate` checks it, `refinery init` writes one to begin with, and the files beside
-this one are ready to run. With their second line editors complete and check a spec as it is typed
-([refinery.schema.json](refinery.schema.json)).
+Every key of a spec, every command, and the public Python API. [Writing specs](specs.md) explains how the parts fit
+together. A spec is one YAML file: `refinery init` writes one, `refinery validate` checks it, and editors complete it
+from [the JSON Schema](../specs/refinery.schema.json).
 
 A graph's steps read the rows of `source`, of a name under `sources`, or of earlier steps. Each row has a prompt,
 `answer` (the reference, which no step of the graph changes), `response` (what would be trained on, at first the
@@ -61,7 +64,7 @@ decided; `refinery show` reads them.
 
 A template is sandboxed Jinja over a row: its columns, and `question`, `answer`, `response`, `candidates` and `id`;
 operations may add variables of their own. An unknown variable is an error. `${NAME}` in any value is the environment
-variable NAME, `${NAME:-value}` has a default; keys of servers are written only so."""
+variable NAME, `${NAME:-value}` has a default; API keys must be given this way."""
 
 
 def markdown() -> str:
@@ -73,7 +76,7 @@ def markdown() -> str:
         marks, _, title = line.partition(" ")
         contents.append(f"{'  ' * (len(marks) - 2)}- [{title}](#{anchor(title)})")
     made = "<!-- Made by `make generate`; what is written here is lost. -->"
-    text = "\n".join(["# What a spec may say", "", made, "", INTRODUCTION, "", *contents, "", *body])
+    text = "\n".join(["# Reference", "", made, "", INTRODUCTION, "", *contents, "", *body])
     return re.sub(r"\n{3,}", "\n\n", text).rstrip() + "\n"
 
 
@@ -85,6 +88,9 @@ def _chapters() -> Iterator[tuple[str, list[str]]]:
     yield "Benchmarks", _benchmarks()
     yield "Sections of the report", _report_sections()
     yield "Diagnostics", _diagnostics()
+    yield "Commands", _commands()
+    yield "Python API", _python_api()
+    yield "Hooks", _hooks()
 
 
 def _outside_code(lines: Iterable[str]) -> Iterator[str]:
@@ -145,24 +151,24 @@ def _inherited(model: type[BaseModel], bases: Iterable[type[BaseModel]]) -> list
 
 def _choice(package: str, name: str, shared: Iterable[type[BaseModel]] = ()) -> list[str]:
     """An operation, or a training method with what it adds to the `shared` models."""
-    module = catalog.module(package, name)
-    lines = [f"### {name}", "", prose(module.__doc__), ""]
-    if package == catalog.OPS:
-        lines += [_reads(module), ""]
-    if bases := [base for base in _bases(module.Params) if base in shared]:
+    addition = catalog.operation(name) if package == catalog.OPS else catalog.method(name)
+    lines = [f"### {name}", "", prose(addition.module.__doc__), ""]
+    if isinstance(addition, Operation):
+        lines += [_reads(addition), ""]
+    if bases := [base for base in _bases(addition.Params) if base in shared]:
         named = ", ".join(f"[{base.__name__}](#{anchor(base.__name__)})" for base in bases)
-        only = len(_inherited(module.Params, bases)) == len(module.Params.model_fields)
+        only = len(_inherited(addition.Params, bases)) == len(addition.Params.model_fields)
         own = "no others." if only else "these, which are its own or have another default:"
         lines += [f"It has the parameters of {named} and {own}", ""]
-    lines += [*_parameters(module.Params, bases), *_presets(module)]
-    if package == catalog.OPS and (told := _told(module)):
-        lines += ["", "What it leaves with a row:", "", *told]
+    lines += [*_parameters(addition.Params, bases), *_presets(addition)]
+    if isinstance(addition, Operation) and (outcomes := _outcomes(addition)):
+        lines += ["", "What it records for each row:", "", *outcomes]
     return [*lines, ""]
 
 
-def _presets(module: ModuleType) -> list[str]:
+def _presets(addition: Operation | Method) -> list[str]:
     """What each value of `preset` sets; long texts by name alone."""
-    presets = getattr(module, "PRESETS", None) or getattr(module.Params, "PRESETS", {})
+    presets = addition.PRESETS or getattr(addition.Params, "PRESETS", {})
     lines = []
     for name, values in presets.items():
         words = [
@@ -170,26 +176,27 @@ def _presets(module: ModuleType) -> list[str]:
             for key, each in values.items()
         ]
         lines.append(f"- `{name}`: {safe(', '.join(words)) or 'the defaults'}")
-    taken = module.Params.model_fields["preset"].default if lines else None
+    taken = addition.Params.model_fields["preset"].default if lines else None
     which = f" (without one it is `{taken}`, whatever the table's defaults are)" if presets.get(taken) else ""
-    return ["", f"What a `preset` sets, where nothing is written beside it{which}:", "", *lines, ""] if lines else []
+    return ["", f"What a `preset` sets, for keys that the spec leaves out{which}:", "", *lines, ""] if lines else []
 
 
-def _reads(module: ModuleType) -> str:
-    low, high = getattr(module, "READS", (1, 1))
+def _reads(operation: Operation) -> str:
+    low, high = operation.READS
     many = {(1, 1): "one step", (1, None): "one or more steps", (2, None): "two or more steps"}
-    kind = "table" if hasattr(module, "apply_all") else "row"
+    kind = "table" if operation.is_table else "row"
     words = [f"A {kind} operation; `from` names {many.get((low, high), f'{low} to {high} steps')}."]
-    if variables := getattr(module, "VARIABLES", ()):
+    if variables := operation.VARIABLES:
         named = ", ".join(f"`{name}`" for name in variables)
-        text = literals(ast.parse(inspect.getsource(module)).body).get("VARIABLES", "").removesuffix(".")
+        text = literals(ast.parse(inspect.getsource(operation.module)).body).get("VARIABLES", "").removesuffix(".")
         words.append(f"Its templates also know {named}." + (f" {prose(text)}." if text else ""))
     return " ".join(words)
 
 
-def _told(module: ModuleType) -> list[str]:
+def _outcomes(operation: Operation) -> list[str]:
     """Return the docstring of the op's apply, or else those of the functions that apply dispatches to."""
-    apply: Callable[..., Any] = getattr(module, "apply_all", None) or module.apply
+    apply: Any = operation.apply_all or operation.apply
+    module = operation.module
     if apply.__doc__:
         return [prose(apply.__doc__)]
     called = [getattr(module, name, None) for name in apply.__code__.co_names]
@@ -224,9 +231,9 @@ def _report_sections() -> list[str]:
 def _diagnostics() -> list[str]:
     known = ", ".join(f"`{name}`" for name in AFTER_REFINE)
     lines = [
-        f"A run takes {known} of every step; `refinery diagnose` takes all of them for two steps of your choice, with "
-        "`--model` those that ask a model, and after `refinery label` those of people's preferences. Each is taken "
-        "over all rows and over those that did not fall back.",
+        f"A run measures {known} for every step. `refinery diagnose` measures everything for two steps of your choice: "
+        "with `--model` also what needs a model, and after `refinery label` also your preferences. Each measure is "
+        "computed over all rows, and over those that did not fall back.",
         "",
     ]
     for name in catalog.names(PACKAGE):
@@ -237,6 +244,46 @@ def _diagnostics() -> list[str]:
         lines += [f"Tools: {', '.join(tools)}.", ""] if tools else []
         rows = [(f"`{key}`", what, how) for key, (what, how) in module.MEANINGS.items()]
         lines += [*grid(("measure", "what it is", "how to read it"), rows), ""]
+    return lines
+
+
+def _commands() -> list[str]:
+    lines = ["Every command also takes `--plugin FILE` ([Extending](extending.md)) and `--help`.", ""]
+    for name, text in cli.COMMANDS.items():
+        lines += [f"### refinery {name}", "", safe(text), "", *_options(name), ""]
+    return lines
+
+
+def _options(command: str) -> list[str]:
+    try:
+        with needed_by("listing its options"):
+            parameters = cli.command(command).params
+    except NotInstalled as error:
+        return [f"({error})"]
+    rows = []
+    for each in parameters:
+        if each.expose_value and not each.hidden:
+            is_option = each.param_type_name == "option"
+            name = " / ".join([*each.opts, *each.secondary_opts]) if is_option else each.name.strip("_").upper()
+            shown = each.default not in (None, "", [], ()) and each.default is not False and each.show_default
+            default = "required" if each.required else f"`{yaml_words(each.default)}`" if shown else ""
+            rows.append((f"`{name}`", default, each.help or ""))
+    return grid(("argument or option", "default", "meaning"), rows) if rows else []
+
+
+def _python_api() -> list[str]:
+    lines = ["These names are public; see [Python](python.md) and [Extending](extending.md).", ""]
+    for package in PUBLIC:
+        rows = [(f"`{each.name}{each.parameters}`", each.summary) for each in list_exports(package)]
+        lines += [f"### import {package}", "", *grid(("name", "what it is"), rows), ""]
+    return lines
+
+
+def _hooks() -> list[str]:
+    lines = ["What the file of an operation, method, benchmark or report section may define.", ""]
+    for record in RECORDS.values():
+        rows = [(f"`{name}`", text) for name, text in field_docstrings(record).items()]
+        lines += [f"### {record.KIND} hooks", "", prose(record.__doc__), "", *grid(("name", "meaning"), rows), ""]
     return lines
 
 

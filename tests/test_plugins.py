@@ -1,0 +1,258 @@
+"""Additions from outside. The examples are those of docs/extending.md, run as they stand there."""
+
+import json
+import os
+import pickle
+import re
+import subprocess
+import sys
+import time
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+
+import refinery
+from refinery.errors import UserError
+from refinery.spec import catalog, plugins
+from refinery.spec.additions import RECORDS
+from tests.cli_tools import call
+from tests.ray_nodes import ray_nodes
+
+ROOT = Path(__file__).parents[1]
+PAGE = (ROOT / "docs" / "extending.md").read_text("utf-8")
+FILES = dict(re.findall(r"```(?:python|yaml)\n# (\S+)\n(.*?)```", PAGE, re.DOTALL))
+OPERATION = FILES["count_words.py"]
+SOURCE = "source: {path: rows.jsonl, split: {train: 1.0}}\n"
+SPEC = SOURCE + "graph:\n  counted: {op: count_words, from: source, max_words: 2}\n"
+REFINE = ("run", "spec.yaml", "--stage", "refine")
+
+
+@pytest.fixture(autouse=True)
+def project(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
+    """The page's files, and a spec that uses its operation on answers of one to four words."""
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setenv(plugins.VARIABLE, "")
+    monkeypatch.setenv("PYTHONPATH", str(ROOT))
+    rows = [{"question": f"Say {n} words.", "answer": " ".join(["word"] * n)} for n in range(1, 5)]
+    for name, text in {**FILES, "spec.yaml": SPEC, "rows.jsonl": "\n".join(map(json.dumps, rows))}.items():
+        Path(name).write_text(text)
+    yield
+    plugins._entry_points.cache_clear()
+
+
+def add_own_packages() -> None:
+    for package in ("trainers", "evals", "reports"):
+        Path(package).mkdir()
+        Path(package, "__init__.py").write_text("raise SystemExit('the project\\'s package was imported')")
+
+
+def read_outcomes() -> list[tuple[str, str, int]]:
+    return [(o.action, o.reason, o.scores["words"]) for o in refinery.open_store("runs/spec").outcomes("counted")]
+
+
+COUNTED = [("kept", "ok", 1), ("kept", "ok", 2), ("dropped", "too_long", 3), ("dropped", "too_long", 4)]
+
+
+def test_an_operation_from_a_file_runs() -> None:
+    assert call(*REFINE, "--plugin", "count_words.py").code == 0
+    assert read_outcomes() == COUNTED
+
+
+def test_a_spec_alone_runs_no_code_and_names_the_option() -> None:
+    Path("count_words.py").write_text("open('ran', 'w')")
+    done = call("validate", "spec.yaml")
+    assert done.code == 2 and "add `--plugin count_words.py`" in done.err and not Path("ran").exists()
+    Path("count_words.py").unlink()
+    assert "add your own with `--plugin FILE`" in call("validate", "spec.yaml").err
+
+
+def test_each_file_is_of_one_kind() -> None:
+    shipped = {package: set(catalog.names(package)) for package in RECORDS}
+    for name in FILES.keys() - {"mine.yaml"}:
+        refinery.load_plugin(name)
+    added = [set(catalog.names(package)) - names for package, names in shipped.items()]
+    assert added == [{"count_words"}, {"smoothed"}, {"doubles"}, {"longest"}]
+    assert refinery.load_spec("mine.yaml").train.methods["soft"].params.smoothing == 0.2
+
+
+def test_an_installed_package_adds_by_entry_point(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
+    declared = re.search(r'entry-points\."(.*)"\]\n(\w+) = "(.*)"', PAGE)
+    site = tmp_path / "site"
+    for name, text in {
+        "my_package/__init__.py": "",
+        "my_package/count_words.py": OPERATION,
+        "my_package-1.0.dist-info/METADATA": "Name: my-package\nVersion: 1.0\n",
+        "my_package-1.0.dist-info/entry_points.txt": "[{}]\n{} = {}\nbroken = my_package.gone\n".format(
+            *declared.groups()
+        ),
+    }.items():
+        (site / name).parent.mkdir(parents=True, exist_ok=True)
+        (site / name).write_text(text)
+    monkeypatch.syspath_prepend(site)
+    plugins._entry_points.cache_clear()
+    assert call(*REFINE).code == 0 and read_outcomes() == COUNTED
+    with pytest.raises(UserError, match=r"^entry point broken of my-package: ModuleNotFoundError: .*my_package\.gone"):
+        catalog.operation("broken")
+    assert set(plugins.GROUPS.values()) <= set(re.findall(r"refinery\.\w+", PAGE))
+
+
+def test_loading_a_file_again_takes_its_edit() -> None:
+    refinery.load_plugin("count_words.py")
+    Path("count_words.py").write_text(OPERATION.replace("VERSION = 1", "VERSION = 2"))
+    assert catalog.operation("count_words").VERSION == 1
+    refinery.load_plugin("count_words.py")
+    assert catalog.operation("count_words").VERSION == 2
+
+
+def test_a_filter_after_an_operation_that_keeps_the_text_drops() -> None:
+    Path("spec.yaml").write_text(SPEC + "  short: {op: length_filter, from: counted, max: 1}")
+    refinery.load_plugin("count_words.py")
+    assert refinery.load_spec("spec.yaml").graph["short"].params.fallback == "drop"
+
+
+@pytest.mark.parametrize(
+    ("name", "text", "message"),
+    [
+        ("gone.py", None, "gone.py: cannot be read (No such file or directory)"),
+        ("count-words.py", OPERATION, "with a name like count_words.py"),
+        ("empty.py", "", "empty.py defines none of `apply` (an operation), `build`"),
+        ("mine.py", "VERSION = 1\ndef apply(example)\n", "mine.py:2: SyntaxError: expected ':'"),
+        ("mine.py", "\nimport no_such_library", "mine.py:2: ModuleNotFoundError: No module named 'no_such_library'"),
+        ("mine.py", OPERATION.replace("VERSION = 1", ""), "mine.py does not define VERSION = 1"),
+        (
+            "mine.py",
+            OPERATION.replace("def apply", "def aply").replace("settle\n", "settle, render\n"),
+            "`aply` looks like",
+        ),
+        ("mine.py", FILES["smoothed.py"].replace("VERSION", "VERISON"), "VERSION = 1 (`VERISON` looks like"),
+        ("mine.py", FILES["smoothed.py"].replace("def build", "def bulid"), "def build(run) (`bulid` looks like"),
+        ("mine.py", FILES["longest.py"].replace("def render", "def rendr"), "def render(data) (`rendr` looks like"),
+        ("other/count_words.py", OPERATION, "have the same name"),
+    ],
+)
+def test_a_broken_plugin_is_one_line(name: str, text: str | None, message: str) -> None:
+    Path("other").mkdir()
+    if text is not None:
+        Path(name).write_text(text)
+    done = call("validate", "spec.yaml", "--plugin", "count_words.py", "--plugin", name)
+    assert (done.code, done.err.count("\n")) == (2, 1) and message in done.err
+
+
+def test_a_file_that_failed_to_load_is_forgotten() -> None:
+    Path("empty.py").touch()
+    refinery.load_plugin("count_words.py")
+    with pytest.raises(UserError):
+        refinery.load_plugin("empty.py")
+    assert list(refinery.load_spec("spec.yaml").graph) == ["counted"]
+
+
+def test_a_plugin_does_not_replace_an_operation_of_ours() -> None:
+    Path("sample.py").write_text(OPERATION)
+    done = call("validate", "spec.yaml", "--plugin", "sample.py", "--set", "graph.counted.op=sample")
+    assert done.code == 2 and 'sample.py: Refinery already has the operation "sample"' in done.err
+
+
+def test_a_forgotten_return_names_the_file() -> None:
+    Path("count_words.py").write_text(OPERATION.replace("return settle", "settle"))
+    done = call(*REFINE, "--plugin", "count_words.py")
+    assert done.code == 2 and "count_words.py: apply returned NoneType; return settle(" in done.err
+
+
+def test_results_that_are_older_than_an_edit_are_noted() -> None:
+    refinery.load_plugin("count_words.py")
+    assert ["VERSION" in call(*REFINE).err for _ in range(2)] == [False, False]
+    os.utime("count_words.py", (time.time() + 3600,) * 2)
+    assert "count_words.py was edited after counted ran" in call(*REFINE).err
+
+
+def test_a_misspelt_hook_is_named_but_a_helper_is_not() -> None:
+    extra = "def colums(params): return []\ndef note(): return 1\nONE = note()\nreads = (1, 2)\n"
+    Path("count_words.py").write_text(extra + OPERATION)
+    done = call("validate", "spec.yaml", "--plugin", "count_words.py")
+    named = re.findall(r"count_words.py:(\d): `(\w+)` .* did you mean `(\w+)`", done.out + done.err)
+    assert done.code == 0 and named == [("1", "colums", "columns"), ("4", "reads", "READS")]
+
+
+def test_no_hook_of_ours_looks_misspelt() -> None:
+    for package, record in RECORDS.items():
+        for name in catalog.names(package):
+            assert not record.read(catalog.module(package, name)).describe_typos()
+
+
+@pytest.mark.slow
+def test_a_process_that_unpickles_a_spec_has_its_plugins() -> None:
+    refinery.load_plugin("count_words.py")
+    code = "import pickle, sys; print(pickle.load(sys.stdin.buffer).graph['counted'].params)"
+    spec = pickle.dumps(refinery.load_spec("spec.yaml"))
+    done = subprocess.run([sys.executable, "-c", code], input=spec, capture_output=True, cwd="/")
+    assert b"max_words=2" in done.stdout, done.stderr
+
+
+def import_score(given: object) -> str:
+    """Runs on a worker."""
+    import inspect
+
+    from refinery.spec import catalog
+
+    return inspect.getsource(catalog.benchmark("doubles").module.score)
+
+
+@pytest.mark.slow
+def test_ray_workers_get_files_that_their_machine_lacks(tmp_path: Path) -> None:
+    """The node starts before the plugins are loaded, so it inherits nothing of them."""
+    from refinery.graph.cluster import connected
+
+    add_own_packages()
+    with ray_nodes(1, tmp_path / "ray.log") as nodes:
+        for name in ("count_words.py", "doubles.py"):
+            refinery.load_plugin(name)
+            Path(name).unlink()
+        with connected(nodes.address) as cluster:
+            assert call(*REFINE, "--on", nodes.address).code == 0
+            ((_, source),) = cluster.each(import_score, None, [()])
+    assert read_outcomes() == COUNTED
+    assert source == FILES["doubles.py"][FILES["doubles.py"].index("def score") :]
+
+
+@pytest.mark.slow
+def test_the_pages_command_runs_in_a_project_with_packages_named_like_ours() -> None:
+    add_own_packages()
+    (command,) = re.findall(r"```sh\n(.*)\n", PAGE)
+    done = subprocess.run([sys.executable, "-m", *command.split()], capture_output=True, text=True)
+    assert done.returncode == 0, done.stderr[-3000:]
+    store = refinery.open_store("runs/mine")
+    lengths = sorted(len(row.response.split()) for row in store.examples("counted"))
+    assert lengths[-1] == 7 and any(outcome.reason == "too_long" for outcome in store.outcomes("counted"))
+    assert {(score.benchmark, score.n) for score in store.scores() if score.metric == "acc"} == {("doubles", 20)}
+    section = Path("runs/mine/report.md").read_text("utf-8").partition("The longest responses")[2]
+    assert re.findall(r"\| +(\d+) \|", section) == [str(length) for length in lengths[:-4:-1]]
+
+
+@pytest.mark.slow
+def test_the_method_trains_on_the_smoothed_loss() -> None:
+    """The first step's loss is the base model's, on a batch that holds all rows."""
+    import torch
+    from transformers import AutoModelForCausalLM, AutoTokenizer
+
+    from refinery.lab import BASE
+    from trainers.data import prepare
+
+    refinery.load_plugin("smoothed.py")
+    method = "{method: smoothed, smoothing: 0.2, max_steps: 1, batch_size: 4, dtype: float32}"
+    Path("spec.yaml").write_text(f"{SOURCE}train: {{methods: {{soft: {method}}}}}")
+    store = refinery.run(refinery.load_spec("spec.yaml"), ["refine", "train"])
+    (loss,) = store.df("SELECT value FROM training_metrics WHERE name = 'loss'")["value"]
+
+    model = AutoModelForCausalLM.from_pretrained(BASE, dtype="float32")
+    rows = prepare(store.examples("source"), AutoTokenizer.from_pretrained(BASE), max_length=256).rows
+    logits = torch.cat([model(torch.tensor([r.prompt + r.answer])).logits[0, len(r.prompt) - 1 : -1] for r in rows])
+    log_p, targets = logits.log_softmax(-1), [token for row in rows for token in row.answer]
+    expected = -(0.8 * log_p[range(len(targets)), targets] + 0.2 * log_p.mean(-1)).mean()
+    assert loss == pytest.approx(expected.item(), rel=1e-4)
+
+
+def test_the_benchmarks_last_word_counts() -> None:
+    refinery.load_plugin("doubles.py")
+    score = catalog.benchmark("doubles").module.score
+    assert [score({"reference": "20"}, text)["acc"] for text in ("It is 20", "20 is wrong", "")] == [1, 0, 0]
