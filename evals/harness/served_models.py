@@ -73,7 +73,8 @@ class Served:
         from transformers import AutoConfig
 
         try:
-            return longest(AutoConfig.from_pretrained(_files(self.entry)), self.tokenizer)
+            config = AutoConfig.from_pretrained(_files(self.entry), trust_remote_code=self.entry.trust_remote_code)
+            return longest(config, self.tokenizer)
         except (OSError, ValueError):  # a tokenizer alone
             return None
 
@@ -313,7 +314,9 @@ def _merge(entry: ModelSpec, adapter: str, folder: str) -> str:
     from refinery.models.transformers import load
 
     dtype = "bfloat16" if entry.dtype == "auto" else entry.dtype
-    model, tokenizer = load(entry.model, dtype=dtype, device="cpu", adapter=adapter)
+    model, tokenizer = load(
+        entry.model, dtype=dtype, device="cpu", trust_remote_code=entry.trust_remote_code, adapter=adapter
+    )
     model.save_pretrained(folder)
     tokenizer.save_pretrained(folder)
     return str(Path(folder))

@@ -20,6 +20,7 @@ from refinery.errors import UserError
 from refinery.graph.steps import source_fingerprints, stands
 from refinery.pipeline.progress import tokens
 from refinery.pipeline.stored_spec import stored_spec
+from refinery.plan.batch_rounds import count_rounds, describe_rounds
 from refinery.plan.changes import Change, Difference, Effect, difference, rows_of
 from refinery.plan.cost import Estimate, estimate
 from refinery.plan.doctor import Finding, checkup
@@ -31,6 +32,7 @@ from refinery.spec.notes import spec_notes
 from refinery.spec.problems import SpecErrors
 from refinery.spec.spec import Spec, trainings
 from refinery.store import history as looking
+from refinery.store.batches import OpenBatches
 from refinery.store.store import Row, Store, looked_at
 
 
@@ -41,10 +43,17 @@ def plan(spec: SpecPath, set_: Overrides = [], json: Json = False) -> None:  # n
         steps = plan_steps(loaded, store)
         costs = estimate(loaded, store, steps)
         others = list(store.beside.taken)
+    rounds = count_rounds(loaded, steps)
+    submitted = sum(record.requests for record in OpenBatches(loaded.store_path).read_records())
     if json:
-        return print_json(_plain(loaded, steps, costs))
+        batch = {"batch": {"rounds": rounds, "submitted": submitted}} if rounds or submitted else {}
+        return print_json(_plain(loaded, steps, costs) | batch)
     out = console()
     _steps(out, steps, costs)
+    if rounds:
+        out.print(describe_rounds(rounds), markup=False, soft_wrap=True)
+    if submitted:
+        out.print(f"batch: {submitted:,} requests are in open batches already and are not sent again", soft_wrap=True)
     if others:
         out.print(f"in store: also what {', '.join(others)} can answer", style="dim", soft_wrap=True)
     _why(out, steps)
@@ -52,7 +61,7 @@ def plan(spec: SpecPath, set_: Overrides = [], json: Json = False) -> None:  # n
         out.print(f"note: {note}", markup=False, soft_wrap=True)
     if loaded.train:
         parts = f"{len(loaded.train.methods)} methods, {len(loaded.train.seeds)} seeds"
-        out.print(f"train: at most {trainings(loaded)} runs ({parts}); `train --plan` says which are done")
+        out.print(f"train: at most {trainings(loaded)} runs ({parts}); `train --plan` shows which are complete")
     if loaded.evaluate:
         out.print(f"evaluate: {', '.join([*loaded.evaluate.domain, *loaded.evaluate.general])}")
 
@@ -100,7 +109,7 @@ def _steps(out: Console, steps: Sequence[StepPlan], costs: Mapping[str, Estimate
     add(found, "total", "", "", *cells)
     out.print(found)
     if any(each.requests != each.at_least for each in steps):
-        out.print("a range: what is asked hangs on answers that are not given yet", style="dim")
+        out.print("a range: some requests depend on answers that are still to come", style="dim")
     if any(cost.tokens is None for cost in costs.values()):
         out.print("tokens are unknown until a first answer: `refinery preview` gives some", style="dim")
 

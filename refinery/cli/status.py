@@ -1,5 +1,7 @@
 """`refinery status` and `refinery runs`: what the last run did, whether one is in progress, and what it left."""
 
+from dataclasses import asdict
+from datetime import UTC, datetime
 from pathlib import Path
 from statistics import fmean
 from typing import Annotated
@@ -13,6 +15,7 @@ from refinery.cli.printing import add, console, funnel_table, moment, print_json
 from refinery.errors import UserError
 from refinery.graph.row_totals import fates
 from refinery.pipeline.stored_spec import opened
+from refinery.store.batches import BatchRecord, OpenBatches
 from refinery.store.history import latest
 from refinery.store.runs import Status, runs_of, status_of, stores
 from refinery.store.store import Row, Store
@@ -26,18 +29,21 @@ def status_command(spec: SpecOrStore, set_: Overrides = [], json: Json = False) 
     names = step_names(loaded)
     found = status_of(store, names)
     data = fates(store, loaded, latest(store, names)) if loaded else []
+    batches = OpenBatches(store.path).read_records()
     if json:
         steps = [
             {"name": s.name, "op": s.op, "status": s.status, "rows": s.rows, **s.actions, "to_retry": s.retry}
             for s in found.steps
         ]
         about = {"store": found.store, "bytes": found.bytes, "run": found.run, "running": found.running}
+        about |= {"batches": [asdict(record) for record in batches]} if batches else {}
         return print_json(
             about | {"steps": steps, "data": data, "checkpoints": found.checkpoints, "scores": found.scores}
         )
     out = console()
     _head(out, found)
     _steps(out, found)
+    _batches(out, batches)
     for each in data:
         out.print(f"{each.step}: {each.words()}", markup=False)
     _models(out, found, {*{(each.checkpoint, each.benchmark): each.fingerprint for each in store.scores()}.values()})
@@ -69,6 +75,17 @@ def _steps(out: Console, found: Status) -> None:
     states = [each.status if each.status == "complete" or found.running else "unfinished" for each in found.steps]
     out.print()
     out.print(funnel_table(found.steps, states))
+
+
+def _batches(out: Console, batches: list[BatchRecord]) -> None:
+    if not batches:
+        return
+    out.print("\nopen batches, as last polled:")
+    for record in batches:
+        age = since(datetime.fromtimestamp(record.uploaded_at, UTC).replace(tzinfo=None), None)
+        progress = f"{record.status}, {record.finished:,} of {record.requests:,} requests, submitted {age} ago"
+        reserved = f", ${record.reserved:.4g} reserved" if record.reserved else ""
+        out.print(f"  {record.step}: {record.batch_id or 'no id yet'} {progress}{reserved}", soft_wrap=True)
 
 
 def _models(out: Console, found: Status, newest: set[str]) -> None:

@@ -4,7 +4,7 @@ rows at once."""
 import asyncio
 import time
 from collections.abc import Iterator, Mapping
-from contextlib import aclosing
+from contextlib import aclosing, nullcontext
 from dataclasses import dataclass, field
 from typing import Any
 
@@ -28,7 +28,10 @@ from refinery.graph.steps import (
     tally,
 )
 from refinery.graph.table_step import run_table
+from refinery.models import batch
+from refinery.models.batch.queue import batching, find_batched
 from refinery.models.cache import Counts
+from refinery.models.services import Services
 from refinery.ops._context import Context
 from refinery.records import Outcome
 from refinery.spec.spec import Spec
@@ -63,6 +66,12 @@ class Runner:
     told: float = 0.0
     cluster: Cluster | None = None
     """The cluster that runs row steps; None if this process does."""
+    may_batch: bool = True
+    """False sends all requests directly, whatever the models' `batch`: nobody waits a day for a preview."""
+    batched: list[str] = field(default_factory=list)
+    """The step's models that send or await batches."""
+    begun: int = 0
+    """Rows that begin at once if the step sends batches. Failing ones end first, so failures count against these."""
 
     def __post_init__(self) -> None:
         self.failures = Failures(self.step.name, self.spec.limits)
@@ -84,19 +93,16 @@ class Runner:
         self.before = self._counts()
         if runs:
             window = max(WINDOW, *(4 * self.spec.models[name].at_once for name in step.models), 0)
-            self.ctx = Context(step.name, self.spec.seed, self.services, window)
+            if self.may_batch and isinstance(self.services, Services):
+                self.batched = find_batched(self.services, step.models)
+            if self.batched:
+                self.begun = min(batch.ROWS_IN_FLIGHT, self._count_items(total, todo))
+            self.ctx = Context(step.name, self.spec.seed, self.services, max(window, self.begun))
             self.state = StepProgress(step.name, step.op, total)
             beat = asyncio.create_task(self._beat())
             try:
-                if step.is_table:
-                    self.ran = total
-                    self._tell(last=True)  # reading rows may starve the heartbeat
-                    if not hasattr(step.module, "requests_in_all"):  # for such ops, rejected samples are normal
-                        self.ctx.note = self._note_item
-                    await run_table(step, self.store, self.run_id, self.ctx, self._table_progress)
-                    self.state.done = total
-                else:
-                    await self._run_rows(stale, todo, arrival)
+                async with batching(self.services, step.name, self.batched) if self.batched else nullcontext():
+                    await (self._run_table(total) if step.is_table else self._run_rows(stale, todo, arrival))
             finally:
                 beat.cancel()
             self._tell(last=True)
@@ -127,6 +133,12 @@ class Runner:
         found = self.sources.coming.get(step.reads[0]) if len(step.reads) == 1 and not step.needs_all else None
         return None if found is None or self.store.funnel(step.fingerprint) else found
 
+    def _count_items(self, total: int, pending: int) -> int:
+        """Return how many rows, or requests of a step that creates rows, can be worked on at once."""
+        if hasattr(self.step.module, "requests_in_all"):
+            return int(self.step.module.requests_in_all(self.step.params))
+        return total if self.step.needs_all else pending
+
     def _counts(self) -> Counts:
         return self.services.counts() if hasattr(self.services, "counts") else Counts()
 
@@ -140,6 +152,14 @@ class Runner:
         if outcomes != total:
             raise RuntimeError(f"step {self.step.name}: {outcomes - total} outcomes of rows that it was not given")
         return known
+
+    async def _run_table(self, total: int) -> None:
+        self.ran = total
+        self._tell(last=True)  # reading rows may starve the heartbeat
+        if not hasattr(self.step.module, "requests_in_all"):  # for such ops, rejected samples are normal
+            self.ctx.note = self._note_item
+        await run_table(self.step, self.store, self.run_id, self.ctx, self._table_progress)
+        self.state.done = total
 
     # ---- row steps
 
@@ -163,10 +183,10 @@ class Runner:
 
     async def _work(self, todo: int, arrival: Arrival | None) -> None:
         rows = arrival.train() if arrival else self._rest()
-        if self.cluster and todo:
+        if self.cluster and todo and not self.batched:  # batches are recorded beside the store
             await self._work_elsewhere(self.cluster, todo, rows)
         else:
-            await RowWork(self.step, self.ctx, self.failures, self._note).all(rows, todo)
+            await RowWork(self.step, self.ctx, self.failures, self._note).all(rows, max(todo, self.begun))
 
     async def _work_elsewhere(self, cluster: Cluster, todo: int, rows: Iterator[Row]) -> None:
         """Process the rows on other machines; their results are stored one part at a time."""
@@ -200,14 +220,14 @@ class Runner:
         self.state.done += done
         self.state.counts.update(counts)
         self._tell()
-        self.failures.check(self.ran, "rows")
+        self.failures.check(max(self.ran, self.begun), "rows")
 
     def _note_item(self, error: RowError | None) -> None:
         """Record one item of a table step's `Context.map`."""
         self.items += 1
         if error is not None:
             self.failures.add(error)
-            self.failures.check(self.items, "items")
+            self.failures.check(max(self.items, self.begun), "items")
 
     # ---- progress
 

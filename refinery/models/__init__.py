@@ -30,6 +30,7 @@ def identity(spec: ModelSpec, *, fetch: bool = False) -> str:
         declared["max_context"] = spec.max_context
         declared["dtype"] = spec.dtype if spec.dtype != "auto" else None
         declared["adapter"] = weights_digest(adapter_folder(spec.adapter)) if spec.adapter else None
+        declared["fast_paths"] = "off" if spec.backend == "transformers" and not spec.fast_paths else None
         declared["args"] = shaping(spec.args) if spec.backend == "vllm" else None
     more = {key: value for key, value in declared.items() if value}
     return f"{base}+{digest(more, 8)}" if more else base

@@ -21,6 +21,7 @@ from refinery.models.interface import (
     Model,
     Prompt,
     Reply,
+    Request,
     Sampling,
     check_text,
     continues,
@@ -88,6 +89,8 @@ class CachedModel:
             model.trust()
         self._under_way: dict[tuple[str, int], asyncio.Future[Any] | None] = {}
         self._lookups = lookups(store)
+        self.detour: Callable[[Request], Awaitable[Reply]] | None = None
+        """Takes the place of `send` while a step sends batches (refinery/models/batch/queue.py)."""
 
     async def generate(self, prompt: Prompt, sampling: Sampling, sample: int = 0) -> Reply:
         check_text(*texts_of(prompt))
@@ -103,15 +106,24 @@ class CachedModel:
         if found:
             tokens = found["prompt_tokens"], found["completion_tokens"]
             return Reply(found["text"], found["finish_reason"], *tokens, cached=True)
+        return await (self.detour or self.send)(Request(prompt, sampling, sample, name))
+
+    async def send(self, request: Request) -> Reply:
+        """Get a new answer from the model, and record it."""
         if self._named:
-            reply = await self._named(prompt, sampling, name)
+            reply = await self._named(request.prompt, request.sampling, request.digest)
         else:
-            reply = await self.model.generate(prompt, sampling, sample)
+            reply = await self.model.generate(request.prompt, request.sampling, request.sample)
+        self.record(request, reply)
+        return reply
+
+    def record(self, request: Request, reply: Reply) -> None:
+        """Write a new answer to the journal, and count its tokens."""
         row = {
-            "digest": name,
+            "digest": request.digest,
             "model": self.identity,
-            "request": {**_asked(prompt), "sample": sample, "sampling": _shape(sampling)},
-            "max_tokens": sampling.max_tokens,
+            "request": {**_asked(request.prompt), "sample": request.sample, "sampling": _shape(request.sampling)},
+            "max_tokens": request.sampling.max_tokens,
             "text": reply.text,
             "finish_reason": reply.finish_reason,
             "prompt_tokens": reply.prompt_tokens,
@@ -121,7 +133,6 @@ class CachedModel:
         self.journal.append("generations", row)
         self.counts.prompt_tokens += reply.prompt_tokens
         self.counts.completion_tokens += reply.completion_tokens
-        return reply
 
     async def loglikelihood(self, messages: list[Message], continuation: str) -> Likelihood:
         check_text(continuation, *(message["content"] for message in messages))

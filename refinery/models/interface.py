@@ -35,6 +35,17 @@ class Sampling:
 
 
 @dataclass(frozen=True, slots=True)
+class Request:
+    """One request for generated text."""
+
+    prompt: Prompt
+    sampling: Sampling
+    sample: int
+    digest: str
+    """Its cache key (refinery/models/cache.py)."""
+
+
+@dataclass(frozen=True, slots=True)
 class Reply:
     """One answer. `finish_reason` is "stop" if the model ended it, "length" if a limit truncated it."""
 

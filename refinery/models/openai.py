@@ -6,7 +6,7 @@ import re
 import threading
 from collections.abc import Callable
 from functools import partial
-from typing import Any, NoReturn, TypeVar
+from typing import Any, NoReturn, TypeVar, cast
 
 import orjson
 
@@ -16,7 +16,7 @@ from refinery.models import tokens
 from refinery.models.cache import canonical_messages, generation_digest
 from refinery.models.fields import Fields
 from refinery.models.http import Failure
-from refinery.models.interface import Likelihood, Prompt, Reply, Sampling, check_text, continues, texts_of
+from refinery.models.interface import Likelihood, Prompt, Reply, Request, Sampling, check_text, continues, texts_of
 from refinery.models.refusals import NO_ENDPOINT, VERSIONED, heard
 from refinery.models.replies import read_reasoning, with_thinking
 from refinery.models.servers import ServerPool
@@ -30,6 +30,7 @@ CUT = ("length", "max_tokens", "max_output_tokens", "model_length")
 FILTERED = ("content_filter", "safety", "refusal", "recitation", "prohibited_content", "blocklist", "sensitive")
 """Finish reasons that services use. Any other value, or none, may mean an incomplete answer."""
 
+CHAT = "/chat/completions"
 COMMENTS = re.compile(rb"(\s*:[^\n]*\n)+")
 """Keep-alive lines that a service sends before the JSON."""
 GO_ON = ',"add_generation_prompt":false,"continue_final_message":true'
@@ -65,28 +66,32 @@ class OpenAIModel:
 
     async def generate_named(self, prompt: Prompt, sampling: Sampling, name: str) -> Reply:
         """Like `generate`, for a request whose texts are already checked and whose digest is known."""
-        if not isinstance(prompt, str):
-            asked = f'"messages":{canonical_messages(prompt)}{GO_ON if continues(prompt) else ""}'
-            return await self._write("/chat/completions", asked, sampling, name, prompt)
-        if self.spec.tokenizer:  # as ids, so that no server adds special tokens of its own
-            tokenizer = self._tokenizer or await asyncio.to_thread(self._tokens)
-            return await self.complete_ids(tokens.prompt_ids(tokenizer, prompt, {}), sampling, name)
-        return await self._write("/completions", f'"prompt":{json.dumps(prompt)}', sampling, name, prompt)
+        return await self._write(await self._as_sent(prompt), sampling, name)
 
     async def complete_ids(self, ids: list[int], sampling: Sampling, name: str = "") -> Reply:
         """Complete these tokens. `name` is the request's digest, which seeds sampling."""
-        return await self._write("/completions", f'"prompt":{json.dumps(ids)}', sampling, name, ids)
+        return await self._write(ids, sampling, name)
 
-    async def _write(self, path: str, asked: str, sampling: Sampling, name: str, prompt: Prompt | list[int]) -> Reply:
-        """`asked`: the prompt as JSON."""
-        seed = int(name[:8], 16) >> 1 if name and sampling.temperature > 0 else None
-        chat = path.startswith("/chat")
+    async def write_body(self, request: Request) -> tuple[str, bytes]:
+        """Return the path under the base address and the body that `generate` would send now."""
+        path, prompt_json = _encode_prompt(await self._as_sent(request.prompt))
+        return path, self._body(path, prompt_json, request.sampling, request.digest)
 
-        def body() -> bytes:
-            return f"{{{asked},{self.fields.written(self.served, sampling, seed, chat)}}}".encode("ascii")
+    async def _as_sent(self, prompt: Prompt) -> Prompt | list[int]:
+        """Raw text goes as ids if there is a tokenizer, so that no server adds special tokens of its own."""
+        if isinstance(prompt, str) and self.spec.tokenizer:
+            return tokens.prompt_ids(self._tokenizer or await asyncio.to_thread(self._tokens), prompt, {})
+        return prompt
 
+    async def _write(self, prompt: Prompt | list[int], sampling: Sampling, name: str) -> Reply:
+        path, prompt_json = _encode_prompt(prompt)
+        body = partial(self._body, path, prompt_json, sampling, name)
         refused = partial(self.fields.refused, sampling=sampling)
-        return await self._ask(path, body, partial(self._reply, prompt, sampling), refused)
+        return await self._ask(path, body, partial(self.read_reply, prompt, sampling), refused)
+
+    def _body(self, path: str, prompt_json: str, sampling: Sampling, name: str) -> bytes:
+        seed = int(name[:8], 16) >> 1 if name and sampling.temperature > 0 else None
+        return f"{{{prompt_json},{self.fields.written(self.served, sampling, seed, path == CHAT)}}}".encode("ascii")
 
     async def _ask(self, *asked: Any) -> Any:
         """As ServerPool.ask."""
@@ -161,10 +166,13 @@ class OpenAIModel:
 
     # ---- what comes back
 
-    def _reply(self, prompt: Prompt | list[int], sampling: Sampling, content: bytes) -> Reply:
+    def read_reply(
+        self, prompt: Prompt | list[int], sampling: Sampling, content: bytes, batched: bool = False
+    ) -> Reply:
+        """Parse a response's body and charge its tokens. Raises Failure if another try may succeed, else RowError."""
         data = self._parsed(content)
         try:
-            read, written = self._spent(data.get("usage"))
+            read, written = self._spent(data.get("usage"), batched)
             if data["choices"] == [] and written:
                 raise RowError("empty_response", f"no choice, though {written} tokens are to be paid")
             choice = data["choices"][0]
@@ -221,7 +229,7 @@ class OpenAIModel:
             raise self.servers.error_for(told) from None
         raise Failure("bad_response", self.servers.clean(told.words)) from None
 
-    def _spent(self, usage: Any) -> tuple[int, int]:
+    def _spent(self, usage: Any, batched: bool = False) -> tuple[int, int]:
         """Return an answer's (prompt, completion) tokens, 0 if not reported, and charge them to the budget. Some
         services count thinking only in the total."""
         usage = usage if isinstance(usage, dict) else {}
@@ -233,12 +241,12 @@ class OpenAIModel:
             prompt = written = total = 0
         spent = prompt, max(written, total - prompt)
         if self.spec.price:
-            self._charge(spent)
+            self._charge(spent, batched)
         return spent
 
-    def _charge(self, spent: tuple[int, int]) -> None:
+    def _charge(self, spent: tuple[int, int], batched: bool) -> None:
         counts, budget = self.counts, self.spec.budget
-        counts.cost += self.spec.cost(*spent) or 0.0
+        counts.cost += self.spec.cost(*spent, batched=batched) or 0.0
         if budget is None:
             return
         if spent == (0, 0):
@@ -269,6 +277,14 @@ class OpenAIModel:
         if len(found) != len(target):
             raise UserError(f"{self.place}: the server scored {len(found)} tokens where {len(target)} were sent")
         return found
+
+
+def _encode_prompt(prompt: Prompt | list[int]) -> tuple[str, str]:
+    """Return the path that takes this prompt, and its fields of the body as JSON."""
+    if isinstance(prompt, str) or (prompt and isinstance(prompt[0], int)):
+        return "/completions", f'"prompt":{json.dumps(prompt)}'
+    messages = cast(list[Message], prompt)
+    return CHAT, f'"messages":{canonical_messages(messages)}{GO_ON if continues(messages) else ""}'
 
 
 def _text(content: Any) -> Any:

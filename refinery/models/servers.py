@@ -175,6 +175,11 @@ class ServerPool:
             self._idle.set()
         self._wake()
 
+    @property
+    def halted(self) -> UserError | None:
+        """Why nothing more is sent, if so."""
+        return self._stop
+
     async def close(self) -> None:
         if self._timer:
             self._timer.cancel()

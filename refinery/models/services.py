@@ -52,6 +52,13 @@ class Services:
                 self._models[name] = CachedModel(model, self.store, self.journal)
         return self._models[name]
 
+    async def release(self, names: Collection[str]) -> None:
+        """Close these models to free their memory; a later request opens them again."""
+        for name in {self._same(name) for name in names} & self._models.keys():
+            model = self._models[name]
+            self._models = {other: each for other, each in self._models.items() if each is not model}
+            await model.close()
+
     def _same(self, name: str) -> str:
         """The first name with an equal entry, so that weights are loaded once for several names."""
         return next(other for other, spec in self.specs.items() if spec == self.specs[name])

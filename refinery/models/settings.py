@@ -9,6 +9,9 @@ from pydantic import Field, NonNegativeFloat, PositiveFloat, PositiveInt, Secret
 from refinery.errors.secrets import remember_secret, remember_settings
 from refinery.params import Section
 
+BATCH_PRICE_SHARE = 0.5
+"""What a request in a batch costs, as a share of the direct price."""
+
 
 def program(command: str) -> str | None:
     """Locate a program as a shell would, on PATH or by its path. Return None if it is not found."""
@@ -61,6 +64,9 @@ class ModelSpec(Section):
     """For plan and budget; a cost is unknown without it."""
     budget: PositiveFloat | None = None
     """USD that one run may spend on this model; needs a price. Requests in flight at the limit are still billed."""
+    batch: bool = False
+    """Send the steps' requests through the service's Batch API, at half of `price`; answers may take 24 hours. Needs
+    the extra `batch`. Changing it does not rerun any step."""
     likelihood: Literal["prompt_logprobs", "echo"] | None = None
     """How an openai server scores text: vLLM's prompt_logprobs, or echo with logprobs. None: it does not."""
     tokenizer: str | None = None
@@ -76,7 +82,7 @@ class ModelSpec(Section):
     """float32, bfloat16 or float16. With transformers, auto is bfloat16 on a GPU that supports it, else float32. With
     vllm, auto is the weights' dtype, but float32 on a CPU without bfloat16 support."""
     device: str = "auto"
-    """transformers: cpu, cuda, cuda:1, mps; auto picks a GPU (including Apple's) if there is one."""
+    """transformers: cpu, cuda, cuda:1, mps; default: the spec's `device`. vllm: cuda:1 gives the engine that GPU."""
     batch_size: PositiveInt = 32
     """transformers: requests that are run together."""
     max_context: PositiveInt | None = None
@@ -84,6 +90,8 @@ class ModelSpec(Section):
     there this is used by evaluations, which truncate their prompts to it, and by `refinery doctor`."""
     revision: str | None = None
     trust_remote_code: bool = False
+    fast_paths: bool = True
+    """transformers: false generates with transformers' own `generate`. Default: the spec's `fast_paths`."""
     chat_template_kwargs: dict[str, Any] = {}
     """Switches of its chat template, like the spec's `chat_template_kwargs`, which are the default if this entry is for
     the spec's own model. They are sent to vLLM and SGLang with every chat request."""
@@ -132,7 +140,7 @@ class ModelSpec(Section):
         """`extra_body` with the switches of the chat template."""
         return {**self.extra_body, **({"chat_template_kwargs": found} if (found := self.template_options) else {})}
 
-    def cost(self, prompt_tokens: int, completion_tokens: int) -> float | None:
+    def cost(self, prompt_tokens: int, completion_tokens: int, *, batched: bool = False) -> float | None:
         """Return the cost of these tokens in USD, or None if no price is set."""
-        price = self.price
-        return (prompt_tokens * price.input + completion_tokens * price.output) / 1e6 if price else None
+        price, share = self.price, BATCH_PRICE_SHARE if batched else 1
+        return share * (prompt_tokens * price.input + completion_tokens * price.output) / 1e6 if price else None

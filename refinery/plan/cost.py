@@ -66,7 +66,7 @@ def _cost(spec: Spec, names: dict[str, str], rows: Sequence[Row], measured: int)
     total = 0.0
     for row in rows:
         name = next(name for name, identity in names.items() if identity == row["model"])
-        each = spec.models[name].cost(row["prompt"], row["completion"])
+        each = spec.models[name].cost(row["prompt"], row["completion"], batched=spec.models[name].batch)
         if each is None:
             return None
         total += row["n"] * each
