@@ -135,8 +135,8 @@ class Runner:
 
     def _count_items(self, total: int, pending: int) -> int:
         """Return how many rows, or requests of a step that creates rows, can be worked on at once."""
-        if hasattr(self.step.module, "requests_in_all"):
-            return int(self.step.module.requests_in_all(self.step.params))
+        if count_requests := self.step.operation.requests_in_all:
+            return count_requests(self.step.params)
         return total if self.step.needs_all else pending
 
     def _counts(self) -> Counts:
@@ -156,7 +156,7 @@ class Runner:
     async def _run_table(self, total: int) -> None:
         self.ran = total
         self._tell(last=True)  # reading rows may starve the heartbeat
-        if not hasattr(self.step.module, "requests_in_all"):  # for such ops, rejected samples are normal
+        if not self.step.operation.requests_in_all:  # for such ops, rejected samples are normal
             self.ctx.note = self._note_item
         await run_table(self.step, self.store, self.run_id, self.ctx, self._table_progress)
         self.state.done = total
@@ -175,9 +175,9 @@ class Runner:
         self.state.done, self.state.counts = known.rows, known.counts
         self.fresh = not known.rows
         self._tell(last=True)
-        if step.needs_all:
+        if step.needs_all and step.operation.prepare:
             tables = [StoredTable(name, store, reads) for name, reads in zip(step.upstream, step.reads, strict=True)]
-            self.ctx.prepared = await step.module.prepare(tables, step.params, self.ctx)
+            self.ctx.prepared = await step.operation.prepare(tables, step.params, self.ctx)
         await self._work(todo, arrival)
         self.journal.flush()
 

@@ -46,5 +46,5 @@ def _count_row_rounds(spec: Spec, step: StepSpec) -> int | None:
         return 2 if params.form == "json" else 1
     if step.op == "demonstrate":
         return math.ceil(int(params.tries) / int(params.batch))
-    requests = getattr(catalog.module(catalog.OPS, step.op), "requests", None)
-    return int(requests(params)) if requests else None  # at worst each request waits for the one before
+    requests = catalog.operation(step.op).requests
+    return requests(params) if requests else None  # at worst each request waits for the one before

@@ -126,9 +126,9 @@ class DryRun:
     def _shortfall(self, step: Step, most: list[int]) -> tuple[str, str]:
         """Return (the op's error if it gets too few rows, the condition for it). Steps with unknown outcomes may pass
         on fewer rows than `most`."""
-        if not hasattr(step.module, "shortfall") or self._unbounded & set(step.reads):
+        if not step.operation.shortfall or self._unbounded & set(step.reads):
             return "", ""
-        said, first = step.module.shortfall(step.upstream, most, step.params), step.reads[0]
+        said, first = step.operation.shortfall(step.upstream, most, step.params), step.reads[0]
         sure = not said or (first not in self._lost and not self._unknown.get(first))
         return said, "" if sure else f"all {most[0]:,} rows of {step.upstream[0]} come through"
 
@@ -225,8 +225,8 @@ class DryRun:
         return guess
 
     def _in_all(self, step: Step, rows: int) -> int:
-        if hasattr(step.module, "requests_in_all"):
-            return int(step.module.requests_in_all(step.params))
+        if step.operation.requests_in_all:
+            return int(step.operation.requests_in_all(step.params))
         return _per_row(step, max(candidates(self.spec, name) for name in step.upstream)) * rows
 
 
@@ -243,12 +243,12 @@ def candidates(spec: Spec, name: str) -> int:
 
 def _per_row(step: Step, texts: int) -> int:
     """Return the maximum number of requests for a row with `texts` candidates."""
-    module, params = step.module, step.params
-    if not hasattr(module, "requests"):
+    operation, params = step.operation, step.params
+    if not operation.requests:
         return 0
     if isinstance(most := getattr(params, "most", None), int):  # the op examines up to `most` candidates
         params = params.model_copy(update={"most": min(most, texts)})
-    return int(module.requests(params)) * (texts if hasattr(module, "EACH_CANDIDATE") else 1)
+    return int(operation.requests(params)) * (texts if operation.EACH_CANDIDATE else 1)
 
 
 def _standing(store: Store, step: Step) -> set[str]:

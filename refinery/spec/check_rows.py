@@ -32,7 +32,7 @@ EXAMPLE_FIELDS = ("question", "answer", "response", "id")
 ENCODERS = ("all-MiniLM-L6-v2",)
 SERVERS, OWN = ("openai", "vllm"), ("transformers", "vllm")
 BACKENDS: dict[str, tuple[str, ...]] = {
-    **dict.fromkeys(("base_url", "base_urls", "provider", "api_key", "likelihood", "tokenizer"), ("openai",)),
+    **dict.fromkeys(("base_url", "base_urls", "provider", "api_key", "batch", "likelihood", "tokenizer"), ("openai",)),
     **dict.fromkeys(("concurrency", "timeout", "total_timeout", "retries", "patience", "budget"), SERVERS),
     **dict.fromkeys(("command", "args", "replicas"), ("vllm",)),
     **dict.fromkeys(("adapter", "dtype"), OWN),
