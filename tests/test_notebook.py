@@ -32,10 +32,9 @@ async def run_cells() -> list[Any]:
 def test_the_cells_lead_to_a_model_and_its_report(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.chdir(tmp_path)
     *_, answers, sft, anchored, report, answer = asyncio.run(run_cells())
-    print(answers, sft, anchored, sep="\n")
     assert len(answers) == 5 and answer == "sepivu"
     against_base, against_sft = ({line.name: line for line in each.lines} for each in (sft, anchored))
     assert against_base["heldout"].first < 0.1 and against_base["heldout"].second > 0.9
-    assert against_base["lab_sums"].second < against_base["lab_sums"].first
-    assert against_sft["lab_sums"].second > against_sft["lab_sums"].first
+    assert against_base["lab_format"].second < against_base["lab_format"].first
+    assert against_sft["lab_format"].second > against_sft["lab_format"].first
     assert "anchored" in report._repr_html_() and Path("runs/remedies/report.html").exists()

@@ -30,11 +30,11 @@ REFINE = ("run", "spec.yaml", "--stage", "refine")
 
 @pytest.fixture(autouse=True)
 def project(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
-    """The page's files, and a spec that uses its operation on answers of one to four words."""
+    """The page's files, and a spec that uses its operation on questions of one to four words."""
     monkeypatch.chdir(tmp_path)
     monkeypatch.setenv(plugins.VARIABLE, "")
     monkeypatch.setenv("PYTHONPATH", str(ROOT))
-    rows = [{"question": f"Say {n} words.", "answer": " ".join(["word"] * n)} for n in range(1, 5)]
+    rows = [{"question": " ".join(["why"] * n), "answer": f"It is {n}."} for n in range(1, 5)]
     for name, text in {**FILES, "spec.yaml": SPEC, "rows.jsonl": "\n".join(map(json.dumps, rows))}.items():
         Path(name).write_text(text)
     yield
@@ -222,10 +222,10 @@ def test_the_pages_command_runs_in_a_project_with_packages_named_like_ours() -> 
     done = subprocess.run([sys.executable, "-m", *command.split()], capture_output=True, text=True)
     assert done.returncode == 0, done.stderr[-3000:]
     store = refinery.open_store("runs/mine")
-    lengths = sorted(len(row.response.split()) for row in store.examples("counted"))
-    assert lengths[-1] == 7 and any(outcome.reason == "too_long" for outcome in store.outcomes("counted"))
+    lengths = sorted(len(row.question.split()) for row in store.examples("counted"))
+    assert lengths[-1] == 11 and any(outcome.reason == "too_long" for outcome in store.outcomes("counted"))
     assert {(score.benchmark, score.n) for score in store.scores() if score.metric == "acc"} == {("doubles", 20)}
-    section = Path("runs/mine/report.md").read_text("utf-8").partition("The longest responses")[2]
+    section = Path("runs/mine/report.md").read_text("utf-8").partition("The longest questions")[2]
     assert re.findall(r"\| +(\d+) \|", section) == [str(length) for length in lengths[:-4:-1]]
 
 

@@ -30,10 +30,14 @@ def project(tmp_path: Path) -> Path:
     (tmp_path / "trains.yaml").write_text(
         SPEC + "train: {methods: {sft: {method: sft}}}\nevaluate: {domain: [heldout]}"
     )
-    for name in ("reports/__init__.py", "reports/data.py", "trainers/__init__.py", "trainers/methods/__init__.py"):
-        (tmp_path / name).parent.mkdir(exist_ok=True)
-        (tmp_path / name).write_text("MINE = 'mine'")
+    add_files(tmp_path, "reports/__init__.py", "reports/data.py", "evals/__init__.py", "evals/benchmarks/__init__.py")
     return tmp_path
+
+
+def add_files(folder: Path, *names: str) -> None:
+    for name in names:
+        (folder / name).parent.mkdir(exist_ok=True)
+        (folder / name).write_text("MINE = 'mine'")
 
 
 def python(folder: Path, *arguments: str) -> str:
@@ -45,18 +49,19 @@ def python(folder: Path, *arguments: str) -> str:
 
 def test_the_api_does_what_it_can_and_names_the_hidden_package(project: Path) -> None:
     *errors, own = python(project, "-c", SCRIPT).splitlines()
-    hidden = [f"{project / name} hides Refinery's package `{name}`" for name in ("reports", "reports", "trainers")]
+    hidden = [f"{project / name} hides Refinery's package `{name}`" for name in ("reports", "reports", "evals")]
     assert [line.partition(": rename it")[0] for line in errors] == hidden and own == "mine"
 
 
 @pytest.mark.parametrize("start", [("-m", "refinery"), ("-c", "from refinery.cli import main; main()")])
 def test_the_command_uses_our_packages(project: Path, start: tuple[str, ...]) -> None:
-    (project / "evals.py").write_text("raise SystemExit(1)")
+    add_files(project, "trainers.py")
     assert '"valid": true' in python(project, *start, "validate", "trains.yaml", "--json")
 
 
 def test_a_training_process_uses_our_packages(project: Path) -> None:
     """Started as accelerate does. It gets as far as reading its job."""
+    add_files(project, "trainers/__init__.py")
     with pytest.raises(AssertionError, match=r"FileNotFoundError: .*job\.pickle"):
         python(project, "-u", "-m", "refinery.pipeline.parallel_worker", "nowhere")
 

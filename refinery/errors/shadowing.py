@@ -66,7 +66,7 @@ def refuse_shadowed(package: str) -> None:
         raise UserError(
             f"{path} hides Refinery's package `{package}`: rename it, run this script from another folder, or use the "
             "`refinery` command, which works here"
-        )
+        ) from None
 
 
 @contextmanager

@@ -168,7 +168,7 @@ def _notes(spec: Spec, results: Mapping[str, StepResult], n: int) -> list[str]:
     for name, step in spec.graph.items():
         operation = catalog.operation(step.op)
         if step.op == "synthesize" and (wanted := getattr(step.params, "n", 0)) > n:
-            notes.append(f"{name} makes {wanted:,} rows in a run, and was asked for {n}")
+            notes.append(f"{name} makes {wanted:,} rows in a run, and {n} in this preview")
         if (operation.is_table and not operation.writes_files) or operation.needs_all(step.params):
             whole.append(name)
     if not whole:

@@ -89,7 +89,10 @@ def unknown_rows(draft: Draft, params: BaseModel) -> Iterator[tuple[KeyPath, str
     for where, step in marked(params, "step"):
         if step == EARLIER and where in replaying:
             if not staged:
-                yield where, f"{EARLIER} is the rows of the stages before, and there are no stages; name a step"
+                yield (
+                    where,
+                    f"`{EARLIER}` means the rows of earlier stages, but there is no `train.stages`; name a step",
+                )
         elif step not in draft.rows:
             known = [*draft.rows, EARLIER] if staged and where in replaying else draft.rows
             yield where, f'there is no step "{step}"{hint(step, known)}'
@@ -97,16 +100,14 @@ def unknown_rows(draft: Draft, params: BaseModel) -> Iterator[tuple[KeyPath, str
 
 def _names(draft: Draft) -> None:
     if SOURCE in draft.names("graph"):
-        draft.add(
-            ("graph", SOURCE), f'a step cannot be called "{SOURCE}": that is the rows as they were read', key=True
-        )
+        draft.add(("graph", SOURCE), f'a step cannot be called "{SOURCE}": that name means the input rows', key=True)
     for part in ("sources", "graph"):
         if EARLIER in draft.names(part):
-            message = f'"{EARLIER}" is what replay calls the rows of the stages before: choose another name'
+            message = f'"{EARLIER}" is reserved for the rows of earlier stages: choose another name'
             draft.add((part, EARLIER), message, key=True)
     for name in draft.names("sources"):
         if name in (SOURCE, *draft.names("graph")):
-            draft.add(("sources", name), f'"{name}" is the name of a step or of the main source already', key=True)
+            draft.add(("sources", name), f'"{name}" is already the name of a step or of the main source', key=True)
     for place in (("train", "methods"), ("checkpoints",)):
         if "base" in draft.names(*place):
             message = '"base" is what the model before training is called: choose another name'
@@ -120,7 +121,7 @@ def _places(draft: Draft) -> None:
         if left := re.search(r"\{[^}]*\}?", getattr(draft.spec, key)):
             draft.add((key,), f"only {{name}} is filled in here, not {left.group()}")
     if "://" in draft.spec.store:
-        draft.add(("store",), "the store is a file on a disk; a bucket goes under output:")
+        draft.add(("store",), "`store` is a file on a disk; a bucket goes under `output`")
     if "://" in draft.spec.output and not re.fullmatch(r"(s3|gs)://[\w.-]+(/[^?@]*)?", draft.spec.output):
         draft.add(("output",), "write s3://BUCKET/PATH, gs://BUCKET/PATH or a folder; keys belong in the environment")
 
@@ -182,20 +183,22 @@ def _model(draft: Draft, path: KeyPath, model: ModelSpec) -> None:
     addresses += [((*path, "base_urls", number), url) for number, url in enumerate(model.base_urls)]
     for where, address in addresses if model.backend == "openai" else ():
         if address is not None and not address.startswith(("http://", "https://")):
-            draft.add(where, "an address begins with http:// or https://")
+            draft.add(where, "the URL must begin with http:// or https://")
     for key, message in _mistaken(model):
         if not draft.is_broken(*path, key):
             draft.add((*path, key), message, key=True)
     written = draft.document.typed((*path, "api_key")) or (model.api_key.get_secret_value() if model.api_key else "")
     if written not in ("", "EMPTY") and not re.fullmatch(ENV_KEY, written):
-        draft.add((*path, "api_key"), 'a key is not written into a spec: put it in the environment and write "${NAME}"')
+        draft.add(
+            (*path, "api_key"), 'do not write an API key into a spec: put it in the environment and write "${NAME}"'
+        )
 
 
 def _trained(draft: Draft, path: KeyPath, model: ModelSpec) -> None:
     """Check an entry of `models` whose weights come from a rewriter."""
     draft.check_name((*path, "from"), "rewriter", model.from_ or "", draft.names("rewriters"))
     if model.backend == "openai":
-        draft.add((*path, "backend"), "what is trained here runs here: backend transformers or vllm")
+        draft.add((*path, "backend"), "a trained rewriter needs `backend: transformers` or `vllm`")
     for key, own in {"model": draft.spec.model, "revision": draft.spec.revision, "adapter": None}.items():
         if getattr(model, key) != own:
             draft.add((*path, key), f"{key} does not go with from: the weights are the rewriter's", key=True)
@@ -206,7 +209,7 @@ def _mistaken(model: ModelSpec) -> Iterator[tuple[str, str]]:
     if model.adapter and not (Path(model.adapter).expanduser() / "adapter_config.json").is_file():
         yield "adapter", f"there is no adapter_config.json in {model.adapter}"
     if model.backend == "transformers" and model.extra_body.keys() - {"chat_template_kwargs"}:
-        yield "extra_body", "on backend transformers only its chat_template_kwargs have an effect"
+        yield "extra_body", "with `backend: transformers`, only `chat_template_kwargs` has an effect here"
     if model.budget is not None and model.price is None:
         yield "budget", "a budget needs the price: {input: ..., output: ...} in USD per million tokens"
     if model.total_timeout is not None and model.total_timeout < model.timeout:
@@ -266,7 +269,7 @@ def _graph(draft: Draft) -> list[str]:
         if message := _unfit(draft, step):
             draft.add(("graph", name, "from"), message)
         if len(set(step.upstream)) < len(step.upstream):
-            draft.add(("graph", name, "from"), "the same step is there twice")
+            draft.add(("graph", name, "from"), "the same step is listed twice")
     while True:
         try:
             return list(TopologicalSorter(edges).static_order())

@@ -54,7 +54,7 @@ def _checkpoints(draft: Draft) -> None:
     spec = draft.spec
     for name, paths in spec.checkpoints.items():
         if spec.train and name in spec.train.methods:
-            draft.add(("checkpoints", name), f'"{name}" is the name of a method already', key=True)
+            draft.add(("checkpoints", name), f'"{name}" is already the name of a method', key=True)
         if not paths:
             draft.add(("checkpoints", name), "name at least one folder of weights")
         for number, path in enumerate(paths):
@@ -72,7 +72,7 @@ def _rewriters(draft: Draft, columns: Columns) -> None:
             draft.add((*path, "method"), f"{rewriter.method} trains the spec's model: put it under train.methods")
         if draft.spec.models[name].from_ is None:
             draft.add(
-                path, f'models.{name} is another model: say "from: {name}" there, or call this one otherwise', key=True
+                path, f"models.{name} is another model: add `from: {name}` there, or rename this rewriter", key=True
             )
         _params(draft, path, rewriter, columns)
 
@@ -109,11 +109,11 @@ def _train(draft: Draft, columns: Columns) -> None:
         draft.add(("train", "tune"), "a grid and stages do not go together: tune on one stage first", key=True)
     for number, seed in enumerate(train.seeds):
         if seed in train.seeds[:number]:
-            draft.add(("train", "seeds", number), f"the seed {seed} is there twice")
+            draft.add(("train", "seeds", number), f"the seed {seed} is listed twice")
     if train.select.of:
         check_template(draft, ("train", "select", "of"), train.select.of, columns[SOURCE], EXAMPLE_FIELDS)
     if train.tune and draft.spec.source and draft.spec.source.split.validation == 0:
-        draft.add(("train", "tune"), "tuning chooses on validation rows, and source.split.validation is 0", key=True)
+        draft.add(("train", "tune"), "tuning needs validation rows, but `source.split.validation` is 0", key=True)
     for number, name in enumerate(train.select.among):
         draft.check_name(("train", "select", "among", number), "method", name, draft.names("train", "methods"))
     if train.select.by == "judge" and not (draft.spec.evaluate and draft.spec.evaluate.judge):
@@ -175,7 +175,7 @@ def _evaluate(draft: Draft) -> None:
         for number, name in written:
             path: KeyPath = ("evaluate", part, number)
             if name in seen:
-                draft.add(path, f'the benchmark "{name}" is there twice')
+                draft.add(path, f'the benchmark "{name}" is listed twice')
             seen.add(name)
             if name.endswith((".yaml", ".yml")):
                 for message in task_files.mistakes(Path(name), evaluate.allow_code) if draft.files else ():
@@ -193,7 +193,7 @@ def _evaluate_options(draft: Draft, evaluate: EvaluateSpec, used: set[str]) -> N
         draft.check_name(("evaluate", "data", name), "data set", name, known, key=True)
     for name, own in evaluate.own.items():
         if name in catalog.benchmarks() or name in catalog.suites():
-            draft.add(("evaluate", "own", name), f'"{name}" is a benchmark already; choose another name', key=True)
+            draft.add(("evaluate", "own", name), f'"{name}" is already a benchmark; choose another name', key=True)
         elif draft.files and (message := files.unreadable(Path(own.path), Path(draft.document.file))):
             draft.add(("evaluate", "own", name, "path"), message)
         elif draft.files and (message := catalog.module(catalog.BENCHMARKS, "own").mistake(name, own)):
@@ -231,11 +231,11 @@ def _benchmark(draft: Draft, name: str) -> str | None:
         return None
     benchmark = catalog.benchmark(known[name])
     if benchmark.RUNS_CODE and not evaluate.run_code:
-        return f"{name} runs code that the model writes; a spec lets it with evaluate.run_code: true, in a sandbox"
+        return f"{name} runs code that the model writes; `evaluate.run_code: true` allows that, in a sandbox"
     if draft.files and (wrong := _files(evaluate, name, benchmark)):
         return wrong
     if name in benchmark.NEEDS_JUDGE and not evaluate.judge:
-        return f"{name} is graded by a model: name one of models under evaluate.judge"
+        return f"{name} is graded by a model: set `evaluate.judge` to a name under `models`"
     return None
 
 
@@ -295,8 +295,8 @@ def _servers(spec: Spec) -> Iterator[tuple[KeyPath, str]]:
     if silent and benchmarks:
         yield (
             ("models", silent[0]),
-            f"{', '.join(benchmarks)} need likelihoods of a prompt, which this server is not said to give: leave them "
-            "out, or say how it gives them with likelihood: prompt_logprobs (vLLM) or echo",
+            f"{', '.join(benchmarks)} need likelihoods of a prompt: leave them out, or declare how this "
+            "server returns them with `likelihood: prompt_logprobs` (vLLM) or `echo`",
         )
 
 

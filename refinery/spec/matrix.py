@@ -60,10 +60,10 @@ def _sound(document: Document, matrix: Any) -> bool:
             hint = did_you_mean(root, ROOTS) or f"; it varies {', '.join(ROOTS)}"
             document.add((KEY, key), f'a matrix does not vary "{root}"{hint}', key=True)
         if not isinstance(values, list) or not values:
-            document.add((KEY, key), "a list of values, and not an empty one")
+            document.add((KEY, key), "expected a list of at least one value")
             continue
         if len({digest(value) for value in values}) < len(values):
-            document.add((KEY, key), "the same value is there twice")
+            document.add((KEY, key), "the same value is listed twice")
         points *= len(values)
     if points > MOST:
         document.add((KEY,), f"{points:,} points; more than {MOST:,} are refused")

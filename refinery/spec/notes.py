@@ -24,7 +24,7 @@ def spec_notes(spec: Spec) -> list[str]:
     own = spec.models["self"].model
     for name, model in spec.models.items():
         if name != "self" and not model.from_ and named.isdisjoint((same(name), same(f"models.{name}"))):
-            found.append(f"models.{name}: nothing asks it; a step does with model: {name}, else it asks {own}")
+            found.append(f"models.{name}: no step uses it; set `model: {name}` on a step, which by default uses {own}")
     if evaluate := spec.evaluate:
         idle = [name for name in evaluate.own if name not in (*evaluate.domain, *evaluate.general)]
         found += [f"evaluate.own.{name}: it is not evaluated; list it under domain or general" for name in idle]
@@ -48,7 +48,7 @@ def _heldout_notes(spec: Spec) -> list[str]:
     chosen = (spec.evaluate and spec.evaluate.check) or (select and {"check", "of"} & select.model_fields_set)
     if chosen or not (spec.evaluate and "heldout" in spec.evaluate.domain and spec.source):
         return []
-    cure = "for prose take heldout_judged, or heldout_similarity and heldout_loss, in its place"
+    cure = "for prose use heldout_judged instead, or heldout_similarity and heldout_loss"
     note = "heldout: an answer is right only if it contains the whole reference, so one in other words scores 0"
     if not spec.source.path:  # reading it may take long
         return [f"{note}; evaluate.check names another rule (number, last_word, ...); {cure}"]

@@ -12,7 +12,7 @@ import yaml
 from jinja2 import Environment, TemplateError, nodes
 
 PLAIN_TAGS = {f"tag:yaml.org,2002:{kind}" for kind in "null bool int float str seq map merge timestamp value".split()}
-ALLOW = "a spec lets it with evaluate.allow_code: true"
+ALLOW = "`evaluate.allow_code: true` allows that"
 
 
 def mistakes(path: Path, allow_code: bool) -> list[str]:

@@ -115,7 +115,7 @@ class Document:
         self.nodes.setdefault(path, node)
         self._count += 1
         if node in self._open:
-            return self._unreadable(node.start_mark, path, "an alias inside the very thing it names")
+            return self._unreadable(node.start_mark, path, "an alias inside the value that it refers to")
         if self._count > MAX_NODES:
             raise RecursionError
         if node.tag not in _SAFE_TAGS:
@@ -337,7 +337,7 @@ def put(node: yaml.Node | None, path: KeyPath, new: yaml.Node | None, place: Pla
 
 _BEGINS_WRONG = {
     "while scanning a quoted scalar": "this quote is never closed",
-    "while scanning a simple key": 'a key without ": " behind it',
+    "while scanning a simple key": 'a key without ": " after it',
 }
 """Errors reported where the construct begins instead of where the parser gives up."""
 
@@ -363,7 +363,7 @@ def _plainly(error: yaml.MarkedYAMLError, place: Place) -> tuple[Place, str]:
     elif "unknown escape character" in problem:
         said = "a backslash in double quotes begins an escape: put single quotes around the text"
     elif "'<scalar>'" in problem and place.text[: place.column - 1].rstrip().endswith(("'", '"')):
-        said = "text behind a closing quote: put quotes of the other kind around the whole"
+        said = "text after a closing quote: put quotes of the other kind around the whole"
     elif context.startswith("while parsing a flow") and error.context_mark:
         opened = "{" if "mapping" in context else "["
         said = f"not YAML: {problem} (the {opened} of line {error.context_mark.line} is still open)"

@@ -130,7 +130,7 @@ graph:
     project(folder, server.url, spec=spec)
     done, requests = asked(server, "preview", "spec.yaml", "-n", "2", "--json")
     assert done.code == 0 and requests < 40
-    assert "more makes 500 rows in a run, and was asked for 2" in done.json["notes"]
+    assert "more makes 500 rows in a run, and 2 in this preview" in done.json["notes"]
 
 
 def test_a_mix_that_a_run_could_fill_takes_what_there_is(folder, server):

@@ -78,7 +78,7 @@ graph:
   rewritten: {op: rewrite, from: source}
   graded: {op: judge, from: rewritten, judges: [grader]}
 """)
-    said = "models.helper: nothing asks it; a step does with model: helper, else it asks lab"
+    said = "models.helper: no step uses it; set `model: helper` on a step, which by default uses lab"
     assert said in call("validate", "spec.yaml", "--json").json["notes"]
     asked = call("validate", "spec.yaml", "--json", "--set", "graph.rewritten.model=helper").json["notes"]
     assert not [note for note in asked if "nothing asks" in note]

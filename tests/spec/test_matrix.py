@@ -72,7 +72,7 @@ def test_overrides_reach_the_matrix(tmp_path: Path) -> None:
         ("matrix: {sauce: [1]}", "11:10", 'a matrix does not vary "sauce" (did you mean "source"?)'),
         ("matrix: {evaluate.limit: [1]}", "11:10", 'a matrix does not vary "evaluate"'),
         ("matrix: {model: lab}", "11:17", "a list of values"),
-        ("matrix: {model: [lab, lab]}", "11:17", "the same value is there twice"),
+        ("matrix: {model: [lab, lab]}", "11:17", "the same value is listed twice"),
         ("matrix: [model]", "11:9", "a mapping of keys to lists"),
         ("matrix: {graph.drafts.from: [drafts]}", "11:30", "cycle"),
         ("matrix: {train.seeds.0.x: [1]}", "11:", "holds no keys"),

@@ -134,9 +134,9 @@ def test_a_key_is_never_shown(spec_of: Callable[..., Spec], monkeypatch: pytest.
 def test_a_key_written_out_is_refused_and_masked(spec_of: Callable[..., Spec]) -> None:
     for written in ("sk-secret", '"sk, secret"', "'sk secret'", "sk-$secret"):
         shown = mistakes(spec_of, SMALL.replace('/v1"}', f'/v1", api_key: {written}}}'))
-        assert "a key is not written into a spec" in shown and "secret" not in shown
+        assert "do not write an API key into a spec" in shown and "secret" not in shown
     shown = mistakes(spec_of, SMALL, "models.referee.api_key=sk-secret")
-    assert "a key is not written into a spec" in shown and "secret" not in shown
+    assert "do not write an API key into a spec" in shown and "secret" not in shown
     for written in ("EMPTY", '"${REFINERY_UNSET_:-EMPTY}"', "'${REFINERY_UNSET_:-}'"):
         spec_of(SMALL.replace('/v1"}', f'/v1", api_key: {written}}}'))
         spec_of(SMALL, f"models.referee.api_key={written}")
@@ -151,7 +151,7 @@ def test_a_key_beside_or_inside_a_variable_is_written_out_too(
             mistakes(spec_of, SMALL.replace('/v1"}', f'/v1", api_key: "{written}"}}')),
             mistakes(spec_of, SMALL, f'models.referee.api_key="{written}"'),
         ):
-            assert "a key is not written into a spec" in shown and "secret" not in shown
+            assert "do not write an API key into a spec" in shown and "secret" not in shown
 
 
 def test_no_hint_repeats_a_key(spec_of: Callable[..., Spec], monkeypatch: pytest.MonkeyPatch) -> None:

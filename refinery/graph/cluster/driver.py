@@ -298,7 +298,7 @@ def _called(shared: Sequence[Any], *call: Any) -> Any:
 def _dying(error: RayError) -> UserError:
     first, *_, last = [line for line in str(error).splitlines() if line.strip()] * 2
     why = one_line(Exception(last if "creation task" in first else first))
-    return UserError(f"the cluster's workers die again and again ({why}); `ray logs` has more")
+    return UserError(f"the cluster's workers keep dying ({why}); `ray logs` has more")
 
 
 def _why(found: Done, task: Task) -> str:
@@ -334,7 +334,7 @@ def _nodes() -> list[Machine]:
     alive = [(node["NodeID"], node["Resources"]) for node in ray.nodes() if node["Alive"]]
     found = [(node, int(has.get("GPU", 0))) for node, has in alive if has.get("CPU", 0) >= 1]
     if not found:
-        raise UserError("the Ray cluster has no machine with a processor to work on")
+        raise UserError("the Ray cluster has no machine with a CPU")
     return found
 
 

@@ -25,7 +25,7 @@ def check_tables(steps: Sequence[Step], store: Store, coming: Mapping[str, int])
         if step.is_table and given > most:
             raise UserError(
                 f"step {step.name}: {step.op} runs on this machine, whose {there / 2**30:.0f} GiB hold about {most:,} "
-                f"rows, and may get {given:,}; take a larger machine, or run the spec without it first where the steps "
+                f"rows, and may get {given:,}; use a larger machine, or run the spec without it first where the steps "
                 "before it drop enough"
             )
         rows[step.fingerprint] = step.operation.most_rows(step.params, given)
