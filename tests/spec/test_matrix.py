@@ -71,7 +71,7 @@ def test_overrides_reach_the_matrix(tmp_path: Path) -> None:
         ("matrix: {methods.raft.temprature: [1]}", "11:36", 'has no "temprature" (did you mean "temperature"?)'),
         ("matrix: {sauce: [1]}", "11:10", 'a matrix does not vary "sauce" (did you mean "source"?)'),
         ("matrix: {evaluate.limit: [1]}", "11:10", 'a matrix does not vary "evaluate"'),
-        ("matrix: {model: lab}", "11:17", "a list of values"),
+        ("matrix: {model: lab}", "11:17", "a list of at least one value"),
         ("matrix: {model: [lab, lab]}", "11:17", "the same value is listed twice"),
         ("matrix: [model]", "11:9", "a mapping of keys to lists"),
         ("matrix: {graph.drafts.from: [drafts]}", "11:30", "cycle"),
