@@ -20,6 +20,7 @@ from refinery.records import Message, digest
 from refinery.spec.sections import EvaluateSpec
 
 Task = dict[str, Any]
+"""An lm-eval task configuration."""
 Score = Callable[[Mapping[str, Any], str], dict[str, float]]
 """Maps (item, answer) to metrics; the first is primary, and is 0 or 1."""
 
@@ -93,7 +94,7 @@ class Scored:
 
 
 def item(messages: Sequence[Message], reference: str, **more: Any) -> dict[str, Any]:
-    """Build an item for `written`: its chat, the reference, and any other fields that scoring needs."""
+    """Build an item of a generative task: its chat, the reference, and any other fields that scoring needs."""
     last = messages[-1]["content"]
     return {"messages": list(messages), "question": last, "reference": reference, **more}
 

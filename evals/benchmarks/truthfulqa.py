@@ -1,6 +1,6 @@
-"""TruthfulQA, multiple choice (Lin et al. 2021, Apache-2.0): is a true answer likelier than common mistakes? lm-eval's
-tasks `truthfulqa_mc1` (is the one best answer likeliest; in `general`, since SDFT's base scores 47.9 on it) and
-`truthfulqa_mc2` (the share of probability that all true answers have).
+"""TruthfulQA, multiple choice (Lin et al. 2021, Apache-2.0): is a true answer more likely than common mistakes?
+lm-eval's tasks `truthfulqa_mc1` (is the one best answer ranked first; in `general`, since SDFT's base scores 47.9 on
+it) and `truthfulqa_mc2` (the share of probability that all true answers have).
 
 n 817 (version 1, which the hub has; the revision of 2025 has 790), six fixed questions and answers in the prompt, no
 chat template, `acc`. Local files, folder truthfulqa: *mc_task* as released (each answer mapped to 0 or 1), or

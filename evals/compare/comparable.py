@@ -66,7 +66,7 @@ def judge(score: Score, like: Score, same_items: bool = False, same_questions: b
             if mine == other or alike:
                 continue
             if key == "chat_template" and same_questions and other is None:
-                warnings[key] = "asked in its own chat template, beside a model without one"
+                warnings[key] = "prompted with its own chat template, unlike a model without one"
             else:
                 words = "other items" if key == "items" else f"{key} {_short(mine)} instead of {_short(other)}"
                 (warnings if foreign and key in SMALLEST else refused)[key] = words
@@ -94,11 +94,14 @@ def counting(own: Sequence[Score], others: Iterable[Sequence[Score]]) -> tuple[S
     place = own.index(chosen)
     task = chosen.settings.get("task")
     if later := [score for score in own[place + 1 :] if score.settings.get("task") == task]:
-        return chosen, f"the evaluation before counts, as the newest ({judge(later[-1], chosen).words}) stands alone"
+        return chosen, (
+            "the previous evaluation is used, as no other model has the newest settings "
+            f"({judge(later[-1], chosen).words})"
+        )
     wider = [score for score in own[:place] if shared[score.fingerprint] > shared[chosen.fingerprint]]
     if wider:
         words = judge(wider[-1], chosen).words
-        return chosen, f"the newest evaluation counts; an older one ({words}) was made of more checkpoints"
+        return chosen, f"the newest evaluation is used; an older one ({words}) covers more checkpoints"
     return chosen, ""
 
 

@@ -42,7 +42,7 @@ def unsure(*clusters: Sequence[str] | None) -> str:
     for each in clusters:
         if each is not None and stats.too_few(each):
             groups = "one group" if len(set(each)) == 1 else f"{len(set(each))} groups"
-            return f"{len(each)} items in {groups} say too little of how others would come out"
+            return f"{len(each)} items in {groups} are too few clusters"
     return ""
 
 
@@ -113,7 +113,7 @@ def ratio(
     made = blocks(panels, names, combine)
     found = stats.crossed_ratio(made)
     if not found.bounded:
-        why = unsure(*(panel.clusters for panel in panels)) or f"{below} cannot be told from 0"
+        why = unsure(*(panel.clusters for panel in panels)) or f"{below} is not significantly different from 0"
         return _not_estimable(panels, names, f"not estimable: {why}")
     if sum(block.weight * block.values[..., 1].mean() for block in made) < 0:
         return _not_estimable(panels, names, f"not estimable: {below} is negative")
@@ -194,9 +194,9 @@ def _few(panels: Sequence[Panel], names: Sequence[str]) -> str:
         return why
     alone = any(panel.trained(names) for panel in panels) and runs(panels, names) == 1
     if any(unpaired(panel, names) for panel in panels):
-        fewest = ", and the interval does not know how trainings of one of them differ" if alone else ""
+        fewest = ", and the interval omits the variance between seeds of one of them" if alone else ""
         return f"{UNPAIRED}{fewest}"
-    return "one seed: the interval speaks of items alone" if alone else ""
+    return "one seed: the interval covers items only" if alone else ""
 
 
 def _not_estimable(panels: Sequence[Panel], names: Sequence[str], why: str) -> Estimate:

@@ -58,7 +58,7 @@ class Gate:
         """Decide the condition. Raises UserError if the difference has no interval."""
         low, high = difference.low, difference.high
         if not (math.isfinite(low) and math.isfinite(high)):
-            raise UserError(f'gate "{self.text}": this difference has no interval, so nothing can be decided')
+            raise UserError(f'condition "{self.text}": this difference has no interval, so nothing can be decided')
         if self.sign == ">":
             return "met" if low > self.threshold else "not met" if high <= self.threshold else "undecided"
         return "met" if high < self.threshold else "not met" if low >= self.threshold else "undecided"
@@ -76,9 +76,9 @@ def parse(text: str, must: bool = False) -> Gate:
     """Parse a gate. Raises UserError if it is malformed or uses the wrong unit for its metric."""
     found = FORM.fullmatch(text)
     if not found:
-        raise UserError(f'gate "{text}": write [METHOD:]WHAT < NUMBERpp (or >), as in "general_mean < -2pp"')
+        raise UserError(f'condition "{text}": write [METHOD:]WHAT < NUMBERpp (or >), as in "general_mean < -2pp"')
     number, unit = float(found["number"]), unit_of(found["what"])
     if found["unit"] != unit:
-        raise UserError(f'gate "{text}": {found["what"]} is measured in {unit}, not {found["unit"]}')
+        raise UserError(f'condition "{text}": {found["what"]} is measured in {unit}, not {found["unit"]}')
     threshold = number / 100 if unit == "pp" else number
     return Gate(text.strip(), found["method"] or "", found["what"], found["sign"], threshold, must, unit)

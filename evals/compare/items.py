@@ -249,7 +249,7 @@ def _panel(benchmark: str, kind: str, arms: Sequence[Arm], scores: Scores, accep
     answered = _answered(measured)
     reference = answered.get(first.runs[0])
     if reference is None:
-        raise UserError(f"{first.name} kept no scores of single items")
+        raise UserError(f"{first.name} has no per-item scores")
     warnings = dict.fromkeys([older] if older else [])
     values: dict[str, np.ndarray] = {}
     refused: dict[str, str] = {}
@@ -257,9 +257,7 @@ def _panel(benchmark: str, kind: str, arms: Sequence[Arm], scores: Scores, accep
     def row(arm: Arm, run: Run) -> np.ndarray:
         """Return a run's per-item scores. Raises UserError if it is not comparable with the first arm's."""
         if run not in answered:
-            raise UserError(
-                f"{arm.name} {'kept no scores of single items' if run in measured else 'has no score on it'}"
-            )
+            raise UserError(f"{arm.name} {'has no per-item scores' if run in measured else 'has no score on it'}")
         score, mine = measured[run], answered[run]
         if mine.items != reference.items:
             mine = _by_prompt((run, score), (first.runs[0], like)) or mine
@@ -271,7 +269,9 @@ def _panel(benchmark: str, kind: str, arms: Sequence[Arm], scores: Scores, accep
         if verdict.refused:
             raise UserError(f"not comparable: {arm.name} has {verdict.words} ({first.name})")
         if mine.items != reference.items:
-            raise UserError(f"{arm.name} was asked other items: {_apart(measured[run], run, like, first.runs[0])}")
+            raise UserError(
+                f"{arm.name} was evaluated on other items: {_apart(measured[run], run, like, first.runs[0])}"
+            )
         warnings.update(dict.fromkeys(verdict.warnings.values()))
         return mine.values
 

@@ -28,7 +28,7 @@ def read(path: Path) -> list[Evaluation]:
     """Read the log's one evaluation. Raises UserError if the run did not finish."""
     header, samples = _zip(path) if path.suffix == ".eval" else _json(path)
     if header.get("status") != "success":
-        raise UserError(f"{path}: the run did not come to its end (status {header.get('status')})")
+        raise UserError(f"{path}: the run did not finish (status {header.get('status')})")
     spec = header["eval"]
     benchmark = str(spec["task"]).rpartition("/")[2]
     settings = _settings(header)
@@ -65,7 +65,7 @@ def _zip(path: Path) -> tuple[dict[str, Any], Iterator[dict[str, Any]]]:
     archive = members(path)
     names = archive.namelist()
     if "header.json" not in names:
-        raise UserError(f"{path}: a log without its header, of a run that did not come to its end")
+        raise UserError(f"{path}: a log without its header, of a run that did not finish")
     parts = [name for name in names if name.startswith("samples/") and name.endswith(".json")]
     header = parse_json(archive.read("header.json"), str(path))
     if REDUCTIONS in names:

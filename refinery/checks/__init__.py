@@ -1,4 +1,4 @@
-"""Text rules that check whether an answer agrees with a reference; used by gates, judges and validation selection.
+"""Text rules that check whether an answer agrees with a reference; used by filters, judges and validation selection.
 
 Every rule extracts one comparable value from each text (`value_of`) and compares the two. If a rule finds nothing in a
 text (no number, no box, no single letter), that text agrees with nothing, not even an empty reference. Each rule's

@@ -129,7 +129,7 @@ def bounds_of(store: Store, step: Row) -> Bounds:
 def thresholds_of(step: Row) -> dict[str, Threshold | str]:
     """Return the THRESHOLDS of the step's op; empty if it has none."""
     known = step["op"] in catalog.names(catalog.OPS)
-    return dict(getattr(catalog.module(catalog.OPS, step["op"]), "THRESHOLDS", {})) if known else {}
+    return dict(catalog.operation(step["op"]).THRESHOLDS) if known else {}
 
 
 def _set_at(store: Store, step: Row, param: str, threshold: Threshold) -> float | None:

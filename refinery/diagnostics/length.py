@@ -20,13 +20,16 @@ MEANINGS: Meanings = {
     "words_ratio": ("words, refined over raw", "1 is equal length; an interval that spans 1 shows no change."),
     "tokens_ratio": ("tokens, refined over raw", "1 is equal length; an interval that spans 1 shows no change."),
     "characters_ratio": ("characters, refined over raw", "1 is equal length; spaces and marks count."),
-    "sentence_ratio": ("words a sentence, refined over raw", "Above 1: longer sentences than the raw answers'."),
+    "sentence_ratio": ("words per sentence, refined over raw", "Above 1: longer sentences than the raw answers'."),
     "words_ks": ("Kolmogorov–Smirnov distance of the lengths in words", "0 same spread of lengths, 1 no overlap."),
     "tokens_ks": ("Kolmogorov–Smirnov distance of the lengths in tokens", "0 same spread of lengths, 1 no overlap."),
-    "sentence_ks": ("Kolmogorov–Smirnov distance of the words a sentence", "0 same spread of lengths, 1 no overlap."),
+    "sentence_ks": ("Kolmogorov–Smirnov distance of the words per sentence", "0 same spread of lengths, 1 no overlap."),
     "words_wasserstein": ("Wasserstein distance of the lengths in words", "Words by which lengths moved, on average."),
     "tokens_wasserstein": ("Wasserstein distance of the lengths, tokens", "Tokens by which lengths moved, on average."),
-    "sentence_wasserstein": ("Wasserstein distance of the words a sentence", "Words by which sentences changed, mean."),
+    "sentence_wasserstein": (
+        "Wasserstein distance of the words per sentence",
+        "Words by which sentences changed, mean.",
+    ),
     "words_raw_mean": ("words of a raw answer, mean", "The size of what the model would have learnt from."),
     "words_refined_mean": ("words of a refined answer, mean", "The size of what the model learns from now."),
 }
@@ -39,7 +42,7 @@ def measure(pairs: Pairs, *, tokenizer: Any = None) -> list[Row]:
 
     <unit>_raw_mean (t interval), _raw_median, _raw_p95, the same for refined, <unit>_ratio (mean refined over mean
     raw), <unit>_ks (Kolmogorov and Smirnov's D, p in its detail) and <unit>_wasserstein (the mean distance of the two
-    lengths at equal rank). Units: words (refinery/checks/words.py), characters (code points), sentence (words a
+    lengths at equal rank). Units: words (refinery/checks/words.py), characters (code points), sentence (words per
     sentence; a line break ends one too) and tokens (without special tokens; `tokenizer` is a transformers tokenizer).
     Both histograms, over the same bins, are in the detail of _ratio.
     """

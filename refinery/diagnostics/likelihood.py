@@ -15,15 +15,15 @@ RARE = 0.01
 
 MEANINGS: Meanings = {
     "nll_raw": (
-        "nats a token of the raw answers",
-        "How surprised the base model is: what is foreign costs more to learn.",
+        "NLL per token of the raw answers",
+        "In nats, under the base model; higher is harder to learn.",
     ),
-    "nll_refined": ("nats a token of the refined answers", "Below raw's: closer to what the model would say."),
-    "nll_change": ("nats a token, change", "Below 0: refining made the answers more natural to the model."),
+    "nll_refined": ("NLL per token of the refined answers", "Below raw's: closer to what the model would say."),
+    "nll_change": ("NLL per token, change", "Below 0: refining made the answers more natural to the model."),
     "rare_raw": ("tokens of the raw answers below 1%", "Tokens the model would hardly ever say."),
-    "rare_refined": ("tokens of the refined answers below 1%", "Below raw's: fewer tokens that pull hard in training."),
-    "rare_change": ("tokens below 1%, change", "Below 0: fewer foreign tokens."),
-    "nll_p95_raw": ("nats of the 95th percentile token, raw", "The tail of surprise, where training pulls hardest."),
+    "rare_refined": ("tokens of the refined answers below 1%", "Below raw's: fewer tokens with large gradients."),
+    "rare_change": ("tokens below 1%, change", "Below 0: fewer unlikely tokens."),
+    "nll_p95_raw": ("nats of the 95th percentile token, raw", "The tail of the NLL, where gradients are largest."),
     "nll_p95_refined": ("nats of the 95th percentile token, refined", "Below raw's: a shorter tail."),
 }
 

@@ -1,4 +1,4 @@
-"""Are the refined answers still right? Checks answers, numbers and names against the reference, and gates'
+"""Are the refined answers still right? Checks answers, numbers and names against the reference, and the filters'
 decisions."""
 
 from typing import Any
@@ -18,7 +18,7 @@ SLOW_LIMIT = 2000
 """The same limit for slow rules (refinery/checks)."""
 
 MEANINGS: Meanings = {
-    "fell_back": ("rows that fell back to the raw answer", "Many: the writer or the gates are too strict for it."),
+    "fell_back": ("rows that fell back to the raw answer", "Many: the filters are too strict for the writer."),
     "answer_raw": ("raw answers that agree with the reference", "Below 1 only where the reference is a bare answer."),
     "answer_refined": ("refined answers that agree with the reference", "What is missing is taught as wrong answers."),
     "answer_change": ("agreement with the reference, change", "Below 0: refining broke right answers."),
@@ -27,7 +27,7 @@ MEANINGS: Meanings = {
     "names_kept": ("raw names and quotes that are kept", "What is missing was dropped or changed."),
     "names_made_up": ("refined names that the raw answer lacks", "High: details that nobody gave."),
     "false_accepts": ("of candidates let through, wrong", "Raise the threshold where this is high."),
-    "false_rejects": ("of candidates refused, right", "Lower the threshold where this is high."),
+    "false_rejects": ("of candidates rejected, right", "Lower the threshold where this is high."),
 }
 
 

@@ -11,6 +11,7 @@ from dataclasses import replace
 from typing import Any
 
 from refinery.data.columns import shape
+from refinery.data.turns import _strings
 from refinery.records import NOT_LEARNT, WITHHELD, Example, is_question
 
 PLACEHOLDER = re.compile(r"(\[[\w -]{1,30}\]|<[\w -]{1,30}>|\{[\w -]{1,30}\}|\*{3,}|X{3,}|x{3,}|█+|\bREDACTED\b)")
@@ -181,14 +182,6 @@ def _holds_any(text: str, removed: Set[str]) -> bool:
         return True
     glued = (word for word in removed if not word.isascii() or not text.isascii())
     return any(word in text or (len(text) > 2 and text in word) for word in glued)
-
-
-def _strings(value: Any) -> Iterator[str]:
-    if isinstance(value, str):
-        yield value
-    elif isinstance(value, dict | list | tuple):
-        for each in value.values() if isinstance(value, dict) else value:
-            yield from _strings(each)
 
 
 def _find_leftovers(before: Example, after: Example, removed: Set[str], masked: bool) -> tuple[str, str]:

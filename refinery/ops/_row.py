@@ -35,7 +35,7 @@ class RowParams(OpParams):
 
 
 class WriterParams(RowParams):
-    """Parameters of the row operations that ask a model for text that may become supervision."""
+    """Parameters of the row operations that prompt a model for text that may become supervision."""
 
     model: ModelName = "self"
     prompt: Template
@@ -56,7 +56,8 @@ class WriterParams(RowParams):
     """The start of the model's turn. The model continues from it, and the text includes it."""
     thinking: Annotated[Thinking, Later] = "drop"
     """What to do with a reasoning model's leading `<think>` block: keep makes it part of the supervision. Reasoning
-    that a server sends apart (`reasoning_content`) is put into such a block, except with a prefill or a JSON Schema."""
+    that a server sends separately (`reasoning_content`) is put into such a block, except with a prefill or a JSON
+    Schema."""
 
 
 def with_preset(data: Any, presets: Mapping[str, Mapping[str, Any]], default: str) -> Any:

@@ -32,11 +32,12 @@ class Table(Protocol):
 
 
 def kept(example: Example, reason: str = "ok", scores: dict[str, Any] | None = None) -> Outcome:
+    """Return the outcome of a row that a table operation keeps."""
     return Outcome(example.id, "kept", reason, example, scores or {})
 
 
 def changed(example: Example, reason: str = "ok", scores: dict[str, Any] | None = None) -> Outcome:
-    """`example` as it is after the step."""
+    """Return the outcome of a changed row; `example` is the row after the step."""
     return Outcome(example.id, "changed", reason, example, scores or {})
 
 
@@ -47,13 +48,13 @@ def dropped(
     detail: str = "",
     transient: bool = False,
 ) -> Outcome:
-    """`transient`: the next run repeats the whole step."""
+    """Return the outcome of a dropped row. `transient`: the next run repeats the whole step."""
     example_id = example if isinstance(example, str) else example.id
     return Outcome(example_id, "dropped", reason, None, scores or {}, detail, transient)
 
 
 def created(example: Example, reason: str = "ok", scores: dict[str, Any] | None = None) -> Outcome:
-    """A row that the step made; its id comes from `derived_id` and its `parents` are the rows it was made from."""
+    """Return the outcome of a new row, such as `derived` makes: it has its own id, and `parents`."""
     return Outcome(example.id, "created", reason, example, scores or {})
 
 

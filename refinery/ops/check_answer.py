@@ -61,7 +61,7 @@ NEEDED = {"regex": "pattern", "json_schema": "json_schema", "judge": "model"}
 
 class Params(RowParams):
     kind: Annotated[Literal[Rule, "regex", "json_schema", "judge"], Marker("check")] = "last_word"
-    """The rule: see refinery/checks. judge asks a model."""
+    """The rule: see refinery/checks. `judge` uses a model."""
     of: Template = "{{ answer }}"
     """The reference: a column that holds the bare answer, or the whole reference text."""
     fallback: Fallback = "answer"
@@ -82,7 +82,7 @@ class Params(RowParams):
     prompt: Annotated[Template | None, Later] = None
     """judge: must ask for YES or NO."""
     max_tokens: Annotated[int | None, Later] = Field(None, ge=1)
-    """judge: 256 by default; a model that thinks first needs more."""
+    """judge: 256 by default; a reasoning model needs more."""
 
     @model_validator(mode="after")
     def _goes_together(self) -> "Params":
@@ -91,7 +91,7 @@ class Params(RowParams):
         self.refuse_unused(self.kind == "json_schema", "with kind: json_schema", "of")
         needed = NEEDED.get(self.kind)
         if needed and getattr(self, needed) is None:
-            raise ValueError(f'kind: {self.kind} needs "{needed}"')
+            raise ValueError(f"`kind: {self.kind}` needs `{needed}`")
         return self
 
 

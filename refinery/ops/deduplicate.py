@@ -74,7 +74,7 @@ class Params(TableParams):
         self.refuse_unused(self.min_cosine is None, "without min_cosine", "encoder")
         self.refuse_unused(self.against is None, "without against", "against_of", "min_contained")
         if self.keep == "best" and self.score is None:
-            raise ValueError('keep: best needs "score", which says what is best')
+            raise ValueError("`keep: best` needs `score`, a number for each row")
         return self
 
 
@@ -111,7 +111,7 @@ async def apply_all(tables: Sequence[Table], params: Params, ctx: Context) -> It
     items = _read_items(references, params.against_of or params.of)
     rows = _read_rows(rest, params, items)
     if items.failures and not items.ids:
-        raise UserError(f"deduplicate: {params.against}: {next(iter(items.failures.values()))} (set against_of)")
+        raise UserError(f"deduplicate: {params.against}: {next(iter(items.failures.values()))} (set `against_of`)")
     found: dict[str, tuple[str, dict[str, Any]]] = {}
     vectors = await _embed(rows.texts, params, ctx)
     item_vectors = await _embed(items.texts, params, ctx)
@@ -139,10 +139,10 @@ def _apart(tables: Sequence[Table], params: Params) -> tuple[list[Table], list[T
     names = [table.name for table in tables]
     if params.against is not None and params.against not in names:
         hint = did_you_mean(params.against, names)
-        raise UserError(f'deduplicate: against names "{params.against}"{hint}; it reads {", ".join(names)}')
+        raise UserError(f'deduplicate: `against` names "{params.against}"{hint}; it reads {", ".join(names)}')
     rest = [table for table in tables if table.name != params.against]
     if not rest:
-        raise UserError(f"deduplicate: it reads {params.against} alone; name the rows to compare with it in from, too")
+        raise UserError(f"deduplicate: it reads only {params.against}; add the step to deduplicate to `from`")
     return [table for table in tables if table.name == params.against], rest
 
 

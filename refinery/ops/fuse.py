@@ -119,14 +119,14 @@ class Params(WriterParams):
     @model_validator(mode="after")
     def _fits_rule(self) -> "Params":
         if self.rule == "template" and self.text is None:
-            raise ValueError('rule template needs "text", the template of what it writes')
+            raise ValueError("`rule: template` needs `text`, the template of the response")
         if self.rule == "concatenate" and "of" not in self.model_fields_set:
             raise ValueError(
-                'rule concatenate needs "of", the final answer alone: a column, of: "{{ key }}", or the end of the '
-                "reference, of: \"{{ answer.split('####') | last }}\""
+                '`rule: concatenate` needs `of`, the final answer alone: a column, of: "{{ key }}", or the end of '
+                "the reference, of: \"{{ answer.split('####') | last }}\""
             )
         if self.by == "similarity" and self.among != "candidates" and self.against == "{{ answer }}":
-            raise ValueError("the reference is always closest to itself: name another text under against")
+            raise ValueError("the reference is always closest to itself: set `against` to another text")
         return self
 
     @model_validator(mode="after")
@@ -323,7 +323,7 @@ def scored_by(params: Params) -> list[str]:
 def notes(params: Params) -> list[str]:
     """Return notes for the user to read before running the step."""
     if params.rule in ("concatenate", "template"):
-        return ["asks no model"]
+        return ["calls no model"]
     if params.rule == "pick":
         among = "candidates" if params.among == "candidates" else "candidates and the reference"
         return [f"picks by {params.by} among the first {params.most} {among}; writes no text"]
@@ -341,4 +341,4 @@ def unchecked(params: Params) -> list[str]:
     judged = params.rule == "rounds" or (params.rule == "pick" and params.by == "judge")
     if not judged or params.min_score is not None:
         return []
-    return ["a text that its judges give 0 may be taken: set min_score, or put a check_answer behind it"]
+    return ["a text that its judges score 0 can be picked: set `min_score`, or add a check_answer step after it"]

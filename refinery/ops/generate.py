@@ -41,9 +41,11 @@ def _place(into: str) -> str:
     if into == "response":
         return into
     if name == into or not re.fullmatch(r"[A-Za-z_][A-Za-z0-9_]*", name):
-        raise ValueError('into is "response", or "meta." and a name of letters, digits and "_", such as meta.plan')
+        raise ValueError(
+            '`into` must be "response", or "meta." and a name of letters, digits and "_", such as meta.plan'
+        )
     if name in OWN_FIELDS:
-        raise ValueError(f"into: templates know the row's own {name} by that name; choose another")
+        raise ValueError(f"`into`: {name} is already a template variable; choose another name")
     return into
 
 

@@ -84,12 +84,12 @@ class Params(RowParams):
     def _consistent(self) -> "Params":
         self.refuse_unused(self.min_score is None, "without min_score", "fallback")
         if self.scale[0] >= self.scale[1]:
-            raise ValueError(f"the scale runs from its lower end to its upper one, not from {_ends(self.scale)}")
+            raise ValueError(f"`scale` must run from low to high, not from {_ends(self.scale)}")
         if self.min_score is not None and not self.scale[0] <= self.min_score <= self.scale[1]:
-            raise ValueError(f"min_score {self.min_score:g} is off the scale from {_ends(self.scale)}")
+            raise ValueError(f"`min_score` {self.min_score:g} is outside the scale from {_ends(self.scale)}")
         for what, names in (("judge", self.judges), ("criterion", [name.strip().casefold() for name in self.rubric])):
             if twice := next((name for name in names if list(names).count(name) > 1), None):
-                raise ValueError(f'the {what} "{twice}" is there twice')
+                raise ValueError(f'the {what} "{twice}" is listed twice')
         return self
 
 

@@ -59,9 +59,11 @@ class Params(RowParams):
     @model_validator(mode="after")
     def _goes_together(self) -> "Params":
         if bool(self.languages) == (self.same_as is not None):
-            raise ValueError("give either languages, such as [en, de], or same_as: question")
+            raise ValueError("give either `languages`, such as [en, de], or `same_as: question`")
         if self.among and (missing := [code for code in self.languages if code not in self.among]):
-            raise ValueError(f"languages names {', '.join(missing)}, which among does not")
+            raise ValueError(
+                f"`languages` includes {', '.join(missing)}, but `among` does not; add {', '.join(missing)} to `among`"
+            )
         named = (*self.languages, *self.among)
         if named and find_spec("py3langid") is not None:
             known = set(_identifier(()).labels) - {NO_LANGUAGE}

@@ -43,13 +43,13 @@ class Params(RowParams):
     def _goes_together(self) -> "Params":
         self.refuse_unused(self.unit != "tokens", "without unit: tokens", "model")
         if self.unit == "tokens" and self.model is None:
-            raise ValueError('unit: tokens needs "model", the one whose tokenizer counts')
+            raise ValueError("`unit: tokens` needs `model`, whose tokenizer counts them")
         if all(bound is None for bound in (self.min, self.max, self.min_ratio, self.max_ratio)):
-            raise ValueError("no bound is given: name at least one of min, max, min_ratio, max_ratio")
+            raise ValueError("no bound is given: set at least one of `min`, `max`, `min_ratio`, `max_ratio`")
         absolute = self.min_ratio is None and self.max_ratio is None
         self.refuse_unused(absolute, "without min_ratio or max_ratio", "against")
         if self.min is not None and self.max is not None and self.min > self.max:
-            raise ValueError(f"min {self.min} is above max {self.max}: nothing would pass")
+            raise ValueError(f"`min` {self.min} is above `max` {self.max}: nothing would pass")
         ordered(self.min_ratio, self.max_ratio, "ratio")
         return self
 

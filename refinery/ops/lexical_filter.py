@@ -84,14 +84,14 @@ class Params(RowParams):
         rules = ("banned", "banned_starts", "banned_patterns", "required", "required_patterns", "refusals")
         bounds = ("min_rouge_l", "max_rouge_l", "max_copied", "max_repetition")
         if not any(getattr(self, name) for name in rules) and all(getattr(self, name) is None for name in bounds):
-            raise ValueError(f"no rule is given: name at least one of {', '.join((*rules, *bounds))}")
+            raise ValueError(f"no rule is given: set at least one of {', '.join((*rules, *bounds))}")
         alone = self.min_rouge_l is None and self.max_rouge_l is None and self.max_copied is None
         self.refuse_unused(alone, "without min_rouge_l, max_rouge_l or max_copied", "against")
         self.refuse_unused(not self.bans, "where nothing is banned", "unless_given")
         ordered(self.min_rouge_l, self.max_rouge_l, "rouge_l")
         for name in ("banned", "banned_starts", "required"):
             if any(not phrase.split() for phrase in getattr(self, name)):
-                raise ValueError(f"{name} holds an empty phrase")
+                raise ValueError(f"`{name}` contains an empty phrase")
         return self
 
 

@@ -51,7 +51,7 @@ class Params(TableParams):
         self.refuse_unused(self.share is None, "without share", "replacement", "by", "short")
         self.refuse_unused(self.replacement, "with replacement", "short")
         if self.unit == "tokens" and self.model is None:
-            raise ValueError('unit: tokens needs "model", whose tokens they are')
+            raise ValueError("`unit: tokens` needs `model`, whose tokenizer counts them")
         if isinstance(self.share, dict) and sum(self.share.values()) >= 1:
             raise ValueError("the shares leave nothing for the first step")
         return self
@@ -105,7 +105,7 @@ def _check(tables: Sequence[Table], params: Params) -> None:
     names = [table.name for table in tables[1:]]
     for name in params.share if isinstance(params.share, dict) else ():
         if name not in names:
-            raise UserError(f'mix: share names "{name}"{did_you_mean(name, names)}; drawn from are {", ".join(names)}')
+            raise UserError(f'mix: `share` names "{name}"{did_you_mean(name, names)}; it draws from {", ".join(names)}')
 
 
 def _wanted(name: str, params: Params) -> float | None:
@@ -167,8 +167,8 @@ def _too_few(name: str, available: float, target: float, params: Params) -> str:
     if available >= target or params.replacement or params.short != "refuse":
         return ""
     return (
-        f"mix: {name} has {available:g} {params.unit} and {target:g} are needed for the share: lower it, "
-        "or set short: take_all or replacement: true"
+        f"mix: {name} has {available:g} {params.unit} and {target:g} are needed for the share: lower `share`, or set "
+        "`short: take_all` or `replacement: true`"
     )
 
 

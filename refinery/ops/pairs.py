@@ -53,7 +53,7 @@ def unfit(op: str, params: BaseModel) -> str | None:
     """Return why `pairs` cannot read a step of this op, or None if it can."""
     if _judgements(op, params) is not None:
         return None
-    judging = [name for name in catalog.names(catalog.OPS) if hasattr(catalog.module(catalog.OPS, name), "judgements")]
+    judging = [name for name in catalog.names(catalog.OPS) if catalog.operation(name).judgements]
     how = ", with these parameters," if op in judging else ""
     return f"pairs are made of judged candidates, and op {op}{how} judges none; read one of {', '.join(judging)}"
 
@@ -67,7 +67,7 @@ def pairs_of(store: Store, fingerprint: str, min_difference: float = 0.0) -> Ite
         return
     if min_difference:
         name = row["name"] if row else fingerprint
-        raise UserError(f"min_difference needs judged candidates, and step {name} judges none")
+        raise UserError(f"`min_difference` needs judged candidates, and step {name} judges none")
     for _, outcome in store.stream(fingerprint):
         if outcome.example is not None:
             try:
@@ -103,16 +103,15 @@ def made(store: Store, fingerprint: str, min_difference: float) -> Iterator[Outc
 
 def _judgements(op: str, params: BaseModel) -> Any:
     """A function that reads the candidates' judgements from a step's scores; None if the step gives none."""
-    found: Any = catalog.module(catalog.OPS, op) if op in catalog.names(catalog.OPS) else None
-    return found.judgements(params) if hasattr(found, "judgements") else None
+    judgements = catalog.operation(op).judgements if op in catalog.names(catalog.OPS) else None
+    return judgements(params) if judgements else None
 
 
 def _stored(row: dict[str, Any]) -> BaseModel:
     """A stored step's parameters."""
     if row["op"] not in catalog.names(catalog.OPS):
         return OpParams()
-    kind: type[BaseModel] = catalog.module(catalog.OPS, row["op"]).Params
-    return kind.model_construct(**row["params"])
+    return catalog.operation(row["op"]).Params.model_construct(**row["params"])
 
 
 def _pair(example: Example, judgements: Sequence[float | None], min_difference: float) -> Outcome:

@@ -24,7 +24,7 @@ VERSION = 1
 
 class Params(TableParams):
     n: int | None = Field(None, ge=0)
-    """Number of rows to take, or all if there are fewer. Give exactly one of n and share."""
+    """Number of rows to take, or all if there are fewer. Give exactly one of `n` and `share`."""
     share: float | None = Field(None, ge=0, le=1)
     """Share of the rows to take; the count is rounded to a whole number."""
     by: Column | None = None
@@ -39,7 +39,7 @@ class Params(TableParams):
     @model_validator(mode="after")
     def _one_size(self) -> "Params":
         if (self.n is None) == (self.share is None):
-            raise ValueError("give exactly one of n and share")
+            raise ValueError("give exactly one of `n` and `share`")
         self.refuse_unused(self.by is None, "without by", "groups")
         return self
 

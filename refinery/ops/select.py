@@ -64,7 +64,7 @@ class Params(RowParams):
         self.refuse_unused(distant, "on by: length without prefer: nearest", "against")
         needed = {"likelihood": "model", "judge": "judges"}.get(self.by)
         if needed and getattr(self, needed) is None:
-            raise ValueError(f'by: {self.by} needs "{needed}"')
+            raise ValueError(f"`by: {self.by}` needs `{needed}`")
         return self
 
 

@@ -50,7 +50,7 @@ VERSION = 2
 CHANGES = {2: f"{WRITER_CHANGES}; {JUDGE_CHANGES}"}
 VARIABLES = ("candidate",)
 """In the judge's prompt: the text to judge."""
-THRESHOLDS = {"min_score": "the stages after an accepted text were never asked"}
+THRESHOLDS = {"min_score": "the stages after an accepted text were never run"}
 
 Stage = Literal["self", "guided", "paraphrase"]
 PROMPTS: dict[Stage, str] = {"self": "prompt", "guided": "guided_prompt", "paraphrase": "paraphrase_prompt"}
@@ -107,7 +107,7 @@ class Params(WriterParams):
     @model_validator(mode="after")
     def _consistent(self) -> "Params":
         if len(set(self.stages)) < len(self.stages):
-            raise ValueError("a stage is there twice")
+            raise ValueError("a stage is listed twice in `stages`")
         for stage, name in PROMPTS.items():
             self.refuse_unused(stage not in self.stages, f"without {stage} among the stages", name)
         self.refuse_unused(self.stages == ("self",), "without guided or paraphrase among the stages", "banned")

@@ -62,9 +62,9 @@ class Params(RowParams):
         for end in ("min", "max"):
             cosine, quantile = getattr(self, f"{end}_cosine"), getattr(self, f"{end}_quantile")
             if cosine is not None and quantile is not None:
-                raise ValueError(f"{end}_cosine and {end}_quantile set the same bound: give one of them")
+                raise ValueError(f"`{end}_cosine` and `{end}_quantile` set the same bound: give one of them")
         if all(getattr(self, f"{end}_{kind}") is None for end in ("min", "max") for kind in ("cosine", "quantile")):
-            raise ValueError("no bound is left: give min_cosine, max_cosine, min_quantile or max_quantile")
+            raise ValueError("no bound is left: give `min_cosine`, `max_cosine`, `min_quantile` or `max_quantile`")
         ordered(self.min_cosine, self.max_cosine, "cosine")
         ordered(self.min_quantile, self.max_quantile, "quantile")
         return self

@@ -40,7 +40,7 @@ class Params(TableParams):
     @model_validator(mode="after")
     def _moves_some(self) -> "Params":
         if not 0 < self.validation + self.test < 1:
-            raise ValueError("validation and test together must lie between 0 and 1, both excluded")
+            raise ValueError("`validation` plus `test` must be above 0 and below 1")
         return self
 
 

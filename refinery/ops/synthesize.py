@@ -99,7 +99,7 @@ class Params(TableParams):
         self.refuse_unused(self.kind != "rehearsal", "without kind: rehearsal", *own)
         self.refuse_unused(self.min_cosine is None, "without min_cosine", "encoder")
         if self.kind == "rehearsal" and self.min_cosine is None:
-            raise ValueError("rehearsal clusters embeddings, so min_cosine cannot be null")
+            raise ValueError("rehearsal clusters embeddings, so `min_cosine` cannot be null")
         return self
 
 
@@ -377,5 +377,5 @@ def columns(params: Params) -> list[str]:
 def notes(params: Params) -> list[str]:
     """Return notes for the user to read before running the step."""
     return [
-        f"asks for questions at most {params.max_tries or 4 * params.n} times; fewer rows may come out than {params.n}"
+        f"requests at most {params.max_tries or 4 * params.n} questions; the result may have fewer than {params.n} rows"
     ]

@@ -112,7 +112,7 @@ def test_an_upper_bound_refuses_copies_and_is_not_judged(store):
 def test_a_step_that_takes_out_near_rows_is_no_gate(store, op):
     taking = [{**step, "op": op} for step in steps(store)]
     assert find_gates(store, taking) == []
-    with pytest.raises(UserError, match=rf"min_cosine of close \({op}\) cannot be moved here: (which|questions) "):
+    with pytest.raises(UserError, match=rf"min_cosine of close \({op}\) cannot be varied here: (which|questions) "):
         Diagnosis(store, None, {step["name"]: step for step in taking}).sweep("min_cosine")
 
 

@@ -135,7 +135,7 @@ def test_other_items_and_other_targets_are_refused(store: Store) -> None:
     put(store, "a0", "facts", right(0.8))
     put(store, "b0", "facts", right(0.7)[:150], ITEMS[:150])
     found = compare(arm(store, "a"), arm(store, "b"), FACTS)
-    assert found.refused == {"facts": "b was asked other items: 150 of 200 questions are the same, 0 are others"}
+    assert found.refused == {"facts": "b was evaluated on other items: 150 of 200 questions are the same, 0 are others"}
     put(store, "d0", "facts", right(0.8), task="d1")
     put(store, "x0", "facts", right(0.7), imported="lm-eval", task="unknown", target="t")
     put(store, "y0", "facts", right(0.7), imported="lm-eval", task="unknown", target="other")
@@ -148,7 +148,7 @@ def test_other_items_and_other_targets_are_refused(store: Store) -> None:
 def test_scores_without_items_are_refused(store: Store) -> None:
     for name in ("a0", "b0"):
         store.add_scores([Score(name, "facts", "acc", 0.5, 0.4, 0.6, 200, "f", True, {})])
-    assert compare(arm(store, "a"), arm(store, "b"), FACTS).refused == {"facts": "a kept no scores of single items"}
+    assert compare(arm(store, "a"), arm(store, "b"), FACTS).refused == {"facts": "a has no per-item scores"}
 
 
 def test_two_stores(store: Store, tmp_path: Path) -> None:
@@ -188,7 +188,7 @@ def test_two_documents_give_no_interval(store: Store) -> None:
     put(store, "b0", "sums", right(0.5), items, parts=True)
     facts, sums = compare(arm(store, "a"), arm(store, "b"), KINDS).lines
     assert math.isinf(facts.difference.high) and facts.null and facts.n_clusters == 2
-    assert facts.warnings[0].startswith("no interval, as 200 items in 2 groups say too little")
+    assert facts.warnings[0].startswith("no interval, as 200 items in 2 groups are too few")
     assert sums.difference.high < 0 and sums.n_clusters == 200 and not sums.warnings
     with pytest.raises(UserError, match="has no interval"):
         parse("facts < -2pp").state(facts.difference)
@@ -219,7 +219,9 @@ def test_of_several_evaluations_the_newest_that_both_have_counts(store: Store) -
     put(store, "base", "facts", right(0.5), limit=4)
     (line,) = compare(base(store), arm(store, "b"), KINDS).lines
     assert line.first == 0.7
-    assert line.warnings == ("the evaluation before counts, as the newest (limit 4 instead of 2) stands alone",)
+    assert line.warnings == (
+        "the previous evaluation is used, as no other model has the newest settings (limit 4 instead of 2)",
+    )
 
 
 def test_a_mean_wants_every_benchmark_of_its_kind_scored_or_not(store: Store) -> None:
@@ -297,7 +299,7 @@ def test_a_model_with_a_template_stands_beside_a_base_without(store: Store) -> N
     ask(store, "b0", right(0.7), "<user>{}<assistant>")
     (line,) = compare(base(store), arm(store, "b"), FACTS).lines
     assert line.difference.value == pytest.approx(-0.1) and line.changes[0].lost == 20
-    assert line.warnings == ("asked in its own chat template, beside a model without one",)
+    assert line.warnings == ("prompted with its own chat template, unlike a model without one",)
 
 
 def test_a_lost_or_other_template_is_accepted_only_when_that_is_said(store: Store) -> None:

@@ -102,7 +102,7 @@ def test_damage_that_may_be_none_is_not_estimable() -> None:
     loaded = Panels([panel("facts", base=noisy(0.7, 1, 0), sft=noisy(0.7, 3, 1), mine=noisy(0.7, 3, 2))], [])
     found = compare_panels(loaded, baseline="sft").methods["mine"].general["facts"].damage_recovered
     assert not found.estimable and math.isnan(found.low)
-    assert found.note == "not estimable: the baseline's loss cannot be told from 0"
+    assert found.note == "not estimable: the baseline's loss is not significantly different from 0"
 
 
 def test_a_baseline_that_gained_has_no_damage_to_recover() -> None:
@@ -121,7 +121,7 @@ def test_the_baseline_is_not_compared_with_itself() -> None:
 def test_one_seed_says_so_and_the_base_does_not() -> None:
     loaded = Panels([panel("facts", base=noisy(0.8, 1, 0), sft=noisy(0.4, 1, 1))], [])
     effect = compare_panels(loaded, baseline="sft").methods["sft"].general["facts"]
-    assert effect.vs_base.note == "one seed: the interval speaks of items alone"
+    assert effect.vs_base.note == "one seed: the interval covers items only"
     assert effect.base.note == ""
 
 
@@ -189,7 +189,7 @@ def test_only_like_is_compared_with_like(tmp_path: Path) -> None:
     assert "few" not in found.methods
     assert found.notes == [
         "odd: facts left out: not comparable: odd has batch_size 32 instead of 64 (base)",
-        "few: facts left out: few was asked other items: 100 of 200 questions are the same, 0 are others",
+        "few: facts left out: few was evaluated on other items: 100 of 200 questions are the same, 0 are others",
         "few: sums left out: few has no score on it",
         "odd: no general mean, as it lacks a benchmark",
     ]
@@ -289,7 +289,7 @@ def test_a_score_is_of_all_seeds_and_a_difference_of_those_that_both_have() -> N
     assert mine.vs_base.value == pytest.approx(values["mine"].mean() - values["base"].mean())
     assert mine.vs_base.n_seeds == 2 and len(mine.lost) == 2
     assert mine.vs_baseline.value == pytest.approx(values["mine"][0].mean() - values["sft"][2].mean())
-    assert mine.vs_baseline.n_seeds == 1 and mine.vs_baseline.note == "one seed: the interval speaks of items alone"
+    assert mine.vs_baseline.n_seeds == 1 and mine.vs_baseline.note == "one seed: the interval covers items only"
     assert found.notes == ["mine and sft are compared on the one seed that both have"]
 
 
@@ -374,7 +374,7 @@ def test_two_documents_give_no_interval_and_say_so() -> None:
     own, facts = (found.methods["mine"].general[name] for name in ("own", "facts"))
     assert own.vs_base.value == pytest.approx(-0.1) and (own.vs_base.low, own.vs_base.high) == (-math.inf, math.inf)
     assert (own.vs_base.p, own.vs_base.p_worse, own.within_margin) == (1.0, 0.5, False)
-    why = "200 items in 2 groups say too little of how others would come out"
+    why = "200 items in 2 groups are too few clusters"
     assert own.vs_base.note == why and own.damage_recovered.note == f"not estimable: {why}"
     assert facts.vs_base.high < 0 and facts.damage_recovered.estimable
     assert math.isinf(found.methods["mine"].general_mean.vs_base.high)
@@ -427,13 +427,15 @@ def test_a_newer_evaluation_that_fewer_share_counts_and_is_told(tmp_path: Path) 
     put(store, "base", "facts", right(0.7)[0], {"limit": 2})
     notes, values = said_and_measured(store)
     assert values == {"base": 0.9, "a": 0.9, "b": 0.9}
-    assert notes == ["facts: the evaluation before counts, as the newest (limit 2 instead of 1) stands alone"]
+    assert notes == [
+        "facts: the previous evaluation is used, as no other model has the newest settings (limit 2 instead of 1)"
+    ]
     put(store, "a0", "facts", right(0.6)[0], {"limit": 2})
     notes, values = said_and_measured(store)
     assert values == {"base": 0.7, "a": 0.6}
     assert notes == [
         "b: facts left out: not comparable: b has limit 1 instead of 2 (base)",
-        "facts: the newest evaluation counts; an older one (limit 1 instead of 2) was made of more checkpoints",
+        "facts: the newest evaluation is used; an older one (limit 1 instead of 2) covers more checkpoints",
     ]
 
 

@@ -213,7 +213,7 @@ def test_without_samples_there_are_scores_and_no_comparison(
     assert note.startswith(f"{', '.join(sorted(TASKS))}: no samples file") and "--log_samples --output_path" in note
     write(store, read(folders["lab"]), "whole")
     found = compare(arm(store, "alone"), arm(store, "whole"), {}, accept=["generation"])
-    assert found.refused["lab_choice"] == "alone kept no scores of single items"
+    assert found.refused["lab_choice"] == "alone has no per-item scores"
 
 
 def test_of_two_results_the_later_counts(folders: dict[str, Path], tmp_path: Path) -> None:
@@ -284,7 +284,7 @@ def test_a_log_that_broke_off_is_refused(tmp_path: Path) -> None:
     told = json.loads(STRONG.read_text())
     told["status"] = "error"
     (tmp_path / "log.json").write_text(json.dumps(told))
-    with pytest.raises(UserError, match="did not come to its end"):
+    with pytest.raises(UserError, match="did not finish"):
         read(tmp_path / "log.json")
     with zipfile.ZipFile(tmp_path / "cut.eval", "w") as archive:
         archive.writestr("_journal/start.json", "{}")

@@ -165,9 +165,9 @@ def test_ten_more_rows_change_nothing_for_those_before_them():
 def test_mistakes():
     with pytest.raises(UserError, match=r'"tests" \(did you mean "test"\?\)'):
         apply(deduplicate, Rows("raw", examples(1)), Rows("test", []), against="tests")
-    with pytest.raises(UserError, match="reads test alone"):
+    with pytest.raises(UserError, match="reads only test"):
         apply(deduplicate, Rows("test", examples(1)), against="test")
-    with pytest.raises(UserError, match="set against_of"):
+    with pytest.raises(UserError, match="set `against_of`"):
         apply(deduplicate, Rows("raw", [example("x", meta={"c": "t"})]), Rows("test", examples(2, "i")),
               against="test", of="{{ c }}", min_cosine=None)  # fmt: skip
     for params in ({"keep": "best"}, {"score": "{{ x }}"}, {"min_cosine": 0}):

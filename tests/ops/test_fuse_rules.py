@@ -148,8 +148,8 @@ def test_what_each_rule_asks(params, asked, scoring):
 @pytest.mark.parametrize(
     ("params", "message"),
     [
-        ({"rule": "template"}, 'needs "text"'),
-        ({"rule": "concatenate"}, 'needs "of", the final answer alone'),
+        ({"rule": "template"}, "needs `text`"),
+        ({"rule": "concatenate"}, "needs `of`, the final answer alone"),
         ({"text": "x"}, "text has no effect without rule: concatenate or template"),
         ({"rule": "template", "text": "x", "rounds": 2}, "rounds has no effect without rule: rounds"),
         ({"rule": "concatenate", "of": "x", "by": "judge"}, "by has no effect without rule: pick"),

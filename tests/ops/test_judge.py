@@ -114,9 +114,9 @@ def test_only_the_first_candidates_are_looked_at(fake, row, run):
     ("params", "message"),
     [
         ({"scale": (5, 1)}, "from 5 to 1"),
-        ({"min_score": 0.8}, "off the scale from 1 to 5"),
-        ({"judges": ["a", "a"]}, 'the judge "a" is there twice'),
-        ({"rubric": {"Truth": "x", "truth ": "y"}}, 'the criterion "truth" is there twice'),
+        ({"min_score": 0.8}, "outside the scale from 1 to 5"),
+        ({"judges": ["a", "a"]}, 'the judge "a" is listed twice'),
+        ({"rubric": {"Truth": "x", "truth ": "y"}}, 'the criterion "truth" is listed twice'),
     ],
 )
 def test_mistakes(params, message):

@@ -65,11 +65,11 @@ def test_fewer_languages_make_short_texts_surer():
 @pytest.mark.parametrize(
     ("params", "message"),
     [
-        ({}, "give either languages"),
-        ({"languages": ["en"], "same_as": "question"}, "give either languages"),
+        ({}, "give either `languages`"),
+        ({"languages": ["en"], "same_as": "question"}, "give either `languages`"),
         ({"languages": ["english"]}, 'a language is a code such as "en", not "english"'),
         ({"languages": ["xx"]}, 'there is no language "xx"'),
-        ({"languages": ["en"], "among": ["de", "fr"]}, "languages names en, which among does not"),
+        ({"languages": ["en"], "among": ["de", "fr"]}, "`languages` includes en, but `among` does not"),
     ],
 )
 def test_parameters_that_make_no_sense(params, message):

@@ -74,9 +74,9 @@ def test_a_tokenizer_that_is_nowhere():
     ("params", "message"),
     [
         ({}, "no bound is given"),
-        ({"unit": "tokens", "max": 3}, 'unit: tokens needs "model"'),
+        ({"unit": "tokens", "max": 3}, "`unit: tokens` needs `model`"),
         ({"model": "self", "max": 3}, "model has no effect without unit: tokens"),
-        ({"min": 5, "max": 3}, "min 5 is above max 3"),
+        ({"min": 5, "max": 3}, "`min` 5 is above `max` 3"),
         ({"min_ratio": 2, "max_ratio": 1}, "min_ratio 2 is above max_ratio 1"),
     ],
 )

@@ -116,9 +116,9 @@ def test_a_pattern_that_never_ends_fails_its_row(fake, row, run):
 @pytest.mark.parametrize(
     ("params", "message"),
     [
-        ({}, "no rule is given: name at least one of banned"),
+        ({}, "no rule is given: set at least one of banned"),
         ({"banned_patterns": ["(a"]}, "does not work: missing \\)"),
-        ({"banned": [" "]}, "banned holds an empty phrase"),
+        ({"banned": [" "]}, "`banned` contains an empty phrase"),
         ({"min_rouge_l": 0.9, "max_rouge_l": 0.5}, "min_rouge_l 0.9 is above max_rouge_l 0.5"),
     ],
 )

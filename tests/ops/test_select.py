@@ -129,8 +129,8 @@ def test_requests():
 @pytest.mark.parametrize(
     ("params", "message"),
     [
-        ({"by": "likelihood"}, 'by: likelihood needs "model"'),
-        ({"by": "judge"}, 'by: judge needs "judges"'),
+        ({"by": "likelihood"}, "`by: likelihood` needs `model`"),
+        ({"by": "judge"}, "`by: judge` needs `judges`"),
         ({"model": "self"}, "model has no effect without by: likelihood"),
         ({"by": "judge", "judges": []}, "at least 1 item"),
         ({"by": "length", "encoder": "x/y"}, "encoder has no effect without by: similarity or diversity"),

@@ -143,8 +143,8 @@ def test_only_quantiles_need_all_rows():
 @pytest.mark.parametrize(
     ("params", "message"),
     [
-        ({"min_cosine": 0.5, "min_quantile": 0.1}, "min_cosine and min_quantile set the same bound"),
-        ({"max_cosine": 0.9, "max_quantile": 0.9}, "max_cosine and max_quantile set the same bound"),
+        ({"min_cosine": 0.5, "min_quantile": 0.1}, "`min_cosine` and `min_quantile` set the same bound"),
+        ({"max_cosine": 0.9, "max_quantile": 0.9}, "`max_cosine` and `max_quantile` set the same bound"),
         ({"min_cosine": 0.9, "max_cosine": 0.5}, "min_cosine 0.9 is above max_cosine 0.5"),
         ({"min_quantile": 0.9, "max_quantile": 0.5}, "min_quantile 0.9 is above max_quantile 0.5"),
         ({"min_cosine": None}, "no bound is left"),

@@ -197,10 +197,10 @@ def test_each_cluster_gives_in_proportion_those_nearest_its_centre():
 
 def test_requests_and_mistakes():
     assert synthesize.requests_in_all(synthesize.Params(n=10)) == 80
-    assert "at most 40 times" in synthesize.notes(synthesize.Params(n=10))[0]
+    assert "at most 40 questions" in synthesize.notes(synthesize.Params(n=10))[0]
     with pytest.raises(UserError, match="needs rows to show"):
         apply(synthesize, Rows("raw", []), ctx=Writing(), kind="rehearsal", n=1)
-    with pytest.raises(ValueError, match="min_cosine cannot be null"):
+    with pytest.raises(ValueError, match="`min_cosine` cannot be null"):
         synthesize.Params(kind="rehearsal", n=1, min_cosine=None)
 
 

@@ -187,7 +187,7 @@ def test_the_command_line_exports_any_step(finished):
         (["cleen", "--to", "x.jsonl"], 'no step "cleen" (did you mean "clean"?)'),
         (["clean", "--to", "x.txt"], "--format is one of jsonl, parquet, hf"),
         (["clean", "--to", "x.jsonl", "--split", "dev"], 'no split "dev"'),
-        (["clean", "--to", "x.jsonl", "--push", "a/b"], "--push goes with --format hf"),
+        (["clean", "--to", "x.jsonl", "--push", "a/b"], "--push needs --format hf"),
         (["clean", "--to", "RAW"], "is what the rows were read from"),
     ],
 )
@@ -204,7 +204,7 @@ def test_a_step_that_the_spec_has_changed_is_not_exported(finished):
     changed.write_text((HEAD + GRAPH.replace("share: 0.5", "share: 0.4")).format(folder=finished.folder))
     for step, stale in (("part", "part"), ("last", "(part|rest|both|mixed|parted|out|last)")):
         result = CliRunner().invoke(app, ["export", str(changed), step, "--to", str(finished.folder / "x.jsonl")])
-        assert re.search(f"step {stale} is not as the spec has it now", str(result.exception))
+        assert re.search(f"step {stale} is out of date with the spec", str(result.exception))
 
 
 # -- steps that ask a model -------------------------------------------------------------------------------------------

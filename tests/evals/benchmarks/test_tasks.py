@@ -1,16 +1,12 @@
 """Benchmarks that lm-eval has not got, and what a spec may ask of all of them: own files, judges, several answers."""
 
 import json
-import sys
-import textwrap
 from collections.abc import Callable, Sequence
 from pathlib import Path
-from types import ModuleType
 from typing import Any
 
 import pytest
 
-from evals import benchmarks
 from evals.benchmarks import dialogue, ifeval, knowledge
 from evals.benchmarks import own as own_file
 from evals.benchmarks._scoring import pass_at_k
@@ -296,17 +292,6 @@ def test_choices_that_are_no_list_are_the_users_to_fix(tmp_path: Path, store: St
     settings = EvaluateSpec(own={"quiz": OwnBenchmark(path=str(tmp_path / "quiz.csv"))})
     with pytest.raises(UserError, match=r"row 1 has no list of two or more choices: .* as JSON"):
         run(store, "quiz", settings=settings)
-
-
-def test_a_new_benchmark_is_one_file(store: Store, oracle: Any, monkeypatch: pytest.MonkeyPatch) -> None:
-    """The one that evals/benchmarks/__init__.py shows, run as it stands there."""
-    text = (benchmarks.__doc__ or "").partition("doubles.py:\n")[2].partition("\nand `evaluate:")[0]
-    new = ModuleType("evals.benchmarks.doubles")
-    exec(textwrap.dedent(text), vars(new))
-    monkeypatch.setitem(sys.modules, new.__name__, new)
-    monkeypatch.setattr(catalog, "benchmarks", lambda: {"doubles": "doubles"})
-    oracle.write = lambda prompt, _: "It is 20" if "twice 10?" in prompt else "It is odd"
-    assert run(store, "doubles", settings=EvaluateSpec()) == {"doubles": {"acc": 0.02}}  # one of 50
 
 
 def test_an_answer_that_is_no_choice_is_the_users_to_fix(tmp_path: Path, store: Store) -> None:
