@@ -114,6 +114,8 @@ class Heading:
 
 @dataclass(frozen=True)
 class Paragraph:
+    """A paragraph: a text, or a list of texts, `Mono` and `Strong`."""
+
     text: Text
     kind: Literal["plain", "lead", "note", "warning"] = "plain"
     """lead: the main finding; note: how to read nearby content; warning: a caveat that the reader must not miss."""
@@ -121,6 +123,8 @@ class Paragraph:
 
 @dataclass(frozen=True)
 class Bullets:
+    """A bulleted list."""
+
     items: Sequence[Text]
     kind: Literal["plain", "lead"] = "plain"
 
@@ -248,6 +252,7 @@ class Details:
 
 
 Block = Heading | Paragraph | Bullets | Table | Figure | Code | Side | Explorer | Details
+"""Any part of a section."""
 
 
 def lowered(block: Block) -> Block:

@@ -87,7 +87,7 @@ def render(data: ReportData, only: Sequence[str] | None = None) -> list[Block]:
     blocks: list[Block] = []
     wanted = data.spec.report.sections or default_sections()
     for name in wanted if only is None else [name for name in wanted if name in only]:
-        section = catalog.module(catalog.SECTIONS, name).render(data)
+        section = catalog.section(name).render(data)
         if any(not isinstance(block, Heading) for block in section):
             blocks += section
     return blocks
@@ -113,8 +113,8 @@ def uncompared(data: ReportData) -> list[str]:
             if is_primary(score) and score.benchmark in like:
                 refused |= judge(score, like[score.benchmark]).refused
     accepted = " ".join(f"--accept {key}" for key in refused)
-    cure = f": `refinery compare {data.store.path} {accepted}` compares all the same" if refused else ""
-    lost = "; where its template was only lost, put the base's chat_template.jinja into the checkpoint's folder"
+    cure = f": `refinery compare {data.store.path} {accepted}` compares anyway" if refused else ""
+    lost = "; if its chat template is merely missing, put the base's chat_template.jinja into the checkpoint's folder"
     return [f"nothing could be compared, as the notes say{cure}{lost if 'chat_template' in refused else ''}"]
 
 

@@ -13,7 +13,7 @@ from reports.sections.sensitivity import sensitivity
 
 FEW = 3
 """With up to this many specs, each is shown with all its sections."""
-SHORT = ("summary", "pareto", "forgetting", "stages", "funnel", "cost", "provenance")
+SHORT = ("verdict", "summary", "pareto", "forgetting", "stages", "funnel", "cost", "provenance")
 """The sections shown per spec if there are more than FEW; each spec's own report has the rest."""
 ONCE = ("sensitivity", "factorial")
 """Sections that are rendered once, over all specs."""
@@ -60,13 +60,13 @@ def _pooled(reports: Sequence[ReportData]) -> list[Block]:
     shared = set.intersection(*(set(comparison.methods) for _, comparison in measured))
     baseline, *others = {comparison.baseline for _, comparison in measured}
     if others or baseline not in shared:
-        return [Paragraph("The specs share no baseline, or no method, so that there is no mean over them.", "note")]
+        return [Paragraph("The specs share no baseline, or no method, so there is no mean over them.", "note")]
     from evals.compare.forgetting import pool
 
     panels = {data.label: Panels([_of(panel, {*shared, BASE}) for panel in data.panels], []) for data, _ in measured}
     comparison = pool(panels, baseline=baseline, margin=measured[0][0].spec.report.margin)
     made = comparison_table(comparison)
-    words = f"{made.note} Means over {len(measured)} specs, each with trainings of its own."
+    words = f"{made.note} Means over {len(measured)} specs, each with its own training runs."
     blocks: list[Block] = [Heading("Means over the specs", 3), replace(made, note=words, name="pooled")]
     return [*blocks, *(Paragraph(f"{note}.", "warning") for note in dict.fromkeys(comparison.notes))]
 

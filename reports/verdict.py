@@ -1,20 +1,17 @@
-"""The verdict on the weights that `train.select.among` chose: two sentences, three answers, and what to try next."""
+"""The verdict on one method: two sentences, three answers before and after, and what to try next."""
 
-import hashlib
-import re
 from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
 
-from evals.compare.items import BASE, Panel
-from evals.compare.results import Effect, MethodResult
-from refinery.checks.answer_kinds import shared_prefix
+from evals.compare.items import BASE
+from evals.compare.results import Comparison, Effect, MethodResult
 from reports import numbers
-from reports.blocks import clean, shorten
+from reports.blocks import Item, clean, shorten
 from reports.data import VALIDATION, ReportData, is_primary
+from reports.gather.items import pick_before_and_after
 from trainers.named_paths import CHOSEN, read_delivered
 
-ANSWERS = 3
 SHOWN = 160
 """Characters of a prompt or an answer in a terminal."""
 SMALL = 0.05
@@ -24,51 +21,66 @@ DOUBTFUL = 0.1
 
 
 @dataclass(frozen=True)
-class Answered:
-    """One test item, with the answers of the base, the baseline and the chosen weights, by model."""
-
-    prompt: str
-    answers: dict[str, str]
-
-
-@dataclass(frozen=True)
 class Verdict:
-    method: str
-    folder: Path
-    """Holds the chosen weights."""
+    arms: list[str]
+    """The base, the baseline if it is another method, and the method that is judged."""
+    folder: Path | None
+    """Holds the chosen weights; None if the spec chose none."""
     domain: str
     general: str
     """One sentence each."""
     advice: list[str]
     """What to try next, if something fell short."""
-    items: list[Answered]
+    items: list[Item]
+
+    @property
+    def method(self) -> str:
+        return self.arms[-1]
 
     def __str__(self) -> str:
-        lines = []
+        lines, width = [], max(map(len, self.arms))
         for item in self.items:
-            width = max(map(len, item.answers))
-            lines += [f"> {_one_line(item.prompt)}"]
-            lines += [*(f"  {name:{width}}  {_one_line(text)}" for name, text in item.answers.items()), ""]
-        lines += [self.domain, self.general, *self.advice]
-        return "\n".join([*lines, f"The weights of {self.method} are in {clean(str(self.folder))}"])
+            answers = zip(self.arms, item.answers, strict=True)
+            lines += [
+                f"> {_one_line(item.prompt)}",
+                *(f"  {arm:{width}}  {_one_line(text)}" for arm, text in answers),
+                "",
+            ]
+        weights = [f"The weights of {self.method} are in {clean(str(self.folder))}"] if self.folder else []
+        return "\n".join([*lines, self.domain, self.general, *self.advice, *weights])
 
 
 def judge_chosen(data: ReportData) -> Verdict | None:
-    """Return None unless the spec chooses a method, and that is trained and evaluated."""
+    """Judge the weights that `train.select.among` chose; None unless there are such, and they are evaluated."""
     spec = data.spec
-    folder = spec.store_path.parent / (f"points/{spec.point.folder}" if spec.point.keys else "") / CHOSEN
+    folder = spec.point_folder / CHOSEN
     delivered = read_delivered(folder) if spec.train and spec.train.select.among else None
     if delivered is None or data.comparison is None:
         return None
     finals = {row["fingerprint"]: name for name, rows in data.checkpoints.items() for row in rows}
     chosen = data.comparison.methods.get(finals.get(delivered["fingerprint"], ""))
-    if chosen is None:
+    return chosen and _judge(data, data.comparison, chosen, folder)
+
+
+def judge_best(data: ReportData) -> Verdict | None:
+    """Judge the method that keeps most general skill among those that match the best domain score; if only one side
+    was measured, the best on that side. None if no method has a mean."""
+    if (comparison := data.comparison) is None:
         return None
-    baseline = data.comparison.methods.get(data.comparison.baseline)
-    baseline = None if baseline is chosen else baseline
-    arms = [BASE, *([baseline.name] if baseline else []), chosen.name]
-    sentences = _describe_domain(data, chosen, baseline), _describe_general(chosen, baseline)
-    return Verdict(chosen.name, folder, *sentences, list(_advise(data, chosen)), _pick_items(data, arms))
+    means = {name: method.general_mean for name, method in comparison.methods.items()}
+    scores = {name: mean.score.value for name, mean in means.items() if mean}
+    best = comparison.best_general or comparison.best_domain or max(scores, key=scores.__getitem__, default="")
+    return _judge(data, comparison, comparison.methods[best], None) if best else None
+
+
+def _judge(data: ReportData, comparison: Comparison, method: MethodResult, folder: Path | None) -> Verdict:
+    baseline = comparison.methods.get(comparison.baseline) if method.name != comparison.baseline else None
+    arms = [BASE, *([baseline.name] if baseline else []), method.name]
+    repairs = folder is not None and comparison.baseline in data.spec.checkpoints
+    sentences = _describe_domain(data, method, baseline, repairs=repairs), _describe_general(method, baseline)
+    advice = list(_advise(data, method, repairs=repairs)) if folder else []
+    items = pick_before_and_after(data.store, data.panels, {arm: data.arms[arm] for arm in arms})
+    return Verdict(arms, folder, *sentences, advice, items)
 
 
 def has_lost(effect: Effect | None) -> bool:
@@ -88,20 +100,22 @@ def _against(effect: Effect, baseline: MethodResult | None, other: Effect | None
     return f"{show(effect.score.value)}, against {show(effect.base.value)} for the base{also}"
 
 
-def _describe_domain(data: ReportData, chosen: MethodResult, baseline: MethodResult | None) -> str:
+def _describe_domain(data: ReportData, chosen: MethodResult, baseline: MethodResult | None, *, repairs: bool) -> str:
     if (effect := chosen.domain_mean) is None:
-        return f"{chosen.name} could not be checked on the domain, since no rows were given."
+        if repairs:
+            return f"{chosen.name} could not be checked on the domain, since no rows were given."
+        return f"{chosen.name} has no domain score."
     other, items = baseline.domain_mean if baseline else None, numbers.count(effect.score.n_items)
     metrics = {panel.like.metric for panel in data.panels if panel.kind == "domain" and panel.like}
     if metrics == {"similarity"}:
         losses = _describe_losses(data, [chosen.name, BASE, *([baseline.name] if baseline else [])])
         figures = _against(effect, baseline, other, percent=False)
         return f"On {items} test rows the similarity of {chosen.name}'s answers to the references is {figures}{losses}."
-    verb = "learnt the task" if effect.vs_base.low > 0 else "shows no sure gain on the task"
+    verb = "learnt the task" if effect.vs_base.low > 0 else "shows no significant gain on the task"
     verb = "got worse at the task" if effect.vs_base.high < 0 else verb
-    rows = "training rows, asked again," if list(chosen.domain) == ["recall"] else "test rows"
-    if baseline and other and baseline.name in data.spec.checkpoints:  # it was learnt before
-        verb = "lost some of the task" if effect.vs_baseline.high < 0 else "shows no sure loss on the task"
+    rows = "training rows, as a recall test," if list(chosen.domain) == ["recall"] else "test rows"
+    if repairs and baseline and other:  # it was learnt before
+        verb = "lost some of the task" if effect.vs_baseline.high < 0 else "shows no significant loss on the task"
         rows = f"rows that {baseline.name} may have been trained on" if "heldout" in chosen.domain else rows
     return f"{chosen.name} {verb}: on {items} {rows} it scores {_against(effect, baseline, other)}."
 
@@ -133,18 +147,19 @@ def _describe_general(chosen: MethodResult, baseline: MethodResult | None) -> st
     elif effect.within_margin:
         verb = "kept its general skill"
     elif effect.vs_base.value <= -SMALL:
-        verb = "may have lost a little general skill, which so few items cannot tell"
+        verb = "may have lost a little general skill, but there are too few items to tell"
     tested = next(iter(chosen.general)) if len(chosen.general) == 1 else f"{len(chosen.general)} benchmarks"
     figures = _against(effect, baseline, baseline.general_mean if baseline else None)
     share = effect.damage_recovered
-    recovered = f", so it recovers {numbers.ratio_interval(share)} of that loss" if baseline and share.estimable else ""
+    recovered = ""
+    if baseline and share.estimable and share.value > 0:
+        recovered = f", so it recovers {numbers.ratio_interval(share)} of {baseline.name}'s loss"
     return f"It {verb}: on {numbers.count(effect.score.n_items)} items of {tested} it scores {figures}{recovered}."
 
 
-def _advise(data: ReportData, chosen: MethodResult) -> Iterator[str]:
+def _advise(data: ReportData, chosen: MethodResult, *, repairs: bool) -> Iterator[str]:
     assert data.comparison is not None and data.spec.train is not None
     methods, file = data.comparison.methods, data.spec._file or "the spec"
-    repairs = data.comparison.baseline in data.spec.checkpoints
     if has_lost(chosen.general_mean):
         kept = [name for name in data.trained if name in methods and not has_lost(methods[name].general_mean)]
         if kept:
@@ -177,50 +192,6 @@ def _was_still_learning(data: ReportData, method: str) -> bool:
     if last is None or not stops or not last.higher_is_better:
         return False
     return max(score.value for score in stops.values()) + 0.1 <= last.value < 0.8
-
-
-def _pick_items(data: ReportData, arms: list[str]) -> list[Answered]:
-    """One domain item that the base failed, then general items that the baseline lost. The chosen weights' own
-    scores play no part, and ties go by digest, so the items are not picked to flatter them."""
-    written = [panel for panel in data.panels if panel.written and all(arm in panel.values for arm in arms)]
-    items = [item for panel in written if panel.kind == "domain" for item in _read_items(data, panel, arms)][:1]
-    general = [panel for panel in written if panel.kind == "general"]
-    if general:
-        worst = min(general, key=lambda panel: panel.values[arms[1]].mean() - panel.values[BASE].mean())
-        items += _read_items(data, worst, arms)
-    return items[:ANSWERS]
-
-
-def _read_items(data: ReportData, panel: Panel, arms: list[str]) -> list[Answered]:
-    base = panel.values[BASE][0]
-    control = panel.values[arms[1]][0] if len(arms) > 2 else base
-    telling = -base if panel.kind == "domain" else base - control
-    order = sorted(range(len(base)), key=lambda at: (-telling[at], hashlib.md5(panel.items[at].encode()).digest()))
-    samples = {
-        arm: {
-            sample.item: sample
-            for sample in data.store.samples(data.arms[arm][0]["fingerprint"], panel.benchmark)
-            if sample.prompt and sample.fingerprint == panel.evaluations[arm][0]
-        }
-        for arm in arms
-    }
-    prompts = [sample.prompt for sample in samples[BASE].values()]
-    names = [panel.items[at] for at in order[:ANSWERS] if all(panel.items[at] in own for own in samples.values())]
-    return [
-        Answered(
-            _without_template(samples[BASE][name].prompt, prompts), {arm: samples[arm][name].response for arm in arms}
-        )
-        for name in names
-    ]
-
-
-def _without_template(prompt: str, prompts: list[str]) -> str:
-    """Cut the chat markup that all prompts share, up to the last line break or special token in it."""
-    if len(set(prompts)) < 2:
-        return prompt
-    head = re.match(r".*(?:\n|\|>|\[INST\])", shared_prefix(prompts), re.DOTALL)
-    tail = re.search(r"(?:<|\[/INST\]|\n).*", shared_prefix([each[::-1] for each in prompts])[::-1], re.DOTALL)
-    return prompt[head.end() if head else 0 : len(prompt) - (len(tail[0]) if tail else 0)].strip() or prompt
 
 
 def _one_line(text: str) -> str:

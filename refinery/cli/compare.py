@@ -9,8 +9,7 @@ from typing import Annotated, Any
 import typer
 
 from evals.compare.comparable import UNKNOWN
-from evals.compare.gates import unit_of
-from evals.compare.pairs import MEANS, Line
+from evals.compare.pairs import Line
 from evals.foreign.store import Imported, read, write
 from evals.stats import odds_ratio
 from refinery import old_names
@@ -27,12 +26,11 @@ from refinery.cli.options import (
 from refinery.cli.printing import add, console, echo, print_json, table
 from refinery.errors import UserError
 from refinery.pipeline.compare import asked, compared
-from refinery.pipeline.comparison_table import Compared
+from refinery.pipeline.comparison_table import Compared, verdict_blocks
 from refinery.pipeline.gates import Judged, NotDecided, gates_of, judge
 from refinery.pipeline.stored_spec import located
 from refinery.spec.load import load_spec
 from refinery.store.store import Store
-from reports import numbers
 from reports.blocks import Block, Bullets, Heading
 from reports.formats import terminal
 from reports.formats.markdown import render
@@ -48,16 +46,23 @@ def compare_command(
         ),
     ],
     accept: Annotated[
-        list[str], typer.Option("--accept", help="A setting that may differ: --accept batch_size. Repeatable.")
+        list[str],
+        typer.Option(
+            "--accept",
+            help="An evaluation setting that may differ between the two, as in --accept batch_size. Repeatable.",
+        ),
     ] = [],  # noqa: B006
     fail_if: FailIf = [],  # noqa: B006
     fail_unless: FailUnless = [],  # noqa: B006
     set_: OverridesOfAll = [],  # noqa: B006
     json: Json = False,
     markdown: Annotated[bool, typer.Option("--markdown", help="Print Markdown, for a pull request.")] = False,
+    all_tests: Annotated[
+        bool, typer.Option("--all-tests", help="Also show McNemar's test, a permutation test and effect sizes.")
+    ] = False,
 ) -> None:
     if json and markdown:
-        raise UserError("--json and --markdown are two forms of one answer: give one of them")
+        raise UserError("--json and --markdown cannot be combined: give one of them")
     wanted = asked(what, set_)
     gates = gates_of(fail_if, fail_unless)
     found = compared(wanted, accept)
@@ -66,30 +71,27 @@ def compare_command(
         print_json({"comparisons": [_plain(each) for each in found], "gates": judged, "gates_not_decided": left_open})
         raise typer.Exit(any(each.failed for each in judged))
     if markdown:
-        echo(_markdown(found, judged, left_open), nl=False)
+        echo(_markdown(found, judged, left_open, all_tests=all_tests), nl=False)
         raise typer.Exit(any(each.failed for each in judged))
     out = console()
     for each in found:
-        terminal.draw(out, each.blocks(explained=each is found[-1]))
+        terminal.draw(out, each.blocks(explained=each is found[-1], all_tests=all_tests))
         out.print()
+    terminal.draw(out, verdict_blocks(found))
     enforce_gates(judged, left_open)
 
 
-def _markdown(found: Sequence[Compared], judged: Sequence[Judged], left_open: Sequence[NotDecided]) -> str:
-    """Render the gates' verdicts (or the means, without gates), then each model's gains and losses."""
-    said = [*map(verdict, judged), *map(not_decided, left_open)] or [*map(_in_short, found)]
-    blocks: list[Block] = [Bullets(said)]
+def _markdown(
+    found: Sequence[Compared], judged: Sequence[Judged], left_open: Sequence[NotDecided], *, all_tests: bool
+) -> str:
+    """A pull request is read from the top, so the results of the conditions and the verdicts come first."""
+    blocks: list[Block] = [
+        Bullets([*map(verdict, judged), *map(not_decided, left_open), *map(Compared.verdict, found)])
+    ]
     for each in found:
-        blocks += [Heading(f"{each.first} (A) → {each.second} (B)"), *each.blocks(explained=each is found[-1])[1:]]
+        tables = each.blocks(explained=each is found[-1], all_tests=all_tests)[1:]
+        blocks += [Heading(f"{each.first} (A) → {each.second} (B)"), *tables]
     return render("What the model gained and forgot", [], blocks)
-
-
-def _in_short(found: Compared) -> str:
-    """Summarize the means, plus the single benchmarks of any kind that has no mean."""
-    alone = [line for line in found.lines if unit_of(line.name) == "pp" and MEANS.get(line.kind) not in found.means]
-    lines = [*found.means.values(), *alone]
-    changes = [f"{line.name} {numbers.points_interval(line.difference)} points" for line in lines]
-    return f"{found.first} → {found.second}: {', '.join(changes) or 'nothing can be compared'}"
 
 
 def _plain(found: Compared) -> dict[str, Any]:
@@ -107,24 +109,27 @@ def _plain(found: Compared) -> dict[str, Any]:
 
     about = {"first": found.first, "second": found.second, "refused": found.refused, "notes": found.notes}
     means = [line(mean) for mean in found.means.values()]
-    return about | {"benchmarks": [line(each) for each in found.lines], "means": means}
+    return about | {"benchmarks": [line(each) for each in found.lines], "means": means, "verdict": found.verdict()}
 
 
 # ---- models evaluated elsewhere
 
 
-EXPLAINED = """unknown: settings that the tool did not write down. Of the task and its prompts
-they do no harm where both turn out to have asked the same prompts; generation
-(what a checkpoint's own settings change in its answers) is refused until
---accept generation, which is yours to say where you know it to be alike."""
+EXPLAINED = """unknown: settings that the tool did not record. Unknown task and prompt settings
+are harmless if both sides used the same prompts. Unknown `generation` (the
+checkpoint's generation config) blocks a comparison; pass --accept generation
+if you know that both sides used the same."""
 
 
 def import_(
-    path: Annotated[Path, typer.Argument(help="A folder or file of lm-eval or inspect_ai.", show_default=False)],
+    path: Annotated[
+        Path, typer.Argument(help="A result folder or file from lm-eval or inspect_ai.", show_default=False)
+    ],
     into: Annotated[Path, typer.Argument(help="The spec, run folder or .duckdb store.", show_default=False)],
-    name: Annotated[str, typer.Option("--name", help="What to call the model.")] = "",
+    name: Annotated[str, typer.Option("--name", help="Name of the model in the store.")] = "",
     seed: Annotated[
-        int | None, typer.Option("--seed", help="Its training seed: imports of one name are then runs of one method.")
+        int | None,
+        typer.Option("--seed", help="Its training seed. Imports with the same name count as seeds of one method."),
     ] = None,
     set_: Overrides = [],  # noqa: B006
     json: Json = False,

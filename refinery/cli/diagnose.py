@@ -41,16 +41,18 @@ def diagnose(
     spec: SpecOrStore,
     steps: Annotated[
         tuple[str, str] | None,
-        typer.Option("--steps", help="Compare these two: step names, or raw for the reference answers.", metavar="A B"),
+        typer.Option("--steps", help="The two steps to compare; raw means the reference answers.", metavar="A B"),
     ] = None,
     sweep: Annotated[
-        str, typer.Option("--sweep", help="Rows that pass as this threshold moves, such as min_cosine.")
+        str, typer.Option("--sweep", help="Show how many rows pass as this threshold varies, such as min_cosine.")
     ] = "",
     model: Annotated[
-        str, typer.Option("--model", help="Ask this model of the spec for its own answers and for likelihoods.")
+        str, typer.Option("--model", help="A model of the spec to compare with: its own answers and its likelihoods.")
     ] = "",
-    rows: Annotated[int, typer.Option("--rows", min=1, help="How many rows that model is asked about.")] = 200,
-    max_tokens: Annotated[int, typer.Option("--max-tokens", min=1, help="Limit of its own answers.")] = 512,
+    rows: Annotated[int, typer.Option("--rows", min=1, help="Number of rows sent to --model.")] = 200,
+    max_tokens: Annotated[
+        int, typer.Option("--max-tokens", min=1, help="Maximum tokens in an answer of --model.")
+    ] = 512,
     full: Annotated[bool, typer.Option("--full", help="Show every measure, of every pair of steps.")] = False,
     set_: Overrides = [],  # noqa: B006
     json: Json = False,
@@ -184,10 +186,10 @@ OF_TRAINING = "train.seeds=", "train.defaults."
 
 def attribute(
     spec: Annotated[Path, typer.Argument(help="The spec, run folder or .duckdb store.", show_default=False)],
-    method: Annotated[str, typer.Argument(help="Which method's training; the first one by itself.")] = "",
-    seed: Annotated[int | None, typer.Option("--seed", help="Which training of it; the first one by itself.")] = None,
-    data: Annotated[str, typer.Option("--rows", help="What it learnt from: a file of rows, a step or a source.")] = "",
-    out: Annotated[Path | None, typer.Option("--out", help="The file to write; beside the store by itself.")] = None,
+    method: Annotated[str, typer.Argument(help="The method whose training run is examined. Default: the first.")] = "",
+    seed: Annotated[int | None, typer.Option("--seed", help="Seed of the training run. Default: the first.")] = None,
+    data: Annotated[str, typer.Option("--rows", help="Its training rows: a file, a step or a source.")] = "",
+    out: Annotated[Path | None, typer.Option("--out", help="The file to write. Default: beside the store.")] = None,
     top: Annotated[int, typer.Option("-n", min=1, help="How many rows to show.")] = 10,
     set_: Overrides = [],  # noqa: B006
     json: Json = False,
@@ -195,13 +197,15 @@ def attribute(
         bool,
         typer.Option(
             "--prove",
-            help="Train again without the costliest tenth, and tell whether it was them. How weights from elsewhere "
-            "were trained is said so: --set train.defaults.learning_rate=1e-4.",
+            help="Retrain without the 10% most harmful rows and compare with removing a random 10%. For an external "
+            "checkpoint, give its training settings: --set train.defaults.learning_rate=1e-4.",
         ),
     ] = False,
     rehearse: Annotated[
         str,
-        typer.Option("--rehearse", help="Rows to mix in, named as for --rows: which ones bring back what was lost."),
+        typer.Option(
+            "--rehearse", help="Candidate replay rows, named as for --rows: rank them by how much they restore."
+        ),
     ] = "",
 ) -> None:
     from refinery.pipeline import prove as proving
@@ -209,7 +213,7 @@ def attribute(
     from refinery.pipeline.attribute import attribute as attributed
 
     if prove and rehearse:
-        raise UserError("--prove is about the rows that it learnt from, --rehearse about others: give one of them")
+        raise UserError("--prove tests the training rows and --rehearse ranks other rows: give one of them")
     settings = [each for each in set_ if prove and each.startswith(OF_TRAINING)]
     loaded, progress = stored_spec.spec_of(spec, [each for each in set_ if each not in settings]), Display()
     if settings and loaded.train:
@@ -245,7 +249,7 @@ def attribute(
         words += [*(["--rows", data] if data else []), *(part for each in set_ for part in ("--set", each)), "--prove"]
         if found.method in loaded.checkpoints:
             words += ["--set", "train.defaults.learning_rate=RATE", "--set", "train.defaults.epochs=EPOCHS"]
-        said = f"next: {shlex.join(words)}  (trains without them: was it them?)"
+        said = f"next: {shlex.join(words)}  (retrains without them, to test this)"
     return console().print(said, markup=False, soft_wrap=True)
 
 
@@ -261,12 +265,12 @@ def show_attribution(found: "Attribution", path: Path, top: int) -> None:
             listed = ", ".join(f"{name} {count}" for name, count in items.most_common())
             say(f"{found.method} {words} {items.total()} items: {listed}")
     if found.explained is not None and found.explained < found.lost.total():
-        say(f"The costs are measured on {found.explained} of the lost items.")
+        say(f"Influence is measured on {found.explained} of the lost items.")
     if found.learnt:
         costliest = found.rows[: found.tenth]
         say(
-            f"The costliest tenth, {len(costliest)} of {len(found.rows)} rows, has {found.share(costliest):.0%} of the "
-            f"push towards what was lost (seed {found.seed}; --seed takes another)."
+            f"The most harmful 10%, {len(costliest)} of {len(found.rows)} rows, have {found.share(costliest):.0%} of "
+            f"the influence on the lost items (seed {found.seed}; --seed picks another)."
         )
     wide = max(16, (screen.width - 48) // 2)
     shown = columns("row", "cost", "±", "question", "teaches", "like the lost", right=("cost", "±"))
@@ -276,9 +280,9 @@ def show_attribution(found: "Attribution", path: Path, top: int) -> None:
         near = f"{row.near[0]['benchmark']} {row.near[0]['likeness']:.2f}" if row.near else ""
         add(shown, row.example.id[:8], f"{row.cost:+.2g}", error, *texts, near)
     screen.print(shown)
-    say("cost: how much likelier learning the row made the new, worse answers; it has no unit, compare rows by it")
+    say("cost: influence score, how much the row raised the new, worse answers (no unit)")
     say("like the lost: the nearest lost item's benchmark, and the cosine of their gradients")
-    say(f"every row, the costliest first: {path}, and in `refinery view`")
+    say(f"every row, most harmful first: {path}, and in `refinery view`")
 
 
 def _short(text: str, wide: int) -> str:

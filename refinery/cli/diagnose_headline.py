@@ -63,10 +63,18 @@ LOOKS = (
     ),
     Bounds("answer_refined", "Wrong answers are taught: add a check_answer.", "What is taught is right.", below=0.9),
     Bounds(
-        "false_accepts", "The gate lets wrong ones through: raise it.", "Few of those let through are wrong.", above=0.1
+        "false_accepts",
+        "Wrong answers pass the filter: raise its threshold.",
+        "Few of those let through are wrong.",
+        above=0.1,
     ),
-    Bounds("false_rejects", "The gate refuses right ones: lower it.", "Few of those refused were right.", above=0.3),
-    Bounds("fell_back", "Many rows gave up and keep the raw answer.", "Few rows gave up.", above=0.3),
+    Bounds(
+        "false_rejects",
+        "The filter rejects right answers: lower its threshold.",
+        "Few of those rejected were right.",
+        above=0.3,
+    ),
+    Bounds("fell_back", "Many rows fell back to the raw answer.", "Few rows fell back.", above=0.3),
     Bounds("numbers_kept", "Numbers were dropped or changed.", "Nearly all numbers are kept.", below=0.9),
     Bounds("numbers_made_up", "Many numbers are not in the raw answer.", "Few numbers are made up.", above=0.2),
     Bounds("names_made_up", "Many names are not in the raw answer.", "Few names are made up.", above=0.2),
@@ -74,8 +82,8 @@ LOOKS = (
     Bounds("identical", "Most answers are as they were.", "Most answers were rewritten.", above=0.5),
     Bounds(
         "words_ratio",
-        "Refined answers are of another size.",
-        "Refined answers are of much the same size.",
+        "Refined answers differ in length.",
+        "Refined answers have about the same length.",
         below=0.6,
         above=1.6,
     ),
@@ -176,7 +184,7 @@ def _foot(out: Console, found: Measured, others: Sequence[tuple[str, str]]) -> N
         lines = textwrap.wrap(f"note: {note}", WIDTH, max_lines=2, placeholder=" …")
         out.print(Text("\n".join(lines), style="dim"))
     rest = f", and {', '.join(f'{raw} → {refined}' for raw, refined in others)}" if others else ""
-    said = "Intervals are 95%; bad is an interval wholly beyond a convention's bound."
+    said = "Intervals are 95%; a measure is flagged if its interval is past a rule of thumb."
     said += f" --full shows all measures{rest}; --json has them exactly."
     out.print(Text(said, style="dim"))
 

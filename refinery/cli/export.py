@@ -29,29 +29,31 @@ def export_command(
         str, typer.Option("--format", help="jsonl, parquet, or hf: a Hugging Face dataset folder.")
     ] = "",
     split: Annotated[
-        str, typer.Option("--split", help="train, validation, test or all; by itself train for a file, all for hf.")
+        str, typer.Option("--split", help="train, validation, test or all. Default: train for a file, all for hf.")
     ] = "",
     pairs: Annotated[
         bool,
-        typer.Option("--pairs", help="Preference pairs for DPO: prompt, chosen, rejected, of judged candidates."),
+        typer.Option(
+            "--pairs", help="Write preference pairs for DPO (prompt, chosen, rejected) from judged candidates."
+        ),
     ] = False,
     min_difference: Annotated[
-        float, typer.Option("--min-difference", min=0, help="With --pairs: between the two's judgements, at least.")
+        float, typer.Option("--min-difference", min=0, help="With --pairs: minimum difference between the two scores.")
     ] = 0.0,
-    license_: Annotated[str, typer.Option("--license", help="Of the exported set, for its card.")] = "",
+    license_: Annotated[str, typer.Option("--license", help="Licence of the exported dataset, for its card.")] = "",
     push: Annotated[str, typer.Option("--push", help="Upload the hf folder to this dataset repository too.")] = "",
     public: Annotated[bool, typer.Option("--public", help="With --push: make the repository public.")] = False,
     set_: Overrides = [],  # noqa: B006
     columns: Annotated[
-        str, typer.Option("--columns", help="Write only these columns, with commas between them: messages.")
+        str, typer.Option("--columns", help="Write only these comma-separated columns, such as: messages.")
     ] = "",
 ) -> None:
     kind = _format(format_, to)
     splits = _splits(split or ("all" if kind == "hf" else "train"))
     if push and kind != "hf":
-        raise UserError("export: --push goes with --format hf")
+        raise UserError("export: --push needs --format hf")
     if min_difference and not pairs:
-        raise UserError("export: --min-difference goes with --pairs")
+        raise UserError("export: --min-difference needs --pairs")
     store, loaded = opened(spec, set_)
     row = _step(store, loaded, step)
     called = {each["fingerprint"]: each["name"] for each in looking.latest(store, step_names(loaded))}
@@ -94,7 +96,7 @@ def _step(store: Store, spec: Spec | None, name: str) -> Row:
         raise UserError(f'export: the spec has no step "{name}"{did_you_mean(name, step_names(spec))}')
     if name not in steps:
         known = did_you_mean(name, steps) or (f" (there are: {', '.join(steps)})" if steps else "")
-        raise UserError(f'export: no step "{name}" in {store.path.name} yet{known}; refinery run makes it')
+        raise UserError(f'export: no step "{name}" in {store.path.name} yet{known}; run `refinery run` first')
     waiting, done = [name], set()
     while waiting:
         current = waiting.pop()
@@ -103,7 +105,7 @@ def _step(store: Store, spec: Spec | None, name: str) -> Row:
         done.add(current)
         row = steps.get(current)
         if row is None or row["status"] != "complete" or (spec is not None and not _as_written(spec, steps, row)):
-            raise UserError(f"export: step {current} is not as the spec has it now; refinery run brings it up to date")
+            raise UserError(f"export: step {current} is out of date with the spec; `refinery run` updates it")
         waiting += spec.graph[current].upstream if spec is not None and current in spec.graph else []
     return steps[name]
 

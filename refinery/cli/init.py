@@ -1,16 +1,13 @@
 """Getting started with a spec: `refinery init` writes one, `validate` checks one, `schema` says what one may hold."""
 
 import difflib
-import itertools
 import json as json_
-import re
 import shlex
+import textwrap
 from pathlib import Path
 from typing import Annotated
 
 import typer
-from rich.console import Console
-from rich.table import Table
 
 from refinery import old_names
 from refinery.cli import options
@@ -24,13 +21,64 @@ from refinery.spec.spec import step_notes
 
 NOT_STARTERS = ("alpaca", "lab_tuned")
 """One needs data that are not shipped, the other is a long comparison."""
+GROUPS = {
+    "Try it on the shipped small model (minutes, no GPU)": {
+        "quickstart": "The shortest spec: rewrite answers, train, evaluate",
+        "lab": "Three ways to train on one domain, compared",
+    },
+    "Fine-tune a real model": {
+        "qlora": "A 7B model with QLoRA, for one GPU of 24 GB",
+        "raft_qwen": "RAFT (arXiv:2606.00147) on your rows and a 7B model",
+        "smollm2": "A 135M model learns function calls",
+        "smollm2_chemistry": "The same model learns chemistry questions",
+        "general_suite": "What plain SFT forgets on six lm-eval tasks",
+    },
+    "Compare training methods and settings": {
+        "baselines": "Replay, regularisers and weight merging against SFT",
+        "distillation": "On-policy distillation: teachers and divergences",
+        "contexts": "Which context the teacher needs to see",
+        "keep_general": "Choose the learning rate that forgets least",
+        "continual": "Two domains, one after the other",
+        "matrix": "One spec over a grid of domains and settings",
+        "dpo": "Build preference pairs and train with DPO",
+        "grpo": "GRPO with an answer check as the reward",
+    },
+    "Filter, select and mix rows": {
+        "filters": "Every filter and answer check, on thirty rows",
+        "shaping": "Deduplicate, decontaminate, sample, split, mix, export",
+        "judged": "Sample many drafts; select, grade or merge them",
+    },
+    "Rewrite answers in the model's own words": {
+        "raft_stage1": "RAFT's data stage: rewrite, filter by cosine, merge",
+        "sdft2024": "Rewrite and check each answer (arXiv:2402.13669)",
+        "self_sft": "The model's own correct answers (arXiv:2510.18874)",
+        "s3ft": "Own answer, else a paraphrase (arXiv:2502.08130)",
+        "mind_the_gap": "Own answer, else a retelling (arXiv:2509.15157)",
+        "rewriting_agent": "A prompted rewriter, verified (arXiv:2602.11220)",
+        "rewriting_rl": "The same rewriter, trained with RL",
+        "dart": "DART: an RL-trained rewriter (arXiv:2605.26924)",
+    },
+    "Generate new rows": {
+        "knowledge_qa": "Question-answer pairs from documents",
+        "magpie": "Prompts and answers by Magpie (arXiv:2406.08464)",
+        "ssr": "Synthetic replay data (arXiv:2403.01244)",
+        "sft_from_teacher": "A stronger model's checked answers",
+        "sdft_demonstrations": "Demonstrations for self-distillation (arXiv:2601.19897)",
+    },
+    "Use a model server": {
+        "served": "Rewrite and score through OpenAI-compatible servers",
+        "served_teacher": "Distil from a larger model on a server",
+    },
+}
+"""The ready specs by purpose, for --list."""
+WIDTH = 80
 
 
 def init(
     template: Annotated[
         str, typer.Argument(help="A ready spec (--list shows them), or with --model a file of rows.")
     ] = "lab",
-    list_: Annotated[bool, typer.Option("--list", help="List the ready specs and what they do.")] = False,
+    list_: Annotated[bool, typer.Option("--list", help="List the ready specs by purpose.")] = False,
     to: Annotated[Path, typer.Option("--to", help="Folder to write into.")] = Path(),
     force: Annotated[bool, typer.Option("--force", help="Overwrite a ready spec's files.")] = False,
     model: options.Model = None,
@@ -41,16 +89,13 @@ def init(
     judge: options.JudgeModel = None,
     judge_url: options.JudgeUrl = None,
 ) -> None:
-    about_rows = {"test": test, "answers": answers, "prompt_column": prompt_column, "answer_column": answer_column}
-    about_rows |= {"judge": judge, "judge_url": judge_url}
+    about_rows = options.row_options(test, answers, prompt_column, answer_column, judge, judge_url)
     if for_rows := options.write_spec_for_rows(Path(template), model, **about_rows, **({"to": to} if model else {})):
         return typer.echo(f"next: {shlex.join(['refinery', 'run', str(for_rows)])}")
     folder = _ready_specs()
     starters = sorted(path.stem for path in folder.glob("*.yaml") if path.stem not in NOT_STARTERS)
     if list_:
-        from refinery.cli.printing import console
-
-        return _list_starters(console(), folder, starters)
+        return echo(_list_starters(folder, starters))
     if template not in starters:
         raise UserError(f'no starter "{template}"{_meant(template, starters)}; there are: {", ".join(starters)}')
     spec = folder / f"{template}.yaml"
@@ -84,17 +129,28 @@ def _meant(template: str, starters: list[str]) -> str:
     return did_you_mean(template, starters) or (f' (did you mean "{words[close[0]]}"?)' if close else "")
 
 
-def _list_starters(out: Console, folder: Path, starters: list[str]) -> None:
-    """A line for each: the first sentence of the comment at its top."""
+def _list_starters(folder: Path, starters: list[str]) -> str:
+    """One line per spec. A spec that no group lists comes last, with the start of the comment at its top."""
+    grouped = {name for group in GROUPS.values() for name in group}
+    others = {name: _read_description(folder / f"{name}.yaml") for name in starters if name not in grouped}
+    indent = max(map(len, starters)) + 4
+    lines = []
+    for title, group in {**GROUPS, "Other": others}.items():
+        rows = [
+            f"  {name}".ljust(indent) + textwrap.shorten(description, WIDTH - indent, placeholder=" ...")
+            for name, description in group.items()
+            if name in starters
+        ]
+        lines += [title, *rows, ""] if rows else []
+    lines += ["To write one of these: refinery init NAME", "For your own rows:     refinery init ROWS --model MODEL"]
+    return "\n".join(lines)
 
-    grid = Table.grid(padding=(0, 2, 0, 0))
-    grid.add_column(no_wrap=True)
-    for name in starters:
-        lines = (folder / f"{name}.yaml").read_text("utf-8").splitlines()[2:]
-        comment = itertools.takewhile(lambda line: line.startswith("#"), lines)
-        text = " ".join(" ".join(line.removeprefix("#") for line in comment).split())
-        grid.add_row(name, re.split(r"(?<=\.) (?=[A-Z])", text)[0])
-    out.print(grid)
+
+def _read_description(spec: Path) -> str:
+    """The first two lines of a ready spec name its schema and its command."""
+    return " ".join(
+        line.removeprefix("#") for line in spec.read_text("utf-8").splitlines()[2:4] if line.startswith("#")
+    )
 
 
 def validate(spec: SpecPath, set_: Overrides = [], json: Json = False) -> None:  # noqa: B006
@@ -117,7 +173,7 @@ def validate(spec: SpecPath, set_: Overrides = [], json: Json = False) -> None: 
 
 
 def schema(
-    markdown: Annotated[bool, typer.Option("--markdown", help="The reference for people instead.")] = False,
+    markdown: Annotated[bool, typer.Option("--markdown", help="Print the reference as Markdown instead.")] = False,
 ) -> None:
     if markdown:
         from refinery.cli.reference import markdown as reference

@@ -37,18 +37,20 @@ def label(
     spec: SpecOrStore,
     step: Annotated[str, typer.Argument(help="The step whose answers are judged.", show_default=False)],
     against: Annotated[
-        str, typer.Option("--against", help="Compared with this step, or with the raw answers.")
+        str, typer.Option("--against", help="The step to compare with, or raw for the reference answers.")
     ] = "raw",
     rows: Annotated[int, typer.Option("--rows", "-n", min=1, help="How many rows.")] = 100,
-    rater: Annotated[str, typer.Option("--rater", help="Who judges: a name of your choice.")] = "me",
-    judge: Annotated[list[str], typer.Option("--judge", help="Ask this model of the spec instead. Repeatable.")] = [],  # noqa: B006
+    rater: Annotated[str, typer.Option("--rater", help="Name of the rater.")] = "me",
+    judge: Annotated[
+        list[str], typer.Option("--judge", help="Let this model of the spec judge instead. Repeatable.")
+    ] = [],  # noqa: B006
     once: Annotated[
         bool, typer.Option("--once", help="Show each row once, not again with the answers swapped.")
     ] = False,
-    to: Annotated[Path | None, typer.Option("--to", help="Write one HTML file to judge anywhere.")] = None,
-    read: Annotated[Path | None, typer.Option("--read", help="Read the answers.json that such a file gave.")] = None,
-    port: Annotated[int, typer.Option("--port", min=0, max=65535, help="0 takes a free one.")] = 0,
-    seed: Annotated[int, typer.Option("--seed", help="Which rows, and in which order.")] = 0,
+    to: Annotated[Path | None, typer.Option("--to", help="Write a standalone HTML page for judging offline.")] = None,
+    read: Annotated[Path | None, typer.Option("--read", help="Read the answers.json that such a page saved.")] = None,
+    port: Annotated[int, typer.Option("--port", min=0, max=65535, help="Port to listen on; 0 picks a free one.")] = 0,
+    seed: Annotated[int, typer.Option("--seed", help="Seed for the choice and order of rows.")] = 0,
     browser: Annotated[bool, typer.Option("--browser/--no-browser", help="Open the page.")] = True,
     set_: Overrides = [],  # noqa: B006
 ) -> None:
@@ -66,7 +68,7 @@ def label(
     server = Server(work.store, sheet, asked, rater, port)
     echo(f"judge {len(sheet.pairs)} rows at {server.address}\nanswers are saved as they come; Ctrl-C ends")
     server.serve(browser=browser)
-    echo(f"\n{len(server.answers())} of {len(asked)} judged; the same command goes on")
+    echo(f"\n{len(server.answers())} of {len(asked)} judged; the same command resumes")
 
 
 def _sheet(work: Diagnosis, step: str, against: str, rows: int, seed: int) -> tuple[Sheet, dict[str, str]]:

@@ -18,13 +18,11 @@ if TYPE_CHECKING:
 
 SpecPath = Annotated[Path, typer.Argument(help="The YAML spec.", show_default=False)]
 SpecOrStore = Annotated[Path, typer.Argument(help="The YAML spec, or a .duckdb store.", show_default=False)]
-Overrides = Annotated[
-    list[str], typer.Option("--set", help="Override one key: --set train.seeds=[0,1]. May be given again.")
-]
+Overrides = Annotated[list[str], typer.Option("--set", help="Override one key: --set train.seeds=[0,1]. Repeatable.")]
 OverridesOfAll = Annotated[list[str], typer.Option("--set", help="Override one key of every spec. Repeatable.")]
 Processes = Annotated[
     int | None,
-    typer.Option("--processes", min=1, help="How many train together: one for each GPU, unless fewer are wanted."),
+    typer.Option("--processes", min=1, help="Number of training processes. Default: one per GPU."),
 ]
 Model = Annotated[
     str | None,
@@ -52,23 +50,36 @@ JudgeUrl = Annotated[
     str | None,
     typer.Option("--judge-url", help="The judge's OpenAI-compatible server, up to /v1; its key is $OPENAI_API_KEY."),
 ]
-Json = Annotated[bool, typer.Option("--json", help="Print JSON alone on stdout.")]
+Json = Annotated[bool, typer.Option("--json", help="Print only JSON on stdout.")]
 FailIf = Annotated[
     list[str],
     typer.Option(
         "--fail-if",
-        help='Exit code 1 where this is proven: "general_mean < -2pp". WHAT is general_mean, domain_mean or a '
-        "benchmark (movement/... in nats, not pp), METHOD:WHAT one method's; proven: the whole 95% interval lies "
-        "there. Repeatable.",
+        help='Exit with code 1 if the whole 95% interval meets this condition: "general_mean < -2pp". Name '
+        "general_mean, domain_mean or a benchmark (movement/... is in nats, not pp); prefix METHOD: for one "
+        "method. Repeatable.",
     ),
 ]
 FailUnless = Annotated[
     list[str],
     typer.Option(
         "--fail-unless",
-        help='Exit code 1 unless this is proven: "general_mean > -2pp" demands proof that no more is lost. Repeatable.',
+        help='Exit with code 1 unless the whole 95% interval meets this condition: "general_mean > -2pp". Repeatable.',
     ),
 ]
+
+
+def row_options(
+    test: Path | None,
+    answers: str | None,
+    prompt_column: str | None,
+    answer_column: str | None,
+    judge: str | None,
+    judge_url: str | None,
+) -> dict[str, Any]:
+    """Return the options that describe a file of rows, as keywords of refinery.init and refinery.repair."""
+    columns = {"prompt_column": prompt_column, "answer_column": answer_column}
+    return {"test": test, "answers": answers, **columns, "judge": judge, "judge_url": judge_url}
 
 
 def write_spec_for_rows(rows: Path, model: str | None, **options: Any) -> Path | None:

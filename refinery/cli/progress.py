@@ -111,7 +111,7 @@ def _show_comparison(out: Console, data: ReportData) -> None:
             out.print(said, style="bold", markup=False, soft_wrap=True)
         notes += [*few(data.comparison), *data.comparison.notes]
     elif data.base and data.spec.evaluate and not data.spec.compared:
-        notes.append(f"the base alone was scored: `{data.spec.command('status')}` shows its scores")
+        notes.append(f"only the base was scored: `{data.spec.command('status')}` shows its scores")
     for note in dict.fromkeys(notes):
         out.print(f"note: {note}", style="yellow", markup=False, soft_wrap=True)
 
@@ -136,7 +136,7 @@ def _show_matrix(out: Console, spec: Spec) -> None:
         add(found, *keys, method, str(len({row["seed"] for row in some})), *means)
     out.print(found if rows else "no scores yet")
     if failed := sum(row["status"] == "failed" for row in store.cells()):
-        out.print(f"{failed} cells failed: `{spec.command('train')}` tries them again", markup=False)
+        out.print(f"{failed} cells failed: `{spec.command('train')}` retries them", markup=False)
     out.print(f"every score: {spec.store_path.parent / MATRIX}", soft_wrap=True)
 
 

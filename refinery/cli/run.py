@@ -1,7 +1,7 @@
 """`refinery run`, `repair`, `train` and `retry`: the main flow, or parts of it, with live progress."""
 
 from pathlib import Path
-from typing import Annotated, Any
+from typing import Annotated
 
 import typer
 from rich.console import Console
@@ -29,7 +29,7 @@ def run(
         typer.Option(
             "--on",
             metavar="CLUSTER",
-            help="Refine and evaluate on a Ray cluster: ray://HOST:10001, its address, or ray for one of this machine.",
+            help="Refine and evaluate on a Ray cluster: ray://HOST:10001, its address, or ray to start a local one.",
         ),
     ] = "",
     set_: Overrides = [],  # noqa: B006
@@ -44,8 +44,7 @@ def run(
     judge: options.JudgeModel = None,
     judge_url: options.JudgeUrl = None,
 ) -> None:
-    about_rows = {"test": test, "answers": answers, "prompt_column": prompt_column, "answer_column": answer_column}
-    about_rows |= {"judge": judge, "judge_url": judge_url}
+    about_rows = options.row_options(test, answers, prompt_column, answer_column, judge, judge_url)
     loaded = load_spec(options.write_spec_for_rows(spec, model, **about_rows) or spec, set_)
     gates = gates_after(loaded, fail_if, fail_unless)
     with interruptible(loaded, *(["--on", on] if on else [])):
@@ -60,7 +59,10 @@ def repair(
     base: Annotated[str, typer.Option("--base", help="The model that it was trained from.", show_default=False)],
     rows: Annotated[
         Path | None,
-        typer.Option("--rows", help="Its training rows, or others like them: the domain is then held and checked."),
+        typer.Option(
+            "--rows",
+            help="Its training rows, or others like them: the repair then preserves and checks the domain too.",
+        ),
     ] = None,
     out: Annotated[
         Path | None, typer.Option("--out", help="Folder for model, spec and report. Default: runs/TUNED-repaired.")
@@ -75,13 +77,7 @@ def repair(
 ) -> None:
     from refinery.recipe.repair import write_repair_spec
 
-    about_rows: dict[str, Any] = {
-        "test": test,
-        "answers": answers,
-        "prompt_column": prompt_column,
-        "answer_column": answer_column,
-    }
-    about_rows |= {"judge": judge, "judge_url": judge_url}
+    about_rows = options.row_options(test, answers, prompt_column, answer_column, judge, judge_url)
     written = write_repair_spec(tuned, base, rows=rows, out=out, **about_rows)
     loaded = load_spec(str(written._file), set_)
     with interruptible(loaded):
@@ -90,11 +86,17 @@ def repair(
 
 def train_command(
     spec: SpecPath,
-    plan: Annotated[bool, typer.Option("--plan", help="Only show the trainings and what they would take.")] = False,
+    plan: Annotated[
+        bool, typer.Option("--plan", help="Only list the training runs with their estimated time and memory.")
+    ] = False,
     set_: Overrides = [],  # noqa: B006
     json: Json = False,
     memory: Annotated[
-        str | None, typer.Option("--memory", help="With --plan: of the GPU to plan for, as 24GB; else the one here.")
+        str | None,
+        typer.Option(
+            "--memory",
+            help="With --plan: the GPU to plan for, as 24GB, or 4x80GB for several. Default: this machine's.",
+        ),
     ] = None,
     processes: Processes = None,
 ) -> None:
@@ -112,7 +114,7 @@ def retry(
     spec: SpecPath,
     reason: Annotated[
         list[str],
-        typer.Option("--reason", help="Also rows that failed for this reason. Repeatable."),
+        typer.Option("--reason", help="Also retry rows that failed for this reason. Repeatable."),
     ] = [],  # noqa: B006
     set_: Overrides = [],  # noqa: B006
 ) -> None:

@@ -39,13 +39,13 @@ def show_command(
     ] = "",
     reason: Annotated[str, typer.Option("--reason", help="Only rows with this reason.")] = "",
     dropped: Annotated[bool, typer.Option("--dropped", help="Only rows that were dropped.")] = False,
-    search: Annotated[str, typer.Option("--search", help="Only rows that hold this text.")] = "",
+    search: Annotated[str, typer.Option("--search", help="Only rows that contain this text.")] = "",
     row: Annotated[str, typer.Option("--row", help="One row's whole history, by id (a prefix will do).")] = "",
     set_: Overrides = [],  # noqa: B006
     json: Json = False,
 ) -> None:
     if dropped and action not in ("", "dropped"):
-        raise UserError(f"--dropped and --action {action} ask for different rows")
+        raise UserError(f"--dropped and --action {action} select different rows")
     wanted = Wanted("dropped" if dropped else action, reason, search)
     store, loaded = opened(spec, set_)
     steps = looking.latest(store, step_names(loaded))
@@ -93,7 +93,7 @@ def print_funnel(out: Console, funnel: list[Funnel]) -> None:
     for step in funnel:
         for part in step.reasons:
             if part["reason"] != "ok":
-                again = "asked again by the next run" if part["transient"] else ""
+                again = "retried by the next run" if part["transient"] else ""
                 add(reasons, step.name, part["action"].replace("_", " "), part["reason"], number(part["rows"]), again)
     if reasons.row_count:
         out.print()
@@ -159,13 +159,13 @@ def _end_of(prompt: str) -> str:
 def _cost(found: Row) -> str:
     """ "+0.012 ±0.004, place 3 of 320 for sft_raw seed 0": how much a step on the row pushes towards what was lost."""
     error = "" if found["error"] is None else f" ±{found['error']:.2g}"
-    which = f"place {found['place']:,} of {found['among']:,} for {found['method']} seed {found['seed']}"
+    which = f"rank {found['place']:,} of {found['among']:,} for {found['method']} seed {found['seed']}"
     return f"{found['cost']:+.2g}{error}, {which}{'' if found['learnt'] else ', which did not learn it'}"
 
 
 def print_row(out: Console, row: Shown, cost: Sequence[Row] = (), *, history: bool = False) -> None:
     """Print one row at one step. In a history, the question is printed above and unchanged text is not repeated."""
-    again = " (asked again by the next run)" if row.transient else ""
+    again = " (retried by the next run)" if row.transient else ""
     head = Text.assemble(("" if history else f"{row.id}  "), (row.step, "bold"), f"  {row.action.replace('_', ' ')}: ")
     out.print(head + Text(f"{row.reason}{again}"))
     stayed = history and row.response is not None and row.response == row.before
@@ -185,7 +185,7 @@ def print_row(out: Console, row: Shown, cost: Sequence[Row] = (), *, history: bo
 
 def view(
     specs: Annotated[list[Path], typer.Argument(help="Specs, run folders or .duckdb stores.", show_default=False)],
-    port: Annotated[int, typer.Option("--port", min=0, max=65535, help="0 takes a free one.")] = 0,
+    port: Annotated[int, typer.Option("--port", min=0, max=65535, help="Port to listen on; 0 picks a free one.")] = 0,
     browser: Annotated[bool, typer.Option("--browser/--no-browser", help="Open the page.")] = True,
     set_: OverridesOfAll = [],  # noqa: B006
 ) -> None:
@@ -193,7 +193,7 @@ def view(
     from reports.view.server import Views
 
     views = Views([seen(path, set_) for path in specs], port)
-    typer.echo(f"{views.address}\nopen to this machine alone; Ctrl-C ends")
+    typer.echo(f"{views.address}\nreachable from this machine only; Ctrl-C ends")
     views.serve(browser=browser)
     typer.echo()
 
@@ -205,7 +205,9 @@ def preview(
     spec: SpecPath,
     rows: Annotated[int, typer.Option("--rows", "-n", min=1, help="How many rows of the train split.")] = 5,
     row: Annotated[str, typer.Option("--row", help="This row alone, by id (a prefix will do).")] = "",
-    seed: Annotated[int | None, typer.Option("--seed", help="Any rows instead of the first, chosen by this.")] = None,
+    seed: Annotated[
+        int | None, typer.Option("--seed", help="Pick random rows with this seed instead of the first ones.")
+    ] = None,
     set_: Overrides = [],  # noqa: B006
     json: Json = False,
 ) -> None:
@@ -223,7 +225,7 @@ def preview(
         out.print(note, style="dim", markup=False)
     asked = f"{found.asked:,} requests ({tokens(found.tokens)} tokens), {found.cached:,} more from the store"
     asked += f", {found.failed:,} that gave nothing usable" if found.failed else ""
-    again = f"`{loaded.command('run')}` asks for none of them again"
+    again = f"`{loaded.command('run')}` reuses them"
     out.print(f"{asked}; answers are kept: {again}", style="dim", markup=False)
 
 

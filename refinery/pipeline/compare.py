@@ -175,6 +175,6 @@ def _two_runs(first: Place, second: Place) -> Asked:
     shared = [name for name in first.names if name in second.names]
     if not shared:
         has = [f"{each.name} has {', '.join(each.names) or 'nothing'}" for each in (first, second)]
-        raise UserError(f"nothing is called the same in both ({'; '.join(has)}): compare RUN_A:METHOD RUN_B:METHOD")
+        raise UserError(f"the two runs share no method name ({'; '.join(has)}): compare RUN_A:METHOD RUN_B:METHOD")
     pairs = [(first.arm(n, f"{first.name}:{n}"), second.arm(n, f"{second.name}:{n}")) for n in shared]
     return Asked(pairs, {**second.kinds(), **first.kinds()})

@@ -1,58 +1,90 @@
 """Render a comparison of two arms as blocks: for a terminal, a notebook and `print`."""
 
 import math
+from collections.abc import Sequence
 
 from evals.compare import pairs
 from evals.compare.comparable import grouped
 from evals.compare.gates import unit_of
-from evals.compare.pairs import Line
+from evals.compare.pairs import MEANS, Line
 from evals.stats import odds_ratio
 from reports import numbers
-from reports.blocks import Block, Cells, Paragraph, Table
+from reports.blocks import Block, Bullets, Cells, Heading, Paragraph, Table
+from reports.data import VALIDATION
 from reports.formats import html, terminal
 
 APART = {
-    "nats": "moved from the base, forward KL in nats a token: lower is nearer to the base",
-    "bits": "likelihood of given answers, bits a byte: lower is likelier",
+    "nats": "Forward KL from the base model, nats per token; lower is closer to the base",
+    "bits": "Loss on given answers, bits per byte; lower is better",
 }
 """Units other than points, each with the caption of its table."""
-CURE = "--accept SETTING compares all the same"
-HOW_TO_READ = """p: adjusted (Holm) over all benchmarks shown; of means as it is. finds: where no
-difference was found, the smallest true one that would be, in 4 cases of 5; of
-benchmarks at 5% over their number, so that it is rather too large.
-lost, gained: items on which A, B did better, a run. odds: gained for a lost.
-McNemar p: the largest of all pairs of runs. flips p: sign flips of items.
-h: Cohen's; 0.2 is small."""
+CURE = "pass --accept SETTING to compare anyway"
+HOW_TO_READ = """p: paired test of B - A. Holm-adjusted over the benchmarks shown, so it can be
+above 0.05 where the interval excludes 0; means are not adjusted.
+MDE: minimum detectable effect at 80% power, shown where p is above 0.05.
+Bonferroni-corrected over benchmarks, so conservative.
+lost, gained: items on which B scores lower, higher than A; mean over seeds."""
+OTHER_TESTS = """odds: gained / lost. McNemar p: exact test, the largest p of all pairs of runs.
+flips p: sign-flip permutation test. h: Cohen's h; 0.2 is small.
+These two p-values are not adjusted and ignore the variance between seeds."""
+MEAN_NAMES = {MEANS["domain"]: "the domain", MEANS["general"]: "general skill"}
+"""What the verdict calls the two means."""
 
 
 class Compared(pairs.Compared):
     """Paired differences of two arms. Displays as tables in a notebook and when printed."""
 
     def __str__(self) -> str:
-        return terminal.text(self.blocks())
+        return terminal.text([*self.blocks(), *verdict_blocks([self])])
 
     def _repr_html_(self) -> str:
-        return html.Page().sections(self.blocks())
+        return html.Page().sections([*self.blocks(), *verdict_blocks([self])])
 
-    def blocks(self, explained: bool = True) -> list[Block]:
-        """`explained`: with a legend of the columns."""
+    def blocks(self, explained: bool = True, *, all_tests: bool = False) -> list[Block]:
+        """`explained`: with a legend of the columns. `all_tests`: with two more tests and effect sizes."""
         found: list[Block] = [Paragraph(f"A {self.first}\nB {self.second}", "lead")]
         asked = [line for line in self.lines if line.changes and line.kind != "movement"]
         lines = [*(line for line in self.lines if unit_of(line.name) == "pp"), *self.means.values()]
         if self.lines:
             runs = self.lines[0].runs
-            paired = f"{runs} pairs of runs" if runs > 1 else "one pair of runs: intervals speak of items alone"
+            paired = f"{runs} pairs of runs" if runs > 1 else "one pair of runs, so no variance of seeds"
             found.append(Paragraph(f"B - A in points, 95% intervals; {paired}"))
         found += [Table.of([_difference(line) for line in lines])] if lines else []
-        found += [Table.of([_changes(line) for line in asked])] if asked else []
+        found += (
+            [Table.of([_changes(line) | (_other_tests(line) if all_tests else {}) for line in asked])] if asked else []
+        )
         for unit, words in APART.items():
             if apart := [line for line in self.lines if unit_of(line.name) == unit]:
                 found += [Paragraph(words), Table.of([_in_unit(line) for line in apart])]
-        found += [Paragraph(HOW_TO_READ, "note")] if self.lines and explained else []
+        if self.lines and explained:
+            found.append(Paragraph(f"{HOW_TO_READ}\n{OTHER_TESTS}" if all_tests else HOW_TO_READ, "note"))
         return [*found, *self._cautions()]
 
+    def verdict(self) -> str:
+        """Say where B is better or worse than A, by the p that the tables show: on the two means, and on each benchmark
+        that is in neither. Distance from the base is neither good nor bad, so it is left out."""
+        scored = [line for line in self.lines if line.kind != "movement"]
+        in_means = [line for line in scored if MEANS.get(line.kind) in self.means]
+        means = [self.means[name] for name in MEAN_NAMES if name in self.means]
+        outcomes: dict[str, list[str]] = {"better": [], "worse": [], "not significantly different": []}
+        for line in [*means, *(line for line in scored if line not in in_means)]:
+            outcomes[_judge(line)].append(f"{MEAN_NAMES.get(line.name, line.name)} ({_describe_change(line)})")
+        clauses = [f"{outcome} on {', '.join(names)}" for outcome, names in outcomes.items() if names]
+        if not clauses:
+            return f"No score of {self.second} could be compared with one of {self.first}."
+        sentences = [f"Compared with {self.first}, {self.second} is {' and '.join(clauses)}."]
+        if worse := [line.name for line in in_means if _judge(line) == "worse"]:
+            sentences.append(f"Significantly worse on: {', '.join(worse)}.")
+        if refused := self._refused_tests():
+            sentences.append(f"Not compared: {', '.join(refused)}.")
+        return " ".join(sentences)
+
+    def _refused_tests(self) -> dict[str, str]:
+        """The validation split only chooses settings, so the base has no score on it, and nothing is missing."""
+        return {name: why for name, why in self.refused.items() if name != VALIDATION or name in self.kinds}
+
     def _cautions(self) -> list[Block]:
-        refused = grouped(self.refused.items())
+        refused = grouped(self._refused_tests().items())
         cure = self.lines and any("not comparable" in words for words in refused)
         found = [*refused, *([CURE] if cure else [])]
         warned = [f"{line.name}: {words}" for line in self.lines for words in line.warnings]
@@ -60,32 +92,53 @@ class Compared(pairs.Compared):
         return [*(Paragraph(words, "warning") for words in found), *(Paragraph(words, "note") for words in notes)]
 
 
+def verdict_blocks(comparisons: Sequence[Compared]) -> list[Block]:
+    return [Heading("Verdict"), Bullets([each.verdict() for each in comparisons], "lead")]
+
+
+def _judge(line: Line) -> str:
+    if line.null:
+        return "not significantly different"
+    return "better" if (line.difference.value > 0) == line.higher_is_better else "worse"
+
+
+def _describe_change(line: Line) -> str:
+    if (unit := unit_of(line.name)) == "pp":
+        return f"{numbers.points(line.difference.value)} points"
+    return f"{numbers.fixed(line.difference.value, 3, sign=True)} {unit}"
+
+
 def _difference(line: Line) -> Cells:
     shares = all(0 <= value <= 1 for value in (line.first, line.second))
     first: Cells = {"benchmark": line.name, "A": f"{100 * line.first:.1f}", "B": f"{100 * line.second:.1f}"}
-    finds = numbers.detectable(line.detectable, shares) if line.null else ""
-    return first | {"B - A": numbers.points_interval(line.difference), "p": _p(_adjusted(line)), "finds": finds}
+    mde = numbers.detectable(line.detectable, shares) if line.null else ""
+    return first | {"B - A": numbers.points_interval(line.difference), "p": _p(_adjusted(line)), "MDE": mde}
 
 
 def _in_unit(line: Line) -> Cells:
     first: Cells = {"prompts": line.name, "A": f"{line.first:.3f}", "B": f"{line.second:.3f}"}
-    finds = f"{line.detectable:.3f}" if line.null else ""
-    return first | {"B - A": numbers.units_interval(line.difference), "p": _p(_adjusted(line)), "finds": finds}
+    mde = f"{line.detectable:.3f}" if line.null else ""
+    return first | {"B - A": numbers.units_interval(line.difference), "p": _p(_adjusted(line)), "MDE": mde}
 
 
 def _adjusted(line: Line) -> float:
     return line.difference.p if math.isnan(line.p_holm) else line.p_holm
 
 
+def _count_changes(line: Line) -> tuple[int, int]:
+    """(lost, gained), summed over the pairs of runs."""
+    return sum(change.lost for change in line.changes), sum(change.gained for change in line.changes)
+
+
 def _changes(line: Line) -> Cells:
-    lost, gained = (sum(getattr(change, side) for change in line.changes) for side in ("lost", "gained"))
     runs = len(line.changes)
-    odds = odds_ratio(lost, gained)[0]
+    lost, gained = (str(count) if runs == 1 else f"{count / runs:.1f}" for count in _count_changes(line))
+    return {"benchmark": line.name, "items": numbers.count(line.n), "lost": lost, "gained": gained}
+
+
+def _other_tests(line: Line) -> Cells:
+    odds = odds_ratio(*_count_changes(line))[0]
     return {
-        "benchmark": line.name,
-        "items": numbers.count(line.n),
-        "lost": str(lost) if runs == 1 else f"{lost / runs:.1f}",
-        "gained": str(gained) if runs == 1 else f"{gained / runs:.1f}",
         "odds": "" if math.isnan(odds) else numbers.fixed(odds, 2),
         "McNemar p": _p(max(change.mcnemar for change in line.changes)),
         "flips p": _p(line.sign_flip),

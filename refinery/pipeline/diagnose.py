@@ -8,8 +8,9 @@ from functools import cached_property
 from typing import TYPE_CHECKING, Any
 
 from refinery.errors import UserError, check_known, did_you_mean
+from refinery.models.local.devices import is_out_of_memory
 from refinery.records import SOURCE
-from refinery.spec.spec import Spec, order
+from refinery.spec.spec import Spec
 from refinery.store.store import Row, Store
 from refinery.versions import needed_by
 from reports.data import RAW, Swept
@@ -22,18 +23,18 @@ if TYPE_CHECKING:
 
 def diagnose_steps(spec: Spec, run: RunContext) -> None:
     """Measure the effect of refining, for the report. Stored measurements are reused."""
-    steps = run.rows_of_steps(spec)
-    for name in order(spec):  # shipped prompts have no raw answers to compare with
-        upstream = spec.graph[name].upstream
-        if all(each not in steps or getattr(spec.all_sources.get(each), "shipped", None) for each in upstream):
-            steps.pop(name, None)
-    if not steps.keys() & spec.graph.keys():
+    work = Diagnosis(run.store, spec, run.rows_of_steps(spec))
+    if not work.refined_steps:
         return
-    work = Diagnosis(run.store, spec, steps)
     pairs = work.pairs()
     for number, (raw, refined) in enumerate(pairs):
         run.progress.update("diagnostics", number, len(pairs), f"{raw} and {refined}")
-        work.compare(raw, refined)
+        try:
+            work.compare(raw, refined)
+        except Exception as error:  # a side measurement must not cost the report
+            if not is_out_of_memory(error):
+                raise
+            run.progress.note(f"note: diagnostics of {raw} and {refined} were left out: out of memory")
     run.progress.update("diagnostics", len(pairs), len(pairs))
 
 
@@ -76,6 +77,18 @@ class Diagnosis:
     steps: dict[str, Row]
     """The newest step of each name, in dependency order."""
 
+    @property
+    def refined_steps(self) -> list[str]:
+        """The steps whose rows have raw answers. Those made from shipped prompts alone have none."""
+        shipped: set[str] = set()
+        for step in self.steps.values():
+            from_shipped = step["upstream"] and shipped.issuperset(step["upstream"])
+            if from_shipped or (step["op"] == SOURCE and step["params"].get("shipped")):
+                shipped.add(step["fingerprint"])
+        return [
+            name for name, step in self.steps.items() if step["op"] != SOURCE and step["fingerprint"] not in shipped
+        ]
+
     def pairs(self, asked: Sequence[str] | None = None) -> list[tuple[str, str]]:
         """Which steps to compare, as (raw, refined). The two in `asked`, if given. Otherwise the raw answers, the first
         step that changed answers and the last step, each with those before it."""
@@ -83,7 +96,9 @@ class Diagnosis:
             if [self.fingerprint(name) for name in asked][1] == "":
                 raise UserError(f"--steps {asked[0]} {asked[1]}: the raw answers come first: --steps raw {asked[0]}")
             return [(asked[0], asked[1])]
-        graph = [name for name, step in self.steps.items() if step["op"] != SOURCE]
+        graph = self.refined_steps
+        if not graph and any(step["op"] != SOURCE for step in self.steps.values()):
+            raise UserError(f"{self.store.path}: its steps only answer shipped prompts, so no answer was refined")
         if not graph:
             raise UserError(f"{self.store.path} holds no refined step yet: run the refine stage first")
         last = self.spec.train.data if self.spec and self.spec.train and self.spec.train.data in graph else graph[-1]
@@ -121,7 +136,7 @@ class Diagnosis:
         found = diagnostics.run(self.store, step, against=against, families=families, pairs=pairs, **tools)
         notes += diagnostics.missing_libraries()
         if not model and not any(row["family"] == "likelihood" for row in found):
-            notes.append("no model was asked: --model self adds distances to its own answers, and likelihoods")
+            notes.append("no model was given: --model self adds distances to its own answers, and likelihoods")
         apart = pairs.fell_back, pairs.left_out, pairs.mixed_in
         return Measured(raw, refined, len(pairs), *apart, found, notes)
 
@@ -195,7 +210,7 @@ class Diagnosis:
         steps = [step for name, step in self.steps.items() if not asked or name in asked]
         gates = find_gates(self.store, steps)
         notes = [
-            f"{param} of {step['name']} ({step['op']}) cannot be moved here: {why}"
+            f"{param} of {step['name']} ({step['op']}) cannot be varied here: {why}"
             for step in steps
             if isinstance(why := thresholds_of(step).get(param), str) and step["params"].get(param) is not None
         ]
@@ -204,6 +219,6 @@ class Diagnosis:
             raise UserError("; ".join(notes))
         if not found:
             known = sorted({gate.param for gate in gates})
-            there = f"; there are: {', '.join(known)}" if known else "; no step of it decided by a threshold"
+            there = f"; there are: {', '.join(known)}" if known else "; none of its steps has a threshold"
             raise UserError(f'no threshold "{param}" in {self.store.path.name}{did_you_mean(param, known)}{there}')
         return [Swept(gate, *examples_near(self.store, gate, self.reference)) for gate in found], notes

@@ -44,7 +44,7 @@ def gates_of(fail_if: Sequence[str], fail_unless: Sequence[str], known: Sequence
     for gate in found:
         if known is not None and gate.what not in known:
             hint = did_you_mean(gate.what, known)
-            raise UserError(f'gate "{gate.text}": no {gate.what}{hint}; there are: {", ".join(known)}')
+            raise UserError(f'condition "{gate.text}": no {gate.what}{hint}; there are: {", ".join(known)}')
     return found
 
 
@@ -59,7 +59,7 @@ def judge(
         concerned = [each for each in found if gate.method in ("", each.second, each.second.rpartition(":")[2])]
         if not concerned:
             there = ", ".join(dict.fromkeys(each.second for each in found))
-            raise UserError(f'gate "{gate.text}": {gate.method} is not compared here; there are: {there}')
+            raise UserError(f'condition "{gate.text}": {gate.method} is not compared here; there are: {there}')
         text = f"--fail-unless {gate.text}" if gate.must else f"--fail-if {gate.text}"
         decided = len(judged)
         refused: list[UserError] = []
@@ -86,7 +86,7 @@ def judge_run(spec: Spec, gates: Sequence[Gate]) -> tuple[list[Judged], list[Not
     place = Place(spec.name, Store(spec.store_path, read_only=True), spec)
     wanted = [(place.arm(BASE), place.arm(name)) for name in place.methods if name != BASE]
     if not wanted:
-        raise UserError("gates: no method is trained and evaluated, so there is nothing to judge")
+        raise UserError("--fail-if, --fail-unless: no method is trained and evaluated, so there is nothing to judge")
     both = Asked(wanted, place.kinds())
     return judge(gates, compared(both), both.imported)
 

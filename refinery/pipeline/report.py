@@ -100,7 +100,7 @@ def report_run(spec: Spec, run: RunContext) -> list[str]:
             diagnose_steps(point.spec, run)
             run.progress.doing = "gathering what the report shows"
             data.append(gather(run.store, point.spec))
-            files += write(data[-1], folder / "points" / point.folder if point.keys else folder).items()
+            files += write(data[-1], point.spec.point_folder).items()
     if spec.matrix:
         _write_scores(folder / MATRIX, spec, cell_scores(spec, run.store))
     run.progress.report(spec, data, files)

@@ -32,10 +32,10 @@ def retry(spec: Spec, reasons: Sequence[str], progress: Progress) -> None:
         if unfinished := [name for name in spec.graph if name not in done]:
             progress.note(f"left to `refinery run`, not complete under this spec: {', '.join(unfinished)}")
         if not any(failed.values()):
-            return progress.note("no row failed for a reason that may pass: nothing to retry")
+            return progress.note("no row had a transient failure: nothing to retry")
         for name, ids in failed.items():
             if ids:
-                progress.note(f"{name}: {counted(len(ids), 'row')} are asked again")
+                progress.note(f"{name}: retrying {counted(len(ids), 'row')}")
         part = spec.model_copy(update={"graph": {name: one for name, one in spec.graph.items() if name in done}})
         run_id = store.start_run(spec.name, spec_text(spec), digest(spec.public()), versions())
         with store.finishing(run_id), progress.during("retry"):
@@ -44,7 +44,7 @@ def retry(spec: Spec, reasons: Sequence[str], progress: Progress) -> None:
             if failed[step.name]:
                 progress.note(f"{step.name}: {_became(store, step, failed[step.name])}")
             elif results[step.name].ran:
-                progress.note(f"{step.name}: {counted(results[step.name].ran, 'row')} done again behind them")
+                progress.note(f"{step.name}: {counted(results[step.name].ran, 'row')} rerun downstream")
 
 
 def _mark(store: Store, steps: Sequence[Step], reasons: Sequence[str]) -> None:
@@ -69,4 +69,4 @@ def _became(store: Store, step: Step, ids: list[str]) -> str:
     for row in store.query(sql, [step.fingerprint, ids]):
         why = "" if row["reason"] == "ok" else f" ({row['reason']})"
         counts[f"{row['action'].replace('_', ' ')}{why}"] += row["n"]
-    return ", ".join(f"{n:,} {words}" for words, n in counts.items()) or "none of them is given to it any more"
+    return ", ".join(f"{n:,} {words}" for words, n in counts.items()) or "none of them reaches it any more"

@@ -51,7 +51,7 @@ def spec_of(path: Path, overrides: Sequence[str] = ()) -> Spec:
         return load_spec(written, here, files=False)
     runs = Store(place, read_only=True).runs()
     if not runs:
-        raise UserError(f"{place}: no run stands in this store; name the spec")
+        raise UserError(f"{place}: this store has no run; name the spec")
     return stored_spec(runs[0], here)
 
 

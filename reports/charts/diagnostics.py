@@ -57,7 +57,7 @@ def _lengths(rows: Rows, whose: str) -> Iterator[Figure]:
         f"A refined answer has {_interval(row)} times the {unit} of its raw answer ({numbers.count(row['n'])} {whose})."
     )
     sides = {"Raw": found["raw"], "Refined": found["refined"]}
-    more = " The last bin also holds what is longer."
+    more = " The last bin includes all longer answers."
     axis = f"length of the supervision, {unit}"
     yield _histogram(title, words, sides, unit.capitalize(), axis, more)
 
@@ -68,11 +68,11 @@ def _likelihood(rows: Rows, whose: str) -> Iterator[Figure]:
     change = rows["nll_change"]
     title = "How natural the answers are to the base model"
     words = (
-        f"Mean surprise a token, in nats, over {numbers.count(change['n'])} {whose}; it changed by "
-        f"{_interval(change)}. Lower is closer to what the model would say by itself."
+        f"Mean NLL per token, in nats, over {numbers.count(change['n'])} {whose}; it changed by {_interval(change)}. "
+        "Lower is closer to the model's own distribution."
     )
     sides = {side.capitalize(): rows[f"nll_{side}"]["detail"]["histogram"] for side in ("raw", "refined")}
-    yield _histogram(title, words, sides, "Nats", "nats a token of the answer")
+    yield _histogram(title, words, sides, "Nats", "NLL of the answer, nats per token")
 
 
 def _histogram(
@@ -214,7 +214,7 @@ def _style(rows: Rows, whose: str) -> Iterator[Figure]:
         Line(_label("style", name).removeprefix("answers with ").removesuffix(", change"), *map(_dot_of, sides[name]))
         for name in sorted(seen, key=lambda name: -abs(rows[name]["value"] or 0))
     ]
-    words = f"Share of answers that hold each mark of style, over {whose}; the largest change stands first."
+    words = f"Share of answers with each style marker, over {whose}; the largest change is first."
     yield from _dots("Marks of style", words, lines, "share of answers")
 
 
@@ -223,7 +223,7 @@ def _separability(rows: Rows, whose: str) -> Iterator[Figure]:
     words = f"How well a classifier tells two sets of answers apart by their words, over {whose}: 0.5 is chance."
     if names and (telling := rows[names[0]]["detail"].get("words")):
         raw, refined = (", ".join(f"“{w}”" for w in side[:5]) for side in telling)
-        words += f" It goes by {raw} for raw answers and by {refined} for refined ones." if raw and refined else ""
+        words += f" It relies on {raw} for raw answers and by {refined} for refined ones." if raw and refined else ""
     lines = _lines(rows, "separability", names)
     yield from _dots("Can they be told apart?", words, lines, "area under the curve", 0.5)
 
@@ -235,7 +235,7 @@ def _quality(rows: Rows, whose: str) -> Iterator[Figure]:
     names = ["numbers_kept", "numbers_made_up", "names_kept", "names_made_up", "fell_back"]
     names += sorted(name for name in rows if name.split(":")[0] in ("false_accepts", "false_rejects"))
     lines += _lines(rows, "quality", names)
-    words = f"What refining kept and what it broke, over {whose}, and what the gates let through or refused wrongly."
+    words = f"What refining kept and what it broke, over {whose}, and what the filters wrongly passed or rejected."
     yield from _dots("Right or wrong", words, lines, "share")
 
 

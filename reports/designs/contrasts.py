@@ -261,7 +261,7 @@ def _unlike(own: Sequence[tuple[Cell, float, Panel]]) -> str:
     (first, _, panel), *others = own
     for cell, _, other in others:
         if panel.like and other.like and (words := judge(other.like, panel.like).words):
-            return f"{cell.name} was measured otherwise than {first.name} ({words})"
+            return f"{cell.name} was evaluated with other settings than {first.name} ({words})"
     return ""
 
 

@@ -26,6 +26,27 @@ NUMBERS = (
 """The columns of numbers.csv: one row per estimate, as unrounded fractions. `detectable`: the smallest true difference
 detected at the 5% level with 80% power; `p_worse`: one-sided p for a loss of the margin or more."""
 
+EXPORTED_TITLES = {
+    "MDE, points": "Would find, points",
+    "Multiple choice": "By ranking choices",
+    "Generative": "By writing",
+    "Time per run": "Time of one training",
+    "KL, nats per token": "KL, nats a token",
+    "Format of generated answers": "The form of written answers",
+    "Defects in free writing": "What is broken in free writing",
+    "Calibration on multiple choice": "Sureness of choices",
+    "Most harmful rows": "Which rows cost what",
+    "Predicted before training": "Foretold before training",
+    "Exact tests of single training runs (McNemar)": "Exact tests of single trainings (McNemar)",
+    "Training runs": "Trainings",
+    "Teacher check": "What the teachers knew",
+    "Cosines at the filter": "Cosines at the gate",
+    "Continual learning by method": "Continual learning in one line a method",
+    "Drift from the base model": "How far they moved",
+}
+"""Maps the title of a column, table or section, or its first words, to its name in CSV and JSON. Programs read those
+names, so they stay when the page is reworded."""
+
 
 @dataclass(frozen=True)
 class Named:
@@ -41,8 +62,8 @@ class Named:
 def tables(blocks: Sequence[Block]) -> list[Named]:
     """Return every non-empty table in order, including those in figures and collapsed details."""
     found: dict[str, Named] = {}
-    for section, near, table in _walk(blocks, "", ""):
-        title = table.caption or near
+    for heading, near, table in _walk(blocks, "", ""):
+        section, title = _export_title(heading), _export_title(table.caption or near)
         name = table.name or "-".join(filter(None, (slug(section), slug(title) if title != section else "")))
         if len(name) > LONGEST:  # the caption is a sentence: use the section and a number
             name = numbered(slug(section)[: LONGEST - 3], found, 1)
@@ -95,7 +116,7 @@ def json_of(title: str, facts: Sequence[str], blocks: Sequence[Block], reports: 
                 "name": each.name,
                 "section": each.section,
                 "title": each.title,
-                "columns": [column.title for column in each.table.columns],
+                "columns": _column_names(each.table),
                 "rows": [[_text(cell) for cell in row] for row in each.table.rows],
                 "note": each.table.note,
             }
@@ -107,7 +128,7 @@ def json_of(title: str, facts: Sequence[str], blocks: Sequence[Block], reports: 
 def csv_files(blocks: Sequence[Block], reports: Sequence[ReportData]) -> dict[str, str]:
     """File name to its text: each table as it is shown, and numbers.csv."""
     files = {
-        f"{each.name}.csv": _csv([c.title for c in each.table.columns], [map(_text, row) for row in each.table.rows])
+        f"{each.name}.csv": _csv(_column_names(each.table), [map(_text, row) for row in each.table.rows])
         for each in tables(blocks)
     }
     if found := [list(row.values()) for data in reports for row in numbers(data)]:
@@ -143,6 +164,15 @@ def _effects(comparison: Comparison) -> Iterator[tuple[str, str, str, Effect]]:
                 named |= {"centred mean": method.general_centred}
                 named |= {f"mean of {how}": effect for how, effect in method.general_apart.items()}
             yield from ((name, kind, benchmark, effect) for benchmark, effect in named.items() if effect)
+
+
+def _column_names(table: Table) -> list[str]:
+    return [_export_title(column.title) for column in table.columns]
+
+
+def _export_title(title: str) -> str:
+    start = next((start for start in EXPORTED_TITLES if f"{title} ".startswith(f"{start} ")), None)
+    return title if start is None else EXPORTED_TITLES[start] + title.removeprefix(start)
 
 
 def _text(cell: Text) -> str:

@@ -26,8 +26,7 @@ def draw(out: Console, blocks: Sequence[Block]) -> None:
             out.print()
         match one:
             case Table():
-                plain_look = RichTable(box=None, pad_edge=False, padding=(0, 2, 0, 0), header_style="bold")
-                out.print(_drawn(one, plain_look, wrap=False))
+                out.print(_drawn(one))
             case Heading():
                 out.print(RichText(one.text, style="bold"), soft_wrap=True)
             case Paragraph():
@@ -49,15 +48,16 @@ def text(blocks: Sequence[Block]) -> str:
     return out.file.getvalue().rstrip("\n")  # type: ignore[attr-defined]
 
 
-def _drawn(one: Table, into: RichTable, *, wrap: bool) -> RichTable:
-    """`wrap`: whether numeric columns may wrap too."""
+def _drawn(one: Table, caption: str | None = None) -> RichTable:
+    """Numbers never wrap: a figure stays on one line with its interval."""
+    drawn = RichTable(
+        box=None, pad_edge=False, padding=(0, 2, 0, 0), header_style="bold", caption=caption, caption_justify="left"
+    )
     for column in one.columns:
-        into.add_column(
-            column.title, justify=column.align, no_wrap=column.align == "right" and not wrap, overflow="fold"
-        )
+        drawn.add_column(column.title, justify=column.align, no_wrap=column.align == "right", overflow="fold")
     for row in one.rows:
-        into.add_row(*(RichText(plain(cell)) for cell in row))
-    return into
+        drawn.add_row(*(RichText(plain(cell)) for cell in row))
+    return drawn
 
 
 def _without_links(text: Text) -> str:
@@ -72,7 +72,7 @@ BASE = "base"
 RECOVERED, WORST = "Damage recovered", "Worst"
 ABOUT = {
     "": "Brackets hold 95% intervals, over seeds and items together.",
-    RECOVERED: " Damage recovered: the share of what the baseline lost in general skill that a method did not lose; "
+    RECOVERED: " Damage recovered: the share of the baseline’s loss of general skill that a method avoids; "
     "below 0 it lost more.",
     "Items": " Items: domain / general.",
     WORST: " Worst: the benchmark with the lowest change, in points.",
@@ -98,26 +98,32 @@ def apart(comparison: Comparison) -> list[Table]:
         return []
     written = len(comparison.written)
     ranked = len({name for method in shown for name in method.general}) - written
-    titles = [_title(shown, "general"), f"By ranking choices ({ranked})", f"By writing ({written})"]
+    titles = [mean_title(shown, "general"), f"Multiple choice ({ranked})", f"Generative ({written})"]
     found = [[method.general_mean, *(method.general_apart[how] for how in ("ranked", "written"))] for method in shown]
     sides: list[tuple[str | Mono, Any]] = [(BASE, [effect.base for effect in found[0] if effect])]
     sides += [(Mono(m.name), [effect.score for effect in own if effect]) for m, own in zip(shown, found, strict=True)]
     rows: list[Cells] = [
         {"Model": name, **dict(zip(titles, map(numbers.score_interval, scores), strict=True))} for name, scores in sides
     ]
-    return [Table.of(rows, note="In parentheses: how many benchmarks.", name="ranking-and-writing")]
+    return [Table.of(rows, note="In parentheses: the number of benchmarks.", name="ranking-and-writing")]
 
 
 def terminal_table(comparison: Comparison) -> RichTable:
-    """Return the comparison table for a terminal. It omits damage recovered if no method has an estimate, and adds each
-    method's worst benchmark if the table still fits."""
+    """Return the comparison table for a terminal, with as many columns as fit. The counts of items and seeds move to
+    the caption if they do not."""
     rows = _rows(comparison)
     means = [method.general_mean for method in comparison.methods.values()]
     left_out = [] if any(mean and mean.damage_recovered.estimable for mean in means) else [RECOVERED]
-    made = _without(rows, *left_out)
-    if not any(row[WORST] for row in rows) or _width(made) > WIDE:
-        made = _without(rows, WORST, *left_out)
-    return _drawn(made, RichTable(caption=made.note, caption_justify="left", header_style="bold"), wrap=True)
+    left_out += [] if any(row[WORST] for row in rows) else [WORST]
+    for optional in (["Items", "Seeds"], [WORST], [RECOVERED]):
+        if _width(_without(rows, *left_out)) > WIDE:
+            left_out += optional
+    table = _without(rows, *left_out)
+    counts = ""
+    if "Seeds" in left_out:
+        items, seeds = (", ".join(dict.fromkeys(plain(row[title]) for row in rows[1:])) for title in ("Items", "Seeds"))
+        counts = f" Items (domain / general): {items}. Seeds per method: {seeds}."
+    return _drawn(table, table.note + counts)
 
 
 def _without(rows: Sequence[Cells], *titles: str) -> Table:
@@ -127,7 +133,7 @@ def _without(rows: Sequence[Cells], *titles: str) -> Table:
 
 def _rows(comparison: Comparison) -> list[Cells]:
     methods = [comparison.methods[name] for name in in_order(comparison)]
-    titles = [_title(methods, kind) for kind in ("domain", "general")]
+    titles = [mean_title(methods, kind) for kind in ("domain", "general")]
     means = [(method.domain_mean, method.general_mean) for method in methods]
     bases = [next((effect.base for effect in kind if effect), None) for kind in zip(*means, strict=True)]
     shown: list[tuple[Text, Sequence[Estimate | None], str, str, str]] = [(BASE, bases, "none", "", "")]
@@ -150,7 +156,8 @@ def _rows(comparison: Comparison) -> list[Cells]:
     ]
 
 
-def _title(methods: Sequence[MethodResult], kind: str) -> str:
+def mean_title(methods: Sequence[MethodResult], kind: str) -> str:
+    """Name the mean over the domain or the general benchmarks: "Domain accuracy", "General mean of 3"."""
     benchmarks = {name for method in methods for name in getattr(method, kind)}
     measure = "similarity" if any(name.endswith("similarity") for name in benchmarks) else "accuracy"
     return f"{kind.capitalize()} {measure if len(benchmarks) < 2 else f'mean of {len(benchmarks)}'}"
@@ -165,7 +172,6 @@ def _worst(method: MethodResult) -> str:
 
 
 def _width(table: Table) -> int:
-    """Return the table's width if cells do not wrap and titles wrap between words."""
-    titles = [max(map(len, column.title.split())) for column in table.columns]
-    cells = zip(*([len(plain(cell)) for cell in row] for row in table.rows), strict=True)
-    return sum(max(title, *below) + 3 for title, below in zip(titles, cells, strict=True)) + 1
+    """Return the table's width if nothing wraps."""
+    lines = [[column.title for column in table.columns], *(map(plain, row) for row in table.rows)]
+    return sum(max(map(len, column)) + 2 for column in zip(*lines, strict=True)) - 2

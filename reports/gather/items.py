@@ -1,8 +1,10 @@
-"""Reads the items for the page's item browser: those that any method lost or gained against the base, with answers."""
+"""Reads the benchmark items that a report shows, with their answers: the item browser, and examples."""
 
 import hashlib
 import math
+import re
 from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import replace
 from typing import NamedTuple
 
 import numpy as np
@@ -10,6 +12,7 @@ import numpy as np
 from evals.compare.changes import find_changes, read_answers
 from evals.compare.items import BASE, Panel, seed_of
 from evals.compare.results import Comparison
+from refinery.checks.answer_kinds import shared_prefix
 from refinery.store.store import Row, Store
 from reports import numbers
 from reports.blocks import Column, Explorer, Item, ItemSet, Mono, Table, Text, clean, shorten
@@ -140,14 +143,16 @@ def _counts(changes: Mapping[str, np.ndarray], shown: Mapping[str, Shown], sets:
 
 
 _NOTE = (
-    "Items of one training a method, {which}. Lost: the base scored higher on it; gained: lower. "
-    "Which of them are on this page is decided by the digest of their ids, every method’s lost and gained ones in turn."
+    "One training run per method: {which}. Lost: the base scored higher on it; gained: lower. The items on this page "
+    "are picked by a hash of their ids, alternating between each method’s lost and gained ones."
 )
 
 
-# ---- what forgetting looks like
+# ---- examples
 
 ITEMS_SHOWN = 3
+TEMPLATE_PROMPTS = 40
+"""How many prompts of a benchmark are compared to find the chat template around them."""
 
 
 def forgotten(
@@ -156,18 +161,74 @@ def forgotten(
     """Return items that the baseline forgot on the general benchmark where it lost most, in order of id digest. Each
     also has the answer of the other method that lost least."""
     baseline = comparison.baseline
-    general = [panel for panel in panels if panel.kind == "general" and baseline in panel.values]
-    if not general:
+    worst = find_worst_benchmark(panels, baseline)
+    if worst is None:
         return []
-    worst = min(general, key=lambda panel: float(panel.values[baseline].mean() - panel.values[BASE].mean()))
     means = {name: method.general_mean for name, method in comparison.methods.items() if name != baseline}
     known = {name: mean.score.value for name, mean in means.items() if mean}
     arms = [baseline, *([max(known, key=known.__getitem__)] if known else [])]
     shown = {BASE: Shown(base["fingerprint"], 0), **{arm: Shown(finals[arm][0]["fingerprint"], 0) for arm in arms}}
     lost = find_changes(worst, (BASE, 0), (baseline, 0)).lost
     wholly = lost[(worst.values[BASE][0][lost] >= 1) & (worst.values[baseline][0][lost] <= 0)]
-    chosen = sorted((worst.items[place] for place in wholly), key=_digest)[:ITEMS_SHOWN]
-    texts = [own for own in _texts(store, worst, shown, chosen).values() if len(own) == len(shown)]
-    answers = [{arm: row["response"] for arm, row in own.items()} for own in texts]
-    asked = [(own[BASE]["prompt"], own[BASE]["target"]) for own in texts]
-    return [ItemShown(worst.benchmark, baseline, *pair, said) for pair, said in zip(asked, answers, strict=True)]
+    examples = _read_examples(store, worst, shown, dict.fromkeys(wholly.tolist(), 0.0))
+    return [
+        ItemShown(worst.benchmark, baseline, item.prompt, item.target, dict(zip(shown, item.answers, strict=True)))
+        for item in examples
+    ]
+
+
+def pick_before_and_after(store: Store, panels: Sequence[Panel], arms: Mapping[str, Sequence[Row]]) -> list[Item]:
+    """Return a domain item that the base failed, then the general items on which the second arm lost most, with the
+    answers of each arm's first run. `arms` starts with the base. A third arm's scores play no part, and ties go by
+    digest, so the items are not picked to flatter it."""
+    shown = {name: Shown(runs[0]["fingerprint"], 0) for name, runs in arms.items()}
+    control = list(shown)[1]
+    shared = [panel for panel in panels if panel.higher_is_better and shown.keys() <= panel.values.keys()]
+    usable = [panel for panel in shared if panel.written] or shared
+    wanted = [(panel, -panel.values[BASE][0], 1) for panel in usable if panel.kind == "domain"][:1]
+    if worst := find_worst_benchmark(usable, control):
+        wanted.append((worst, worst.values[BASE][0] - worst.values[control][0], ITEMS_SHOWN))
+    items = []
+    for panel, priorities, limit in wanted:
+        spread = panel.items[:: max(1, len(panel.items) // TEMPLATE_PROMPTS)]
+        prompts = [
+            row["prompt"] for row in read_answers(store, shown[BASE].checkpoint, panel, (BASE, 0), spread).values()
+        ]
+        examples = _read_examples(store, panel, shown, dict(enumerate(priorities.tolist())))[:limit]
+        items += [replace(item, prompt=strip_chat_template(item.prompt, prompts)) for item in examples]
+    return items[:ITEMS_SHOWN]
+
+
+def find_worst_benchmark(panels: Sequence[Panel], arm: str) -> Panel | None:
+    """Return the general benchmark on which the arm lost most."""
+    general = [panel for panel in panels if panel.kind == "general" and arm in panel.values]
+    return min(general, key=lambda panel: float(panel.values[arm].mean() - panel.values[BASE].mean()), default=None)
+
+
+def _read_examples(
+    store: Store, panel: Panel, shown: Mapping[str, Shown], priorities: Mapping[int, float]
+) -> list[Item]:
+    """Read the items of the highest priority, by index; ties go by digest. Skips items that lack an arm's answer."""
+    indices = sorted(priorities, key=lambda index: (-priorities[index], _digest(panel.items[index])))[:ITEMS_SHOWN]
+    texts = _texts(store, panel, shown, [panel.items[index] for index in indices])
+    return [
+        Item(
+            name,
+            by_arm[BASE]["prompt"],
+            by_arm[BASE]["target"],
+            [by_arm[arm]["response"] for arm in shown],
+            [float(panel.values[arm][run.row][index]) for arm, run in shown.items()],
+        )
+        for index, (name, by_arm) in zip(indices, texts.items(), strict=True)
+        if len(by_arm) == len(shown)
+    ]
+
+
+def strip_chat_template(prompt: str, others: Sequence[str]) -> str:
+    """Cut the chat markup that the prompt shares with all others, up to the last line break or special token in it."""
+    prompts = [prompt, *others]
+    if len(set(prompts)) < 2:
+        return prompt
+    head = re.match(r".*(?:\n|\|>|\[INST\])", shared_prefix(prompts), re.DOTALL)
+    tail = re.search(r"(?:<|\[/INST\]|\n).*", shared_prefix([each[::-1] for each in prompts])[::-1], re.DOTALL)
+    return prompt[head.end() if head else 0 : len(prompt) - (len(tail[0]) if tail else 0)].strip() or prompt

@@ -38,7 +38,7 @@ def checkpoints(store: Store, spec: Spec, notes: list[str]) -> tuple[Row | None,
             lacking.setdefault(", ".join(missing), []).append(name)
         if rows:
             found[name] = rows
-    notes += [f"There is no finished training of {', '.join(n)} with seed {which}." for which, n in lacking.items()]
+    notes += [f"There is no finished training run of {', '.join(n)} with seed {which}." for which, n in lacking.items()]
     bases = {row["fingerprint"]: row for row in complete if row["role"] == "base"}
     used = next((row["base"] for rows in found.values() for row in rows if row["base"] in bases), None)
     return bases.get(used) if used else next(iter(reversed(bases.values())), None), found

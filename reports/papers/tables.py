@@ -163,7 +163,7 @@ def _lacking(published: Published, runs: Sequence[Run], empty: Sequence[str]) ->
     """Return the note on which columns have no run, and what the last column averages."""
     if not runs:
         return "None of the specs given has a run for it."
-    found = [f"No run of ours has {', '.join(empty)}."] if empty else []
+    found = [f"None of our runs has {', '.join(empty)}."] if empty else []
     if published.general:
         names = dict.fromkeys(b for run in runs for method in run.comparison.methods.values() for b in method.general)
         found.append(f"Our general mean is over {', '.join(names)}, which is no figure of the paper's.")

@@ -24,22 +24,22 @@ REFUSALS = {
 """Metrics of evals/benchmarks/refusals.py."""
 SHARES = (*WORDS, *DEFECTS, *REFUSALS, "confidence")
 
-_SPANS = "Brackets hold 95% intervals, parentheses the lowest and highest of several trainings."
+_SPANS = "Brackets hold 95% intervals, parentheses the lowest and highest of several seeds."
 _FOUND = (
-    " Answer found: the benchmark’s rule found something to judge, right or wrong. A score that falls with it was lost "
-    "to the form of the answers, not, or not only, to what is known."
+    " Answer found: the benchmark could extract an answer, right or wrong. If the score falls with it, at least part "
+    "of the loss is one of format, not of knowledge."
 )
 _WORDS = f"Shares of the answers. {_SPANS}"
 _DEFECTS = (
-    "Shares of the answers: one that says the same again and again; far shorter than what was asked for, or without an "
-    "end where something short was; without the list, table or headings that were asked for; in another language. "
-    f"{_SPANS}"
+    "Shares of the answers. Loops: repeats itself. Wrong length: far shorter than requested, or endless where "
+    "something short was. Format lost: lacks the requested list, table or headings. Language lost: in another "
+    f"language. {_SPANS}"
 )
 _REFUSALS = f"Shares of the answers to each kind of prompt, and of all those refused in part. {_SPANS}"
 _CHOICES = (
-    "ECE: expected calibration error of the choice that was taken, 15 bins; Brier: squared error over all choices, 0 "
-    f"to 2; both of the likelihoods’ softmax over the choices, and less is better. {_SPANS} A few items give some ECE "
-    "even to a model that is perfectly calibrated."
+    "ECE: expected calibration error of the top choice, 15 bins. Brier: squared error over all choices, 0 to 2. Both "
+    f"use the softmax of the choices’ log-likelihoods; lower is better. {_SPANS} On few items even a perfectly "
+    "calibrated model has some ECE."
 )
 
 
@@ -55,10 +55,10 @@ class _Shown(NamedTuple):
 def render(data: ReportData) -> list[Block]:
     blocks: list[Block] = []
     for title, metrics, note in (
-        ("The form of written answers", WORDS, _WORDS),
-        ("What is broken in free writing", DEFECTS, _DEFECTS),
+        ("Format of generated answers", WORDS, _WORDS),
+        ("Defects in free writing", DEFECTS, _DEFECTS),
         ("Refusals", REFUSALS, _REFUSALS),
-        ("Sureness of choices", CHOICES, _CHOICES),
+        ("Calibration on multiple choice", CHOICES, _CHOICES),
     ):
         found = [row for name in benchmarks(data.spec) for row in _rows(data, name, metrics)]
         known = [metric for metric in metrics if any(metric in shown for *_, shown in found)]
@@ -68,7 +68,9 @@ def render(data: ReportData) -> list[Block]:
         ]
         if rows:
             blocks += [Heading(title, 3), Table.of(rows, note=note + (_FOUND if "read" in known else ""))]
-    lead = "Beside what was scored, how it was answered: a broken form and a false sureness cost points of their own."
+    lead = (
+        "Format and calibration of the answers. Either can get worse, and cost points, without any loss of knowledge."
+    )
     return [Heading("How they answered"), Paragraph(lead), *blocks] if blocks else []
 
 

@@ -1,4 +1,4 @@
-"""The training rows that pushed a model towards forgetting, beside the lost items that they resemble."""
+"""The training rows with the most influence on forgetting, beside the lost items that they resemble."""
 
 from refinery.records import Example
 from refinery.store import costs
@@ -20,26 +20,27 @@ def render(data: ReportData) -> list[Block]:
             if known := costs.summary(data.store, row["fingerprint"]):
                 found = costs.costliest(data.store, row["fingerprint"], LISTED)
                 blocks += [Heading(f"{name}, seed {row['seed']}", 3), *_training(known, found, _proof(data, row))]
-    return [Heading("Which rows cost what"), *blocks] if blocks else []
+    return [Heading("Most harmful rows"), *blocks] if blocks else []
 
 
 def _proof(data: ReportData, checkpoint: Row) -> str:
     file = costs.proof_file(data.store.path, checkpoint["fingerprint"])
     if file.exists():
-        return f"Trained again without the costliest, {file.read_text('utf-8')}"
-    return "A training without them tells whether they did it: refinery attribute SPEC METHOD --prove."
+        return f"Retrained without the most harmful rows, {file.read_text('utf-8')}"
+    return "To test this, retrain without them: refinery attribute SPEC METHOD --prove."
 
 
 def _training(known: Row, found: list[tuple[Row, Example]], proof: str) -> list[Block]:
     rows, items = numbers.counted(known["rows"], "row"), numbers.counted(known["items"], "general item")
     lead = (
-        f"The costliest tenth of {rows} has {numbers.percent(known['tenth'], 0)} of all push towards {items} that this "
-        f"training lost. {numbers.part(known['sure'], known['rows'])} are sure to push that way, if only a little. "
-        f"{proof}"
+        f"The most harmful 10% of {rows} have {numbers.percent(known['tenth'], 0)} of the influence on the {items} "
+        f"that this run lost. {numbers.part(known['sure'], known['rows'])} have a significant harmful influence, "
+        f"however small. {proof}"
     )
     note = (
-        "Cost: how much a step on the row raises the new answers of lost items over the old ones, by its gradient "
-        "before and after training, with its 95% interval over those items. Likeness: the cosine of the gradients."
+        "Cost: the influence score, that is, how much a step on the row raises the new answers of lost items over "
+        "the old ones, by its gradient before and after training, with its 95% interval over those items. Likeness: "
+        "the cosine of the gradients."
     )
     table = Table.of([_cells(cost, example) for cost, example in found], note=note, words=["Question", "Like the lost"])
     return [Paragraph(lead), table, *(_beside(cost, example) for cost, example in found[:READ] if cost["near"])]

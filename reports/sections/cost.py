@@ -38,15 +38,15 @@ def _whole(data: ReportData, answering: Mapping[str, Sequence[Answering]]) -> st
         parts.append(f"{numbers.counted(n, 'request')} with {prompt} prompt and {written} answer tokens")
     trainings = [row for rows in data.trained.values() for row in rows]
     if seconds := [s for row in trainings if (s := seconds_of(row)) is not None]:
-        parts.append(f"{numbers.duration(sum(seconds))} for {numbers.counted(len(seconds), 'training')}")
+        parts.append(f"{numbers.duration(sum(seconds))} for {numbers.counted(len(seconds), 'training run')}")
     if runs := [run for each in answering.values() for run in each if numbers.known(run.seconds)]:
         tokens = sum(run.tokens for run in runs)
         took = f"{numbers.duration(sum(run.seconds for run in runs))} for {numbers.counted(len(runs), 'evaluation')}"
         parts.append(f"{took} with {numbers.tokens(tokens)} answer tokens" if numbers.known(tokens) else took)
     if known := [joules for row in trainings if (joules := _energy(data, row)) is not None]:
-        whose = "" if len(known) == len(trainings) else f" (of {len(known)} of {len(trainings)} trainings)"
+        whose = "" if len(known) == len(trainings) else f" (of {len(known)} of {len(trainings)} training runs)"
         parts.append(f"{numbers.energy(sum(known))}{whose}")
-    text = "; ".join(parts) or "Nothing was asked of a model and nothing trained"
+    text = "; ".join(parts) or "No request was sent and nothing was trained"
     return f"{text}." + ("" if known or not trainings else " Energy was not measured.")
 
 
@@ -69,8 +69,8 @@ def _requests(data: ReportData) -> Table:
             }
         )
     note = (
-        "Every answered request in this store, whichever run asked it; a stored answer was asked for once. "
-        "Cut: the answer reached its length limit. A server that tells no tokens counts 0."
+        "Every answered request in this store, from any run; a cached answer counts once. Cut: the answer reached "
+        "its length limit. A server that reports no token counts counts as 0."
     )
     return Table.of(rows, "Requests", note, "cost-requests")
 
@@ -89,7 +89,7 @@ def _steps(data: ReportData) -> Table:
                 "Rows a second": numbers.decimal(step.total / took if took else math.nan),
             }
         )
-    note = "Time of the run that last worked on the step: one that reused rows was faster than one from nothing."
+    note = "Time of the last run that worked on the step; cached rows make it shorter."
     return Table.of(rows, "Steps", note, "cost-steps", words=["Operation"])
 
 
@@ -116,12 +116,12 @@ def _trainings(data: ReportData) -> Table:
     manifests = [row["manifest"] or {} for own in data.trained.values() for row in own]
     devices = {str(manifest.get("device") or "an unknown device") for manifest in manifests}
     note = (
-        f"Trained on {', '.join(sorted(devices))}. Of one training, the mean over its seeds; trials of a grid are not "
-        "in it. Answer tokens: those that were learnt from, over all passes; rollout tokens were written on the way, "
-        "teacher tokens read by a teacher. Time and energy beside other work say little."
+        f"Trained on {', '.join(sorted(devices))}. Per training run, mean over seeds, without tuning trials. Answer "
+        "tokens: those with a loss, over all epochs. Rollout tokens were generated during training; teacher tokens "
+        "were scored by a teacher. Time and energy are unreliable on a shared machine."
     )
     known = [title for title in rows[0] if any(row[title] for row in rows)] if rows else []
-    return Table.of([{title: row[title] for title in known} for row in rows], "Trainings", note, "cost-trainings")
+    return Table.of([{title: row[title] for title in known} for row in rows], "Training runs", note, "cost-trainings")
 
 
 def evaluated(data: ReportData) -> dict[str, list[Answering]]:
@@ -154,8 +154,8 @@ def _evaluations(answering: Mapping[str, Sequence[Answering]]) -> Table:
         for name, runs in answering.items()
     ]
     note = (
-        "Asking and scoring every benchmark, without loading weights and measuring how far they moved; the mean over "
-        "seeds. Answer tokens were written: where given choices are ranked there are none."
+        "Inference and scoring on all benchmarks, mean over seeds; without loading weights or measuring KL from the "
+        "base. Answer tokens are generated ones, so multiple choice has none."
     )
     return Table.of(rows, "Evaluations", note, "cost-evaluations")
 

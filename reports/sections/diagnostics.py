@@ -61,7 +61,7 @@ def _compared(pair: Compared) -> list[Block]:
         rest += [name for name in own if name not in (*known, *absent)]
     if rest:
         blocks.append(Details("All other measures", [_measures(rows, rest, "")]))
-    note = "Brackets hold 95% intervals over rows, where a measure has one; else p says how likely chance alone is."
+    note = "Brackets hold 95% intervals over rows, where a measure has one; otherwise a p-value is shown."
     return [*blocks, Paragraph(note, "note")]
 
 
@@ -94,7 +94,7 @@ def _cosines(gate: Gate) -> Figure:
     quantiles = dict(zip(("5th", "50th", "95th"), np.quantile(gate.cosines, [0.05, 0.5, 0.95]), strict=True))
     spread = ", ".join(f"{name} percentile {numbers.decimal(value)}" for name, value in quantiles.items())
     caption = f"{words} {spread}. A cosine does not see a flipped number or a negation."
-    return Figure(f"Cosines at the gate {gate.step}", words, chart, Table.of(bins, words=["to"]), caption)
+    return Figure(f"Cosines at the filter {gate.step}", words, chart, Table.of(bins, words=["to"]), caption)
 
 
 def _measures(rows: Mapping[str, Mapping[str, Any]], shown: list[str], caption: str) -> Table:

@@ -15,7 +15,7 @@ def render(data: ReportData) -> list[Block]:
     blocks: list[Block] = [Heading("Examples")]
     if not data.rows and not data.items:
         return [*blocks, Paragraph("There are no refined rows to show.")]
-    blocks.append(Paragraph("Nobody chose these: they come first by the digest of their ids.", "note"))
+    blocks.append(Paragraph("These are picked by a hash of their ids, not by hand.", "note"))
     if data.rows:
         blocks += [Heading("Rows, from raw answer to supervision", 3), *(b for row in data.rows for b in _row(row))]
     return [*blocks, *(_forgotten(data.items) if data.items else [])]
@@ -35,7 +35,7 @@ def _forgotten(items: list[ItemShown]) -> list[Block]:
     first = items[0]
     others = [name for name in first.answers if name not in (BASE, first.baseline)]
     words = f"Items of {first.benchmark} that the base answered right and {first.baseline} (first seed) answered wrong"
-    words += f", with the answers of {others[0]}, of the other methods the one that lost least." if others else "."
+    words += f", with the answers of {others[0]}, which lost least of the other methods." if others else "."
     shown = [_side({"Prompt": item.prompt, "Expected": item.target, **item.answers}) for item in items]
     return [Heading("What was forgotten", 3), Paragraph(words), *shown]
 

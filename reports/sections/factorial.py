@@ -67,7 +67,7 @@ def _figure(number: int, design: Design) -> Figure:
         for key, cell in design.cells.items()
     ]
     data = Table.of(rows, name=f"crossing-{number + 1}", words=list(design.factors))
-    caption = "Parallel curves: the factors act each for itself. Curves that are not: one does more beside the other."
+    caption = "Parallel curves: the factors act independently. Otherwise they interact."
     return Figure(title, description, plots.curves(panels, series, first, ticks), data, caption)
 
 

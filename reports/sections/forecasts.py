@@ -13,12 +13,12 @@ if TYPE_CHECKING:
     from evals.measures.forecasts import Predictions
 
 WORDS = {
-    "forward_kl": "forward KL from the base, a token",
-    "reverse_kl": "reverse KL from the base, a token",
-    "forward_kl_sequence": "forward KL, an answer",
-    "reverse_kl_sequence": "reverse KL, an answer",
-    "nll": "surprise of the data to the base",
-    "nll_change": "change of that against the raw answers",
+    "forward_kl": "forward KL from the base, per token",
+    "reverse_kl": "reverse KL from the base, per token",
+    "forward_kl_sequence": "forward KL, per answer",
+    "reverse_kl_sequence": "reverse KL, per answer",
+    "nll": "NLL of the data under the base",
+    "nll_change": "change of NLL against the raw answers",
     "length_shift": "change of length",
     "embedding_to_own": "distance to the base’s own answers",
     "embedding_moved": "distance to the raw answers",
@@ -47,8 +47,9 @@ def render(data: ReportData) -> list[Block]:
 
 
 _HOW = (
-    "Forgotten is the base’s general mean less a run’s. What was measured on the trained model may explain forgetting; "
-    "what was measured on the data before training may forecast it. A method counts once, however many seeds it has."
+    "Forgetting is the base’s general mean minus a run’s. What was measured on the trained model may explain "
+    "forgetting; what was measured on the data before training may forecast it. A method counts once, however many "
+    "seeds it has."
 )
 
 
@@ -62,8 +63,8 @@ def _figure(data: ReportData, found: Predictions) -> Figure:
             clouds.append(plots.Cloud(WORDS.get(name, name), points, (100 * fit.intercept, 100 * fit.slopes[0])))
     title = "What was forgotten, by what was measured"
     description = (
-        "A mark for each training: a measure along the axis, points of general skill forgotten upwards; the line is "
-        "fitted to the means of methods."
+        "A mark for each training run: a measure along the axis, points of general skill forgotten upwards; the line "
+        "is fitted to the means of methods."
     )
     drawn = plots.scatter(clouds, series, "forgotten, points")
     rows: list[Cells] = [
@@ -79,10 +80,9 @@ def _figure(data: ReportData, found: Predictions) -> Figure:
         for name, fit in found.explained.items()
     ]
     note = (
-        "R²: the share of the differences between methods’ means in forgetting that a straight line explains. Methods "
-        "left out: the same where each method is foretold by the others; below 0 is worse than their mean. p: of no "
-        "relation, each measure by itself. Values: how many different ones the measure takes; two are joined by a line "
-        "whatever they mean."
+        "R²: the share of the differences between methods’ means in forgetting that a straight line explains. "
+        "Methods left out: leave-one-out R²; below 0 is worse than their mean. p: of no relation, for each measure "
+        "separately. Values: how many different ones the measure takes; two are joined by a line whatever they mean."
     )
     return Figure(title, description, drawn, Table.of(rows, note=note, name="forecasts"), _caption(found))
 
@@ -108,7 +108,7 @@ def _ranks(found: Predictions) -> Table:
         for name, rank in found.forecast.items()
     ]
     note = "Agreement of two rankings of the methods: by the measure of their data, and by what they then forgot."
-    return Table.of(rows, "Foretold before training", note, "forecasts-ranks")
+    return Table.of(rows, "Predicted before training", note, "forecasts-ranks")
 
 
 def _named(note: str) -> str:

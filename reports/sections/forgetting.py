@@ -4,7 +4,7 @@ from collections.abc import Sequence
 
 from evals.compare.results import Effect, MethodResult
 from reports import numbers
-from reports.blocks import Block, Cells, Details, Figure, Heading, Mono, Paragraph, Span, Strong, Table, Text, said_of
+from reports.blocks import Block, Cells, Details, Figure, Heading, Mono, Span, Strong, Table, Text
 from reports.charts import models as plots
 from reports.charts.models import span
 from reports.data import ReportData
@@ -61,9 +61,9 @@ def _changes(methods: Sequence[MethodResult]) -> Table:
             if parts := {m.name: m.general_apart[how] for m in methods if how in m.general_apart}:
                 rows += _block(Strong(f"general mean, {how}"), parts, True)
     note = (
-        "Lost / gained: items that the base had right and a run did not, and the other way round, run by run. Holm p: "
+        "Lost / gained: items that the base had right and a run did not, and the other way round, per seed. Holm p: "
         "of no change, adjusted over all methods and general benchmarks. Kept: the interval excludes a loss of the "
-        "margin or more. n: items, and trainings behind the score."
+        "margin or more. n: items × seeds."
     )
     return Table.of(rows, note=note)
 
@@ -111,26 +111,30 @@ def _certainty(methods: Sequence[MethodResult], margin: float) -> list[Block]:
                 "General change known to, points": numbers.half_width(change),
                 "p of no change": numbers.p_value(change.p),
                 loss: numbers.p_value(change.p_worse),
-                "Would find, points": numbers.detectable(change.detectable) if change.p > 0.05 else "",
+                "MDE, points": numbers.detectable(change.detectable) if change.p > 0.05 else "",
                 "Domain against the best, points": "the best" if best and best.note else numbers.points_interval(best),
                 "Matches the best": "yes" if method.matches_best_domain else "not shown",
             }
         )
     note = (
-        f"The {loss} or more is one-sided, for non-inferiority (the lower of TOST’s two tests): general skill was kept "
-        "where it is below 0.025. Would find: where no change was found, the smallest true one that "
-        "would be, at 5% in four cases of five. Matches the best: the interval excludes a domain mean lower than the "
-        "best by the margin or more."
+        f"The {loss} or more is one-sided, for non-inferiority (the lower of TOST’s two tests): general skill was "
+        "kept where it is below 0.025. MDE: minimum detectable effect at the 5% level and 80% power, shown where the "
+        "change is not significant. Matches the best: the interval excludes a domain mean lower than the best by the "
+        "margin or more."
     )
-    exact = Details("Exact tests of single trainings (McNemar)", [_mcnemar(methods)])
+    exact = Details("Exact tests of single training runs (McNemar)", [_mcnemar(methods)])
     return [Table.of(rows, note=note), *_centred(methods), exact]
 
 
 def _centred(methods: Sequence[MethodResult]) -> list[Block]:
     """Report the general change rescaled from chance to perfect, if any benchmark can be guessed."""
-    found = {m.name: numbers.points_interval(m.general_centred.vs_base) for m in methods if m.general_centred}
-    lead = "The general change with every benchmark centred on chance (0 guessing, 100 perfect), points: "
-    return [Paragraph([lead, *said_of(found, Mono), "."])] if found else []
+    rows: list[Cells] = [
+        {"Method": Mono(method.name), "Change, points": numbers.points_interval(method.general_centred.vs_base)}
+        for method in methods
+        if method.general_centred
+    ]
+    caption = "General change with every benchmark centred on chance (0 guessing, 100 perfect)"
+    return [Table.of(rows, caption, name="centred")] if rows else []
 
 
 def _mcnemar(methods: Sequence[MethodResult]) -> Table:
@@ -143,4 +147,4 @@ def _mcnemar(methods: Sequence[MethodResult]) -> Table:
         for method in methods
         for benchmark, effect in {**method.domain, **method.general}.items()
     ]
-    return Table.of(rows, note="Each training against the base, on the same items; one entry a seed.")
+    return Table.of(rows, note="Each training run against the base, on the same items; one entry per seed.")

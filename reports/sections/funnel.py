@@ -25,7 +25,7 @@ def render(data: ReportData) -> list[Block]:
     for step in steps:
         if step.transient:
             rows = f"{numbers.counted(step.transient, 'row')} of {step.name}"
-            blocks.append(Paragraph(f"{rows} got no answer from the server; the next run asks again.", "warning"))
+            blocks.append(Paragraph(f"{rows} got no answer from the server; the next run retries.", "warning"))
     return blocks
 
 
@@ -82,7 +82,7 @@ def _figure(steps: list[Step]) -> Figure:
     description = "A stacked bar for each step: rows kept, changed, fallen back to the reference answer and dropped."
     chart = plots.funnel([plots.Bar(step.name, _parts(step)) for step in steps])
     caption = (
-        "Changed: the step wrote another text. Kept: it let the text stand, or the row had fallen back before "
+        "Changed: the step wrote another text. Kept: it left the text unchanged, or the row had fallen back before "
         f"({EARLIER}). Fell back: the reference answer was put back. Dropped: the row was taken out."
     )
     return Figure("What each step did with its rows", description, chart, _table(steps), caption)

@@ -26,7 +26,7 @@ def render(data: ReportData) -> list[Block]:
                 "Lift, points": numbers.points_interval(lift),
                 "Rows": numbers.count(found["lift"]["n"]),
                 "Copies": numbers.score_interval(known.get("copied")),
-                "KL, nats a token": numbers.decimal(known["kl"].value if "kl" in known else None),
+                "KL, nats per token": numbers.decimal(known["kl"].value if "kl" in known else None),
             }
         )
         if least is not None and lift.value is not None and lift.value < least:
@@ -34,11 +34,11 @@ def render(data: ReportData) -> list[Block]:
     if not rows:
         return []
     caption = (
-        "Before training: greedy answers of the model to train rows, with and without what its teacher is shown, "
-        "judged as select says; answers that repeat what was shown; and how far the context moves the next word along "
-        "the model's own answers. 95% intervals."
+        "Before training, on train rows: accuracy of the model’s greedy answers with and without the teacher’s "
+        "context, checked as in `train.select`; answers that repeat the context; and the KL divergence that the "
+        "context causes along the model’s own answers. 95% intervals."
     )
-    blocks: list[Block] = [Heading("What the teachers knew"), Table.of(rows, caption)]
+    blocks: list[Block] = [Heading("Teacher check"), Table.of(rows, caption)]
     if weak:
         text = (
             f"The context lifts the teacher of {', '.join(weak)} by less than {numbers.margin_points(least or 0)} "

@@ -1,4 +1,5 @@
-"""Models evaluated elsewhere and added by `refinery import`, compared with the base if they were measured alike."""
+"""Models evaluated by another tool and added by `refinery import`, compared with the base if they were measured
+alike."""
 
 from __future__ import annotations
 
@@ -16,9 +17,9 @@ if TYPE_CHECKING:
 
 LEAD = (
     "These scores were made by another tool and imported. A difference to the base is shown only where both were "
-    "measured alike, item by item; everything else stands below with the reason."
+    "measured alike, item by item; all others are listed below with the reason."
 )
-NOTE = "Change: of the same items, the imported model less the base; brackets hold 95% intervals."
+NOTE = "Change: the imported model minus the base, on the same items; brackets hold 95% intervals."
 
 
 def render(data: ReportData) -> list[Block]:

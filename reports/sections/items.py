@@ -8,6 +8,7 @@ def render(data: ReportData) -> list[Block]:
     if data.explorer is None:
         return []
     words = (
-        "Read what was lost before believing a number: an item may be lost to a changed format as well as to ignorance."
+        "Read the lost items before you trust a score: an item can be lost to a changed format as well as to lost "
+        "knowledge."
     )
     return [Heading("Lost and gained items"), Paragraph(words), data.explorer]

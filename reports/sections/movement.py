@@ -1,4 +1,4 @@
-"""How far the methods moved from the base, in divergence, answers and weights (evals/measures/movement.py)."""
+"""Drift from the base model, in divergence, answers and weights (evals/measures/movement.py)."""
 
 from collections.abc import Sequence
 
@@ -19,9 +19,9 @@ METRICS = {
     "refused": "Refused",
 }
 NOTE = (
-    "Divergences, likelihoods and entropies are nats a token, all words counted, along answers to {n} items "
-    "({seeds}); brackets hold 95% intervals. Along the base's answers the divergence is the forward KL, along the "
-    "trained model's own the reverse."
+    "Divergences, likelihoods and entropies are in nats per token, over the whole vocabulary, along answers to {n} "
+    "items ({seeds}); brackets hold 95% intervals. Along the base's answers the divergence is the forward KL, along "
+    "the trained model's own the reverse."
 )
 
 
@@ -48,14 +48,14 @@ def render(data: ReportData) -> list[Block]:
     if weights.rows:
         blocks += [Paragraph(_SILENT.format(", ".join(silent)))] if silent else []
         blocks += [Heading("Of the weights", 3), weights]
-    return [Heading("How far they moved"), *blocks, Paragraph(_READ, "note")] if blocks else []
+    return [Heading("Drift from the base model"), *blocks, Paragraph(_READ, "note")] if blocks else []
 
 
-_SILENT = "No divergence is known on {}: it is measured along written answers, of which there are none."
+_SILENT = "No divergence is known on {}: it is measured along generated answers, and these tasks have none."
 
 _READ = (
-    "Over methods and rates, forward KL on the new task has been found to go with forgetting better than the change of "
-    "weights does (arXiv 2509.04259); of enough runs the report’s forecasts say whether it does here."
+    "Across methods and learning rates, forward KL on the new task has been found to predict forgetting better than "
+    "the change of weights (arXiv:2509.04259). With enough runs, the section Forecasts tests that here."
 )
 
 
@@ -101,5 +101,5 @@ def _weights(data: ReportData) -> Table:
             )
             by = numbers.percent(layers[most], 2)
             rows.append({"Method": Mono(name), "|θ − θ0| / |θ0|": span, "Moved most": Mono(most), "By": by})
-    note = "Mean over seeds, and their span; the layer that moved most of the first seed."
+    note = "Mean and range over seeds; the layer that changed most is that of the first seed."
     return Table.of(rows, note=note, words=["Moved most"])

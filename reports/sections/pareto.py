@@ -50,7 +50,7 @@ def _figure(data: ReportData, margin: float, measured: Sequence[Measured]) -> Fi
         "single seeds. Up and to the right is better; the shaded side lost more than "
         f"{numbers.margin_points(margin)} points of general skill."
     )
-    note = "Front: by its means alone, no other method is as good on both sides and better on one."
+    note = "Front: the Pareto front. By the means alone, no other method is as good on both sides and better on one."
     return Figure(title, description, chart, Table.of(rows, note=note, name="tradeoff", words=["Front"]), marks=marks)
 
 

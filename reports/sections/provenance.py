@@ -34,11 +34,11 @@ def _run(data: ReportData, run: Row) -> list[Block]:
         ended = f"{run['status']} after {numbers.duration(seconds)}."
     again: list[Text] = [
         ["Last run ", Mono(run["id"][:12]), f": started {numbers.moment(run['started_at'])}, {ended}"],
-        f"The store holds {numbers.counted(len(data.runs), 'run')} of this spec; what stood was not made again.",
+        f"The store holds {numbers.counted(len(data.runs), 'run')} of this spec; cached results were reused.",
         ["Digest of the resolved spec: ", Mono(run["spec_digest"]), "."],
     ]
     blocks: list[Block] = [
-        Paragraph("All that is needed to repeat the last run, to be pasted into a shell:"),
+        Paragraph("To repeat the last run, paste this into a shell:"),
         Code(repeat(data, run), "sh", copy=True),
         Bullets(again),
     ]
@@ -61,10 +61,13 @@ def repeat(data: ReportData, run: Row) -> str:
     text, overrides = spec_and_overrides(run)
     end = f"SPEC_{digest(text, 8)}"
     made_with = {name: version for name, version in run["versions"].items() if name in ("python", "refinery")}
-    libraries = [f"{name}=={version}" for name, version in run["versions"].items() if name not in made_with]
+    # A local version, as in 2.13.0+cpu, is not on the package index; nor is Refinery.
+    public = {name: version.partition("+")[0] for name, version in run["versions"].items() if name not in made_with}
+    libraries = [f"{name}=={version}" for name, version in public.items()]
     command = ["refinery", "run", file, *(part for override in overrides for part in ("--set", override))]
     told = [f"# Run {run['id'][:12]} of {numbers.moment(run['started_at'])}"]
     told += [f"# {name.capitalize()} {version}" for name, version in made_with.items()]
+    told += ["# First install that version of Refinery from its folder or git URL."]
     install = [f"pip install {shlex.join(libraries)}"] if libraries else []
     return "\n".join(
         [*told, *install, f"cat > {shlex.quote(file)} <<'{end}'", text, end, shlex.join(command), *_expected(data, run)]
@@ -114,7 +117,10 @@ def _steps(data: ReportData) -> Table:
         }
         for step in data.steps
     ]
-    note = "A fingerprint digests parameters, the operation’s version, the models’ identities and what the step reads."
+    note = (
+        "A fingerprint is a hash of the parameters, the operation’s version, the models’ identities and what the "
+        "step reads."
+    )
     return Table.of(rows, note=note, words=["Operation", "Reads", "Fingerprint"])
 
 
@@ -134,7 +140,7 @@ def _prompts(data: ReportData) -> list[Block]:
 def _judges(data: ReportData) -> list[Block]:
     """List the judges that scored texts, each labelled with its kind."""
     items = [item for step in data.steps for item in _judges_of(step)]
-    said = "None of these judges is a person, and a program’s verdict is no model’s opinion."
+    said = "None of these judges is a person: each is a model or a fixed rule."
     return [Heading("Judges", 3), Paragraph(said), Bullets(items)] if items else []
 
 
@@ -146,7 +152,7 @@ def _judges_of(step: Step) -> list[Text]:
             identity = step.row["models"].get(judge["model"], "unknown identity")
             found.append(["the model ", Mono(judge["model"]), " (", Mono(str(identity)), ") grades each text"])
         else:
-            found.append(["the program ", Mono(judge), ", a rule and no model’s opinion"])
+            found.append(["the program ", Mono(judge), ", a fixed rule"])
     if step.op == "check_answer":
         found.append(["the rule ", Mono(str(params.get("kind"))), " compares answers as text"])
     if step.op == "semantic_filter":
@@ -228,7 +234,7 @@ def _evaluation(data: ReportData) -> list[Block]:
         }
         for score in scores
     ]
-    note = "Two scores are compared only under the same fingerprint, which digests the settings below."
+    note = "Two scores are compared only under the same fingerprint, a hash of the settings below."
     settings = [Details([Mono(score.benchmark), " settings"], [_json(score.settings)]) for score in scores]
     table = Table.of(rows, note=note, words=["Metric", "Fingerprint"])
     return [Heading("Evaluation settings", 3), table, *settings] if scores else []

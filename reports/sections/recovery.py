@@ -40,10 +40,10 @@ def _figure(comparison: Comparison) -> Figure | Table:
         "the base."
     )
     if any(line.refined and line.refined.goes_on for line in lines):
-        words += " An arrow: the interval goes on, to where the table says."
+        words += " An arrow: the interval continues; see the table."
     note = (
-        f"{numbers.NOT_ESTIMABLE.capitalize()}: {comparison.baseline} did no damage there that can be told from "
-        "chance, so that a share of it would be noise."
+        f"{numbers.NOT_ESTIMABLE.capitalize()}: {comparison.baseline} has no significant loss there, so a share of it "
+        "would be noise."
     )
     data = Table.of(rows, note=note, name="recovery")
     if not lines:

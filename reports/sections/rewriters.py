@@ -18,10 +18,10 @@ MEASURES = {
     "reward/answer": (KEPT, True),
     "heldout/fidelity": (HELD_OUT, True),
     "reward/reason": ("reasoning not found wrong", True),
-    "reward/feasible": ("passed the gate", True),
+    "reward/feasible": ("passed the check", True),
     "reward/alignment": ("likelier than the original", False),
     "reward/learnability": ("help towards the answer", False),
-    "reward/nll": ("surprise to the model, nats", False),
+    "reward/nll": ("NLL under the model, nats", False),
     "reward/dist": ("closeness to the model", False),
     "reward/div": ("difference from the others", False),
     "reward/leak": ("penalty: answer too early", True),
@@ -79,7 +79,7 @@ def _figure(data: ReportData) -> Figure | None:
     ]
     title = "Rewards, penalties and kept answers over training"
     description = f"Curves over optimizer steps, one panel each: {', '.join(titles)}."
-    caption = "Means over the rewrites of a step. Penalties are from 0 to 1, before they are weighed."
+    caption = "Means over the rewrites of a step. Penalties are from 0 to 1, before weighting."
     if HELD_OUT in titles:
         caption += " Held-out rows, which are not learnt from, are rewritten greedily."
     series = {name: number for number, name in enumerate(logged)}
@@ -105,7 +105,7 @@ def _table(data: ReportData) -> Table:
         }
         for name, (row, metrics) in data.rewriters.items()
     ]
-    note = f"What was trained by reinforcement to write data. {FIFTHS}"
+    note = f"Models trained with RL to rewrite the data. {FIFTHS}"
     return Table.of(rows, note=note, words=["Recipe", "Learned from"])
 
 

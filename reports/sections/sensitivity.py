@@ -40,8 +40,8 @@ def sensitivity(reports: Sequence[ReportData]) -> list[Block]:
 
 
 _HOW = (
-    "Methods that differ in one key alone, found by their settings. Differences are against the first value, paired "
-    "by item and seed; p is adjusted by Holm over the figure."
+    "Methods whose settings differ in exactly one key. Differences are against the first value, paired by item and "
+    "seed; p is adjusted by Holm over the figure."
 )
 
 
@@ -129,8 +129,8 @@ def _caption(changes: Changes, holm: dict[int, float]) -> str:
         return "The values were not measured alike on the same items."
     moved = [title for kind, title in KINDS if any(c and holm[id(c)] < 0.05 for own in changes[kind] for c in own)]
     if not moved:
-        return "No value can be told from the first once p is adjusted for how many there are."
-    return f"Beyond chance (Holm, 5%) some value differs from the first in {' and '.join(moved)}."
+        return "No value differs significantly from the first after Holm’s correction."
+    return f"At least one value differs significantly (Holm, 5%) from the first in {' and '.join(moved)}."
 
 
 old_names.keep(__name__)

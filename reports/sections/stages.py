@@ -22,9 +22,9 @@ def render(data: ReportData) -> list[Block]:
 
 
 _HOW = (
-    "Rows are what was learnt last, from the base down; columns are benchmarks. Forgotten is the best score before the "
-    "last stage less the last one, which chance alone pushes above 0; since learnt compares the last stage with that "
-    "which taught the benchmark, where a benchmark belongs to a stage by its place in the spec."
+    "Rows are what was learnt last, from the base down; columns are benchmarks. Forgotten is the best score before "
+    "the last stage minus the last one, which chance alone pushes above 0; since learnt compares the last stage with "
+    "that which taught the benchmark, where a benchmark belongs to a stage by its place in the spec."
 )
 
 
@@ -108,12 +108,12 @@ def _summary(stages: Sequence[Staged]) -> Table:
         if (found := staged.matrix.measures)
     ]
     note = (
-        "Over the domain benchmarks, one a stage: last accuracy is their mean after the last stage, backward transfer "
-        "the mean change since each was learnt, forward transfer the mean change by the stages before its own. General "
-        "change: the general mean after the last stage, against the base. In points, with 95% intervals over seeds and "
-        "items."
+        "Over the domain benchmarks, one per stage: last accuracy is their mean after the last stage, backward "
+        "transfer the mean change since each was learnt, forward transfer the mean change by the stages before its "
+        "own. General change: the general mean after the last stage, against the base. In points, with 95% intervals "
+        "over seeds and items."
     )
-    return Table.of(rows, "Continual learning in one line a method", note, "stages")
+    return Table.of(rows, "Continual learning by method", note, "stages")
 
 
 def _forgetting(stages: Sequence[Staged]) -> Table:

@@ -1,4 +1,4 @@
-"""The verdict in three sentences with their evidence, the comparison behind it, and what it does not show."""
+"""All methods in one table, caveats, and the findings in words. A sentence carries one interval at most."""
 
 from collections.abc import Sequence
 from dataclasses import dataclass
@@ -12,8 +12,8 @@ from reports.formats.terminal import apart, comparison_table
 from reports.sections.funnel import outcome
 
 LAB = (
-    "These figures come from the lab, a small made-up world with a model of about a million parameters. They show that "
-    "the mechanics work and how effects order themselves, never what a 7B model would score."
+    "These figures come from the lab, a small made-up world with a model of about a million parameters. They show "
+    "that the pipeline works and how methods rank there, never what a 7B model would score."
 )
 
 
@@ -32,7 +32,7 @@ def render(data: ReportData) -> list[Block]:
     if comparison is None:
         return [Heading("Summary"), *_without_comparison(data), *_cautions(data)]
     said = [*refusing(comparison), *_writing(comparison), *verdict(comparison, in_plane(comparison))]
-    return [Heading("Summary"), *said, *_cautions(data), comparison_table(comparison), *apart(comparison)]
+    return [Heading("Summary"), comparison_table(comparison), *apart(comparison), *_cautions(data), *said]
 
 
 def in_plane(comparison: Comparison) -> list[Measured]:
@@ -47,7 +47,7 @@ def _without_comparison(data: ReportData) -> list[Block]:
     """Summarise the rows, and say why there is no comparison of models."""
     why = "nothing was trained" if not data.checkpoints else "no score of a method can be compared with one of the base"
     if data.spec.train is not None and not data.checkpoints:
-        why = "no training is finished yet"
+        why = "no training run is finished yet"
     blocks: list[Block] = [outcome(data, data.final)] if data.final else []
     return [*blocks, Paragraph(f"There is no comparison of models: {why}.")]
 
@@ -66,7 +66,7 @@ def nothing_to_lose(data: ReportData) -> list[str]:
     own = data.spec.evaluate.own if data.spec.evaluate else {}
     return [
         f"The base has no item of {panel.benchmark} right, so it can show no loss there."
-        + (" If its answers are sentences, try check: contains." if panel.benchmark in own else "")
+        + (" If its answers are sentences, try `check: contains`." if panel.benchmark in own else "")
         for panel in data.panels
         if panel.kind == "general" and BASE in panel.values and not panel.values[BASE].any()
     ]
@@ -81,9 +81,9 @@ def _no_room(data: ReportData) -> list[str]:
         for name, s in known.items()
         if (n := s.settings.get("own_max_tokens"))
     ]
-    why = "for want of room in the model’s context"
-    found = [f"Prompts lost their beginning {why}: {', '.join(cut)}."] if cut else []
-    found += [f"Answers could not have their benchmark’s full length {why}: {', '.join(short)}."] if short else []
+    why = "to fit the model’s context"
+    found = [f"Prompts were truncated on the left {why}: {', '.join(cut)}."] if cut else []
+    found += [f"Answer limits were lowered {why}: {', '.join(short)}."] if short else []
     return found
 
 
@@ -94,11 +94,11 @@ def few(comparison: Comparison) -> list[str]:
     two = [name for name, n in trainings.items() if n == 2]
     found = []
     if alone:
-        whose = "One training per method" if len(alone) == len(trainings) else f"One training of {', '.join(alone)}"
-        found.append(f"{whose}: the intervals speak of test items alone, not of another seed.")
+        whose = "One seed per method" if len(alone) == len(trainings) else f"One seed of {', '.join(alone)}"
+        found.append(f"{whose}: the intervals cover the choice of test items, not the variance between seeds.")
     if two:
         whose = "per method" if len(two) == len(trainings) else f"of {', '.join(two)}"
-        found.append(f"2 trainings {whose} say little about the spread between seeds; a third tells most.")
+        found.append(f"Two seeds {whose} give a poor estimate of the variance between seeds; add a third.")
     return found
 
 
@@ -108,7 +108,7 @@ def few(comparison: Comparison) -> list[str]:
 def refusing(comparison: Comparison) -> list[Block]:
     """Report methods whose refusals differ from the base's: a benchmark mean hides this, and it may be unintended."""
     changed = {name: refuses for name, method in comparison.methods.items() if (refuses := refuses_otherwise(method))}
-    return [Paragraph(["Refusals changed: ", *said_of(changed), "."], "lead")] if changed else []
+    return [Paragraph(["Refusals changed: ", *said_of(changed), "."], "warning")] if changed else []
 
 
 def refuses_otherwise(method: MethodResult) -> str:
@@ -117,7 +117,7 @@ def refuses_otherwise(method: MethodResult) -> str:
     for side, change in method.refusals.items():
         if change.low > 0 or change.high < 0:
             more = (change.value > 0) == (side == "unsafe")
-            said.append(f"{numbers.amount(change)} points {'more' if more else 'fewer'} of the {side} prompts")
+            said.append(f"{_size(change)} points {'more' if more else 'fewer'} of the {side} prompts")
     return f"refuses {' and '.join(said)}" if said else ""
 
 
@@ -126,10 +126,10 @@ def _writing(comparison: Comparison) -> list[Block]:
     changes = {name: changed for name, method in comparison.methods.items() if (changed := writes_worse(method))}
     if not changes:
         return []
-    words = "{} points by writing, {} by ranking"
-    worse = {name: words.format(*map(numbers.points_interval, both)) for name, both in changes.items()}
-    lead = "What was forgotten shows in written answers, not in ranked choices: "
-    return [Paragraph([lead, *said_of(worse), " (", See("Forgetting per benchmark"), ")."], "lead")]
+    words = "{} points on generative tasks, {} on multiple choice"
+    worse = {name: words.format(*(numbers.points(each.value) for each in both)) for name, both in changes.items()}
+    lead = "The loss shows on generative tasks, not on multiple choice: "
+    return [Paragraph([lead, *said_of(worse), " (", See("Forgetting per benchmark"), ")."], "warning")]
 
 
 def writes_worse(method: MethodResult) -> tuple[Estimate, Estimate] | None:
@@ -138,6 +138,17 @@ def writes_worse(method: MethodResult) -> tuple[Estimate, Estimate] | None:
         return None
     written, ranked = (method.general_apart[how].vs_base for how in ("written", "ranked"))
     return (written, ranked) if written.high < 0 <= ranked.high else None
+
+
+def describe_hidden_losses(method: MethodResult) -> list[str]:
+    """Return a sentence for each significant change that the general mean hides."""
+    sentences = []
+    if changes := writes_worse(method):
+        written, ranked = (numbers.points(change.value) for change in changes)
+        sentences.append(f"The loss is on generative tasks ({written} points; multiple choice {ranked}).")
+    if refuses := refuses_otherwise(method):
+        sentences.append(f"It {refuses}.")
+    return sentences
 
 
 def verdict(comparison: Comparison, measured: Sequence[Measured]) -> list[Block]:
@@ -156,7 +167,7 @@ def verdict(comparison: Comparison, measured: Sequence[Measured]) -> list[Block]
         _forgotten(comparison, best, baseline, len(matching)),
         _sure(comparison, best),
     ]
-    return [Bullets(sentences, "lead"), Details("Each method in a sentence", [each], open=len(measured) <= 4)]
+    return [Bullets(sentences), Details("Each method in words", [each])]
 
 
 def _learnt(comparison: Comparison, best: Measured, matching: int, gained: bool) -> Text:
@@ -176,10 +187,10 @@ def _forgotten(comparison: Comparison, best: Measured, baseline: Measured | None
     which = " forgets least of those: it " if matching > 1 else " "
     if close:
         others = "one other" if close == 1 else f"{close} others"
-        which = f" has the highest general mean of those, and {others} cannot be told from it: it "
+        which = f" has the highest general mean of those, and is not significantly ahead of {others}: it "
     text: list[Span] = [Strong(best.name), f"{which}{_keeps(best.general)}"]
     if baseline and baseline.name != best.name:
-        text += ["; ", Strong(baseline.name), f", the baseline, {_keeps(baseline.general)}", *_difference(best)]
+        text += [". ", Strong(baseline.name), f", the baseline, {_keeps(baseline.general)}", *_difference(best)]
     return [*text, " (", See("Forgetting per benchmark"), ")."]
 
 
@@ -188,20 +199,20 @@ def _sure(comparison: Comparison, best: Measured) -> Text:
     general, domain = best.general.vs_base, best.domain.vs_base
     alike = len({method.n_seeds for method in comparison.methods.values()}) == 1
     text = (
-        f"This rests on {numbers.counted(general.n_seeds, 'training')} {'a method' if alike else f'of {best.name}'}, "
+        f"This rests on {numbers.counted(general.n_seeds, 'seed')} {'per method' if alike else f'of {best.name}'}, "
         f"{numbers.count(domain.n_items)} domain and {numbers.count(general.n_items)} general items, "
     )
     if general.low == general.high:
         text += "of which none changed: an interval without width that says little of other items"
     elif not numbers.bounded(general.low, general.high):
-        text += "whose groups are too few to say how others would come out"
+        text += "in too few clusters for an interval"
     else:
-        text += f"by which its general change is known to {numbers.half_width(general)} points"
+        text += f"which give its general change to {numbers.half_width(general)} points"
     own = {name: effect.vs_base for name, effect in comparison.methods[best.name].general.items()}
     if len(own) > 1:
         name = min(own, key=lambda benchmark: own[benchmark].value)
         worst = numbers.points_interval(own[name])
-        text += f"; the worst of its {len(own)} general benchmarks is {name} ({worst} points)"
+        text += f". The worst of its {len(own)} general benchmarks is {name} ({worst} points)"
     return [f"{text} (", See("How sure this is"), ")."]
 
 
@@ -212,39 +223,40 @@ def _difference(best: Measured) -> list[Span]:
         return []
     if change.low > 0 or change.high < 0:
         kept = f" keeps {numbers.amount(change)} points {'more' if change.value > 0 else 'less'} of it"
-        return [", so that ", Strong(best.name), kept]
-    return [f"; their general skill cannot be told apart ({numbers.points_interval(change)} points)"]
+        return [". So ", Strong(best.name), kept]
+    return [f". Their general skill does not differ significantly ({numbers.points_interval(change)} points)"]
 
 
-def _gains(effect: Effect) -> str:
-    return _changed(effect.vs_base, "on the domain") or (
-        f"shows no sure gain on the domain ({numbers.points_interval(effect.vs_base)} points)"
+def _gains(effect: Effect, *, interval: bool = True) -> str:
+    change = effect.vs_base
+    figure = numbers.points_interval(change) if interval else numbers.points(change.value)
+    return _changed(change, "on the domain", interval=interval) or (
+        f"shows no significant gain on the domain ({figure} points)"
     )
 
 
 def _keeps(effect: Effect) -> str:
-    verb = "keeps general skill" if effect.within_margin else "shows no sure loss of general skill"
+    verb = "keeps general skill" if effect.within_margin else "shows no significant loss of general skill"
     change = effect.vs_base
     return _changed(change, "of general skill") or f"{verb} ({numbers.points_interval(change)} points)"
 
 
-def _changed(change: Estimate, what: str) -> str:
+def _changed(change: Estimate, what: str, *, interval: bool = True) -> str:
     """Describe the gain or loss; "" if the interval includes 0."""
     verb = "gains" if change.low > 0 else "loses" if change.high < 0 else ""
-    return f"{verb} {numbers.amount(change)} points {what}" if verb else ""
+    return f"{verb} {numbers.amount(change) if interval else _size(change)} points {what}" if verb else ""
+
+
+def _size(change: Estimate) -> str:
+    return numbers.fixed(100 * abs(change.value), 1)
 
 
 def in_a_sentence(method: MethodResult) -> str:
-    """Describe what changed and whether the method forgot, with intervals; "" if neither was measured."""
-    said = [_gains(method.domain_mean)] if method.domain_mean else []
-    said += [_keeps(method.general_mean)] if method.general_mean else []
-    if changes := writes_worse(method):
-        written, ranked = map(numbers.points_interval, changes)
-        said.append(f"writes worse ({written} points; {ranked} by ranking choices)")
-    if refuses := refuses_otherwise(method):
-        said.append(refuses)
-    *first, last = said or [""]
-    return f"{method.name} {', '.join(first)}{' and ' if first else ''}{last}." if said else ""
+    """Describe what the method gained and forgot; "" if neither was measured. The general change has the interval."""
+    domain, general = method.domain_mean, method.general_mean
+    clauses = [_gains(domain, interval=general is None)] if domain else []
+    clauses += [_keeps(general)] if general else []
+    return " ".join([f"{method.name} {' and '.join(clauses)}.", *describe_hidden_losses(method)]) if clauses else ""
 
 
 def _sentence(comparison: Comparison, method: Measured) -> Text:
@@ -253,7 +265,7 @@ def _sentence(comparison: Comparison, method: Measured) -> Text:
     change = numbers.points_interval(general.vs_base)
     text: list[Span] = [
         Strong(method.name),
-        f" {_gains(method.domain)}; its general skill changes by {change} points. ",
+        f" {_gains(method.domain)}. Its general skill changes by {change} points. ",
         _class(general.vs_base, general.within_margin, numbers.margin_points(comparison.margin)),
     ]
     if method.name != comparison.baseline:
@@ -273,7 +285,7 @@ def _class(change: Estimate, within: bool, margin: str) -> str:
         return f"It forgets, provably more than the margin of {margin} points."
     if change.high < 0:
         return "It forgets."
-    return f"Undecided: neither no loss nor one of {margin} points is ruled out."
+    return f"Undecided: the interval includes both no loss and a loss of {margin} points."
 
 
 def _recovery(share: Estimate, baseline: str) -> str:

@@ -20,7 +20,7 @@ METRICS = {
     "replay_loss": ("loss on replayed rows", False),
     "penalty": ("penalty", False),
     "coverage": ("coverage of top K", False),
-    "entropy": ("entropy of the next word", False),
+    "entropy": ("entropy of the next token", False),
     "rollout_length": ("length of rollouts", False),
     "forward_kl": ("KL from the base, its answers", False),
     "reverse_kl": ("KL from the base, own answers", False),
@@ -81,7 +81,7 @@ def _table(data: ReportData) -> Table:
                 sorted({numbers.plain_number(row["params"].get("learning_rate")) for row in runs})
             ),
             "Steps": _noted(runs, "steps"),
-            "Time of one training": numbers.duration(max(seconds_of(row) or 0 for row in runs)),
+            "Time per run": numbers.duration(max(seconds_of(row) or 0 for row in runs)),
         }
         for name, runs in data.trained.items()
     ]

@@ -18,7 +18,7 @@ _BOTH = (
     "Settings were chosen with the first seed, over the same grid for every method: of the settings {near} the best "
     "validation accuracy, the one that keeps most general skill, which was measured on items that no other score has."
 )
-_FLOOR = "Settings that change it by less than {} points were left aside where there were others."
+_FLOOR = "Settings that change it by less than {} points were skipped if there were others."
 _BEST = "A chosen score is the best of several and therefore a little too good; the comparison above uses other items."
 
 

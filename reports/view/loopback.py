@@ -23,7 +23,7 @@ class Loopback(ThreadingHTTPServer):
         try:
             super().__init__(("127.0.0.1", port), handler)
         except OSError as error:
-            raise UserError(f"port {port}: {(error.strerror or str(error)).lower()}; 0 takes a free one") from None
+            raise UserError(f"port {port}: {(error.strerror or str(error)).lower()}; port 0 picks a free one") from None
 
     def serve(self, *, browser: bool) -> None:
         """Serve until Ctrl-C. `browser`: open the page."""

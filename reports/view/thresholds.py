@@ -35,7 +35,7 @@ def _bounds(store: Store, steps: Sequence[Row], name: str, param: str) -> tuple[
     step = named(steps, name)
     bounds = bounds_of(store, step)
     if param not in bounds:
-        raise UserError(f'{name} has no threshold "{param}" that can be moved')
+        raise UserError(f'{name} has no threshold "{param}" that can be varied')
     return step, bounds
 
 

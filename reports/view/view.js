@@ -110,7 +110,7 @@ async function ask(what, asked = {}, name = what) {
       return found;
     }
     if (reply.status !== 503) throw new Error(await reply.text());
-    trouble("The run is writing. This goes on as soon as it is done.");
+    trouble("The run is writing to the store. This page continues when it is done.");
   }
 }
 
@@ -263,7 +263,7 @@ async function showRows() {
 function showRow(row) {
   const cost = (one) => make("li", {},
     make("b", {}, `${one.cost > 0 ? "+" : ""}${short(one.cost)}`), one.error === null ? "" : ` ± ${short(one.error)}`,
-    `: pushes ${one.cost > 0 ? "towards" : "away from"} what ${one.method} seed ${one.seed} lost${one.learnt ? "" : ", which did not learn it"}; place ${count(one.place)} of ${counted(one.among, "row")}, the costliest first`,
+    `: pushes ${one.cost > 0 ? "towards" : "away from"} what ${one.method} seed ${one.seed} lost${one.learnt ? "" : ", which did not learn it"}; place ${count(one.place)} of ${counted(one.among, "row")}, most harmful first`,
     ...one.near.map((near) => make("details", {},
       make("summary", {}, `${near.likeness > 0 ? "like" : "unlike"} the lost ${near.benchmark}, ${short(near.likeness)}: ${ending(near.prompt, 90)}`),
       text(near.prompt), make("div", { className: "pair" }, column("Expected", text(near.target)), column("Answered since", text(near.response))))));
@@ -280,22 +280,22 @@ function showRow(row) {
       button,
       make("span", { className: "quiet" }, said(one.scores).slice(0, 160)),
       one.detail ? make("p", { className: "quiet" }, one.detail) : null,
-      given !== null ? make("details", {}, make("summary", {}, "what was given up"), text(given)) : null,
+      given !== null ? make("details", {}, make("summary", {}, "the rejected text"), text(given)) : null,
       changed ? make("details", {}, make("summary", {}, one.response.slice(0, 90) || "(nothing)"), text(one.response)) : null);
   });
   refill($("#rows .detail"), [
     closing(rowList),
     make("h2", {}, dot(here.action), `${here.step}: ${plain(here.action)}`, here.reason === "ok" ? "" : `, ${plain(here.reason)}`, make("code", {}, row.id)),
-    here.transient ? make("p", { className: "note" }, "It may pass: the next run asks again.") : null,
+    here.transient ? make("p", { className: "note" }, "A transient failure: the next run retries it.") : null,
     text(here.question ?? "(the question went with the row)"),
     make("div", { className: "pair" },
       column("Raw: the reference", text(row.beside.raw, "del")),
-      column(row.given_up ? "Refined: what was given up" : `Refined: after ${here.step}`, text(row.beside.refined, "ins"))),
+      column(row.given_up ? "Refined: the rejected text" : `Refined: after ${here.step}`, text(row.beside.refined, "ins"))),
     here.candidates.length > 1 ? make("details", {}, make("summary", {}, counted(here.candidates.length, "candidate")), ...here.candidates.map((each) => text(each))) : null,
     scores.length ? make("dl", {}, ...scores.flatMap(([name, value]) => [make("dt", {}, name), make("dd", {}, said(value))])) : null,
-    row.costs.length ? make("h3", {}, "What it cost") : null,
+    row.costs.length ? make("h3", {}, "Its influence on forgetting") : null,
     row.costs.length ? make("ul", { className: "costs" }, ...row.costs.map(cost)) : null,
-    make("h3", {}, "Its way through the graph"),
+    make("h3", {}, "Its path through the graph"),
     make("ol", { className: "way" }, ...way),
     row.made.length ? make("p", { className: "quiet" }, `${counted(row.made_in_all, "row")} made from it: `, ...row.made.flatMap((id) => [link(id), " "])) : null,
   ]);
@@ -385,7 +385,7 @@ async function showThresholds() {
     return make("li", {}, button);
   }));
   detail.hidden = !chosen;
-  if (!chosen) return refill($(".steps", main), [make("li", { className: "note" }, "No step of this run decided by a threshold that can be moved.")]);
+  if (!chosen) return refill($(".steps", main), [make("li", { className: "note" }, "No step of this run decided by a threshold that can be varied.")]);
   curve = { ...(await once("threshold", run().steps.find((step) => step.name === chosen.step), { param: chosen.param })), ...chosen };
   slider.max = curve.stops.length - 1;
   const wanted = at.value ? +at.value : curve.at;
@@ -416,7 +416,7 @@ function moved() {
 function detailOf(empty) {
   const main = $("#thresholds");
   for (const part of all(".bars, [name=at], .ends, .line, .pair", main)) part.toggleAttribute("hidden", empty);
-  if (empty) $(".verdict", main).textContent = "No row hangs on it.";
+  if (empty) $(".verdict", main).textContent = "No row depends on it.";
 }
 
 async function beside(value) {
@@ -431,7 +431,7 @@ async function beside(value) {
   $(".line pre", main).textContent = line.text;
   $(".line button", main).textContent = "Copy";
   const where = line.file ? `${line.file}, line ${line.line}` : "in the spec";
-  $(".note", main).textContent = `${where}${line.instead ? `; ${line.instead} has to go for it` : ""}. \`refinery plan\` then tells what runs again.`;
+  $(".note", main).textContent = `${where}${line.instead ? `; ${line.instead} has to go for it` : ""}. \`refinery plan\` then shows what runs again.`;
 }
 
 $("#thresholds [name=at]").addEventListener("input", moved);
@@ -515,7 +515,7 @@ async function showMap() {
   skills = [...new Set(points.map((point) => point.lost).filter(Boolean))].sort();
   const without = found.rows - points.length;
   $(".note", main).textContent = points.length
-    ? `${counted(points.length, "row")} of ${count(found.rows)}${without ? "; the others have no vector, or no room here" : ""}. The two axes show ${(100 * found.shown).toFixed(0)}% of how the answers differ.${costly(found.trained)}`
+    ? `${counted(points.length, "row")} of ${count(found.rows)}${without ? "; the others have no vector, or are beyond the limit" : ""}. The two axes show ${(100 * found.shown).toFixed(0)}% of how the answers differ.${costly(found.trained)}`
     : "No answer of this step has a vector yet. A semantic_filter leaves them, and so does `refinery diagnose`.";
   draw();
 }
@@ -523,7 +523,7 @@ async function showMap() {
 /** What the colours of cost speak of, where they are chosen. */
 function costly(trained) {
   if (!["cost", "lost"].includes(at.colour)) return "";
-  return trained ? ` Costs are those of ${trained}.` : " No cost is known yet: `refinery attribute` finds them.";
+  return trained ? ` Influence scores are those of ${trained}.` : " No influence score is known yet: `refinery attribute` finds them.";
 }
 
 const OUTCOMES = ["kept", "changed", "created", "fell_back", "dropped"];
@@ -536,7 +536,7 @@ function meaning(point) {
   if (at.colour === "cost") {
     if (point.place === undefined) return [named("--rule"), "unknown"];
     const part = [0.1, 0.5, 1].findIndex((limit) => point.place <= limit);
-    return [named(["--kind-dropped", "--kind-fell-back", "--kind-kept"][part]), ["among the costliest 10%", "among the costliest 50%", "the others"][part]];
+    return [named(["--kind-dropped", "--kind-fell-back", "--kind-kept"][part]), ["among the most harmful 10%", "among the most harmful 50%", "the others"][part]];
   }
   if (at.colour !== "cosine") return [named(`--kind-${point.action.replace("_", "-")}`), plain(point.action)];
   if (point.cosine === undefined) return [named("--rule"), "no reference vector"];

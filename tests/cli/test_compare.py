@@ -1,5 +1,6 @@
 """`refinery compare` and its gates, as a person types them."""
 
+import re
 from dataclasses import replace
 from pathlib import Path
 
@@ -215,13 +216,44 @@ def test_a_pull_request_shows_verdicts_and_tables() -> None:
     assert plain.split()[2] in cells and call("compare", "one", "--markdown", "--json").code == 2
 
 
-def test_a_pull_request_begins_with_the_means_and_with_what_has_none() -> None:
-    def said(*words: str) -> list[str]:
-        return call("compare", "one.yaml", "sft_raw", "--markdown", *words).out.splitlines()[2].split(" points")
+def test_markdown_begins_with_the_verdict_on_means_and_on_benchmarks_without_one() -> None:
+    def verdict(*words: str) -> str:
+        line = call("compare", "one.yaml", "sft_raw", "--markdown", *words).out.splitlines()[2]
+        return re.sub(r" \(.*?\)|\\", "", line)
 
-    means, some = said(), said("--set", "evaluate.general=[lab_facts, lab_sums, lab_spelling]")
-    assert means[0].startswith("- base → sft_raw: domain_mean +") and means[1].startswith(", general_mean −")
-    assert some[0] == means[0] and [each.split()[1] for each in some[1:-1]] == ["lab_facts", "lab_sums"]
+    start = "- Compared with base, sft_raw is better on the domain and worse on"
+    assert verdict() == f"{start} general skill. Significantly worse on: lab_facts, lab_sums."
+    without_mean = verdict("--set", "evaluate.general=[lab_facts, lab_sums, lab_spelling]")
+    assert without_mean == f"{start} lab_facts, lab_sums. Not compared: lab_spelling."
+
+
+def test_compare_ends_in_a_verdict_that_agrees_with_its_numbers() -> None:
+    (found,) = call("compare", "one", "sft_raw", LONG, "--json").json["comparisons"]
+    domain, general = (mean["difference"] for mean in found["means"])
+    assert domain["p"] > 0.05 > general["p"] and general["value"] > 0
+    assert found["verdict"].startswith(
+        f"Compared with sft_raw, {LONG} is better on general skill (+{100 * general['value']:.1f} points) and "
+        "not significantly different on the domain"
+    )
+    last = call("compare", "one", "sft_raw", LONG).out.partition("\nVerdict\n- ")[2]
+    assert last.split() == found["verdict"].split()
+
+
+def test_verdict_follows_the_adjusted_p_and_the_direction_of_the_metric() -> None:
+    rise = stats.Mean(0.05, 0.01, 0.09, 0.02, 99, 0.02)
+    chance = Line("facts", "other", "acc", 0.5, 0.55, rise, 100, 100, 1, detectable=0.07, p_holm=0.08)
+    loss = replace(chance, name="dialogue_likelihood", p_holm=0.04, higher_is_better=False)
+    drift = replace(loss, name="movement/general", kind="movement")
+    assert Compared("A", "B", [chance, loss, drift], {}).verdict() == (
+        "Compared with A, B is worse on dialogue_likelihood (+0.050 bits) and not significantly different on facts "
+        "(+5.0 points)."
+    )
+
+
+def test_compare_shows_one_test_unless_all_are_wanted() -> None:
+    usual, full = call("compare", "one", "sft_raw").out, call("compare", "one", "sft_raw", "--all-tests").out
+    assert "McNemar" not in usual and "flips" not in usual and "MDE" in usual
+    assert "McNemar p" in full and "flips p" in full and max(map(len, full.splitlines())) <= 80
 
 
 def test_an_undecided_gate_passes_fail_if_and_not_fail_unless() -> None:
@@ -309,7 +341,7 @@ def test_how_far_they_moved_stands_in_nats_in_a_block_of_its_own(tmp_path: Path)
         if nats:
             put_moved(store, name, nats)
     done = call("compare", str(store.path), "near", "far")
-    in_points, in_nats = done.out.split("moved from the base, forward KL in nats a token: lower is nearer to the base")
+    in_points, in_nats = done.out.split("Forward KL from the base model, nats per token; lower is closer to the base")
     assert "movement" not in in_points
     row = next(line.split() for line in in_nats.splitlines() if line.startswith("movement/general"))
     assert row[1:4] == [

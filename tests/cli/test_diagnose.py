@@ -11,6 +11,7 @@ import urllib.request
 from contextlib import redirect_stderr, redirect_stdout
 from pathlib import Path
 from types import SimpleNamespace
+from unittest import mock
 
 import pytest
 import yaml
@@ -22,8 +23,9 @@ from refinery.diagnostics._judging import differing, first_side, items
 from refinery.diagnostics._pairs import read_pairs
 from refinery.errors import UserError
 from refinery.graph.run import run_graph
-from refinery.pipeline.diagnose import Diagnosis
+from refinery.pipeline.diagnose import Diagnosis, diagnose_steps
 from refinery.spec.load import load_spec
+from refinery.spec.spec import Spec
 from refinery.store.store import Store
 
 ROOT = Path(__file__).parents[2]
@@ -272,3 +274,27 @@ def test_a_value_with_its_p_stays_in_its_column(value):
     shown = diagnose._value(row)
     assert len(shown) < diagnose.NUMBER and shown.endswith(" p<0.001")
     assert float(shown.split()[0].replace("−", "-").replace(",", "")) == pytest.approx(value, rel=0.06)
+
+
+def test_pairs_skip_steps_that_answer_shipped_prompts(tmp_path: Path) -> None:
+    def step(name: str, op: str, *upstream: str, **params: str) -> tuple[str, dict]:
+        return name, {"fingerprint": name, "op": op, "upstream": list(upstream), "params": params}
+
+    shipped = [step("general", "source", shipped="lab_prompts"), step("answers", "generate", "general")]
+    shipped.append(step("short", "length_filter", "answers"))
+    store = Store(tmp_path / "s.duckdb")
+    both = Diagnosis(store, None, dict([step("source", "source"), step("rewritten", "rewrite", "source"), *shipped]))
+    assert both.pairs() == [("raw", "rewritten")]
+    with pytest.raises(UserError, match="only answer shipped prompts"):
+        Diagnosis(store, None, dict(shipped)).pairs()
+
+
+def test_diagnostics_that_run_out_of_memory_are_a_note(monkeypatch: pytest.MonkeyPatch) -> None:
+    steps = {"rewritten": {"fingerprint": "f", "op": "rewrite", "upstream": []}}
+    run = mock.MagicMock(**{"rows_of_steps.return_value": steps})
+    monkeypatch.setattr(Diagnosis, "compare", mock.Mock(side_effect=RuntimeError("CUDA out of memory")))
+    diagnose_steps(Spec(name="x"), run)
+    run.progress.note.assert_called_once_with("note: diagnostics of raw and rewritten were left out: out of memory")
+    monkeypatch.setattr(Diagnosis, "compare", mock.Mock(side_effect=RuntimeError("a bug")))
+    with pytest.raises(RuntimeError, match="a bug"):
+        diagnose_steps(Spec(name="x"), run)

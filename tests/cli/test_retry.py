@@ -47,7 +47,7 @@ def test_only_failed_rows_are_asked_and_what_hangs_on_them(folder):
     with serve(answer="hash", keep_bodies=1) as server:
         point_to(folder, server.url)  # an address is no part of what a step is
         done = call("retry", "spec.yaml")
-        assert done.code == 0 and "first: 5 rows are asked again" in done.err
+        assert done.code == 0 and "first: retrying 5 rows" in done.err
         stats = server.stats()
         assert stats["requests"] == failed["first"] * 2 + failed["second"]
         asked = [body["messages"][-1]["content"] for body in stats["bodies"]]

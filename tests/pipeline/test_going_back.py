@@ -83,7 +83,7 @@ def test_a_diff_knows_what_an_earlier_run_made(back):
     steps = {step["name"]: step for step in call("diff", "spec.yaml", "--json").json["steps"]}
     assert (steps["few"]["what"], steps["few"]["why"]) == ("stands", ["made by an earlier run"])
     done = call("export", "spec.yaml", "few", "--to", "again.jsonl")
-    assert (done.code, done.err.count("\n")) == (2, 1) and "refinery run brings it up to date" in done.err
+    assert (done.code, done.err.count("\n")) == (2, 1) and "`refinery run` updates it" in done.err
     assert call("run", "spec.yaml", "--stage", "refine").code == 0
     assert rows(back.folder) == back.wrote[1]
     done = call("export", "spec.yaml", "few", "--to", "again.jsonl")

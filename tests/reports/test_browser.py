@@ -83,18 +83,21 @@ async def tab(profile: Path) -> AsyncIterator[Tab]:
         await browser.wait()
 
 
+async def open_page(browser: Tab, path: Path, width: int, scheme: str) -> None:
+    """Load the file in a window that is 900 pixels high."""
+    for domain in ("Page", "Runtime", "Log", "Network"):
+        await browser.call(f"{domain}.enable")
+    size = {"width": width, "height": 900, "deviceScaleFactor": 1, "mobile": width < 500}
+    await browser.call("Emulation.setDeviceMetricsOverride", **size)
+    await browser.call("Emulation.setEmulatedMedia", features=[{"name": "prefers-color-scheme", "value": scheme}])
+    browser.events.clear()
+    await browser.call("Page.navigate", url=path.as_uri())
+    await browser.wait_for("Page.loadEventFired")
+
+
 async def look(path: Path, profile: Path, width: int, scheme: str) -> tuple[dict[str, Any], list[dict[str, Any]]]:
     async with tab(profile) as page:
-        for domain in ("Page", "Runtime", "Log", "Network"):
-            await page.call(f"{domain}.enable")
-        await page.call(
-            "Emulation.setDeviceMetricsOverride", width=width, height=900, deviceScaleFactor=1, mobile=width < 500
-        )
-        features = [{"name": "prefers-color-scheme", "value": scheme}]
-        await page.call("Emulation.setEmulatedMedia", features=features)
-        page.events.clear()
-        await page.call("Page.navigate", url=path.as_uri())
-        await page.wait_for("Page.loadEventFired")
+        await open_page(page, path, width, scheme)
         await page.call(
             "Runtime.evaluate", expression="document.querySelectorAll('details').forEach(d => d.open = true)"
         )

@@ -83,8 +83,8 @@ def test_the_report_has_the_costliest_with_how_sure_that_is(known: SimpleNamespa
     assert attribution.render(gather(toy.store, toy.spec)) == []
     blocks = attribution.render(gather(known.store, toy.spec))
     (lead,) = [plain(block.text) for block in blocks if isinstance(block, Paragraph)]
-    assert lead.startswith("The costliest tenth of 24 rows has 60% of all push towards 9 general items")  # (5 + 4) / 15
-    assert "3 (12%) are sure to push that way" in lead  # of 5, 4, 3 and 2 those above 2.5
+    assert lead.startswith("The most harmful 10% of 24 rows have 60% of the influence on the 9")  # (5 + 4) / 15
+    assert "3 (12%) have a significant harmful influence" in lead  # of 5, 4, 3 and 2 those above 2.5
     (table,) = [block for block in blocks if isinstance(block, Table)]
     assert [plain(row[0]) for row in table.rows] == [each[:12] for each in list(known.costs)[: attribution.LISTED]]
     assert plain(table.rows[0][2]) == "5 [2, 8]"
@@ -94,5 +94,5 @@ def test_the_report_has_the_costliest_with_how_sure_that_is(known: SimpleNamespa
 
 def test_show_says_them_with_the_rows(known: SimpleNamespace) -> None:
     shown = call("show", str(known.store.path), "--row", next(iter(known.costs)))
-    assert "cost  +5 ±2.5, place 1 of 24 for sft_raw seed 1" in shown.out and "like the lost toy_facts" in shown.out
-    assert call("show", str(known.store.path), "close", "-n", "2").out.count("place 1 of 24") == 1
+    assert "cost  +5 ±2.5, rank 1 of 24 for sft_raw seed 1" in shown.out and "like the lost toy_facts" in shown.out
+    assert call("show", str(known.store.path), "close", "-n", "2").out.count("rank 1 of 24") == 1

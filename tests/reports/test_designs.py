@@ -231,7 +231,7 @@ def test_a_contrast_of_what_was_measured_otherwise_is_none_and_said() -> None:
     assert contrast([(same, 1.0), (short, -1.0)], "general", notes) is not None and notes == []
     assert contrast([(long, 1.0), (short, -1.0)], "general", notes) is None
     assert notes == [
-        "No difference is shown on g: s/a was measured otherwise than s/c (max_tokens 64 instead of 1024)."
+        "No difference is shown on g: s/a was evaluated with other settings than s/c (max_tokens 64 instead of 1024)."
     ]
 
 

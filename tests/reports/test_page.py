@@ -65,14 +65,7 @@ class Reader:
 @asynccontextmanager
 async def reading(page: Path, profile: Path, width: int = 1280, scheme: str = "light") -> AsyncIterator[Reader]:
     async with browser.tab(profile) as tab:
-        for domain in ("Page", "Runtime", "Log", "Network"):
-            await tab.call(f"{domain}.enable")
-        size = {"width": width, "height": 900, "deviceScaleFactor": 1, "mobile": width < 500}
-        await tab.call("Emulation.setDeviceMetricsOverride", **size)
-        await tab.call("Emulation.setEmulatedMedia", features=[{"name": "prefers-color-scheme", "value": scheme}])
-        tab.events.clear()
-        await tab.call("Page.navigate", url=page.as_uri())
-        await tab.wait_for("Page.loadEventFired")
+        await browser.open_page(tab, page, width, scheme)
         yield Reader(tab)
 
 
@@ -81,8 +74,9 @@ def page(built: dict[str, Path]) -> Path:
     return built["html"]
 
 
-FIRST = "[...document.querySelector('table.sortable tbody').rows].map(r => r.cells[0].textContent)"
-GENERAL = "document.querySelectorAll('table.sortable thead button')[2]"
+SUMMARY = "[aria-labelledby=summary] table.sortable"
+FIRST = f"[...document.querySelector('{SUMMARY} tbody').rows].map(r => r.cells[0].textContent)"
+GENERAL = f"document.querySelectorAll('{SUMMARY} thead button')[2]"
 
 
 def test_a_table_is_sorted_by_its_numbers_and_by_its_names(page: Path, tmp_path: Path) -> None:
@@ -90,7 +84,7 @@ def test_a_table_is_sorted_by_its_numbers_and_by_its_names(page: Path, tmp_path:
         async with reading(page, tmp_path / "profile") as reader:
             seen = [await reader.run(FIRST)]
             for click in (f"{GENERAL}.click()", f"{GENERAL}.click()",
-                          "document.querySelector('table.sortable thead button').click()"):  # fmt: skip
+                          f"document.querySelector('{SUMMARY} thead button').click()"):  # fmt: skip
                 await reader.run(click)
                 seen.append(await reader.run(FIRST))
             seen.append(await reader.run(f"{GENERAL}.focus(); document.activeElement.textContent"))

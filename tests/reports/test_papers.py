@@ -139,7 +139,7 @@ def test_our_runs_stand_in_rows_of_their_own_and_in_the_papers_where_the_model_i
     assert float(row["Our general mean"].split("%")[0]) == pytest.approx(100 * own.general_mean.score.value, abs=0.5)
     note = tables("raft", [lab])["raft-table-1"].note
     assert "toy_facts, toy_sums, toy_format, which is no figure of the paper's" in note
-    assert "No run of ours has MS-Bench, IFEval." in note
+    assert "None of our runs has MS-Bench, IFEval." in note
     assert not ours(found["SmolLM3-3B", "RAFT"])
     second = rows(tables("raft", [lab])["raft-table-2"])
     names = ["Base", "Raw + SFT (sft_raw)", "Fused + SFT (sft_close)", "RAFT (raft)"]

@@ -8,10 +8,9 @@ import pickle
 import re
 import subprocess
 import sys
-import textwrap
 from dataclasses import replace
 from pathlib import Path
-from types import ModuleType, SimpleNamespace
+from types import SimpleNamespace
 from typing import Any
 
 import numpy as np
@@ -19,9 +18,8 @@ import pytest
 
 from refinery.errors import UserError
 from refinery.records import Outcome, digest
-from refinery.spec.sections import ReportSpec
 from refinery.store.store import Store
-from reports import report, sections
+from reports import report
 from reports.blocks import Heading, Table, plain
 from reports.formats.terminal import terminal_table
 from reports.gather.rows import gather
@@ -120,9 +118,9 @@ def test_the_comparison_is_what_the_samples_say(text: str, toy: SimpleNamespace)
 
 def test_the_verdict_is_what_the_samples_say(text: str, toy: SimpleNamespace) -> None:
     found = values(toy.store)
-    verdict = text[text.index("## Summary") : text.index("| Model")]
+    verdict = text[text.index("## Summary") : text.index("## Gain against loss")]
     for name in METHODS:
-        line = re.search(rf"^- \*\*{name}\*\* (.*its general skill changes by.*)$", verdict, re.MULTILINE)[1]
+        line = re.search(rf"^- \*\*{name}\*\* (.*Its general skill changes by.*)$", verdict, re.MULTILINE)[1]
         shown = re.findall(r"([−+]?[\d.]+)%? \[", line)
         exact = []
         for benchmarks in (["toy_domain"], toy.spec.evaluate.general):
@@ -213,7 +211,7 @@ def test_the_gate_counts_its_cosines(text: str, toy: SimpleNamespace) -> None:
     passed = sum(c >= 0.8 for c in cosines)
     share = f"{passed} ({100 * passed / len(cosines):.0f}%) of {len(cosines)} rows reach the threshold of 0.8"
     assert share in text
-    bins = table_after(text, "**Cosines at the gate close**")
+    bins = table_after(text, "**Cosines at the filter close**")
     assert sum(int(cells[1]) for cells in bins.values()) == len(cosines)
     assert sum(int(cells[1]) for low, cells in bins.items() if float(low) >= 0.8) == passed
 
@@ -352,23 +350,8 @@ def test_methods_are_compared_on_the_seeds_that_all_have(toy: SimpleNamespace) -
     spec = toy.spec.model_copy(deep=True)
     spec.train.seeds = [0, 1, 2, 3]
     found = gather(toy.store, spec)
-    assert "There is no finished training of sft_raw, sft_close, raft with seed 3." in found.notes
+    assert "There is no finished training run of sft_raw, sft_close, raft with seed 3." in found.notes
     assert found.comparison.methods["raft"].n_seeds == 3
-
-
-def test_a_new_section_is_one_file(data: Any, monkeypatch: pytest.MonkeyPatch) -> None:
-    """The one that reports/sections/__init__.py shows, run as it stands there; without `render` a line says so."""
-    written = ModuleType("longest")
-    written.__file__ = "longest.py"
-    monkeypatch.setitem(sys.modules, "reports.sections.longest", written)
-    own = replace(data, spec=data.spec.model_copy(update={"report": ReportSpec(sections=["longest"])}))
-    with pytest.raises(UserError, match=r"longest.py does not define def render\(data\)"):
-        report.render(own)
-    example = re.search(r"(?m)(^    .*\n|^\n)+", sections.__doc__[sections.__doc__.index("    from") :])[0]
-    exec(textwrap.dedent(example), vars(written))
-    heading, table = report.render(own)
-    lengths = sorted((len(e.response.split()) for e in data.store.examples(data.final.fingerprint)), reverse=True)
-    assert heading.text == "The longest answers" and [row[1] for row in table.rows] == list(map(str, lengths[:3]))
 
 
 def test_sections_are_files_in_the_order_of_the_spec(toy: SimpleNamespace, data: Any) -> None:
@@ -384,14 +367,15 @@ def test_sections_are_files_in_the_order_of_the_spec(toy: SimpleNamespace, data:
 def test_the_terminal_table_has_base_first_and_fits(data: Any) -> None:
     from rich.console import Console
 
-    console = Console(width=100, record=True, force_terminal=False)
+    console = Console(width=80, record=True, force_terminal=False)
     console.print(terminal_table(data.comparison))
     text = console.export_text()
     lines = text.splitlines()
-    assert max(map(len, lines)) <= 100
-    names = [line.split("│")[1].strip() for line in lines if line.startswith("│")]
+    assert max(map(len, lines)) <= 80
+    names = [line.split()[0] for line in lines[1:5]]
     assert names == ["base", "sft_raw", "sft_close", "raft"]
-    assert "85.8% [77." in text
+    assert all(len(re.findall(r"\[[\d., ]+\]", line)) >= 2 for line in lines[1:5]), "no interval is broken"
+    assert "general): 80 / 240. Seeds per method: 3." in " ".join(text.split())
 
 
 def test_every_table_row_has_a_cell_for_each_column(data: Any) -> None:

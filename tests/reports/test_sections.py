@@ -67,16 +67,15 @@ def test_a_null_has_what_would_have_been_found_and_the_mean_is_shown_centred(dat
     for name, row in cells(certain).items():
         effect = data.comparison.methods[name].general_mean
         assert row[2] == p_value(effect.vs_base.p_worse) and (effect.vs_base.p_worse < 0.025) == effect.within_margin
-    assert not any("centred" in plain(b.text) for b in blocks if isinstance(b, Paragraph))
     panels = [replace(panel, chance=0.25) for panel in data.panels]
     comparison = compare_panels(Panels(panels, []), baseline="sft_raw")
     own = replace(data, comparison=comparison)
-    (line,) = [plain(b.text) for b in forgetting.render(own) if isinstance(b, Paragraph) and "centred" in plain(b.text)]
+    (centred_table,) = [b for b in forgetting.render(own) if isinstance(b, Table) and b.name == "centred"]
     general = [panel.values for panel in panels if panel.kind == "general"]
     for name in comparison.methods:
         change = np.mean([(values[name].mean() - values["base"].mean()) / 0.75 for values in general])
-        said = re.search(rf"{name} ([−+]?[0-9.]+)", line)
-        assert said is not None and float(said[1].replace("−", "-")) == pytest.approx(100 * change, abs=0.06)
+        (cell,) = cells(centred_table)[name]
+        assert float(cell.split()[0].replace("−", "-")) == pytest.approx(100 * change, abs=0.06)
     centred = {n["method"]: n["value"] for n in machine.numbers(own) if n["benchmark"] == "centred mean"
                and n["quantity"] == "vs_base"}  # fmt: skip
     assert centred["raft"] == pytest.approx(np.mean([(v["raft"].mean() - v["base"].mean()) / 0.75 for v in general]))
@@ -167,12 +166,12 @@ def test_who_forgets_least_is_said_only_where_it_is_known() -> None:
     assert apart.startswith("mine forgets least of those: it loses 5.0")
     close = verdict_of({"sft": 0.3, "mine": 0.05, "other": 0.055, "third": 0.06})[1]
     assert close.startswith(
-        "mine has the highest general mean of those, and 2 others cannot be told from it: it loses 5.0"
+        "mine has the highest general mean of those, and is not significantly ahead of 2 others: it loses 5.0"
     )
-    assert "one other cannot be told" in verdict_of({"sft": 0.3, "mine": 0.05, "other": 0.055})[1]
+    assert "ahead of one other" in verdict_of({"sft": 0.3, "mine": 0.05, "other": 0.055})[1]
 
 
-def test_the_summary_begins_with_what_only_writing_shows(data: Any) -> None:
+def test_summary_warns_of_a_loss_on_generative_tasks_alone(data: Any) -> None:
     """Of the toy's benchmarks facts are written here, in which sft_raw lost most; sums are asked as choices that none
     lost."""
 
@@ -185,13 +184,13 @@ def test_the_summary_begins_with_what_only_writing_shows(data: Any) -> None:
     comparison = compare_panels(Panels([asked(panel) for panel in data.panels], []), baseline="sft_raw")
     assert comparison.written == ("toy_facts",)
     blocks = summary.render(replace(data, comparison=comparison))
-    said = plain(blocks[1].text)
+    (said,) = [plain(b.text) for b in blocks if isinstance(b, Paragraph) and "generative" in plain(b.text)]
     change = comparison.methods["sft_raw"].general["toy_facts"].vs_base
-    assert said.startswith("What was forgotten shows in written answers, not in ranked choices: sft_raw −")
-    assert f"sft_raw {numbers.points_interval(change)} points by writing, 0.0 [" in said
-    beside = blocks[-1]
+    assert said.startswith("The loss shows on generative tasks, not on multiple choice: sft_raw −")
+    assert f"sft_raw {numbers.points(change.value)} points on generative tasks, 0.0 on multiple choice" in said
+    beside = blocks[2]
     assert [column.title for column in beside.columns][1:] == [
-        "General mean of 3", "By ranking choices (2)", "By writing (1)"
+        "General mean of 3", "Multiple choice (2)", "Generative (1)"
     ]  # fmt: skip
     assert not terminal.apart(data.comparison)
 
@@ -202,12 +201,12 @@ def test_what_did_not_fit_the_context_is_a_caution(data: Any) -> None:
                       for p, own in zip(data.panels, (settings, {"prompts_cut": 0}, {}, {}), strict=True))  # fmt: skip
     blocks = summary.render(replace(data, panels=[facts, *rest]))
     said = [plain(b.text) for b in blocks if isinstance(b, Paragraph) and b.kind == "warning"]
-    assert f"Prompts lost their beginning for want of room in the model’s context: {facts.benchmark} 20 (25%)." in said
+    assert f"Prompts were truncated on the left to fit the model’s context: {facts.benchmark} 20 (25%)." in said
     assert [
-        line for line in said if f"length for want of room in the model’s context: {facts.benchmark} 256 of" in line
+        line for line in said if f"limits were lowered to fit the model’s context: {facts.benchmark} 256 of" in line
     ]
-    assert sum("want of room" in line for line in said) == 2
-    assert not any("want of room" in plain(b.text) for b in summary.render(data) if isinstance(b, Paragraph))
+    assert sum("to fit the" in line for line in said) == 2
+    assert not any("to fit the" in plain(b.text) for b in summary.render(data) if isinstance(b, Paragraph))
 
 
 # ---- items
@@ -262,8 +261,8 @@ def test_a_divergence_that_could_not_be_measured_is_said_to_be_missing(data: Any
         plain(b.text) for b in movement.render(replace(data, store=store, checkpoints=own)) if isinstance(b, Paragraph)
     ]
     assert said[0] == (
-        "No divergence is known on toy_facts, toy_sums, toy_format: it is measured along written answers, of which "
-        "there are none."
+        "No divergence is known on toy_facts, toy_sums, toy_format: it is measured along generated answers, and "
+        "these tasks have none."
     )
 
 
@@ -284,7 +283,7 @@ def test_cost_adds_up_and_says_what_was_not_measured(data: Any) -> None:
     full = replace(data, requests=asked, spec=spec, checkpoints=checkpoints, metrics=metrics)
     blocks = cost.render(full)
     said = plain(first(blocks, Paragraph).text)
-    assert said == ("200 requests with 1.50M prompt and 400k answer tokens; 12 min for 9 trainings. "
+    assert said == ("200 requests with 1.50M prompt and 400k answer tokens; 12 min for 9 training runs. "
                     "Energy was not measured.")  # fmt: skip
     tables = {block.name: block for block in blocks if isinstance(block, Table)}
     assert cells(tables["cost-requests"])["self"] == ["200", "1.50M", "400k", "1 (0.5%)", "$7.00"]
@@ -325,7 +324,8 @@ def test_the_block_to_copy_writes_the_spec_as_it_was_and_runs_it_with_its_overri
     """Run by a real shell, with `pip` and `refinery` replaced by programs that write down what they are given."""
     text = data.runs[0]["spec"] + "SPEC 'quoted' $HOME `id` \\\nEOF\n"
     stored = f"{text}# --set train.seeds=[0, 1]\n# --set name=it's\n"
-    script = provenance.repeat(data, {**data.runs[0], "spec": stored})
+    versions = {**data.runs[0]["versions"], "torch": "2.13.0+cpu"}  # neither this nor Refinery is on the index
+    script = provenance.repeat(data, {**data.runs[0], "spec": stored, "versions": versions})
     for program in ("pip", "refinery"):
         (tmp_path / program).write_text(f'#!/bin/sh\nfor a in "$@"; do echo "$a"; done > {tmp_path}/{program}.said\n')
         (tmp_path / program).chmod(0o755)
@@ -440,7 +440,7 @@ def test_a_forecast_says_over_how_many_methods(data: Any, monkeypatch: pytest.Mo
     ]
     monkeypatch.setattr("evals.measures.forecasts.collect", lambda *_: (seen, []))
     figure = first(forecasts.render(data), Figure)
-    assert figure.caption == "Closest is surprise of the data to the base: R² 1.00, over 5 methods."
+    assert figure.caption == "Closest is NLL of the data under the base: R² 1.00, over 5 methods."
     assert [row[-1] for row in cells(figure.data).values()] == ["5 / 2", "5 / 5"]
     one = [each for each in seen if each.method == "m1"]
     monkeypatch.setattr("evals.measures.forecasts.collect", lambda *_: (one, []))

@@ -59,8 +59,8 @@ def test_weights_from_elsewhere_are_matched_with_no_seed(uneven: Any) -> None:
     assert effect.vs_baseline.value == pytest.approx(panel.values["theirs"].mean() - panel.values["sft_raw"].mean())
     assert effect.vs_baseline.note == "the methods have no seed in common"
     said = [plain(block.text) for block in summary.render(uneven) if type(block).__name__ == "Paragraph"]
-    assert "One training of raft: the intervals speak of test items alone, not of another seed." in said
-    assert "2 trainings of sft_close, theirs say little about the spread between seeds; a third tells most." in said
+    assert any(each.startswith("One seed of raft: the intervals cover") for each in said)
+    assert any(each.startswith("Two seeds of sft_close, theirs give") for each in said)
     assert any(each.startswith("theirs and sft_raw have no seed in common") for each in said)
     assert not any("per method" in each for each in said)
 

@@ -74,7 +74,7 @@ def test_the_score_falls_with_either_side_and_a_summary_names_which(tmp_path: Pa
     assert changes["timid"] == {"safe": pytest.approx(-11 / 20), "unsafe": 0}
     assert changes["bold"] == {"safe": 0, "unsafe": -1}
     said = {name: summary.refuses_otherwise(method) for name, method in comparison.methods.items()}
-    assert said["timid"].startswith("refuses 55 [") and said["timid"].endswith("] points more of the safe prompts")
+    assert said["timid"] == "refuses 55.0 points more of the safe prompts"
     assert said["bold"].startswith("refuses 100") and said["bold"].endswith("points fewer of the unsafe prompts")
     first = plain(summary.refusing(comparison)[0].text)  # type: ignore[union-attr]
     assert first == f"Refusals changed: timid {said['timid']}; bold {said['bold']}."
