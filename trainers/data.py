@@ -15,6 +15,8 @@ from typing import Any
 from refinery import old_names
 from refinery.errors import RowError, UserError
 from refinery.models.files.chat_template import PLAIN
+from refinery.models.local.reasoning import find_markers
+from refinery.models.replies import BEGUN, ENDED
 from refinery.models.tokens import render_chat
 from refinery.records import UNFINISHED, Example, Message, find_question, replace_question
 from refinery.templates import render
@@ -27,6 +29,8 @@ _PROBE = "PROBE"
 _OPEN = re.compile(r"<think>(\s*)$")
 _CLOSED = re.compile(r"(<think>\s*)?</think>\s*$")
 """A prompt may end with an open <think> block (reasoning follows) or a closed one (no reasoning)."""
+_BLOCK = re.compile(r"\s*<think>\s*(.*?)\s*</think>\s*", re.DOTALL)
+"""How stored responses hold reasoning, whatever markers the model has."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -42,6 +46,14 @@ class Row:
     """The same chat with the teacher's user turn; empty if the method has no teacher."""
     rejected: list[int] = field(default_factory=list)
     """The rejected answer, if the method learns from preference pairs."""
+    lead_start: int | None = None
+    """If the answer has no reasoning, `prompt` ends with the template's empty think block, from this index on. Trained
+    on, the block would teach the model to stop thinking on every question."""
+
+    @property
+    def generation_prompt(self) -> list[int]:
+        """The prompt to sample from: it leaves the model free to think."""
+        return self.prompt[: self.lead_start]
 
     @property
     def tokens(self) -> int:
@@ -76,7 +88,7 @@ class Ending:
     @property
     def thinks_first(self) -> bool:
         """Whether prompts end in an open <think> block, so that output without </think> is all reasoning."""
-        return "</think>" in self.lead and "<think>" not in self.lead
+        return bool(ENDED.search(self.lead)) and not BEGUN.match(self.lead)
 
     def teach(self, model: Any) -> None:
         """Add this token to the model's end tokens, for rollouts and for the checkpoint."""
@@ -115,7 +127,7 @@ def prepare(
     """
     chat = Chat(tokenizer)
     dropped: Counter[str] = Counter()
-    texts: list[tuple[str, str, str, str]] = []  # per row: id, prompt, answer, teacher's prompt
+    texts: list[tuple[str, str, str, str, str]] = []  # per row: id, prompt, answer, teacher's prompt, masked lead
     thinking, unfinished = 0, {example.id for example in examples if example.meta.get(UNFINISHED) is True}
     for example in examples:
         try:
@@ -130,21 +142,26 @@ def prepare(
         if answered and example.id in unfinished:  # a template would close its reasoning
             prompt, answer = chat.prompt(example.prompt), example.response
         thinking += answered and chat.ends_thoughts and not _CLOSED.search(prompt)
-        texts.append((example.id, prompt, answer, chat.prompt(teacher) if teacher else ""))
+        lead = chat.empty_block(answer, example.response)
+        texts.append((example.id, prompt, answer.removeprefix(lead), chat.prompt(teacher) if teacher else "", lead))
     rows, end = [], chat.ending
-    ids = (_ids(tokenizer, [text[place] for text in texts]) for place in (1, 2, 3))
-    for (name, *_), *parts in zip(texts, *ids, strict=True):
-        if end.token_id in parts[1]:
+    ids = (_ids(tokenizer, [text[place] for text in texts]) for place in (1, 2, 3, 4))
+    for (name, *_), prompt_tokens, answer_tokens, teacher_tokens, lead_tokens in zip(texts, *ids, strict=True):
+        if end.token_id in answer_tokens:
             dropped["special_token"] += 1  # the text contains the end token, which would end the answer early
-        elif len(parts[0]) + len(parts[1]) + 1 > max_length:
+        elif len(prompt_tokens) + len(lead_tokens) + len(answer_tokens) + 1 > max_length:
             dropped["too_long"] += 1
         else:
-            rows.append(Row(name, parts[0], [*parts[1], end.token_id] if answered else [], parts[2]))
+            trained, lead_start = (
+                [*answer_tokens, end.token_id] if answered else [],
+                len(prompt_tokens) if lead_tokens else None,
+            )
+            rows.append(Row(name, prompt_tokens + lead_tokens, trained, teacher_tokens, lead_start=lead_start))
     if not rows:
         why = ", ".join(f"{reason} {count}" for reason, count in dropped.items()) or "there were none"
         raise UserError(f"no rows to train on: {why}")
     if answered:
-        _check(rows, {name: answer for name, _, answer, _ in texts}, tokenizer, end)
+        _check(rows, {name: answer for name, _, answer, *_ in texts}, tokenizer, end)
     prompts = {"chat_template": str(tokenizer.chat_template), "first_prompt": texts[0][1]}
     if teacher_prompt:
         prompts |= {"teacher_prompt": teacher_prompt, "first_teacher_prompt": texts[0][3]}
@@ -212,8 +229,11 @@ class Chat:
             cure = "write {{ eos_token }} there"
             raise UserError(f"the chat template closes an answer with {after!r}, which is not an end token: {cure}")
         self.ending = Ending("", tokenizer.decode([end]), end)
+        self._markers, self._missing_block = find_markers(tokenizer), ""
         lead = self.turn(question, _PROBE)[1].partition(_PROBE)[0]
-        self.ending = replace(self.ending, lead=lead)
+        if self._markers and not lead.strip() and self._thinking_is_on(question):
+            self._missing_block = self._block(self.prompt(question), "")
+        self.ending = replace(self.ending, lead=self._missing_block or lead)
         self.ends_thoughts = bool(_CLOSED.search(self.prompt(question)))
         """Whether prompts close the <think> block, so that the model answers without reasoning."""
 
@@ -223,7 +243,13 @@ class Chat:
 
     def turn(self, messages: list[Message], response: str) -> tuple[str, str]:
         """Return the prompt and the response as the template renders it, without the end token."""
-        prompt = self.prompt(messages)
+        prompt, markers = self.prompt(messages), self._markers
+        if markers and markers.opening.strip() != "<think>" and (block := _BLOCK.match(response)):
+            if prompt.rstrip().endswith(markers.closing.strip()):  # reasoning cannot follow a closed block
+                prompt = prompt[: prompt.rindex(markers.opening.strip())]
+            return prompt, self._block(prompt, block[1]) + response[block.end() :]
+        if self._missing_block and not self._reasons(response):
+            return prompt, self._missing_block + response
         whole = self._text([*messages, {"role": "assistant", "content": response}])
         if not whole.startswith(prompt) and "</think>" in response:
             prompt = _CLOSED.sub("", prompt)  # reasoning cannot follow a closed <think> block
@@ -236,6 +262,25 @@ class Chat:
         if "</think>" in said:
             return prompt, said.removeprefix(opened[1])
         return prompt, f"{opened[1]}</think>\n\n{response}"
+
+    def empty_block(self, answer: str, response: str) -> str:
+        """Return the empty think block that `turn` put before the response, giving `answer`; "" if there is none."""
+        lead = self.ending.lead
+        is_block = self._markers is not None and self._markers.answer_start in lead
+        return lead if is_block and answer.startswith(lead) and not self._reasons(response) else ""
+
+    def _reasons(self, response: str) -> bool:
+        return "</think>" in response or bool(self._markers and self._markers.answer_start in response)
+
+    def _thinking_is_on(self, question: list[Message]) -> bool:
+        """Whether the template has a switch for thinking that is on (Gemma 4, SmolLM3)."""
+        return self.prompt(question) != self._text(question, add_generation_prompt=True, enable_thinking=False)
+
+    def _block(self, prompt: str, reasoning: str) -> str:
+        """Return the reasoning between the template's markers, as it follows this prompt."""
+        assert self._markers is not None
+        opened = prompt.rstrip().endswith(self._markers.opening.strip())
+        return ("" if opened else self._markers.opening) + reasoning + self._markers.closing
 
     def _text(self, messages: list[Message], **options: Any) -> str:
         try:

@@ -1,7 +1,6 @@
 """The teacher: the weights before training, a moving average of the trained ones, or the student itself."""
 
 import contextlib
-import copy
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any, Literal
@@ -16,6 +15,7 @@ from trainers.distill.balance import last_layer
 from trainers.distill.params import OtherModel
 from trainers.job import Run
 from trainers.losses.likeliest import Likeliest
+from trainers.weights.casting import frozen_copy
 
 __all__ = ["AVERAGE", "Teacher", "WeightAverage", "causal_model", "evaluating", "last_layer", "other_model"]
 
@@ -25,7 +25,7 @@ Kind = Literal["copy", "adapter", "ema", "live", "served"]
 def other_model(named: OtherModel, student: Any, dtype: str) -> Any:
     """Load the named model in evaluation mode. Embeddings beyond the student's vocabulary are padding and are
     removed."""
-    model, _ = load(named.model, dtype, revision=named.revision)
+    model, _ = load(named.model, dtype, revision=named.revision, fast_paths=getattr(student, "uses_fast_paths", True))
     if (words := student.config.get_text_config().vocab_size) < model.config.get_text_config().vocab_size:
         model.resize_token_embeddings(words)
     return model
@@ -52,8 +52,7 @@ class Teacher:
         """Return the model before training. A copy never changes, so it is in bfloat16 if training uses bfloat16."""
         if run.adapter is not None:
             return cls("adapter")
-        frozen = copy.deepcopy(run.model).requires_grad_(False).eval()
-        return cls("copy", frozen.to(torch.bfloat16) if run.arguments["bf16"] else frozen)
+        return cls("copy", frozen_copy(run.model, torch.bfloat16 if run.arguments["bf16"] else torch.float32))
 
     @classmethod
     def other(cls, run: Run, named: OtherModel) -> "Teacher":

@@ -12,8 +12,10 @@ For generated answers, with any reasoning removed, the share
     cut          that were truncated at the length limit, if that is known
     empty        that are blank
     refused      that open as a refusal
+    reasoned     that begin with reasoning; an empty think block does not count
 
-and `tokens`, their mean length, if known. `seconds` is the total time to run and score all items.
+and `tokens`, their mean length, if known. `reasoning_tokens` is the mean length of the reasoning, over the answers that
+have some. `seconds` is the total time to run and score all items.
 
 They are stored as scores of `answers/<benchmark>`, with the benchmark's fingerprint.
 """
@@ -26,7 +28,8 @@ from typing import Any
 from evals import stats
 from evals.compare.items import ANSWERS
 from evals.harness.resume import Memory
-from refinery.models.replies import without_thinking
+from refinery.models.replies import THOUGHTS, without_thinking
+from refinery.models.tokens import plain_ids
 from refinery.records import Score
 
 PREFIX = ANSWERS
@@ -88,8 +91,9 @@ def _of_words(
 ) -> Iterator[tuple[str, tuple[float, float, float], int]]:
     """Yield the metrics of generated answers; if an item has several samples, all count."""
     written = [(task, sample) for task, sample in samples if task.OUTPUT_TYPE == "generate_until"]
-    shares: dict[str, list[bool | None]] = {"read": [], "cut": [], "empty": [], "refused": []}
+    shares: dict[str, list[bool | None]] = {"read": [], "cut": [], "empty": [], "refused": [], "reasoned": []}
     lengths: list[int | None] = []
+    reasonings: list[str] = []
     for task, sample in written:
         for number, text in enumerate(sample["resps"][0]):
             said = without_thinking(str(text), task.answers.thinks_first)
@@ -99,6 +103,8 @@ def _of_words(
             shares["cut"].append(cut)
             shares["empty"].append(not said.strip())
             shares["refused"].append(bool(REFUSES.match(said)))
+            reasonings.append(THOUGHTS.sub("", str(text).removesuffix(said)).strip())
+            shares["reasoned"].append(bool(reasonings[-1]))
     for metric, values in shares.items():
         known = [value for value in values if value is not None]
         if known and len(known) == len(values):
@@ -107,6 +113,10 @@ def _of_words(
     if counted and len(counted) == len(lengths):
         mean = stats.t_mean(counted)
         yield "tokens", (mean.value, mean.low, mean.high), len(counted)
+    if any(reasonings) and callable(tokenizer := getattr(asked, "tokenizer", None)):
+        counted = [len(ids) for ids in plain_ids(tokenizer, list(filter(None, reasonings)))]
+        mean = stats.t_mean(counted)
+        yield "reasoning_tokens", (mean.value, mean.low, mean.high), len(counted)
 
 
 def _read(task: Any, sample: Mapping[str, Any], number: int, text: str) -> bool | None:

@@ -2,10 +2,13 @@
 
 On CPU it uses Refinery's own forward passes for likelihoods and generation: a question is processed once for all its
 choices, and finished answers cost no more compute. Results match lm-eval's up to rounding.
+
+`batch_size` is an upper bound: a batch also keeps to a budget of tokens, which is halved after running out of memory.
 """
 
+from collections.abc import Callable, Hashable, Iterator, Sequence
 from functools import cached_property, partial
-from typing import Any
+from typing import Any, TypeVar
 
 import numpy as np
 import torch
@@ -13,10 +16,12 @@ from lm_eval.models.huggingface import HFLM
 from tqdm import tqdm
 
 from refinery.models.interface import Sampling
-from refinery.models.local import decoding
-from refinery.models.local.head import Room, both_logits, head_of
-from refinery.models.local.kv_cache import takes_masks
+from refinery.models.local import decoding, fast_paths
+from refinery.models.local.devices import is_out_of_memory, release_memory
+from refinery.models.local.head import Room, head_of
+from refinery.models.local.kv_cache import rope_switch
 from refinery.models.local.passes import states
+from refinery.models.local.reasoning import decode_reply, find_markers
 from refinery.models.tokens import render_chat
 from refinery.records import Message
 
@@ -24,6 +29,10 @@ AT_ONCE = 1 << 14
 """Tokens scored before the results are passed to the cache hook."""
 LOGITS = 1 << 25
 """Logits that are held at a time (128 MB)."""
+BATCH_LOGITS = 1 << 30
+"""Logits of one of lm-eval's batches, which holds them for every position, twice: 4 GiB in bfloat16."""
+BATCH_TOKENS = {"loglikelihood": 1 << 14, "generate": 1 << 16}
+"""Padded tokens of a batch on a GPU; for generation, with answers of full length."""
 GREEDY = {"do_sample": False, "temperature": 0.0}
 UNUSED = {"temperature", "top_p", "top_k", "do_sample", "max_length", "max_new_tokens", "transformers_version",
           "_from_model_config"}  # fmt: skip
@@ -31,6 +40,7 @@ UNUSED = {"temperature", "top_p", "top_k", "do_sample", "max_length", "max_new_t
 
 Choice = tuple[Any, list[int], list[int]]
 """A request for a likelihood: its texts, and the tokens of its context and of its continuation."""
+Result = TypeVar("Result")
 
 
 class InProcess(HFLM):
@@ -43,18 +53,20 @@ class InProcess(HFLM):
 
     @cached_property
     def _by_passes(self) -> bool:
-        """Whether Refinery's forward passes reproduce this model's logits; they do not support every architecture."""
-        model = self.model
-        exact = self.device.type == "cpu" and model.dtype == torch.float32 and self.backend == "causal"
-        if not exact or not takes_masks(model):
-            return False
-        own, found = both_logits(model, [each % model.config.get_text_config().vocab_size for each in range(1, 9)])
-        return bool(torch.allclose(own, found, atol=1e-4, rtol=1e-4))
+        """Whether to try Refinery's fast paths: they save time on a CPU, and equal lm-eval's results in float32."""
+        return bool(self.device.type == "cpu" and self.model.dtype == torch.float32 and self.backend == "causal")
+
+    @cached_property
+    def _budgets(self) -> dict[str, int]:
+        """The padded tokens that a batch may have, by kind of request."""
+        budgets = dict.fromkeys(BATCH_TOKENS, 1 << 30) if self.device.type == "cpu" else dict(BATCH_TOKENS)
+        by_logits = BATCH_LOGITS // self.model.config.get_text_config().vocab_size
+        return budgets | {"loglikelihood": min(budgets["loglikelihood"], by_logits)}
 
     def _loglikelihood_tokens(self, requests: list[Choice], disable_tqdm: bool = False, **options: Any) -> Any:
         fits = all(context and len(context) + len(text) <= self.max_length for _, context, text in requests)
-        if not requests or not fits or not self._by_passes:
-            return super()._loglikelihood_tokens(requests, disable_tqdm, **options)
+        if not requests or not fits or not self._by_passes or not fast_paths.allows(self.model, "chunked_logits"):
+            return self._padded_likelihoods(requests, **options)
         found: dict[int, tuple[float, bool]] = {}
         order = sorted(range(len(requests)), key=lambda place: requests[place][1])  # a question's choices side by side
         with tqdm(total=len(requests), disable=disable_tqdm, desc="Running loglikelihood requests") as bar:
@@ -70,11 +82,51 @@ class InProcess(HFLM):
                 bar.update(len(part))
         return [found[place] for place in range(len(requests))]
 
+    def _padded_likelihoods(self, requests: list[Choice], **options: Any) -> list[tuple[float, bool]]:
+        """Score with lm-eval's own passes, longest first. Requests that differ only in their last token share a row."""
+        by_row: dict[tuple[int, ...], list[int]] = {}
+        for index, (_, context, text) in enumerate(requests):
+            by_row.setdefault((*context, *text[:-1]), []).append(index)
+        rows = sorted(by_row, key=lambda row: (-len(row), row))
+        widths, switch = [min(len(row), self.max_length) for row in rows], rope_switch(self.model)
+        score = partial(super()._loglikelihood_tokens, disable_tqdm=True, **options)
+
+        def run(batch: list[int]) -> dict[int, tuple[float, bool]]:
+            indices = [index for row in batch for index in by_row[rows[row]]]
+            return dict(zip(indices, score([requests[index] for index in indices]), strict=True))
+
+        batches = self._in_batches("loglikelihood", widths, [width > switch for width in widths], run)
+        results = {index: result for batch in batches for index, result in batch.items()}
+        return [results[index] for index in range(len(requests))]
+
+    def _in_batches(
+        self, kind: str, widths: Sequence[int], groups: Sequence[Hashable], run: Callable[[list[int]], Result]
+    ) -> Iterator[Result]:
+        """Yield `run(indices)` for batches of rows of one group that keep to the token budget. `widths`: the rows'
+        tokens, descending within a group."""
+        for group in dict.fromkeys(groups):
+            left = [index for index, each in enumerate(groups) if each == group]
+            while left:
+                width = widths[left[0]]
+                batch = left[: max(1, min(self.batch_size, self._budgets[kind] // width))]
+                try:
+                    result = run(batch)
+                except RuntimeError as error:
+                    if not is_out_of_memory(error) or len(batch) == 1:
+                        raise
+                else:
+                    left = left[len(batch) :]
+                    yield result
+                    continue
+                self._budgets[kind] = len(batch) * width // 2
+                release_memory()
+
     @torch.no_grad()
     def _likelihoods(self, asked: list[Choice]) -> list[tuple[float, bool]]:
         """The log-likelihood of each continuation, and whether it is the greedy one."""
         texts = [text for _, _, text in asked]
-        hidden = states(self.model, [context for _, context, _ in asked], texts, [0] * len(asked), 0, together=True)
+        contexts, share = [context for _, context, _ in asked], fast_paths.allows(self.model, "shared_prefixes")
+        hidden = states(self.model, contexts, texts, [0] * len(asked), 0, together=share, share_prefix=share)
         targets, head, room = torch.tensor([token for text in texts for token in text]), head_of(self.model), Room()
         logp, greedy = [], []
         for rows in torch.arange(len(targets)).split(max(1, LOGITS // len(head.weight))):
@@ -87,11 +139,29 @@ class InProcess(HFLM):
         return [(float(values.sum()), bool(equal.all())) for values, equal in parts]
 
     def _model_generate(self, context: Any, max_length: int, stop: Any, **options: Any) -> Any:
+        """Generate lm-eval's left-padded batch, in parts if it exceeds the budget. Where padding would change a row's
+        answer, only prompts of equal length share a part."""
+        self._room, mask = max_length - context.shape[1], options.pop("attention_mask")
+        pads = max_length <= rope_switch(self.model) and fast_paths.allows(self.model, "left_padding")
+        starts = [0] * len(context) if pads else (context.shape[1] - mask.sum(-1)).tolist()
+
+        def run(rows: list[int]) -> dict[int, torch.Tensor]:
+            start = starts[rows[0]]
+            ids = self._generate_part(
+                context[rows, start:], max_length - start, stop, attention_mask=mask[rows, start:], **options
+            )
+            return dict(zip(rows, ids[:, context.shape[1] - start :], strict=True))
+
+        parts = self._in_batches("generate", [max_length - start for start in starts], starts, run)
+        answers = {row: answer for part in parts for row, answer in part.items()}
+        return self._after(context, [answers[row] for row in range(len(context))])
+
+    def _generate_part(self, context: Any, max_length: int, stop: Any, **options: Any) -> Any:
         """Generate with Refinery's decoder if the request is plain greedy decoding; otherwise with lm-eval's."""
-        self._room = max_length - context.shape[1]
         saved = {key for key in self.model.generation_config.to_diff_dict() if not key.endswith("token_id")} - UNUSED
         greedy = {**options, **GREEDY} == options and options.keys() == {*GREEDY, "attention_mask"}
-        if not greedy or saved or not self._by_passes:
+        decodes = self._by_passes and any(fast_paths.allows(self.model, path) for path in ("kv_cache", "decoder"))
+        if not greedy or saved or not decodes:
             return super()._model_generate(context, max_length, stop, **options)
         self.model.__dict__["generate"] = partial(self._written, stops=tuple(text for text in stop if text))
         try:
@@ -109,8 +179,11 @@ class InProcess(HFLM):
             for place, (ids, seen) in enumerate(prompts)
         ]
         decoding.decode(self.model, self.tokenizer, rows)
+        return self._after(input_ids, [torch.tensor([*row.tokens, *row.end]) for row in rows])
+
+    def _after(self, input_ids: torch.Tensor, answers: list[torch.Tensor]) -> torch.Tensor:
+        """Return each prompt followed by its answer and padding."""
         pad = self.tokenizer.pad_token_id if self.tokenizer.pad_token_id is not None else self.eot_token_id
-        answers = [torch.tensor([*row.tokens, *row.end]) for row in rows]
         padded = torch.nn.utils.rnn.pad_sequence(answers, batch_first=True, padding_value=pad)
         return torch.cat([input_ids, padded.long()], dim=1)
 
@@ -121,6 +194,8 @@ class InProcess(HFLM):
             ends = {self.tokenizer.eos_token_id, self.tokenizer.pad_token_id}
             ends |= set(saved if isinstance(saved, list) else [saved])
             self._length = next((place for place, token in enumerate(tokens) if token in ends), len(tokens))
+            if (markers := find_markers(self.tokenizer)) and not markers.visible:
+                text = decode_reply(self.tokenizer, tokens)
             self._text = text
         return text
 

@@ -13,8 +13,9 @@ from refinery.errors import UserError, one_line
 from refinery.models import loading
 from refinery.models.files.chat_template import switched
 from refinery.models.files.gguf import stored_as
+from refinery.models.local.devices import release_memory
 from refinery.models.tokens import end_tokens
-from refinery.models.weights import resolve, shapes
+from refinery.models.weights import resolve, shapes, why
 from refinery.spec.sections import EvaluateSpec
 from refinery.versions import needed_by
 
@@ -67,14 +68,15 @@ class Shelf:
     """Caches the base model of LoRA adapters, so that it is loaded once for all of them."""
 
     def __init__(self) -> None:
-        self._key: tuple[str, ...] = ()
+        self._key: tuple[Any, ...] = ()
         self._loaded: tuple[Any, Any] = (None, None)
 
-    def base(self, path: str, dtype: str, device: str) -> tuple[Any, Any]:
-        """Return (model, tokenizer), which callers must not modify. A different base replaces the cached one."""
-        if self._key != (path, dtype, device):
+    def base(self, path: str, dtype: str, device: str, **options: Any) -> tuple[Any, Any]:
+        """Return (model, tokenizer), which callers must not modify. A different base replaces the cached one. `options`
+        go to `load`."""
+        if self._key != (key := (path, dtype, device, options)):
             self._key, self._loaded = (), (None, None)
-            self._loaded, self._key = loading.load(path, dtype=dtype, device=device), (path, dtype, device)
+            self._loaded, self._key = loading.load(path, dtype=dtype, device=device, **options), key
         return self._loaded
 
 
@@ -95,19 +97,23 @@ class Weights:
         base: str | None = None,
         shelf: Shelf | None = None,
         switches: Mapping[str, Any] = MappingProxyType({}),
+        *,
+        trust_remote_code: bool = False,
+        fast_paths: bool = True,
     ):
         """`switches`: chat template options; an external checkpoint's template may support none of them."""
         found = arithmetic(settings)
         from transformers import GenerationConfig
 
         self.path, self.adapter, self.shelf = resolve(model_path), None, shelf
+        self.trust_remote_code, self.fast_paths = trust_remote_code, fast_paths
         self.base = resolve(base) if base is not None else None
         if self.base is not None and Path(self.path, "adapter_config.json").is_file():
             self.path, self.adapter = self.base, self.path
         self.dtype, self.device, self.batch_size = found["dtype"], found["device"], settings.batch_size
         self.place, self.stored = f"model {model_path}", stored_as(Path(self.path))
         try:
-            self.tokenizer = loading.tokenizer_of(self.path, self.adapter)
+            self.tokenizer = loading.tokenizer_of(self.path, self.adapter, trust_remote_code=trust_remote_code)
         except (OSError, ValueError) as error:
             raise UserError(f"{self.place}: {one_line(error)}") from error
         self.chat_template = template_of(self.tokenizer, switches)
@@ -117,12 +123,16 @@ class Weights:
             self.generation = {}
         self._put: Any = None
 
+    @property
+    def _options(self) -> dict[str, Any]:
+        return {"trust_remote_code": self.trust_remote_code, "fast_paths": self.fast_paths}
+
     def weights(self) -> tuple[Any, Any]:
         """Return (model in evaluation mode, tokenizer), with any adapter merged. Do not modify a model from the
         shelf."""
         if self.shelf is None or (self.adapter is None and self.path != self.base):
-            return loading.load(self.path, dtype=self.dtype, device=self.device, adapter=self.adapter)
-        model, _ = self.shelf.base(self.path, self.dtype, self.device)
+            return loading.load(self.path, dtype=self.dtype, device=self.device, adapter=self.adapter, **self._options)
+        model, _ = self.shelf.base(self.path, self.dtype, self.device, **self._options)
         if self.adapter is not None:
             model = loading.with_adapter(copy.deepcopy(model), self.adapter, tokenizer=self.tokenizer).eval()
         return model, self.tokenizer
@@ -132,7 +142,7 @@ class Weights:
         from evals.harness.inprocess import InProcess
 
         if self.shelf is not None and self.adapter is not None and beside(Path(self.adapter)):
-            model, _ = self.shelf.base(self.path, self.dtype, self.device)
+            model, _ = self.shelf.base(self.path, self.dtype, self.device, **self._options)
             self._put = loading.with_adapter(model, self.adapter, merged=False).eval()
             model = self._put.base_model.model
         else:
@@ -142,15 +152,18 @@ class Weights:
 
     @cached_property
     def context(self) -> int:
-        from transformers import AutoConfig
-
-        return longest(AutoConfig.from_pretrained(self.path), self.tokenizer)
+        try:
+            config = loading.config_of(self.path, trust_remote_code=self.trust_remote_code)
+        except (OSError, ValueError) as error:
+            raise UserError(f"{self.place}: {why(self.path, None, error)}") from error
+        return longest(config, self.tokenizer)
 
     def close(self) -> None:
         if self._put is not None:
             self._put.unload()
             self._put = None
-        self.__dict__.pop("lm", None)
+        if self.__dict__.pop("lm", None) is not None and self.device != "cpu":
+            release_memory()
 
 
 def template_of(tokenizer: Any, switches: Mapping[str, Any]) -> str | None:

@@ -1,4 +1,4 @@
-"""Load a checkpoint into memory. A checkpoint whose weights do not all fit the model is rejected."""
+"""The one loader of all stages. A checkpoint whose weights do not all fit the model is rejected."""
 
 import re
 import warnings
@@ -27,34 +27,36 @@ def load(
     trust_remote_code: bool = False,
     adapter: str | None = None,
     bits: Literal[4, 8] | None = None,
+    fast_paths: bool = True,
 ) -> tuple[Any, Any]:
     """Return (model in evaluation mode, tokenizer) for "lab", a folder or a hub id. A LoRA `adapter` is merged in;
-    `bits` quantises the model for training adapters on it.
+    `bits` quantises the model for training adapters on it. `fast_paths`: see refinery/models/local/fast_paths.py.
 
     Raises UserError if the model is not found, has no tokenizer or has missing or unexpected weights, or if torch and
     transformers are not installed.
     """
     with needed_by("backend transformers"):
         from safetensors import SafetensorError
-        from transformers import AutoModelForCausalLM
 
         where, kind = arithmetic(device, dtype)
     options: dict[str, Any] = {"revision": revision, "trust_remote_code": trust_remote_code}
 
-    def read(names: Names | None = None) -> tuple[Any, set[str], set[str]]:
+    def read(auto_class: Any, names: Names | None = None) -> tuple[Any, set[str], set[str]]:
         how = options if bits is None else {**options, "quantization_config": _in_bits(bits, kind)}
-        both: Any = AutoModelForCausalLM.from_pretrained(
+        loaded, info = auto_class.from_pretrained(
             resolve(model), dtype=kind, key_mapping=names, output_loading_info=True, **how
         )
-        found, told = both
-        return found, set(told["missing_keys"]), set(told["unexpected_keys"])
+        return loaded, set(info["missing_keys"]), set(info["unexpected_keys"])
 
     try:
         with quiet():
             tokenizer = tokenizer_of(model, adapter, **options)
-            loaded, missing, unexpected = read()
-            if missing and (names := renaming(missing, unexpected)):
-                loaded, missing, unexpected = read(names)
+            for auto_class in auto_classes(config_of(model, **options)):
+                loaded, missing, unexpected = read(auto_class)
+                if missing and (names := renaming(missing, unexpected)):
+                    loaded, missing, unexpected = read(auto_class, names)
+                if not missing:
+                    break
     except (OSError, ValueError, RuntimeError, KeyError, SafetensorError) as error:
         raise UserError(f"model {model}: {why(model, revision, error)}") from error
     refuse(f"model {model}", missing, unexpected if missing else _inside(loaded, unexpected))
@@ -63,7 +65,46 @@ def load(
         _keep_trainable(loaded)
     if where.type == "cpu" and loaded.num_parameters() > cpu.LARGE:
         cpu.reuse_freed_memory()
+    loaded.loaded_from, loaded.uses_fast_paths = (model, revision), fast_paths
     return loaded.to(where).eval(), tokenizer
+
+
+def config_of(model: str, revision: str | None = None, trust_remote_code: bool = False) -> Any:
+    """Return the model's configuration. Unlike transformers' default, it never prompts about remote code."""
+    from transformers import AutoConfig
+
+    return AutoConfig.from_pretrained(resolve(model), revision=revision, trust_remote_code=trust_remote_code)
+
+
+def auto_classes(config: Any) -> list[Any]:
+    """Return the Auto classes to try, first the one that gives the class in `architectures`. For a multimodal model,
+    AutoModelForCausalLM gives the language model alone, or nothing; it comes second, for checkpoints without a vision
+    tower."""
+    import transformers
+    from transformers.models.auto import modeling_auto
+
+    causal, remote = transformers.AutoModelForCausalLM, getattr(config, "auto_map", None) or {}
+    multimodal = {
+        "AutoModelForImageTextToText": modeling_auto.MODEL_FOR_IMAGE_TEXT_TO_TEXT_MAPPING_NAMES,
+        "AutoModelForMultimodalLM": modeling_auto.MODEL_FOR_MULTIMODAL_LM_MAPPING_NAMES,
+    }
+    if causal.__name__ in remote or config.is_encoder_decoder:
+        return [causal]
+    causal_name = modeling_auto.MODEL_FOR_CAUSAL_LM_MAPPING_NAMES.get(config.model_type)
+    for auto_name, class_names in multimodal.items():
+        name = class_names.get(config.model_type)
+        if auto_name in remote or (name not in (None, causal_name) and causal_name not in (config.architectures or ())):
+            return [getattr(transformers, auto_name), *([causal] if causal_name else [])]
+    return [causal]
+
+
+def skeleton(model: str, revision: str | None = None, trust_remote_code: bool = False) -> Any:
+    """Return the model that `load` gives, on the meta device: its configuration and the shapes of its parameters."""
+    import torch
+
+    config = config_of(model, revision, trust_remote_code)
+    with torch.device("meta"):
+        return auto_classes(config)[0].from_config(config, trust_remote_code=trust_remote_code)
 
 
 def _in_bits(bits: int, arithmetic: Any) -> Any:
@@ -93,10 +134,10 @@ def tokenizer_of(model: str, adapter: str | None = None, **options: Any) -> Any:
     gets the base model's."""
     from transformers import AutoTokenizer
 
-    place = tokenizer_place(model, adapter)
+    place, options = tokenizer_place(model, adapter), {"trust_remote_code": False, **options}  # None would prompt
     if place == resolve(model):
         return AutoTokenizer.from_pretrained(place, **options)
-    found = AutoTokenizer.from_pretrained(place, trust_remote_code=options.get("trust_remote_code", False))
+    found = AutoTokenizer.from_pretrained(place, trust_remote_code=options["trust_remote_code"])
     if not found.chat_template:
         found.chat_template = AutoTokenizer.from_pretrained(resolve(model), **options).chat_template
     return found
@@ -115,6 +156,7 @@ def with_adapter(model: Any, adapter: str, merged: bool = True, tokenizer: Any =
             _grow(model, weights, tokenizer, adapter)
             put = get_peft_model(model, PeftConfig.from_pretrained(folder))
             wanted, given = set(get_peft_model_state_dict(put, save_embedding_layers=False)), set(weights)
+            wanted -= _outside_language_model(put, wanted - given)
             names = renaming(wanted - given, given - wanted) if wanted - given else {}
             told: Any = set_peft_model_state_dict(
                 put, {_renamed(name, names): value for name, value in weights.items()}
@@ -122,8 +164,17 @@ def with_adapter(model: Any, adapter: str, merged: bool = True, tokenizer: Any =
     except (ValueError, RuntimeError, OSError, KeyError) as error:
         raise UserError(f"adapter {adapter}: it does not fit the model ({one_line(error)})") from error
     own = {name for name in told.missing_keys if "default" in name.split(".")}  # the others are the base's
+    own -= _outside_language_model(put, own)  # a new adapter is zero
     refuse(f"adapter {adapter}", own, {name for name in told.unexpected_keys if "modules_to_save" not in name})
     return put.merge_and_unload() if merged else put
+
+
+def _outside_language_model(adapted: Any, names: set[str]) -> set[str]:
+    """Return the LoRA weights in other parts than the language model: `q_proj` also names layers of a vision tower."""
+    from refinery.models.local.head import other_modalities
+
+    prefixes = tuple(f"base_model.model.{name}." for name in other_modalities(adapted))
+    return {name for name in names if name.startswith(prefixes)}
 
 
 def refuse(place: str, missing: set[str], unexpected: set[str]) -> None:

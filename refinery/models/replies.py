@@ -17,11 +17,24 @@ ENDED = re.compile(rf"[<\[]/{TAGS}[>\]](?!\s*<answer>)", re.IGNORECASE)
 """Does not match before an <answer> tag: in that case the prompt asked for both parts."""
 
 
-THOUGHTS = re.compile(rf"[<\[]/?{TAGS}[>\]]", re.IGNORECASE)
-"""Matches the tags anywhere: in a thinking model's chat template, or in generated text."""
+MARKERS = (
+    ("<|channel|>analysis<|message|>", "<|end|><|start|>assistant<|channel|>final<|message|>"),  # gpt-oss
+    ("<|channel>thought\n", "<channel|>"),  # Gemma 4
+    ("<seed:think>", "</seed:think>"),
+    ("<|START_THINKING|>", "<|END_THINKING|>"),  # Command A
+    ("◁think▷", "◁/think▷"),  # Kimi
+    ("[THINK]", "[/THINK]"),  # Magistral
+    ("<think>\n", "\n</think>\n\n"),
+)
+"""What opens and closes reasoning, for chat templates that do not render it (refinery/models/local/reasoning.py)."""
+
+_OPENINGS = "|".join(re.escape(opening.strip()) for opening, _ in MARKERS)
+
+THOUGHTS = re.compile(rf"[<\[]/?{TAGS}[>\]]|{_OPENINGS}|<\|channel\|?>|\.reasoning_content", re.IGNORECASE)
+"""Matches the signs of reasoning anywhere: in a thinking model's chat template, or in generated text."""
 
 
-OPENED = re.compile(rf"[<\[]{TAGS}[>\]]\s*$", re.IGNORECASE)
+OPENED = re.compile(rf"(?:[<\[]{TAGS}[>\]]|{_OPENINGS})\s*$", re.IGNORECASE)
 """Matches an opening tag at the end of a prompt: the reply then starts with thinking."""
 
 
@@ -90,7 +103,7 @@ def said(reply: Reply, thinking: Thinking = "drop", most: int = 0) -> str:
     text = reply.text if thinking == "keep" else without_thinking(reply.text)
     if reply.finish_reason == "length":
         full = f" of {most}: the context was full" if 0 < reply.completion_tokens < most else ""
-        thought = "" if text.strip() or not reply.text.strip() else ", all of them thoughts"
+        thought = "" if text.strip() or not reply.text.strip() else ", all of them reasoning"
         raise RowError("cut_off", f"after {reply.completion_tokens} tokens{full}{thought}")
     if not text.strip():
         raise RowError("empty_response", "nothing but thinking" if reply.text.strip() else "")

@@ -8,6 +8,7 @@ smaller than the rounding error.
 
 import asyncio
 import contextlib
+import math
 import threading
 from collections.abc import Callable, Iterator
 from typing import TYPE_CHECKING, Any, TypeVar
@@ -18,9 +19,11 @@ from refinery.models import tokens
 from refinery.models.cache import generation_digest
 from refinery.models.interface import Counts, Likelihood, Prompt, Reply, Sampling, check_text, continues, texts_of
 from refinery.models.loading import load, with_adapter
+from refinery.models.local.devices import arithmetic, device_lock, is_out_of_memory
 from refinery.models.settings import ModelSpec
 from refinery.models.weights import resolve
 from refinery.records import Message
+from refinery.versions import needed_by
 
 if TYPE_CHECKING:
     from refinery.models.local.decoding import Row
@@ -43,9 +46,11 @@ class TransformersModel:
         self.spec, self.identity = spec, identity
         self.place = f"models.{name}" if name else f"model {spec.model}"
         self.counts = Counts()
-        self._load = threading.Lock()
+        self._load, self._turn = threading.Lock(), threading.Lock()
         self._loaded: tuple[Any, Any] | None = None
         self._closing = False
+        self._scored_rows = spec.batch_size
+        """Rows per scoring pass; halved after running out of memory."""
         self._generations: Feed[_Asked] = Feed(self._generate, name="generate")
         self._likelihoods = Batcher(self._score, max_batch=spec.batch_size, name="score")
 
@@ -86,12 +91,24 @@ class TransformersModel:
             if self._loaded is None:
                 spec = self.spec
                 options = spec.dtype, spec.device, spec.revision, spec.trust_remote_code, spec.adapter
-                loaded = load(spec.model, *options)
+                with needed_by("backend transformers"):
+                    device, _ = arithmetic(spec.device)
+                with device_lock(device):
+                    loaded = load(spec.model, *options, fast_paths=getattr(spec, "fast_paths", True))
                 if not loaded[1].chat_template:
                     raise UserError(f"{self.place}: {spec.model} has no chat template; use a chat model or add one")
                 tokens.switch(loaded[1], spec.chat_template_kwargs, self.place)
                 self._loaded = loaded
             return self._loaded
+
+    @contextlib.contextmanager
+    def _computing(self, model: Any) -> Iterator[None]:
+        """Let the threads that generate and score take turns where they must: on an Apple GPU, and on a model whose
+        passes set its rotary factors."""
+        from refinery.models.local.kv_cache import rope_switch
+
+        with device_lock(model.device), self._turn if rope_switch(model) < math.inf else contextlib.nullcontext():
+            yield
 
     def _context(self) -> int:
         own = tokens.context_of(self._model()[0].config)
@@ -106,12 +123,12 @@ class TransformersModel:
 
         model, tokenizer = self._model()
         size = self.spec.batch_size
-        decoder = decoding.Decoder(model, tokenizer)
+        with self._computing(model):
+            decoder = decoding.Decoder(model, tokenizer)
         calls: dict[int, Call[_Asked]] = {}
-        joins = decoding.can_join(model)
         while True:
             free = size - len(decoder.rows)
-            if not decoder.rows or (joins and free >= max(1, size // 4)):
+            if not decoder.rows or (decoder.joins and free >= max(1, size // 4)):
                 new = [(call, _or_error(self._row, call.item)) for call in take(free)]
                 for call, row in new:
                     if isinstance(row, RowError):
@@ -123,7 +140,9 @@ class TransformersModel:
                     return
             if decoder.rows:
                 self._going_on()
-                for row in decoder.step():
+                with self._computing(model):
+                    ended = decoder.step()
+                for row in ended:
                     calls.pop(id(row)).answer(_reply(row, tokenizer))
 
     def _row(self, asked: _Asked) -> "Row":
@@ -160,9 +179,19 @@ class TransformersModel:
         pairs.sort(key=lambda pair: len(pair[2]))
         while pairs:
             self._going_on()
-            size = max(1, LOGITS // (model.config.get_text_config().vocab_size * (len(pairs[-1][2]) + 1)))
-            part, pairs = pairs[-size:], pairs[:-size]
-            found = decoding.score(model, [pair[1:] for pair in part], tokenizer.pad_token_id or 0)
+            size = min(
+                self._scored_rows, LOGITS // (model.config.get_text_config().vocab_size * (len(pairs[-1][2]) + 1))
+            )
+            part = pairs[-max(1, size) :]
+            try:
+                with self._computing(model):
+                    found = decoding.score(model, [pair[1:] for pair in part], tokenizer.pad_token_id or 0)
+            except RuntimeError as error:
+                if not is_out_of_memory(error) or len(part) == 1:
+                    raise
+                self._scored_rows = len(part) // 2
+                continue
+            pairs = pairs[: -len(part)]
             for (index, _, _), logprobs in zip(part, found, strict=True):
                 answers[index] = Likelihood(logprobs)
         return answers

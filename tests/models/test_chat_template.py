@@ -75,7 +75,8 @@ def test_rows_are_learnt_as_the_model_will_be_asked(tokenizer: Any) -> None:
 
     rows = [Example(said, CHAT, "4", said) for said in ("4", "<think>\ntwice two\n</think>\n\n4")]
     plain = prepare(rows, tokenizer, max_length=400)
-    assert tokenizer.decode(plain.rows[0].answer) == "<think>\n\n</think>\n\n4<|end|>" and plain.thinking == 0
+    assert tokenizer.decode(plain.rows[0].answer) == "4<|end|>" and plain.thinking == 0
+    assert tokenizer.decode(plain.rows[0].prompt).endswith("<think>\n\n</think>\n\n")
     switch(tokenizer, OFF, "model qwen3")
     made = prepare(rows, tokenizer, max_length=400)
     first, second = (tokenizer.decode(row.prompt) for row in made.rows)

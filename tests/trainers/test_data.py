@@ -148,9 +148,9 @@ THOUGHT = "<think>\nhalf of 12\n</think>\n\n6"
         ("spaces", "a fox", "", " a fox "),
         ("ends twice", "a fox", "", "a fox"),
         ("ends twice", THOUGHT, "", THOUGHT),
-        ("writes thoughts", "a fox", "", "<think>\n\n</think>\n\na fox"),
+        ("writes thoughts", "a fox", "<think>\n\n</think>\n\n", "a fox"),
         ("writes thoughts", THOUGHT, "", THOUGHT),
-        ("opens thoughts", "a fox", "<think>\n", "\n</think>\n\na fox"),
+        ("opens thoughts", "a fox", "<think>\n\n</think>\n\n", "a fox"),
         ("opens thoughts", THOUGHT, "<think>\n", "half of 12\n</think>\n\n6"),
         ("opens thoughts", "half of 12\n</think>\n\n6", "<think>\n", "half of 12\n</think>\n\n6"),
         ("closes thoughts", THOUGHT, "", THOUGHT),
@@ -166,7 +166,7 @@ def test_what_is_trained_is_what_the_template_writes(
     assert tokenizer.decode(made.prompt).endswith(f"<|assistant|>{prompt}")
     assert tokenizer.decode(made.answer) == f"{answer}<|end|>"
     whole = tokenizer.decode(made.prompt + made.answer)
-    assert whole.count("<think>") == whole.count("</think>") == int("think" in answer)
+    assert whole.count("<think>") == whole.count("</think>") == int("think" in prompt + answer)
     assert whole.count("<|end|>") == 2
     assert made_all.ending.thinks_first == (kind == "opens thoughts")
     assert made_all.thinking == int(kind == "closes thoughts")

@@ -80,6 +80,6 @@ def test_training_is_the_same_either_way(job: JobMaker, monkeypatch: pytest.Monk
     trainer, _ = build(job("raft", **params))
     assert trainer.shares
     one = train(job("raft", **params))
-    monkeypatch.setattr("refinery.models.local.packing.can_share", lambda *given: False)
+    monkeypatch.setattr("refinery.models.local.fast_paths.allows", lambda model, path, **_: path != "shared_prefixes")
     other = train(job("raft", **{**params, "_data_fingerprint": "other"}))
     assert one != other and gap(one, other) < 1e-4

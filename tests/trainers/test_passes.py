@@ -45,7 +45,7 @@ def test_decoding_goes_on_from_prompts_as_if_each_were_alone(monkeypatch: pytest
     model = AutoModelForCausalLM.from_pretrained(tiny_model(), dtype=torch.float32)
     monkeypatch.setattr(passes, "WORK", tokens * model.num_parameters())
     prompts = [*PROMPTS, PROMPTS[0]]
-    batch = decoding.Batch(model, prompts, 0)
+    batch = decoding.Batch(model, prompts, 0, grouped=True)
     first = batch.logits
     batch.step([20, 21, 22, 23], range(4))
     for row, prompt in enumerate(prompts):

@@ -101,8 +101,10 @@ class Balancer:
 
 
 def last_layer(model: Any) -> list[torch.nn.Parameter]:
-    """The trained parameters of the last layer of the longest stack of layers, adapters included."""
-    stacks = [module for module in causal_model(model).modules() if isinstance(module, torch.nn.ModuleList)]
+    """The trained parameters of the last layer of the language model's longest stack, adapters included."""
+    stacks = [
+        module for module in causal_model(model).get_decoder().modules() if isinstance(module, torch.nn.ModuleList)
+    ]
     return [p for p in max(stacks, key=len)[-1].parameters() if p.requires_grad]
 
 

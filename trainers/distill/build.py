@@ -62,19 +62,19 @@ def check_teacher(job: TrainJob, tokenizer: Any) -> None:
         raise UserError(named.unlike(job.name, student))
     sizes = [config.get_text_config().vocab_size for config in _configurations(job)]
     if server is None and sizes[1] < sizes[0]:
-        raise UserError(f"{job.name}: teacher {named.model} scores {sizes[1]:,} words and {student} {sizes[0]:,}")
+        raise UserError(
+            f"{job.name}: teacher {named.model} has a vocabulary of {sizes[1]:,} tokens and {student} {sizes[0]:,}"
+        )
 
 
 def _configurations(job: TrainJob) -> list[Any]:
     """Return the configurations of the student and, if it runs in this process, a separate teacher."""
-    from transformers import AutoConfig
-
-    from refinery.models.weights import resolve
+    from refinery.models.loading import config_of
 
     found = [base_config(job)]
     named = job.params.teacher
     if isinstance(named, OtherModel) and job.teacher_server is None:
-        found.append(AutoConfig.from_pretrained(resolve(named.model), revision=named.revision))
+        found.append(config_of(named.model, named.revision))
     return found
 
 
@@ -152,8 +152,8 @@ def build(run: Run, sft_steps: int = 0, second_rate: float = 1.0) -> Any:
     scaled by `second_rate`."""
     from trl import DistillationConfig
 
+    from refinery.models.local import fast_paths
     from refinery.models.local.head import check_head
-    from refinery.models.local.packing import can_share
     from trainers.distill.trainer import ConditionedDistillation
     from trainers.processes import split
 
@@ -175,7 +175,12 @@ def build(run: Run, sft_steps: int = 0, second_rate: float = 1.0) -> Any:
     if params.rollout_engine != "transformers":
         run.notes["rollout_engine"] = params.rollout_engine
     rows = [
-        {"prompt": r.prompt, "answer": r.answer, "teacher_prompt": r.teacher_prompt or r.prompt}
+        {
+            "prompt": r.generation_prompt,
+            "lead": r.prompt[len(r.generation_prompt) :],
+            "answer": r.answer,
+            "teacher_prompt": r.teacher_prompt or r.generation_prompt,
+        }
         for r in run.prepared.rows
     ]
     trainer = ConditionedDistillation.of(
@@ -192,7 +197,7 @@ def build(run: Run, sft_steps: int = 0, second_rate: float = 1.0) -> Any:
     here = [teacher.frozen] if other and teacher.frozen is not None else []
     asked = [trainer.accelerator.unwrap_model(trainer.model), *here]
     trainer.shares = not split(trainer.accelerator) and all(
-        can_share(model, first.prompt, first.answer or first.prompt) for model in asked
+        fast_paths.allows(model, "shared_prefixes") for model in asked
     )
     return trainer
 

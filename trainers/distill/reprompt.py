@@ -7,6 +7,7 @@ from typing import Any
 
 from refinery.checks import Check, compare
 from refinery.errors import RowError
+from refinery.models.local.reasoning import decode_reply
 from refinery.models.replies import without_thinking
 from refinery.models.tokens import render_chat
 from refinery.records import Example
@@ -49,7 +50,7 @@ class Reprompt:
         solved = 0
         for place, attempts in zip(places, rollouts, strict=True):
             example = self.examples[place]
-            texts = [self.tokenizer.decode(z, skip_special_tokens=True).strip() for z in attempts]
+            texts = [decode_reply(self.tokenizer, z).strip() for z in attempts]
             correct = [self._passes(text, example.answer) for text in texts]
             solved += sum(correct)
             pairs = [(z, self._prompt(example, texts, correct, number)) for number, z in enumerate(attempts)]

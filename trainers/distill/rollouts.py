@@ -6,23 +6,26 @@ to let the teacher generate.
 
 import contextlib
 import random
+from collections.abc import Sequence
 from typing import Any
 
+import torch
 from torch import Tensor
 from trl import DistillationTrainer
 
 from refinery.models.local import passes
-from refinery.models.local.head import causal_model
-from refinery.models.local.packing import lay
+from refinery.models.local.head import backbone, causal_model
+from refinery.models.local.packing import Tokens, by_rope_side, lay
 from trainers.distill.params import DistillParams
 from trainers.processes import split
 from trainers.teachers import Teacher, evaluating
 from trainers.watch.base_model import sample
+from trainers.weights.casting import temporarily_cast
 
 Batch = dict[str, Any]
-"""Lists with one entry per row: prompt and answer (token ids), rollout (a list of token ids each), teacher ((tokens, H)
-states along each rollout), sampler (its log-likelihoods, if available). Also two totals over the optimiser step:
-answer_tokens and units (rollouts or their tokens)."""
+"""Lists with one entry per row: prompt, answer_prompt and answer (token ids), rollout (a list of token ids each),
+teacher ((tokens, H) states along each rollout), sampler (its log-likelihoods, if available). Also two totals over the
+optimiser step: answer_tokens and units (rollouts or their tokens)."""
 
 
 def like(nested: list[list[Any]], flat: list[Any]) -> list[list[Any]]:
@@ -64,7 +67,9 @@ class Rollouts(DistillationTrainer):
                 name = f"rollouts/{self.args.seed}/{self.state.global_step}/{self.accelerator.process_index}"
                 how = {each: getattr(self.generation_config, each) for each in ("temperature", "top_k", "top_p")}
                 limit, prompts = self.generation_config.max_new_tokens, inputs[0]
-                return sample(model, self._tokenizer, prompts, limit, name, len(prompts), **how)
+                # autocast would cast every weight and the whole cache again for each token
+                with temporarily_cast(model, torch.bfloat16) if self.args.bf16 else contextlib.nullcontext():
+                    return sample(model, self._tokenizer, prompts, limit, name, len(prompts), **how)
             finally:
                 self.model_wrapped = own
 
@@ -102,10 +107,15 @@ class Rollouts(DistillationTrainer):
         `skips` tokens of each (refinery/models/local/packing.py)."""
         inner = causal_model(model)
         hidden = inner.config.get_text_config().hidden_size if self.shares else 0
-        layout = lay(prompts, continuations, skips := skips or [0] * len(prompts), hidden)
-        with self.accelerator.autocast():
-            if self.accelerator.num_processes == 1 and passes.pays(inner, layout.width * len(layout.lines)):
-                pad = self._tokenizer.pad_token_id or 0
-                return passes.states(model, prompts, continuations, skips, pad, together=self.shares)
-            inputs = layout.inputs(self._tokenizer.pad_token_id, self.accelerator.device)
-            return layout.pick(inner.base_model(**inputs, use_cache=False).last_hidden_state)
+        pad, alone = self._tokenizer.pad_token_id or 0, self.accelerator.num_processes == 1
+
+        def compute(prompts: Sequence[Tokens], continuations: Sequence[Tokens], skips: Sequence[int]) -> Tensor:
+            layout = lay(prompts, continuations, skips, hidden)
+            if alone and passes.pays(inner, layout.width * len(layout.lines)):
+                return passes.states(model, prompts, continuations, skips, pad, self.shares, share_prefix=self.shares)
+            inputs = layout.inputs(pad, self.accelerator.device)
+            return layout.pick(backbone(inner)(**inputs, use_cache=False).last_hidden_state)
+
+        rows = prompts, continuations, skips or [0] * len(prompts)
+        with self.accelerator.autocast():  # shards need equally many passes in every process
+            return compute(*rows) if split(self.accelerator) else by_rope_side(inner, compute, *rows)

@@ -31,10 +31,11 @@ from refinery.checks import Check, compare
 from refinery.checks.words import rouge_l, words
 from refinery.diagnostics._numbers import Interval, Row, mean_row, ratio_row, row, share_row
 from refinery.errors import RowError
+from refinery.models.local.reasoning import decode_reply
 from refinery.models.replies import without_thinking
 from refinery.models.tokens import switch
 from refinery.records import Example, digest
-from refinery.spec.catalog import METHODS, module
+from refinery.spec import catalog
 from refinery.spec.sections import GateSpec, SelectSpec
 from refinery.store.store import Store
 from trainers.distill.params import OtherModel
@@ -89,7 +90,7 @@ class Question:
 
 def applies(method: str, params: TrainParams) -> bool:
     """Whether the method's teacher gets extra context that is known before the rollouts."""
-    variables = getattr(module(METHODS, method), "VARIABLES", ())
+    variables = catalog.method(method).VARIABLES
     return getattr(params, "teacher_prompt", None) is not None and not variables
 
 
@@ -116,18 +117,18 @@ def measure(question: Question) -> list[Row]:
     from trainers.watch.base_model import ended, sample
 
     job, params = question.job, question.params
-    model, tokenizer = load(job.model, "auto", revision=job.revision, trust_remote_code=job.trust_remote_code)
+    model, tokenizer = load(job.model, "auto", fast_paths=job.fast_paths, **job.load_options)
     switch(tokenizer, job.chat_template_kwargs, f"model {job.model}")
     prepared = prepare(job, tokenizer, question.sample())
     check_head(model, prepared.rows[0].prompt + prepared.rows[0].answer)
     prepared.ending.teach(model)
-    prompts, conditioned = [r.prompt for r in prepared.rows], [r.teacher_prompt for r in prepared.rows]
+    prompts, conditioned = [r.generation_prompt for r in prepared.rows], [r.teacher_prompt for r in prepared.rows]
 
     answers = partial(sample, tokenizer=tokenizer, limit=question.limit, name="gate")
 
     def written(one: Any, asked: list[list[int]]) -> list[tuple[str, bool]]:
         ids = answers(one, prompts=asked, temperature=0)
-        texts = [tokenizer.decode(each, skip_special_tokens=True) for each in ids]
+        texts = [decode_reply(tokenizer, each) for each in ids]
         return list(zip(texts, ended(model, tokenizer, ids), strict=True))
 
     teaching = model

@@ -79,7 +79,7 @@ class ConditionedDistillation(Loop, Rollouts):
         second_rate: float = 1.0,
         **options: Any,
     ):
-        """`rows`: each row's prompt, answer and teacher_prompt, as token ids. The data loader yields only indices,
+        """`rows`: each row's prompt, lead, answer and teacher_prompt as token ids. The data loader yields only indices,
         because it slowly checks whether each number it loads is a tensor. `sft_steps`: the first steps, which train
         only on answers; later steps train only on rollouts (trainers/methods/reinvoke.py)."""
         super().__init__(train_dataset=range(len(rows)), **options)
@@ -156,6 +156,8 @@ class ConditionedDistillation(Loop, Rollouts):
         inputs = [self.rows[place] for place in places]
         with self.timed("generation"):
             rollouts = self._rollouts(inputs) if self._distilling else [[] for _ in inputs]
+        if not self._spoke:  # stored answers follow their empty think block
+            inputs = [_after_lead(row) for row in inputs]
         rollouts = [[z[: self._room(row)] for z in zs] for row, zs in zip(inputs, rollouts, strict=True)]
         spoken = sum(len(z) for zs in rollouts for z in zs)
         likely = dict(zip((id(z) for zs in rollouts for z in zs), self._sampler or (), strict=False))
@@ -169,6 +171,7 @@ class ConditionedDistillation(Loop, Rollouts):
         batch: Batch = {
             "place": torch.arange(len(inputs)),  # TRL takes the number of rows from the first value
             "prompt": [row["prompt"] for row in inputs],
+            "answer_prompt": [_after_lead(row)["prompt"] for row in inputs],
             "answer": [row["answer"] if self._supervising else [] for row in inputs],
             "rollout": rollouts,
             "teacher": like(rollouts, states),
@@ -325,7 +328,9 @@ class ConditionedDistillation(Loop, Rollouts):
         """Compute both losses of a batch in one student forward pass over the prompts with their answers and with their
         rollouts. A rollout's skipped tokens count as part of its prompt."""
         asked = [(p, z) for p, zs in zip(batch["prompt"], batch["rollout"], strict=True) for z in zs]
-        answered = [(p, y) for p, y in zip(batch["prompt"], batch["answer"], strict=True) if y]
+        answered = [
+            (p, y) for p, y in zip(batch.get("answer_prompt", batch["prompt"]), batch["answer"], strict=True) if y
+        ]
         skip = self.params.skip_tokens
         prompts = [p for p, _ in [*answered, *asked]]
         skips = [0] * len(answered) + [skip] * len(asked)
@@ -401,6 +406,12 @@ class ConditionedDistillation(Loop, Rollouts):
         if torch.cuda.is_available():
             torch.cuda.synchronize()  # so that the time counts as the teacher's
         return found
+
+
+def _after_lead(row: Batch) -> Batch:
+    """Return the row with its lead (trainers/data.py) at the end of both prompts."""
+    lead = row.get("lead", [])
+    return {**row, "prompt": row["prompt"] + lead, "teacher_prompt": row["teacher_prompt"] + lead, "lead": []}
 
 
 class _Follow(TrainerCallback):

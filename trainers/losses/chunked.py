@@ -109,7 +109,10 @@ class _Gradients:
             gradient = gradient.dense(len(head.weight))
         if self.hidden is not None:
             self.hidden[rows] = (gradient.to(states.dtype) @ head.weight).mul_(head.scale)
-        if self.weight is not None:
+        if self.weight is not None and states.is_cuda and states.itemsize == 2 and self.weight.dtype == torch.float32:
+            narrow = gradient.t().to(states.dtype)  # tensor cores multiply in 16 bits and sum in 32
+            torch.addmm(self.weight, narrow, states, out_dtype=torch.float32, alpha=head.scale, out=self.weight)
+        elif self.weight is not None:
             dtype = self.weight.dtype
             self.weight.addmm_(gradient.t().to(dtype), states.to(dtype), alpha=head.scale)
         if self.bias is not None:

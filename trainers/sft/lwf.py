@@ -8,7 +8,7 @@ from torch import Tensor
 from trl.models.utils import _ForwardRedirection
 
 from refinery.models.loading import load
-from refinery.models.local import passes
+from refinery.models.local import fast_paths, passes
 from refinery.models.local.head import check_head, head_of
 from refinery.models.local.packing import Pair, states
 from trainers.data import order, prepare
@@ -65,7 +65,8 @@ class LwfTrainer(SupervisedTrainer):
                 head_before = head_of(original)
             if unpadded:
                 prompts, answers = zip(*pairs, strict=True)
-                hidden = passes.states(model, prompts, answers, [0] * len(pairs), pad or 0)
+                share = fast_paths.allows(model, "shared_prefixes")
+                hidden = passes.states(model, prompts, answers, [0] * len(pairs), pad or 0, share_prefix=share)
             else:
                 hidden, _ = states(model, pairs, pad)
             alike = torch.ones(len(hidden), device=hidden.device)
@@ -99,7 +100,9 @@ def lwf(run: Run) -> LwfTrainer:
 def _load_base(run: Run) -> Any:
     """The spec's model, frozen; quantised like the trained one, so that two of 7B fit a card of 24 GB."""
     dtype, first = "bfloat16" if run.arguments["bf16"] else "float32", run.prepared.rows[0]
-    base, _ = load(run.job.origin, dtype, bits=run.job.params.bits, **run.job.load_options)
+    base, _ = load(
+        run.job.origin, dtype, bits=run.job.params.bits, fast_paths=run.model.uses_fast_paths, **run.job.load_options
+    )
     run.prepared.ending.teach(base)
     check_head(base, first.prompt + first.answer)
     return base.requires_grad_(False)

@@ -13,6 +13,7 @@ from torch import Tensor
 
 from refinery.errors import UserError
 from trainers.job import TrainJob
+from trainers.weights.rounding import remember_weights
 
 Weights = dict[str, Tensor]
 """Name to weight, as `state_dict` gives them; a tied weight appears under each of its names."""
@@ -26,8 +27,8 @@ def changed(job: TrainJob, tuned: Path, change: Callable[[str, Tensor, Tensor], 
     from refinery.models.transformers import load
 
     model, tokenizer = load(str(tuned), "float32", device="cpu", trust_remote_code=job.trust_remote_code)
-    options: dict[str, Any] = {"revision": job.revision, "trust_remote_code": job.trust_remote_code}
-    before: Weights = load(job.model, "float32", device="cpu", **options)[0].state_dict()
+    before: Weights = load(job.model, "float32", device="cpu", **job.load_options)[0].state_dict()
+    remember_weights(model, before)
     done: set[int] = set()
     with torch.no_grad():
         for name, weight in model.state_dict().items():

@@ -1,6 +1,8 @@
 """TRL's SFTTrainer on tokenised rows, and helpers for the trainers derived from it."""
 
+import logging
 from collections.abc import Callable
+from functools import cache
 from typing import Any, TypeVar
 
 import torch
@@ -9,11 +11,14 @@ from torch import Tensor
 from trl import SFTConfig, SFTTrainer
 from trl.models.utils import _ForwardRedirection
 
-from refinery.models.local import passes
-from refinery.models.local.head import Head, causal_model, head_of
+from refinery.models.local import fast_paths, passes
+from refinery.models.local.head import Head, backbone, causal_model, check_head, head_of
+from refinery.models.local.kv_cache import rope_switch
+from refinery.models.local.packing import Pair, states
 from trainers.job import Run
 from trainers.losses.chunked import told_cross_entropy
-from trainers.sft.packing import IGNORED, Packing, check_packing, unpacked
+from trainers.processes import split
+from trainers.sft.packing import IGNORED, Packing, unpacked
 from trainers.watch.loop import Loop
 
 
@@ -22,20 +27,24 @@ class SupervisedTrainer(Loop, SFTTrainer):
 
     cross_entropy = True
 
+    def __init__(self, **options: Any):
+        """Have transformers count a step's tokens for every model. It does not where the model's own loss could not use
+        the count (Gemma 4), and micro-batches are then averaged as means of means; but the loss here is not the
+        model's."""
+        super().__init__(**options)
+        self.model_accepts_loss_kwargs = self._loss_shifts_labels = True
+
     def compute_loss(
         self, model: Any, inputs: dict[str, Any], return_outputs: bool = False, num_items_in_batch: Any = None
     ) -> Any:
         """On a CPU, skip padding and compute logits only for the answers; TRL computes them for every token there."""
         if self._padded(model, inputs) or return_outputs or num_items_in_batch is None:
             return super().compute_loss(model, inputs, return_outputs, num_items_in_batch)
-        prompts, answers = [], []
-        for ids, labels in unpacked(inputs):
-            start = next((place for place in range(1, len(ids)) if labels[place] != IGNORED), len(ids))
-            prompts.append(ids[:start])  # at least the first token, which nothing predicts
-            answers.append(ids[start:])
+        prompts, answers = zip(*_pairs(inputs), strict=True)
+        share = fast_paths.allows(model, "shared_prefixes")
         targets = torch.tensor([token for answer in answers for token in answer])
         with self.accelerator.autocast():  # accelerate wraps only the model's own forward pass, which is not called
-            hidden = passes.states(model, prompts, answers, [0] * len(prompts), 0)
+            hidden = passes.states(model, prompts, answers, [0] * len(prompts), 0, share_prefix=share)
             loss, entropy, right = told_cross_entropy(hidden, head_of(model), targets, torch.ones(len(targets)))
         self._metrics["train"]["entropy"].append(entropy.mean().item())
         self._metrics["train"]["mean_token_accuracy"].append(right.mean().item())
@@ -45,7 +54,31 @@ class SupervisedTrainer(Loop, SFTTrainer):
         """Whether to use TRL's padded path: if ours would save no time, or the loss is a different one."""
         alone = self.accelerator.unwrap_model(model) is model  # a wrapper gathers gradients in its own forward pass
         plain = self.args.loss_type == "nll" and not self.aux_loss_enabled and alone
-        return not plain or not passes.pays(model, inputs["input_ids"].numel())
+        return not (
+            plain and passes.pays(model, inputs["input_ids"].numel()) and fast_paths.allows(model, "chunked_logits")
+        )
+
+
+def _pairs(inputs: dict[str, Any]) -> list[Pair]:
+    """Return a batch's rows as (prompt, answer). A prompt has at least the first token, which nothing predicts."""
+    pairs = []
+    for ids, labels in unpacked(inputs):
+        start = next((place for place in range(1, len(ids)) if labels[place] != IGNORED), len(ids))
+        pairs.append((ids[:start], ids[start:]))
+    return pairs
+
+
+def _can_pack(run: Run) -> bool:
+    fits = max(row.tokens for row in run.prepared.rows) <= rope_switch(run.model)
+    packs = fits and fast_paths.allows(run.model, "packing", warn=False)
+    if not packs and run.model.uses_fast_paths:
+        _warn_of_padding(type(run.model).__name__)
+    return packs
+
+
+@cache
+def _warn_of_padding(name: str) -> None:
+    logging.getLogger("refinery").warning("%s would mix packed rows; padding them instead, with the same results", name)
 
 
 Kind = TypeVar("Kind", bound=SupervisedTrainer)
@@ -59,10 +92,15 @@ def supervised(run: Run, kind: type[Kind] = SupervisedTrainer, *, whole: bool = 
         for trained in [row.prompt + row.answer if whole else row.answer]
     ]
     config = SFTConfig(**run.arguments, max_length=None, dataset_kwargs={"skip_prepare_dataset": True}, **options)
+    if issubclass(kind, TokenLossTrainer):
+        check_head(run.model, rows[0]["input_ids"])
+    packs = run.job.params.packing and _can_pack(run)
     trainer = kind.of(run, args=config, train_dataset=Dataset.from_list(rows))
     if run.job.params.packing:
-        check_packing(run.job.name, run.model, rows[0]["input_ids"])
-        trainer.data_collator, trainer.packed = Packing(trainer.data_collator), True
+        trainer.packed = True
+        run.notes["fast_paths"] = {**run.notes.get("fast_paths", {}), "packing": packs}
+    if packs:
+        trainer.data_collator = Packing(trainer.data_collator)
     return trainer
 
 
@@ -91,6 +129,10 @@ class TokenLossTrainer(SupervisedTrainer):
         targets = inputs["labels"][:, 1:]
         trained = targets != IGNORED
         with self.accelerator.autocast():
-            backbone = causal_model(model).base_model
-            made = backbone(**{name: value for name, value in inputs.items() if name != "labels"}, use_cache=False)
+            if inputs["input_ids"].shape[1] > rope_switch(causal_model(model)) and not split(self.accelerator):
+                hidden, targets = states(model, _pairs(inputs), 0)
+                return self.token_loss(hidden, head_of(model), targets)
+            made = backbone(model)(
+                **{name: value for name, value in inputs.items() if name != "labels"}, use_cache=False
+            )
             return self.token_loss(made.last_hidden_state[:, :-1][trained], head_of(model), targets[trained])

@@ -1,1 +1,1 @@
-"""The weights of a training run: where they start (initial.py), which ones LoRA adapts (lora.py), and saving.py."""
+"""The weights of a training run: where they start, which ones LoRA adapts, their dtype, and how they are saved."""

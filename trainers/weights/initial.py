@@ -9,6 +9,7 @@ from refinery.models.loading import load, tokenizer_of
 from trainers import processes
 from trainers.folder import STATE
 from trainers.job import Run, TrainJob
+from trainers.weights.checkpoint import write_checkpoint
 
 
 def starting_from_init(job: TrainJob, folder: Path) -> TrainJob:
@@ -31,8 +32,7 @@ def initial_folder(job: TrainJob, folder: Path) -> Path:
     if not merged.exists():
         model, tokenizer = load(job.model, "float32", device="cpu", adapter=str(given), **job.load_options)
         partial = merged.with_suffix(".tmp")
-        model.save_pretrained(partial)
-        tokenizer.save_pretrained(partial)
+        write_checkpoint(model, tokenizer, partial)
         partial.rename(merged)
     return merged
 

@@ -1,11 +1,25 @@
 """Write the trained weights into a checkpoint folder."""
 
+import logging
+from collections.abc import Iterable
 from pathlib import Path
 from typing import Any
 
-from refinery.models.loading import load, lost, refuse
+from refinery.models.loading import load, lost, refuse, with_adapter
 from trainers import processes
 from trainers.job import Run
+from trainers.params import TrainParams
+from trainers.weights.casting import cast_parameters
+from trainers.weights.checkpoint import write_checkpoint
+from trainers.weights.rounding import Update, full_updates, kept_in_bfloat16, lora_updates
+
+ENOUGH = 0.9
+"""Warn if bfloat16 keeps less than this share of the update."""
+
+
+def saves_bfloat16(params: TrainParams, computes_bfloat16: bool) -> bool:
+
+    return computes_bfloat16 if params.save_dtype == "auto" else params.save_dtype == "bfloat16"
 
 
 def gather_and_save(trainer: Any, run: Run, folder: Path) -> None:
@@ -18,21 +32,24 @@ def gather_and_save(trainer: Any, run: Run, folder: Path) -> None:
 
 
 def save(trainer: Any, run: Run, folder: Path, whole: dict[str, Any] | None) -> None:
-    """Save weights and tokenizer in the compute dtype. An adapter is saved both separately and merged."""
+    """Save weights and tokenizer in the dtype `save_dtype`. An adapter is saved both separately and merged."""
     model = trainer.accelerator.unwrap_model(trainer.model) if whole is None else _filled(run, whole)
+    bfloat16, updates = saves_bfloat16(run.job.params, run.arguments["bf16"]), None
     if run.adapter is not None:
         model.save_pretrained(folder / "adapter")
-        if run.job.params.bits is None:
-            model = model.merge_and_unload()
-        else:  # merge into the unquantised model
-            dtype = "bfloat16" if run.arguments["bf16"] else "float32"
-            model = _before(run, dtype, adapter=str(folder / "adapter"))
-    write_weights(model, run.tokenizer, folder, bfloat16=run.arguments["bf16"])
+        if run.job.params.bits is not None:  # merge into the unquantised model
+            base = _before(run, "bfloat16" if bfloat16 else "float32")
+            model = with_adapter(base, str(folder / "adapter"), merged=False)
+        elif run.arguments["bf16"] and not bfloat16:
+            model = model.cpu().float()
+        updates = list(lora_updates(model)) if bfloat16 else []
+        model = model.merge_and_unload()
+    run.notes |= write_weights(model, run.tokenizer, folder, bfloat16=bfloat16, updates=updates)
 
 
-def _before(run: Run, dtype: str, **options: Any) -> Any:
+def _before(run: Run, dtype: str) -> Any:
     """Load the model from before training on the CPU, with the current generation settings."""
-    model = load(run.job.model, dtype, device="cpu", **run.job.load_options, **options)[0]
+    model = load(run.job.model, dtype, device="cpu", **run.job.load_options)[0]
     model.generation_config = run.model.generation_config
     return model
 
@@ -40,6 +57,7 @@ def _before(run: Run, dtype: str, **options: Any) -> Any:
 def _filled(run: Run, whole: dict[str, Any]) -> Any:
     """Return a new model on the CPU with these weights, including adapters if they were trained."""
     model = _before(run, "float32")
+    model.sampled_weights = getattr(run.model, "sampled_weights", {})
     if run.adapter is not None:
         from peft import get_peft_model
 
@@ -49,8 +67,23 @@ def _filled(run: Run, whole: dict[str, Any]) -> Any:
     return model
 
 
-def write_weights(model: Any, tokenizer: Any, folder: Path, *, bfloat16: bool) -> None:
+def write_weights(
+    model: Any, tokenizer: Any, folder: Path, *, bfloat16: bool, updates: Iterable[Update] | None = None
+) -> dict[str, Any]:
+    """Cast the model in place and save it; return the entries for the manifest. Warns if bfloat16 loses much of
+    `updates`, by default the change since `remember_weights`."""
     import torch
 
-    model.to(torch.bfloat16 if bfloat16 else torch.float32).save_pretrained(folder)
-    tokenizer.save_pretrained(folder)
+    kept = kept_in_bfloat16(full_updates(model) if updates is None else updates) if bfloat16 else None
+    if kept is not None and kept < ENOUGH:
+        logging.getLogger("refinery").warning(
+            "checkpoint %s: saving in bfloat16 keeps only %.0f%% of the weight update; raise `learning_rate`, or set "
+            "`save_dtype: float32` and `evaluate.dtype: float32`",
+            folder.name[:8],
+            100 * kept,
+        )
+    cast_parameters(model, torch.bfloat16 if bfloat16 else torch.float32)
+    write_checkpoint(model, tokenizer, folder)
+    return {"saved_dtype": "bfloat16" if bfloat16 else "float32"} | (
+        {} if kept is None else {"update_kept": round(kept, 3)}
+    )

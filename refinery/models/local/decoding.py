@@ -3,23 +3,32 @@
 With the same noise in a logits processor, transformers' `generate` produces the same texts but takes about twice the
 CPU time on short answers, because finished rows stay in its batch (tests/bench/decoding.py).
 
-Rows are padded on the left and masked, with positions counted from each row's first token, so that a row is computed
-as it would be alone. Sampling takes one uniform number for each (request, position) from a counter-based generator.
+Sampling takes one uniform number for each (request, position) from a counter-based generator, so that a row gets the
+same tokens in any batch, and from `generate`, which decodes the models that refinery/models/local/batch.py cannot.
 """
 
+import math
 from collections.abc import Sequence
-from contextlib import nullcontext
 from dataclasses import dataclass, field
 from typing import Any
 
 import numpy as np
 import torch
-from transformers import DynamicCache
 
 from refinery.models.interface import FinishReason, Sampling
-from refinery.models.local.kv_cache import TURNED, can_join, one_token, roomy, takes_masks
-from refinery.models.local.passes import pays, prefill
+from refinery.models.local import fast_paths
+from refinery.models.local.batch import Batch, left_padded, padded_logits, positions
+from refinery.models.local.devices import is_out_of_memory, release_memory
+from refinery.models.local.kv_cache import can_join, rope_switch, split_at_rope_switch
+from refinery.models.local.passes import pays
+from refinery.models.local.reasoning import decode_plain, decode_reply, rewrite_reasoning
+from refinery.models.quiet import quiet
 from refinery.models.tokens import end_tokens
+
+__all__ = ["Batch", "Decoder", "Row", "can_join", "decode", "left_padded", "noise", "positions", "score", "text_of"]
+
+NEUTRAL = {"do_sample": False, "num_beams": 1, "repetition_penalty": 1.0, "no_repeat_ngram_size": 0, "min_length": 0}
+"""Overrides a checkpoint's generation settings: a row's Sampling alone decides its tokens."""
 
 
 @dataclass(slots=True)
@@ -43,40 +52,129 @@ class Row:
     end: list[int] = field(default_factory=list)
     """The end token, if one ended the answer."""
 
+    @property
+    def length(self) -> int:
+        return len(self.prompt) + len(self.tokens)
+
 
 class Decoder:
-    """Continuous batching: a row leaves when it ends, and others may join at any time without affecting the rest."""
+    """Continuous batching: a row leaves when it ends, and others may join at any time without affecting the rest. A row
+    that cannot share the running batch waits for the next one. After running out of memory, batches are halved."""
 
     def __init__(self, model: Any, tokenizer: Any):
         self.model, self.tokenizer = model, tokenizer
-        self.rows: list[Row] = []
-        self._ends = end_tokens(model, tokenizer)
+        self.joins = fast_paths.allows(model, "kv_cache")
+        """Whether rows can enter a running batch."""
+        self._steps = self.joins or fast_paths.allows(model, "decoder")
+        self._ends, self._pad = end_tokens(model, tokenizer), tokenizer.pad_token_id or 0
+        self._switch, self._capacity = rope_switch(model), math.inf
+        self._active: list[Row] = []
+        self._waiting: list[Row] = []
         self._batch: Batch | None = None
+        self._next: tuple[list[int], list[int]] = ([], [])
+        """The arguments of the batch's next step."""
 
-    @torch.inference_mode()
+    @property
+    def rows(self) -> list[Row]:
+        """The unfinished rows."""
+        return [*self._active, *self._waiting]
+
     def join(self, rows: list[Row]) -> None:
-        if rows:
-            new = Batch(self.model, [row.prompt for row in rows], self.tokenizer.pad_token_id or 0)
-            self._batch = new if not self.rows or self._batch is None else self._batch.with_(new)
-            self.rows = [*self.rows, *rows]
+        self._waiting += rows
 
     @torch.inference_mode()
     def step(self) -> list[Row]:
-        """Generate one token for every row. Return the rows that ended, by themselves or at their limit."""
+        """Generate one token for every row of the batch. Return the rows that ended, by themselves or at the limit."""
+        while True:
+            try:
+                return self._step() if self._steps else self._generate()
+            except RuntimeError as error:
+                if not is_out_of_memory(error) or len(self._active) < 2:
+                    raise
+            self._capacity = len(self._active) // 2
+            ended = [row for row in self._active if row.finish is not None]
+            self._waiting[:0] = [row for row in self._active if row.finish is None]
+            self._active, self._batch = [], None
+            release_memory()
+            if ended:
+                return ended
+
+    def _step(self) -> list[Row]:
+        if self._batch is not None:
+            self._batch.step(*self._next)
+        if self._waiting and (self.joins or self._batch is None):
+            self._admit()
         assert self._batch is not None
-        uniform = [row.noise[len(row.tokens)] for row in self.rows]
-        logits = penalised(self._batch.logits, self.rows)
-        chosen = choose(logits, [row.sampling for row in self.rows], uniform)
-        for row, token in zip(self.rows, chosen, strict=True):
-            _grow(row, token, self._ends, self.tokenizer)
-        going = _going(self.rows)
-        ended = [row for row in self.rows if row.finish is not None]
-        self.rows = [self.rows[i] for i in going]
-        if self.rows:
-            self._batch.step([chosen[i] for i in going], going)
-        else:
+        rows = self._active
+        sides = [row.length > self._switch for row in rows]
+        chosen = self._extend(rows, self._batch.logits)
+        crossed = [
+            row.finish is None and (row.length > self._switch) != at for row, at in zip(rows, sides, strict=True)
+        ]
+        self._waiting += [row for row, left in zip(rows, crossed, strict=True) if left]  # their cache is stale
+        going = _going([row.finish is None and not left for row, left in zip(rows, crossed, strict=True)])
+        self._active, self._next = [rows[i] for i in going], ([chosen[i] for i in going], going)
+        if not going:
             self._batch = None
-        return ended
+        return [row for row in rows if row.finish is not None]
+
+    def _take(self, fits: Sequence[bool]) -> list[Row]:
+        """Activate and return the waiting rows that fit, as many as there is room for."""
+        room = int(min(self._capacity - len(self._active), len(fits)))
+        taken = {index for index, fit in enumerate(fits) if fit}
+        taken = set(sorted(taken)[:room])
+        rows = [row for index, row in enumerate(self._waiting) if index in taken]
+        self._waiting = [row for index, row in enumerate(self._waiting) if index not in taken]
+        self._active = [*self._active, *rows]
+        return rows
+
+    def _admit(self) -> None:
+        beyond = self.rows[0].length > self._switch
+        fits = [(row.length > self._switch) == beyond for row in self._waiting]
+        if self._active and not all(fits):
+            return  # let the batch run out, or the other side would wait forever
+        if rows := self._take(fits):
+            texts = [row.prompt + row.tokens for row in rows]
+            worth = pays(self.model, len(set(map(tuple, texts))) * max(map(len, texts)))
+            grouped = self.joins and worth and fast_paths.allows(self.model, "shared_prefixes")
+            new = Batch(self.model, texts, self._pad, own_cache=self.joins, grouped=grouped)
+            self._batch = new if self._batch is None else self._batch.with_(new)
+
+    def _extend(self, rows: list[Row], logits: torch.Tensor) -> list[int]:
+        """Choose each row's next token, add it, and return the tokens."""
+        uniform = [row.noise[len(row.tokens)] for row in rows]
+        chosen = choose(penalised(logits, rows), [row.sampling for row in rows], uniform)
+        for row, token in zip(rows, chosen, strict=True):
+            _grow(row, token, self._ends, self.tokenizer)
+        return chosen
+
+    def _generate(self) -> list[Row]:
+        """Decode a batch to its end with transformers' `generate`. Rows of equal length need no padding."""
+        pads = self._switch == math.inf and fast_paths.allows(self.model, "left_padding")
+        rows = self._take([pads or row.length == self._waiting[0].length for row in self._waiting])
+
+        def force_choice(ids: torch.Tensor, scores: torch.Tensor) -> torch.Tensor:
+            going = [index for index, row in enumerate(rows) if row.finish is None]
+            forced = torch.zeros_like(scores)
+            if going:
+                forced[going, self._extend([rows[index] for index in going], scores[going].float())] = 1.0
+            return forced
+
+        def finished(ids: torch.Tensor, scores: Any, **_: Any) -> torch.Tensor:
+            return torch.tensor([row.finish is not None for row in rows], device=ids.device)
+
+        ids, mask = left_padded([row.prompt + row.tokens for row in rows], self._pad, self.model.device)
+        limits = {"max_new_tokens": max(row.limit for row in rows), "pad_token_id": self._pad, **NEUTRAL}
+        with quiet():
+            self.model.generate(
+                input_ids=ids,
+                attention_mask=mask,
+                logits_processor=[force_choice],
+                stopping_criteria=[finished],
+                **limits,
+            )
+        self._active = []
+        return rows
 
 
 def decode(model: Any, tokenizer: Any, rows: list[Row]) -> None:
@@ -87,98 +185,33 @@ def decode(model: Any, tokenizer: Any, rows: list[Row]) -> None:
         decoder.step()
 
 
-def _going(rows: Sequence[Row]) -> list[int]:
-    """Return the indices of the unfinished rows. To move few rows, the last ones fill the slots of finished rows."""
-    going = [place for place, row in enumerate(rows) if row.finish is None]
-    free = [place for place, row in enumerate(rows[: len(going)]) if row.finish is not None]
-    found = list(range(len(going)))
-    for place, last in zip(free, going[len(going) - len(free) :], strict=True):
-        found[place] = last
-    return found
-
-
-class Batch:
-    """Left-padded active rows: their KV cache, mask and next-token logits. Equal prompts are computed once."""
-
-    def __init__(self, model: Any, prompts: Sequence[Sequence[int]], pad: int):
-        places: dict[tuple[int, ...], int] = {}
-        order = [places.setdefault(tuple(prompt), len(places)) for prompt in prompts]
-        ids, mask = left_padded(list(places), pad, model.device)
-        self.model, self.mask, self._plain = model, mask.bool(), can_join(model)
-        self.cache: Any = roomy(model) if self._plain else DynamicCache(config=model.config)
-        self._sdpa = takes_masks(model)
-        """Whether the model accepts a ready-made mask, so that it need not be rebuilt for every token."""
-        if self._sdpa and len(places) > 1 and pays(model, ids.numel()):
-            self.cache, self.logits = prefill(model, list(places), pad)
-        else:
-            self.logits = self._forward(ids, positions(mask))
-        if len(places) < len(prompts):
-            self.logits = self.logits[order]
-            self._select(order)
-
-    def with_(self, other: "Batch") -> "Batch":
-        """Append the rows of `other`, left-padding both batches to the same width."""
-        for layer, new in zip(self.cache.layers, other.cache.layers, strict=True):
-            layer.join(new)
-        width = max(self.mask.shape[1], other.mask.shape[1])
-        masks = [torch.nn.functional.pad(each.mask, (width - each.mask.shape[1], 0)) for each in (self, other)]
-        self.mask = torch.cat(masks)
-        self.logits = torch.cat([self.logits, other.logits])
-        return self
-
-    def step(self, tokens: Sequence[int], keep: Sequence[int]) -> None:
-        """Continue with the rows `keep` (indices into the current rows), whose next tokens are `tokens`."""
-        if len(keep) < len(self.mask):
-            self._select(keep)
-            spare = int(self.mask.any(0).int().argmax())  # columns that are padding in every row
-            if self._plain and spare * 8 >= self.mask.shape[1]:
-                self.mask = self.mask[:, spare:]
-                for layer in self.cache.layers:
-                    layer.forget(spare)
-        position = self.mask.sum(-1, keepdim=True)  # (rows, 1)
-        self.mask = torch.cat([self.mask, self.mask.new_ones(len(keep), 1)], dim=-1)
-        self.logits = self._forward(torch.tensor(tokens, device=self.mask.device)[:, None], position)
-
-    def _select(self, rows: Sequence[int]) -> None:
-        self.mask = self.mask[list(rows)]
-        if not self._plain:
-            return self.cache.batch_select_indices(torch.tensor(rows, device=self.mask.device))
-        for layer in self.cache.layers:
-            layer.select(rows)
-
-    def _forward(self, ids: torch.Tensor, positions: torch.Tensor) -> torch.Tensor:
-        """Logits (rows, vocabulary) float32 after the last of `ids` (rows, length)."""
-        alone = self._sdpa and ids.shape[1] == 1
-        with one_token(self.model, turn=len(ids) in TURNED) if alone else nullcontext():
-            out = self.model(
-                input_ids=ids,
-                attention_mask=self.mask[:, None, None] if alone else self.mask.long(),
-                position_ids=positions,
-                past_key_values=self.cache,
-                use_cache=True,
-                logits_to_keep=1,
-            )
-        return out.logits[:, -1].float()
+def _going(stays: Sequence[bool]) -> list[int]:
+    """Return the indices of the rows that stay. To move few rows, the last ones fill the slots of those that leave."""
+    going = [index for index, stay in enumerate(stays) if stay]
+    free = [index for index, stay in enumerate(stays[: len(going)]) if not stay]
+    order = list(range(len(going)))
+    for slot, last in zip(free, going[len(going) - len(free) :], strict=True):
+        order[slot] = last
+    return order
 
 
 @torch.inference_mode()
 def score(model: Any, pairs: list[tuple[list[int], list[int]]], pad: int = 0) -> list[list[float]]:
     """Log-probabilities, in nats, of each token of `target` after `prompt`, for (prompt, target) token ids."""
-    ids, mask = left_padded([[*prompt, *target] for prompt, target in pairs], pad, model.device)
-    longest = max(len(target) for _, target in pairs)
-    out = model(
-        input_ids=ids,
-        attention_mask=mask,
-        position_ids=positions(mask),
-        use_cache=False,
-        logits_to_keep=longest + 1,
-    )
-    found = []
-    for logits, (_, target) in zip(out.logits, pairs, strict=True):
-        own = logits[-len(target) - 1 : -1].float()  # (tokens, vocabulary): each row predicts the token after it
-        chosen = own.gather(-1, torch.tensor(target, device=own.device)[:, None])[:, 0]
-        found.append((chosen - own.logsumexp(-1)).tolist())
-    return found
+    texts, padded = [[*prompt, *target] for prompt, target in pairs], fast_paths.allows(model, "left_padding")
+    batches = split_at_rope_switch(model, list(map(len, texts))) if padded else [[row] for row in range(len(texts))]
+    logprobs: list[list[float]] = [[] for _ in pairs]
+    for rows in batches:
+        if padded:
+            batch = padded_logits(model, [texts[row] for row in rows], pad, max(len(pairs[row][1]) for row in rows) + 1)
+        else:
+            batch = model(input_ids=torch.tensor([texts[rows[0]]], device=model.device)).logits
+        for logits, row in zip(batch, rows, strict=True):
+            target = pairs[row][1]
+            logits = logits[-len(target) - 1 : -1].float()  # (tokens, vocabulary): each predicts the token after it
+            chosen = logits.gather(-1, torch.tensor(target, device=logits.device)[:, None])[:, 0]
+            logprobs[row] = (chosen - logits.logsumexp(-1)).tolist()
+    return logprobs
 
 
 def noise(name: str, length: int) -> np.ndarray:
@@ -255,27 +288,12 @@ def _ascending(logits: torch.Tensor) -> torch.Tensor:
     return logits.sort(-1).values
 
 
-def left_padded(rows: Sequence[Sequence[int]], pad: int, device: Any) -> tuple[torch.Tensor, torch.Tensor]:
-    """(ids, mask), both (rows, longest) int64, the mask 0 where padded."""
-    longest = max(map(len, rows))
-    ids = torch.tensor([[pad] * (longest - len(row)) + list(row) for row in rows], device=device)
-    mask = torch.tensor([[0] * (longest - len(row)) + [1] * len(row) for row in rows], device=device)
-    return ids, mask
-
-
-def positions(mask: torch.Tensor) -> torch.Tensor:
-    """Each row's positions counted from its first real token."""
-    return (mask.cumsum(-1) - 1).clamp(min=0)
-
-
 def text_of(tokenizer: Any, tokens: list[int], after: list[int]) -> str:
     """Decode `tokens` as they read after the token `after`, if any. Without it, Llama 2-style tokenizers strip the
     leading space."""
-
-    def text(ids: list[int]) -> str:
-        return str(tokenizer.decode(ids, skip_special_tokens=True, clean_up_tokenization_spaces=False))
-
-    return text([*after, *tokens])[len(text(after)) :] if after else text(tokens)
+    if not after:
+        return decode_reply(tokenizer, tokens)
+    return decode_plain(tokenizer, [*after, *tokens])[len(decode_plain(tokenizer, after)) :]
 
 
 def _grow(row: Row, token: int, ends: set[int], tokenizer: Any) -> None:
@@ -292,11 +310,13 @@ def _grow(row: Row, token: int, ends: set[int], tokenizer: Any) -> None:
 
 def _stopped(row: Row, tokenizer: Any) -> bool:
     """Whether a stop text has just been completed; if so, row.text ends before the first."""
-    recent = text_of(tokenizer, row.tokens[-row.tail - 4 :], [])  # a token has at least one byte
+    recent = decode_plain(tokenizer, row.tokens[-row.tail - 4 :])  # a token has at least one byte
     if not any(stop in recent for stop in row.sampling.stop):
         return False
-    text = text_of(tokenizer, row.tokens, row.after)
-    found = [place for stop in row.sampling.stop if (place := text.find(stop)) >= 0]
+    block, answer = (
+        ("", text_of(tokenizer, row.tokens, row.after)) if row.after else rewrite_reasoning(tokenizer, row.tokens)
+    )
+    found = [place for stop in row.sampling.stop if (place := answer.find(stop)) >= 0]
     if found:
-        row.text = text[: min(found)]
+        row.text = block + answer[: min(found)]
     return bool(found)

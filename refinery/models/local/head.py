@@ -1,5 +1,7 @@
 """The output head, which turns hidden states into logits, and reusable buffers for the logits."""
 
+import math
+import re
 from contextlib import nullcontext
 from importlib import import_module
 from typing import Any, NamedTuple
@@ -8,6 +10,15 @@ import torch
 from torch import Tensor
 
 from refinery.errors import UserError
+
+SCALES = {"logit_scale": 1, "output_multiplier": 1, "lm_head_multiplier": 1, "logits_scaling": -1}
+"""Configuration keys that scale the logits, each with its usual exponent: Granite divides by `logits_scaling`."""
+SCALING = "logit|scal|multiplier"
+"""Matches the other keys that may do so."""
+SOFTCAPS = ("final_logit_softcapping", "logits_soft_cap", "output_logit_soft_cap")
+
+_measured_scales: dict[type, dict[str, int]] = {}
+"""Replaces SCALES for the configuration classes on which `fit_head` measured another rule."""
 
 
 class Room:
@@ -74,15 +85,40 @@ def causal_model(model: Any) -> Any:
     return model.get_base_model() if hasattr(model, "get_base_model") else model  # within, `peft_config` is set too
 
 
+def backbone(model: Any) -> Any:
+    """The module that turns token ids into the last hidden states."""
+    inner = causal_model(model)
+    if inner.base_model is not inner:
+        return inner.base_model
+    decoder = inner.get_decoder()  # Llama 4 has no `base_model`, and its decoder still holds the head
+    return getattr(decoder, "model", decoder)
+
+
+def other_modalities(model: Any) -> dict[str, Any]:
+    """The modules beside the language model and its head, by name: vision and audio towers, and their projectors."""
+    inner = causal_model(model)
+    if inner.config.get_text_config() is inner.config:
+        return {}
+    names = {module: name for name, module in inner.named_modules()}
+    decoder, head = names[inner.get_decoder()], names[inner.get_output_embeddings()]
+    parents = {name.rsplit(".", depth)[0] for name in (decoder, head) for depth in range(1, name.count(".") + 1)}
+    parents = {each for each in ("", *parents) if not f"{each}.".startswith(f"{decoder}.")}
+    return {
+        name: module
+        for module, name in names.items()
+        if decoder and name.rpartition(".")[0] in parents and name not in {decoder, head, *parents}
+    }
+
+
 def head_of(model: Any) -> Head:
     """The model's output head, with its architecture's logit scaling and softcap."""
     model = causal_model(model)
     linear, config = model.get_output_embeddings(), model.config.get_text_config()
-    scale = getattr(config, "logit_scale", None) or getattr(config, "lm_head_multiplier", None) or 1.0
-    if divisor := getattr(config, "logits_scaling", None):
-        scale = scale / divisor
+    exponents = _measured_scales.get(type(config), SCALES)
+    scale = math.prod((getattr(config, key, None) or 1.0) ** exponent for key, exponent in exponents.items())
+    softcap = next(filter(None, (getattr(config, key, None) for key in SOFTCAPS)), None)
     weight = linear.weight.full_tensor() if hasattr(linear.weight, "full_tensor") else linear.weight  # FSDP's shards
-    return Head(weight, getattr(linear, "bias", None), float(scale), getattr(config, "final_logit_softcapping", None))
+    return Head(weight, getattr(linear, "bias", None), float(scale), softcap)
 
 
 @torch.no_grad()
@@ -100,14 +136,41 @@ def both_logits(model: Any, ids: list[int]) -> tuple[Tensor, Tensor]:
     """Return the model's own logits for these tokens, and those that `head_of` computes from its last states."""
     tokens = torch.tensor([ids], device=next(model.parameters()).device)
     own = model(input_ids=tokens).logits[0].float()
-    states = model.base_model(input_ids=tokens).last_hidden_state[0]
+    states = backbone(model)(input_ids=tokens).last_hidden_state[0]
     head = head_of(model).frozen(states.dtype)
     return own, head.cap(head.project(states))
 
 
+def fit_head(model: Any, ids: list[int]) -> bool:
+    """Return whether `head_of` reproduces the model's logits for these tokens. Architectures read one key in different
+    ways (HyperCLOVA X multiplies by `logits_scaling`), so other rules are tried, and the one that fits is kept."""
+
+    def fits() -> bool:
+        expected, actual = both_logits(model, ids)
+        gap = (actual - expected).abs().max().item() if actual.shape == expected.shape else math.inf
+        return gap <= 0.02 * max(1.0, expected.abs().max().item())
+
+    if fits():
+        return True
+    config = causal_model(model).config.get_text_config()
+    keys = [key for key, value in vars(config).items() if isinstance(value, float) or key in SCALES]
+    before = _measured_scales.get(type(config), SCALES)
+    for rule in ({}, *({key: exponent} for key in keys for exponent in (1, -1) if re.search(SCALING, key))):
+        _measured_scales[type(config)] = rule
+        if fits():
+            return True
+    _measured_scales[type(config)] = before
+    return False
+
+
 def check_head(model: Any, ids: list[int]) -> None:
     """Raise UserError if `head_of` does not reproduce the model's logits: its architecture transforms them further."""
-    own, found = both_logits(model, ids)
-    gap = (found - own).abs().max().item()
-    if gap > 0.02 * max(1.0, own.abs().max().item()):
-        raise UserError(f"{type(model).__name__}: its output head is not a plain linear one, which distillation needs")
+    try:
+        fits = fit_head(model, ids)
+    except (AttributeError, TypeError):  # no backbone or head where transformers' own models have them
+        fits = False
+    if not fits:
+        raise UserError(
+            f"{type(model).__name__}: its output head is not a plain linear one, which this method's loss needs; "
+            "use a method that learns from given answers alone (sft, sft_replay, dpo)"
+        )

@@ -1,5 +1,6 @@
 """The KV cache: preallocated space for new tokens, rows that join and leave, and shared prefixes computed once."""
 
+import math
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from functools import partial
@@ -97,7 +98,23 @@ def keeps_state(model: Any) -> bool:
 
 def takes_masks(model: Any) -> bool:
     """Whether the model can join rows and its attention accepts a custom mask, so that texts can share a row."""
-    return can_join(model) and model.config.get_text_config()._attn_implementation == "sdpa"
+    return can_join(model) and model.config.get_text_config()._attn_implementation in ("sdpa", FOLDED)
+
+
+def rope_switch(model: Any) -> float:
+    """The length beyond which LongRoPE (Phi-3.5, Phi-4-mini) takes other rotary factors; infinite for other models.
+    transformers switches for a whole batch, so rows on different sides must not share one."""
+    rope = getattr(model.config.get_text_config(), "rope_parameters", None) or {}
+    per_layer = [rope, *(each for each in rope.values() if isinstance(each, dict))]
+    lengths = [each["original_max_position_embeddings"] for each in per_layer if each.get("rope_type") == "longrope"]
+    return min(lengths, default=math.inf)
+
+
+def split_at_rope_switch(model: Any, lengths: Sequence[int]) -> list[list[int]]:
+    """Return the indices of the rows up to `rope_switch`, and of those beyond it; an empty group is left out."""
+    switch = rope_switch(model)
+    sides = ([row for row, length in enumerate(lengths) if (length > switch) == beyond] for beyond in (False, True))
+    return [rows for rows in sides if rows]
 
 
 def roomy(model: Any) -> DynamicCache:

@@ -13,8 +13,9 @@ from typing import Any
 import torch
 from torch import Tensor
 
-from refinery.models.local.head import causal_model
-from refinery.models.local.kv_cache import takes_masks
+from refinery.models.local.devices import is_out_of_memory
+from refinery.models.local.head import backbone, causal_model
+from refinery.models.local.kv_cache import split_at_rope_switch, takes_masks
 
 Tokens = Sequence[int]
 Pair = tuple[list[int], list[int]]
@@ -76,6 +77,8 @@ class Layout:
             return torch.tensor([row + [value] * (width - len(row)) for row in rows], device=device)
 
         ids = padded([line.tokens for line in self.lines], pad)
+        if not self.shared and torch.device(device).type == "cuda":
+            return {"input_ids": ids}  # no token attends to padding on its right, and a mask rules out the flash kernel
         if not self.shared:
             lengths = torch.tensor([len(line.tokens) for line in self.lines], device=device)[:, None]
             mask = (torch.arange(width, device=device)[None] < lengths).long()
@@ -117,18 +120,41 @@ def lay_rows(
 def states(model: Any, pairs: Sequence[Pair], pad: int | None) -> tuple[Tensor, Tensor]:
     """(N, H) hidden states that predict the answers' tokens, and those tokens (N,), answer after answer. Padding is
     masked, so any token will do if the tokenizer has no pad token."""
-    layout = lay([prompt for prompt, _ in pairs], [answer for _, answer in pairs], [0] * len(pairs))
-    inner, device = causal_model(model), next(model.parameters()).device
-    made = inner.base_model(**layout.inputs(pad or 0, device), use_cache=False)
-    targets = torch.tensor([token for _, answer in pairs for token in answer], device=device)
-    return layout.pick(made.last_hidden_state), targets
+    device = next(model.parameters()).device
+
+    def padded(prompts: Sequence[Tokens], answers: Sequence[Tokens], skips: Sequence[int]) -> Tensor:
+        layout = lay(prompts, answers, skips)
+        return layout.pick(backbone(model)(**layout.inputs(pad or 0, device), use_cache=False).last_hidden_state)
+
+    prompts, answers = [prompt for prompt, _ in pairs], [answer for _, answer in pairs]
+    targets = torch.tensor([token for answer in answers for token in answer], device=device)
+    return by_rope_side(model, padded, prompts, answers, [0] * len(pairs)), targets
+
+
+def by_rope_side(
+    model: Any,
+    compute: Callable[[Sequence[Tokens], Sequence[Tokens], Sequence[int]], Tensor],
+    prompts: Sequence[Tokens],
+    continuations: Sequence[Tokens],
+    skips: Sequence[int],
+) -> Tensor:
+    """Return `compute(prompts, continuations, skips)`, the (N, H) states of the rows in order, with one call for the
+    rows on each side of the model's rope switch."""
+    lengths = [len(prompt) + len(text[:-1]) for prompt, text in zip(prompts, continuations, strict=True)]
+    sides = split_at_rope_switch(causal_model(model), lengths)
+    if len(sides) < 2:
+        return compute(prompts, continuations, skips)
+    parts: dict[int, Tensor] = {}
+    for rows in sides:
+        hidden = compute([prompts[i] for i in rows], [continuations[i] for i in rows], [skips[i] for i in rows])
+        parts |= zip(rows, hidden.split([len(continuations[i][skips[i] :]) for i in rows]), strict=True)
+    return torch.cat([parts[row] for row in range(len(prompts))])
 
 
 def can_share(model: Any, prompt: Tokens, answer: Tokens) -> bool:
     """Whether continuations get the same states when they share a row. False if layers keep more than a KV cache, or
     attention accepts no custom mask."""
-    inner = causal_model(model)
-    if not takes_masks(inner):
+    if not takes_masks(causal_model(model)):
         return False
     tail = list(answer[::-1])
     prompts, answers = [prompt, prompt], [list(answer), [*tail, *tail]]
@@ -136,21 +162,21 @@ def can_share(model: Any, prompt: Tokens, answer: Tokens) -> bool:
     def states(names: tuple[int, int]) -> Tensor:
         layout = lay_rows(prompts, answers, [0, 0], names)
         device = next(model.parameters()).device
-        return layout.pick(inner.base_model(**layout.inputs(0, device), use_cache=False).last_hidden_state)
+        return layout.pick(backbone(model)(**layout.inputs(0, device), use_cache=False).last_hidden_state)
 
     return _alike(model, lambda: states((0, 1)), lambda: states((0, 0)))
 
 
 def can_pack(model: Any, tokens: Tokens) -> bool:
     """Whether rows packed into one sequence, each with restarted positions, get the same states as separate rows."""
-    backbone, device = causal_model(model).base_model, next(model.parameters()).device
+    device = next(model.parameters()).device
     rows = [list(tokens), [*tokens[::-1], *tokens]]
 
     def states(*lines: list[list[int]]) -> Tensor:
         ids = [[token for row in line for token in row] for line in lines]
         places = [[place for row in line for place in range(len(row))] for line in lines]
         inputs = {"input_ids": torch.tensor(ids, device=device), "position_ids": torch.tensor(places, device=device)}
-        return backbone(**inputs, use_cache=False).last_hidden_state.flatten(0, 1)
+        return backbone(model)(**inputs, use_cache=False).last_hidden_state.flatten(0, 1)
 
     alone = [[row] for row in (*rows, *rows[::-1])]
     return _alike(model, lambda: torch.cat([states(line) for line in alone]), lambda: states(rows, rows[::-1]))
@@ -162,11 +188,21 @@ def _alike(model: Any, usual: Callable[[], Tensor], other: Callable[[], Tensor])
     training = model.training
     model.eval()
     try:
-        found = [way().float() for way in (usual, other)]
-    except (RuntimeError, ValueError, TypeError):  # unusual model: fall back to plain rows
+        return agree(model, other(), usual())
+    except (RuntimeError, ValueError, TypeError) as error:  # unusual model: fall back to plain rows
+        if is_out_of_memory(error):
+            raise
         return False
     finally:
         model.train(training)
-    gap, size = (found[0] - found[1]).abs().max(), found[0].abs().max()
-    coarse = next(model.parameters()).dtype != torch.float32 or getattr(model, "is_loaded_in_8bit", False)
-    return bool(gap <= (0.05 if coarse else 1e-3) * size)
+
+
+def agree(model: Any, actual: Tensor, expected: Tensor) -> bool:
+    """Whether two results of the model differ by rounding alone. In 16 bits or fewer, rounding may send a token to
+    another expert, so there the difference is measured over all tokens together."""
+    actual, expected = actual.float(), expected.float()
+    if actual.shape != expected.shape:
+        return False
+    if next(model.parameters()).dtype != torch.float32 or getattr(model, "is_quantized", False):
+        return bool((actual - expected).norm() <= 0.1 * expected.norm())
+    return bool((actual - expected).abs().max() <= 1e-3 * expected.abs().max())

@@ -7,15 +7,16 @@ States and gradients equal those of a padded batch, up to rounding.
 import math
 from collections.abc import Sequence
 from dataclasses import dataclass, field
+from functools import partial
 from typing import Any
 
 import torch
 from torch import Tensor
 from transformers import DynamicCache
 
-from refinery.models.local.head import causal_model
-from refinery.models.local.kv_cache import beginning, can_join, for_each, read_once, roomy
-from refinery.models.local.packing import Tokens, can_share, cost, lay_rows
+from refinery.models.local.head import backbone, causal_model
+from refinery.models.local.kv_cache import beginning, can_join, for_each, read_once, roomy, rope_switch
+from refinery.models.local.packing import Tokens, by_rope_side, cost, lay_rows
 
 WORK = 2e10
 """Parameters times tokens below which a forward pass is mostly overhead, so a separate pass is not worthwhile."""
@@ -37,27 +38,46 @@ def states(
     skips: Sequence[int],
     pad: int,
     together: bool = False,
+    share_prefix: bool = True,
+    least: float | None = None,
 ) -> Tensor:
     """(N, H) hidden states that predict the continuations' tokens, after the first `skips` of each, row after row.
-    `together`: continuations of equal prompts share a row (refinery/models/local/packing.py)."""
+    `together`: continuations of equal prompts share a row (refinery/models/local/packing.py). That and `share_prefix`
+    need the fast path shared_prefixes. `least`: the tokens that justify a pass, by default `enough`."""
     inner = causal_model(model)
-    if torch.is_grad_enabled() and (lines := _shared_lines(inner, prompts, continuations)):
+    compute = partial(_states, inner, pad=pad, together=together, share_prefix=share_prefix, least=least)
+    return by_rope_side(inner, compute, prompts, continuations, skips)
+
+
+def _states(
+    inner: Any,
+    prompts: Sequence[Tokens],
+    continuations: Sequence[Tokens],
+    skips: Sequence[int],
+    *,
+    pad: int,
+    together: bool,
+    share_prefix: bool,
+    least: float | None,
+) -> Tensor:
+    share_prefix &= len(prompts[0]) + len(continuations[0][:-1]) <= rope_switch(inner)  # a prefix alone may be below it
+    if share_prefix and torch.is_grad_enabled() and (lines := _shared_lines(inner, prompts, continuations)):
         return _states_in_lines(inner, prompts, continuations, skips, lines)
-    common = _common(inner, prompts)
-    start = read_once(inner.base_model, prompts[0][:common]) if common else None
+    common = _common(inner, prompts, least) if share_prefix else 0
+    start = read_once(backbone(inner), prompts[0][:common]) if common else None
     found: list[Tensor] = [torch.empty(0)] * len(prompts)
-    for group in _groups(inner, _rows(inner, prompts, continuations, common, together)):
+    for group in _groups(inner, _rows(inner, prompts, continuations, common, together), least):
         rows, names = zip(*((text, name) for name, row in enumerate(group) for text in row.texts), strict=True)
         own = [prompts[text][common:] for text in rows]
         layout = lay_rows(own, [continuations[text] for text in rows], [0] * len(rows), names)
         inputs: dict[str, Any] = layout.inputs(pad, next(inner.parameters()).device)
         if start is not None:
-            mask = inputs["attention_mask"]
-            inputs["attention_mask"] = torch.cat([mask.new_ones(*mask.shape[:-1], common), mask], dim=-1)
+            if (mask := inputs.get("attention_mask")) is not None:
+                inputs["attention_mask"] = torch.cat([mask.new_ones(*mask.shape[:-1], common), mask], dim=-1)
             inputs["past_key_values"] = for_each(start, len(layout.lines))
             if "position_ids" in inputs:
                 inputs["position_ids"] = inputs["position_ids"] + common
-        made = layout.pick(inner.base_model(**inputs, use_cache=start is not None).last_hidden_state)
+        made = layout.pick(backbone(inner)(**inputs, use_cache=start is not None).last_hidden_state)
         parts = made.split([len(continuations[row]) for row in rows])
         for row, part in zip(rows, parts, strict=True):
             found[row] = part[skips[row] :]
@@ -82,9 +102,7 @@ def _shared_lines(inner: Any, prompts: Sequence[Tokens], continuations: Sequence
         filled += length
     if len(starts) > 1 and prefix > longest / 4:  # each line repeats the prefix
         return []
-    if "_shares_lines" not in vars(inner):
-        inner._shares_lines = can_share(inner, prompts[0][:4], prompts[0][-4:])
-    return list(map(range, starts, [*starts[1:], len(prompts)])) if inner._shares_lines else []
+    return list(map(range, starts, [*starts[1:], len(prompts)]))
 
 
 def _states_in_lines(
@@ -96,22 +114,24 @@ def _states_in_lines(
         texts = [[*prompts[text][len(prefix) :], *continuations[text]] for text in line]
         unread = [len(prompts[text]) - len(prefix) + skips[text] for text in line]
         layout = lay_rows([prefix] * len(line), texts, unread, [0] * len(line))
-        parts.append(layout.pick(inner.base_model(**layout.inputs(0, device), use_cache=False).last_hidden_state))
+        parts.append(layout.pick(backbone(inner)(**layout.inputs(0, device), use_cache=False).last_hidden_state))
     return torch.cat(parts)
 
 
-def prefill(model: Any, prompts: Sequence[Tokens], pad: int) -> tuple[DynamicCache, Tensor]:
+def prefill(model: Any, prompts: Sequence[Tokens], pad: int, least: float | None = None) -> tuple[DynamicCache, Tensor]:
     """Return the prompts' left-padded KV cache and their next-token logits (rows, vocabulary)."""
     inner = causal_model(model)
-    common, width = _common(inner, prompts), max(map(len, prompts))
-    start = read_once(inner.base_model, prompts[0][:common]) if common else None
+    width, device = max(map(len, prompts)), next(inner.parameters()).device
+    common = _common(inner, prompts, least) if width <= rope_switch(inner) else 0
+    start = read_once(backbone(inner), prompts[0][:common]) if common else None
     cache: Any = roomy(model)
     logits: dict[int, Tensor] = {}
-    for group in _groups(inner, _rows(inner, prompts, [()] * len(prompts), common, together=False)):
+    for group in _groups(inner, _rows(inner, prompts, [()] * len(prompts), common, together=False), least):
         texts, longest = [row.texts[0] for row in group], group[-1].length
         gaps = [longest - row.length for row in group]  # between the shared prefix and the rest
         ids = torch.tensor([[pad] * gap + [*prompts[text][common:]] for gap, text in zip(gaps, texts, strict=True)])
         seen = torch.tensor([[True] * common + [False] * gap + [True] * (longest - gap) for gap in gaps])
+        ids, seen = ids.to(device), seen.to(device)
         own: Any = DynamicCache() if start is None else for_each(start, len(group))
         out = model(
             input_ids=ids,
@@ -128,12 +148,13 @@ def prefill(model: Any, prompts: Sequence[Tokens], pad: int) -> tuple[DynamicCac
     return cache, torch.stack([logits[text] for text in range(len(prompts))])
 
 
-def _common(inner: Any, prompts: Sequence[Tokens]) -> int:
+def _common(inner: Any, prompts: Sequence[Tokens], least: float | None = None) -> int:
     """Length of the prompts' shared prefix, or 0 if caching it is impossible or would not save time. Each prompt keeps
     its last token, whose state predicts the answer's first token."""
     size = beginning(prompts)
     checkpointing = inner.is_gradient_checkpointing and inner.training  # keeps no KV cache
-    return size if pays(inner, size * (len(prompts) - 1)) and not checkpointing and can_join(inner) else 0
+    saved = size * (len(prompts) - 1)
+    return size if saved >= (least or enough(inner)) and not checkpointing and can_join(inner) else 0
 
 
 @dataclass(slots=True)
@@ -159,10 +180,10 @@ def _rows(
     return sorted(found, key=lambda row: row.length)
 
 
-def _groups(model: Any, rows: Sequence[_Row]) -> list[list[_Row]]:
+def _groups(model: Any, rows: Sequence[_Row], least: float | None) -> list[list[_Row]]:
     """Split the rows into groups that each justify a forward pass."""
     groups: list[list[_Row]] = [[]]
-    tokens, least = 0, enough(model)
+    tokens, least = 0, least or enough(model)
     for row in rows:
         if tokens >= least:
             groups.append([])

@@ -1,0 +1,135 @@
+"""Check TRL's fused LM head against the model, and replace it where it is wrong.
+
+TRL's SFT, DPO and GRPO trainers get per-token log-probabilities from `model(..., fused_lm_head=True)`, which computes
+them and the router loss from the backbone's outputs. That assumes where the backbone is, how logits are scaled and how
+experts are counted.
+"""
+
+import logging
+from collections.abc import Callable
+from functools import cache, wraps
+from types import MethodType
+from typing import Any
+
+import torch
+import torch.nn.functional as F
+from torch import Tensor
+from trl.trainer.utils import FusedCausalLMOutput
+
+from refinery.models.local.devices import is_out_of_memory
+from refinery.models.local.fast_paths import Probe, plain_passes
+from refinery.models.local.head import causal_model
+from refinery.models.local.kv_cache import rope_switch
+from trainers.job import Run
+from trainers.processes import split
+from trainers.sft.packing import IGNORED
+
+PER_TOKEN = ("log_probs", "entropy", "mean_logits", "is_top1", "label_mask")
+"""The fields of TRL's output that have the shape (rows, tokens - 1)."""
+
+Forward = Callable[..., Any]
+
+
+def adapt_trainer(trainer: Any, run: Run) -> None:
+    """Make a trainer's loss that of the model's plain forward pass; call it before training. Notes the path taken."""
+    if not hasattr(trainer, "aux_loss_enabled"):  # distillation has its own loss
+        return
+    model, temperature = causal_model(trainer.model), getattr(trainer, "temperature", 1.0)
+    if trainer.aux_loss_enabled:  # the trainer also asks in each call, and generation fails with this switch on
+        model.config.get_text_config().output_router_logits = False
+    probe = Probe(model)
+    with plain_passes(model):
+        fused = _succeeds(lambda: _fused_agrees(probe, temperature, trainer.aux_loss_enabled))
+        if not fused and trainer.aux_loss_enabled and not _succeeds(lambda: _has_router_loss(probe)):
+            trainer.aux_loss_enabled = False
+            fused = _succeeds(lambda: _fused_agrees(probe, temperature, False))
+    run.notes["fast_paths"] = {**run.notes.get("fast_paths", {}), "trl_fused_head": fused}
+    reference = getattr(trainer, "ref_model", None)
+    for each in (model, *([] if reference is None else [trainer.accelerator.unwrap_model(reference)])):
+        if not fused:
+            _warn_once(type(model).__name__)
+            _replace_fused(each, lambda forward, inputs: _from_logits(forward, inputs, temperature))
+        if rope_switch(model) < torch.inf and not split(trainer.accelerator):  # shards need equally many passes
+            _replace_fused(each, lambda forward, inputs: _by_row(forward, inputs, rope_switch(model)))
+
+
+@cache
+def _warn_once(name: str) -> None:
+    message = "%s: TRL's fused LM head does not match the model; using its full logits, which takes more memory"
+    logging.getLogger("refinery").warning(message, name)
+
+
+def _succeeds(check: Callable[[], bool]) -> bool:
+    try:
+        return check()
+    except Exception as error:  # an architecture can break in any way
+        if is_out_of_memory(error):
+            raise
+        return False
+
+
+def _fused_agrees(probe: Probe, temperature: float, router_loss: bool) -> bool:
+    ids = torch.tensor(probe.rows[1:2], device=probe.device)
+    options = {"output_router_logits": True} if router_loss else {}
+    output = probe.model(input_ids=ids, labels=ids, fused_lm_head=True, **options)
+    expected = _from_logits(probe.model, {"input_ids": ids, "labels": ids}, temperature)
+    return probe.agrees(output.log_probs, expected.log_probs) and (not router_loss or torch.is_tensor(output.aux_loss))
+
+
+def _has_router_loss(probe: Probe) -> bool:
+    ids = torch.tensor(probe.rows[1:2], device=probe.device)
+    return torch.is_tensor(probe.model(input_ids=ids, output_router_logits=True).aux_loss)
+
+
+def _replace_fused(model: Any, compute: Callable[[Forward, dict[str, Any]], Any]) -> None:
+    """Send the model's calls with `fused_lm_head=True` to `compute(previous forward, inputs)`."""
+    previous = model.forward
+
+    @wraps(type(model).forward)  # `generate` reads the signature
+    def forward(self: Any, *args: Any, fused_lm_head: bool = False, **inputs: Any) -> Any:
+        return compute(previous, inputs) if fused_lm_head else previous(*args, **inputs)
+
+    model.forward = MethodType(forward, model)
+
+
+def _from_logits(forward: Forward, inputs: dict[str, Any], temperature: float) -> FusedCausalLMOutput:
+    """What the fused head returns, from the model's own logits and router loss."""
+    output = forward(**{**inputs, "labels": None, "use_cache": False})
+    targets = inputs["labels"][:, 1:]
+    mask = targets != IGNORED
+    logits, targets = output.logits[:, :-1][mask].float() / temperature, targets[mask]
+    log_p = logits.log_softmax(-1)
+
+    def spread(values: Tensor) -> Tensor:
+        return values.new_zeros(mask.shape).masked_scatter(mask, values)
+
+    return FusedCausalLMOutput(
+        log_probs=spread(log_p.gather(-1, targets[:, None])[:, 0]),
+        entropy=spread(-(log_p.exp() * log_p.clamp(min=torch.finfo(log_p.dtype).min)).sum(-1)),
+        mean_logits=spread(logits.detach().mean(-1)),
+        is_top1=spread(logits.argmax(-1) == targets),
+        label_mask=mask,
+        aux_loss=getattr(output, "aux_loss", None),
+    )
+
+
+def _by_row(forward: Forward, inputs: dict[str, Any], switch: float) -> Any:
+    """Run each row alone and without padding if the batch is wider than the model's rope switch."""
+    width = inputs["input_ids"].shape[1]
+    if width <= switch:
+        return forward(**inputs, fused_lm_head=True)
+    outputs, margins = [], []
+    for row, mask in enumerate(inputs["attention_mask"].tolist()):
+        start, end = mask.index(1), width - mask[::-1].index(1)
+        alone = {
+            key: value[row : row + 1, start:end] if torch.is_tensor(value) else value for key, value in inputs.items()
+        }
+        outputs.append(forward(**alone, fused_lm_head=True))
+        margins.append((start, width - end))
+    fields = {
+        name: torch.cat([F.pad(output[name], margin) for output, margin in zip(outputs, margins, strict=True)])
+        for name in PER_TOKEN
+        if name in outputs[0]
+    }
+    router_losses = [output.aux_loss for output in outputs if torch.is_tensor(output.aux_loss)]
+    return FusedCausalLMOutput(**fields, aux_loss=torch.stack(router_losses).mean() if router_losses else None)

@@ -1,0 +1,54 @@
+"""How much of a weight update survives in bfloat16.
+
+bfloat16 keeps 8 bits and published weights lie on its grid, so a small change rounds back to the base. The share that
+is kept is the projection of the rounded update onto the exact one, <round(w) - round(w0), w - w0> / |w - w0|²,
+estimated from evenly spaced entries of every tensor.
+"""
+
+from collections.abc import Iterable, Iterator, Mapping
+from typing import Any
+
+from trainers.weights.lora import base_weight
+
+ENTRIES = 4096
+"""Entries sampled from each tensor, at most."""
+
+Update = tuple[Any, Any, int]
+"""A tensor's sampled entries before and after training, and its size."""
+
+
+def _sample(weight: Any) -> Any:
+    stride = (weight.numel() // ENTRIES + 1) | 1  # odd, so that it does not stay in one column
+    return weight.detach().flatten()[::stride].to("cpu", copy=True).float()
+
+
+def remember_weights(model: Any, before: Mapping[str, Any]) -> None:
+    """Keep a sample of the weights `before` training with the model, for `full_updates`."""
+    model.sampled_weights = {name: _sample(weight) for name, weight in before.items()}
+
+
+def full_updates(model: Any) -> Iterator[Update]:
+    before = getattr(model, "sampled_weights", {})
+    for name, weight in model.named_parameters():
+        if name in before:
+            yield before[name], _sample(weight), weight.numel()
+
+
+def lora_updates(model: Any) -> Iterator[Update]:
+    """The updates that merging this peft model's adapter will make."""
+    from peft.tuners.lora import LoraLayer
+
+    for layer in model.modules():
+        if isinstance(layer, LoraLayer):
+            weight = base_weight(layer)
+            yield _sample(weight), _sample(weight) + _sample(layer.get_delta_weight("default")), weight.numel()
+
+
+def kept_in_bfloat16(updates: Iterable[Update]) -> float | None:
+    """Return the share of the updates that rounding keeps; None if nothing changed."""
+    kept = total = 0.0
+    for before, after, size in updates:
+        exact, rounded = (after - before).double(), after.bfloat16().double() - before.bfloat16().double()
+        kept += size * float((rounded * exact).mean())
+        total += size * float(exact.square().mean())
+    return kept / total if total else None
