@@ -46,6 +46,8 @@ FEW = 0.5
 """Warn if the share of rollouts that carry a loss is below this."""
 MOST, FIRST_STEPS = 0.9, 3
 """Warn if this share of the rollouts of the first steps is truncated."""
+SLOW = 5.0
+"""Name vLLM if a step's rollouts take more seconds than this on a GPU."""
 
 
 @dataclass(frozen=True)
@@ -112,6 +114,7 @@ class ConditionedDistillation(Loop, Rollouts):
 
     def close(self) -> None:
         self.teacher.close()
+        super().close()
 
     # ---- checkpoints
 
@@ -179,6 +182,10 @@ class ConditionedDistillation(Loop, Rollouts):
         if self._sampler is not None:
             batch["sampler"] = [[likely[id(z)][: len(z)] for z in zs] for zs in rollouts]  # reprompt left some out
         self._say_what_teaches(flat)
+        on_gpu = self.accelerator.device.type == "cuda" and not self.use_vllm
+        if on_gpu and self.state.global_step == FIRST_STEPS and (seconds := self.spent["generation"]) > SLOW:
+            message = "rollouts take %.0f s a step; `rollout_engine: vllm` is faster on a GPU"
+            logging.getLogger("refinery").warning(message, seconds)
         if flat and self._spoke and not self.params.SUPERVISED:  # a supervised term teaches whole answers
             self._warn_of_truncation(flat)
         units = sum(len(self._kept(z)) for z in flat) if (self.params.reduction == "tokens") else len(flat)

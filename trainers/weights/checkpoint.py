@@ -6,7 +6,9 @@ processor's files and the tensors that it does not load. A server that runs the 
 
 import json
 import shutil
-from functools import cache
+from collections.abc import Iterator
+from contextlib import contextmanager
+from functools import cache, partial
 from pathlib import Path
 from typing import Any
 
@@ -43,6 +45,18 @@ def write_checkpoint(model: Any, tokenizer: Any, folder: Path, *, tensors: bool 
                 shutil.copyfile(file, folder / file.name)
     if tensors and "quantization_config" not in settings_in(base / "config.json"):
         _add_unloaded_tensors(model, base, folder)
+
+
+@contextmanager
+def in_memory_names(model: Any) -> Iterator[None]:
+    """Within the block, `save_pretrained` names tensors as `state_dict` does, not as they are published. Trainer
+    resumes by these names, and skips tensors that have others: experts, and most of a multimodal model."""
+    if not hasattr(model, "get_base_model"):  # peft names an adapter's tensors itself
+        vars(model)["save_pretrained"] = partial(model.save_pretrained, save_original_format=False)
+    try:
+        yield
+    finally:
+        vars(model).pop("save_pretrained", None)
 
 
 def base_folder(model: Any) -> Path | None:
