@@ -1,5 +1,6 @@
 """Additions from outside. The examples are those of docs/extending.md, run as they stand there."""
 
+import asyncio
 import json
 import os
 import pickle
@@ -14,6 +15,8 @@ import pytest
 
 import refinery
 from refinery.errors import UserError
+from refinery.graph.cluster.worker import Worker
+from refinery.plan.libraries import libraries
 from refinery.spec import catalog, plugins
 from refinery.spec.additions import RECORDS
 from tests.cli_tools import call
@@ -189,7 +192,7 @@ def test_a_process_that_unpickles_a_spec_has_its_plugins() -> None:
     assert b"max_words=2" in done.stdout, done.stderr
 
 
-def import_score(given: object) -> str:
+def read_scorer(given: object) -> str:
     """Runs on a worker."""
     import inspect
 
@@ -210,9 +213,21 @@ def test_ray_workers_get_files_that_their_machine_lacks(tmp_path: Path) -> None:
             Path(name).unlink()
         with connected(nodes.address) as cluster:
             assert call(*REFINE, "--on", nodes.address).code == 0
-            ((_, source),) = cluster.each(import_score, None, [()])
+            ((_, source),) = cluster.each(read_scorer, None, [()])
     assert read_outcomes() == COUNTED
     assert source == FILES["doubles.py"][FILES["doubles.py"].index("def score") :]
+
+
+def test_a_worker_names_a_package_that_its_machine_lacks() -> None:
+    lacking = asyncio.run(Worker.ready(None, None, refinery.__version__, "no_such_package"))
+    assert lacking.endswith("has no no_such_package: install it on all machines")
+
+
+def test_a_library_that_a_plugin_declares_is_asked_for() -> None:
+    Path("count_words.py").write_text(OPERATION + "def libraries(params): return ['no_such_library']")
+    refinery.load_plugin("count_words.py")
+    _, missing, cure = libraries(refinery.load_spec("spec.yaml"))
+    assert missing == ["no_such_library"] and cure.startswith("install the package that provides no_such_library")
 
 
 @pytest.mark.slow
