@@ -8,6 +8,7 @@
 # data, which is not shipped here because its licence is non-commercial. REFINERY_SERVER is any OpenAI-compatible server
 # up to and including /v1; `vllm serve meta-llama/Llama-2-7b-chat-hf` is one. Without a GPU, a server that replays the
 # 2,000 recorded rewrites of that model: python tests/loopback_rewrites.py $REFINERY_DATA/alpaca
+# Hardware: a CPU, and the server.
 name: alpaca
 
 models:

@@ -7,6 +7,7 @@
 #
 # General rows are the model's own answers to general questions; where you have good general answers, name their source
 # in `replay` instead of `own`.
+# Hardware: a CPU with 4 GB of memory.
 name: baselines
 seed: 0
 model: lab # the shipped small model; or a hub id, or a folder

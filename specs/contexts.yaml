@@ -3,6 +3,7 @@
 #
 # What must the teacher see? RAFT with one thing changed: the context of its teacher, from nothing over another row's
 # answer (a placebo) to the fused one. If context is what works, preservation and domain accuracy rise down the list.
+# Hardware: a CPU with 4 GB of memory.
 name: contexts
 seed: 0
 model: lab # the shipped small model; or a hub id, or a folder

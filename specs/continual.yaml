@@ -3,6 +3,7 @@
 #
 # Two domains learnt one after the other: every method goes through the stages in order, each beginning at the weights
 # of the one before. What each stage left is evaluated on everything, as method@stage in the store's scores.
+# Hardware: a CPU with 4 GB of memory.
 name: continual
 seed: 0
 model: lab # the shipped small model; or a hub id, or a folder

@@ -7,6 +7,7 @@
 #
 # On a real model delete what is marked "lab": presets and defaults are then those of the method. Say with `check` and
 # `of` how an answer is found (kind boxed for mathematics).
+# Hardware: a CPU with 4 GB of memory.
 name: dart
 seed: 0
 model: lab # the shipped small model; or a hub id, or a folder

@@ -3,6 +3,7 @@
 #
 # Every way to distil along rollouts, side by side: whose weights teach, what they are shown, which divergence, whose
 # words. Not tuned: each method has the lab's learning rate and its own defaults otherwise.
+# Hardware: a CPU with 4 GB of memory.
 name: distillation
 seed: 0
 model: lab # the shipped small model; or a hub id, or a folder

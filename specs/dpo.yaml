@@ -6,6 +6,7 @@
 #   refinery export specs/dpo.yaml pairs --pairs --to pairs.jsonl    # for other trainers
 #
 # On a real model delete what is marked "lab"; `judge` in place of check_answer prefers by grades.
+# Hardware: a CPU with 4 GB of memory.
 name: dpo
 seed: 0
 model: lab # the shipped small model; or a hub id, or a folder

@@ -8,6 +8,7 @@
 #
 # Banned phrases as acceptance rules are those of self-distillation (arXiv:2402.13669), the cosine is RAFT's
 # (arXiv:2606.00147, Eqs 2 and 3). Your own rows: name `source` and keep the steps that you need.
+# Hardware: a CPU with 4 GB of memory.
 name: filters
 model: lab
 

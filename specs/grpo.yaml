@@ -5,6 +5,7 @@
 # that never gives a right answer gets no reward and learns nothing, so every method first learns four epochs by SFT.
 #
 # On a real model delete what is marked "lab"; with a GPU and vLLM add vllm: {mode: colocate} to grpo.
+# Hardware: a CPU with 4 GB of memory.
 name: grpo
 seed: 0
 model: lab # the shipped small model; or a hub id, or a folder

@@ -10,6 +10,7 @@
 # The shipped small model cannot grade: as a judge its score is unknown, so graded keeps every row with no_judge_score,
 # and by_verdict, which needs a YES, lets no row through. On a real model set `model`, `models` (a judge of another
 # family than the writer's) and `source`, delete the lines marked "lab", and give graded a min_score.
+# Hardware: a CPU with 4 GB of memory.
 name: judged
 model: lab
 

@@ -3,6 +3,7 @@
 #
 # A learning rate chosen by both sides: of those that learn the domain about equally well, the one that keeps most of
 # everything else. The report shows every rate with both scores.
+# Hardware: a CPU with 4 GB of memory.
 name: keep_general
 seed: 0
 model: lab # the shipped small model; or a hub id, or a folder

@@ -8,6 +8,7 @@
 # `lab-asker` is the shipped small model, taught to ask about texts of its made-up world by a prompt of its own: proper
 # questions, and two answers in three wrong. On a real model set `model` and `models.self`, and take out the lines marked
 # "lab". Your own texts: a column with a title and one with the text (specs/articles.jsonl has some).
+# Hardware: a CPU with 4 GB of memory.
 name: knowledge_qa
 model: lab
 

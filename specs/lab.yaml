@@ -1,6 +1,7 @@
 # Run: refinery run specs/lab.yaml
 # yaml-language-server: $schema=refinery.schema.json
 # The shipped small model, a made-up domain, and three ways of training on it, in minutes on two cores.
+# Hardware: a CPU with 4 GB of memory.
 name: lab
 seed: 0
 model: lab # the shipped small model; or a hub id, or a folder

@@ -1,6 +1,7 @@
 # Run: refinery run specs/lab_tuned.yaml
 # yaml-language-server: $schema=refinery.schema.json
 # The fair comparison on the lab: five seeds, and the same grid for every method, chosen on validation.
+# Hardware: a CPU with 4 GB of memory.
 name: lab_tuned
 seed: 0
 model: lab # the shipped small model; or a hub id, or a folder

@@ -8,6 +8,7 @@
 #
 # Of the shipped small models the largest was trained on the user's words too; the others know none. On a real model set
 # `model` and `models.self`.
+# Hardware: a CPU with 4 GB of memory.
 name: magpie
 model: lab-large
 

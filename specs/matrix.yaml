@@ -4,6 +4,7 @@
 # One spec as many: two domains times three teacher temperatures, each a cell of its own with its own scores and report,
 # side by side in runs/matrix/matrix.csv. What cells share is done once: plain fine-tuning is trained once a domain. A
 # cell that fails leaves the others, and `refinery train specs/matrix.yaml` tries it again; with --plan it shows all.
+# Hardware: a CPU with 4 GB of memory.
 name: matrix
 seed: 0
 model: lab # the shipped small model; or a hub id, or a folder. `model: [..., ...]` below would cross several

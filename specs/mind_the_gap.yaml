@@ -7,6 +7,7 @@
 #
 # On a real model: set `model`, `models.self` and `source`, and delete the lines marked "lab". lab_mixed.jsonl: see
 # s3ft.yaml.
+# Hardware: a CPU with 4 GB of memory.
 name: mind_the_gap
 model: lab
 

@@ -5,6 +5,7 @@
 # checkpoint is the full model with the adapter merged into it, and the adapter beside it.
 #   pip install ".[all,quantization]"
 # Your rows: DATA=mine.jsonl refinery run specs/qlora.yaml
+# Hardware: one GPU of 24 GB. Training takes a third of it; evaluation loads the merged weights, 14 GiB.
 name: qlora
 model: Qwen/Qwen2.5-7B-Instruct # or lab, to see it work without a GPU
 

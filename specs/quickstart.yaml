@@ -3,6 +3,7 @@
 # RAFT's whole path in a short spec: the shipped model learns made-up remedies, from raw and from refined answers. Plain
 # SFT gains the domain and loses general skill; the others lose less. A real model needs neither the lab's prompts nor
 # its benchmarks (specs/quickstart.jsonl has rows for one); `refinery init ROWS --model MODEL` writes a spec for it.
+# Hardware: a CPU with 4 GB of memory.
 model: lab
 source: {path: specs/lab_clinic.jsonl, split: {test: 0.2}}
 

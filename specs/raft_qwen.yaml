@@ -4,6 +4,8 @@
 #   vllm serve Qwen/Qwen2.5-7B-Instruct --port 8000
 #   vllm serve Qwen/Qwen3-32B --port 8001
 # Your rows: DATA=mine.jsonl refinery run specs/raft_qwen.yaml
+# Hardware: one GPU of 180 GB, or 4 GPUs of 80 GB, for full fine-tuning; one GPU of 24 GB with
+# --set train.defaults.lora=true. The two servers need a GPU each (24 and 80 GB), and only for --stage refine.
 name: raft_qwen
 model: Qwen/Qwen2.5-7B-Instruct
 

@@ -7,6 +7,7 @@
 #
 # On a real model: set `model`, `models.self` and `source`, and delete the lines marked "lab", which give the shipped
 # small model (refinery/lab) the short prompts that it was trained on; the operations' own prompts take their place.
+# Hardware: a CPU with 4 GB of memory.
 name: raft_stage1
 model: lab
 

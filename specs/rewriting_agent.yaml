@@ -8,6 +8,7 @@
 # On a real model: set `model`, `models.self` and `source`, delete the lines marked "lab", and write kind: boxed, since
 # preset agent asks for the answer in \boxed{}, with max_tokens: 8192 as in the paper. The shipped small model cannot
 # write a box: it gets a short prompt of its own and is checked by the last word.
+# Hardware: a CPU with 4 GB of memory.
 name: rewriting_agent
 model: lab
 

@@ -7,6 +7,7 @@
 #
 # On a real model delete what is marked "lab"; kind: boxed is what preset agent asks for. Greedy rewriting shows nothing
 # of the diversity that is paid for: `refinery diagnose` measures it over the whole of each data set.
+# Hardware: a CPU with 4 GB of memory.
 name: rewriting_rl
 seed: 0
 model: lab # the shipped small model; or a hub id, or a folder

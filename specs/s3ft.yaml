@@ -8,6 +8,7 @@
 # lab_mixed.jsonl holds sums and facts, which the shipped small model knows, and rows of a domain that it does not, so
 # that every stage has something to do. On a real model: set `model`, `models.self` and `source`, delete the lines marked
 # "lab", and let a judge accept where no rule on text can: judge: {model: self}.
+# Hardware: a CPU with 4 GB of memory.
 name: s3ft
 model: lab
 

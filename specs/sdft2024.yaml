@@ -7,6 +7,7 @@
 #
 # On a real model: set `model`, `models.self` and `source`. The presets' prompts work on the shipped small model as they
 # are (nine rewrites of ten agree). For worked arithmetic take preset: sdft2024_gsm8k, kind: number.
+# Hardware: a CPU with 4 GB of memory.
 name: sdft2024
 model: lab
 

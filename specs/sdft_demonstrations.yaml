@@ -7,6 +7,7 @@
 #
 # `train: {methods: {sdft: {method: sdft}}}` distils from the model that is shown them. On a real model: set `model`,
 # `models.self` and `source`, and delete the lines marked "lab". lab_mixed.jsonl: see s3ft.yaml.
+# Hardware: a CPU with 4 GB of memory.
 name: sdft_demonstrations
 model: lab
 

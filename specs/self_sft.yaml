@@ -6,6 +6,7 @@
 # special. Beside it the same with the references, and with both (its own answer where it has a right one).
 #
 # On a real model: set `model` and `source`, and delete the lines marked "lab". lab_mixed.jsonl: see s3ft.yaml.
+# Hardware: a CPU with 4 GB of memory.
 name: self_sft
 model: lab
 

@@ -7,6 +7,7 @@
 # requests and tokens that is, and with a price what it may cost. Keys come from the environment alone.
 #
 # Without a GPU leave the scorer and the step likeliest out: models.scorer needs vLLM (pip install ".[vllm]").
+# Hardware: one GPU of 24 GB for the scorer, besides the writer's server.
 name: served
 model: "${REFINERY_MODEL:-Qwen/Qwen2.5-7B-Instruct}"
 

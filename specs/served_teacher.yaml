@@ -4,6 +4,7 @@
 #   vllm serve Qwen/Qwen3-8B --port 8000 --max-logprobs 64
 # It tells the teacher's 64 likeliest words at each place (arXiv:2306.13649) or how likely the said word is (opd). Both
 # models are of one family, so that their words are the same, and answer without thoughts.
+# Hardware: one GPU of 48 GB, and another of 24 GB for the server.
 name: served_teacher
 model: Qwen/Qwen3-1.7B
 chat_template_kwargs: {enable_thinking: false}

@@ -7,6 +7,7 @@
 #
 # On a real model: set `model`, `models.teacher` and `source`, and delete the lines marked "lab". lab_mixed.jsonl: see
 # s3ft.yaml.
+# Hardware: a CPU with 4 GB of memory.
 name: sft_from_teacher
 model: lab
 

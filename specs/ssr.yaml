@@ -8,6 +8,7 @@
 # The examples come from lab_mixed.jsonl, the new data are a domain of the lab. The shipped small model goes on with
 # words of its vocabulary in no order (see magpie.yaml), hence the temperature. On a real model set `model`,
 # `models.self`, `source` and `sources`, and delete the lines marked "lab".
+# Hardware: a CPU with 4 GB of memory.
 name: ssr
 model: lab
 

@@ -14,6 +14,8 @@ from typing import Any
 from refinery.errors import UserError
 
 MANIFEST, CONFIGURATION, STATE = "manifest.json", "configuration.json", "state"
+OUT_OF_MEMORY = "out_of_memory.json"
+"""In state/: the memory estimate of settings that ran out of memory, so that a resumed run takes smaller ones."""
 MARKER = "refinery.json"
 """The last file written into a checkpoint; a checkpoint without it is incomplete."""
 

@@ -9,11 +9,11 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, Literal
 
 from refinery.models.files.chat_template import PLAIN
+from refinery.models.loading import config_of
 from refinery.models.settings import ModelSpec
 from refinery.models.tokens import context_of
-from refinery.models.weights import resolve
 from refinery.params import marked
-from refinery.records import Example, digest
+from refinery.records import Example, digest, find_question
 from refinery.spec.catalog import METHODS, module
 from trainers import data
 from trainers.data import Prepared
@@ -93,7 +93,7 @@ def configuration(job: TrainJob) -> dict[str, Any]:
     shaping |= {"init": job.init_identity} if job.init_identity else {}
     found = {
         "method": job.method,
-        "method_version": module(METHODS, job.method).VERSION,
+        "method_version": module(METHODS, job.method).VERSION + _has_teacher_after_tools(job),
         "params": {key: value for key, value in shaping.items() if key not in named},
         "seed": job.seed,
         "data": job.data_fingerprint,
@@ -104,6 +104,15 @@ def configuration(job: TrainJob) -> dict[str, Any]:
     found |= {} if job.fast_paths else {"fast_paths": False}
     extra = {name: rows_digest(job.extra[name]) for name in sorted(named - WATCHING)}
     return {**found, "extra": extra} if extra else found
+
+
+def _has_teacher_after_tools(job: TrainJob) -> bool:
+    """Whether a teacher's prompt meets a tool result after the question. It once replaced that result instead of the
+    question, so weights from such rows are one version later; all others keep their fingerprint."""
+    if not getattr(job.params, "teacher_prompt", None):
+        return False
+    questions = ((example.prompt, find_question(example.prompt)) for example in job.examples)
+    return any(turn["role"] == "user" for turns, at in questions for turn in turns[0 if at is None else at + 1 :])
 
 
 def fingerprint(job: TrainJob) -> str:
@@ -177,10 +186,7 @@ def course(job: TrainJob, tokenizer: Any) -> Course:
 
 def base_config(job: TrainJob) -> Any:
     """The configuration of the model that is trained."""
-    from transformers import AutoConfig
-
-    place = resolve(job.origin or job.model)
-    return AutoConfig.from_pretrained(place, revision=job.revision, trust_remote_code=job.trust_remote_code)
+    return config_of(job.origin or job.model, job.revision, job.trust_remote_code)
 
 
 def learnt(job: TrainJob) -> Sequence[Example]:

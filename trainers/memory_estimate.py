@@ -1,4 +1,4 @@
-"""Estimate a training run's memory by formula, from the model's configuration and the longest row.
+"""Estimate a training run's peak memory by formula, from the model's configuration and the longest row.
 
     weights       4 bytes (full fine-tuning, in float32) or 2 (under LoRA in bfloat16; with `bits`, linear layers take
                   0.52 or 1), and again for a frozen teacher or the reference of a KL penalty; 4 per trained weight for
@@ -6,25 +6,35 @@
     training      12 bytes per trained weight: its gradient and the two moments of AdamW, in float32; 6 if the
                   moments are in 8 bits, except for embeddings, and 4 if they can be paged out
     method        what a method keeps besides: a copy for l2sp, a copy and the Fisher diagonal for ewc
-    activations   rows x tokens x layers x (16 hidden + 2 inner) x bytes of the compute dtype, for the longest row and
-                  full-length rollouts; with gradient_checkpointing one hidden state per layer plus one full layer. Rows
-                  that are packed, or that a CPU computes without padding (refinery/models/local/passes.py),
-                  count at their actual length. A teacher's pass needs no gradients and holds one layer at a time; it
-                  counts only where that is more than the student's
+    activations   rows x tokens x layers x what a layer saves for the backward pass, for the longest row and
+                  full-length rollouts; with gradient_checkpointing one hidden state per layer plus one layer and its
+                  gradients. Rows that are packed, or that a CPU computes without padding
+                  (refinery/models/local/passes.py), count at their actual length. A teacher's pass needs no gradients
+                  and holds one layer at a time; it counts only where that is more than the student's
+    buffers       autocast's bfloat16 copy of each float32 weight, a chunk of logits, the head's gradient before it is
+                  accumulated, the KV cache of rollouts, DDP's buckets or the layers that FSDP has gathered
 
-Activations are the roughest part: they exclude attention kernels, generation caches and fragmentation.
+The first three are exact. The others are checked on a simulated GPU (tests/gpu/), and leave out the CUDA context,
+kernels' workspaces and fragmentation.
 """
 
 import math
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from statistics import fmean, pstdev
 from typing import Any
 
+from refinery.errors import UserError
+from refinery.models.loading import skeleton, tokenizer_of
+from refinery.models.local.devices import Machine
+from refinery.models.quiet import quiet
+from refinery.models.tokens import switch
+from refinery.models.weights import why
 from refinery.spec.catalog import METHODS, module
 from trainers.distill.params import BalancedParams, DistillParams, OtherModel
 from trainers.job import Course, TrainJob
 from trainers.params import TrainParams
+from trainers.weights.lora import adapted_shapes
 
 GENERAL_PROMPT = 64
 """Tokens assumed for a general prompt with its chat template."""
@@ -32,6 +42,10 @@ GRADIENT = 4
 MOMENTS = {"adamw": 8, "adamw_8bit": 2, "paged_adamw_8bit": 0}
 HELD = {4: 0.5 + 1 / 64 + 1 / 64 / 64, 8: 1.0}
 """Bytes per weight, by bit width. 4 bits add one byte per 64 weights, and 4 bytes per 256 of those blocks."""
+TILE = 32768
+"""Logits per token that TRL computes at a time."""
+LOGIT = 20
+"""Bytes per logit of a chunk: the product, and float32 temporaries of softmax and its gradient."""
 
 
 @dataclass(frozen=True)
@@ -42,64 +56,153 @@ class Footprint:
     training: int
     method: int
     activations: int
+    buffers: int = 0
+
+    @property
+    def resident(self) -> int:
+        """What no batch size changes."""
+        return self.weights + self.training + self.method
 
     @property
     def total(self) -> int:
-        return self.weights + self.training + self.method + self.activations
+        return self.resident + self.activations + self.buffers
 
 
-def skeleton(model: str, revision: str | None, trust_remote_code: bool) -> Any:
-    """The model without weights: its configuration and the shapes of its parameters."""
-    import torch
-    from transformers import AutoConfig, AutoModelForCausalLM
-
-    from refinery.models.transformers import resolve
-
-    config = AutoConfig.from_pretrained(resolve(model), revision=revision, trust_remote_code=trust_remote_code)
-    with torch.device("meta"):
-        return AutoModelForCausalLM.from_config(config, trust_remote_code=trust_remote_code)
+def load_shapes(
+    model: str, revision: str | None, trust_remote_code: bool, switches: Mapping[str, Any]
+) -> tuple[Any, Any]:
+    """Return (tokenizer with the chat template's `switches`, skeleton). Raises UserError if either cannot be loaded."""
+    try:
+        with quiet():
+            tokenizer = tokenizer_of(model, revision=revision, trust_remote_code=trust_remote_code)
+            shapes = skeleton(model, revision, trust_remote_code)
+    except (OSError, ValueError, KeyError) as error:
+        raise UserError(f"model {model}: {why(model, revision, error)}") from error
+    switch(tokenizer, switches, f"model {model}")
+    return tokenizer, shapes
 
 
 def footprint(job: TrainJob, course: Course, model: Any, on_gpu: bool) -> Footprint:
-    """Estimate one process's memory; with several, each needs this for its share of the micro-batch. `model`: from
-    `skeleton`."""
-    params, method = job.params, module(METHODS, job.method)
-    narrow = params.dtype == "bfloat16" or (params.dtype == "auto" and on_gpu)
-    sizes = {name: weight.numel() for name, weight in model.named_parameters()}
-    weights = sum(sizes.values())
-    adapted = [] if params.lora is None else _linear(model, params.lora.layers)
+    """Estimate the memory on one CUDA card with bfloat16, or on a CPU. `model`: from `skeleton`."""
+    return estimate_training(job, course, model, Machine("cuda" if on_gpu else "cpu", 0))
+
+
+def estimate_training(
+    job: TrainJob, course: Course, model: Any, machine: Machine, *, sharded: bool = False
+) -> Footprint:
+    """Estimate the memory on each of the machine's devices. `model`: from `skeleton`. `sharded`: FSDP, not DDP."""
+    params, method, config = job.params, module(METHODS, job.method), model.config.get_text_config()
+    narrow = params.dtype == "bfloat16" or (params.dtype == "auto" and machine.auto_is_bfloat16)
+    weights = sum(weight.numel() for weight in model.parameters())
+    adapted = [] if params.lora is None else adapted_shapes(model, params.lora.layers)
     trained = weights if params.lora is None else params.lora.rank * sum(sum(shape) for shape in adapted)
-    width = 2 if params.lora is not None and narrow and params.dtype != "float32" else 4
-    own = weights * width
+    width = 2 if params.lora is not None and narrow and machine.auto_is_bfloat16 else 4
+    student = weights * width
     if params.bits:
-        own -= int(sum(rows * columns for rows, columns in _linear(model)) * (width - HELD[params.bits]))
+        student -= int(sum(rows * columns for rows, columns in _linear(model)) * (width - HELD[params.bits]))
     copies = getattr(method, "COPIES", 0)
     pulled = weights if params.lora is None else sum(rows * columns for rows, columns in adapted)
     if copies and params.lora is not None:
         copies -= 1  # adapters start at zero, so no copy is needed
+    shards, head = machine.count if sharded else 1, model.get_output_embeddings().weight.numel()
     asked = "teacher_prompt" in type(params).model_fields or hasattr(method, "TEACHER")
-    teacher = params.lora is None and (asked or bool(getattr(params, "beta", 0) and hasattr(params, "num_generations")))
+    rewarded = bool(getattr(params, "beta", 0)) and hasattr(params, "num_generations")
+    casts = 2 * trained if narrow else 0
     match getattr(params, "teacher", "frozen"):
         case _ if job.teacher_server is not None:
-            frozen = 0
+            teacher = 0
         case OtherModel(model=other, revision=revision):
-            frozen = (2 if narrow else 4) * skeleton(other, revision, False).num_parameters()
-        case "ema" if on_gpu and params.teacher_offload:
-            frozen = 2 * 4 * model.get_output_embeddings().weight.numel()  # its head, and one tensor in transit
+            teacher = (2 if narrow else 4) * skeleton(other, revision, False).num_parameters()
+        case "ema" if machine.device != "cpu" and params.teacher_offload:
+            teacher = 2 * 4 * head  # its head, and one tensor in transit
         case "ema":
-            frozen = 4 * trained
-        case _ if params.init and hasattr(method, "TEACHER"):  # lwf loads the spec's model, quantised alike
-            frozen = own if params.bits else weights * (2 if narrow else 4)
-        case "live":
-            frozen = 0
+            teacher = 4 * trained // shards
+        case _ if params.init and job.method == "lwf":  # it loads the spec's model, quantised alike
+            teacher = student if params.bits else weights * (2 if narrow else 4)
+        case _ if params.lora is None and (job.method == "dpo" or rewarded):  # TRL's reference is in float32
+            teacher, casts = 4 * weights // shards, 2 * casts
+        case "frozen" if params.lora is None and asked:  # never sharded
+            teacher = weights * (2 if narrow else 4)
         case _:
-            frozen = weights * (2 if narrow else 4) if teacher else 0
+            teacher = 0
+    rows = math.gcd(params.batch_size // machine.count, params.micro_batch_size or 0)
+    tokens, teacher_tokens = _tokens(params, course, rows, config, weights if machine.device == "cpu" else 0)
+    layers, layer = config.num_hidden_layers, _layer_bytes(config, narrow=narrow)
+    saved = 4 * layers * config.hidden_size + 3 * layer // 2 if params.gradient_checkpointing else layers * layer
+    activations = max(tokens * saved, teacher_tokens * layer)
+
+    buffers = casts + _logits(params, tokens, config.vocab_size, machine)
+    if params.lora is None:
+        buffers += 2 * GRADIENT * head
+    else:  # a layer is dequantised, or peft adds an adapter to a copy of the experts' weights
+        experts = width * sum(weight.numel() for weight in model.parameters() if weight.dim() == 3)
+        buffers += 3 * experts // layers + (0 if params.gradient_checkpointing else experts)
+        buffers += 2 * 4 * max(map(math.prod, _linear(model)), default=0) if params.bits else 0
+    if sharded:  # embeddings, head and two layers are whole at a time, and so are their gradients
+        buffers += 2 * 4 * (2 * head + 2 * weights // layers) - casts
+    elif machine.count > 1:
+        buffers += GRADIENT * trained
+    generation = casts // shards + _generation(params, course, config, machine.count, narrow=narrow)
+    buffers = max(buffers, generation - activations - GRADIENT * trained // shards)  # gradients are freed by then
     return Footprint(
-        own + (0 if params.lora is None else trained * 4) + frozen,
-        _training(params, trained, model),
+        (student + (0 if params.lora is None else 4 * trained)) // shards + teacher,
+        _training(params, trained, model) // shards,
         4 * copies * pulled,
-        _activations(job, course, model.config.get_text_config(), 2 if narrow else 4, 0 if on_gpu else weights),
+        activations,
+        buffers,
     )
+
+
+def estimate_inference(model: Any, rows: int, tokens: int, *, narrow: bool) -> Footprint:
+    """Estimate the memory to generate or score `rows` of `tokens` each. `model`: from `skeleton`."""
+    config = model.config.get_text_config()
+    weights = (2 if narrow else 4) * sum(weight.numel() for weight in model.parameters())
+    return Footprint(weights, 0, 0, _decoding(config, rows, tokens, tokens, narrow=narrow))
+
+
+def _layer_bytes(config: Any, *, narrow: bool) -> int:
+    """What one layer saves per token for the backward pass. Norms compute in float32, and under autocast each linear
+    layer keeps its own copy of its input."""
+    hidden = config.hidden_size
+    inner = getattr(config, "intermediate_size", None) or 4 * hidden
+    inner = max(inner) if isinstance(inner, list) else inner
+    if active := getattr(config, "num_experts_per_tok", None):
+        inner = active * ((getattr(config, "moe_intermediate_size", None) or inner) + hidden)
+    return 36 * hidden + 8 * inner if narrow else 40 * hidden + 16 * inner
+
+
+def _logits(params: TrainParams, tokens: int, vocabulary: int, machine: Machine) -> int:
+    """Bytes of the larger of two chunks: that of trainers/losses/chunked.py, and on a GPU TRL's tile, whose buffer has
+    its full width whatever the vocabulary."""
+    ours = LOGIT * min(tokens, 256) * vocabulary
+    if machine.device == "cpu" or isinstance(params, DistillParams):
+        return ours
+    tile = min(tokens, 4096) * ((2 if machine.auto_is_bfloat16 else 4) * TILE + LOGIT * min(vocabulary, TILE))
+    return max(ours, tile)
+
+
+def _generation(params: Any, course: Course, config: Any, processes: int, *, narrow: bool) -> int:
+    """Bytes to sample the rollouts of a step, which are generated together whatever the micro-batch."""
+    if isinstance(params, DistillParams):
+        samples = (
+            params.rollouts if params.rollout_source != "stored" and params.rollout_engine == "transformers" else 0
+        )
+    else:
+        samples = getattr(params, "num_generations", 0) * getattr(params, "steps_per_generation", 1)
+    if not samples:
+        return 0
+    prompt = max(len(row.prompt) for row in course.prepared.rows)
+    tokens = _within(getattr(config, "max_position_embeddings", None), prompt + params.max_completion_length)
+    return _decoding(config, params.batch_size // processes * samples, prompt, tokens, narrow=narrow)
+
+
+def _decoding(config: Any, rows: int, prompt: int, tokens: int, *, narrow: bool) -> int:
+    """Bytes of the KV cache (twice, since it is copied as it grows), one layer on the prompts, and sampling."""
+    heads = getattr(config, "num_attention_heads", None) or 1
+    head_size = getattr(config, "head_dim", None) or config.hidden_size // heads
+    cache = 2 * config.num_hidden_layers * head_size * (getattr(config, "num_key_value_heads", None) or heads)
+    prefill = prompt * _layer_bytes(config, narrow=narrow)
+    return int(rows * (2 * tokens * cache * (2 if narrow else 4) + prefill + 2 * LOGIT * config.vocab_size))
 
 
 def _training(params: TrainParams, trained: int, model: Any) -> int:
@@ -110,26 +213,23 @@ def _training(params: TrainParams, trained: int, model: Any) -> int:
     return found
 
 
-def _linear(model: Any, layers: Sequence[str] | None = None) -> list[tuple[int, int]]:
-    """Return the shapes of all linear layers except the head, or of those named in `layers`."""
+def _linear(model: Any) -> list[tuple[int, int]]:
+    """Return the shapes of the layers that `bits` quantises: all linear ones except the head."""
     import torch
 
     head = model.get_output_embeddings()
-    return [
-        (module.out_features, module.in_features)
-        for name, module in model.named_modules()
-        if isinstance(module, torch.nn.Linear)
-        and module is not head
-        and (layers is None or name.rpartition(".")[2] in layers)
-    ]
+    layers = (each for each in model.modules() if isinstance(each, torch.nn.Linear) and each is not head)
+    return [(layer.out_features, layer.in_features) for layer in layers]
 
 
-def _activations(job: TrainJob, course: Course, config: Any, width: int, on_cpu: int) -> int:
-    """`on_cpu`: the model's parameter count when training on a CPU, else 0."""
-    params, every = job.params, course.prepared.rows
-    rows = params.micro_batch_size or params.batch_size
+def _tokens(params: Any, course: Course, rows: int, config: Any, on_cpu: int) -> tuple[int, int]:
+    """Return the tokens of the student's and the teacher's pass over `rows` rows. `on_cpu`: the model's parameter count
+    when training on a CPU, else 0."""
+    every = course.prepared.rows
     context = getattr(config, "max_position_embeddings", None)
     tokens = learnt = _batch([row.tokens for row in every], rows, on_cpu, params.packing)
+    if every[0].rejected:  # both answers are padded to the longest of either
+        tokens = 2 * rows * max(len(row.prompt) + max(len(row.answer), len(row.rejected)) for row in every)
     taught = 0
     if isinstance(params, DistillParams):
         own = [_rolled_out(params, len(row.prompt), len(row.answer), context) for row in every]
@@ -145,11 +245,7 @@ def _activations(job: TrainJob, course: Course, config: Any, width: int, on_cpu:
     elif several := getattr(params, "num_generations", None):  # rollouts of every row, and their length
         asked = max(max(len(row.prompt), len(row.teacher_prompt)) for row in every)
         tokens = (params.rollouts_per_pass or rows * several) * _within(context, asked + params.max_completion_length)
-    hidden, layers = config.hidden_size, config.num_hidden_layers
-    inner = getattr(config, "intermediate_size", None) or 4 * hidden
-    layer = 16 * hidden + 2 * inner
-    kept = layers * hidden + layer if params.gradient_checkpointing else layers * layer
-    return int(max(tokens * kept, taught * layer) * width)
+    return tokens, taught
 
 
 def _batch(lengths: Sequence[int], rows: int, on_cpu: int, packed: bool = False) -> int:

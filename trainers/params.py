@@ -1,5 +1,6 @@
 """Parameters that every training method shares. Light: nothing here imports torch."""
 
+import math
 from typing import Annotated, Any, ClassVar, Literal, Self
 
 from pydantic import BaseModel, ConfigDict, Field, ModelWrapValidatorHandler, field_validator, model_validator
@@ -38,6 +39,11 @@ class LoraParams(BaseModel):
     bits: Annotated[Literal[4, 8] | None, Later] = None
     """QLoRA: hold the model's linear layers in 4 bits (nf4, double quantisation) or 8 while the adapters are trained.
     The adapters are merged into the unquantised weights. Needs bitsandbytes."""
+
+
+def smaller_divisors(number: int) -> list[int]:
+    """12 gives 6, 4, 3, 2, 1."""
+    return [divisor for divisor in range(number // 2, 0, -1) if number % divisor == 0]
 
 
 def or_switch(schema: dict[str, Any]) -> None:
@@ -140,6 +146,12 @@ class TrainParams(OpParams):
     def shared_by(self, processes: int) -> bool:
         """Whether so many processes can share the rows of a step."""
         return self.batch_size % processes == 0
+
+    def smaller_passes(self, processes: int = 1) -> list[dict[str, int]]:
+        """Return the changes that split a step into ever smaller forward passes with the same result, starting with
+        no change."""
+        rows = math.gcd(self.batch_size // processes, self.micro_batch_size or 0)
+        return [{}, *({"micro_batch_size": size} for size in smaller_divisors(rows))]
 
     @property
     def libraries(self) -> tuple[str, ...]:

@@ -4,11 +4,13 @@ Light: torch is imported only if there are several processes.
 """
 
 import os
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from datetime import timedelta
 from typing import Any, TypeVar
 
 from refinery.errors import UserError
+from refinery.models.local.devices import arithmetic
 
 Value = TypeVar("Value")
 
@@ -41,7 +43,7 @@ def shared(make: Callable[[], Value]) -> Value:
     from accelerate import PartialState
     from accelerate.utils import broadcast_object_list
 
-    gpu, deepspeed = torch.cuda.is_available(), "ACCELERATE_USE_DEEPSPEED" in os.environ
+    gpu, deepspeed = arithmetic()[0].type == "cuda", "ACCELERATE_USE_DEEPSPEED" in os.environ
     if gpu and not deepspeed and not torch.distributed.is_initialized():
         torch.distributed.init_process_group("cuda:nccl,cpu:gloo", timeout=PATIENCE)  # FSDP gathers weights on the CPU
     PartialState(cpu=not gpu, timeout=PATIENCE)
@@ -76,16 +78,20 @@ def load_whole_models() -> None:
     unset_hf_deepspeed_config()
 
 
-def gpu_memory() -> int | None:
-    """Return the bytes of the smallest GPU that this process may use, or None if there is no GPU."""
-    import torch
-
-    count = torch.cuda.device_count() if torch.cuda.is_available() else 0
-    return min((torch.cuda.get_device_properties(number).total_memory for number in range(count)), default=None)
+@contextmanager
+def keeping_launch_variables() -> Iterator[None]:
+    """Undo what TRL sets for vLLM: with LOCAL_RANK set, accelerate would take the next run for one of several
+    processes."""
+    unset = {"RANK", "LOCAL_RANK", "WORLD_SIZE", "MASTER_ADDR", "MASTER_PORT"} - os.environ.keys()
+    try:
+        yield
+    finally:
+        for name in unset:
+            os.environ.pop(name, None)
 
 
 def idle_gpus() -> int:
     """Count the visible GPUs that stay idle because only one process was started."""
     import torch
 
-    return torch.cuda.device_count() - 1 if count() == 1 and torch.cuda.is_available() else 0
+    return torch.cuda.device_count() - 1 if count() == 1 and arithmetic()[0].type == "cuda" else 0

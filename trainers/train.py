@@ -9,24 +9,36 @@ import traceback
 from collections.abc import Callable, Iterator
 from dataclasses import replace
 from datetime import UTC, datetime
+from functools import partial
 from importlib.util import find_spec
 from pathlib import Path
-from typing import Any
+from typing import Any, cast
 
 from refinery.errors import UserError
+from refinery.errors.secrets import mask_values
 from refinery.models.files.gguf import stored_as
 from refinery.models.loading import load, quiet
-from refinery.models.local.devices import arithmetic
-from refinery.models.tokens import switch
+from refinery.models.local.devices import (
+    Machine,
+    arithmetic,
+    find_machine,
+    format_bytes,
+    free_memory,
+    is_out_of_memory,
+    release_memory,
+)
+from refinery.models.vllm import with_share
 from refinery.models.weights import resolve
 from refinery.spec.catalog import METHODS, module
 from refinery.store.database import Held
 from refinery.versions import EXTRAS, install_command, versions
 from trainers import processes
+from trainers.fitting import TEACHER_SHARE, Fitting, Workload, advise, choose_settings
 from trainers.folder import (
     CONFIGURATION,
     MANIFEST,
     MARKER,
+    OUT_OF_MEMORY,
     STATE,
     claim,
     last_whole,
@@ -47,12 +59,13 @@ from trainers.job import (
     longer,
     parent,
 )
-from trainers.memory_estimate import footprint
+from trainers.memory_estimate import load_shapes
 from trainers.watch.energy import Meter
 from trainers.watch.trackers import tracked, tracking
 from trainers.weights.initial import initial_folder, starting_from_init
 from trainers.weights.lora import build_lora_config
-from trainers.weights.saving import gather_and_save, save, write_weights
+from trainers.weights.preflight import preflight
+from trainers.weights.saving import gather_and_save, save, saves_bfloat16, write_weights
 
 __all__ = ["CONFIGURATION", "Progress", "TrainJob", "fingerprint", "save", "train"]
 
@@ -122,9 +135,81 @@ def _patiently(write: Callable[[], None], say: Say) -> None:
             say(f"waiting for the store: {error}")
 
 
+class Restart(UserError):
+    """Several processes cannot go on together, but new ones can resume their work."""
+
+
 def _trained(job: TrainJob, folder: Path, progress: Progress | None, say: Say) -> dict[str, Any]:
-    """Train and save; return the entries for the manifest."""
-    run = _prepare(job, folder)
+    """Train and save; return the entries for the manifest. After running out of memory, resume from the last checkpoint
+    with settings that need less. All memory is given back at the end."""
+    tokenizer, workload = _workload(job)
+    while True:
+        release_memory()
+        machine = _machine()
+        chosen = _choose(workload, machine, folder)
+        if chosen.changes or chosen.sharded:
+            say(f"{job.name}: training with {chosen} to fit {machine}; results do not depend on it")
+        try:
+            with processes.keeping_launch_variables():
+                made = _attempt(_load(workload, tokenizer, chosen, folder), folder, progress, say)
+            return {**made, "memory": {"estimate": chosen.memory, "sharded": chosen.sharded, **chosen.changes}}
+        except Exception as error:
+            _clear_frames(error)
+            if not is_out_of_memory(error):
+                raise
+        finally:
+            release_memory()
+        _note_out_of_memory(workload, machine, chosen, folder)
+        say(f"{job.name} seed {job.seed}: out of memory; going on with settings that need less")
+
+
+def _clear_frames(error: BaseException | None) -> None:
+    """A traceback holds the locals of its frames, and with them the model."""
+    while error is not None:
+        traceback.clear_frames(error.__traceback__)
+        error = error.__context__
+
+
+def _machine() -> Machine:
+    """The devices of this training run; of a single GPU, the memory that other programs leave."""
+    machine = replace(find_machine(), count=processes.count())
+    free = free_memory(machine.device) if machine.count == 1 else None
+    return machine if free is None else replace(machine, memory=min(free, machine.memory))
+
+
+def _choose(workload: Workload, machine: Machine, folder: Path) -> Fitting:
+    """Choose settings once for all processes, below those that have run out of memory."""
+
+    def choose() -> Fitting:
+        failed = read_json(folder / STATE / OUT_OF_MEMORY) or {}
+        fit = partial(choose_settings, workload, machine, sharded=SPLIT or None)
+        return cast(Fitting, fit(below=failed.get("estimate")) or fit())
+
+    return processes.shared(choose)
+
+
+def _note_out_of_memory(workload: Workload, machine: Machine, chosen: Fitting, folder: Path) -> None:
+    """Keep the estimate that was too much, for the next attempt. Raises UserError if no settings with the same results
+    can help, and Restart if there are other processes, which wait for this one."""
+    job, note = workload.job, folder / STATE / OUT_OF_MEMORY
+    smaller = choose_settings(workload, machine, below=chosen.memory, sharded=SPLIT or None)
+    if smaller is None or smaller.resident > machine.memory:
+        note.unlink(missing_ok=True)
+        taken = find_machine().memory - machine.memory
+        others = (
+            f"other programs hold {format_bytes(taken)} of the GPU: end them, or " if taken > machine.memory / 5 else ""
+        )
+        advice = advise([workload], replace(machine, memory=min(machine.memory, chosen.memory)))
+        raise UserError(f"{job.name} seed {job.seed}: out of memory on {machine}; {others}{advice}")
+    with contextlib.suppress(FileNotFoundError):  # another process may be writing it too
+        note.parent.mkdir(exist_ok=True)
+        write_json(note, {"estimate": chosen.memory})
+    if machine.count > 1:
+        raise Restart(f"{job.name} seed {job.seed}: out of memory; the next start goes on with {smaller}")
+
+
+def _attempt(run: Run, folder: Path, progress: Progress | None, say: Say) -> dict[str, Any]:
+    job = run.job
     for line in run.course.told:
         say(f"{job.name}: {line}")
     if job.role == "rewriter" and (idle := processes.idle_gpus()):
@@ -136,6 +221,7 @@ def _trained(job: TrainJob, folder: Path, progress: Progress | None, say: Say) -
         raise _stopped(run, folder, error) from None
     finally:
         trainer.close()
+        trainer.shut_down_vllm()
         watch.flush()
         if job.params.optimizer != "adamw":
             _forget_embeddings()
@@ -173,13 +259,13 @@ def _changed(job: TrainJob, folder: Path, tuned: Path) -> dict[str, Any]:
         import torch
 
         bfloat16 = arithmetic(dtype=job.params.dtype)[1] == torch.bfloat16
-        write_weights(model, tokenizer, folder, bfloat16=bfloat16)
+        saved = write_weights(model, tokenizer, folder, bfloat16=saves_bfloat16(job.params, bfloat16))
         untrained = {"rows_trained": 0, "rows_dropped": {}, "steps": 0, "answer_tokens": 0, "prompts": {}}
-        return {**untrained, "bfloat16": bfloat16, "device": "cpu", "made_of": job.params.init}
+        return {**untrained, **saved, "bfloat16": bfloat16, "device": "cpu", "made_of": job.params.init}
     trained = read_json(tuned / MANIFEST) or {}
-    write_weights(model, tokenizer, folder, bfloat16=trained["bfloat16"])
+    saved = write_weights(model, tokenizer, folder, bfloat16=saves_bfloat16(job.params, trained["bfloat16"]))
     kept = ("rows_trained", "rows_dropped", "steps", "answer_tokens", "prompts", "end_token", "bfloat16", "device")
-    return {**{key: trained[key] for key in kept}, "made_of": tuned.name}
+    return {**{key: trained[key] for key in kept}, **saved, "made_of": tuned.name}
 
 
 class Stopped(UserError):
@@ -208,13 +294,10 @@ def _stopped(run: Run, folder: Path, error: Diverged) -> Stopped:
 
 @contextlib.contextmanager
 def _failing(job: TrainJob, folder: Path) -> Iterator[None]:
-    """Record in the store why a training run failed. Running out of memory becomes a UserError."""
+    """Record in the store why a training run failed."""
     try:
         yield
     except Exception as error:
-        if type(error).__name__ == "OutOfMemoryError":  # torch's, which is not imported here
-            cure = "lower micro_batch_size, or set gradient_checkpointing: true or lora: true"
-            error = UserError(f"{job.name} seed {job.seed}: out of memory; {cure}")
         if isinstance(error, UserError):
             detail = {"error": str(error), **getattr(error, "detail", {})}
         else:
@@ -222,41 +305,50 @@ def _failing(job: TrainJob, folder: Path) -> Iterator[None]:
             detail = {"error": f"{type(error).__name__}: {error}", "traceback": told}
         if job.store is not None:
             job.store.fail_checkpoint(folder.name, detail)
-        raise error
+        raise
 
 
 # ---- before
 
 
 def _prepare(job: TrainJob, folder: Path) -> Run:
-    params = job.params
+    """Load a job with the settings that fit this machine."""
+    tokenizer, workload = _workload(job)
+    return _load(workload, tokenizer, _choose(workload, _machine(), folder), folder)
+
+
+def _workload(job: TrainJob) -> tuple[Any, Workload]:
+    """Return the tokenizer and the tokenised job, without loading weights."""
     _there(job)
+    if not job.params.shared_by(processes.count()):
+        steps = f"its steps (batch_size {job.params.batch_size})"
+        raise UserError(f"{job.name}: {processes.count()} processes cannot share {steps}")
+    if job.teacher_server is not None:
+        job = replace(job, teacher_server=with_share(job.teacher_server, TEACHER_SHARE))
+    processes.load_whole_models()
+    tokenizer, shapes = load_shapes(job.model, job.revision, job.trust_remote_code, job.chat_template_kwargs)
+    return tokenizer, Workload(job, course(job, tokenizer), shapes)
+
+
+def _load(workload: Workload, tokenizer: Any, chosen: Fitting, folder: Path) -> Run:
+    """The Run's job has the chosen settings, so its fingerprint is not the folder's."""
+    job, params = workload.changed(chosen.changes).job, workload.job.params
     processes.load_whole_models()
     if not SPLIT:
         os.environ.pop("ACCELERATE_USE_FSDP", None)  # accelerate leaves it set after a sharded run
-    wide = params.lora is None or params.dtype == "float32"
-    model, tokenizer = load(job.model, "float32" if wide else "auto", bits=params.bits, **job.load_options)
-    switch(tokenizer, job.chat_template_kwargs, f"model {job.model}")
-    found = course(job, tokenizer)
-    found.prepared.ending.teach(model)
-    arguments = _arguments(job, folder, found.steps, model.device)
-    run = Run(job, model, tokenizer, found, arguments, build_lora_config(job, model), found.notes)
-    arguments |= _splitting(run)
+    device, auto = arithmetic()
+    dtype = "float32" if params.lora is None or params.dtype == "float32" else str(auto).removeprefix("torch.")
+    # FSDP and DeepSpeed move each shard themselves; the whole model may not fit one GPU
+    place = "cpu" if chosen.sharded and processes.count() > 1 and not params.bits else "auto"
+    model, _ = load(job.model, dtype, place, bits=params.bits, fast_paths=job.fast_paths, **job.load_options)
+    planned = replace(workload.course, notes=dict(workload.course.notes), told=list(workload.course.told))
+    planned.prepared.ending.teach(model)
+    arguments = _arguments(job, folder, planned.steps, device)
+    if chosen.sharded and not SPLIT:
+        arguments |= {"fsdp": True, "fsdp_config": {"state_dict_type": "FULL_STATE_DICT"}}
+    run = Run(job, model, tokenizer, planned, arguments, build_lora_config(job, model), planned.notes)
+    preflight(run, folder)
     return run
-
-
-def _splitting(run: Run) -> dict[str, Any]:
-    """Return FSDP2 arguments if a multi-process run does not fit one GPU and the launcher chose no sharding."""
-    job = run.job
-    if processes.count() == 1 or SPLIT or job.params.bits or (there := processes.gpu_memory()) is None:
-        return {}
-    share = job.params.micro_batch_size or job.params.batch_size // processes.count()
-    params = job.params.model_copy(update={"micro_batch_size": share})
-    needed = footprint(replace(job, params=params), run.course, run.model, on_gpu=True).total
-    if needed <= there:
-        return {}
-    run.course.told.append("one GPU has no room for it: the weights are split over all of them (FSDP2)")
-    return {"fsdp": True, "fsdp_config": {"state_dict_type": "FULL_STATE_DICT"}}
 
 
 def _there(job: TrainJob) -> None:
@@ -273,8 +365,6 @@ def _arguments(job: TrainJob, folder: Path, total: int, device: Any) -> dict[str
     from accelerate import PartialState
 
     params, processes = job.params, PartialState(cpu=device.type == "cpu").num_processes
-    if not params.shared_by(processes):
-        raise UserError(f"{job.name}: {processes} processes cannot share its steps (batch_size {params.batch_size})")
     own = params.batch_size // processes
     micro = math.gcd(own, params.micro_batch_size or own)
     optimizer: str = "adamw_torch_fused" if params.optimizer == "adamw" else params.optimizer
@@ -311,6 +401,7 @@ def _trainer(run: Run, folder: Path, progress: Progress | None) -> tuple[Any, An
     """Return the method's trainer, its Watch, and the checkpoint to resume from."""
     from transformers.trainer_callback import PrinterCallback
 
+    from trainers.losses.fused_head import adapt_trainer
     from trainers.watch.loop import Stop, Watch
 
     probed = None
@@ -319,6 +410,7 @@ def _trainer(run: Run, folder: Path, progress: Progress | None) -> tuple[Any, An
 
         probed = answers_before(run)
     trainer = module(METHODS, run.job.method).build(run)
+    adapt_trainer(trainer, run)
     if run.job.params.bits:
         processes.refuse_split(trainer.accelerator, "quantised models")
     if run.job.params.packing and not getattr(trainer, "packed", False):
@@ -369,7 +461,7 @@ def _foot(started: float) -> dict[str, Any]:
 def _start(job: TrainJob, folder: Path) -> None:
     if job.store is None:
         return
-    params = job.params.model_dump(mode="json")
+    params = mask_values(job.params.model_dump(mode="json"))
     named = (folder.name, job.run_id, job.name, job.method, params, job.seed, job.data_fingerprint, job.base_identity)
     job.store.start_checkpoint(*named, str(folder), job.role)
 

@@ -6,15 +6,47 @@ that uses evals/sandbox. The IFEval module downloads nltk's punkt_tab; its rules
 """
 
 import contextlib
+import copy
 import io
 import sys
 import types
 from collections.abc import Iterator, Sequence
+from contextvars import ContextVar
 from typing import Any, Literal
 
-from evals import sandbox
-from evals.benchmarks._scoring import pass_at_k
 from refinery.errors import UserError
+
+_DATASETS: ContextVar[dict[str, Any] | None] = ContextVar("datasets", default=None)
+
+
+@contextlib.contextmanager
+def keeping_datasets() -> Iterator[None]:
+    """Within the block each benchmark's data are loaded once. mmlu alone makes 57 calls of several requests each, and
+    the hub limits their rate."""
+    token = _DATASETS.set({})
+    try:
+        yield
+    finally:
+        _DATASETS.reset(token)
+
+
+@contextlib.contextmanager
+def _loading_once() -> Iterator[None]:
+    import datasets
+
+    load, kept = datasets.load_dataset, _DATASETS.get()
+
+    def load_once(*args: Any, **options: Any) -> Any:
+        assert kept is not None
+        if (key := repr([args, sorted(options.items())])) not in kept:
+            kept[key] = load(*args, **options)
+        return copy.copy(kept[key])  # a task may replace a split
+
+    datasets.load_dataset = load if kept is None else load_once
+    try:
+        yield
+    finally:
+        datasets.load_dataset = load
 
 
 @contextlib.contextmanager
@@ -28,7 +60,7 @@ def nothing_fetched(run_code: bool | Literal["unsandboxed"]) -> Iterator[None]:
     evaluate.load = lambda path, *args, **options: CodeEval() if path == "code_eval" else load(path, *args, **options)
     shown = not are_progress_bars_disabled()
     disable_progress_bars()
-    with _no_downloads():
+    with _no_downloads(), _loading_once():
         try:
             yield
         finally:
@@ -48,6 +80,9 @@ class CodeEval:
         self, references: Sequence[str], predictions: Sequence[Sequence[str]], k: Sequence[int] = (1, 10, 100), **_: Any
     ) -> tuple[dict[str, float], dict[str, Any]]:
         """({"pass@1": ...}, {}): a program passes if it and its test finish in three seconds without raising."""
+        from evals import sandbox
+        from evals.benchmarks._scoring import pass_at_k
+
         jobs = [(program, test) for test, each in zip(references, predictions, strict=True) for program in each]
         if jobs == [self.LOADING]:
             return {}, {}

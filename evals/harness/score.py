@@ -10,6 +10,7 @@ evals/harness/tasks.py, checkpoints in evals/harness/models.py and evals/harness
 import contextlib
 import logging
 import random
+import traceback
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from functools import partial
 from typing import Any
@@ -22,6 +23,7 @@ from evals.harness.models import Subject, Weights, opened
 from evals.harness.resume import Memory
 from evals.harness.tasks import running, tasks_of
 from refinery.errors import UserError
+from refinery.models.local.devices import is_out_of_memory, release_memory
 from refinery.models.replies import THOUGHTS
 from refinery.models.tokens import opens_thoughts
 from refinery.records import Example, Score, digest
@@ -60,7 +62,7 @@ def evaluate(
     standing = results.standing(store, checkpoint)
     asked = _Asked(settings, heldout, select, judge)
     scores = []
-    with opened(model), results.Writer(store) as writer:
+    with _explaining_memory(model), opened(model), results.Writer(store) as writer:
         asked.refuse(benchmarks, model)
         ready = [asked.ready(benchmark, model, warn) for benchmark in benchmarks]
         for benchmark in benchmarks:
@@ -93,6 +95,21 @@ def evaluate(
                     store.add_scores(found)  # the most recently requested evaluation counts
             scores += found
     return scores
+
+
+@contextlib.contextmanager
+def _explaining_memory(subject: Subject) -> Iterator[None]:
+    """Batches have shrunk to one item by the time that this error arrives."""
+    try:
+        yield
+    except Exception as error:
+        if not is_out_of_memory(error):
+            raise
+        traceback.clear_frames(error.__traceback__)
+        release_memory()
+        narrower = "set `dtype: bfloat16` in evaluate, " if subject.dtype == "float32" else ""
+        cure = f"{narrower}end other programs on the GPU, or evaluate on a larger one; the answers so far are kept"
+        raise UserError(f"{subject.place}: out of memory in evaluation, whatever evaluate.batch_size; {cure}") from None
 
 
 def _is_shared(checkpoint: str, benchmark: str, subject: Subject, settings: EvaluateSpec) -> bool:
@@ -150,8 +167,11 @@ class _Asked:
         if parts.whole(benchmark) in self._parted:
             described["items"] = "final" if benchmark == parts.whole(benchmark) else "choosing"
         if warn and _by_likelihood(tasks) and fingerprints.chats(tasks) and _thinks_first(subject):
-            cure = "take benchmarks of written answers, or chat_template_kwargs: {enable_thinking: false}"
+            cure = "take generative benchmarks, or chat_template_kwargs: {enable_thinking: false}"
             warn(f"warning: {benchmark}: its choices are ranked where {subject.place} would begin to think; {cure}")
+        if warn and (limit := self._settings.limit) and len(tasks) > 1:
+            items = sum(min(limit, len(task.eval_docs)) for task in tasks.values())
+            warn(f"note: {benchmark}: `limit: {limit}` applies to each of its {len(tasks)} tasks: {items:,} items")
         if warn and (wanted := fingerprints.shortened(tasks)):
             ends = f"answers end at {described['max_tokens']} tokens, not at {wanted}"
             warn(f"warning: {benchmark}: {ends}: the model's context holds {subject.context} with the prompt")

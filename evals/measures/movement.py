@@ -25,6 +25,7 @@ from evals import stats
 from evals.compare.items import MOVEMENT
 from evals.harness.answer_form import REFUSES
 from refinery.errors import UserError
+from refinery.models.local.devices import release_memory
 from refinery.models.replies import without_thinking
 from refinery.models.tokens import context_of, continuation_ids, prompt_ids
 from refinery.records import Sample, Score, digest
@@ -40,6 +41,16 @@ MOST_TOKENS = 512
 """Tokens of an answer that are measured; the rest is left out."""
 CHUNK = 256
 """Positions per chunk; the float32 copies of their logits dominate memory."""
+WAITING_LOGITS = 4 << 30
+"""Bytes of the base's logits that wait in the CPU's memory at a time."""
+PIECE = 1 << 22
+"""Weights whose distance is taken at a time, in float64 on the CPU."""
+
+Text = tuple[str, str]
+"""A prompt and an answer."""
+Ids = tuple[list[int], list[int]]
+"""Their tokens."""
+Distance = tuple[float, dict[str, float], int]
 
 
 class Asked(NamedTuple):
@@ -69,6 +80,7 @@ class Movement:
     about: Mapping[str, Any]
     """What else must be equal for two measurements to be comparable (dtype, device)."""
     _base: tuple[Any, Any] | None = None
+    _device: Any = None
 
     def measure(self, checkpoint: str) -> list[Score]:
         """Return the checkpoint's movement scores, reusing stored ones. Only the weight distance if no benchmark has
@@ -98,23 +110,21 @@ class Movement:
     def _measured(
         self, checkpoint: str, asked: Mapping[str, Sequence[Asked]], found: Mapping[str, dict[str, Any]]
     ) -> list[Score]:
-        if self._base is None:
-            self._base = self.open_model(self.base)
-        before, tokenizer = self._base
-        model, own_tokenizer = self.open_model(checkpoint)
-        common = vocabulary(model, own_tokenizer, before, tokenizer)
+        texts = [(each.prompt, text) for some in asked.values() for each in some for text in (each.base, each.own)]
+        along, (whole, layers, size) = self._compare(checkpoint, list(dict.fromkeys(texts)))
         scores: list[Score] = []
         samples: list[Sample] = []
         for kind, some in asked.items():
             name, fingerprint = f"{PREFIX}/{kind}", digest(found[kind])
-            rows = [_moved(before, model, tokenizer, each, common) | _said(each.own) for each in some]
+            rows = [
+                _moved(along[each.prompt, each.base], along[each.prompt, each.own]) | _said(each.own) for each in some
+            ]
             for metric in dict.fromkeys(key for row in rows for key in row):
                 own = [(each.item, row[metric]) for each, row in zip(some, rows, strict=True) if metric in row]
                 value = stats.t_mean([number for _, number in own])
                 interval = (value.value, value.low, value.high, len(own))
                 scores.append(Score(checkpoint, name, metric, *interval, fingerprint, False, found[kind]))
                 samples += [Sample(checkpoint, name, metric, i, v, "", "", "", fingerprint) for i, v in own]
-        whole, layers, size = distance(model.state_dict(), before.state_dict(), common)
         weights = found["weights"]
         told = {**weights, "layers": layers}
         name = f"{PREFIX}/weights"
@@ -123,6 +133,40 @@ class Movement:
         self.store.add_samples(samples)
         self.store.add_scores(scores)
         return scores
+
+    def _compare(self, checkpoint: str, texts: Sequence[Text]) -> tuple[dict[Text, dict[str, float]], Distance]:
+        """Return the measures along each text, and the distance of the weights. A GPU holds one model at a time: the
+        base computes a group of texts and then waits in the CPU's memory, with its logits, for the checkpoint."""
+        if self._base is None:
+            self._base = self.open_model(self.base)
+            self._device = self._base[0].device
+        before, tokenizer = self._base
+        on_cpu, context = self._device.type == "cpu", context_of(before.config)
+        ids = {text: pair for text in texts if (pair := _token_ids(tokenizer, context, *text))}
+        along: dict[Text, dict[str, float]] = {text: {} for text in texts}
+        token_bytes = before.config.get_text_config().vocab_size * before.dtype.itemsize
+        for group in [list(ids)] if on_cpu else _groups(ids, WAITING_LOGITS // token_bytes):
+            model = None
+            waiting = {} if on_cpu else self._base_logits({text: ids[text] for text in group})
+            model, own_tokenizer = self.open_model(checkpoint)
+            common = vocabulary(model, own_tokenizer, before, tokenizer)
+            for text in group:
+                logits_before = _logits(before, *ids[text]) if on_cpu else waiting.pop(text)
+                along[text] = _divergences(logits_before, _logits(model, *ids[text]), ids[text][1], common)
+        assert model is not None
+        return along, distance(model.state_dict(), before.state_dict(), common)
+
+    def _base_logits(self, ids: Mapping[Text, Ids]) -> dict[Text, "torch.Tensor"]:
+        """Return the base's logits on the CPU, and leave the base there too."""
+        assert self._base is not None
+        before = self._base[0]
+        release_memory()
+        try:
+            before.to(self._device)
+            return {text: _logits(before, *pair).cpu() for text, pair in ids.items()}
+        finally:
+            before.to("cpu")
+            release_memory()
 
     def _asked(self, checkpoint: str, names: Sequence[str]) -> list[Asked]:
         sql = """SELECT b.benchmark || '/' || b.item AS item, b.benchmark, b.prompt, b.response AS base,
@@ -158,14 +202,22 @@ def _said(text: str) -> dict[str, float]:
 # ---- along an answer
 
 
-def _moved(before: Any, now: Any, tokenizer: Any, asked: Asked, common: int | None) -> dict[str, float]:
+def _moved(along_base: Mapping[str, float], along_own: Mapping[str, float]) -> dict[str, float]:
     """Return one item's measures; those along an empty answer are omitted."""
-    found: dict[str, float] = {}
-    if along := along_answer(before, now, tokenizer, asked.prompt, asked.base, common):
-        found |= {"forward_kl": along["before_now"], "base_nll": along["nll_now"]}
-    if along := along_answer(before, now, tokenizer, asked.prompt, asked.own, common):
-        found |= {"reverse_kl": along["now_before"], "entropy": along["entropy_now"]}
-    return found
+    forward = {"forward_kl": along_base["before_now"], "base_nll": along_base["nll_now"]} if along_base else {}
+    return forward | ({"reverse_kl": along_own["now_before"], "entropy": along_own["entropy_now"]} if along_own else {})
+
+
+def _groups(ids: Mapping[Text, Ids], tokens: int) -> list[list[Text]]:
+    """Split the texts into groups of about so many answer tokens; there is always one."""
+    groups, filled = [list[Text]()], 0
+    for text, (_, answer) in ids.items():
+        if groups[-1] and filled + len(answer) > tokens:
+            groups.append([])
+            filled = 0
+        groups[-1].append(text)
+        filled += len(answer)
+    return groups
 
 
 def vocabulary(now: Any, own_tokenizer: Any, before: Any, tokenizer: Any) -> int | None:
@@ -189,24 +241,30 @@ def along_answer(
     """Means over the answer's tokens, nats: before_now KL(before || now), now_before KL(now || before), nll_now and
     entropy_now; over the first `common` tokens of the vocabulary. Empty if the answer is empty or no prompt token fits
     in the context."""
+    ids = _token_ids(tokenizer, context_of(now.config), prompt, answer)
+    return _divergences(_logits(before, *ids), _logits(now, *ids), ids[1], common) if ids else {}
+
+
+def _token_ids(tokenizer: Any, context: int | None, prompt: str, answer: str) -> Ids | None:
+    """None if the answer is empty or no prompt token fits in the context."""
+    head, tail = prompt_ids(tokenizer, prompt, {}), continuation_ids(tokenizer, answer)[:MOST_TOKENS]
+    head = head[max(0, len(head) + len(tail) - context) :] if context else head
+    return (head, tail) if head and tail else None
+
+
+def _divergences(before: "torch.Tensor", now: "torch.Tensor", tail: list[int], common: int | None) -> dict[str, float]:
+    """The means of `along_answer`, from both models' logits."""
     import torch
 
-    head, tail = prompt_ids(tokenizer, prompt, {}), continuation_ids(tokenizer, answer)[:MOST_TOKENS]
-    context = context_of(now.config) or len(head) + len(tail)
-    head = head[max(0, len(head) + len(tail) - context) :]
-    if not tail or not head:
-        return {}
     sums = {"before_now": 0.0, "now_before": 0.0, "nll_now": 0.0, "entropy_now": 0.0}
-    with torch.no_grad():
-        logits = [_logits(model, head, tail) for model in (before, now)]
-        for start in range(0, len(tail), CHUNK):
-            rows = slice(start, start + CHUNK)
-            p, q = (torch.log_softmax(each[rows, :common].float(), -1) for each in logits)
-            targets = torch.tensor(tail[rows], device=q.device)[:, None]
-            sums["before_now"] += float((p.exp() * (p - q)).sum())
-            sums["now_before"] += float((q.exp() * (q - p)).sum())
-            sums["entropy_now"] -= float((q.exp() * q).sum())
-            sums["nll_now"] -= float(q.gather(-1, targets).sum())
+    for start in range(0, len(tail), CHUNK):
+        rows = slice(start, start + CHUNK)
+        p, q = (torch.log_softmax(each[rows, :common].to(now.device).float(), -1) for each in (before, now))
+        targets = torch.tensor(tail[rows], device=q.device)[:, None]
+        sums["before_now"] += float((p.exp() * (p - q)).sum())
+        sums["now_before"] += float((q.exp() * (q - p)).sum())
+        sums["entropy_now"] -= float((q.exp() * q).sum())
+        sums["nll_now"] -= float(q.gather(-1, targets).sum())
     return {name: total / len(tail) for name, total in sums.items()}
 
 
@@ -215,25 +273,25 @@ def _logits(model: Any, head: Sequence[int], tail: Sequence[int]) -> "torch.Tens
     import torch
 
     ids = torch.tensor([[*head, *tail]], device=model.device)
-    logits: torch.Tensor = model(input_ids=ids, use_cache=False, logits_to_keep=len(tail) + 1).logits[0, :-1]
-    return logits
+    with torch.no_grad():
+        logits: torch.Tensor = model(input_ids=ids, use_cache=False, logits_to_keep=len(tail) + 1).logits
+    return logits[0, -len(tail) - 1 : -1]
 
 
 # ---- weights
 
 
-def distance(
-    now: Mapping[str, Any], before: Mapping[str, Any], common: int | None = None
-) -> tuple[float, dict[str, float], int]:
+def distance(now: Mapping[str, Any], before: Mapping[str, Any], common: int | None = None) -> Distance:
     """Return (overall, by layer, number of weights) of |now - before| / |before|, Euclidean, in float64. A layer is a
     weight's name up to its first number, or the full name. Matrices with one row per token use the first `common` rows.
     Raises UserError if a weight is missing or has another shape."""
     squares: dict[str, np.ndarray] = {}
     size = 0
     for name, old, new in _pairs(now, before, common):
-        old, new = old.double(), new.double().to(old.device)
-        both = np.array([float(((new - old) ** 2).sum()), float((old**2).sum())])
-        squares[_layer(name)] = squares.get(_layer(name), np.zeros(2)) + both
+        for pieces in zip(old.flatten().split(PIECE), new.flatten().split(PIECE), strict=True):
+            start, end = (piece.cpu().double() for piece in pieces)
+            both = np.array([float(((end - start) ** 2).sum()), float((start**2).sum())])
+            squares[_layer(name)] = squares.get(_layer(name), np.zeros(2)) + both
         size += old.numel()
     moved, length = np.sum(list(squares.values()), axis=0)
     layers = {name: float(np.sqrt(a / b)) if b else 0.0 for name, (a, b) in squares.items()}

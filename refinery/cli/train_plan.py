@@ -6,9 +6,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass, replace
 from functools import lru_cache
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
-
-import yaml
+from typing import Any
 
 from refinery import old_names
 from refinery.cli.printing import add, console, number, print_json, table
@@ -17,8 +15,9 @@ from refinery.errors import UserError
 from refinery.graph.steps import is_complete
 from refinery.models import identity
 from refinery.models.files.gguf import is_gguf
+from refinery.models.local.devices import Machine, format_bytes, using_device
 from refinery.models.settings import ModelSpec
-from refinery.models.weights import resolve, weight_files, why
+from refinery.models.weights import resolve, weight_files
 from refinery.pipeline.context import NotRefined, RunContext
 from refinery.pipeline.progress import Progress, tokens
 from refinery.pipeline.train import Cell, Cells
@@ -27,11 +26,14 @@ from refinery.spec.catalog import METHODS, module
 from refinery.spec.spec import Spec
 from refinery.store.store import Store, looked_at
 from trainers.distill import teacher_check as gate
+from trainers.fitting import Workload, advise, choose_settings, fits, usable_memory
 from trainers.job import TrainJob, course, directory, fingerprint, parent
-from trainers.processes import gpu_memory
+from trainers.memory_check import Samples, sharing_processes, training_machine, variants
+from trainers.memory_estimate import load_shapes
 
-if TYPE_CHECKING:
-    from trainers.fitting import Fitting
+STATES = {"stands": "complete"}
+"""How the table words the states of the JSON output."""
+UNLIMITED = Machine("cpu", 1 << 60)
 
 
 @dataclass(frozen=True)
@@ -51,10 +53,12 @@ class Planned:
     tokens: int | None
     """Prompts and answers of all steps; what is generated on the way is not counted."""
     memory: int | None
-    """Bytes; see trainers/memory_estimate.py."""
+    """Bytes on each device; see trainers/memory_estimate.py."""
     fingerprint: str
     advice: str = ""
-    """If `memory` exceeds the GPU's: how to make the job fit."""
+    """If `memory` exceeds the device's: how to make the job fit."""
+    chosen: str = ""
+    """The settings that are chosen automatically to make it fit; `memory` is with them."""
 
 
 @dataclass(frozen=True)
@@ -94,13 +98,20 @@ def size_of(text: str) -> int:
     return int(float(found[1]) * 2**30)
 
 
+def machine_of(text: str) -> Machine:
+    """The GPUs of `--memory`: "24GB", or "4x80GB" for several."""
+    several = re.fullmatch(r"\s*([1-9]\d*)\s*x(.*)", text, re.IGNORECASE)
+    return Machine("cuda", size_of(several[2]), int(several[1])) if several else Machine("cuda", size_of(text))
+
+
 def show_train_plan(spec: Spec, as_json: bool = False, memory: str | None = None) -> None:
-    """Print the plan without creating a missing store. `memory`: GPU memory to plan for, instead of the local GPU's."""
+    """Print the plan without creating a missing store. `memory`: the GPUs to plan for, instead of this machine."""
     if spec.train is None:
         raise UserError("there is no train: in the spec, nothing to train")
-    there = size_of(memory) if memory else gpu_memory()
+    with using_device(spec.device):
+        machine = machine_of(memory) if memory else training_machine()
     with looked_at(spec.store_path) as store:
-        jobs, gates = everything(spec, store, there)
+        jobs, gates = everything(spec, store, machine)
     unknown = f"the final ones of {len(spec.train.methods)} methods follow the grid" if spec.train.tune else ""
     if as_json:
         return print_json({"jobs": jobs, "gates": gates, "note": unknown})
@@ -109,26 +120,35 @@ def show_train_plan(spec: Spec, as_json: bool = False, memory: str | None = None
     )
     for job in jobs:
         label = job.cell if job.role != "stage" else f"{job.cell}, {job.name.rpartition('@')[2]}"
-        memory = _size(job.memory) if job.memory else ""
+        memory = format_bytes(job.memory) if job.memory else ""
         size = tokens(job.tokens) if job.tokens is not None else ""
-        add(found, label, job.method, job.state, number(job.rows), number(job.steps), size, memory)
+        add(
+            found,
+            label,
+            job.method,
+            STATES.get(job.state, job.state),
+            number(job.rows),
+            number(job.steps),
+            size,
+            memory,
+        )
     out = console()
     out.print(found)
-    said = [(job.cell, words) for job in jobs for words in (job.why, job.advice) if words]
+    said = [(job.cell, words) for job in jobs for words in (job.why, job.chosen, job.advice) if words]
     for words in dict.fromkeys(words for _, words in said):
         cells = ", ".join(dict.fromkeys(cell for cell, each in said if each == words))
         out.print(f"{cells}: {words}", highlight=False, markup=False, soft_wrap=True)
-    if there and all(job.memory for job in jobs) and not any(job.advice for job in jobs):
-        out.print(f"every training fits a GPU of {_size(there)}")
+    if machine.device != "cpu" and any(job.memory for job in jobs) and all(_fits(job) for job in jobs):
+        out.print(f"every training run fits {machine}")
     for one in gates:
         out.print(f"gate {one.training}: {one.says}", highlight=False, markup=False, soft_wrap=True)
     if unknown:
         out.print(unknown, style="dim")
 
 
-def everything(spec: Spec, store: Store, there: int | None = None) -> tuple[list[Planned], list[Gated]]:
-    """All jobs of all points of the matrix, each training run measured once; and their gates. `there`: GPU memory in
-    bytes."""
+def everything(spec: Spec, store: Store, machine: Machine | None = None) -> tuple[list[Planned], list[Gated]]:
+    """All jobs of all points of the matrix, each training run measured once; and their gates. `machine`: by default
+    a CPU with any amount of memory."""
     jobs: list[Planned] = []
     known: dict[str, Planned] = {}
     gates: dict[tuple[str, str], Gated] = {}
@@ -141,14 +161,15 @@ def everything(spec: Spec, store: Store, there: int | None = None) -> tuple[list
                 raise
             jobs.append(Planned(point.label, "", "", "", "failed", str(error), None, None, None, None, ""))
             continue
+        samples = Samples(point.spec)
         for cell in cells:
             label = " ".join(filter(None, [point.label, cell.label if isinstance(cell, Cell) else cell.cell]))
             if isinstance(cell, Planned):
-                jobs.append(replace(cell, cell=label))
+                jobs.append(replace(cell, cell=label, **_before_refinement(samples, cell.name, machine)))
                 continue
             for job in cell.jobs:
                 if (name := fingerprint(job)) not in known:
-                    known[name] = planned(cell, job, store, there)
+                    known[name] = planned(cell, job, store, machine)
                 jobs.append(replace(known[name], cell=label, name=job.name, role=job.role))
                 for one in _gated(point.spec, label, job, store):
                     gates.setdefault((job.name, one.fingerprint), one)
@@ -170,12 +191,9 @@ def _gated(spec: Spec, label: str, job: TrainJob, store: Store) -> Iterator[Gate
     yield Gated(label, question.fingerprint(), bool(rows), says)
 
 
-def _size(size: int) -> str:
-    """12 GiB, 1.4 GiB, 340 MiB."""
-    for scale, unit in ((2**30, "GiB"), (2**20, "MiB")):
-        if size >= scale:
-            return f"{size / scale:.0f} {unit}" if size >= 10 * scale else f"{size / scale:.1f} {unit}"
-    return f"{size / 2**10:.0f} KiB"
+def _fits(job: Planned) -> bool:
+    """A job of no steps needs no memory."""
+    return (bool(job.memory) or job.steps == 0) and not job.advice
 
 
 def all_cells(cells: Cells) -> Iterator[Cell | Planned]:
@@ -191,75 +209,62 @@ def all_cells(cells: Cells) -> Iterator[Cell | Planned]:
                 yield Planned(label, name, method.method, role, "new", why, None, None, None, None, "")
 
 
-def planned(cell: Cell, job: TrainJob, store: Store, there: int | None = None) -> Planned:
+def planned(cell: Cell, job: TrainJob, store: Store, machine: Machine | None = None) -> Planned:
     known, stands = store.checkpoint(fingerprint(job)), (directory(job) / "manifest.json").exists()
     states = {"failed": "failed", "running": "unfinished"}
     state = "stands" if stands else states.get(known["status"] if known else "", "new")
     why = str((known["manifest"] or {}).get("error", "")) if known and state == "failed" else ""
     size: dict[str, Any] = dict.fromkeys(("rows", "steps", "tokens", "memory"))
     try:
-        size = measured(job, there)
+        size = measured(job, machine)
         told = "; ".join(size.pop("told"))
-        size["advice"] = "" if stands else size["advice"]
+        size |= {"advice": "", "chosen": ""} if stands else {}
         why = why or told
     except UserError as error:
         why = why or str(error)
     return Planned(cell.label, job.name, job.method, job.role, state, why, **size, fingerprint=fingerprint(job))
 
 
-def measured(job: TrainJob, there: int | None = None) -> dict[str, Any]:
-    """Return a job's rows, steps, tokens and memory, and how to fit it on a GPU with `there` bytes. For weights derived
-    from another run's, return that run's figures."""
-    from trainers.fitting import fits, fitting
-    from trainers.memory_estimate import footprint
-
+def measured(job: TrainJob, machine: Machine | None = None) -> dict[str, Any]:
+    """Return a job's rows, steps, tokens and memory, and how it fits the machine. For weights derived from another
+    run's, return that run's figures."""
     method = module(METHODS, job.method)
     if hasattr(method, "change") and job.params.init:
         return {"rows": 0, "steps": 0, "tokens": 0, "memory": None, "told": [], "advice": ""}
     if hasattr(method, "change"):
-        return measured(parent(job, method.AFTER), there)
+        return measured(parent(job, method.AFTER), machine)
     switches = json.dumps(dict(job.chat_template_kwargs))
     tokenizer, model = _loaded(job.origin or job.model, job.revision, job.trust_remote_code, switches)
-    if job.params.packing:
-        from trainers.sft.packing import check_packing
-
-        check_packing(job.name, model)
-    found = course(job, tokenizer)
-    memory = footprint(job, found, model, on_gpu=there is not None).total
-    steps = job.params.last_step(found.steps)
-    size = {"rows": len(found.prepared.rows), "steps": steps, "tokens": sum(found.tokens()[:steps])}
-    advice = "" if there is None or fits(memory, there) else _advice(memory, there, fitting(job, found, model, there))
-    return {**size, "memory": memory, "told": found.told, "advice": advice}
+    planned = course(job, tokenizer)
+    steps = job.params.last_step(planned.steps)
+    size = {"rows": len(planned.prepared.rows), "steps": steps, "tokens": sum(planned.tokens()[:steps])}
+    return {**size, "told": planned.told, **_memory(Workload(job, planned, model), machine)}
 
 
-def _advice(memory: int, there: int, found: "Fitting | None") -> str:
-    needs = f"may need more than a GPU of {_size(there)} has"
-    if found is None:
-        return f"{needs}, whatever the settings: train with FSDP on several, or a smaller model"
-    return f"{needs}; {_size(found.memory)} with {_flow(found.changes)}"
+def _before_refinement(samples: Samples, name: str, machine: Machine | None) -> dict[str, Any]:
+    """Return the memory of a method whose rows are not known yet, from its source's; with a grid, the largest."""
+    try:
+        workloads = filter(None, map(samples.workload, variants(samples.spec, name)))
+        return max((_memory(each, machine) for each in workloads), key=lambda size: size["memory"], default={})
+    except UserError:  # the model is not here; the rows' own note is what matters first
+        return {}
 
 
-def _flow(values: dict[str, Any]) -> str:
-    """Format values as in a spec, on one line."""
-    return yaml.safe_dump(values, default_flow_style=True, sort_keys=False, width=1000).strip()[1:-1]
+def _memory(workload: Workload, machine: Machine | None) -> dict[str, Any]:
+    """Return the fields of Planned that are about memory."""
+    machine = machine or UNLIMITED
+    machine = replace(machine, count=sharing_processes([workload.job.params], machine.count))
+    chosen = choose_settings(workload, machine)
+    assert chosen is not None
+    if fits(chosen.memory, usable_memory(workload.job, machine)):
+        return {"memory": chosen.memory, "chosen": f"will train with {chosen}" if str(chosen) else "", "advice": ""}
+    return {"memory": chosen.memory, "advice": f"may not fit {machine}; {advise([workload], machine)}"}
 
 
 @lru_cache(maxsize=1)
 def _loaded(model: str, revision: str | None, trust_remote_code: bool, switches: str) -> tuple[Any, Any]:
-    """Load the tokenizer and a model skeleton. `switches`: chat template options as JSON."""
-    from transformers import AutoTokenizer
-
-    from refinery.models.tokens import switch
-    from refinery.models.transformers import resolve
-    from trainers.memory_estimate import skeleton
-
-    options = {"revision": revision, "trust_remote_code": trust_remote_code}
-    try:
-        tokenizer = AutoTokenizer.from_pretrained(resolve(model), **options)
-        switch(tokenizer, json.loads(switches), f"model {model}")
-        return tokenizer, skeleton(model, revision, trust_remote_code)
-    except (OSError, ValueError) as error:
-        raise UserError(f"model {model}: {why(model, revision, error)}") from error
+    """`switches`: chat template options as JSON."""
+    return load_shapes(model, revision, trust_remote_code, json.loads(switches))
 
 
 old_names.keep(__name__)

@@ -8,7 +8,7 @@ once and runs as a whole (refinery/graph/table_step.py).
 """
 
 import gc
-from collections.abc import AsyncIterator, Iterator, Mapping
+from collections.abc import AsyncIterator, Iterator, Mapping, Sequence
 from contextlib import ExitStack, asynccontextmanager, contextmanager
 
 from refinery.graph.cluster.limits import check_tables
@@ -16,12 +16,14 @@ from refinery.graph.load_sources import Arrivals, arriving
 from refinery.graph.results import Callback, StepProgress, StepResult
 from refinery.graph.rows import Cluster
 from refinery.graph.run_step import Runner
-from refinery.graph.steps import Resolved, data_fingerprint, located, resolve, stands, step_fingerprints, tally
+from refinery.graph.steps import Resolved, Step, data_fingerprint, located, resolve, stands, step_fingerprints, tally
 from refinery.graph.table_step import without_writing
 from refinery.models import event_loop
 from refinery.models.cache import Counts
+from refinery.models.local.devices import release_memory
 from refinery.models.services import Services
 from refinery.models.settings import ModelSpec
+from refinery.models.vllm import share_gpus
 from refinery.ops._context import Provider
 from refinery.records import SOURCE, digest
 from refinery.spec.spec import Spec
@@ -74,10 +76,16 @@ def run_graph(
                 check_tables(steps, store, {name: each.rows for name, each in sources.coming.items()})
                 there = [step for step in steps if not step.is_table and not stands(store, step.fingerprint)]
                 cluster.check({name: spec.models[name] for step in there for name in step.models})
-            async with _services(located(spec, found), store, journal, identities, provider) as services:
-                for step in steps:
+            models = located(spec, found)
+            models = models if cluster else share_gpus(models, [step.models for step in steps])
+            async with _services(models, store, journal, identities, provider) as services:
+                for index, step in enumerate(steps):
+                    if isinstance(services, Services) and not provider and not cluster:
+                        await _release_idle(services, step, steps[index:])
                     step = step if writes else without_writing(step)
-                    runner = Runner(step, spec, store, journal, run_id, services, tell, sources, cluster=cluster)
+                    runner = Runner(
+                        step, spec, store, journal, run_id, services, tell, sources, cluster=cluster, may_batch=writes
+                    )
                     results[step.name] = await runner.bring_up()
                 await sources.stored(sources.coming, tell)
         return {**_read(store, sources), **results}
@@ -89,6 +97,18 @@ def run_graph(
         stack.enter_context(_few_collections())
         take_left(store)
         return event_loop.run(bring_up(stack.enter_context(Journal(store)), run_id))
+
+
+async def _release_idle(services: Services, step: Step, remaining: Sequence[Step]) -> None:
+    """Close the local models that `step` does not use, if it needs the room for another or no later step uses them. One
+    with a budget stays, since it counts what it has spent."""
+    specs = services.specs
+    needs_room = any(specs[name].backend != "openai" for name in step.models)
+    needed = [specs[name] for each in ([step] if needs_room else remaining) for name in each.models]
+    opened = [name for name in services.usage() if specs[name].backend != "openai" and not specs[name].budget]
+    if idle := [name for name in opened if specs[name] not in needed]:
+        await services.release(idle)
+        release_memory()
 
 
 @contextmanager

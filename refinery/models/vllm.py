@@ -14,9 +14,11 @@ import signal
 import socket
 import subprocess
 import tempfile
+import threading
 import time
 import urllib.error
 import urllib.request
+from collections.abc import Collection, Iterable, Mapping
 from pathlib import Path
 from typing import Any
 
@@ -24,9 +26,10 @@ from pydantic import SecretStr
 
 from refinery.errors import UserError
 from refinery.models.interface import Likelihood
+from refinery.models.local.devices import release_memory
 from refinery.models.openai import OpenAIModel
 from refinery.models.settings import ModelSpec, program
-from refinery.models.weights import adapter_folder, resolve, tokenizer_place
+from refinery.models.weights import adapter_folder, folder_here, resolve, tokenizer_place, weight_files
 from refinery.records import Message
 from refinery.versions import install_command
 
@@ -37,6 +40,13 @@ GRACE = 10.0
 LAST_LINES = 8
 ACCELERATORS = ("nvidia[0-9]*", "kfd", "dxg", "accel*")
 """Device files of Nvidia, AMD, WSL and others."""
+SHARE = "--gpu-memory-utilization"
+ALL_ENGINES = 0.88
+"""Share of a GPU that several models divide among them; the rest is for their processes' CUDA contexts."""
+
+_NO_ROOM = re.compile(r"gpu.memory.utilization", re.IGNORECASE)
+_STARTING = threading.Lock()
+"""vLLM measures the GPU's free memory while it starts, and fails if another engine changes it meanwhile."""
 
 WATCH = 'exec 3<&0; { read -r _ <&3 && exit; kill -s TERM -- "-$0"; sleep 3; kill -s KILL -- "-$0"; } &'
 """A watchdog shell that kills the given process group when its stdin closes without a line, i.e. when the run has died.
@@ -60,6 +70,12 @@ class VllmServer:
         self.stopping = False
 
     def __enter__(self) -> "VllmServer":
+        with _STARTING:
+            release_memory()  # vLLM refuses to start unless its whole share is free
+            self._start()
+        return self
+
+    def _start(self) -> None:
         path = program(self.spec.command)
         if not path:
             raise UserError(
@@ -69,6 +85,7 @@ class VllmServer:
         port = _free_port()
         self.url = f"http://127.0.0.1:{port}/v1"
         environment = {**os.environ, "VLLM_API_KEY": self.key, "VLLM_NO_USAGE_STATS": "1", "DO_NOT_TRACK": "1"}
+        environment |= _visible_gpu(self.spec.device, self.place)
         with self.log.open("wb") as log:
             self._process = subprocess.Popen(
                 [path, *self._arguments(port)],
@@ -88,7 +105,6 @@ class VllmServer:
         except BaseException:
             self.stop()
             raise
-        return self
 
     def __exit__(self, *_: object) -> None:
         self.stop()
@@ -114,7 +130,9 @@ class VllmServer:
         """Return the error to raise if the server has exited, else None."""
         if self._process is None or self._process.poll() is None:
             return None
-        return UserError(f"{self.place}: vllm serve ended (exit code {self._process.returncode}); {self._last_lines()}")
+        lines = self._last_lines()
+        cure = f"; end what else uses the GPU, or set its share: args: [{SHARE}=0.5]" if _NO_ROOM.search(lines) else ""
+        return UserError(f"{self.place}: vllm serve ended (exit code {self._process.returncode}); {lines}{cure}")
 
     def _arguments(self, port: int) -> list[str]:
         spec = self.spec
@@ -210,6 +228,57 @@ class VllmModel(OpenAIModel):
         while (error := self.server.died()) is None:
             await asyncio.sleep(0.5)
         self.servers.halt(error)
+
+
+def declared_share(spec: ModelSpec) -> float | None:
+    """Return the share of the GPU that the entry's `args` give its engine, if they do."""
+    match = re.search(rf"{SHARE}[= ]([\d.]+)", " ".join(spec.args).replace("_", "-"))
+    return float(match[1]) if match else None
+
+
+def with_share(spec: ModelSpec, share: float) -> ModelSpec:
+    """Return the entry with that share of the GPU, unless it names its own. Its identity stays the same."""
+    if spec.backend != "vllm" or declared_share(spec) is not None:
+        return spec
+    return spec.model_copy(update={"args": [*spec.args, f"{SHARE}={max(share, 0.01):.2f}"]})
+
+
+def share_gpus(models: Mapping[str, ModelSpec], groups: Iterable[Collection[str]]) -> dict[str, ModelSpec]:
+    """Return the models with a share of the GPU for each engine that runs beside another local model on one GPU, since
+    vLLM's default is 92%. `groups`: the names that run at the same time. Shares follow the size of the weights."""
+    shares: list[tuple[ModelSpec, float]] = []
+    for group in groups:
+        local = [models[name] for name in group if models[name].backend != "openai" and models[name].device != "cpu"]
+        local = [spec for index, spec in enumerate(local) if spec not in local[:index]]  # equal entries are one model
+        for engine in (spec for spec in local if spec.backend == "vllm"):
+            beside = [spec for spec in local if _gpu_index(spec.device) == _gpu_index(engine.device)]
+            if len(beside) > 1 and declared_share(engine) is None:
+                left = ALL_ENGINES - sum(declared_share(spec) or 0 for spec in beside)
+                sizes = [_weight_bytes(spec) for spec in beside if declared_share(spec) is None]
+                shares.append((engine, left * (_weight_bytes(engine) / sum(sizes) if all(sizes) else 1 / len(sizes))))
+    least = {name: [share for engine, share in shares if engine == spec] for name, spec in models.items()}
+    return {name: with_share(spec, min(least[name])) if least[name] else spec for name, spec in models.items()}
+
+
+def _weight_bytes(spec: ModelSpec) -> int:
+    """0 if the weights are not on this machine."""
+    place = folder_here(spec.model, spec.revision)
+    return sum(file.stat().st_size for file in weight_files(place)) if place else 0
+
+
+def _gpu_index(device: str) -> int:
+    number = device.removeprefix("cuda:")
+    return int(number) if number.isdigit() else 0
+
+
+def _visible_gpu(device: str, place: str) -> dict[str, str]:
+    """Return the variable that confines an engine to `device: cuda:N`, counted among the GPUs visible here."""
+    if not device.startswith("cuda:"):
+        return {}
+    index, visible = _gpu_index(device), os.environ.get("CUDA_VISIBLE_DEVICES")
+    if visible is not None and index >= len(visible.split(",")):
+        raise UserError(f"{place}: there is no {device} among CUDA_VISIBLE_DEVICES={visible}")
+    return {"CUDA_VISIBLE_DEVICES": str(index) if visible is None else visible.split(",")[index]}
 
 
 def arithmetic(dtype: str, devices: Path = Path("/dev"), processor: Path = Path("/proc/cpuinfo")) -> str:

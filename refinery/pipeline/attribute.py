@@ -6,7 +6,8 @@ Results are kept in the store and shown wherever rows are shown (refinery/store/
 import hashlib
 import json
 from collections import Counter
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
@@ -21,6 +22,14 @@ from evals.harness.models import Weights
 from refinery.data.files import absent
 from refinery.data.settings import SourceSpec, SplitSpec
 from refinery.errors import UserError, did_you_mean
+from refinery.models.local.devices import (
+    describe_device,
+    find_machine,
+    format_bytes,
+    is_out_of_memory,
+    release_memory,
+    using_device,
+)
 from refinery.pipeline.compare import Place
 from refinery.pipeline.context import RunContext
 from refinery.pipeline.progress import Progress
@@ -36,6 +45,8 @@ MOST = 200
 """Maximum lost items, and maximum gained items, whose gradients are taken; chosen by the digest of their ids."""
 NEAR = 3
 """Number of most similar lost items stored with a row."""
+BYTES_PER_WEIGHT = 21
+"""In float32: the weights, two directions, a gradient and the next one; and a byte for the sketch's signs."""
 COLUMNS = ("cost", "error", "gain", "loss", "near")
 """The fields of Cost that are stored and reported for a row."""
 
@@ -120,7 +131,7 @@ def attribute(
     if not step:
         raise UserError(f"which rows did {name} learn from? --rows FILE names them")
     length = cast(TrainParams, own.params).max_length if own else TrainParams.model_validate({}).max_length
-    with told.during("attribute"):
+    with told.during("attribute"), using_device(spec.device):
         context = RunContext(store, "", told)
         # external weights were trained on all rows of their file, regardless of this spec's split
         examples = context.examples(spec, step, "train" if own or rehearse else None)
@@ -132,7 +143,8 @@ def attribute(
         inputs = digest([checkpoints, handed_digest(examples), length, lost, gained, bool(rehearse)])
         by_id = {each.id: each for each in examples}
         found = [Cost(by_id[row["example_id"]], **{c: row[c] for c in COLUMNS}) for row in costs.kept(store, inputs)]
-        found = found or _costs(store, checkpoints, examples, length, (lost, gained), told)
+        with _explaining_memory():
+            found = found or _costs(spec, store, checkpoints, examples, length, (lost, gained), told)
         kept = [
             {"example_id": row.example.id, "place": number, "items": len(lost), "inputs": inputs}
             | {c: getattr(row, c) for c in COLUMNS}
@@ -141,6 +153,18 @@ def attribute(
         costs.keep(store, checkpoints[1], context.steps(spec)[step], kept, learnt=not rehearse)
     counts = [Counter(str(item["benchmark"]) for item in items) for items in changed]
     return Attribution(name, chosen, counts[0], counts[1], found, checkpoints[1], not rehearse, explained=len(lost))
+
+
+@contextmanager
+def _explaining_memory() -> Iterator[None]:
+    try:
+        yield
+    except Exception as error:
+        if not is_out_of_memory(error):
+            raise
+        needs = f"exact gradients need {BYTES_PER_WEIGHT} bytes per weight of the model"
+        cure = "take a larger GPU, or the CPU's memory with `--set device=cpu`"
+        raise UserError(f"attribute: out of memory on {find_machine()}: {needs}; {cure}") from None
 
 
 def _found(spec: Spec, rows: str) -> tuple[Spec, str]:
@@ -186,6 +210,7 @@ def _sampled(items: Sequence[Row]) -> list[Row]:
 
 
 def _costs(
+    spec: Spec,
     store: Store,
     checkpoints: tuple[str, str],
     examples: Sequence[Example],
@@ -200,8 +225,13 @@ def _costs(
     assert base is not None and trained is not None
     found = []
     for where, row in (("before", base), ("after", trained)):
+        release_memory()
         progress.doing = f"reading the weights {where} training"
-        model, tokenizer = Weights(row["path"], EvaluateSpec(dtype="float32"), base=base["path"]).weights()
+        exact = EvaluateSpec(dtype="float32")
+        model, tokenizer = Weights(row["path"], exact, base=base["path"], **spec.load_options).weights()
+        if where == "before":
+            needed = format_bytes(BYTES_PER_WEIGHT * model.num_parameters())
+            progress.note(f"gradients on {describe_device(dtype='float32')}; they need about {needed}")
         prepared = data.prepare(examples, tokenizer, max_length=length)
         groups = [_tokens(items, tokenizer, prepared.ending.token_id) for items in changed]
         total = len(prepared.rows) + sum(map(len, groups))

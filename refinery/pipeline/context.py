@@ -6,11 +6,13 @@ from dataclasses import dataclass, field
 
 from refinery.errors import UserError
 from refinery.graph.rows import Cluster
-from refinery.graph.run import run_graph
+from refinery.graph.run import StepProgress, StepResult, run_graph
 from refinery.graph.steps import Resolved, is_complete, resolved
+from refinery.models.local.devices import describe_device, is_out_of_memory, release_memory
+from refinery.params import marked
 from refinery.pipeline.progress import Progress
 from refinery.records import Example
-from refinery.spec.spec import Point, Spec
+from refinery.spec.spec import Point, Spec, asking
 from refinery.store.store import Row, Store
 from trainers import processes
 
@@ -34,6 +36,7 @@ class RunContext:
     fallen: dict[str, str] | None = None
     """Training runs not to retry, as fingerprint to reason: they crashed the processes of parallel_training.py, which
     then starts new ones. None outside those processes."""
+    _noted: set[str] = field(default_factory=set, init=False)
 
     def steps(self, spec: Spec) -> Mapping[str, str]:
         """Fingerprint of each source and step, by name. Computed once for each point of the matrix."""
@@ -54,10 +57,49 @@ class RunContext:
         if not is_complete(self.store, fingerprint):
             if name in spec.graph or processes.count() > 1:
                 command = spec.command("run", "--stage", "refine")
-                raise NotRefined(f'step "{name}" does not stand yet: `{command}` makes its rows')
+                raise NotRefined(f'step "{name}" is not complete; run `{command}` first')
             run_graph(spec.model_copy(update={"graph": {}}), self.store, run_id=self.id, progress=self.progress.step)
         found = (outcome.example for _, outcome in self.store.stream(fingerprint, split=split))
         return [example for example in found if example is not None]
+
+    def run_graph(self, spec: Spec) -> dict[str, StepResult]:
+        """Run the spec's graph. After running out of memory, resume it with half the batch of each model in this
+        process; a batch size is no part of a fingerprint."""
+        in_process = [name for name in asking(spec, "model") if spec.models[name].backend == "transformers"]
+        named: set[str] = set()
+
+        def report(step: StepProgress) -> None:
+            if step.usage.sent and step.name not in named and not self.cluster:  # by now the model is loaded
+                named.add(step.name)
+                self._name_devices(spec, step.name)
+            self.progress.step(step)
+
+        while True:
+            try:
+                known = self.known.get(spec.point.id)
+                return run_graph(spec, self.store, run_id=self.id, progress=report, known=known, cluster=self.cluster)
+            except Exception as error:
+                if not is_out_of_memory(error):
+                    raise
+            release_memory()
+            sizes = {name: spec.models[name].batch_size // 2 for name in in_process}
+            if not any(sizes.values()):
+                cure = "take a smaller model or shorter prompts, or serve the model elsewhere (`backend: openai`)"
+                raise UserError(f"refine: out of memory even with one request at a time; {cure}")
+            halved = {name: spec.models[name].model_copy(update={"batch_size": n or 1}) for name, n in sizes.items()}
+            spec = spec.model_copy(update={"models": {**spec.models, **halved}})
+            self.progress.note(f"out of memory; going on with batches of {max(sizes.values())}")
+
+    def _name_devices(self, spec: Spec, step: str) -> None:
+        for _, name in marked(spec.graph[step].params, "model"):
+            model = spec.models[name]
+            if model.backend == "transformers":
+                self.note_once(f"models.{name} runs on {describe_device(model.device, model.dtype)}")
+
+    def note_once(self, line: str) -> None:
+        if line not in self._noted:
+            self._noted.add(line)
+            self.progress.note(line)
 
     @contextmanager
     def apart(self, point: Point, stage: str, failed: list[str]) -> Iterator[None]:

@@ -12,11 +12,13 @@ from evals.harness import models as subjects
 from evals.harness import score as harness
 from evals.harness.models import Shelf, Subject, Weights
 from evals.measures.movement import Movement
-from refinery.errors import UserError
+from refinery.errors import UserError, one_line
 from refinery.models import identity
 from refinery.models.files.chat_template import template_in, unknown
 from refinery.models.files.gguf import stored_as
+from refinery.models.local.devices import describe_device, is_out_of_memory, release_memory
 from refinery.models.settings import ModelSpec
+from refinery.models.vllm import share_gpus
 from refinery.models.weights import broken, folder, folder_here, named_base, other_base, resolve
 from refinery.pipeline.context import RunContext
 from refinery.pipeline.evaluate_apart import evaluate_apart
@@ -48,6 +50,15 @@ def evaluate_final(point: Point, run: RunContext) -> list[str]:
     return failed
 
 
+def load_benchmarks(spec: Spec, store: Store) -> None:
+    """Load the data of the benchmarks that need no held-out rows. Raises UserError if one is unavailable."""
+    settings, select = spec.evaluate, spec.train.select if spec.train else None
+    assert settings is not None
+    names = [name for name in (*settings.domain, *settings.general) if not name.startswith("heldout")]
+    if names:
+        harness.likelihood_benchmarks(names, settings, None, select, judging.of(spec, store))
+
+
 def _checkpoints(point: Point, run: RunContext, base: str) -> tuple[list[Row], list[str]]:
     """Return the checkpoints to score, and a line for each external checkpoint that cannot be loaded."""
     spec, store = point.spec, run.store
@@ -70,7 +81,7 @@ def _score(point: Point, run: RunContext, asked: "Subjects") -> dict[str, str]:
     benchmarks = [*settings.domain, *settings.general]
     heldout = run.examples(spec, SOURCE, "test") if spec.source else []
     select = spec.train.select if spec.train else None
-    judge = judging.of(spec, store)
+    judge = judging.of(asked.spec, store)
     for row in asked.rows:
         if asked.is_served(row):
             harness.check(benchmarks, asked.of(row), settings, heldout, select, judge)
@@ -93,6 +104,8 @@ def _score(point: Point, run: RunContext, asked: "Subjects") -> dict[str, str]:
         if found.error:
             leave_out(row, UserError(found.error))
     here = [row for row in asked.rows if row not in apart]
+    if not all(map(asked.is_served, here)):
+        run.note_once(f"evaluating on {describe_device(dtype=settings.dtype)}")
     for number, row in enumerate(here):
         label = _label(row)
         progress.update(task, number, len(here), label)
@@ -123,7 +136,18 @@ class Subjects:
     """The base's fingerprint."""
 
     def __post_init__(self) -> None:
-        """Adapters share one base model, which is loaded once."""
+        """Adapters share one base model, which is loaded once. A judge that vLLM serves shares the GPU."""
+        self._entry = served.through(self.spec) or ModelSpec(
+            backend="vllm" if self.settings.backend == "vllm" else "transformers",
+            model=self.spec.model,
+            dtype=self.settings.dtype,
+            trust_remote_code=self.spec.trust_remote_code,
+            chat_template_kwargs=self.spec.chat_template_kwargs,
+        )
+        if judge := self.settings.judge:
+            pair = share_gpus({"": self._entry, judge: self.spec.models[judge]}, [["", judge]])
+            self._entry = pair.pop("")
+            self.spec = self.spec.model_copy(update={"models": {**self.spec.models, **pair}})
         self._base = next((row["path"] for row in self.rows if row["fingerprint"] == self.base and row["path"]), "")
         adapters = [row for row in self.rows if (Path(row["path"] or ".") / "adapter_config.json").is_file()]
         self._shelf = Shelf() if adapters else None
@@ -146,17 +170,32 @@ class Subjects:
             entry = self.spec.models[name]
             return Served(entry.model_copy(update={"adapter": None}), name, entry.adapter)
         weights = self.weights(row)
-        entry = served.through(self.spec) or ModelSpec(
-            backend="vllm", dtype=self.settings.dtype, chat_template_kwargs=self.spec.chat_template_kwargs
-        )
-        entry = entry.model_copy(update={"model": weights.path, "adapter": None})
+        entry = self._entry.model_copy(update={"model": weights.path, "adapter": None})
         return Served(entry, self.settings.backend if served.through(self.spec) else "", weights.adapter)
 
     def weights(self, row: Row) -> Weights:
         """Return the checkpoint's weights. An external adapter uses the spec's base: peft's path may not exist here."""
         own = row["role"] == "base" or row["method"] == ELSEWHERE
         base = (self._base or self.spec.model) if own else None
-        return Weights(row["path"], self.settings, base, self._shelf, self.spec.chat_template_kwargs)
+        switches, shelf = self.spec.chat_template_kwargs, self._shelf_for(row)
+        return Weights(row["path"], self.settings, base, shelf, switches, **self.spec.load_options)
+
+    def _shelf_for(self, row: Row) -> Shelf | None:
+        """A GPU may hold one model only, so there the shared base goes before other weights are loaded."""
+        if self._shelf is None or row["role"] == "base" or subjects.arithmetic(self.settings)["device"] == "cpu":
+            return self._shelf
+        place = Path(row["path"])
+        if (place / "adapter_config.json").is_file() and subjects.beside(place):
+            return self._shelf
+        self._shelf = Shelf()
+        release_memory()
+        return None
+
+    def stop_sharing(self) -> None:
+        """On a GPU, drop the shared base: from now on each caller gets weights of its own."""
+        if self._shelf is not None and subjects.arithmetic(self.settings)["device"] != "cpu":
+            self._shelf = None
+            release_memory()
 
 
 def _measure_movement(asked: Subjects, store: Store, base: str, rows: list[Row], progress: Progress) -> None:
@@ -166,6 +205,7 @@ def _measure_movement(asked: Subjects, store: Store, base: str, rows: list[Row],
     trained = [row for row in here.values() if row["fingerprint"] != base]
     if not settings.movement or not trained or base not in here:
         return
+    asked.stop_sharing()
     moving = Movement(
         store,
         base,
@@ -179,8 +219,10 @@ def _measure_movement(asked: Subjects, store: Store, base: str, rows: list[Row],
         progress.update("distance from the base", number, len(trained), f"{row['name']} seed {row['seed']}")
         try:
             moving.measure(row["fingerprint"])
-        except UserError as error:  # scoring is done, so do not lose the report over this
-            progress.note(f"{row['name']} seed {row['seed']}: how far it moved was not measured: {error}")
+        except Exception as error:  # scoring is done, so do not lose the report over this
+            why = one_line(error) if isinstance(error, UserError) else f"{type(error).__name__}: {one_line(error)}"
+            why = "out of memory" if is_out_of_memory(error) else why
+            progress.note(f"note: {_label(row)}: its distance from the base was not measured: {why}")
     progress.update("distance from the base", len(trained), len(trained))
 
 

@@ -21,6 +21,7 @@ from evals.harness.models import Subject
 from refinery.errors import UserError
 from refinery.graph.cluster.worker import Place, lacking
 from refinery.models import identity
+from refinery.models.local.devices import using_device
 from refinery.pipeline.context import RunContext
 from refinery.records import Example, Sample, Score
 from refinery.spec.spec import Spec
@@ -121,7 +122,8 @@ def score(job: Job, row: Row, benchmark: str) -> Scored:
     path = job.place.known.with_name(f"{job.place.store.name}.{uuid.uuid4().hex}{APART}")
     shutil.copyfile(job.place.known, path)
     try:
-        return _scored(job, row, benchmark, Store(path))
+        with using_device(job.spec.device):
+            return _scored(job, row, benchmark, Store(path))
     finally:
         path.unlink(missing_ok=True)
 

@@ -4,7 +4,6 @@ accelerate starts the processes (parallel_worker.py) with a folder that holds th
 to stdout, one per line, and the training results to the folder.
 """
 
-import gc
 import json
 import os
 import pickle
@@ -17,11 +16,13 @@ from tempfile import TemporaryDirectory
 from typing import Any
 
 from refinery.errors import Bugs, UserError
+from refinery.models.local.devices import arithmetic, release_memory
 from refinery.params import varied
 from refinery.pipeline.context import RunContext
 from refinery.pipeline.progress import Progress
 from refinery.spec.spec import Spec
 from trainers import processes
+from trainers.memory_check import sharing_processes
 from trainers.params import TrainParams
 
 JOB, DONE, ERRORS, SETTINGS = "job.pickle", "done-{}.pickle", "stderr", "accelerate.json"
@@ -34,11 +35,11 @@ LAST = 40
 
 
 class Fallen(Bugs):
-    """A training run failed in one of several processes."""
+    """A training run ended one of several processes. `resumable`: new processes can go on with it."""
 
-    def __init__(self, training: str, line: str):
-        super().__init__(training, line)
-        self.training, self.line = training, line
+    def __init__(self, training: str, line: str, resumable: bool = False):
+        super().__init__(training, line, resumable)
+        self.training, self.line, self.resumable = training, line, resumable
 
     def __str__(self) -> str:
         return "\n".join(filter(None, [getattr(self.line, "traceback", ""), self.line]))
@@ -59,14 +60,14 @@ def count(spec: Spec, run: RunContext) -> int:
 
     if processes.count() > 1:
         return 1  # this is already one of several launched processes
-    gpus = torch.cuda.device_count() if torch.cuda.is_available() else 0
+    gpus = torch.cuda.device_count() if arithmetic()[0].type == "cuda" else 0
     most = run.processes or max(gpus, 1)
     if gpus and most > gpus:
         raise UserError(f"{most} processes need a GPU each, and there are {gpus}")
     if most == 1:
         return 1
     methods = list(_methods(spec))
-    found = next(n for n in range(most, 0, -1) if all(params.shared_by(n) for _, params in methods))
+    found = sharing_processes([params for _, params in methods], most)
     alone = next((name for name, params in methods if not params.shared_by(most)), "")
     why = f": {most} cannot share the steps of {alone}" if alone else ""
     run.progress.note(f"training on {found} of {gpus} GPUs{why}" if gpus else f"training in {found} processes{why}")
@@ -87,7 +88,7 @@ def _methods(spec: Spec) -> Iterator[tuple[str, TrainParams]]:
 def train(spec: Spec, run: RunContext, number: int) -> list[str]:
     """Train the whole spec in `number` processes. Returns a line for each training run that failed. If one process
     fails, the others would wait forever, so all are restarted without that training run."""
-    _free_memory()
+    release_memory()  # of refinement's models: the new processes need it
     fallen: dict[str, str] = {}
     while True:
         done = _launched((spec, run.id, fallen), run.progress, number)
@@ -95,6 +96,9 @@ def train(spec: Spec, run: RunContext, number: int) -> list[str]:
             return done
         if not isinstance(done, Fallen):
             raise done
+        if done.resumable:
+            run.progress.note(done.line)
+            continue
         run.store.fail_checkpoint(done.training, {"error": str(done.line)})
         run.progress.note(f"failed: {done.line}")
         fallen[done.training] = done.line
@@ -126,15 +130,6 @@ def _launched(job: Any, progress: Progress, number: int) -> Any:
         if found := sorted(folder.glob(DONE.format("*"))):
             return pickle.loads(found[0].read_bytes())
     raise Bugs("\n".join([*last, f"training in {number} processes ended with exit code {started.returncode}"]))
-
-
-def _free_memory() -> None:
-    """Give back the GPU memory that refinement's models used: the new processes need it."""
-    import torch
-
-    gc.collect()
-    if torch.cuda.is_initialized():
-        torch.cuda.empty_cache()
 
 
 def _hear(progress: Progress, line: str) -> None:

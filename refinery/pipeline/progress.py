@@ -99,7 +99,7 @@ class Task:
         return ", ".join(words)
 
     def words(self) -> str:
-        """ "rewritten 60/100, 38 rows/s, 1 s left, 120 asked"."""
+        """ "rewritten 60/100, 38 rows/s, 1 s left, 120 requests"."""
         count = f"{self.done:,}/{self.total:,}" if self.total else f"no {self.unit}" if self.unit else "nothing to do"
         return ", ".join([f"{self.name} {count}", *filter(None, [self.pace()]), *self.notes])
 
@@ -202,12 +202,12 @@ def _fates(counts: Counter[tuple[str, str]]) -> str:
 
 
 def _usage(step: StepProgress) -> str:
-    """ "120 asked, 30 from the store, 2 gave nothing usable, 64 in flight, 3 tried again, $0.12"."""
+    """ "120 requests, 30 from the store, 2 gave nothing usable, 64 in flight, 3 retried, $0.12"."""
     usage = step.usage
     words = []
     if usage.sent or usage.cached or usage.failed:
-        words = [f"{usage.sent:,} asked", *([f"{usage.cached:,} from the store"] if usage.cached else [])]
-    for name, word in (("failed", "gave nothing usable"), ("in_flight", "in flight"), ("retries", "tried again")):
+        words = [f"{usage.sent:,} requests", *([f"{usage.cached:,} from the store"] if usage.cached else [])]
+    for name, word in (("failed", "gave nothing usable"), ("in_flight", "in flight"), ("retries", "retried")):
         if n := getattr(usage, name, 0):
             words.append(f"{n:,} {word}")
     if cost := getattr(usage, "cost", None):
@@ -222,5 +222,5 @@ def describe(result: StepResult) -> str:
         for (action, reason), n in result.counts.items()
     ]
     ran = "read" if result.op == SOURCE else f"{result.ran:,} of {result.rows:,} rows run"
-    state = ran if result.ran else "stands"
+    state = ran if result.ran else "up to date"
     return f"{result.rows:,} rows: {', '.join(parts)}; {state}" if parts else "no rows"

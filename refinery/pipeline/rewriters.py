@@ -2,9 +2,9 @@
 
 from functools import partial
 
-from refinery.graph.run import run_graph
 from refinery.graph.steps import remember, stands
 from refinery.models import identity
+from refinery.models.local.devices import describe_device
 from refinery.params import marked
 from refinery.pipeline.context import RunContext
 from refinery.records import Example
@@ -17,8 +17,7 @@ def train_rewriters(spec: Spec, run: RunContext) -> None:
     Raises UserError if one cannot be trained."""
     for name in _in_order(spec):
         part = spec.model_copy(update={"graph": _before(spec, spec.rewriters[name].data)})
-        known = run.known.get(spec.point.id)
-        run_graph(part, run.store, run_id=run.id, progress=run.progress.step, known=known, cluster=run.cluster)
+        run.run_graph(part)
         models = {model for model, entry in spec.models.items() if entry.from_ == name}
         asking = [s for s, one in spec.graph.items() if models & {model for _, model in marked(one.params, "model")}]
         if not asking or any(not stands(run.store, run.steps(spec)[step]) for step in asking):
@@ -62,6 +61,7 @@ def _train(spec: Spec, run: RunContext, name: str) -> None:
     def show(done: int, total: int, loss: float) -> None:
         run.progress.update(label, done, total, f"loss {loss:.3f}")
 
+    run.note_once(f"training on {describe_device(dtype=job.params.dtype)}")
     folder = train(job, show, run.progress.note)
     remember(spec, rewriter_identity(spec, name, partial(identity, fetch=True), run.steps(spec)), folder)
     run.progress.note(f"{name}: trained ({rewriter.method} on {rewriter.data}), {folder}")

@@ -5,19 +5,22 @@ from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from itertools import islice
 
+from evals.harness.offline import keeping_datasets
 from refinery.data.notes import named_in, unused
 from refinery.errors import UserError, check_known, together
 from refinery.graph import output
 from refinery.graph.cluster import connected
 from refinery.graph.row_totals import fates
-from refinery.graph.run import StepResult, run_graph
+from refinery.graph.run import StepResult
 from refinery.graph.steps import Resolved
 from refinery.lab import MODELS
 from refinery.models.local.cpu import limit_spinning
+from refinery.models.local.devices import release_memory, using_device
 from refinery.pipeline.context import RunContext
 from refinery.pipeline.progress import Progress, describe, seconds
 from refinery.pipeline.rewriters import train_rewriters
 from refinery.pipeline.stored_spec import spec_text
+from refinery.plan.doctor_devices import find_unusable_gpu
 from refinery.plan.libraries import all_libraries
 from refinery.records import SOURCE, digest
 from refinery.spec import catalog
@@ -55,14 +58,17 @@ def run(
         raise UserError("several processes train and do nothing else: refinery train; run the other stages in one")
     if not first():
         store = Store(spec.store_path, read_only=True)
-        train(spec, RunContext(store, "", Progress(lambda line: None)))
+        with using_device(spec.device):
+            train(spec, RunContext(store, "", Progress(lambda line: None)))
         return store
     store, progress = Store(spec.store_path), progress or Progress()
-    with store.run_lock(), all_libraries(spec):
+    with store.run_lock(), all_libraries(spec), using_device(spec.device), keeping_datasets():
         run_id = store.start_run(spec.name, spec_text(spec), digest(spec.public()), versions())
         current = RunContext(store, run_id, progress, processes=processes)
         failed: dict[str, list[str]] = {}
         with store.finishing(run_id):
+            with progress.during(wanted[0]):
+                _check_before(spec, current, [stage for stage in wanted if not (on and stage == "evaluate")])
             for stage in wanted:
                 started = time.monotonic()
                 if stage == "report" and stage == wanted[-1]:
@@ -70,6 +76,8 @@ def run(
                 wants = stage in ON_CLUSTER and getattr(spec, stage, True) is not None
                 with progress.during(stage), connected(on if wants else "") as current.cluster:
                     failed[stage] = STAGES[stage](spec, current)
+                if stage != wanted[-1]:
+                    release_memory()
                 if getattr(spec, stage, True) is not None:  # no line for a stage that the spec omits
                     progress.note(f"{stage} done in {seconds(time.monotonic() - started)}")
             if "refine" in wanted:
@@ -81,14 +89,38 @@ def run(
     return store
 
 
+def _check_before(spec: Spec, run: RunContext, stages: Sequence[str]) -> None:
+    """Raise UserError, before anything is paid for, if a stage cannot fit the GPU or a benchmark cannot be loaded."""
+    if not (spec.train or spec.rewriters or spec.evaluate) or count() > 1:
+        return
+    from trainers.memory_check import check_memory, pending_methods
+
+    run.progress.doing = "estimating memory"
+    findings = list(check_memory(spec, run.store, stages, run.processes))
+    lines = {"; ".join(filter(None, [each.message, each.cure])): each.level for each in findings}
+    if refusals := [line for line, level in lines.items() if level == "fail"]:
+        raise UserError("\n".join(refusals))
+    for line in (line for line, level in lines.items() if level == "warn"):
+        run.progress.note(f"warning: {line}")
+    if findings and (unused_gpu := find_unusable_gpu(spec.device)):
+        run.progress.note(f"warning: {unused_gpu.message}; {unused_gpu.cure}")
+    for point in spec.points if "evaluate" in stages else ():
+        if point.spec.evaluate and pending_methods(point.spec, run.store, stages):
+            from refinery.pipeline.evaluate import load_benchmarks
+
+            run.progress.doing = "loading the benchmarks"
+            with run.apart(point, "evaluate", []):
+                load_benchmarks(point.spec, run.store)
+
+
 def _failures(spec: Spec, failed: Mapping[str, list[str]]) -> list[str]:
     """All that failed, grouped by stage under a heading."""
     if spec.matrix:
         failed = {"": [line for lines in failed.values() for line in lines]}
     lines = []
     for stage, found in failed.items():
-        what = {"": "parts", "train": "trainings", "evaluate": "checkpoints"}.get(stage)
-        lines += [f"{len(found)} {what} failed, the others stand:"] * bool(found and what) + found
+        what = {"": "parts", "train": "training runs", "evaluate": "checkpoints"}.get(stage)
+        lines += [f"{len(found)} {what} failed; the others are complete:"] * bool(found and what) + found
     return lines
 
 
@@ -104,9 +136,7 @@ def refine(spec: Spec, run: RunContext) -> list[str]:
         with run.apart(point, "refine", failed):
             bucket = output.opened(point.spec.output, run.store) if point.spec.output else None
             train_rewriters(point.spec, run)
-            known = run.known.get(point.id)
-            tell = run.progress.step
-            results = run_graph(point.spec, run.store, run_id=run.id, progress=tell, known=known, cluster=run.cluster)
+            results = run.run_graph(point.spec)
             run.known[point.id] = Resolved({name: each.fingerprint for name, each in results.items()}, [])
             lines = [_told(result, point.spec) for result in results.values()]
             lines += [*_edited(results.values(), run.store), *_unused(results.values(), point.spec, run)]
@@ -174,7 +204,7 @@ def losses(results: Iterable[StepResult], spec: Spec) -> list[str]:
             share, why = lost.total() / result.rows, ", ".join(f"{reason} {n:,}" for reason, n in lost.most_common())
             lines.append(f"not refined at {result.name}: {share:.1%} of {result.rows:,} rows ({why})")
     if waiting:
-        lines.append(f"{waiting:,} rows failed for a reason that may pass: `{spec.command('retry')}` asks them again")
+        lines.append(f"{waiting:,} rows failed for a reason that may pass: `{spec.command('retry')}` retries them")
     return lines
 
 
@@ -195,7 +225,7 @@ def data_lines(spec: Spec, run: RunContext) -> None:
         shipped = [model for model in asked(point.spec) if model in MODELS]
         if shipped and not any(each.refined for each in found) and any(each.fell_back for each in found):
             run.progress.note(
-                f"the shipped model {shipped[0]} knows its own small world alone: name another under model:"
+                f"the shipped model {shipped[0]} knows only its own small world; name another under `model`"
             )
 
 

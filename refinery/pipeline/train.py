@@ -12,30 +12,26 @@ from functools import cache, cached_property, partial
 from pathlib import Path
 from typing import Any, cast
 
-from evals.harness import judging
-from evals.harness import score as harness
-from evals.harness.models import Weights
-from evals.harness.parts import choosing
 from refinery.errors import Bug, UserError, together
 from refinery.models import identity
+from refinery.models.local.devices import describe_device, is_out_of_memory
 from refinery.models.settings import ModelSpec
 from refinery.params import EARLIER, marked, varied
 from refinery.pipeline import parallel_training
-from refinery.pipeline.choice import Tried, choose, general_mean
 from refinery.pipeline.context import RunContext
-from refinery.pipeline.evaluate import record_base
-from refinery.records import SOURCE, Example, Score, handed_digest
-from refinery.spec.spec import EvaluateSpec, MethodSpec, Point, Spec
+from refinery.pipeline.selection import Candidate, Selection
+from refinery.records import SOURCE, Example, handed_digest
+from refinery.spec.spec import MethodSpec, Point, Spec
 from refinery.store.store import Row
 from trainers import processes
 from trainers.distill import teacher_check as gate
 from trainers.distill.params import OtherModel
+from trainers.fitting import colocated_vllm_share
 from trainers.job import Role, TrainJob, directory
 from trainers.named_paths import CHOSEN, deliver_checkpoint, link_checkpoints
 from trainers.params import TrainParams
-from trainers.train import fingerprint, stands, train
+from trainers.train import Restart, fingerprint, stands, train
 
-VALIDATION = "heldout_validation"
 STOP = "stop_after"
 
 
@@ -245,7 +241,7 @@ class Training:
         self.point, self.plan, self.run, self.processes = point, point.spec.train, run, processes
         self.store, self.say = run.store, run.progress
         self.cells = Cells(point.spec, run)
-        self.judge = judging.of(point.spec, run.store)
+        self.selection = Selection(point.spec, run, partial(self.cells.rows, SOURCE, "validation"))
         self.failed: list[str] = []
         self.done: list[Cell] = []
         self.chosen: Cell | None = None
@@ -253,7 +249,6 @@ class Training:
         self.rows: list[Row] = []
         """Rows of the table `cells`."""
         self._gates: set[str] = set()
-        self._told = cache(run.progress.note)  # several seeds log the same notes
 
     def train(self) -> None:
         """Tune and train every method with every seed. Raises UserError if the rows or the base model are missing."""
@@ -286,81 +281,25 @@ class Training:
         return " ".join(filter(None, [verb, self.point.label, cell.label]))
 
     def _tune(self, name: str) -> dict[str, Any] | None:
-        """Return the first grid point whose validation score is the best, or within `select.within` of it; with
-        `select.keep`, the one that keeps most general skill (refinery/pipeline/choice.py). None if none could be
-        trained."""
-        select, found = self.plan.select, []
-        base = processes.shared(self._base) if select.keep else 0.0
-        cells = list(self.cells.tuning(name))
+        """Train and score the grid; return the point that `select` prefers, or None if none could be trained."""
+        cells, tried = list(self.cells.tuning(name)), []
         grid, whole = [cell.point for cell in cells], [{**cell.point, STOP: 1} for cell in cells]
+        _ = self.selection.base_general  # a benchmark that cannot be scored fails before the grid is trained
         # order a run's stop_after values consecutively, so that each resumes from the previous one
         for cell in sorted(cells, key=lambda cell: (whole.index({**cell.point, STOP: 1}), cell.point.get(STOP, 1))):
             label = self._label("tune", cell)
-            path = self._train(cell, label)
-            if path is None:
-                continue
-            found.append(self._validate(cell, label, cell.point, base))
-        point, told = choose(sorted(found, key=lambda tried: grid.index(tried.point)), select)
-        if told:
-            self.say.note(f"warning: tune {name}: {told}")
-        return point
+            if self._train(cell, label) is not None:
+                tried.append(self.selection.score(Candidate(cell.jobs[-1], cell.point, cell.label, label)))
+        return self.selection.choose_point(name, sorted(tried, key=lambda each: grid.index(each.point)))
 
     def _choose_method(self) -> Cell | None:
-        """Choose among the first seeds of `select.among`, on items that the final test does not use."""
-        select = self.plan.select
+        """Choose among the first seeds of `select.among`."""
         first = {cell.method: cell for cell in reversed(self.done)}
-        cells = [first[name] for name in select.among if name in first]
-        if len(cells) < 2:
-            return next(iter(cells), None)
-        base = processes.shared(self._base) if select.keep else 0.0
-        has_rows = bool(self.cells.rows(SOURCE, "validation"))
-        tried = [
-            self._validate(cell, self._label("choose", cell), {"method": cell.method}, base, has_rows=has_rows)
-            for cell in cells
+        candidates = [
+            Candidate(cell.jobs[-1], {"method": cell.method}, cell.label, self._label("choose", cell))
+            for cell in (first[name] for name in self.plan.select.among if name in first)
         ]
-        point, warning = choose(tried, select, by_interval=True)
-        if warning:
-            self.say.note(f"warning: select.among: {warning}")
-        return first[point["method"]] if point else None
-
-    def _validate(self, cell: Cell, label: str, point: dict[str, Any], base: float, *, has_rows: bool = True) -> Tried:
-        """Score a trained cell on what `select` goes by. `base`: the base model's general mean."""
-        keep, job = self.plan.select.keep, cell.jobs[-1]
-        if not has_rows and not keep:
-            return Tried(point, None, 0.0)
-        first = [VALIDATION] if has_rows else []
-        scores = processes.shared(partial(self._scores, fingerprint(job), str(directory(job)), cell.label, first))
-        score = next((each for each in scores if each.benchmark == VALIDATION), None)
-        kept = general_mean(scores) - base if keep else 0.0
-        measure = "validation loss" if self.plan.select.by == "loss" else "validation"
-        parts = [f"{measure} {score.value:.3f} [{score.low:.3f}, {score.high:.3f}]"] if score else []
-        parts += [f"general {kept:+.3f} against the base"] if keep else []
-        self.say.note(f"{label}: {', '.join(parts)}")
-        return Tried(point, score, kept)
-
-    def _base(self) -> float:
-        """Return the base model's general mean on the items set aside for selection."""
-        base = record_base(self.point.spec, self.store, self.run.id)
-        row = self.store.checkpoint(base)
-        assert row is not None
-        return general_mean(self._scores(base, row["path"], "the base"))
-
-    def _scores(self, checkpoint: str, path: str, label: str, first: Sequence[str] = ()) -> list[Score]:
-        """Score a checkpoint on `first`, then on the general benchmarks."""
-        settings, select = self.point.spec.evaluate or EvaluateSpec(), self.plan.select
-        self.say.doing = f"the answers of {label}"
-        general = [] if select.among else settings.general  # with a verdict, the final items stay unseen until it
-        return harness.evaluate(
-            checkpoint,
-            Weights(path, settings, switches=self.point.spec.chat_template_kwargs),
-            [*first, *map(choosing, settings.general)] if select.keep else [*first, *general],
-            settings,
-            store=self.store,
-            heldout=self.cells.rows(SOURCE, "validation"),
-            select=select,
-            judge=self.judge,
-            progress=lambda name, done, total: self.say.update(f"validate {label}", done, total, name),
-        )
+        return first.get(self.selection.choose_method(candidates) or "")
 
     def _train(self, cell: Cell, label: str) -> Path | None:
         """Train the cell and return its weights folder, or None if a stage failed."""
@@ -372,24 +311,32 @@ class Training:
         for number, job in enumerate(cell.jobs, 1):
             words = label if len(cell.jobs) == 1 else f"{label} stage {number}"
 
-            if not stands(directory(job)) and (wanted := self.processes()) > 1:
+            is_new = not stands(directory(job))
+            if is_new and (wanted := self.processes()) > 1:
                 raise parallel_training.Needed(wanted)
 
             def show(done: int, total: int, loss: float, words: str = words) -> None:
                 self.say.update(words, done, total, f"loss {loss:.3f}")
 
             try:
+                if is_new:
+                    self.run.note_once(f"training on {describe_device(dtype=job.params.dtype)}")
                 if processes.first():
                     self._gate(job)
                 self.say.doing = f"the first step of {words}"
-                path = train(job, show, self._told)
+                path = train(job, show, self.run.note_once)  # several seeds log the same notes
             except Exception as error:
                 known = isinstance(error, UserError)
+                if isinstance(error, Restart) and fallen is not None:
+                    raise parallel_training.Fallen(name, str(error), resumable=True) from error
                 self.failed.append(f"{label}: {error}" if known else Bug.of(label, error))
-                if processes.count() > 1 and (fallen is not None or not known):  # the other processes wait for this one
+                alone = not known or isinstance(error, Restart)  # the other processes wait for this one
+                if processes.count() > 1 and (fallen is not None or alone):
                     raise parallel_training.Fallen(name, self.failed[-1]) from error
                 self.say.note(f"failed: {self.failed[-1]}")
                 return None
+            if is_new and fallen is not None and colocated_vllm_share(job.params):
+                raise parallel_training.Fallen(name, f"{words}: new processes free vLLM's memory", resumable=True)
         return path
 
     def _gate(self, job: TrainJob) -> None:
@@ -406,8 +353,10 @@ class Training:
             self.say.update(label, 0, 1)
             try:
                 rows = gate.measured(question, self.store)
-            except UserError as error:
-                return self.say.note(f"{label}: not measured: {error}")
+            except Exception as error:
+                if not isinstance(error, UserError) and not is_out_of_memory(error):
+                    raise
+                return self.say.note(f"{label}: not measured: {'out of memory' if is_out_of_memory(error) else error}")
             finally:
                 self.say.update(label, 1, 1)
             self.say.note(f"{label}: {gate.sentence(rows)}")

@@ -1,4 +1,4 @@
-"""Check a run's requirements beforehand: servers, keys, models, context lengths, encoders, libraries, disk.
+"""Check a run's requirements beforehand: device, servers, keys, models, contexts, encoders, libraries, disk.
 
 The only request sent is for a server's list of models. API keys are only reported as present or missing.
 """
@@ -11,6 +11,7 @@ from pathlib import Path
 from refinery.errors import UserError
 from refinery.models.files.gguf import is_gguf
 from refinery.models.weights import broken, folder, folder_here, named_base, other_base
+from refinery.plan.doctor_devices import device_findings
 from refinery.plan.doctor_models import Finding, Level, encoder_findings, in_bytes, model_findings
 from refinery.plan.libraries import libraries
 from refinery.plan.longest_prompts import Probed, probe
@@ -34,6 +35,8 @@ def checkup(spec: Spec, path: Path) -> Iterator[Finding]:
         yield Finding("fail", "libraries", f"not installed: {', '.join(missing)}", cure)
     elif needed:
         yield Finding("ok", "libraries", f"installed: {', '.join(needed)}")
+    if not missing:
+        yield from device_findings(spec)
     yield from _storage(spec)
     probed = Probed()
     if spec.source is not None:  # otherwise only outside checkpoints are evaluated, and no row is read
@@ -67,7 +70,9 @@ def _storage(spec: Spec) -> Iterator[Finding]:
             yield Finding("fail", "store", str(error), "move it away, or name another place: store: PATH")
             return
         if running:
-            yield Finding("warn", "store", f"a run goes on (process {running['pid']})", "wait for it, or stop it")
+            yield Finding(
+                "warn", "store", f"a run is in progress (process {running['pid']})", "wait for it, or stop it"
+            )
         else:
             yield Finding("ok", "store", f"{spec.store_path} is there, {in_bytes(place.stat().st_size)}")
     else:

@@ -7,7 +7,6 @@ import base64
 import json
 import os
 import re
-import shutil
 import time
 import urllib.error
 import urllib.request
@@ -27,6 +26,7 @@ from refinery.errors import UserError
 from refinery.lab import MODELS
 from refinery.models.files.chat_template import template_in
 from refinery.models.files.gguf import is_gguf
+from refinery.models.local.devices import arithmetic
 from refinery.models.refusals import VERSIONED
 from refinery.models.servers import address
 from refinery.models.settings import ModelSpec, program
@@ -71,7 +71,7 @@ def model_findings(spec: Spec, path: Path, probed: Probed) -> Iterator[Finding]:
         else:
             yield from _with_steps(_local(what, model, longest), steps)
     if stages := [key for key in ("train", "evaluate") if getattr(spec, key)]:
-        base = ModelSpec(model=spec.model, revision=spec.revision)
+        base = ModelSpec(model=spec.model, revision=spec.revision, device=spec.device)
         yield from _with_steps(_local("model", base, None, probed.chats if spec.train else {}), stages)
 
 
@@ -183,10 +183,10 @@ def _local(
     if not size:
         yield Finding("fail", what, f"{place}: {without_weights(place)}", "save the weights as safetensors")
         return
-    small = "; it knows its own small world alone" if model.model in MODELS else ""
+    small = "; it knows only its own small world" if model.model in MODELS else ""
     yield Finding("ok", what, f"{model.model} is here ({in_bytes(size)}){small}")
-    if size > 2e9 and shutil.which("nvidia-smi") is None and model.device in ("auto", "cuda"):
-        yield Finding("warn", what, "no GPU found: a model of this size is slow on a processor", "serve it elsewhere")
+    if size > 2e9 and model.device == "auto" and find_spec("torch") and arithmetic()[0].type == "cpu":
+        yield Finding("warn", what, "no GPU found: a model of this size is slow on a CPU", "serve it elsewhere")
     if not (template := template_in(place)):
         cure = "take the instruction-tuned model, or put its chat_template.jinja into the folder"
         level: Level = "warn" if what == "model" else "fail"  # training and scoring work without one; steps do not

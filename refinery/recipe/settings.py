@@ -1,49 +1,36 @@
 """Training settings for a model, its rows and this machine. Downloads the model's small files, and no weights."""
 
 import math
-import os
-from collections.abc import Iterator, Sequence
-from contextlib import suppress
-from dataclasses import dataclass, replace
+from collections.abc import Sequence
+from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
 from refinery.errors import UserError
 from refinery.lab import MODELS
 from refinery.models import weights
-from refinery.models.loading import arithmetic, tokenizer_of
+from refinery.models.loading import tokenizer_of
+from refinery.models.local.devices import Machine, find_machine, format_bytes
 from refinery.models.quiet import quiet
 from refinery.models.replies import THOUGHTS
 from refinery.models.tokens import context_of, switch
 from refinery.recipe.rows import Rows
 from refinery.records import Example
 from refinery.versions import needed_by
-from trainers import data
+from trainers import data, fitting
+from trainers.fitting import Workload
 from trainers.job import TrainJob, course
-from trainers.memory_estimate import footprint, skeleton
+from trainers.memory_estimate import estimate_inference, skeleton
 from trainers.methods import lwf
 
 REFERENCE_SIZE, REFERENCE_RATE, REFERENCE_STEPS = 135e6, 1e-4, 45
-"""Measured on SmolLM2-135M-Instruct (specs/real_model.md). The rate falls with the square root of the size, which gives
+"""Measured on SmolLM2-135M-Instruct (docs/results.md). The rate falls with the square root of the size, which gives
 the usual 1e-5 to 2e-5 at 7B, and the lab's 1e-3 at 1M."""
 LORA_FACTOR, MAX_RATE = 10, 1e-3
 """Adapters take about ten times the rate of full fine-tuning."""
-USABLE = 0.7
-"""Share of the device's memory that the estimate may fill: real peaks lie up to a third above it."""
 MAX_LENGTH = 8192
 REASONING_TOKENS = 1024
 """Added to every token limit for a model that always reasons before it answers."""
-
-
-@dataclass(frozen=True)
-class Machine:
-    device: str
-    """cpu, cuda or mps."""
-    memory: int
-    """Bytes of that device."""
-
-    def __str__(self) -> str:
-        return f"this {'CPU' if self.device == 'cpu' else 'GPU'}'s {self.memory / 2**30:.0f} GiB"
 
 
 @dataclass(frozen=True)
@@ -59,7 +46,7 @@ class Settings:
     batch_size: int
     max_length: int
     memory_savers: dict[str, Any]
-    """Parameters that make training fit: lora, gradient_checkpointing, micro_batch_size."""
+    """Parameters that make training fit and change its result: lora, or none."""
     memory: int
     """Estimated bytes of training with them."""
     answer_tokens: int
@@ -73,20 +60,6 @@ class Settings:
     def is_slow(self) -> bool:
         """Whether generating text costs much time here."""
         return self.machine.device == "cpu" and not self.is_lab
-
-
-def find_machine() -> Machine:
-    import torch
-
-    device = arithmetic()[0].type
-    if device == "cuda":
-        return Machine(device, torch.cuda.get_device_properties(0).total_memory)
-    if device == "mps":
-        return Machine(device, torch.mps.recommended_max_memory())
-    memory = os.sysconf("SC_PAGE_SIZE") * os.sysconf("SC_PHYS_PAGES")
-    with suppress(OSError, ValueError):  # no container, or one without a limit ("max")
-        memory = min(memory, int(Path("/sys/fs/cgroup/memory.max").read_text("ascii")))
-    return Machine(device, memory)
 
 
 def choose_learning_rate(parameters: int, *, lora: bool) -> float:
@@ -160,7 +133,7 @@ def choose_settings(
         answer_tokens=min(answer_tokens, context // 2),
         general_prompts=(64 if is_short else 128) if slow else 400,
         general_tokens=general_tokens,
-        generation_batch_size=_fit_generation(shapes, max_length, machine, scores=bool(rows and rows.kind == "prose")),
+        generation_batch_size=_fit_generation(model, shapes, max_length, machine),
     )
 
 
@@ -186,37 +159,26 @@ def _load_shapes(model: str) -> tuple[Any, Any]:
 def _fit(
     model: str, params: lwf.Params, examples: Sequence[Example], tokenizer: Any, shapes: Any, machine: Machine
 ) -> tuple[dict[str, Any], int]:
-    """Return the first memory savers with which training fits, and the estimated bytes."""
+    """Return the first of full fine-tuning, LoRA and (on CUDA) LoRA over 4-bit weights that fits, and the estimated
+    bytes. Micro-batch and gradient checkpointing are chosen when training begins, so the spec suits other cards too."""
     job = TrainJob("estimate", "lwf", params, 0, model, examples, "", Path(), "")
-    planned = course(job, tokenizer)
-    for savers in _memory_savers(params.batch_size, machine):
-        tried = replace(job, params=lwf.Params.model_validate({**params.model_dump(), **savers}))
-        needed = footprint(tried, planned, shapes, on_gpu=machine.device == "cuda").total
-        if needed <= USABLE * machine.memory:
-            return savers, needed
+    workload = Workload(job, course(job, tokenizer), shapes)
+    adapters: list[dict[str, Any]] = [{}, {"lora": True}, *([{"lora": {"bits": 4}}] * (machine.device == "cuda"))]
+    for adapter in adapters:
+        chosen = fitting.choose_settings(workload.changed(adapter), machine)
+        assert chosen is not None
+        if fitting.fits(chosen.memory, machine.memory):
+            return adapter, chosen.memory
     raise UserError(
-        f"model {model}: even with LoRA and one row at a time, training needs about {needed / USABLE / 2**30:.0f} GiB, "
-        f"more than {machine}; take a smaller model, or shorter rows"
+        f"model {model}: even with LoRA and one row at a time, training needs about {format_bytes(chosen.memory)}, "
+        f"too much for {machine}; take a smaller model, or shorter rows"
     )
 
 
-def _memory_savers(batch_size: int, machine: Machine) -> Iterator[dict[str, Any]]:
-    """What leaves the result alone comes first; then LoRA, and on a GPU LoRA over 4-bit weights."""
-    sizes = [batch_size >> halvings for halvings in range(batch_size.bit_length())]
-    adapters: list[dict[str, Any]] = [{}, {"lora": True}, *([{"lora": {"bits": 4}}] * (machine.device == "cuda"))]
-    for adapter in adapters:
-        for checkpointing in ({}, {"gradient_checkpointing": True}):
-            for size in sizes:
-                yield {**adapter, **checkpointing, **({"micro_batch_size": size} if size < batch_size else {})}
-
-
-def _fit_generation(shapes: Any, length: int, machine: Machine, *, scores: bool) -> int:
-    """Return how many rows fit beside the weights: their KV cache, one layer's activations and, if a GPU `scores`
-    references, their logits twice."""
-    config, width = shapes.config.get_text_config(), 2 if machine.device == "cuda" else 4
-    heads = getattr(config, "num_attention_heads", 1)
-    cache = 2 * config.num_hidden_layers * config.hidden_size * (getattr(config, "num_key_value_heads", 0) or heads)
-    per_token = width * (cache // heads + 16 * config.hidden_size)
-    per_token += 8 * config.vocab_size if scores and machine.device != "cpu" else 0
-    free = USABLE * machine.memory - width * shapes.num_parameters()
-    return max(1, min(80, int(free / (per_token * length))))
+def _fit_generation(model: str, shapes: Any, length: int, machine: Machine) -> int:
+    """Return how many rows of `length` tokens fit beside the weights. Raises UserError if not even one does."""
+    one = estimate_inference(shapes, 1, length, narrow=machine.auto_is_bfloat16)
+    if one.total > machine.memory:
+        needs = f"generation and evaluation need about {format_bytes(one.total)}"
+        raise UserError(f"model {model}: {needs}, too much for {machine}; take a smaller model")
+    return max(1, min(80, int((machine.memory / (1 + fitting.ROOM) - one.weights) / one.activations)))

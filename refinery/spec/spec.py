@@ -138,6 +138,8 @@ class Spec(Section):
                 model.chat_template_kwargs = self.chat_template_kwargs
             if model.device == "auto":
                 model.device = self.device
+            if "fast_paths" not in model.model_fields_set:
+                model.fast_paths = self.fast_paths
             if not model.model:
                 model.model = self.model
                 model.revision = model.revision or self.revision
@@ -162,6 +164,11 @@ class Spec(Section):
         """Return the shell-quoted command line that runs `verb` on this spec, overrides included."""
         overrides = (part for each in self._overrides for part in ("--set", each))
         return shlex.join(["refinery", verb, str(self._file or "SPEC"), *options, *overrides])
+
+    @property
+    def load_options(self) -> dict[str, bool]:
+        """What every loader of this spec's checkpoints takes."""
+        return {"trust_remote_code": self.trust_remote_code, "fast_paths": self.fast_paths}
 
     @property
     def store_path(self) -> Path:
@@ -219,6 +226,8 @@ class Spec(Section):
             for key in ("from", "chat_template_kwargs", "batch"):
                 if not model.get(key):
                     model.pop(key, None)
+            if model["fast_paths"] == self.fast_paths:
+                del model["fast_paths"]
         for part in (data["graph"], data.get("rewriters", {}), (data["train"] or {}).get("methods", {})):
             for entry in part.values():
                 entry.update(entry.pop("params"))

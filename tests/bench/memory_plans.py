@@ -8,11 +8,13 @@ import tempfile
 from pathlib import Path
 
 from refinery.cli.train_plan import everything
+from refinery.models.local.devices import Machine
 from refinery.spec.load import load_spec
 from refinery.store.store import Store
-from tests.trainers.test_fitting import GIB, SHAPES, shape_in
+from tests.gpu.twins import GIB, write_shapes
 
 ROWS = Path(__file__).parents[2] / "specs" / "smollm2" / "function_calls.jsonl"
+SHAPES = ("1.5B", "7B")
 SETTINGS = (
     "method: sft",
     "method: sft, lora: true",
@@ -33,9 +35,13 @@ train:
 
 def estimated(folder: Path, shape: str, settings: str) -> float:
     """GiB."""
-    text = SPEC.format(model=shape_in(folder, shape), rows=json.dumps(str(ROWS)), settings=settings)
+    text = SPEC.format(
+        model=write_shapes(folder / shape, f"Qwen/Qwen2.5-{shape}-Instruct"),
+        rows=json.dumps(str(ROWS)),
+        settings=settings,
+    )
     (folder / "spec.yaml").write_text(text, "utf-8")
-    jobs, _ = everything(load_spec(folder / "spec.yaml"), Store(folder / "s.duckdb"), 1000 * GIB)
+    jobs, _ = everything(load_spec(folder / "spec.yaml"), Store(folder / "s.duckdb"), Machine("cuda", 1000 * GIB))
     return jobs[0].memory / GIB
 
 

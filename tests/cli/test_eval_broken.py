@@ -40,7 +40,7 @@ def evaluated(made) -> Path:
     assert done.code == 2 and "Traceback" not in done.err
     before, after = done.err.split("evaluate: checkpoints", 1)
     assert f"failed: cut={made}/cut: model.safetensors is cut short" in before, "it is said before anything is scored"
-    assert "error: 1 checkpoints failed, the others stand:\ncut=" in after
+    assert "error: 1 checkpoints failed; the others are complete:\ncut=" in after
     warned = "lora is an adapter that was trained on org/other-base"
     assert f"warning: {warned}" in before and f"note: {warned}" in done.out
     assert "Damage" not in done.out and "lab_facts 0.0" in done.out, "equal weights changed nothing"

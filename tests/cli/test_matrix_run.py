@@ -40,7 +40,7 @@ def test_a_failed_cell_leaves_the_others_and_is_tried_again(tmp_path: Path) -> N
     assert {job["state"] for job in planned(path)} == {"new"} and len(planned(path)) == 16
     result = refinery("train", str(path))
     assert isinstance(result.exception, UserError)
-    assert str(result.exception).splitlines()[0] == "4 parts failed, the others stand:"
+    assert str(result.exception).splitlines()[0] == "4 parts failed; the others are complete:"
     found = cells(store)
     assert len(found) == 16
     assert {key for key, status in found.items() if status == "failed"} == {
@@ -132,7 +132,7 @@ def test_a_cell_that_breaks_tells_where_and_the_others_go_on(tmp_path: Path, mon
         patch.setattr(SupervisedTrainer, "compute_loss", compute_loss)
         result = refinery("train", str(path))
     first, line = str(result.exception).splitlines()
-    assert first == "1 parts failed, the others stand:"
+    assert first == "1 parts failed; the others are complete:"
     assert line.startswith(
         "train sft.learning_rate=0.01 sft seed 0: sft seed 0: no finite gradient for 5 steps in a row"
     )

@@ -37,7 +37,7 @@ def test_a_run_that_is_left_without_rows(ran):
         call("diagnose", "spec.yaml", "--steps", "source", "again", "--full"),
     ):
         assert done.code == 0, done.err
-        assert not re.search(r"\b0(?: of |/)0\b|\b0 rows?: |; stands$.*no rows", done.out + done.err), (
+        assert not re.search(r"\b0(?: of |/)0\b|\b0 rows?: |; up to date$.*no rows", done.out + done.err), (
             done.out + done.err
         )
     assert call("show", "spec.yaml", "after").out.strip() == "no rows"

@@ -92,19 +92,19 @@ def test_a_log_gets_a_line_a_step_and_not_one_a_row(tmp_path, monkeypatch):
         lines = [line for line in done.err.splitlines() if line.startswith("refine: ")]
         assert [line.split()[1] for line in lines] == ["rewritten", "agrees", "fused"]
         assert re.fullmatch(
-            r"refine: rewritten 60/60, [\d.,]+ rows/s, took .*, 60 changed, 120 asked, .*tokens/s", lines[0]
+            r"refine: rewritten 60/60, [\d.,]+ rows/s, took .*, 60 changed, 120 requests, .*tokens/s", lines[0]
         )
         assert "source: 60 rows: 60 kept; read" in done.err
         assert re.search(r"not refined at agrees: \d+\.\d% of 60 rows \(disagrees \d+\)", done.err)
         again = call("run", "spec.yaml", "--stage", "refine")
-        assert again.err.count("; stands") == 4
+        assert again.err.count("; up to date") == 4
 
 
 def test_rows_that_the_shipped_model_cannot_refine_are_explained(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     with serve(answer="hash") as server:
         project(tmp_path, server.url, rows=5)
-        said = "the shipped model writer knows its own small world alone"
+        said = "the shipped model writer knows only its own small world"
         assert said not in call("run", "spec.yaml", "--stage", "refine").err
         with mock.patch("refinery.pipeline.run.MODELS", {"writer": Path()}):
             done = call("run", "spec.yaml", "--stage", "refine")
@@ -137,7 +137,7 @@ def test_the_share_that_was_lost_is_told_by_reason():
     ]
     assert losses(results, Spec(name="a", source={"lab": "clinic"})) == [
         "not refined at rewritten: 10.0% of 100 rows (cut_off 6, server_error 4)",
-        "4 rows failed for a reason that may pass: `refinery retry SPEC` asks them again",
+        "4 rows failed for a reason that may pass: `refinery retry SPEC` retries them",
     ]
     assert describe(results[1]).endswith("100 of 100 rows run")
 
@@ -163,7 +163,7 @@ def test_rates_are_of_the_last_seconds_and_what_is_left_follows(watched):
         state.usage = Counts(sent=state.done, prompt_tokens=30 * state.done, completion_tokens=20 * state.done)
         progress.step(state)
     assert len(lines) == 10
-    said = "refine: rewritten 500/1,000, 10 rows/s, 50 s left, 500 changed, 500 asked, 500 tokens/s"
+    said = "refine: rewritten 500/1,000, 10 rows/s, 50 s left, 500 changed, 500 requests, 500 tokens/s"
     assert lines[-1] == said
 
 
@@ -175,7 +175,7 @@ def test_no_time_is_foretold_from_what_the_store_answered(watched):
         state.done = min(second, 1)
         state.usage = Counts(cached=state.done, in_flight=32)
         progress.step(state)
-    assert lines[-1] == "refine: rewritten 1/40, 0 asked, 1 from the store, 32 in flight"
+    assert lines[-1] == "refine: rewritten 1/40, 0 requests, 1 from the store, 32 in flight"
     assert lines.count(lines[-1]) == 1, "silence is told once"
 
 

@@ -89,7 +89,7 @@ def test_one_command_trains_in_several_processes(tmp_path: Path, monkeypatch: py
         ran = refinery("run", str(path), "--processes", str(count))
         assert isinstance(ran.exception, UserError), ran.exception
         assert [line.partition(":")[0] for line in str(ran.exception).splitlines()] == [
-            "1 trainings failed, the others stand", "train short seed 0",
+            "1 training runs failed; the others are complete", "train short seed 0",
         ]  # fmt: skip
         store = Store(load_spec(path).store_path)
         assert len(store.runs()) == 1

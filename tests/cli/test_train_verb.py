@@ -66,7 +66,7 @@ def test_a_failed_training_leaves_the_others_and_is_tried_again(tmp_path: Path) 
     result = refinery("train", str(path))
     assert isinstance(result.exception, UserError)
     lines = str(result.exception).splitlines()
-    assert lines[0] == "2 trainings failed, the others stand:"
+    assert lines[0] == "2 training runs failed; the others are complete:"
     assert [line.partition(":")[0] for line in lines[1:]] == ["train short seed 0", "train short seed 1"]
     store = Store(load_spec(path).store_path)
     found = sorted((row["name"], row["seed"], row["role"], row["status"]) for row in store.checkpoints())
@@ -112,8 +112,11 @@ def test_a_plan_needs_no_store(tmp_path: Path) -> None:
 def test_a_bug_in_one_training_leaves_the_others_and_keeps_its_traceback(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    """peft knows no such layer, and says so in a way of its own."""
-    broken = {"method": "sft", "lora": {"layers": ["qproj"]}}
+    def build(run: Any) -> Any:
+        raise ValueError("a mistake in a method")
+
+    monkeypatch.setattr("trainers.methods.dft.build", build)
+    broken = {"method": "dft"}
     path = write(tmp_path, {"methods": {"broken": broken, "good": {"method": "sft"}}})
     assert refinery("run", str(path), "--stage", "refine").exit_code == 0
     monkeypatch.setattr("sys.argv", ["refinery", "train", str(path)])
@@ -122,14 +125,14 @@ def test_a_bug_in_one_training_leaves_the_others_and_keeps_its_traceback(
         main()
     assert ended.value.code == 1
     said = capsys.readouterr().err.strip().splitlines()
-    assert said[-2] == "1 trainings failed, the others stand:"
-    assert re.match(r"train broken seed 0: \w+Error: Target modules .*qproj", said[-1])
+    assert said[-2] == "1 training runs failed; the others are complete:"
+    assert said[-1] == "train broken seed 0: ValueError: a mistake in a method"
     assert any(line.startswith("Traceback (most recent call last)") for line in said)
     store = Store(load_spec(path).store_path)
     rows = {row["name"]: row for row in store.checkpoints()}
     assert {name: row["status"] for name, row in rows.items()} == {"broken": "failed", "good": "complete"}
     detail = rows["broken"]["manifest"]
-    assert f"train broken seed 0: {detail['error']}" == said[-1] and "peft" in detail["traceback"]
+    assert f"train broken seed 0: {detail['error']}" == said[-1] and "in build" in detail["traceback"]
     cells = store.query("SELECT method, status, error FROM cells ORDER BY method")
     assert [(row["method"], row["status"]) for row in cells] == [("broken", "failed"), ("good", "complete")]
     assert cells[0]["error"] == said[-1] and store.runs()[0]["status"] == "failed"
@@ -161,7 +164,7 @@ def test_training_reads_a_source_by_itself_and_waits_for_steps(tmp_path: Path) -
     assert refinery("run", str(path), "--stage", "train").exit_code == 0
     few = {"few": {"op": "sample", "from": "source", "n": 4}}
     path = write(tmp_path, {"methods": {"sft": {"method": "sft"}}}, graph=few)
-    with pytest.raises(UserError, match=r'step "few" does not stand yet: `refinery run .* --stage refine` makes'):
+    with pytest.raises(UserError, match=r'step "few" is not complete; run `refinery run .* --stage refine` first'):
         raise refinery("train", str(path)).exception
 
 
@@ -236,7 +239,7 @@ def test_a_stage_replays_the_rows_of_those_before(tmp_path: Path) -> None:
 def test_earlier_rows_need_stages_and_their_word(tmp_path: Path) -> None:
     methods = {"again": {"method": "sft_replay", "replay": "earlier"}}
     said = str(refinery("validate", str(write(tmp_path, {"methods": methods}))).exception)
-    assert re.search(r"^\S+yaml:\d+:\d+: method sft_replay: earlier is the rows .* and there are no stages;", said)
+    assert re.search(r"^\S+yaml:\d+:\d+: method sft_replay: `earlier` .* there is no `train.stages`;", said)
     steps = {"earlier": {"op": "sample", "from": "source", "n": 2}}
     staged = {"stages": [{"data": "source"}, {"data": "second"}]}
     said = str(refinery("validate", str(write(tmp_path, {**staged, "methods": methods}, graph=steps))).exception)

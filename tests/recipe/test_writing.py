@@ -180,10 +180,12 @@ def test_settings_follow_the_model_and_the_card(tmp_path):
 
     assert (settings(small, 24).memory_savers, settings(small, 24).learning_rate) == ({}, 5e-5)
     assert settings(large, 24).memory_savers["lora"] is True and settings(large, 24).learning_rate == 1e-4
-    assert settings(large, 12).memory_savers["lora"] == {"bits": 4}
+    assert settings(large, 17).memory_savers == {"lora": {"bits": 4}}
     assert choose_settings(large, rows, Machine("cuda", 24 * 2**30), repairs=True).memory_savers["lora"] == {"bits": 4}
-    with pytest.raises(UserError, match="take a smaller model"):
+    with pytest.raises(UserError, match=r"training needs .* take a smaller model"):
         settings(large, 4)
+    with pytest.raises(UserError, match="generation and evaluation need about 14 GiB"):  # they take whole weights
+        settings(large, 12)
 
 
 def test_shipped_prompts_are_no_items_of_a_benchmark():

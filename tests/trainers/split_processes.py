@@ -8,8 +8,8 @@ import os
 from typing import Any
 
 import trainers.train
+from refinery.models.local.devices import Machine
 from tests.trainers import two_processes
-from trainers import processes
 from trainers.job import TrainJob
 
 SETTINGS = {
@@ -47,7 +47,7 @@ def split() -> None:
 def work(job: TrainJob, unasked: bool = False, **options: Any) -> None:
     """`unasked`: nobody says that weights are to be split; there is no room for them."""
     if unasked:
-        processes.gpu_memory = lambda: 1000
+        trainers.train.find_machine = lambda: Machine("cuda", 1000)
     else:
         os.environ.update(SETTINGS)
         trainers.train.SPLIT = True  # as it is found by a process that is started with these

@@ -1,52 +1,125 @@
-"""What a training needs and what makes it fit, for models of which only the configuration is here."""
+"""What a training run needs and what makes it fit, for models of which only the configuration is here."""
 
 import json
-import shutil
 from pathlib import Path
 from typing import Any
 
 import pytest
-from transformers import AutoTokenizer, Qwen2Config
+import torch
 
-from refinery.cli.train_plan import size_of
+from refinery.cli.train_plan import machine_of, size_of
 from refinery.errors import UserError
-from refinery.models.weights import resolve
+from refinery.models.local.devices import Machine
 from tests.cli.test_train_verb import planned, refinery, write
+from tests.gpu.twins import GIB, SHAPES, write_shapes
 from tests.trainers.conftest import JobMaker, gap
-from trainers.fitting import fits, fitting
-from trainers.job import course
-from trainers.memory_estimate import footprint, skeleton
+from trainers.fitting import Workload, advise, choose_settings, fits, propose
+from trainers.job import course, fingerprint
+from trainers.memory_estimate import load_shapes
 from trainers.train import train
+from trainers.watch.loop import Loop
 
-GIB = 2**30
-SHAPES = {
-    "1.5B": ({"hidden_size": 1536, "intermediate_size": 8960, "num_attention_heads": 12, "tie_word_embeddings": True,
-              "vocab_size": 151936}, 1_543_714_304),
-    "7B": ({"hidden_size": 3584, "intermediate_size": 18944, "num_attention_heads": 28, "tie_word_embeddings": False,
-            "vocab_size": 152064}, 7_615_616_512),
-}  # fmt: skip
-"""Of Qwen2.5, with the number of weights that is published."""
+SMALL, LARGE = "Qwen/Qwen2.5-1.5B-Instruct", "Qwen/Qwen2.5-7B-Instruct"
 
 
-def shape_in(folder: Path, name: str) -> str:
-    """A folder with a configuration, a tokenizer and no weights."""
-    layers = {"num_hidden_layers": 28, "num_key_value_heads": 2 if name == "1.5B" else 4}
-    AutoTokenizer.from_pretrained(resolve("lab")).save_pretrained(folder / name)
-    Qwen2Config(**SHAPES[name][0], **layers, max_position_embeddings=32768).save_pretrained(folder / name)
-    return str(folder / name)
+def card(gigabytes: float, count: int = 1) -> Machine:
+    return Machine("cuda", int(gigabytes * GIB), count)
+
+
+@pytest.fixture(scope="module")
+def shapes(tmp_path_factory: pytest.TempPathFactory) -> dict[str, tuple[Any, ...]]:
+    folders = {name: write_shapes(tmp_path_factory.mktemp("shape"), name) for name in (SMALL, LARGE)}
+    return {name: (folder, *load_shapes(folder, None, False, {})) for name, folder in folders.items()}
 
 
 @pytest.fixture
-def shape(tmp_path: Path) -> Any:
-    return lambda name: shape_in(tmp_path, name)
+def workload(job: JobMaker, shapes: Any) -> Any:
+    def make(name: str, method: str = "sft", **params: Any) -> Workload:
+        folder, tokenizer, model = shapes[name]
+        made = job(method, _model=folder, **params)
+        return Workload(made, course(made, tokenizer), model)
+
+    return make
 
 
-def test_sdft_of_7b_fits_one_large_gpu_with_its_average_offloaded(job: JobMaker, shape: Any) -> None:
-    one = job("sdft", _model=(folder := shape("7B")))
-    model, rows = skeleton(folder, None, False), course(one, AutoTokenizer.from_pretrained(folder))
-    assert footprint(one, rows, model, on_gpu=True).total > 20 * SHAPES["7B"][1] > 139 * GIB
-    changes = fitting(one, rows, model, 139 * GIB).changes
-    assert changes["teacher_offload"] and not {"lora", "optimizer"} & changes.keys()
+@pytest.mark.parametrize(("name", "proposal"), [(SMALL, {"optimizer": "adamw_8bit"}), (LARGE, {"lora": True})])
+def test_full_fine_tuning_does_not_fit_24_gigabytes(workload: Any, name: str, proposal: dict[str, Any]) -> None:
+    chosen = choose_settings(workload(name), card(24))
+    assert chosen.resident == 16 * SHAPES[name][3] and not fits(chosen.memory, 24 * GIB)
+    proposed = propose([workload(name)], card(24))
+    assert proposed.changes == proposal and fits(proposed.memory, 24 * GIB)
+
+
+def test_choices_go_from_micro_batches_to_checkpointing_and_stop_when_it_fits(workload: Any) -> None:
+    long = workload(LARGE, "sdft", lora=True, batch_size=8, max_completion_length=2048)
+    changes = [choose_settings(long, card(size)).changes for size in (200, 80, 24)]
+    assert changes[0] == {} and changes[1] == {"micro_batch_size": 2}
+    assert changes[2]["gradient_checkpointing"] and not {"lora", "optimizer"} & changes[2].keys()
+
+
+def test_sdft_of_7b_fits_one_large_gpu_with_its_average_offloaded(workload: Any) -> None:
+    chosen = choose_settings(workload(LARGE, "sdft"), card(180))
+    assert chosen.changes["teacher_offload"] and fits(chosen.memory, 180 * GIB)
+
+
+def test_weights_are_sharded_only_if_replicas_with_their_buckets_do_not_fit(workload: Any) -> None:
+    alone, replicated = (choose_settings(workload(SMALL, micro_batch_size=1), card(80, count)) for count in (1, 2))
+    assert not replicated.sharded and replicated.memory - alone.memory == 4 * SHAPES[SMALL][3]
+    assert fits(alone.memory, 36 * GIB) and choose_settings(workload(SMALL), card(36, 2)).sharded
+    raft = choose_settings(workload(LARGE, "raft"), card(80, 4))
+    assert raft.sharded and raft.resident == pytest.approx((16 / 4 + 2) * SHAPES[LARGE][3])  # the teacher is whole
+
+
+def test_advice_never_names_what_is_set(workload: Any) -> None:
+    assert "`lora: {rank: 8, bits: 8}`" in advise([workload(LARGE, lora={"rank": 8})], card(16))
+    assert "`lora: {bits: 4}`" in advise([workload(LARGE, lora={"bits": 8})], card(9))
+    assert advise([workload(LARGE, lora={"bits": 4})], card(4)).startswith("no setting makes it fit")
+    assert "8bit" not in advise([workload(SMALL)], Machine("mps", 24 * GIB))
+
+
+def test_vllm_in_the_training_process_leaves_less(workload: Any) -> None:
+    settings = {"lora": True, "batch_size": 8, "rollout_engine": "vllm"}
+    tight, asleep = (
+        choose_settings(workload(LARGE, "sdft", **settings, vllm={"sleep": on}), card(48)) for on in (False, True)
+    )
+    assert tight.memory < asleep.memory
+
+
+def test_a_pass_is_not_split_where_the_loss_depends_on_it(job: JobMaker) -> None:
+    assert job("grpo", loss_type="bnpo").params.smaller_passes() == [{}]
+    assert job("grpo", num_generations=2).params.smaller_passes() == [
+        {},
+        *({"rollouts_per_pass": n} for n in (4, 2, 1)),
+    ]
+
+
+@pytest.mark.parametrize(
+    ("method", "params"),
+    [
+        ("sft", {}),
+        pytest.param("raft", {}, marks=pytest.mark.slow),
+        pytest.param(
+            "grpo", {"num_generations": 2, "max_completion_length": 4, "num_iterations": 2}, marks=pytest.mark.slow
+        ),
+    ],
+)
+def test_out_of_memory_resumes_with_smaller_passes_and_the_same_weights(
+    job: JobMaker, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, method: str, params: dict[str, Any]
+) -> None:
+    params = {**params, "learning_rate": 1e-3, "max_steps": 4, "save_every": 2}
+    plain, step, sizes = train(job(method, **params)), Loop.training_step, set()
+
+    def running_out(self: Any, *args: Any, **options: Any) -> Any:
+        sizes.add(self.args.per_device_train_batch_size)
+        if self.state.global_step == 2 and len(sizes) == 1:
+            raise torch.OutOfMemoryError("CUDA out of memory")
+        return step(self, *args, **options)
+
+    monkeypatch.setattr(Loop, "training_step", running_out)
+    retried = train(job(method, **params, _out=tmp_path / "retried"))
+    assert retried.name == plain.name == fingerprint(job(method, **params)) and max(sizes) == 2 * min(sizes)
+    assert json.loads((retried / "manifest.json").read_text())["resumed_at_step"] == 2
+    assert gap(plain, retried) < 1e-4
 
 
 def test_an_offloaded_average_teaches_the_same(job: JobMaker, tmp_path: Path) -> None:
@@ -55,44 +128,23 @@ def test_an_offloaded_average_teaches_the_same(job: JobMaker, tmp_path: Path) ->
     assert near.name == far.name and gap(near, far) == 0
 
 
-@pytest.mark.parametrize("name", SHAPES)
-def test_what_fits_24_gigabytes(job: JobMaker, shape: Any, name: str) -> None:
-    folder = shape(name)
-    model, tokenizer = skeleton(folder, None, False), AutoTokenizer.from_pretrained(folder)
-    weights = SHAPES[name][1]
-
-    def found(**params: Any) -> tuple[int, Any]:
-        one = job("sft", _model=folder, **params)
-        rows = course(one, tokenizer)
-        return footprint(one, rows, model, on_gpu=True).total, fitting(one, rows, model, 24 * GIB)
-
-    full, advice = found()
-    assert 16 * weights < full < 16.5 * weights
-    assert not fits(full, 24 * GIB) and advice is not None and fits(advice.memory, 24 * GIB)
-    assert advice.changes == ({"optimizer": "adamw_8bit"} if name == "1.5B" else {"lora": True})
-    held, _ = found(lora={"bits": 4})
-    assert 0.5 * weights < held < 1.2 * weights  # embeddings and head stay whole
-    assert found(lora={"bits": 4}, batch_size=4)[1].changes == {}
-
-
-def test_the_plan_says_what_fits(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, shape: Any) -> None:
+def test_the_plan_says_what_fits(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, shapes: Any) -> None:
     monkeypatch.chdir(tmp_path)
     path = write(tmp_path, {"methods": {"full": {"method": "sft"}, "ewc": {"method": "ewc", "prompts": "second"}}})
-    small = refinery("train", str(path), "--plan", "--memory", "24GB")
-    assert "every training fits a GPU of 24 GiB" in small.output
-    spec = path.read_text().replace(json.loads(json.dumps(str(path))), "")
-    folder = shape("7B")
-    path.write_text("\n".join(f"model: {folder}" if line.startswith("model:") else line for line in spec.splitlines()))
-    jobs = {job["cell"]: job for job in planned(path, "--memory", "24GB")}
-    assert jobs["full seed 0"]["memory"] > 100 * GIB
-    assert jobs["full seed 0"]["advice"].startswith("may need more than a GPU of 24 GiB has; ")
-    assert jobs["full seed 0"]["advice"].endswith(" with lora: true")
-    assert jobs["ewc seed 0"]["advice"].startswith("may need more than a GPU of 24 GiB has, whatever the settings")
-    shutil.rmtree(folder)
+    assert (
+        "every training run fits a GPU of 24 GiB" in refinery("train", str(path), "--plan", "--memory", "24GB").output
+    )
+    large = ("--set", f"model={shapes[LARGE][0]}", "--memory")
+    jobs = {job["cell"]: job for job in planned(path, *large, "24GB")}
+    assert jobs["full seed 0"]["memory"] > 100 * GIB and "`lora: true`" in jobs["full seed 0"]["advice"]
+    assert "no setting makes it fit" in jobs["ewc seed 0"]["advice"]
+    several = {job["cell"]: job for job in planned(path, *large, "4x80GB")}["full seed 0"]
+    assert "FSDP2" in several["chosen"] and not several["advice"]
 
 
 def test_sizes_are_read_as_gpus_are_sold() -> None:
     assert [size_of(text) for text in ("24GB", "24 GiB", "24", "0.5g")] == [24 * GIB] * 3 + [GIB // 2]
-    for text in ("much", "0GB", "24TB"):
+    assert machine_of("4x80GB") == card(80, 4)
+    for text in ("much", "0GB", "24TB", "0x24GB"):
         with pytest.raises(UserError, match="write it as"):
-            size_of(text)
+            machine_of(text)

@@ -112,7 +112,7 @@ def test_a_long_prompt_of_the_teacher_counts_for_one_layer(job: JobMaker) -> Non
     one = job("sdft", teacher_prompt="Look. " * 20 + "{{ question }} {{ answer }}", max_completion_length=1)
     rows = course(one, AutoTokenizer.from_pretrained(tiny_model())).prepared.rows
     config = skeleton(str(tiny_model()), None, False).config
-    layer = 4 * (16 * config.hidden_size + 2 * config.intermediate_size)  # bytes a token
+    layer = 40 * config.hidden_size + 16 * config.intermediate_size  # bytes a token
     assert estimate(one).activations == 4 * (max(len(row.teacher_prompt) for row in rows) + 1) * layer
 
 

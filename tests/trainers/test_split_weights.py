@@ -78,7 +78,7 @@ def test_what_one_gpu_has_no_room_for_is_split_unasked(job: JobMaker, tmp_path: 
         assert ended.codes == [0] * processes, ended.said
         folders.append(directory(one))
     assert gap(*folders) < STEADY
-    assert "one GPU has no room for it: the weights are split" in ended.said
+    assert "the weights sharded over all GPUs (FSDP2)" in ended.said
 
 
 @pytest.mark.slow

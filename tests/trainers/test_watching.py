@@ -220,8 +220,9 @@ def test_memory_that_runs_out_is_the_users(job: JobMaker, tmp_path: Path, monkey
 
     broken(monkeypatch, out)
     store = Store(tmp_path / "store.duckdb")
-    with pytest.raises(UserError, match="sft seed 0: out of memory; lower micro_batch_size"):
+    with pytest.raises(UserError, match=r"sft seed 0: out of memory on .*`lora: true`") as caught:
         train(job("sft", _store=store))
+    assert "micro_batch_size" not in str(caught.value)
     row = store.checkpoint(fingerprint(job("sft")))
     assert row is not None and row["status"] == "failed" and "out of memory" in json.dumps(row["manifest"])
 

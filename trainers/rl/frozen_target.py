@@ -10,6 +10,7 @@ from torch import Tensor
 from refinery.models import tokens
 from refinery.models.local.head import Head
 from refinery.models.local.packing import Pair, states
+from refinery.models.local.reasoning import decode_reply
 from refinery.records import Message
 from trainers.job import Run
 from trainers.losses.chunked import cross_entropy
@@ -88,7 +89,7 @@ class Target:
         """One sample at temperature 1 for each prompt, of `limit` tokens at most."""
         with self.teacher.active(self._student) as model, self.trainer.accelerator.autocast():
             found = sample(model, self.tokenizer, prompts, limit, f"target/{seed}")
-        return [text.strip() for text in self.tokenizer.batch_decode(found, skip_special_tokens=True)]
+        return [decode_reply(self.tokenizer, ids).strip() for ids in found]
 
     @contextmanager
     def _reading(self, pairs: Sequence[Pair]) -> Iterator[tuple[Tensor, Head, Tensor]]:

@@ -15,6 +15,7 @@ from typing import Any
 from transformers import TrainerCallback
 
 from refinery.errors import UserError
+from refinery.models.local.reasoning import decode_reply
 from refinery.models.tokens import context_of
 from refinery.records import digest
 from refinery.templates import render
@@ -60,7 +61,7 @@ class Fidelity(TrainerCallback):
             found = sample(model, tokenizer, prompts, limit, METRIC, temperature=0)
         whole = ended(model, tokenizer, found)
         words = [ids[:-1] if end else ids for ids, end in zip(found, whole, strict=True)]
-        texts = tokenizer.batch_decode(words, skip_special_tokens=True)
+        texts = [decode_reply(tokenizer, ids) for ids in words]
         return [(text.strip(), end) for text, end in zip(texts, whole, strict=True)]
 
 
@@ -74,4 +75,4 @@ def _rows(run: Run) -> list[tuple[list[int], str]]:
         return []
     room = (context_of(run.model.config) or math.inf) - run.notes["rollout_limit"]
     of = run.job.params.of
-    return [(row.prompt, render(of, examples[row.id].fields())) for row in rows if len(row.prompt) <= room]
+    return [(row.generation_prompt, render(of, examples[row.id].fields())) for row in rows if len(row.prompt) <= room]

@@ -13,7 +13,7 @@ from refinery.checks import Kind as CheckKind
 from refinery.params import Later, Template
 from trainers import data
 from trainers.job import TrainJob
-from trainers.params import TrainParams
+from trainers.params import TrainParams, smaller_divisors
 
 
 class VllmRollouts(BaseModel):
@@ -133,6 +133,13 @@ class RlParams(TrainParams):
         rollouts = self.batch_size // processes * self.num_generations
         whole = rollouts % (self.rollouts_per_pass or 1) == 0
         return processes == 1 or (whole and super().shared_by(processes))
+
+    def smaller_passes(self, processes: int = 1) -> list[dict[str, int]]:
+        if self.loss_type == "bnpo" or self.top_entropy_quantile < 1:  # both are computed within one pass
+            return [{}]
+        prompts = math.gcd(self.batch_size // processes, self.micro_batch_size or 0)
+        rollouts = self.rollouts_per_pass or prompts * self.num_generations
+        return [{}, *({"rollouts_per_pass": size} for size in smaller_divisors(rollouts))]
 
     def shaping(self) -> dict[str, Any]:
         found = super().shaping()

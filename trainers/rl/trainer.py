@@ -95,12 +95,13 @@ class Grpo(Loop, GRPOTrainer):
     """Prompts per generation: those of `steps_per_generation` optimiser steps."""
 
     def extra_state(self) -> dict[str, Any]:
-        return {**super().extra_state(), "passes": self._step}
+        return {**super().extra_state(), "passes": self._step, "accumulation": self.args.gradient_accumulation_steps}
 
     def restore(self, state: dict[str, Any]) -> None:
         """Restore the forward pass count too, or a resumed run would start in the middle of a generation."""
         super().restore(state)
-        self._step = state["passes"]
+        accumulation = self.args.gradient_accumulation_steps  # it grows after running out of memory
+        self._step = state["passes"] * accumulation // state.get("accumulation", accumulation)
 
     def _get_train_sampler(self, dataset: Any = None) -> Any:
         """List each generation's prompts, each once per rollout; repeat the block as often as TRL draws it."""
@@ -133,7 +134,7 @@ def build(run: Run, judge: Judge) -> Grpo:
     params = run.job.params
     limit = rollout_limit(run, params.max_completion_length)
     reward = Reward(judge, params.num_generations)
-    rows = [{"place": place, "prompt": row.prompt} for place, row in enumerate(run.prepared.rows)]
+    rows = [{"place": place, "prompt": row.generation_prompt} for place, row in enumerate(run.prepared.rows)]
     trainer = Grpo.of(run, reward_funcs=reward, args=_config(run, limit), train_dataset=Dataset.from_list(rows))
     trainer.block = params.steps_per_generation * params.batch_size
     reward.ends, reward.processes = frozenset(trainer.eos_token_ids), trainer.accelerator.num_processes

@@ -18,6 +18,7 @@ from refinery.store.store import Store
 from trainers.folder import MARKER
 from trainers.job import Diverged, Progress, Run
 from trainers.watch.energy import Meter
+from trainers.weights.checkpoint import in_memory_names
 
 HOPELESS = 5
 """Steps in a row without a finite gradient after which training gives up."""
@@ -102,6 +103,13 @@ class Loop:
     def close(self) -> None:
         """Release external resources when training ends, for whatever reason."""
 
+    def shut_down_vllm(self) -> None:
+        """End the engine that TRL started in this process. vLLM freezes the garbage collector's objects, this trainer
+        among them, until then. It also ends the process group, so several processes are restarted instead."""
+        engine = getattr(getattr(self, "vllm_generation", None), "llm", None)
+        if engine is not None and self.accelerator.num_processes == 1:
+            engine.llm_engine.engine_core.shutdown()
+
     @functools.cached_property
     def spent(self) -> dict[str, float]:
         """Seconds since the last optimiser step, by activity: generation, teacher, student."""
@@ -145,8 +153,14 @@ class Loop:
         super()._save_checkpoint(model, trial)
         if self.args.should_save:
             folder = Path(self.args.output_dir) / f"checkpoint-{self.state.global_step}"
+            (folder / "training_args.bin").unlink(missing_ok=True)  # never read, and a server's URL may hold a password
             state = {**self.extra_state(), "watched": self.watch and self.watch.state()}
             (folder / MARKER).write_text(json.dumps(state), encoding="utf-8")
+
+    def _save(self, output_dir: str | None = None, state_dict: Any = None) -> None:
+        """transformers saves some weights under their published names, and would skip them when it resumes."""
+        with in_memory_names(self.model):
+            super()._save(output_dir, state_dict)
 
     def _issue_warnings_after_load(self, load_result: Any) -> None:
         """Do not warn about tied weights: they are saved under one name, so the other is always missing."""

@@ -90,7 +90,7 @@ def answers_before(run: Run) -> tuple[Teacher, list[Pair]]:
     params = run.job.params
     rows = run.job.extra.get("probe_prompts")
     if rows is None:
-        prompts = [row.prompt for row in run.prepared.rows[: params.probe_rows] if row.prompt]
+        prompts = [row.generation_prompt for row in run.prepared.rows[: params.probe_rows] if row.prompt]
     else:
         prompts = prompt_ids(rows[: params.probe_rows], run.tokenizer, max_length=params.max_length)
     if not prompts:

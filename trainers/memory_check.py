@@ -1,0 +1,208 @@
+"""Check that a spec's training and evaluation fit the machine, before any row is refined. Loads no weights."""
+
+import itertools
+from collections import Counter
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass, replace
+from functools import cached_property
+from pathlib import Path
+from typing import Any
+
+from refinery.data.sources import read_source
+from refinery.errors import UserError
+from refinery.errors.secrets import mask_values
+from refinery.models.local.devices import Machine, find_machine, format_bytes, free_memory, using_device
+from refinery.models.tokens import context_of
+from refinery.params import varied
+from refinery.plan.doctor_models import Finding
+from refinery.spec.catalog import METHODS, module
+from refinery.spec.sections import MethodSpec
+from refinery.spec.spec import Spec
+from refinery.store.store import Store
+from refinery.versions import needed_by
+from trainers import data
+from trainers.fitting import Fitting, Workload, advise, choose_settings, fits, usable_memory
+from trainers.job import Course, TrainJob, parent
+from trainers.memory_estimate import estimate_inference, load_shapes
+from trainers.params import TrainParams
+
+SAMPLE = 256
+"""Rows of a source whose lengths stand in for those of rows that are not refined yet."""
+STAGES = ("refine", "train", "evaluate")
+
+
+@dataclass(frozen=True)
+class Pending:
+    """A method of a spec with one choice of tuned settings."""
+
+    name: str
+    method: MethodSpec
+    params: Any
+    is_rewriter: bool = False
+
+
+class Samples:
+    """Workloads of a spec's methods, from the first rows of the source that their data come from."""
+
+    def __init__(self, spec: Spec):
+        self.spec = spec
+        self._courses: dict[tuple[str, int], Course] = {}
+
+    @cached_property
+    def shapes(self) -> tuple[Any, Any]:
+        """The model's tokenizer and skeleton. Raises UserError if they cannot be loaded."""
+        spec = self.spec
+        return load_shapes(spec.model, spec.revision, spec.trust_remote_code, spec.chat_template_kwargs)
+
+    def workload(self, pending: Pending) -> Workload | None:
+        """None if the method trains nothing."""
+        spec, params, method = self.spec, pending.params, pending.method
+        teacher = spec.served_teacher(getattr(getattr(params, "teacher", None), "model", ""))
+        job = TrainJob(pending.name, method.method, params, 0, spec.model, [], "", Path(), "", teacher_server=teacher)
+        if hasattr(derived := module(METHODS, method.method), "change"):
+            if params.init:
+                return None
+            job = parent(job, derived.AFTER)
+        stages = spec.train.stages if spec.train and not pending.is_rewriter else []
+        step, model = stages[0].data if stages else method.data, self.shapes[1]
+        while step in spec.graph:
+            step = spec.graph[step].upstream[0]
+        key = step, min(params.max_length, context_of(model.config) or params.max_length)
+        if key not in self._courses:
+            self._courses[key] = Course(self._tokenise(*key), 1, [], {})
+        return Workload(job, self._courses[key], model)
+
+    def _tokenise(self, name: str, max_length: int) -> data.Prepared:
+        source = self.spec.all_sources[name]
+        try:
+            outcomes = read_source(source.model_copy(update={"limit": min(source.limit or SAMPLE, SAMPLE)}))
+            examples = [outcome.example for outcome in outcomes if outcome.example]
+            return data.prepare(examples, self.shapes[0], max_length=max_length)
+        except UserError:  # such as prompts without answers: assume the longest row that is allowed
+            half = [0] * (max_length // 2)
+            return data.Prepared([data.Row("", half, half, [])], Counter(), {}, data.Ending("", "", 0))
+
+
+def check_memory(
+    spec: Spec, store: Store | None, stages: Sequence[str] = STAGES, processes: int | None = None
+) -> Iterator[Finding]:
+    """Yield findings on what these stages still have to do. A finding fails only if weights and optimiser state alone
+    exceed a GPU; what is merely tight is a warning, since activations are estimated and a CPU can swap."""
+    with using_device(spec.device), needed_by("training and evaluation"):
+        for point in spec.points:
+            pending = pending_methods(point.spec, store, stages)
+            evaluates = "evaluate" in stages and _evaluates_here(point.spec, store)
+            if not pending and not evaluates:
+                continue
+            machine, samples = training_machine(processes), Samples(point.spec)
+            try:
+                findings = [*_training(samples, pending, machine)]
+                findings += _evaluation(samples, replace(machine, count=1)) if evaluates else []
+            except UserError as error:  # the stage that needs the model reports it
+                findings = [Finding("warn", "memory", f"memory is not estimated: {error}")]
+            for finding in findings:
+                yield replace(finding, message=f"{point.label}: {finding.message}") if point.keys else finding
+
+
+def variants(spec: Spec, name: str) -> list[Pending]:
+    """Return a method of `train` with each point of the tuning grid."""
+    assert spec.train is not None
+    method, tune = spec.train.methods[name], spec.train.tune
+    grid = (dict(zip(tune, values, strict=True)) for values in itertools.product(*tune.values()))
+    return [Pending(name, method, varied(method.params, point)) for point in grid]
+
+
+def training_machine(processes: int | None = None) -> Machine:
+    """This machine, with as many GPUs as training may use."""
+    import torch
+
+    machine = find_machine()
+    return replace(machine, count=processes or torch.cuda.device_count()) if machine.device == "cuda" else machine
+
+
+def sharing_processes(methods: Sequence[TrainParams], most: int) -> int:
+    """Return the largest number of processes, up to `most`, that can share the steps of all these methods."""
+    return next(count for count in range(most, 0, -1) if all(params.shared_by(count) for params in methods))
+
+
+def pending_methods(spec: Spec, store: Store | None, stages: Sequence[str]) -> list[Pending]:
+    """Return what these stages train, except settings that have finished on this model before: they may have run on
+    another machine."""
+    methods = [Pending(name, each, each.params, True) for name, each in spec.rewriters.items() if "refine" in stages]
+    if spec.train and "train" in stages:
+        methods += [each for name in spec.train.methods for each in variants(spec, name)]
+    rows = store.checkpoints() if store and methods else []
+    finished = [
+        row for row in rows if row["status"] == "complete" and (row["manifest"] or {}).get("model") == spec.model
+    ]
+
+    def has_finished(each: Pending) -> bool:
+        params = mask_values(each.params.model_dump(mode="json"))
+        same_method = (row["params"] for row in finished if row["method"] == each.method.method)
+        return any(all(params.get(key) == value for key, value in stored.items()) for stored in same_method)
+
+    return [each for each in methods if not has_finished(each)]
+
+
+def _training(samples: Samples, pending: Sequence[Pending], machine: Machine) -> Iterator[Finding]:
+    count = sharing_processes([each.params for each in pending if not each.is_rewriter], machine.count)
+    for is_rewriter in (True, False):
+        group = [each for each in pending if each.is_rewriter == is_rewriter]
+        workloads = filter(None, map(samples.workload, group))
+        yield from _judge_training(list(workloads), replace(machine, count=1 if is_rewriter else count))
+
+
+def _judge_training(workloads: Sequence[Workload], machine: Machine) -> Iterator[Finding]:
+    choices: list[tuple[Workload, Fitting, int]] = []
+    for workload in workloads:
+        chosen = choose_settings(workload, machine)
+        assert chosen is not None
+        choices.append((workload, chosen, usable_memory(workload.job, machine)))
+    choices.sort(key=lambda choice: -choice[1].memory)
+    tight = [(workload, chosen, usable) for workload, chosen, usable in choices if not fits(chosen.memory, usable)]
+    if tight:
+        names = ", ".join(dict.fromkeys(workload.job.name for workload, _, _ in tight))
+        cannot = _is_certain(tight[0][0].model, machine) and any(each.resident > usable for _, each, usable in tight)
+        verdict = "does not fit" if cannot else "may not fit"
+        message = f"training {names} needs about {format_bytes(tight[0][1].memory)} of memory and {verdict} {machine}"
+        cure = advise([workload for workload, _, _ in tight], machine)
+        yield Finding("fail" if cannot else "warn", "memory", message, cure)
+    elif choices:
+        needed = choices[0][1]
+        yield Finding("ok", "memory", f"training needs about {format_bytes(needed.memory)} and fits {machine}")
+        if machine.count == 1 and (free := free_memory(machine.device)) is not None and free < needed.resident:
+            message = f"other programs leave {format_bytes(free)} of the GPU's memory free, too little for training"
+            yield Finding("warn", "memory", message, "end them before the train stage begins")
+
+
+def _is_certain(model: Any, machine: Machine) -> bool:
+    """Whether exceeding the memory must fail. A checkpoint that is stored quantised may be smaller than its shapes."""
+    return machine.device == "cuda" and getattr(model.config, "quantization_config", None) is None
+
+
+def _evaluates_here(spec: Spec, store: Store | None) -> bool:
+    """Whether the model is evaluated in this process, and has not been before."""
+    if spec.evaluate is None or spec.evaluate.backend != "transformers":
+        return False
+    rows = store.checkpoints() if store else []
+    bases = [row["fingerprint"] for row in rows if row["role"] == "base" and row["params"].get("model") == spec.model]
+    return not (store and any(store.scores(base) for base in bases))
+
+
+def _evaluation(samples: Samples, machine: Machine) -> Iterator[Finding]:
+    """Batches shrink to one item, so only that has to fit."""
+    spec = samples.spec
+    assert spec.evaluate is not None
+    dtype, model = spec.evaluate.dtype, samples.shapes[1]
+    narrow = machine.auto_is_bfloat16 if dtype == "auto" else dtype != "float32"
+    tokens = min(2 * spec.evaluate.max_tokens, context_of(model.config) or 1 << 30)
+    needed = estimate_inference(model, 1, tokens, narrow=narrow)
+    message = f"evaluation needs about {format_bytes(needed.total)} of memory"
+    if needed.total <= machine.memory:
+        yield Finding("ok", "memory", f"{message} and fits {machine}")
+        return
+    cannot = _is_certain(model, machine) and needed.weights > machine.memory
+    cure = "take a smaller model, or leave this stage (`--stage evaluate`) to a larger GPU"
+    if not narrow and needed.total // 2 <= machine.memory:
+        cure = "set `dtype: bfloat16` in evaluate"
+    yield Finding("fail" if cannot else "warn", "memory", f"{message} and does not fit {machine}", cure)
