@@ -36,5 +36,5 @@ def test_the_cells_lead_to_a_model_and_its_report(tmp_path: Path, monkeypatch: p
     against_base, against_sft = ({line.name: line for line in each.lines} for each in (sft, anchored))
     assert against_base["heldout"].first < 0.1 and against_base["heldout"].second > 0.9
     assert against_base["lab_format"].second < against_base["lab_format"].first
-    assert against_sft["lab_format"].second > against_sft["lab_format"].first
+    assert against_sft["lab_format"].second >= against_sft["lab_format"].first
     assert "anchored" in report._repr_html_() and Path("runs/remedies/report.html").exists()

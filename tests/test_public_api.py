@@ -54,6 +54,7 @@ def test_names_and_signatures_are_as_declared(package: str) -> None:
 def test_what_the_reference_reads_from_the_source_is_what_is_imported(package: str) -> None:
     for export in list_exports(package):
         member = getattr(import_module(package), export.name)
+        assert export.summary, f"{export.name} has no docstring"
         if export.parameters:
             names = re.findall(r"[( *](\w+)(?=[=,)])", export.parameters)
             assert names == list(inspect.signature(member).parameters), export.name

@@ -20,6 +20,7 @@ WITH_TORCH = re.compile(
 CHANGED = {
     "evals.subjects.Subject.scores_text": "an attribute of the protocol, which its class does not have",
     "refinery.diagnostics._pairs.Pairs": "made by read_pairs, of a Spool",
+    "reports.data.ReportData": "takes them as *args, whose order test_old_names.py checks",
 }
 """Known exceptions, whose names must stay: their objects are still handed out."""
 

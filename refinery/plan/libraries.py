@@ -52,6 +52,7 @@ def _needs(spec: Spec) -> Iterator[tuple[tuple[str, ...], list[str]]]:
     yield ("transformers",), steps
     yield ("sentence_transformers",), [step for found in asking(spec, "encoder").values() for step in found]
     yield ("torch", "transformers", "trl", "peft"), [key for key in ("rewriters", "train") if getattr(spec, key)]
+    yield ("openai",), [f"models.{name}" for name, model in spec.models.items() if model.batch]
     yield ("lm_eval",), ["evaluate"] if spec.evaluate else []
     yield ("pyarrow",), ["output"] if spec.output else []
     others = {name: each.model for name, each in spec.models.items() if each.backend != "openai"}

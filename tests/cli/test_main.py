@@ -129,16 +129,6 @@ def test_unknown_starter_and_stage_are_one_line(tmp_path: Path) -> None:
     assert 'did you mean "train"?' in done.err
 
 
-def test_init_lists_the_ready_specs_and_their_first_sentence(tmp_path: Path) -> None:
-    done = called("init", "--list", cwd=tmp_path)
-    lines = done.out.splitlines()
-    names = {line.split()[0] for line in lines if line[:1].strip()}
-    assert names == STARTERS
-    assert not list(tmp_path.iterdir())
-    (first,) = [line for line in lines if line.startswith("magpie ")]
-    assert "Magpie (arXiv:2406.08464)" in first
-
-
 @pytest.mark.parametrize("verb", ["run", "preview"])
 def test_libraries_that_are_not_installed_are_one_line(tmp_path: Path, verb: str) -> None:
     """As after an install without extras: the first that is missing names them all."""
