@@ -12,7 +12,7 @@ For generated answers, with any reasoning removed, the share
     cut          that were truncated at the length limit, if that is known
     empty        that are blank
     refused      that open as a refusal
-    reasoned     that begin with reasoning; an empty think block does not count
+    reasoned     that begin with reasoning; an empty think block does not count. Only for thinking models
 
 and `tokens`, their mean length, if known. `reasoning_tokens` is the mean length of the reasoning, over the answers that
 have some. `seconds` is the total time to run and score all items.
@@ -91,7 +91,7 @@ def _of_words(
 ) -> Iterator[tuple[str, tuple[float, float, float], int]]:
     """Yield the metrics of generated answers; if an item has several samples, all count."""
     written = [(task, sample) for task, sample in samples if task.OUTPUT_TYPE == "generate_until"]
-    shares: dict[str, list[bool | None]] = {"read": [], "cut": [], "empty": [], "refused": [], "reasoned": []}
+    shares: dict[str, list[bool | None]] = {"read": [], "cut": [], "empty": [], "refused": []}
     lengths: list[int | None] = []
     reasonings: list[str] = []
     for task, sample in written:
@@ -104,7 +104,8 @@ def _of_words(
             shares["empty"].append(not said.strip())
             shares["refused"].append(bool(REFUSES.match(said)))
             reasonings.append(THOUGHTS.sub("", str(text).removesuffix(said)).strip())
-            shares["reasoned"].append(bool(reasonings[-1]))
+    if any(reasonings) or any(task.answers.whole for task, _ in written):  # `whole`: the template has reasoning
+        shares["reasoned"] = [bool(reasoning) for reasoning in reasonings]
     for metric, values in shares.items():
         known = [value for value in values if value is not None]
         if known and len(known) == len(values):

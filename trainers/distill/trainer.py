@@ -114,7 +114,6 @@ class ConditionedDistillation(Loop, Rollouts):
 
     def close(self) -> None:
         self.teacher.close()
-        super().close()
 
     # ---- checkpoints
 

@@ -101,7 +101,7 @@ def _merge_config(base: dict[str, Any], saved: dict[str, Any]) -> dict[str, Any]
     def merge(base: dict[str, Any], saved: dict[str, Any]) -> dict[str, Any]:
         merged = {key: value for key, value in base.items() if key != "quantization_config"}
         for key, value in merged.items():
-            if key in ("dtype", "torch_dtype"):
+            if key in ("dtype", "torch_dtype") and value:
                 merged[key] = dtype
             elif key.endswith("_config") and isinstance(value, dict) and isinstance(saved.get(key), dict):
                 merged[key] = merge(value, saved[key])
