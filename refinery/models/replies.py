@@ -30,7 +30,7 @@ MARKERS = (
 
 _OPENINGS = "|".join(re.escape(opening.strip()) for opening, _ in MARKERS)
 
-THOUGHTS = re.compile(rf"[<\[]/?{TAGS}[>\]]|{_OPENINGS}|<\|channel\|?>|\.reasoning_content", re.IGNORECASE)
+THOUGHTS = re.compile(rf"[<\[]/?{TAGS}[>\]]|{_OPENINGS}|<\|channel\|?>|[.']reasoning_content", re.IGNORECASE)
 """Matches the signs of reasoning anywhere: in a thinking model's chat template, or in generated text."""
 
 

@@ -36,7 +36,8 @@ def render(data: ReportData) -> list[Block]:
 def _format_share(share: _Shown) -> Text:
     if not share.several:
         return numbers.score_interval(share)
-    return f"{numbers.percent(share.value)} ({100 * share.low:.1f} to {100 * share.high:.1f})"
+    mean, low, high = map(numbers.percent, share[:3])
+    return mean if low == high else f"{mean} ({low} to {high})"
 
 
 def _format_length(length: _Shown | None) -> Text:

@@ -60,6 +60,7 @@ ASSIGNED: dict[str, tuple[tuple[Any, ...], str]] = {
     "_metric_fn_list": ((ConfigurableTask,), "a task's first metric is its primary one"),
     "_metrics": (TRL, "TRL has no public way to log a metric from a loss"),
     "_n_gpu": ((TrainingArguments,), "Trainer would use DataParallel, which TRL refuses"),
+    "_step": ((GRPOTrainer,), "TRL forgets its count of passes when a run resumes"),
     "_tokenizer": (SAMPLING, "the tokenizer inside `processing_class`"),
 }
 """Name: (the classes whose instances have it, why it is used)."""
@@ -97,7 +98,8 @@ def test_every_private_name_in_use_has_a_contract() -> None:
             used |= {node.attr for node in nodes if isinstance(node, ast.Attribute)}
             methods = [each for node in nodes if isinstance(node, ast.ClassDef) and node.bases for each in node.body]
             used |= {each.name for each in methods if isinstance(each, ast.FunctionDef)}
-    assert len(used & private) > 20 and not (used & private) - {*CALLED, *ASSIGNED}
+    assert len(used & private) > 20
+    assert sorted(used & private - {*CALLED, *ASSIGNED}) == []
 
 
 def test_fused_head_returns_the_fields_that_the_trainers_read() -> None:

@@ -34,7 +34,7 @@ def manifest(folder: Path) -> dict[str, Any]:
 @pytest.mark.parametrize("name", ["Llama 4", "Qwen3.5-MoE", "Granite 4 H", "Phi-4-mini"])
 @pytest.mark.parametrize("method", ["dpo", "grpo", "gem", "lwf"])
 def test_other_methods_train(job: JobMaker, tmp_path: Path, name: str, method: str) -> None:
-    rows = [Example(e.id, e.prompt, e.answer, e.response, {"rejected": "no"}) for e in make_examples(4)]
+    rows = [Example(e.id, e.prompt, e.answer, e.response, meta={"rejected": "no"}) for e in make_examples(4)]
     params: dict[str, Any] = {
         "grpo": {"num_generations": 2, "max_completion_length": 4, "format": r"\A\W*[a-l]"},
         "lwf": {"max_completion_length": 4, "_extra": {"prompts": rows}, "prompts": "general"},

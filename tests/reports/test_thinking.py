@@ -37,4 +37,4 @@ def test_section_shows_the_stored_scores_and_is_empty_without_reasoning(own: Sto
     own.add_scores([replace(like, metric=name, value=v, low=low, high=high) for name, (v, low, high) in values.items()])
     (table,) = tables(thinking.render(replace(data, store=own)))
     row = table["toy_sums base"]
-    assert (row["Answers with reasoning"], row["Reasoning tokens"]) == ("80.0% [70.0, 90.0]", "120 [100, 140]")
+    assert (row["Answers with reasoning"], row["Reasoning tokens"]) == ("80% [70, 90]", "120 [100, 140]")

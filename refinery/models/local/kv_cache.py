@@ -104,7 +104,7 @@ def takes_masks(model: Any) -> bool:
 def rope_switch(model: Any) -> float:
     """The length beyond which LongRoPE (Phi-3.5, Phi-4-mini) takes other rotary factors; infinite for other models.
     transformers switches for a whole batch, so rows on different sides must not share one."""
-    rope = getattr(model.config.get_text_config(), "rope_parameters", None) or {}
+    rope = vars(model.config.get_text_config()).get("rope_parameters") or {}
     per_layer = [rope, *(each for each in rope.values() if isinstance(each, dict))]
     lengths = [each["original_max_position_embeddings"] for each in per_layer if each.get("rope_type") == "longrope"]
     return min(lengths, default=math.inf)
