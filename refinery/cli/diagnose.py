@@ -82,8 +82,8 @@ def show(found: Sequence[Measured]) -> None:
     for number, compared in enumerate(found):
         _show_one(out, compared, first=number == 0)
     out.print(
-        "Values with ± half of their 95% interval, or with p. The report has pictures of\n"
-        "them (refinery run SPEC --stage report), --json has all with exact intervals.",
+        "Values with ± half of their 95% interval, or with p. The report has charts of\nthem (refinery run SPEC "
+        "--stage report), --json has all with exact intervals.",
         style="dim",
         markup=False,
     )

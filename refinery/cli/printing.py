@@ -63,8 +63,29 @@ def table(*columns: str, right: Iterable[str] = ()) -> Table:
     found = Table(box=None, pad_edge=False, padding=(0, 2, 0, 0), header_style="bold")
     numbers = set(right)
     for column in columns:
-        found.add_column(column, justify="right" if column in numbers else "left", no_wrap=column in numbers)
+        found.add_column(
+            column, justify="right" if column in numbers else "left", no_wrap=column in numbers, overflow="fold"
+        )
     return found
+
+
+def print_wide_table(out: Console, titles: Sequence[str], rows: Sequence[Sequence[str]], labels: int) -> None:
+    """Print a table whose first `labels` columns name the row and whose others hold numbers. Columns that do not fit
+    the terminal continue in another table below, which repeats the labels."""
+    widths = [max(map(len, column)) + 2 for column in zip(titles, *rows, strict=True)]
+    parts: list[list[int]] = [[]]
+    for index in range(labels, len(titles)):
+        if parts[-1] and sum(widths[each] for each in (*range(labels), *parts[-1], index)) - 2 > out.width:
+            parts.append([])
+        parts[-1].append(index)
+    for part in parts:
+        if part is not parts[0]:
+            out.print()
+        shown = [*range(labels), *part]
+        drawn = table(*(titles[index] for index in shown), right=[titles[index] for index in part])
+        for row in rows:
+            add(drawn, *(row[index] for index in shown))
+        out.print(drawn)
 
 
 def add(found: Table, *cells: object) -> None:

@@ -15,7 +15,7 @@ from rich.table import Table
 from rich.text import Text
 
 from refinery import old_names
-from refinery.cli.printing import TextConsole, add, console, table
+from refinery.cli.printing import TextConsole, console, print_wide_table
 from refinery.pipeline import progress
 
 if TYPE_CHECKING:
@@ -125,7 +125,7 @@ def _show_matrix(out: Console, spec: Spec) -> None:
     store = Store(spec.store_path, read_only=True)
     rows = cell_scores(spec, store)
     benchmarks = list(dict.fromkeys(row["benchmark"] for row in rows))
-    found = table(*spec.matrix, "method", "seeds", *benchmarks, right=("seeds", *benchmarks))
+    lines = []
     cells: dict[tuple[str, str], list[Row]] = {}
     for row in rows:
         cells.setdefault((row["point"], row["method"]), []).append(row)
@@ -133,8 +133,11 @@ def _show_matrix(out: Console, spec: Spec) -> None:
         keys = [shown(some[0]["keys"].get(key, "")) for key in spec.matrix]
         values = {name: [row["value"] for row in some if row["benchmark"] == name] for name in benchmarks}
         means = [f"{fmean(each):.3f}" if each else "" for each in values.values()]
-        add(found, *keys, method, str(len({row["seed"] for row in some})), *means)
-    out.print(found if rows else "no scores yet")
+        lines.append([*keys, method, str(len({row["seed"] for row in some})), *means])
+    if rows:
+        print_wide_table(out, [*spec.matrix, "method", "seeds", *benchmarks], lines, labels=len(spec.matrix) + 1)
+    else:
+        out.print("no scores yet")
     if failed := sum(row["status"] == "failed" for row in store.cells()):
         out.print(f"{failed} cells failed: `{spec.command('train')}` retries them", markup=False)
     out.print(f"every score: {spec.store_path.parent / MATRIX}", soft_wrap=True)

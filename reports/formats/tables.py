@@ -32,6 +32,7 @@ EXPORTED_TITLES = {
     "Generative": "By writing",
     "Time per run": "Time of one training",
     "KL, nats per token": "KL, nats a token",
+    "entropy of the next token, last": "entropy of the next word, last",
     "Format of generated answers": "The form of written answers",
     "Defects in free writing": "What is broken in free writing",
     "Calibration on multiple choice": "Sureness of choices",

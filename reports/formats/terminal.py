@@ -146,9 +146,9 @@ def _rows(comparison: Comparison) -> list[Cells]:
     return [
         {
             "Model": name,
-            WORST: worst,
             **dict(zip(titles, map(numbers.score_interval, scores), strict=True)),
             RECOVERED: recovered,
+            WORST: worst,
             "Items": " / ".join(numbers.count(score.n_items) if score else "–" for score in scores),
             "Seeds": seeds,
         }

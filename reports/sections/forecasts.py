@@ -40,7 +40,7 @@ def render(data: ReportData) -> list[Block]:
     blocks: list[Block] = [Heading("Forecasts"), Paragraph(_HOW)]
     ranks = [_ranks(found)] if found.forecast else []
     if not found.explained:
-        words = f"No line is fitted to these {len(methods)} methods: that takes four or more that differ in a measure."
+        words = f"No line is fitted to these {len(methods)} methods: that needs four or more that differ in a measure."
         return [*blocks, Paragraph(words, "warning"), *ranks]
     notes = [Bullets([_named(note) for note in found.notes])] if found.notes else []
     return [*blocks, _figure(data, found), *ranks, *notes]
@@ -82,7 +82,7 @@ def _figure(data: ReportData, found: Predictions) -> Figure:
     note = (
         "R²: the share of the differences between methods’ means in forgetting that a straight line explains. "
         "Methods left out: leave-one-out R²; below 0 is worse than their mean. p: of no relation, for each measure "
-        "separately. Values: how many different ones the measure takes; two are joined by a line whatever they mean."
+        "separately. Values: the number of distinct values of the measure; any two fit a line."
     )
     return Figure(title, description, drawn, Table.of(rows, note=note, name="forecasts"), _caption(found))
 
@@ -93,7 +93,7 @@ def _caption(found: Predictions) -> str:
         return "No measure takes more than two values here: a line through two says nothing."
     best, fit = max(single.items(), key=lambda pair: pair[1].r2)
     r2 = numbers.decimal_interval(fit.r2, fit.low, fit.high)
-    return f"Closest is {WORDS.get(best, best)}: R² {r2}, over {numbers.counted(fit.n, 'method')}."
+    return f"The best predictor is {WORDS.get(best, best)}: R² {r2}, over {numbers.counted(fit.n, 'method')}."
 
 
 def _ranks(found: Predictions) -> Table:

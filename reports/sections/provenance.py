@@ -28,7 +28,7 @@ def render(data: ReportData) -> list[Block]:
 
 def _run(data: ReportData, run: Row) -> list[Block]:
     resolved = data.spec.public()
-    ended = "not ended when this was made."
+    ended = "still running when this report was written."
     if run["finished_at"]:
         seconds = (run["finished_at"] - run["started_at"]).total_seconds()
         ended = f"{run['status']} after {numbers.duration(seconds)}."

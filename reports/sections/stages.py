@@ -22,9 +22,9 @@ def render(data: ReportData) -> list[Block]:
 
 
 _HOW = (
-    "Rows are what was learnt last, from the base down; columns are benchmarks. Forgotten is the best score before "
+    "Rows are the base and the model after each stage; columns are benchmarks. Forgotten is the best score before "
     "the last stage minus the last one, which chance alone pushes above 0; since learnt compares the last stage with "
-    "that which taught the benchmark, where a benchmark belongs to a stage by its place in the spec."
+    "that which taught the benchmark, where a benchmark belongs to a stage by its position in the spec."
 )
 
 

@@ -203,7 +203,7 @@ def _sure(comparison: Comparison, best: Measured) -> Text:
         f"{numbers.count(domain.n_items)} domain and {numbers.count(general.n_items)} general items, "
     )
     if general.low == general.high:
-        text += "of which none changed: an interval without width that says little of other items"
+        text += "of which none changed: an interval of zero width, which says little about other items"
     elif not numbers.bounded(general.low, general.high):
         text += "in too few clusters for an interval"
     else:

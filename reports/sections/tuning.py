@@ -19,7 +19,9 @@ _BOTH = (
     "validation accuracy, the one that keeps most general skill, which was measured on items that no other score has."
 )
 _FLOOR = "Settings that change it by less than {} points were skipped if there were others."
-_BEST = "A chosen score is the best of several and therefore a little too good; the comparison above uses other items."
+_BEST = (
+    "A chosen score is the best of several and therefore slightly optimistic; the comparison above uses other items."
+)
 
 
 def render(data: ReportData) -> list[Block]:

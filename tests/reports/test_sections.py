@@ -440,7 +440,7 @@ def test_a_forecast_says_over_how_many_methods(data: Any, monkeypatch: pytest.Mo
     ]
     monkeypatch.setattr("evals.measures.forecasts.collect", lambda *_: (seen, []))
     figure = first(forecasts.render(data), Figure)
-    assert figure.caption == "Closest is NLL of the data under the base: R² 1.00, over 5 methods."
+    assert figure.caption == "The best predictor is NLL of the data under the base: R² 1.00, over 5 methods."
     assert [row[-1] for row in cells(figure.data).values()] == ["5 / 2", "5 / 5"]
     one = [each for each in seen if each.method == "m1"]
     monkeypatch.setattr("evals.measures.forecasts.collect", lambda *_: (one, []))
