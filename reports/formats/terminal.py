@@ -48,11 +48,10 @@ def text(blocks: Sequence[Block]) -> str:
     return out.file.getvalue().rstrip("\n")  # type: ignore[attr-defined]
 
 
-def _drawn(one: Table, caption: str | None = None) -> RichTable:
+def _drawn(one: Table, caption: str | None = None, *, borders: bool = False) -> RichTable:
     """Numbers never wrap: a figure stays on one line with its interval."""
-    drawn = RichTable(
-        box=None, pad_edge=False, padding=(0, 2, 0, 0), header_style="bold", caption=caption, caption_justify="left"
-    )
+    look: dict[str, Any] = {} if borders else {"box": None, "pad_edge": False, "padding": (0, 2, 0, 0)}
+    drawn = RichTable(header_style="bold", caption=caption, caption_justify="left", **look)
     for column in one.columns:
         drawn.add_column(column.title, justify=column.align, no_wrap=column.align == "right", overflow="fold")
     for row in one.rows:
@@ -109,21 +108,21 @@ def apart(comparison: Comparison) -> list[Table]:
 
 
 def terminal_table(comparison: Comparison) -> RichTable:
-    """Return the comparison table for a terminal, with as many columns as fit. The counts of items and seeds move to
-    the caption if they do not."""
+    """Return the comparison table for a terminal, as complete as fits. First the counts of items and seeds move to the
+    caption; then the worst benchmark, the borders and damage recovered go."""
     rows = _rows(comparison)
     means = [method.general_mean for method in comparison.methods.values()]
     left_out = [] if any(mean and mean.damage_recovered.estimable for mean in means) else [RECOVERED]
     left_out += [] if any(row[WORST] for row in rows) else [WORST]
-    for optional in (["Items", "Seeds"], [WORST], [RECOVERED]):
-        if _width(_without(rows, *left_out)) > WIDE:
+    for optional, borders in ((["Items", "Seeds"], True), ([WORST], True), ([RECOVERED], False)):
+        if _width(_without(rows, *left_out), borders=borders) > WIDE:
             left_out += optional
     table = _without(rows, *left_out)
     counts = ""
     if "Seeds" in left_out:
         items, seeds = (", ".join(dict.fromkeys(plain(row[title]) for row in rows[1:])) for title in ("Items", "Seeds"))
         counts = f" Items (domain / general): {items}. Seeds per method: {seeds}."
-    return _drawn(table, table.note + counts)
+    return _drawn(table, table.note + counts, borders=_width(table, borders=True) <= WIDE)
 
 
 def _without(rows: Sequence[Cells], *titles: str) -> Table:
@@ -171,7 +170,8 @@ def _worst(method: MethodResult) -> str:
     return f"{lowest} {numbers.points(known[lowest])}" if lowest else ""
 
 
-def _width(table: Table) -> int:
+def _width(table: Table, *, borders: bool) -> int:
     """Return the table's width if nothing wraps."""
     lines = [[column.title for column in table.columns], *(map(plain, row) for row in table.rows)]
-    return sum(max(map(len, column)) + 2 for column in zip(*lines, strict=True)) - 2
+    widths = [max(map(len, column)) for column in zip(*lines, strict=True)]
+    return sum(widths) + (3 * len(widths) + 1 if borders else 2 * len(widths) - 2)

@@ -364,17 +364,18 @@ def test_sections_are_files_in_the_order_of_the_spec(toy: SimpleNamespace, data:
     assert headings == ["Provenance", "Refinement funnel"]
 
 
-def test_the_terminal_table_has_base_first_and_fits(data: Any) -> None:
+@pytest.mark.parametrize(("name", "intervals"), [("raft", 3), ("raft_with_replay", 3), ("raft_" + "x" * 25, 2)])
+def test_terminal_table_fits_80_columns_without_breaking_an_interval(data: Any, name: str, intervals: int) -> None:
     from rich.console import Console
 
+    methods = {key: method for key, method in data.comparison.methods.items() if key != "raft"}
+    methods[name] = replace(data.comparison.methods["raft"], name=name)
     console = Console(width=80, record=True, force_terminal=False)
-    console.print(terminal_table(data.comparison))
+    console.print(terminal_table(replace(data.comparison, methods=methods)))
     text = console.export_text()
-    lines = text.splitlines()
-    assert max(map(len, lines)) <= 80
-    names = [line.split()[0] for line in lines[1:5]]
-    assert names == ["base", "sft_raw", "sft_close", "raft"]
-    assert all(len(re.findall(r"\[[\d., ]+\]", line)) >= 2 for line in lines[1:5]), "no interval is broken"
+    rows = [line.replace("│", " ") for line in text.splitlines() if "%" in line and "[" in line]
+    assert [row.split()[0] for row in rows] == ["base", "sft_raw", "sft_close", name]
+    assert len(re.findall(r"% \[[\d.]+, [\d.]+\]", rows[-1])) == intervals and "85.8% [77." in rows[1]
     assert "general): 80 / 240. Seeds per method: 3." in " ".join(text.split())
 
 

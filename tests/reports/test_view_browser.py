@@ -95,7 +95,7 @@ async def walk(address: str, profile: Path, trained: str) -> tuple[dict[str, Any
         await press(page, "4")
         await until(page, "document.querySelector('#map .legend span')")
         await value(page, "go({colour: 'cost'})")
-        await until(page, "document.querySelector('#map .legend').textContent.startsWith('among the costliest 10%')")
+        await until(page, "document.querySelector('#map .legend').textContent.startsWith('among the most harmful 10%')")
         await press(page, "ArrowRight", "ArrowLeft")
         seen["point"] = await until(page, "document.querySelector('#map .here').textContent")
         await press(page, "Enter")
