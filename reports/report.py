@@ -21,7 +21,7 @@ from reports.formats import html, latex, markdown, tables
 from reports.gather.rows import gather
 
 ORDER = (
-    "verdict", "summary", "pareto", "forgetting", "answers", "recovery", "imported", "items", "attribution",
+    "verdict", "summary", "pareto", "forgetting", "answers", "thinking", "recovery", "imported", "items", "attribution",
     "sensitivity", "factorial", "stages", "gate", "rewriters", "training", "movement", "forecasts", "tuning", "funnel",
     "diagnostics", "examples", "cost", "provenance",
 )  # fmt: skip
