@@ -28,7 +28,7 @@ from refinery.errors import UserError
 from refinery.models.loading import skeleton, tokenizer_of
 from refinery.models.local.devices import Machine
 from refinery.models.quiet import quiet
-from refinery.models.tokens import switch
+from refinery.models.tokens import context_of, switch
 from refinery.models.weights import why
 from refinery.spec.catalog import METHODS, module
 from trainers.distill.params import BalancedParams, DistillParams, OtherModel
@@ -68,6 +68,36 @@ class Footprint:
         return self.resident + self.activations + self.buffers
 
 
+@dataclass(frozen=True)
+class Dimensions:
+    """A language model's sizes; where its layers differ, the largest."""
+
+    layers: int
+    hidden: int
+    inner: int
+    """Width of the MLP, or of the experts that a token passes through."""
+    key_value: int
+    """Width of a token's keys in one layer."""
+    vocabulary: int
+    context: int | None
+
+    @classmethod
+    def of(cls, model: Any) -> "Dimensions":
+        config = model.config.get_text_config()
+        per_layer = list(config.per_layer_config) if getattr(config, "is_heterogeneous", False) else [config]
+
+        def largest(name: str) -> int:
+            values = (getattr(each, name, None) or 0 for each in per_layer)
+            return max(max(value) if isinstance(value, list | tuple) else value for value in values)
+
+        vocabulary, hidden = model.get_output_embeddings().weight.shape
+        inner, heads = largest("intermediate_size") or 4 * hidden, largest("num_attention_heads") or 1
+        if active := largest("num_experts_per_tok"):
+            inner = active * ((largest("moe_intermediate_size") or inner) + hidden)
+        key_value = (largest("head_dim") or hidden // heads) * (largest("num_key_value_heads") or heads)
+        return cls(largest("num_hidden_layers") or 1, hidden, inner, key_value, vocabulary, context_of(model.config))
+
+
 def load_shapes(
     model: str, revision: str | None, trust_remote_code: bool, switches: Mapping[str, Any]
 ) -> tuple[Any, Any]:
@@ -91,7 +121,7 @@ def estimate_training(
     job: TrainJob, course: Course, model: Any, machine: Machine, *, sharded: bool = False
 ) -> Footprint:
     """Estimate the memory on each of the machine's devices. `model`: from `skeleton`. `sharded`: FSDP, not DDP."""
-    params, method, config = job.params, module(METHODS, job.method), model.config.get_text_config()
+    params, method, sizes = job.params, module(METHODS, job.method), Dimensions.of(model)
     narrow = params.dtype == "bfloat16" or (params.dtype == "auto" and machine.auto_is_bfloat16)
     weights = sum(weight.numel() for weight in model.parameters())
     adapted = [] if params.lora is None else adapted_shapes(model, params.lora.layers)
@@ -126,12 +156,12 @@ def estimate_training(
         case _:
             teacher = 0
     rows = math.gcd(params.batch_size // machine.count, params.micro_batch_size or 0)
-    tokens, teacher_tokens = _tokens(params, course, rows, config, weights if machine.device == "cpu" else 0)
-    layers, layer = config.num_hidden_layers, _layer_bytes(config, narrow=narrow)
-    saved = 4 * layers * config.hidden_size + 3 * layer // 2 if params.gradient_checkpointing else layers * layer
+    tokens, teacher_tokens = _tokens(params, course, rows, sizes.context, weights if machine.device == "cpu" else 0)
+    layers, layer = sizes.layers, _layer_bytes(sizes, narrow=narrow)
+    saved = 4 * layers * sizes.hidden + 3 * layer // 2 if params.gradient_checkpointing else layers * layer
     activations = max(tokens * saved, teacher_tokens * layer)
 
-    buffers = casts + _logits(params, tokens, config.vocab_size, machine)
+    buffers = casts + _logits(params, tokens, sizes.vocabulary, machine)
     if params.lora is None:
         buffers += 2 * GRADIENT * head
     else:  # a layer is dequantised, or peft adds an adapter to a copy of the experts' weights
@@ -142,7 +172,7 @@ def estimate_training(
         buffers += 2 * 4 * (2 * head + 2 * weights // layers) - casts
     elif machine.count > 1:
         buffers += GRADIENT * trained
-    generation = casts // shards + _generation(params, course, config, machine.count, narrow=narrow)
+    generation = casts // shards + _generation(params, course, sizes, machine.count, narrow=narrow)
     buffers = max(buffers, generation - activations - GRADIENT * trained // shards)  # gradients are freed by then
     return Footprint(
         (student + (0 if params.lora is None else 4 * trained)) // shards + teacher,
@@ -155,20 +185,14 @@ def estimate_training(
 
 def estimate_inference(model: Any, rows: int, tokens: int, *, narrow: bool) -> Footprint:
     """Estimate the memory to generate or score `rows` of `tokens` each. `model`: from `skeleton`."""
-    config = model.config.get_text_config()
     weights = (2 if narrow else 4) * sum(weight.numel() for weight in model.parameters())
-    return Footprint(weights, 0, 0, _decoding(config, rows, tokens, tokens, narrow=narrow))
+    return Footprint(weights, 0, 0, _decoding(Dimensions.of(model), rows, tokens, tokens, narrow=narrow))
 
 
-def _layer_bytes(config: Any, *, narrow: bool) -> int:
+def _layer_bytes(sizes: Dimensions, *, narrow: bool) -> int:
     """What one layer saves per token for the backward pass. Norms compute in float32, and under autocast each linear
     layer keeps its own copy of its input."""
-    hidden = config.hidden_size
-    inner = getattr(config, "intermediate_size", None) or 4 * hidden
-    inner = max(inner) if isinstance(inner, list) else inner
-    if active := getattr(config, "num_experts_per_tok", None):
-        inner = active * ((getattr(config, "moe_intermediate_size", None) or inner) + hidden)
-    return 36 * hidden + 8 * inner if narrow else 40 * hidden + 16 * inner
+    return 36 * sizes.hidden + 8 * sizes.inner if narrow else 40 * sizes.hidden + 16 * sizes.inner
 
 
 def _logits(params: TrainParams, tokens: int, vocabulary: int, machine: Machine) -> int:
@@ -181,7 +205,7 @@ def _logits(params: TrainParams, tokens: int, vocabulary: int, machine: Machine)
     return max(ours, tile)
 
 
-def _generation(params: Any, course: Course, config: Any, processes: int, *, narrow: bool) -> int:
+def _generation(params: Any, course: Course, sizes: Dimensions, processes: int, *, narrow: bool) -> int:
     """Bytes to sample the rollouts of a step, which are generated together whatever the micro-batch."""
     if isinstance(params, DistillParams):
         samples = (
@@ -192,17 +216,14 @@ def _generation(params: Any, course: Course, config: Any, processes: int, *, nar
     if not samples:
         return 0
     prompt = max(len(row.prompt) for row in course.prepared.rows)
-    tokens = _within(getattr(config, "max_position_embeddings", None), prompt + params.max_completion_length)
-    return _decoding(config, params.batch_size // processes * samples, prompt, tokens, narrow=narrow)
+    tokens = _within(sizes.context, prompt + params.max_completion_length)
+    return _decoding(sizes, params.batch_size // processes * samples, prompt, tokens, narrow=narrow)
 
 
-def _decoding(config: Any, rows: int, prompt: int, tokens: int, *, narrow: bool) -> int:
+def _decoding(sizes: Dimensions, rows: int, prompt: int, tokens: int, *, narrow: bool) -> int:
     """Bytes of the KV cache (twice, since it is copied as it grows), one layer on the prompts, and sampling."""
-    heads = getattr(config, "num_attention_heads", None) or 1
-    head_size = getattr(config, "head_dim", None) or config.hidden_size // heads
-    cache = 2 * config.num_hidden_layers * head_size * (getattr(config, "num_key_value_heads", None) or heads)
-    prefill = prompt * _layer_bytes(config, narrow=narrow)
-    return int(rows * (2 * tokens * cache * (2 if narrow else 4) + prefill + 2 * LOGIT * config.vocab_size))
+    cache = 2 * sizes.layers * sizes.key_value * (2 if narrow else 4)
+    return rows * (2 * tokens * cache + prompt * _layer_bytes(sizes, narrow=narrow) + 2 * LOGIT * sizes.vocabulary)
 
 
 def _training(params: TrainParams, trained: int, model: Any) -> int:
@@ -222,11 +243,10 @@ def _linear(model: Any) -> list[tuple[int, int]]:
     return [(layer.out_features, layer.in_features) for layer in layers]
 
 
-def _tokens(params: Any, course: Course, rows: int, config: Any, on_cpu: int) -> tuple[int, int]:
+def _tokens(params: Any, course: Course, rows: int, context: int | None, on_cpu: int) -> tuple[int, int]:
     """Return the tokens of the student's and the teacher's pass over `rows` rows. `on_cpu`: the model's parameter count
     when training on a CPU, else 0."""
     every = course.prepared.rows
-    context = getattr(config, "max_position_embeddings", None)
     tokens = learnt = _batch([row.tokens for row in every], rows, on_cpu, params.packing)
     if every[0].rejected:  # both answers are padded to the longest of either
         tokens = 2 * rows * max(len(row.prompt) + max(len(row.answer), len(row.rejected)) for row in every)

@@ -40,6 +40,7 @@ GROUPS = {
         "preview": "Send a few rows through every step. Shows each step's output, and stores only the models' replies.",
         "doctor": "Check servers, keys, libraries and disk space. Also chat templates, context lengths and encoders. "
         "Exits with code 2 if a run would fail.",
+        "selftest": "Check that training on this GPU agrees with the CPU. Also measures its speed and memory.",
         "diff": "Show how two specs differ, and what would run again. Calls no model.",
     },
     "Commands to look closer": {
