@@ -5,13 +5,15 @@ from typing import Any
 
 from evals.harness import fingerprints
 from evals.harness.models import Subject
-from refinery.cli.train_plan import Looking
+from refinery.cli import train_plan
+from refinery.models.local.devices import Machine
 from refinery.pipeline import evaluate, train
 from refinery.pipeline.context import RunContext
 from refinery.pipeline.progress import Progress
 from refinery.records import Example
 from refinery.spec.spec import EvaluateSpec, Point, Spec
 from refinery.store.store import Store
+from trainers.job import TrainJob
 
 
 def train_all(spec: Spec, store: Store, run_id: str, progress: Progress) -> list[str]:
@@ -56,7 +58,7 @@ class Cells:
 
 
 class PlannedCells(Cells):
-    _context = Looking
+    _context = train_plan.Looking
 
 
 class Training:
@@ -72,3 +74,19 @@ class Training:
 
     def give_up(self, why: str) -> None:
         self._training.give_up(why)
+
+
+def _gpu(memory: int | None) -> Machine | None:
+    return None if memory is None else Machine("cuda", memory)
+
+
+def everything(spec: Spec, store: Store, there: int | None = None) -> tuple[list[Any], list[Any]]:
+    return train_plan.plan_jobs(spec, store, _gpu(there))
+
+
+def planned(cell: train.Cell, job: TrainJob, store: Store, there: int | None = None) -> train_plan.Planned:
+    return train_plan.plan_job(cell, job, store, _gpu(there))
+
+
+def measured(job: TrainJob, there: int | None = None) -> dict[str, Any]:
+    return train_plan.measure_job(job, _gpu(there))

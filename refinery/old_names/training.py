@@ -12,11 +12,13 @@ from torch import Tensor
 from refinery.errors import UserError
 from refinery.models.loading import with_adapter
 from refinery.models.local import packing
+from refinery.models.local.devices import Machine
 from refinery.models.local.head import Head
 from trainers import processes
 from trainers.data import Chat, Ending
 from trainers.distill import teacher_check
-from trainers.job import Run, TrainJob
+from trainers.fitting import Fitting, Workload, choose_settings, fits, propose
+from trainers.job import Course, Run, TrainJob
 from trainers.losses.chunked import by_chunks
 from trainers.losses.targets import token_kl
 from trainers.teachers import Teacher
@@ -103,3 +105,20 @@ def tracking(job: TrainJob, folder: Path) -> dict[str, Any]:
 
 def tracked(job: TrainJob, folder: Path) -> AbstractContextManager[None]:
     return trackers.tracked(job.params.report_to, folder)
+
+
+def fitting(job: TrainJob, course: Course, model: Any, there: int) -> Fitting | None:
+    """Return the least invasive changes that make the run fit a GPU with `there` bytes, or None if none does."""
+    workload, machine = Workload(job, course, model), Machine("cuda", there)
+    chosen = choose_settings(workload, machine)
+    if chosen and fits(chosen.memory, there):
+        return chosen
+    proposed = propose([workload], machine)
+    chosen = proposed and choose_settings(workload.changed(proposed.changes), machine)
+    return Fitting(proposed.changes | chosen.changes, chosen.memory) if proposed and chosen else None
+
+
+def gpu_memory() -> int | None:
+    """Return the bytes of the smallest GPU that this process may use, or None if there is no GPU."""
+    count = torch.cuda.device_count() if torch.cuda.is_available() else 0
+    return min((torch.cuda.get_device_properties(number).total_memory for number in range(count)), default=None)
