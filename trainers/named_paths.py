@@ -12,6 +12,7 @@ from pathlib import Path
 from typing import Any
 
 from refinery.errors import UserError
+from refinery.models.files.modelfile import is_generated_modelfile, write_modelfile
 from trainers.folder import CONFIGURATION, MANIFEST, STATE, read_json
 
 LINKS, CHOSEN = "models", "model"
@@ -29,11 +30,11 @@ def link_checkpoints(run_folder: Path, checkpoints: Mapping[str, Path]) -> None:
 
 
 def deliver_checkpoint(checkpoint: Path, folder: Path) -> None:
-    """Make `folder` a copy of the checkpoint, in which the weights are hard links where possible. Raises UserError if
-    it holds something that was not delivered here."""
+    """Make `folder` a copy of the checkpoint, in which the weights are hard links where possible, and add a
+    Modelfile. Raises UserError if it holds something that was not delivered here."""
     earlier = read_delivered(folder)
     if earlier and earlier["fingerprint"] == checkpoint.name:
-        return
+        return write_modelfile(folder)
     if folder.exists() and not earlier:
         raise UserError(f"{folder}: the chosen weights go here, but it holds something else; move that away")
     partial, replaced = (folder.with_name(f".{folder.name}.{word}") for word in ("partial", "replaced"))
@@ -44,12 +45,14 @@ def deliver_checkpoint(checkpoint: Path, folder: Path) -> None:
     )
     if earlier:
         for added in folder.iterdir():  # a converted file of the earlier weights would pass for one of these
-            if not (checkpoint.with_name(earlier["fingerprint"]) / added.name).exists():
+            delivered = (checkpoint.with_name(earlier["fingerprint"]) / added.name).exists()
+            if not delivered and not is_generated_modelfile(added):
                 shutil.rmtree(partial)
                 raise UserError(f"{folder}: other weights are chosen now, but {added.name} was added; move it away")
         folder.rename(replaced)
     partial.rename(folder)
     shutil.rmtree(replaced, ignore_errors=True)
+    write_modelfile(folder)
 
 
 def read_delivered(folder: Path) -> dict[str, Any] | None:

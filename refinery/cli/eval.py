@@ -14,7 +14,7 @@ from typing import Annotated, Any
 import typer
 import yaml
 
-from refinery.cli.interrupt import interruptible
+from refinery.cli.interrupt import ending_with, interruptible
 from refinery.cli.options import FailIf, FailUnless, gates_after
 from refinery.cli.printing import echo
 from refinery.cli.progress import Display
@@ -32,6 +32,7 @@ from refinery.spec.problems import Problem, SpecErrors
 from refinery.spec.sections import OwnBenchmark
 from refinery.spec.spec import Spec
 from refinery.spec.yaml import parse, read_text
+from refinery.versions import needed_by
 
 
 def evaluate(
@@ -40,21 +41,24 @@ def evaluate(
         typer.Argument(
             metavar="[NAME=]WEIGHTS...",
             help="Folders or hub ids of full weights or LoRA adapters, GGUF files. Several of one NAME are its seeds. "
-            "The first named is the baseline: damage recovered is the share of its losses that another did not lose.",
+            "The first is the baseline: damage recovered is the share of its losses that another model avoids.",
             show_default=False,
         ),
     ],
-    base: Annotated[str, typer.Option("--base", help="The model they were trained from.", show_default=False)],
+    base: Annotated[
+        str,
+        typer.Option("--base", help="The model they were trained from. Required without --served.", show_default=False),
+    ] = "",
     domain: Annotated[
         list[str],
         typer.Option(
             "--domain",
             help="A benchmark that the training was for, or your file of questions and answers (.jsonl, .csv, ...): "
-            "right is what contains the answer, or the likeliest of its choices. Repeatable, or a,b.",
+            "a reply must contain the answer, or rank it first among its choices. Repeatable, or a,b.",
         ),
     ] = [],  # noqa: B006
     general: Annotated[
-        list[str], typer.Option("--general", help="A benchmark, or a file, that it should not have cost. Repeatable.")
+        list[str], typer.Option("--general", help="A benchmark or file on which nothing should be lost. Repeatable.")
     ] = [],  # noqa: B006
     data: Annotated[
         Path | None, typer.Option("--data", help="Folder of local benchmark files, in place of the hub's.")
@@ -65,7 +69,7 @@ def evaluate(
         str, typer.Option("--backend", help="transformers, in this process; vllm serves one after the other.")
     ] = "transformers",
     out: Annotated[
-        Path | None, typer.Option("--out", help="Folder for spec, store and report; runs/NAMES where it is left out.")
+        Path | None, typer.Option("--out", help="Folder for spec, store and report. Default: runs/NAMES.")
     ] = None,
     force: Annotated[
         bool, typer.Option("--force", help="Overwrite another evaluation's spec and report. Scores stay.")
@@ -73,22 +77,41 @@ def evaluate(
     set_: Annotated[list[str], typer.Option("--set", help="Override one key of the spec. Repeatable.")] = [],  # noqa: B006
     fail_if: FailIf = [],  # noqa: B006
     fail_unless: FailUnless = [],  # noqa: B006
+    served: Annotated[
+        str,
+        typer.Option(
+            "--served",
+            metavar="URL",
+            help="Compare the weights with their copy at this OpenAI-compatible server (up to /v1), not with the base. "
+            "Exit code 1 if they differ.",
+            show_default=False,
+        ),
+    ] = "",
+    served_model: Annotated[
+        str, typer.Option("--served-model", help="The model's name at that server. Default: the weights' NAME.")
+    ] = "",
 ) -> None:
     checkpoints = named(weights)
-    folder = out or Path("runs", "-".join(checkpoints)[:60])
+    if served:
+        _refuse_beside_served(weights, backend, [*fail_if, *fail_unless])
+    elif served_model or not base:
+        raise UserError("--served-model needs --served URL" if served_model else "name the base model with --base")
+    folder = out or Path("runs", "-".join(checkpoints)[:60] + ("-served" if served else ""))
     own: dict[str, dict[str, str]] = {}
     evaluation: dict[str, Any] = {"domain": _benchmarks(domain, own), "general": _benchmarks(general, own), "own": own}
-    if not any(evaluation.values()):
+    if not any(evaluation.values()) and not served:
         raise UserError(f"name what to measure with --domain and --general:\n{measurable()}")
     evaluation |= {"data": data and str(data), "limit": limit, "batch_size": batch_size}
     evaluation |= {"backend": backend} if backend != "transformers" else {}
     for each in itertools.chain(*checkpoints.values()):
-        if not each.startswith(SERVED) and (message := no_weights(each)):
+        if (served or not each.startswith(SERVED)) and (message := no_weights(each)):
             raise UserError(message)
     spec = {"name": _name(folder.name), "model": base, "checkpoints": checkpoints}
     spec |= {"evaluate": {key: value for key, value in evaluation.items() if value}}
     spec |= {"store": str(folder / "refinery.duckdb")}
     path = folder / WRITTEN
+    if served:
+        return _evaluate_served(spec, served, served_model, path, set_)
     loaded = spec_of(_yaml(spec), path, set_)
     gates = gates_after(loaded, fail_if, fail_unless)
     write(overridden(_yaml(spec), set_), path, force)
@@ -96,6 +119,32 @@ def evaluate(
         run(loaded, ["evaluate", "report"], Display())
     echo("\n".join([next_words(loaded), *suggest_repairs(loaded)]))
     gates()
+
+
+def _refuse_beside_served(weights: Sequence[str], backend: str, gates: Sequence[str]) -> None:
+    if len(weights) > 1:
+        raise UserError("--served compares one model with its server; name one WEIGHTS")
+    if backend != "transformers":
+        raise UserError("--served compares with the weights in transformers; leave out --backend")
+    if gates:
+        raise UserError("--served sets the exit code itself; leave out --fail-if and --fail-unless")
+
+
+def _evaluate_served(spec: dict[str, Any], url: str, model: str, path: Path, overrides: Sequence[str]) -> None:
+    """No spec is written: `refinery run` would compare with the base."""
+    with needed_by("evaluation"):
+        from evals.served import benchmarks
+        from refinery.cli.eval_served import check_served
+
+    ((name, (weights,)),) = spec["checkpoints"].items()
+    server = {"backend": "openai", "base_url": url, "model": model or name, "concurrency": 8, "retries": 2}
+    spec = spec | {"name": _name(f"{name}-served"), "model": spec["model"] or weights}
+    spec |= {"checkpoints": {benchmarks.LOCAL: [weights]}, "models": {benchmarks.SERVED: server}}
+    if not spec["evaluate"].keys() & {"domain", "general"}:
+        del spec["evaluate"]
+    loaded = spec_of(_yaml(spec), path, overrides)
+    with ending_with("interrupted: the local scores so far are stored"):
+        check_served(loaded)
 
 
 def named(weights: Sequence[str]) -> dict[str, list[str]]:
@@ -134,9 +183,9 @@ def _benchmarks(values: Sequence[str], own: dict[str, dict[str, str]]) -> list[s
 
 HEAD = """\
 # Run: refinery run {path}
-# Written by `refinery eval`. The same command, or this file, goes on after any stop and skips what stands.
+# Written by `refinery eval`. The same command, or this file, resumes after any stop and skips what is complete.
 """
-OPTIONS = {"model": "--base", "batch_size": "--batch-size", "path": "--domain or --general"} | {
+OPTIONS = {"model": "--base", "base_url": "--served", "batch_size": "--batch-size", "path": "--domain or --general"} | {
     key: f"--{key}" for key in ("domain", "general", "data", "limit", "backend")
 }
 """Keys of the spec to the options that write them."""
