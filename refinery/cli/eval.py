@@ -133,7 +133,7 @@ def _refuse_beside_served(weights: Sequence[str], backend: str, gates: Sequence[
 def _evaluate_served(spec: dict[str, Any], url: str, model: str, path: Path, overrides: Sequence[str]) -> None:
     """No spec is written: `refinery run` would compare with the base."""
     with needed_by("evaluation"):
-        from evals.served import benchmarks
+        from evals.serving import benchmarks
         from refinery.cli.eval_served import check_served
 
     ((name, (weights,)),) = spec["checkpoints"].items()

@@ -9,9 +9,9 @@ from rich.console import Console
 
 from evals.compare.pairs import Line
 from evals.harness.models import Weights
-from evals.served.benchmarks import LOCAL, SERVED, compare_benchmarks, match_entry
-from evals.served.diagnosis import Check, diagnose
-from evals.served.probes import run_probes
+from evals.serving.benchmarks import LOCAL, SERVED, compare_benchmarks, match_entry
+from evals.serving.diagnosis import Check, diagnose
+from evals.serving.probes import run_probes
 from refinery.cli.printing import add, console, table
 from refinery.cli.progress import Display
 from refinery.errors import UserError
@@ -35,7 +35,14 @@ def check_served(spec: Spec) -> None:
     local = folder(path, fetch=True)
     if local and (local / "adapter_config.json").is_file() and spec.model == path:
         raise UserError(f"{path} is a LoRA adapter: name the model that it was trained from with --base")
-    weights = Weights(path, spec.evaluate or EvaluateSpec(), spec.model, switches=spec.chat_template_kwargs)
+    weights = Weights(
+        path,
+        spec.evaluate or EvaluateSpec(),
+        spec.model,
+        switches=spec.chat_template_kwargs,
+        trust_remote_code=spec.trust_remote_code,
+        fast_paths=spec.fast_paths,
+    )
     entry = match_entry(spec.models[SERVED], weights)
     store, display, out = Store(spec.store_path), Display(), console()
     if any(run["name"] != spec.name for run in store.runs()):

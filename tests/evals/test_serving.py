@@ -12,8 +12,8 @@ from typing import Any
 
 import pytest
 
-from evals.served.diagnosis import diagnose
-from evals.served.probes import Probe, measure_gap
+from evals.serving.diagnosis import diagnose
+from evals.serving.probes import Probe, measure_gap
 from refinery.lab import BASE
 from refinery.models.interface import Reply
 from tests import gguf_file

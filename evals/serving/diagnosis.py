@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Literal
 
-from evals.served.probes import BEGINNING, Probe
+from evals.serving.probes import BEGINNING, Probe
 
 NEAR_TIE = 0.5
 """Nats. Between tokens this close, rounding or an 8-bit quantisation may choose differently."""
