@@ -2,13 +2,14 @@
 
     NAME.json      the batch's record, written before the service is asked to create it
     NAME.jsonl     its requests, so that answers can be stored even if no row is waiting for them
-    NAME.failed    the requests that failed for good; kept until their step ends
+    *.failed       requests that failed for good, which may be billed too; kept until their step ends
 
 These are files, like the journal, because an id must be written at once, even while another process holds the store.
 Only the holder of the run lock writes them.
 """
 
 import os
+import uuid
 from collections.abc import Iterable, Mapping
 from contextlib import suppress
 from dataclasses import dataclass
@@ -17,7 +18,7 @@ from typing import Any
 
 import orjson
 
-from refinery.errors import UserError
+from refinery.errors import RowError, UserError
 
 
 @dataclass(slots=True)
@@ -64,10 +65,10 @@ class OpenBatches:
         with self.path_of(record, ".jsonl").open("rb") as file:
             return [orjson.loads(line) for line in file]
 
-    def read_failures(self) -> dict[str, tuple[str, str]]:
-        """Map request id to (reason, detail)."""
+    def read_failures(self) -> dict[str, RowError]:
+        """By request id."""
         files = (orjson.loads(path.read_bytes()) for path in self.folder.glob("*.failed"))
-        return {request_id: (reason, detail) for each in files for request_id, (reason, detail) in each.items()}
+        return {request_id: RowError(*error) for each in files for request_id, error in each.items()}
 
     def add(self, record: BatchRecord, requests: Iterable[object]) -> None:
         self._write(self.path_of(record, ".jsonl"), (orjson.dumps(request) + b"\n" for request in requests))
@@ -76,10 +77,13 @@ class OpenBatches:
     def update(self, record: BatchRecord) -> None:
         self._write(self.path_of(record), [orjson.dumps(record)])
 
-    def remove(self, record: BatchRecord, failures: Mapping[str, tuple[str, str]] | None = None) -> None:
+    def add_failures(self, errors: Mapping[str, RowError]) -> None:
+        """Keep the errors that would recur, by request id."""
+        if final := {key: (error.reason, error.detail) for key, error in errors.items() if not error.transient}:
+            self._write(self.folder / f"{uuid.uuid4().hex}.failed", [orjson.dumps(final)])
+
+    def remove(self, record: BatchRecord) -> None:
         """Call once the batch's answers are stored, or it is known not to exist."""
-        if failures:
-            self._write(self.path_of(record, ".failed"), [orjson.dumps(failures)])
         self.path_of(record).unlink(missing_ok=True)
         self.path_of(record, ".jsonl").unlink(missing_ok=True)
 

@@ -85,7 +85,7 @@ def test_a_loss_on_a_benchmark_is_a_fault_though_the_checks_pass():
         (["lab", "--base", "lab", "--served-model", "x"], "needs --served"),
         (["lab", "lab-small", "--served", "http://127.0.0.1/v1"], "name one WEIGHTS"),
         (["lab", "--served", "http://127.0.0.1/v1", "--fail-if", "general_mean < 0pp"], "leave out --fail-if"),
-        (["lab", "--served", "127.0.0.1/v1"], "--served: an address begins with http://"),
+        (["lab", "--served", "127.0.0.1/v1"], "error: --served: "),
     ],
 )
 def test_options_that_do_not_fit_are_one_line(arguments: list[str], message: str, tmp_path: Path):

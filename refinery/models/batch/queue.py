@@ -114,8 +114,7 @@ class BatchQueue:
 
     def resume(self) -> None:
         """Start submitting, and take up the batches of earlier runs. Call before any request is looked up."""
-        for failed_id, (reason, detail) in self._batches.read_failures().items():
-            self._future_of(failed_id).set_result(RowError(reason, detail))
+        self._resolve(self._batches.read_failures())
         for record in self._batches.read_records():
             if record.identity == self._model.identity:
                 log.warning(f"{self._place}: waiting for a batch of {record.requests:,} requests from an earlier run")
@@ -191,6 +190,7 @@ class BatchQueue:
             try:
                 reply = await self._cache.send(request)
             except RowError as error:
+                self._batches.add_failures({request_id(request): error})
                 self._failed_probes += error.reason not in OF_ONE_ROW
                 if self._failed_probes >= HOPELESS:
                     failed = f"{self._failed_probes} direct requests failed, so no batch was submitted"
@@ -277,8 +277,8 @@ class BatchQueue:
                 results = await self._collect(record, by_id)
             else:
                 results = dict.fromkeys(by_id, unconfirmed)
-            final = {key: each for key, each in results.items() if isinstance(each, RowError) and not each.transient}
-            self._batches.remove(record, {key: (error.reason, error.detail) for key, error in final.items()})
+            self._batches.add_failures({key: each for key, each in results.items() if isinstance(each, RowError)})
+            self._batches.remove(record)
             del self._open[record.name]
             if error := next((each for each in results.values() if isinstance(each, UserError)), None):
                 raise error
