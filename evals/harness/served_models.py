@@ -267,7 +267,7 @@ class ServedLM(TemplateLM):
         first = failed[0]
         cure = "what was answered is kept: run the same command again"
         if first.reason == "prompt_too_long":
-            cure = "say max_context, the tokens that it takes, and prompts are cut at their beginning as elsewhere"
+            cure = "set `max_context` to the server's context length, and prompts are truncated on the left"
         return f"{self.place}: {len(failed)} of {asked} requests failed ({first.reason}: {first.detail}); {cure}"
 
 

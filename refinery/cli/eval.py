@@ -280,5 +280,7 @@ def next_words(spec: Spec) -> str:
     ]
     here = [name for name, weights in spec.checkpoints.items() if not weights[0].startswith(SERVED)]
     if here and spec.evaluate and spec.evaluate.general:
-        lines.append(f"      {spec.command('attribute', here[0], '--rows', 'FILE')}  (which rows of it cost what)")
+        lines.append(
+            f"      {spec.command('attribute', here[0], '--rows', 'FILE')}  (which training rows did most harm)"
+        )
     return "\n".join(lines)

@@ -35,6 +35,9 @@ from refinery.store import history as looking
 from refinery.store.batches import OpenBatches
 from refinery.store.store import Row, Store, looked_at
 
+STATES = {"stands": "up to date"}
+"""Words for people; JSON keeps the released values."""
+
 
 def plan(spec: SpecPath, set_: Overrides = [], json: Json = False) -> None:  # noqa: B006
     """Does not create a missing store, so planning a first run leaves no files."""
@@ -98,7 +101,7 @@ def _steps(out: Console, steps: Sequence[StepPlan], costs: Mapping[str, Estimate
         cells = [number(step.rows), between(step.at_least, step.requests), number(step.answered)]
         cells.append(_most(cost.tokens, step.at_least == step.requests) if cost else "")
         cells += [_money(cost)] if priced else []
-        add(found, step.name, step.op if step.op != SOURCE else "", step.status, *cells)
+        add(found, step.name, step.op if step.op != SOURCE else "", STATES.get(step.status, step.status), *cells)
     at_least, most = sum(step.at_least for step in steps), sum(step.requests for step in steps)
     cells = ["", between(at_least, most) or "none", number(sum(step.answered for step in steps))]
     cells.append(_most(_sum([each.tokens for each in costs.values()]), at_least == most) if costs else "")
@@ -213,7 +216,7 @@ def _print_diff(found: Difference, title: str) -> None:
     effects = table("", "what", "why")
     for effect in [*found.steps, *found.methods]:
         what = f"runs again ({effect.how})" if effect.what == "runs" and effect.why != ["new"] else effect.what
-        add(effects, effect.name, what, ", ".join(effect.why))
+        add(effects, effect.name, STATES.get(what, what), ", ".join(effect.why))
     out.print(effects)
     if any(effect.what == "runs" for effect in found.steps):
         out.print("Of a step that runs again, requests that did not change are answered from the store.", style="dim")
@@ -253,6 +256,11 @@ def doctor(spec: SpecPath, set_: Overrides = [], json: Json = False) -> None:  #
         findings = [Finding("fail", "spec", f"{each.place}: {each.message}") for each in error.problems]
     else:
         findings = list(checkup(loaded, spec))
+        if (loaded.train or loaded.rewriters or loaded.evaluate) and not any(each.level == "fail" for each in findings):
+            from trainers.memory_check import check_memory
+
+            with looked_at(loaded.store_path) as store:
+                findings += check_memory(loaded, store)
     counts = Counter(finding.level for finding in findings)
     if json:
         print_json({"ok": not counts["fail"], "findings": findings})

@@ -53,7 +53,7 @@ def status_command(spec: SpecOrStore, set_: Overrides = [], json: Json = False) 
     if found.run and found.run["status"] in ("killed", "interrupted", "failed"):
         out.print(f"\n`{command('run')}` goes on where it stopped", markup=False)
     elif waiting := sum(step.retry for step in found.steps):
-        again = f"`{command('retry')}` asks them again"
+        again = f"`{command('retry')}` retries them"
         out.print(f"\n{waiting:,} rows failed for a reason that may pass: {again}", markup=False)
 
 

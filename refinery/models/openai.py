@@ -108,7 +108,7 @@ class OpenAIModel:
         if how is None:
             raise UserError(
                 f"{self.place}: scoring text needs a backend that scores text (transformers, vllm), or a server that "
-                "returns the log-probabilities of a prompt: say how with likelihood: prompt_logprobs (vLLM) or echo"
+                "returns the log-probabilities of a prompt: set `likelihood` to prompt_logprobs (vLLM) or echo"
             )
         prompt, target = await asyncio.to_thread(self._ids, messages, continuation)
         return Likelihood([logprob for logprob, _ in await self.score_ids(prompt, target)])
@@ -191,7 +191,7 @@ class OpenAIModel:
             text, found, _ = (text or "").partition(stop)
             reason = "stop" if found else reason
         if not text or not text.strip():
-            cure = ", all of it thoughts: raise max_tokens, or turn thinking off" if reason in CUT else ""
+            cure = ", all of it reasoning: raise `max_tokens`, or turn thinking off" if reason in CUT else ""
             raise RowError("empty_response", f"finish_reason {reason or None}{cure}")
         if not reason:
             raise Failure("unfinished", f"no finish_reason after {len(text)} characters")

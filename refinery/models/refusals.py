@@ -119,7 +119,7 @@ def meaning(
         return UserError(f"{place}: {address} sends requests to another address ({detail}); correct base_url")
     if status in (404, 405) and not NO_MODEL.search(about) and not VERSIONED.search(address):
         cure = "base_url goes up to and including /v1"
-        return UserError(f"{place}: nothing to ask at {address} ({detail}); {cure}")
+        return UserError(f"{place}: no API at {address} ({detail}); {cure}")
     if status == 404 or (status == 400 and NO_MODEL.search(about)):
         return UserError(f"{place}: no model {model!r} at {address} ({detail})")
     if status == 429:

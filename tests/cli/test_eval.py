@@ -106,7 +106,7 @@ def test_how_far_each_has_moved(evaluated):
         assert values == pytest.approx(found["merged"][name], abs=1e-5)
     assert all(value > 0 for value in found["noisy"]["movement/general", "forward_kl"])
     assert len(found["noisy"]["movement/weights", "relative_distance"]) == 2
-    assert "How far they moved" in (evaluated / "report.html").read_text()
+    assert "Drift from the base model" in (evaluated / "report.html").read_text()
 
 
 @pytest.mark.slow
@@ -117,8 +117,8 @@ def test_all_seeds_of_a_name_count(evaluated):
     (head,) = [place for place, row in enumerate(rows) if row[-1] == "Seeds"]
     seeds = {row[0].strip("`"): row[-1] for row in rows[head + 2 : head + 6]}
     assert seeds == {"base": "none", "noisy": "2", "adapter": "1", "merged": "1"}
-    assert "One training of adapter, merged: the intervals speak of test items alone" in text
-    assert "2 trainings of noisy say little" in text and "per method" not in text
+    assert "One seed of adapter, merged: the intervals cover" in text
+    assert "Two seeds of noisy give" in text and "seeds per method give" not in text
     assert "for 5 evaluations with" in text and "### Data and steps" not in text  # nothing was refined or trained
 
 

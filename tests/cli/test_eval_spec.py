@@ -21,12 +21,12 @@ def done_once(tmp_path_factory) -> tuple[Path, Path]:
     shutil.copytree(BASE, folder / "same")
     done = call("eval", f"same={folder}/same", "--base", "lab", *LIKE_BASE, "--out", f"{folder}/out")
     assert done.code == 0, done.err
-    assert "\nsame shows no sure loss of general skill (0 [" in done.out
+    assert "\nsame shows no loss of general skill (0 [" in done.out
     spec = f"{folder}/out/eval.yaml"
     assert done.out.rstrip().splitlines()[-3:] == [
         f"next: refinery report {spec} --format latex  (or csv, json, html, markdown)",
         f"      refinery compare {spec} --fail-if 'general_mean < -2pp'",
-        f"      refinery attribute {spec} same --rows FILE  (which rows of it cost what)",
+        f"      refinery attribute {spec} same --rows FILE  (which training rows did most harm)",
     ]
     return folder / "same", folder / "out"
 
@@ -87,7 +87,7 @@ def test_force_puts_the_new_spec_in_place(done_once, tmp_path):
         (("--general", "gsm8k", "--data", "here"), "name those that are here: data: {DATA SET: FOLDER})\n"),
         (("--domain", "mine.jsonl"), "there is no file mine.jsonl"),
         (("--general", "lab_facts", "--backend", "here"), 'error: --backend: there is no served model "here"'),
-        (("--general", "lab_facts", "--fail-if", "lab_sums < 0pp"), 'error: gate "lab_sums < 0pp": no lab_sums'),
+        (("--general", "lab_facts", "--fail-if", "lab_sums < 0pp"), 'error: condition "lab_sums < 0pp": no lab_sums'),
         (("--general", "lab_facts", "--set", "evaluate.wrong=1"), 'error: --set:1:1: unknown key "wrong"'),
     ],
 )

@@ -137,7 +137,7 @@ def test_prompts_are_cut_to_the_context_that_was_declared(store: Store) -> None:
         subject.close()
         assert all(len(body["prompt"]) <= 64 for body in server.bodies) and found[0][0] < 0 and len(said) == 1
         blind = Served(entry(server, tokenizer=None, likelihood=None), "m")
-        with pytest.raises(UserError, match=r"prompt_too_long.*say max_context"):
+        with pytest.raises(UserError, match=r"prompt_too_long.*set `max_context`"):
             blind.lm.generate_until(requests("g", (long, {"until": [], "max_gen_toks": 8})))
         blind.close()
 

@@ -21,7 +21,7 @@ HEAD = """\
 # In this folder, with llama.cpp's converter:
 #   python convert_hf_to_gguf.py . --outfile model.gguf
 #   ollama create NAME
-#   refinery eval . --served http://localhost:11434/v1 --served-model NAME
+# Then check it: refinery eval FOLDER --served http://localhost:11434/v1 --served-model NAME
 FROM ./model.gguf
 """
 
