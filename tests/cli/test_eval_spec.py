@@ -21,7 +21,7 @@ def done_once(tmp_path_factory) -> tuple[Path, Path]:
     shutil.copytree(BASE, folder / "same")
     done = call("eval", f"same={folder}/same", "--base", "lab", *LIKE_BASE, "--out", f"{folder}/out")
     assert done.code == 0, done.err
-    assert "\nsame shows no loss of general skill (0 [" in done.out
+    assert "\nsame shows no significant loss of general skill (0 [" in done.out
     spec = f"{folder}/out/eval.yaml"
     assert done.out.rstrip().splitlines()[-3:] == [
         f"next: refinery report {spec} --format latex  (or csv, json, html, markdown)",
