@@ -18,6 +18,8 @@ SMALL = 0.05
 """A significant drop of general skill below this size is called small."""
 DOUBTFUL = 0.1
 """A drop of general skill from this size is not called kept, even if its interval includes 0."""
+MOST = 0.75
+"""To have kept most general skill: this share of the base's score, and surely of the baseline's loss recovered."""
 
 
 @dataclass(frozen=True)
@@ -140,7 +142,11 @@ def _describe_general(chosen: MethodResult, baseline: MethodResult | None) -> st
     if (effect := chosen.general_mean) is None:
         return "General skill was not measured."
     verb = "shows no loss of general skill"
-    if has_lost(effect):
+    share = effect.damage_recovered
+    recovers_most = baseline is not None and share.estimable and share.low >= MOST
+    if has_lost(effect) and recovers_most and effect.score.value >= MOST * effect.base.value:
+        verb = "kept most of its general skill, but not all"
+    elif has_lost(effect):
         verb = "lost general skill" if effect.vs_base.high < 0 else "may have lost general skill"
     elif effect.vs_base.high < 0:
         verb = "kept nearly all of its general skill"
@@ -150,7 +156,6 @@ def _describe_general(chosen: MethodResult, baseline: MethodResult | None) -> st
         verb = "may have lost a little general skill, but there are too few items to tell"
     tested = next(iter(chosen.general)) if len(chosen.general) == 1 else f"{len(chosen.general)} benchmarks"
     figures = _against(effect, baseline, baseline.general_mean if baseline else None)
-    share = effect.damage_recovered
     recovered = ""
     if baseline and share.estimable and share.value > 0:
         recovered = f", so it recovers {numbers.ratio_interval(share)} of {baseline.name}'s loss"
@@ -169,7 +174,7 @@ def _advise(data: ReportData, chosen: MethodResult, *, repairs: bool) -> Iterato
             cure = "raise max_steps and the number of general prompts" if repairs else "halve learning_rate"
             anchored = any(method.method == "lwf" for method in data.spec.train.methods.values())
             also = ", or double kl_rows and mu" if anchored else ""
-            yield f"No recipe kept general skill. Next, in {file}: {cure}{also}."
+            yield f"No recipe kept all general skill. Next, in {file}: {cure}{also}."
     gain = chosen.domain_mean
     if gain is None and repairs:
         yield "Try it on your task before you use it, or repair again with --rows."

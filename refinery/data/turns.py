@@ -169,16 +169,16 @@ def _repeats(value: Any, answer: str) -> bool:
     if isinstance(value, str) and value.strip() in answer:
         return True
     value = parsed(value)
-    texts = [text.strip() for text in _strings(value) if text.strip()]
+    texts = [text.strip() for text in walk_texts(value) if text.strip()]
     return not isinstance(value, str) and (answer.startswith("<tool_call>") or any(map(answer.startswith, texts)))
 
 
-def _strings(value: Any) -> Iterator[str]:
+def walk_texts(value: Any) -> Iterator[str]:
     if isinstance(value, str):
         yield value
     elif isinstance(value, Mapping | list | tuple):
         for each in value.values() if isinstance(value, Mapping) else value:
-            yield from _strings(each)
+            yield from walk_texts(each)
 
 
 def without_end(text: str) -> str:
@@ -290,7 +290,7 @@ def _with_system(
         if any(each.strip() not in text for each in own):
             left_out.add("system_left_out")
     elif own:
-        column = _strings(row.get(found.system or ""))
+        column = walk_texts(row.get(found.system or ""))
         if any(
             each.strip() not in "".join(own) and each.lower() not in (*NOTHING, "system", "text") for each in column
         ):
@@ -310,7 +310,7 @@ def _lists_tools(system: str, tools: Any) -> bool:
     """Whether a system turn has every name and description of the tools, in quotes as JSON or Python write them."""
     if isinstance(tools, str) or not system:
         return bool(system) and tools in system
-    texts = [text for text in _strings(tools) if text != "function"]
+    texts = [text for text in walk_texts(tools) if text != "function"]
     forms = ((json.dumps(text), json.dumps(text, ensure_ascii=False), repr(text)) for text in texts)
     return bool(texts) and all(any(form in system for form in each) for each in forms)
 

@@ -11,7 +11,7 @@ from dataclasses import replace
 from typing import Any
 
 from refinery.data.columns import shape
-from refinery.data.turns import _strings
+from refinery.data.turns import walk_texts
 from refinery.records import NOT_LEARNT, WITHHELD, Example, is_question
 
 PLACEHOLDER = re.compile(r"(\[[\w -]{1,30}\]|<[\w -]{1,30}>|\{[\w -]{1,30}\}|\*{3,}|X{3,}|x{3,}|█+|\bREDACTED\b)")
@@ -42,7 +42,7 @@ def spread_edits(before: Example, after: Example, selected: Set[str]) -> tuple[E
         for name, value in after.meta.items()
         if name in before.meta and name not in (WITHHELD, NOT_LEARNT) and value is not None
         if (whole_rows and name.lower() not in selected and not _is_read_from(name, before))
-        or (value == before.meta[name] and any(text in olds or _holds_any(text, removed) for text in _strings(value)))
+        or (value == before.meta[name] and any(text in olds or _holds_any(text, removed) for text in walk_texts(value)))
     ]
     if withheld:
         after = replace(after, meta={**after.meta, WITHHELD: sorted({*withheld, *(before.meta.get(WITHHELD) or ())})})
@@ -111,7 +111,7 @@ def _is_new(before: Example, after: Example) -> bool:
         return True
     if new in old or any(_find_masks(old, new)):
         return False
-    others = [text.strip() for text in (*_strings(before.meta), *before.candidates) if text.strip() not in old]
+    others = [text.strip() for text in (*walk_texts(before.meta), *before.candidates) if text.strip() not in old]
     if any(text in new and 2 * len(text) >= len(new) for text in others):
         return True
     kept = set(old.casefold().split())
