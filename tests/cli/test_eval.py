@@ -132,7 +132,7 @@ def test_what_is_no_version_of_the_base_is_scored_and_reported_all_the_same(weig
     benchmarks = ("--domain", "lab_clinic", "--general", "lab_facts", "--limit", "2")
     done = call("eval", f"mine={weights}/full0", "--base", "lab", *benchmarks, "--out", str(tmp_path / "out"))
     assert done.code == 0, done.err
-    assert "mine seed 0: how far it moved was not measured: its vocabulary is another" in done.out + done.err
+    assert "mine seed 0: its distance from the base was not measured: its vocabulary is another" in done.out + done.err
     assert (tmp_path / "out" / "report.html").exists()
 
 
