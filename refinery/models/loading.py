@@ -51,7 +51,7 @@ def load(
     try:
         with quiet():
             tokenizer = tokenizer_of(model, adapter, **options)
-            for auto_class in auto_classes(config_of(model, **options)):
+            for auto_class in _classes_to_try(model, options):
                 loaded, missing, unexpected = read(auto_class)
                 if missing and (names := renaming(missing, unexpected)):
                     loaded, missing, unexpected = read(auto_class, names)
@@ -96,6 +96,15 @@ def auto_classes(config: Any) -> list[Any]:
         if auto_name in remote or (name not in (None, causal_name) and causal_name not in (config.architectures or ())):
             return [getattr(transformers, auto_name), *([causal] if causal_name else [])]
     return [causal]
+
+
+def _classes_to_try(model: str, options: dict[str, Any]) -> list[Any]:
+    from transformers import AutoModelForCausalLM
+
+    try:
+        return auto_classes(config_of(model, **options))
+    except (OSError, ValueError):  # an adapter's repository has no configuration, and transformers finds its base
+        return [AutoModelForCausalLM]
 
 
 def skeleton(model: str, revision: str | None = None, trust_remote_code: bool = False) -> Any:

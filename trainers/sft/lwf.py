@@ -101,7 +101,7 @@ def _load_base(run: Run) -> Any:
     """The spec's model, frozen; quantised like the trained one, so that two of 7B fit a card of 24 GB."""
     dtype, first = "bfloat16" if run.arguments["bf16"] else "float32", run.prepared.rows[0]
     base, _ = load(
-        run.job.origin, dtype, bits=run.job.params.bits, fast_paths=run.model.uses_fast_paths, **run.job.load_options
+        run.job.origin, dtype, bits=run.job.params.bits, fast_paths=run.job.fast_paths, **run.job.load_options
     )
     run.prepared.ending.teach(base)
     check_head(base, first.prompt + first.answer)

@@ -71,7 +71,7 @@ def _pairs(inputs: dict[str, Any]) -> list[Pair]:
 def _can_pack(run: Run) -> bool:
     fits = max(row.tokens for row in run.prepared.rows) <= rope_switch(run.model)
     packs = fits and fast_paths.allows(run.model, "packing", warn=False)
-    if not packs and run.model.uses_fast_paths:
+    if not packs and run.job.fast_paths:
         _warn_of_padding(type(run.model).__name__)
     return packs
 

@@ -8,6 +8,7 @@ from typing import Any
 from refinery.errors import UserError, one_line
 from refinery.models.weights import settings_in
 from trainers import processes
+from trainers.folder import STATE
 from trainers.job import Run
 from trainers.weights.checkpoint import base_folder, make_savable, write_checkpoint
 from trainers.weights.lora import lora_coverage
@@ -56,7 +57,7 @@ def _try_saving(run: Run, folder: Path) -> None:
     if quantised and base and "quantization_config" in settings_in(base / "config.json"):
         cure = "name its unquantised release, and set `lora: {bits: 4}` to save memory"
         raise UserError(f"{job.name}: {job.model} is stored quantised, so trained weights cannot be merged in; {cure}")
-    folder.mkdir(parents=True, exist_ok=True)
+    (folder / STATE).mkdir(parents=True, exist_ok=True)
     size = model.num_parameters()
     needed, free = (
         size * (2 if saves_bfloat16(job.params, run.arguments["bf16"]) else 4),
@@ -68,7 +69,7 @@ def _try_saving(run: Run, folder: Path) -> None:
     if (key := (job.model, job.base_identity)) in _saved:
         return
     try:
-        with tempfile.TemporaryDirectory(dir=folder) as trial:
+        with tempfile.TemporaryDirectory(dir=folder / STATE) as trial:
             write_checkpoint(model, run.tokenizer, Path(trial), tensors=size <= SMALL and not quantised)
     except (ValueError, RuntimeError, TypeError, NotImplementedError) as error:
         cure = "correct the model's files, or train another model"
