@@ -11,6 +11,7 @@ from typing import Any
 import yaml
 from pydantic import ValidationError
 
+from refinery import old_names
 from refinery.models.local.devices import Machine, format_bytes
 from refinery.models.vllm import declared_share
 from refinery.params import varied
@@ -150,3 +151,6 @@ def advise(workloads: Sequence[Workload], machine: Machine) -> str:
 def format_settings(values: dict[str, Any]) -> str:
     """Format values as in a spec, on one line."""
     return yaml.safe_dump(values, default_flow_style=True, sort_keys=False, width=1000).strip()[1:-1]
+
+
+old_names.keep(__name__)

@@ -14,7 +14,7 @@ from refinery.models.settings import ModelSpec
 from refinery.models.tokens import context_of
 from refinery.params import marked
 from refinery.records import Example, digest, find_question
-from refinery.spec.catalog import METHODS, module
+from refinery.spec import catalog
 from trainers import data
 from trainers.data import Prepared
 from trainers.params import WATCHING, TrainParams
@@ -93,7 +93,7 @@ def configuration(job: TrainJob) -> dict[str, Any]:
     shaping |= {"init": job.init_identity} if job.init_identity else {}
     found = {
         "method": job.method,
-        "method_version": module(METHODS, job.method).VERSION + _has_teacher_after_tools(job),
+        "method_version": catalog.method(job.method).VERSION + _has_teacher_after_tools(job),
         "params": {key: value for key, value in shaping.items() if key not in named},
         "seed": job.seed,
         "data": job.data_fingerprint,
@@ -127,7 +127,7 @@ def directory(job: TrainJob) -> Path:
 def parent(job: TrainJob, method: str) -> TrainJob:
     """Return the job whose weights `job` modifies (wise_ft, fapm): `method` with the job's shared parameters."""
     shared = {name: getattr(job.params, name) for name in TrainParams.model_fields}
-    return replace(job, method=method, params=module(METHODS, method).Params(**shared), role="part")
+    return replace(job, method=method, params=catalog.method(method).Params(**shared), role="part")
 
 
 def longer(job: TrainJob) -> TrainJob | None:
@@ -167,17 +167,17 @@ def course(job: TrainJob, tokenizer: Any) -> Course:
     """Return the job's rows and plan, using the method's `prepare(job, tokenizer)` and `plan(job, prepared, tokenizer)`
     if it has them. Row length is limited by `max_length` and the model's context. Raises UserError if no row is
     left."""
-    given, method = job, module(METHODS, job.method)
+    given, method = job, catalog.method(job.method)
     longest = min(job.params.max_length, context_of(base_config(job)) or job.params.max_length)
     job = replace(job, params=job.params.model_copy(update={"max_length": longest}))
     params = job.params
-    if hasattr(method, "prepare"):
+    if method.prepare:
         prepared = method.prepare(job, tokenizer)
     else:
         teacher_prompt = getattr(params, "teacher_prompt", None)
         prepared = data.prepare(learnt(job), tokenizer, max_length=params.max_length, teacher_prompt=teacher_prompt)
     notes: dict[str, Any] = {}
-    if hasattr(method, "plan"):
+    if method.plan:
         plan, notes = method.plan(job, prepared, tokenizer)
     else:
         plan = data.plan(prepared.rows, params, job.seed)

@@ -15,7 +15,7 @@ from refinery.models.local.devices import Machine, find_machine, format_bytes, f
 from refinery.models.tokens import context_of
 from refinery.params import varied
 from refinery.plan.doctor_models import Finding
-from refinery.spec.catalog import METHODS, module
+from refinery.spec import catalog
 from refinery.spec.sections import MethodSpec
 from refinery.spec.spec import Spec
 from refinery.store.store import Store
@@ -59,7 +59,7 @@ class Samples:
         spec, params, method = self.spec, pending.params, pending.method
         teacher = spec.served_teacher(getattr(getattr(params, "teacher", None), "model", ""))
         job = TrainJob(pending.name, method.method, params, 0, spec.model, [], "", Path(), "", teacher_server=teacher)
-        if hasattr(derived := module(METHODS, method.method), "change"):
+        if (derived := catalog.method(method.method)).change:
             if params.init:
                 return None
             job = parent(job, derived.AFTER)

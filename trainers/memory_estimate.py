@@ -30,7 +30,7 @@ from refinery.models.local.devices import Machine
 from refinery.models.quiet import quiet
 from refinery.models.tokens import context_of, switch
 from refinery.models.weights import why
-from refinery.spec.catalog import METHODS, module
+from refinery.spec import catalog
 from trainers.distill.params import BalancedParams, DistillParams, OtherModel
 from trainers.job import Course, TrainJob
 from trainers.params import TrainParams
@@ -121,7 +121,7 @@ def estimate_training(
     job: TrainJob, course: Course, model: Any, machine: Machine, *, sharded: bool = False
 ) -> Footprint:
     """Estimate the memory on each of the machine's devices. `model`: from `skeleton`. `sharded`: FSDP, not DDP."""
-    params, method, sizes = job.params, module(METHODS, job.method), Dimensions.of(model)
+    params, method, sizes = job.params, catalog.method(job.method), Dimensions.of(model)
     narrow = params.dtype == "bfloat16" or (params.dtype == "auto" and machine.auto_is_bfloat16)
     weights = sum(weight.numel() for weight in model.parameters())
     adapted = [] if params.lora is None else adapted_shapes(model, params.lora.layers)
@@ -130,12 +130,12 @@ def estimate_training(
     student = weights * width
     if params.bits:
         student -= int(sum(rows * columns for rows, columns in _linear(model)) * (width - HELD[params.bits]))
-    copies = getattr(method, "COPIES", 0)
+    copies = method.COPIES
     pulled = weights if params.lora is None else sum(rows * columns for rows, columns in adapted)
     if copies and params.lora is not None:
         copies -= 1  # adapters start at zero, so no copy is needed
     shards, head = machine.count if sharded else 1, model.get_output_embeddings().weight.numel()
-    asked = "teacher_prompt" in type(params).model_fields or hasattr(method, "TEACHER")
+    asked = "teacher_prompt" in type(params).model_fields or bool(method.TEACHER)
     rewarded = bool(getattr(params, "beta", 0)) and hasattr(params, "num_generations")
     casts = 2 * trained if narrow else 0
     match getattr(params, "teacher", "frozen"):

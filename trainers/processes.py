@@ -9,6 +9,7 @@ from contextlib import contextmanager
 from datetime import timedelta
 from typing import Any, TypeVar
 
+from refinery import old_names
 from refinery.errors import UserError
 from refinery.models.local.devices import arithmetic
 
@@ -95,3 +96,6 @@ def idle_gpus() -> int:
     import torch
 
     return torch.cuda.device_count() - 1 if count() == 1 and arithmetic()[0].type == "cuda" else 0
+
+
+old_names.keep(__name__)

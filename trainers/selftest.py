@@ -15,7 +15,7 @@ from refinery.models.local.devices import arithmetic, using_device
 from refinery.models.tokens import context_of
 from refinery.models.weights import folder
 from refinery.records import Example
-from refinery.spec.catalog import METHODS, module
+from refinery.spec import catalog
 from trainers.folder import MANIFEST, read_json
 from trainers.job import TrainJob
 from trainers.train import train
@@ -82,7 +82,7 @@ def _train(case: str, model: str, steps: int, joined: int) -> tuple[dict[str, An
     method, settings = CASES[case]
     rollouts = {"max_completion_length": 16 * joined} if method == "raft" else {}
     shared = {"batch_size": BATCH, "max_steps": steps, "epochs": steps, "learning_rate": 1e-5, "warmup_ratio": 0}
-    params = module(METHODS, method).Params(**shared, **settings, **rollouts)
+    params = catalog.method(method).Params(**shared, **settings, **rollouts)
     rows, examples = iter(lab.source_rows("clinic")), []
     for number in range(BATCH):
         group = list(itertools.islice(rows, joined))

@@ -29,7 +29,7 @@ from refinery.models.local.devices import (
 )
 from refinery.models.vllm import with_share
 from refinery.models.weights import resolve
-from refinery.spec.catalog import METHODS, module
+from refinery.spec import catalog
 from refinery.store.database import Held
 from refinery.versions import EXTRAS, install_command, versions
 from trainers import processes
@@ -84,12 +84,12 @@ def train(job: TrainJob, progress: Progress | None = None, say: Say = lambda lin
     one. `progress` is called after each optimiser step. Raises UserError if the model, its chat template or the rows
     are unusable, or if the folder holds another configuration.
     """
-    folder, method = directory(job), module(METHODS, job.method)
+    folder, method = directory(job), catalog.method(job.method)
     if not processes.first():
         job, say = replace(job, store=None), lambda line: None
     manifest = processes.shared(lambda: read_json(folder / MANIFEST))
     if manifest is None:
-        derived = hasattr(method, "change")
+        derived = method.change is not None
         parts = train(parent(job, method.AFTER), progress, say) if derived and not job.params.init else None
         processes.shared(lambda: claim(folder, configuration(job)))
         _patiently(lambda: _start(job, folder), say)
@@ -254,7 +254,9 @@ def _forget_embeddings() -> None:
 
 def _changed(job: TrainJob, folder: Path, tuned: Path) -> dict[str, Any]:
     """Derive and save weights from a finished checkpoint, without training; return the entries for the manifest."""
-    model, tokenizer = module(METHODS, job.method).change(job, tuned)
+    change = catalog.method(job.method).change
+    assert change is not None
+    model, tokenizer = change(job, tuned)
     if job.params.init:
         import torch
 
@@ -409,7 +411,9 @@ def _trainer(run: Run, folder: Path, progress: Progress | None) -> tuple[Any, An
         from trainers.watch.probes import answers_before
 
         probed = answers_before(run)
-    trainer = module(METHODS, run.job.method).build(run)
+    build = catalog.method(run.job.method).build
+    assert build is not None
+    trainer = build(run)
     adapt_trainer(trainer, run)
     if run.job.params.bits:
         processes.refuse_split(trainer.accelerator, "quantised models")

@@ -27,7 +27,7 @@ def tasks_of(
     if benchmark.endswith((".yaml", ".yml")):
         return _load_file(benchmark, settings.allow_code)
     module = "own" if benchmark in settings.own else catalog.benchmarks().get(benchmark)
-    source = benchmark if module is None else catalog.module(catalog.BENCHMARKS, module).task(
+    source = benchmark if module is None else catalog.benchmark(module).task(
         benchmark, settings=settings, examples=heldout, select=select, judge=judge
     )  # fmt: skip
     if isinstance(source, dict | list):

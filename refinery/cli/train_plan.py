@@ -22,7 +22,7 @@ from refinery.pipeline.context import NotRefined, RunContext
 from refinery.pipeline.progress import Progress, tokens
 from refinery.pipeline.train import Cell, Cells
 from refinery.records import Example
-from refinery.spec.catalog import METHODS, module
+from refinery.spec import catalog
 from refinery.spec.spec import Spec
 from refinery.store.store import Store, looked_at
 from trainers.distill import teacher_check as gate
@@ -111,7 +111,7 @@ def show_train_plan(spec: Spec, as_json: bool = False, memory: str | None = None
     with using_device(spec.device):
         machine = machine_of(memory) if memory else training_machine()
     with looked_at(spec.store_path) as store:
-        jobs, gates = everything(spec, store, machine)
+        jobs, gates = plan_jobs(spec, store, machine)
     unknown = f"the final ones of {len(spec.train.methods)} methods follow the grid" if spec.train.tune else ""
     if as_json:
         return print_json({"jobs": jobs, "gates": gates, "note": unknown})
@@ -146,7 +146,7 @@ def show_train_plan(spec: Spec, as_json: bool = False, memory: str | None = None
         out.print(unknown, style="dim")
 
 
-def everything(spec: Spec, store: Store, machine: Machine | None = None) -> tuple[list[Planned], list[Gated]]:
+def plan_jobs(spec: Spec, store: Store, machine: Machine | None = None) -> tuple[list[Planned], list[Gated]]:
     """All jobs of all points of the matrix, each training run measured once; and their gates. `machine`: by default
     a CPU with any amount of memory."""
     jobs: list[Planned] = []
@@ -169,7 +169,7 @@ def everything(spec: Spec, store: Store, machine: Machine | None = None) -> tupl
                 continue
             for job in cell.jobs:
                 if (name := fingerprint(job)) not in known:
-                    known[name] = planned(cell, job, store, machine)
+                    known[name] = plan_job(cell, job, store, machine)
                 jobs.append(replace(known[name], cell=label, name=job.name, role=job.role))
                 for one in _gated(point.spec, label, job, store):
                     gates.setdefault((job.name, one.fingerprint), one)
@@ -209,14 +209,14 @@ def all_cells(cells: Cells) -> Iterator[Cell | Planned]:
                 yield Planned(label, name, method.method, role, "new", why, None, None, None, None, "")
 
 
-def planned(cell: Cell, job: TrainJob, store: Store, machine: Machine | None = None) -> Planned:
+def plan_job(cell: Cell, job: TrainJob, store: Store, machine: Machine | None = None) -> Planned:
     known, stands = store.checkpoint(fingerprint(job)), (directory(job) / "manifest.json").exists()
     states = {"failed": "failed", "running": "unfinished"}
     state = "stands" if stands else states.get(known["status"] if known else "", "new")
     why = str((known["manifest"] or {}).get("error", "")) if known and state == "failed" else ""
     size: dict[str, Any] = dict.fromkeys(("rows", "steps", "tokens", "memory"))
     try:
-        size = measured(job, machine)
+        size = measure_job(job, machine)
         told = "; ".join(size.pop("told"))
         size |= {"advice": "", "chosen": ""} if stands else {}
         why = why or told
@@ -225,14 +225,14 @@ def planned(cell: Cell, job: TrainJob, store: Store, machine: Machine | None = N
     return Planned(cell.label, job.name, job.method, job.role, state, why, **size, fingerprint=fingerprint(job))
 
 
-def measured(job: TrainJob, machine: Machine | None = None) -> dict[str, Any]:
+def measure_job(job: TrainJob, machine: Machine | None = None) -> dict[str, Any]:
     """Return a job's rows, steps, tokens and memory, and how it fits the machine. For weights derived from another
     run's, return that run's figures."""
-    method = module(METHODS, job.method)
-    if hasattr(method, "change") and job.params.init:
+    method = catalog.method(job.method)
+    if method.change and job.params.init:
         return {"rows": 0, "steps": 0, "tokens": 0, "memory": None, "told": [], "advice": ""}
-    if hasattr(method, "change"):
-        return measured(parent(job, method.AFTER), machine)
+    if method.change:
+        return measure_job(parent(job, method.AFTER), machine)
     switches = json.dumps(dict(job.chat_template_kwargs))
     tokenizer, model = _loaded(job.origin or job.model, job.revision, job.trust_remote_code, switches)
     planned = course(job, tokenizer)

@@ -20,7 +20,7 @@ from refinery.graph.steps import Resolved, Step, data_fingerprint, located, reso
 from refinery.graph.table_step import without_writing
 from refinery.models import event_loop
 from refinery.models.cache import Counts
-from refinery.models.local.devices import release_memory
+from refinery.models.local.devices import release_memory, using_device
 from refinery.models.services import Services
 from refinery.models.settings import ModelSpec
 from refinery.models.vllm import share_gpus
@@ -95,6 +95,7 @@ def run_graph(
             stack.enter_context(store.run_lock())
             run_id = stack.enter_context(_own_run(spec, store))
         stack.enter_context(_few_collections())
+        stack.enter_context(using_device(spec.device))
         take_left(store)
         return event_loop.run(bring_up(stack.enter_context(Journal(store)), run_id))
 

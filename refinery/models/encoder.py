@@ -18,7 +18,7 @@ import numpy as np
 
 from refinery.checks.words import FOREIGN
 from refinery.errors import UserError
-from refinery.models.local.devices import arithmetic, device_lock
+from refinery.models.local.devices import arithmetic, device_lock, is_out_of_memory
 from refinery.models.quiet import late_bar, quiet
 from refinery.models.tokens import plain_ids
 from refinery.models.weights import settings_in
@@ -157,8 +157,13 @@ class Encoder:
         while at < len(order):
             width = len(chunks[order[at]]) + sum(map(len, self._special))
             batch = order[at : at + max(1, budget // width)]
-            vectors[batch] = self._forward_batch([chunks[i] for i in batch])
-            at += len(batch)
+            try:
+                vectors[batch] = self._forward_batch([chunks[i] for i in batch])
+                at += len(batch)
+            except RuntimeError as error:
+                if not is_out_of_memory(error) or len(batch) == 1:
+                    raise
+                budget = len(batch) // 2 * width
         return _unit(vectors)
 
     def _forward_batch(self, chunks: list[list[int]]) -> np.ndarray:

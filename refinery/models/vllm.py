@@ -248,7 +248,8 @@ def share_gpus(models: Mapping[str, ModelSpec], groups: Iterable[Collection[str]
     vLLM's default is 92%. `groups`: the names that run at the same time. Shares follow the size of the weights."""
     shares: list[tuple[ModelSpec, float]] = []
     for group in groups:
-        local = [models[name] for name in group if models[name].backend != "openai" and models[name].device != "cpu"]
+        local = [models[name] for name in group if models[name].backend != "openai"]
+        local = [spec for spec in local if spec.backend == "vllm" or spec.device != "cpu"]
         local = [spec for index, spec in enumerate(local) if spec not in local[:index]]  # equal entries are one model
         for engine in (spec for spec in local if spec.backend == "vllm"):
             beside = [spec for spec in local if _gpu_index(spec.device) == _gpu_index(engine.device)]

@@ -8,11 +8,11 @@ from refinery.errors import UserError
 from refinery.graph.rows import Cluster
 from refinery.graph.run import StepProgress, StepResult, run_graph
 from refinery.graph.steps import Resolved, is_complete, resolved
-from refinery.models.local.devices import describe_device, is_out_of_memory, release_memory
+from refinery.models.local.devices import describe_device, is_out_of_memory
 from refinery.params import marked
 from refinery.pipeline.progress import Progress
 from refinery.records import Example
-from refinery.spec.spec import Point, Spec, asking
+from refinery.spec.spec import Point, Spec
 from refinery.store.store import Row, Store
 from trainers import processes
 
@@ -63,9 +63,7 @@ class RunContext:
         return [example for example in found if example is not None]
 
     def run_graph(self, spec: Spec) -> dict[str, StepResult]:
-        """Run the spec's graph. After running out of memory, resume it with half the batch of each model in this
-        process; a batch size is no part of a fingerprint."""
-        in_process = [name for name in asking(spec, "model") if spec.models[name].backend == "transformers"]
+        """Run the spec's graph, and name the device of each model that answers in this process."""
         named: set[str] = set()
 
         def report(step: StepProgress) -> None:
@@ -74,21 +72,14 @@ class RunContext:
                 self._name_devices(spec, step.name)
             self.progress.step(step)
 
-        while True:
-            try:
-                known = self.known.get(spec.point.id)
-                return run_graph(spec, self.store, run_id=self.id, progress=report, known=known, cluster=self.cluster)
-            except Exception as error:
-                if not is_out_of_memory(error):
-                    raise
-            release_memory()
-            sizes = {name: spec.models[name].batch_size // 2 for name in in_process}
-            if not any(sizes.values()):
-                cure = "take a smaller model or shorter prompts, or serve the model elsewhere (`backend: openai`)"
-                raise UserError(f"refine: out of memory even with one request at a time; {cure}")
-            halved = {name: spec.models[name].model_copy(update={"batch_size": n or 1}) for name, n in sizes.items()}
-            spec = spec.model_copy(update={"models": {**spec.models, **halved}})
-            self.progress.note(f"out of memory; going on with batches of {max(sizes.values())}")
+        try:
+            known = self.known.get(spec.point.id)
+            return run_graph(spec, self.store, run_id=self.id, progress=report, known=known, cluster=self.cluster)
+        except Exception as error:
+            if not is_out_of_memory(error):
+                raise
+        cure = "take a smaller model or shorter prompts, or serve the model elsewhere (`backend: openai`)"
+        raise UserError(f"refine: out of memory even with one request at a time; {cure}")  # batches shrink before
 
     def _name_devices(self, spec: Spec, step: str) -> None:
         for _, name in marked(spec.graph[step].params, "model"):

@@ -172,9 +172,9 @@ def _advice(results: Iterable[StepResult], spec: Spec, store: Store) -> Iterator
     """Notes of operations that can tell from a step's first outcomes why its rows fell back."""
     for result in results:
         if result.name in spec.graph and any(action == "fell_back" for action, _ in result.counts):
-            advise = getattr(catalog.module(catalog.OPS, result.op), "advice", None)
+            advise = catalog.operation(result.op).advice
             outcomes = (outcome for _, outcome in islice(store.stream(result.fingerprint), 1000))
-            if advise and (note := advise(spec.graph[result.name].params, outcomes)):
+            if note := advise(spec.graph[result.name].params, outcomes):
                 yield f"note: {result.name}: {note}"
 
 
@@ -210,7 +210,7 @@ def losses(results: Iterable[StepResult], spec: Spec) -> list[str]:
 
 def _chooses(op: str) -> bool:
     """Whether leaving rows out is the purpose of this operation."""
-    return op == SOURCE or hasattr(catalog.module(catalog.OPS, op), "apply_all")
+    return op == SOURCE or catalog.operation(op).is_table
 
 
 def data_lines(spec: Spec, run: RunContext) -> None:

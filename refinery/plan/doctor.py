@@ -120,7 +120,7 @@ def _checkpoints(spec: Spec) -> Iterator[Finding]:
 
 def _shares(spec: Spec) -> Iterator[Finding]:
     """Find steps that will stop the run because they get too few rows."""
-    if not any(hasattr(catalog.module(catalog.OPS, step.op), "shortfall") for step in spec.graph.values()):
+    if not any(catalog.operation(step.op).shortfall for step in spec.graph.values()):
         return
     with looked_at(spec.store_path) as store:
         try:

@@ -15,6 +15,7 @@ from refinery.models.settings import ModelSpec
 from refinery.params import Name, Section, added_later, is_default, marked
 from refinery.records import SOURCE, digest
 from refinery.spec import catalog
+from refinery.spec.plugins import list_files
 from refinery.spec.raw_rows import FILTERS, find_raw_steps, note_raw_step, with_raw_defaults
 from refinery.spec.sections import (
     EvaluateSpec,
@@ -163,7 +164,8 @@ class Spec(Section):
     def command(self, verb: str, *options: str) -> str:
         """Return the shell-quoted command line that runs `verb` on this spec, overrides included."""
         overrides = (part for each in self._overrides for part in ("--set", each))
-        return shlex.join(["refinery", verb, str(self._file or "SPEC"), *options, *overrides])
+        plugins = (part for file in list_files() for part in ("--plugin", str(file)))
+        return shlex.join(["refinery", verb, str(self._file or "SPEC"), *options, *overrides, *plugins])
 
     @property
     def load_options(self) -> dict[str, bool]:
@@ -243,10 +245,10 @@ def needs(spec: Spec, step: StepSpec) -> list[str]:
 def step_notes(spec: Spec, name: str) -> list[str]:
     """Return the op's notes on the step, plus its `unchecked` warnings if no later step checks the answers."""
     step = spec.graph[name]
-    module = catalog.module(catalog.OPS, step.op)
-    found = list(module.notes(step.params)) if "notes" in vars(module) else []
-    if hasattr(module, "unchecked") and not any(_checks(spec, later) for later in _later(spec, name)):
-        found += module.unchecked(step.params)
+    operation = catalog.operation(step.op)
+    found, warnings = list(operation.notes(step.params)), operation.unchecked(step.params)
+    if warnings and not any(_checks(spec, later) for later in _later(spec, name)):
+        found += warnings
     if step.op in FILTERS and name in find_raw_steps(spec.graph, spec.all_sources):
         found += note_raw_step(step)
     return found
@@ -277,8 +279,7 @@ def _later(spec: Spec, name: str) -> list[str]:
 
 def _checks(spec: Spec, name: str) -> bool:
     step = spec.graph[name]
-    module = catalog.module(catalog.OPS, step.op)
-    return hasattr(module, "checks") and bool(module.checks(step.params))
+    return bool(catalog.operation(step.op).checks(step.params))
 
 
 def asking(spec: Spec, kind: str) -> dict[str, list[str]]:
@@ -351,7 +352,7 @@ def rewriter_identity(spec: Spec, name: str, identity: Callable[[ModelSpec], str
     """Digest of everything that determines a rewriter's weights, known before training: method, parameters, seed,
     initial weights, and the step it trains on, whose fingerprint is in `steps`."""
     rewriter = spec.rewriters[name]
-    method = catalog.module(catalog.METHODS, rewriter.method)
+    method = catalog.method(rewriter.method)
     params: Any = rewriter.params
     shaping = {
         "method": rewriter.method,

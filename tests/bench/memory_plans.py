@@ -7,7 +7,7 @@ import json
 import tempfile
 from pathlib import Path
 
-from refinery.cli.train_plan import everything
+from refinery.cli.train_plan import plan_jobs
 from refinery.models.local.devices import Machine
 from refinery.spec.load import load_spec
 from refinery.store.store import Store
@@ -41,7 +41,7 @@ def estimated(folder: Path, shape: str, settings: str) -> float:
         settings=settings,
     )
     (folder / "spec.yaml").write_text(text, "utf-8")
-    jobs, _ = everything(load_spec(folder / "spec.yaml"), Store(folder / "s.duckdb"), Machine("cuda", 1000 * GIB))
+    jobs, _ = plan_jobs(load_spec(folder / "spec.yaml"), Store(folder / "s.duckdb"), Machine("cuda", 1000 * GIB))
     return jobs[0].memory / GIB
 
 

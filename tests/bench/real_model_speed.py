@@ -128,10 +128,10 @@ def one_side(name: str, steps: int) -> dict[str, Any]:
     peak = resource.getrusage(resource.RUSAGE_SELF).ru_maxrss / 1e6
     found = {"seconds": seconds, "parts": parts[1:], "tokens": tokens, "peak_gb": round(peak, 2)}
     if name != "TRL SFT":
-        from refinery.cli.train_plan import measured
+        from refinery.cli.train_plan import measure_job
 
         with tempfile.TemporaryDirectory() as folder:
-            found["estimated_gb"] = round(measured(job_of(name, steps, Path(folder)))["memory"] / 1e9, 2)
+            found["estimated_gb"] = round(measure_job(job_of(name, steps, Path(folder)))["memory"] / 1e9, 2)
     return found
 
 

@@ -1,6 +1,7 @@
 """`refinery train` in several processes, over gloo: the weights of one that has each batch alone."""
 
 import os
+import pickle
 import subprocess
 import sys
 from pathlib import Path
@@ -163,3 +164,17 @@ def test_configurations_are_what_accelerate_knows(path: Path) -> None:
 
     known = {action.dest for action in launch_command_parser()._actions}
     assert {*data.get("fsdp_config", {}), *data.get("deepspeed_config", {})} <= known
+
+
+def test_processes_that_ran_out_of_memory_are_started_again_with_the_same_training_run(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    outcomes, skipped, notes = [parallel_training.Fallen("abc", "out of memory", resumable=True), []], [], list[str]()
+
+    def launched(job: Any, *_: Any) -> Any:
+        skipped.append(dict(job[2]))
+        return pickle.loads(pickle.dumps(outcomes.pop(0)))
+
+    monkeypatch.setattr(parallel_training, "_launched", launched)
+    run = RunContext(None, "", Progress(notes.append))  # no store: nothing is recorded as failed
+    assert parallel_training.train(None, run, 2) == [] and skipped == [{}, {}] and notes == ["out of memory"]

@@ -203,3 +203,16 @@ def test_a_missing_extra_is_named(monkeypatch):
     cure = r'pip install .*\[embed\]"$'
     with pytest.raises(UserError, match=f"^the encoder needs sentence-transformers: {cure}"):
         Encoder()
+
+
+def test_out_of_memory_halves_the_batch(monkeypatch: pytest.MonkeyPatch) -> None:
+    encoder, texts = Encoder(), [f"row number {n}" for n in range(9)]
+    expected, forward = encoder.encode(texts), encoder._forward_batch
+
+    def tight(chunks: list[list[int]]) -> np.ndarray:
+        if len(chunks) > 2:
+            raise RuntimeError("MPS backend out of memory")
+        return forward(chunks)
+
+    monkeypatch.setattr(encoder, "_forward_batch", tight)
+    assert encoder.encode(texts) == pytest.approx(expected, abs=1e-5)

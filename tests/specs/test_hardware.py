@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from refinery.cli.train_plan import everything
+from refinery.cli.train_plan import plan_jobs
 from refinery.models.local.devices import Machine
 from refinery.spec.load import load_spec
 from refinery.store.store import looked_at
@@ -53,7 +53,7 @@ def test_a_ready_spec_fits_the_hardware_that_it_names(
     for machine, overrides in stated_hardware(path):
         spec = load_spec(path, [*given, *overrides])
         with looked_at(spec.store_path) as store:
-            jobs, _ = everything(spec, store, machine)
+            jobs, _ = plan_jobs(spec, store, machine)
         assert jobs and all(job.memory and not job.advice for job in jobs), (machine, jobs)
         if model in SHAPES:
             assert estimate_inference(shapes, 1, 4096, narrow=machine.auto_is_bfloat16).total < machine.memory

@@ -6,7 +6,7 @@ from typing import Any
 
 from refinery.records import Example
 from refinery.spec.catalog import METHODS, module
-from trainers.job import TrainJob, fingerprint
+from trainers.job import TrainJob, configuration, fingerprint
 
 
 def one(method: str, **params: Any) -> TrainJob:
@@ -66,3 +66,17 @@ def test_what_vllm_adds_to_the_loss_is_part_of_it_and_where_it_runs_is_not() -> 
 def test_where_vllm_samples_a_students_rollouts_is_no_part_of_it() -> None:
     engine: Any = {"rollout_engine": "vllm"}
     assert fingerprint(one("sdft", **engine, vllm={"sleep": True})) == fingerprint(one("sdft", **engine))
+
+
+def test_only_a_teacher_prompt_before_a_tool_result_has_the_later_version() -> None:
+    question = {"role": "user", "content": "What time is it?"}
+    call = {"role": "assistant", "content": '<tool_call>\n{"name": "clock", "arguments": {}}\n</tool_call>'}
+    result = {"role": "user", "content": "<tool_response>\nnine\n</tool_response>"}
+    plain, with_tool = ([Example("1", turns, "nine", "nine")] for turns in ([question], [question, call, result]))
+
+    def raised(method: str, examples: list[Example]) -> int:
+        return (
+            configuration(replace(one(method), examples=examples))["method_version"] - module(METHODS, method).VERSION
+        )
+
+    assert (raised("raft", plain), raised("raft", with_tool), raised("sft", with_tool)) == (0, 1, 0)

@@ -1,0 +1,216 @@
+"""Whole commands on the stand-in CUDA card. Not collected by name: tests/gpu/test_stand_in.py starts their process."""
+
+import json
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+
+import pytest
+import yaml
+from sitecustomize import card
+
+from evals.measures import movement
+from refinery.models.loading import load
+from refinery.models.local.devices import release_memory
+from refinery.records import Example
+from refinery.spec.catalog import METHODS, module
+from refinery.spec.load import load_spec
+from refinery.store.store import Store
+from tests.cli_tools import Done, call
+from tests.gpu.launch import ROOT
+from tests.gpu.twins import GIB, SHAPES, write_twin
+from tests.models.server import serve
+from trainers.job import TrainJob
+from trainers.train import train
+
+SMALL, LARGE = "Qwen/Qwen2.5-1.5B-Instruct", "Qwen/Qwen2.5-7B-Instruct"
+FEW_ITEMS = ["evaluate.limit=2", "evaluate.max_tokens=4", "evaluate.general=[lab_choice]"]
+TWO_STEPS = ["train.defaults.max_steps=2", "train.defaults.batch_size=4"]
+
+
+class Twin:
+    """A small model, and the card that is to it what a real card is to a real model."""
+
+    def __init__(self, folder: Path):
+        self.path, self.other = str(folder / "twin"), str(folder / "other")
+        self.weights = write_twin(folder / "twin")
+        write_twin(folder / "other", seed=1)
+
+    def scale_card(self, model: str, gigabytes: int) -> None:
+        card.capacity = gigabytes * GIB * self.weights // SHAPES[model][3]
+
+
+@pytest.fixture(scope="module")
+def twin(tmp_path_factory: pytest.TempPathFactory) -> Twin:
+    return Twin(tmp_path_factory.mktemp("twin"))
+
+
+@pytest.fixture(autouse=True)
+def _an_empty_card_before_and_after(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
+    monkeypatch.chdir(tmp_path)
+    rows = [{"question": f"What is {n} plus 1?", "answer": f"It is {n + 1}"} for n in range(32)]
+    Path("rows.jsonl").write_text("".join(json.dumps(row) + "\n" for row in rows))
+    card.capacity, card.peak = 1 << 40, card.live
+    yield
+    release_memory()
+    assert card.live < 100_000
+
+
+def refinery(*arguments: str, overrides: list[str] | tuple[()] = (), code: int = 0) -> Done:
+    done = call(*arguments, *(part for each in overrides for part in ("--set", each)))
+    assert done.code == code, done.err
+    return done
+
+
+def write_spec(**keys: Any) -> str:
+    source = {"path": "rows.jsonl", "split": {"validation": 0, "test": 0.1}}
+    Path("spec.yaml").write_text(yaml.safe_dump({"source": source, "limits": {"failed": 1}, **keys}, sort_keys=False))
+    return "spec.yaml"
+
+
+def manifests() -> list[dict[str, Any]]:
+    return [json.loads(path.read_text()) for path in Path().glob("runs/*/checkpoints/*/manifest.json")]
+
+
+def assert_finished_as_planned(done: Done) -> None:
+    assert "out of memory" not in done.err and "not measured" not in done.err, done.err
+    assert "training on cuda (pretended" in done.err and "evaluating on cuda (pretended" in done.err
+    assert next(Path().glob("runs/*/report.html"), None)
+
+
+# ---- ready specs and commands
+
+
+def test_qlora_on_24_gigabytes(twin: Twin) -> None:
+    twin.scale_card(LARGE, 24)
+    same_share = "train.defaults.lora.rank=1"  # as rank 16 is of a model that is 14 times as wide
+    overrides = [f"model={twin.path}", "source.path=rows.jsonl", same_share, *TWO_STEPS, *FEW_ITEMS]
+    assert_finished_as_planned(refinery("run", str(ROOT / "specs/qlora.yaml"), overrides=overrides))
+    assert card.peak > 2 * twin.weights  # the merged model was scored on the card
+
+
+def test_raft_qwen_is_refused_on_24_gigabytes_and_finishes_on_180(twin: Twin) -> None:
+    spec = str(ROOT / "specs/raft_qwen.yaml")
+    with serve(answer="play") as server:
+        overrides = [f"model={twin.path}", "source.path=rows.jsonl", "train.seeds=[0]", *TWO_STEPS, *FEW_ITEMS]
+        overrides += [f"models.{name}.base_url={server.url}" for name in ("self", "fuser")]
+        overrides += ["train.defaults.max_completion_length=4", "train.gate.rows=2", "limits.failed=1"]
+        twin.scale_card(LARGE, 24)
+        refused = refinery("run", spec, overrides=[*overrides, "train.defaults.max_length=64"], code=2)
+        assert len(refused.err.splitlines()) == 1 and "does not fit a GPU" in refused.err
+        assert not Store(Path("runs/raft_qwen/refinery.duckdb")).query("SELECT * FROM generations")
+        twin.scale_card(LARGE, 180)
+        assert_finished_as_planned(refinery("run", spec, overrides=overrides))
+    assert sorted(each["name"] for each in manifests()) == ["raft", "sft_fused", "sft_raw"]
+    assert card.peak > 18 * twin.weights
+
+
+SHORT_RECIPE = ["sources.general.limit=4", "graph.own_answers.max_tokens=4", "train.defaults.max_steps=2", *FEW_ITEMS]
+
+
+def test_the_one_command_on_24_gigabytes(twin: Twin) -> None:
+    twin.scale_card(SMALL, 24)
+    overrides = [*SHORT_RECIPE, "train.tune={}"]
+    done = refinery("run", "rows.jsonl", "--model", twin.path, "--answers", "labels", overrides=overrides)
+    assert_finished_as_planned(done)
+    assert "models.self runs on cuda (pretended" in done.err
+    assert all(each["params"]["lora"] for each in manifests()) and Path("runs/rows/model/config.json").exists()
+
+
+def test_repair_on_24_gigabytes(twin: Twin) -> None:
+    twin.scale_card(SMALL, 24)
+    overrides = [*SHORT_RECIPE, "graph.tuned_answers.max_tokens=4", "evaluate.limit=8"]
+    given = ["--base", twin.path, "--rows", "rows.jsonl", "--answers", "labels"]
+    assert_finished_as_planned(refinery("repair", twin.other, *given, overrides=overrides))
+    assert Path("runs/other-repaired/model/config.json").exists()
+
+
+def test_selftest_compares_with_the_cpu() -> None:
+    result = refinery("selftest", "--model", "lab-small", "--steps", "2", "--json").json
+    assert result["ok"] and "bfloat16" in result["device"] and len(result["timings"]) == 3
+    assert all(0 < abs(each["loss_on_device"] - each["loss_on_cpu"]) for each in result["agreement"])
+
+
+# ---- memory
+
+
+def job_on(twin: Twin, method: str, repeats: int, out: str = "out", **params: Any) -> TrainJob:
+    question, answer = "What is 3 plus 4? " * repeats, "It is 7. " * repeats
+    prompts = ([{"role": "user", "content": f"{question}{n}"}] for n in range(4))
+    rows = [Example(str(n), prompt, answer, answer, meta={"rejected": "No."}) for n, prompt in enumerate(prompts)]
+    settings = module(METHODS, method).Params(batch_size=4, max_steps=2, **params)
+    return TrainJob(method, method, settings, 0, twin.path, rows, "rows", Path(out), "twin")
+
+
+@pytest.mark.parametrize(
+    ("method", "repeats", "params"),
+    [
+        ("sft", 8, {"micro_batch_size": 2}),
+        ("sft", 8, {"lora": True, "gradient_checkpointing": True}),
+        ("raft", 2, {"micro_batch_size": 2, "max_completion_length": 4, "teacher_prompt": "{{ question }}"}),
+        ("dpo", 1, {"micro_batch_size": 2}),
+    ],
+)
+def test_the_estimate_is_near_the_peak_and_all_is_given_back(
+    twin: Twin, method: str, repeats: int, params: Any
+) -> None:
+    before = card.live
+    manifest = json.loads((train(job_on(twin, method, repeats, **params)) / "manifest.json").read_text())
+    assert 0.8 < card.peak / manifest["memory"]["estimate"] < 1.03
+    assert card.reserved - before < 10_000
+
+
+def test_a_tight_card_changes_the_micro_batch_and_not_the_checkpoint(twin: Twin) -> None:
+    roomy = train(job_on(twin, "sft", 8, "roomy", lora=True))
+    card.capacity, notes = card.peak * 3 // 4, list[str]()
+    tight = train(job_on(twin, "sft", 8, "tight", lora=True), say=notes.append)
+    first, second = (json.loads((folder / "manifest.json").read_text()) for folder in (roomy, tight))
+    assert tight.name == roomy.name and first["params"] == second["params"]
+    assert "micro_batch_size" in second["memory"] and "micro_batch_size" not in first["memory"]
+    assert second["final"]["loss"] == pytest.approx(first["final"]["loss"], rel=1e-3)
+    assert not any("out of memory" in line for line in notes)
+
+
+def test_models_of_consecutive_steps_take_turns_on_the_card(twin: Twin) -> None:
+    twin.scale_card(LARGE, 24)
+    step = {"op": "generate", "max_tokens": 2}
+    graph = {"first": {**step, "from": "source"}, "second": {**step, "from": "source", "model": "other"}}
+    spec = write_spec(model=twin.path, models={"self": {"batch_size": 4}, "other": {"model": twin.other}}, graph=graph)
+    done = refinery("run", spec, "--stage", "refine", overrides=["models.other.batch_size=4"])
+    assert "out of memory" not in done.err and "models.other runs on cuda" in done.err
+
+
+def test_refinement_goes_on_with_smaller_batches(twin: Twin) -> None:
+    card.capacity = 2 * twin.weights + 600_000
+    spec = write_spec(model=twin.path, graph={"own": {"op": "generate", "from": "source", "max_tokens": 2}})
+    refinery("run", spec, "--stage", "refine")
+    assert len(Store(load_spec(spec).store_path).query("SELECT * FROM generations")) == 29
+    card.capacity = twin.weights
+    refused = refinery("run", spec, overrides=["seed=1", "graph.own.temperature=0.3"], code=2)
+    assert "one request at a time" in refused.err
+
+
+def test_the_distance_needs_one_model_at_a_time(twin: Twin, monkeypatch: pytest.MonkeyPatch) -> None:
+    twin.scale_card(LARGE, 24)
+    monkeypatch.setattr(movement, "WAITING_LOGITS", 1)  # a group for each text
+    spec = write_spec(model=twin.path, checkpoints={"tuned": [twin.other]}, evaluate={"domain": ["heldout"]})
+    assert "not measured" not in refinery("run", spec, overrides=FEW_ITEMS).err
+    store = Store(load_spec(spec).store_path)
+    stored = store.query("SELECT item, value FROM samples WHERE metric = 'forward_kl' ORDER BY item")
+    answers = "SELECT DISTINCT item, prompt, response FROM samples WHERE benchmark = 'heldout' AND response <> ''"
+    of_base = store.query(f"{answers} AND checkpoint LIKE 'weights:%' ORDER BY item")
+    card.capacity = 1 << 40
+    (base, tokenizer), (tuned, _) = load(twin.path), load(twin.other)
+    together = [movement.along_answer(base, tuned, tokenizer, row["prompt"], row["response"]) for row in of_base]
+    assert stored and [row["value"] for row in stored] == pytest.approx([each["before_now"] for each in together])
+
+
+def test_the_cpu_can_be_asked_for() -> None:
+    train_section = {"defaults": {"max_steps": 1, "batch_size": 2}, "methods": {"sft": {"method": "sft"}}}
+    graph = {"own": {"op": "generate", "from": "source", "max_tokens": 2}}
+    spec = write_spec(
+        model="lab-small", device="cpu", graph=graph, train=train_section, evaluate={"domain": ["heldout"]}
+    )
+    before = card.operations
+    done = refinery("run", spec, overrides=FEW_ITEMS)
+    assert card.operations == before and done.err.count("on the CPU in float32") == 3

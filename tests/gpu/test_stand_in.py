@@ -1,0 +1,14 @@
+"""Runs the tests of tests/gpu/on_cuda.py and tests/gpu/on_mps.py, each file in one process on the stand-in GPU."""
+
+import pytest
+
+from tests.gpu.launch import ROOT, run_on_stand_in
+
+
+@pytest.mark.slow
+@pytest.mark.timeout(1500)
+@pytest.mark.parametrize("kind", ["cuda", "mps"])
+def test_on_the_stand_in(kind: str) -> None:
+    arguments = ["-m", "pytest", f"tests/gpu/on_{kind}.py", "--tb=short", "-p", "no:cacheprovider"]
+    output = run_on_stand_in(*arguments, cwd=ROOT, kind=kind, PRETEND_BITSANDBYTES="1" if kind == "cuda" else "")
+    assert " passed" in output and " skipped" not in output

@@ -1,0 +1,121 @@
+"""What a run checks before its first stage: memory, and the benchmarks' data."""
+
+import json
+from pathlib import Path
+from typing import Any
+
+import datasets
+import pytest
+import yaml
+
+from refinery.models.local.devices import Machine
+from refinery.spec.load import load_spec
+from refinery.store.store import Store
+from tests.cli_tools import call
+from tests.gpu.twins import GIB, write_shapes
+from trainers import memory_check
+
+TRAIN = {"defaults": {"max_steps": 1, "batch_size": 2}, "methods": {"sft": {"method": "sft"}}}
+
+
+def write_spec(**keys: Any) -> Any:
+    Path("spec.yaml").write_text(
+        yaml.safe_dump({"model": "lab-small", "source": {"lab": "clinic", "limit": 8}, **keys})
+    )
+    return load_spec("spec.yaml")
+
+
+@pytest.fixture(autouse=True)
+def _in_an_empty_folder(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.chdir(tmp_path)
+
+
+def pretend(monkeypatch: pytest.MonkeyPatch, device: str, memory: float) -> None:
+    monkeypatch.setattr(memory_check, "training_machine", lambda processes: Machine(device, int(memory)))
+    monkeypatch.setattr(memory_check, "free_memory", lambda device: None)
+
+
+@pytest.mark.parametrize(
+    ("device", "gigabytes", "lora", "levels"),
+    [
+        ("cuda", 24, False, ["fail", "ok"]),
+        ("cuda", 24, True, ["ok", "ok"]),
+        ("cuda", 12, {"bits": 4}, ["ok", "fail"]),
+        ("cuda", 130, False, ["warn", "ok"]),
+        ("cpu", 24, False, ["warn", "warn"]),
+    ],
+)
+def test_only_what_cannot_fit_a_gpu_is_refused(
+    monkeypatch: Any, device: str, gigabytes: int, lora: Any, levels: list[str]
+) -> None:
+    pretend(monkeypatch, device, gigabytes * GIB)
+    model = write_shapes(Path("model").absolute(), "Qwen/Qwen2.5-7B-Instruct")
+    spec = write_spec(model=model, train={**TRAIN, "defaults": {"lora": lora}}, evaluate={"domain": ["heldout"]})
+    assert [finding.level for finding in memory_check.check_memory(spec, None)] == levels
+    assert not list(memory_check.check_memory(spec, None, ["refine", "report"]))
+
+
+def test_what_was_trained_on_a_larger_card_is_not_refused(monkeypatch: pytest.MonkeyPatch) -> None:
+    write_spec(train=TRAIN)
+    assert call("train", "spec.yaml").code == 0
+    pretend(monkeypatch, "cuda", 1000)
+    assert call("train", "spec.yaml").code == 0
+    other = call("train", "spec.yaml", "--set", "train.defaults.batch_size=4")
+    assert other.code == 2 and "training sft needs about" in other.err
+
+
+@pytest.fixture
+def mmlu_calls(monkeypatch: pytest.MonkeyPatch) -> list[str]:
+    """The subjects that were requested from the hub, which here has two questions for each."""
+    calls, load = [], datasets.load_dataset
+    rows = [
+        {"question": f"{n} + 1?", "choices": ["1", "2", "3", "4"], "answer": n, "subject": "sums"} for n in range(2)
+    ]
+
+    def from_the_hub(path: str, name: str | None = None, **options: Any) -> Any:
+        if "mmlu" not in path:
+            return load(path, name, **options)
+        calls.append(name)
+        return datasets.DatasetDict({split: datasets.Dataset.from_list(rows) for split in ("dev", "test")})
+
+    monkeypatch.setattr(datasets, "load_dataset", from_the_hub)
+    return calls
+
+
+@pytest.mark.slow
+def test_benchmark_data_are_loaded_once_and_the_limit_is_explained(mmlu_calls: list[str]) -> None:
+    spec = write_spec(train=TRAIN, evaluate={"general": ["mmlu"], "limit": 1, "movement": 0})
+    done = call("run", "spec.yaml", "--stage", "train", "--stage", "evaluate")
+    assert done.code == 0 and len(mmlu_calls) == len(set(mmlu_calls)) == 57
+    assert done.err.count("`limit: 1` applies to each of its 57 tasks: 57 items") == 1
+    assert {row["n"] for row in Store(spec.store_path).query("SELECT n FROM scores WHERE benchmark = 'mmlu'")} >= {57}
+
+
+def test_unavailable_benchmark_data_stop_the_run_before_training(monkeypatch: pytest.MonkeyPatch) -> None:
+    def unreachable(*_: Any, **__: Any) -> Any:
+        raise ConnectionError("the hub cannot be reached")
+
+    monkeypatch.setattr(datasets, "load_dataset", unreachable)
+    spec = write_spec(train=TRAIN, evaluate={"general": ["gsm8k"]})
+    done = call("run", "spec.yaml")
+    assert done.code == 2 and "cannot be reached" in done.err and not Store(spec.store_path).checkpoints()
+
+
+def test_a_failed_distance_costs_no_report(monkeypatch: pytest.MonkeyPatch) -> None:
+    def failing(*_: Any) -> None:
+        raise TypeError("no float64 here")
+
+    monkeypatch.setattr("evals.measures.movement.distance", failing)
+    write_spec(checkpoints={"same": ["lab-small"]}, evaluate={"domain": ["heldout"], "max_tokens": 2})
+    done = call("run", "spec.yaml")
+    assert done.code == 0 and "not measured: TypeError: no float64 here" in done.err
+    assert Path("runs/spec/report.html").exists()
+
+
+def test_a_password_in_a_rollout_server_s_address_is_not_stored() -> None:
+    vllm = {"mode": "server", "server_base_url": "http://me:s3cret-pass-word@127.0.0.1:1"}
+    spec = write_spec(train={"methods": {"grpo": {"method": "grpo", "vllm": vllm, "lora": {"layers": ["none"]}}}})
+    assert call("train", "spec.yaml").code == 2  # for the layers, before the server is called
+    (row,) = Store(spec.store_path).checkpoints()
+    assert "127.0.0.1" in json.dumps(row["params"])
+    assert not [file for file in Path("runs").rglob("*") if file.is_file() and b"s3cret" in file.read_bytes()]
