@@ -140,7 +140,7 @@ def user_slot(tokenizer: Any, options: dict[str, Any], place: str) -> str:
     before, mark, _ = str(text).partition(MARK)
     if not mark:
         raise UserError(
-            f"{place}: its chat template does not show the user's words, so nothing can stand in their place"
+            f"{place}: its chat template does not render the user's message, so no user turn can be generated"
         )
     return before
 

@@ -176,7 +176,7 @@ class Diagnosis:
             raise UserError("the base model is not on this machine")
         with needed_by("a tokenizer"):
             from transformers import AutoTokenizer
-        return AutoTokenizer.from_pretrained(path)
+        return AutoTokenizer.from_pretrained(path, trust_remote_code=self.spec.trust_remote_code)
 
     def _behind(self, step: str) -> list[Row]:
         """The step and everything that it depends on."""

@@ -91,7 +91,7 @@ def test_positions_of_llama_3_are_read(tmp_path) -> None:
         own = load(str(file), "float32", "cpu")[0](input_ids=ids).logits
         assert torch.allclose(own, model(input_ids=ids).logits, atol=1e-4)
     file = write(model, SMALL, tmp_path / "odd.gguf", rope_freqs=np.array(slower[::-1], dtype=np.float32))
-    with pytest.raises(UserError, match="it turns positions by numbers of its own"):
+    with pytest.raises(UserError, match="it has its own RoPE frequencies"):
         folder(str(file), fetch=True)
 
 

@@ -40,7 +40,7 @@ def test_what_was_cut_off_while_it_thought_says_nothing():
     [
         (Reply(THOUGHT, "stop", 5, 5), "empty_response: nothing but thinking"),
         (Reply("<think>They want", "stop", 5, 5), "empty_response: nothing but thinking"),
-        (Reply("<think>They want", "length", 5, 5), "cut_off: after 5 tokens, all of them thoughts"),
+        (Reply("<think>They want", "length", 5, 5), "cut_off: after 5 tokens, all of them reasoning"),
         (Reply(" ", "stop", 5, 5), "empty_response"),
     ],
 )

@@ -97,7 +97,7 @@ def test_what_it_does_not_tell_is_refused(job: JobMaker, stranger: Path) -> None
             train(taught(job, server, "gkd", top_k=32))
     with serve(model=str(stranger), context=30) as server:
         with pytest.raises(
-            UserError, match=r"teacher big: it takes 29 tokens, and a prompt has \d+; say max_context: 30"
+            UserError, match=r"teacher big: it takes 29 tokens, and a prompt has \d+; set `max_context: 30"
         ):
             train(taught(job, server, "gkd", top_k=8))
 

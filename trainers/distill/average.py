@@ -69,7 +69,7 @@ class WeightAverage:
     def load(self, folder: Path) -> None:
         """Restore the average that `save` wrote to a checkpoint. Raises UserError if it was sharded differently."""
         if not self._file(folder).exists():
-            cure = f"go on with the same processes, or remove {folder.parent} to start again"
+            cure = f"resume with the same number of processes, or remove {folder.parent} to start again"
             raise UserError(f"the averaged teacher is missing, or another number of processes saved it; {cure}")
         for name, value in load_file(self._file(folder)).items():
             self.weights[name].copy_(value)

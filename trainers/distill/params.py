@@ -35,7 +35,7 @@ class OtherModel(BaseModel):
     def unlike(self, name: str, student: str) -> str:
         """Build the error message for training run `name` when the tokenizers differ."""
         return (
-            f"{name}: teacher {self.model} has another tokenizer than {student}, and is compared with it word by word: "
+            f"{name}: teacher {self.model} has another tokenizer than {student}, and is compared with it token by token: "
             "take a larger model of the same family"
         )
 
@@ -140,7 +140,7 @@ class DistillParams(TrainParams):
             raise ValueError(f"estimator: {self.estimator} needs rollouts of the student, by its whole distribution")
         if self.estimator == "sampled" and self.temperature != self.rollout_temperature:
             raise ValueError("estimator: sampled needs temperature and rollout_temperature to be equal")
-        where = "with estimator: sampled, which looks at one word a position (estimator: analytic sums over them)"
+        where = "with estimator: sampled, which looks at one token per position (estimator: analytic sums over them)"
         self.refuse_unused(self.estimator == "sampled", where, "top_k", "tail", "support")
         if self.rollout_engine != "transformers" and self.bits:
             raise ValueError(f"rollout_engine: {self.rollout_engine} gets whole weights: leave lora.bits out")
@@ -177,8 +177,8 @@ class DistillParams(TrainParams):
         """Return a note if the server needs a higher --max-logprobs, else None. Servers that we start get the flag."""
         if teacher.backend == "vllm" or self.estimator == "sampled" or (self.top_k or 0) <= FREELY:
             return None
-        start = f"a server of vLLM's started with --max-logprobs {self.top_k}"
-        return f"top_k: {self.top_k} needs {start}; it tells {FREELY} words otherwise, which top_k: {FREELY} takes"
+        start = f"a vLLM server started with --max-logprobs {self.top_k}"
+        return f"`top_k: {self.top_k}` needs {start}; the default of {FREELY} is enough for `top_k: {FREELY}`"
 
 
 class BalancedParams(DistillParams):

@@ -48,7 +48,7 @@ class ServedTeacher(Teacher):
             found._compare(run.tokenizer)
         longest = max(len(row.teacher_prompt or row.prompt) for row in run.prepared.rows)
         if found.context is not None and longest >= found.context:
-            cure = f"say max_context: {found.context + 1}, and longer rows are left out"
+            cure = f"set `max_context: {found.context + 1}` to leave longer rows out"
             raise UserError(f"{found.place}: it takes {found.context} tokens, and a prompt has {longest}; {cure}")
         return found
 
@@ -93,10 +93,10 @@ class ServedTeacher(Teacher):
 
     def _cure(self, error: RowError) -> str:
         if error.reason == "prompt_too_long":
-            return "; say max_context, the tokens that it takes, and longer rows are left out"
+            return "; set `max_context` to the server's context length to leave longer rows out"
         if "logprobs" in error.detail:
             return f"; lower top_k, or start the server with --max-logprobs {self.count}"
-        return "; run the same command again, and the training goes on" if error.transient else ""
+        return "; run the same command again to resume" if error.transient else ""
 
     def _ask(self, asked: Sequence[Coroutine[Any, Any, Told]]) -> list[Told]:
         """Return all replies, in order. Raises UserError if one fails, because the step needs them all."""

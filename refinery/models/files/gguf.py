@@ -231,6 +231,6 @@ class _Known:
         plain = theta ** -(torch.arange(len(turned)) / len(turned))
         if held[1:] or slower.shape != turned.shape or not torch.allclose(plain / slower, turned, rtol=1e-3):
             raise UserError(
-                f"it turns positions by numbers of its own ({held[0].name}), which transformers does not read from "
+                f"it has its own RoPE frequencies ({held[0].name}), which transformers does not read from "
                 "GGUF: name the safetensors that it was made from"
             )
