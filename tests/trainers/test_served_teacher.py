@@ -154,7 +154,7 @@ def test_the_words_that_a_server_must_tell_are_said_before_it_is_asked(tmp_path:
     path = tmp_path / "spec.yaml"
     path.write_text(SPEC.format(model=tiny_model()).replace("method: opd", "method: raft"))
     (note,) = train_notes(load_spec(path))
-    assert note.startswith("one: top_k: 512 needs a server of vLLM's started with --max-logprobs 512; it tells 20 ")
+    assert note.startswith("one: `top_k: 512` needs a vLLM server started with --max-logprobs 512; ")
     assert train_notes(load_spec(path, ["train.methods.one.top_k=20"])) == []
     here = "models.big={backend: vllm, model: org/big}"
     assert train_notes(load_spec(path, [here])) == []

@@ -35,7 +35,7 @@ class OtherModel(BaseModel):
     def unlike(self, name: str, student: str) -> str:
         """Build the error message for training run `name` when the tokenizers differ."""
         return (
-            f"{name}: teacher {self.model} has another tokenizer than {student}, and is compared with it token by token: "
+            f"{name}: teacher {self.model} has another tokenizer than {student}, but is compared token by token: "
             "take a larger model of the same family"
         )
 
