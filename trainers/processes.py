@@ -11,7 +11,7 @@ from typing import Any, TypeVar
 
 from refinery import old_names
 from refinery.errors import UserError
-from refinery.models.local.devices import arithmetic
+from refinery.models.local.devices import default_device
 
 Value = TypeVar("Value")
 
@@ -44,7 +44,7 @@ def shared(make: Callable[[], Value]) -> Value:
     from accelerate import PartialState
     from accelerate.utils import broadcast_object_list
 
-    gpu, deepspeed = arithmetic()[0].type == "cuda", "ACCELERATE_USE_DEEPSPEED" in os.environ
+    gpu, deepspeed = default_device() == "cuda", "ACCELERATE_USE_DEEPSPEED" in os.environ
     if gpu and not deepspeed and not torch.distributed.is_initialized():
         torch.distributed.init_process_group("cuda:nccl,cpu:gloo", timeout=PATIENCE)  # FSDP gathers weights on the CPU
     PartialState(cpu=not gpu, timeout=PATIENCE)
@@ -95,7 +95,7 @@ def idle_gpus() -> int:
     """Count the visible GPUs that stay idle because only one process was started."""
     import torch
 
-    return torch.cuda.device_count() - 1 if count() == 1 and arithmetic()[0].type == "cuda" else 0
+    return torch.cuda.device_count() - 1 if count() == 1 and default_device() == "cuda" else 0
 
 
 old_names.keep(__name__)

@@ -11,7 +11,7 @@ from typing import Any
 
 from refinery import lab
 from refinery.models.loading import config_of
-from refinery.models.local.devices import arithmetic, using_device
+from refinery.models.local.devices import default_device, using_device
 from refinery.models.tokens import context_of
 from refinery.models.weights import folder
 from refinery.records import Example
@@ -68,7 +68,7 @@ def time_training(case: str, model: str, steps: int) -> Timing:
     import torch
 
     folder(model, fetch=True)
-    on_cuda = arithmetic()[0].type == "cuda"
+    on_cuda = default_device() == "cuda"
     if on_cuda:
         torch.cuda.reset_peak_memory_stats()
     manifest, ends = _train(case, model, steps, joined=8 if (context_of(config_of(model)) or 2048) >= 2048 else 1)

@@ -7,7 +7,7 @@ import typer
 from refinery.cli.options import Json
 from refinery.cli.printing import echo, print_json
 from refinery.errors import UserError
-from refinery.models.local.devices import arithmetic, describe_device, format_bytes
+from refinery.models.local.devices import default_device, describe_device, format_bytes
 from refinery.plan.doctor_devices import find_unusable_gpu
 from refinery.versions import needed_by, versions
 
@@ -24,7 +24,7 @@ def selftest(
     with needed_by("training"):
         from trainers.selftest import BATCH, CASES, check_agreement, time_training
 
-        on_gpu, device = arithmetic()[0].type != "cpu", describe_device()
+        on_gpu, device = default_device() != "cpu", describe_device()
     model = model or (MODEL if on_gpu else "lab")
 
     def show(line: str) -> None:

@@ -16,7 +16,7 @@ from tempfile import TemporaryDirectory
 from typing import Any
 
 from refinery.errors import Bugs, UserError
-from refinery.models.local.devices import arithmetic, release_memory
+from refinery.models.local.devices import default_device, release_memory
 from refinery.params import varied
 from refinery.pipeline.context import RunContext
 from refinery.pipeline.progress import Progress
@@ -60,7 +60,7 @@ def count(spec: Spec, run: RunContext) -> int:
 
     if processes.count() > 1:
         return 1  # this is already one of several launched processes
-    gpus = torch.cuda.device_count() if arithmetic()[0].type == "cuda" else 0
+    gpus = torch.cuda.device_count() if default_device() == "cuda" else 0
     most = run.processes or max(gpus, 1)
     if gpus and most > gpus:
         raise UserError(f"{most} processes need a GPU each, and there are {gpus}")

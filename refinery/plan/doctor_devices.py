@@ -10,7 +10,7 @@ from importlib.util import find_spec
 from pathlib import Path
 
 from refinery.errors import UserError
-from refinery.models.local.devices import DEVICE_VARIABLE, arithmetic, describe_device, using_device
+from refinery.models.local.devices import DEVICE_VARIABLE, default_device, describe_device, using_device
 from refinery.plan.doctor_models import Finding
 from refinery.spec.spec import Spec, asking
 
@@ -27,7 +27,7 @@ def device_findings(spec: Spec) -> Iterator[Finding]:
     unusable = find_unusable_gpu(spec.device)
     try:
         with using_device(spec.device):
-            described, on_cuda = describe_device(), arithmetic()[0].type == "cuda"
+            described, on_cuda = describe_device(), default_device() == "cuda"
     except UserError as error:
         yield Finding("fail", "device", unusable.message if unusable else str(error), unusable.cure if unusable else "")
         return

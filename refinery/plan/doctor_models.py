@@ -26,7 +26,7 @@ from refinery.errors import UserError
 from refinery.lab import MODELS
 from refinery.models.files.chat_template import template_in
 from refinery.models.files.gguf import is_gguf
-from refinery.models.local.devices import arithmetic
+from refinery.models.local.devices import default_device
 from refinery.models.refusals import VERSIONED
 from refinery.models.servers import address
 from refinery.models.settings import ModelSpec, program
@@ -185,7 +185,7 @@ def _local(
         return
     small = "; it knows only its own small world" if model.model in MODELS else ""
     yield Finding("ok", what, f"{model.model} is here ({in_bytes(size)}){small}")
-    if size > 2e9 and model.device == "auto" and find_spec("torch") and arithmetic()[0].type == "cpu":
+    if size > 2e9 and model.device == "auto" and find_spec("torch") and default_device() == "cpu":
         yield Finding("warn", what, "no GPU found: a model of this size is slow on a CPU", "serve it elsewhere")
     if not (template := template_in(place)):
         cure = "take the instruction-tuned model, or put its chat_template.jinja into the folder"

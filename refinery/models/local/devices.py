@@ -26,7 +26,7 @@ def arithmetic(device: str = "auto", dtype: str = "auto") -> tuple[Any, Any]:
     many times slower there."""
     import torch
 
-    where = torch.device(_default_device() if device == "auto" else device)
+    where = torch.device(default_device() if device == "auto" else device)
     if dtype == "auto":
         narrow = where.type == "cuda" and torch.cuda.is_bf16_supported(including_emulation=False)
         return where, torch.bfloat16 if narrow else torch.float32
@@ -35,7 +35,8 @@ def arithmetic(device: str = "auto", dtype: str = "auto") -> tuple[Any, Any]:
     return where, kind
 
 
-def _default_device() -> str:
+def default_device() -> str:
+    """Return what device auto means: cuda, mps or cpu. Does not initialise CUDA."""
     import torch
 
     usable = {"cuda": torch.cuda.is_available, "mps": torch.backends.mps.is_available, "cpu": lambda: True}
