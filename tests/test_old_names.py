@@ -18,7 +18,7 @@ from refinery.errors import UserError
 from refinery.old_names import MEMBERS
 from refinery.params import ModelName
 from refinery.pipeline.progress import Progress
-from refinery.records import Sample, Score
+from refinery.records import Example, Sample, Score
 from refinery.spec import SplitSpec, load_spec
 from refinery.spec.load import build
 from refinery.store.store import Store
@@ -235,6 +235,25 @@ def test_training() -> None:
     now, before = model.lm_head(states).log_softmax(-1)
     found = old("trainers.before.forward_kl")(states[0], head_of(model), states[1], head_of(frozen))
     assert found.requires_grad and torch.allclose(found, (before.exp() * (before - now)).sum(-1), atol=1e-4)
+
+
+@pytest.mark.slow
+def test_fitting_a_gpu_given_in_bytes(tmp_path: Path) -> None:
+    from transformers import AutoTokenizer
+
+    from refinery.lab import BASE
+    from trainers.job import TrainJob, course
+    from trainers.memory_estimate import skeleton
+    from trainers.methods.sft import Params
+
+    rows = [Example("1", [{"role": "user", "content": "One?"}], "1", "1")]
+    job = TrainJob("sft", "sft", Params(), 0, "lab", rows, "rows", tmp_path, "base")
+    given = job, course(job, AutoTokenizer.from_pretrained(BASE)), skeleton(str(BASE), None, False)
+    fitting, measured = old("trainers.fitting.fitting"), old("refinery.cli.train_plan.measured")
+    ample = fitting(*given, there=2**40)
+    assert measured(job, there=2**40)["memory"] == ample.memory and fitting(*given, there=1) is None
+    smaller = fitting(*given, there=ample.memory)
+    assert smaller.changes and smaller.memory < ample.memory
 
 
 def test_a_section_draws_its_chart_as_it_did() -> None:
