@@ -1,9 +1,9 @@
 # Run: DATA=mine.jsonl refinery run specs/served_teacher.yaml
 # yaml-language-server: $schema=refinery.schema.json
-# A larger model teaches from a server, word by word along what the student says, next to plain fine-tuning. The server:
+# A larger model teaches from a server, token by token along the student's rollouts, next to plain fine-tuning. The server:
 #   vllm serve Qwen/Qwen3-8B --port 8000 --max-logprobs 64
-# It tells the teacher's 64 likeliest words at each place (arXiv:2306.13649) or how likely the said word is (opd). Both
-# models are of one family, so that their words are the same, and answer without thoughts.
+# It returns the teacher's top 64 tokens at each position (arXiv:2306.13649), or the sampled token's logprob (opd). Both
+# models are of one family, so they share a tokenizer, and answer without reasoning.
 # Hardware: one GPU of 48 GB, and another of 24 GB for the server.
 name: served_teacher
 model: Qwen/Qwen3-1.7B

@@ -32,7 +32,7 @@ graph:
     n: 15
     shots: 2
     clusters: 4
-    temperature: 3.0 # lab; 1.0 by itself
+    temperature: 3.0 # lab; default 1.0
     top_p: 1.0 # lab
     min_words: 2 # lab
     max_tries: 150

@@ -33,7 +33,9 @@ def claim(folder: Path, wanted: dict[str, Any]) -> None:
         write_json(folder / CONFIGURATION, wanted)
     elif found != wanted:
         differ = sorted(key for key in {*found, *wanted} if found.get(key) != wanted.get(key))
-        raise UserError(f"{folder}: holds a training with another {', '.join(differ)}; remove it or train elsewhere")
+        raise UserError(
+            f"{folder}: holds a training run with another {', '.join(differ)}; remove it or train elsewhere"
+        )
 
 
 def step_of(checkpoint: Path) -> int:

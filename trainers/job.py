@@ -209,7 +209,7 @@ def _told(job: TrainJob, prepared: Prepared, longest: int) -> list[str]:
         why = ", ".join(f"{reason} {count:,}" for reason, count in reasons.items())
         found.append(f"{sum(reasons.values()):,} of {total:,} rows cannot be used and are left out ({why})")
     if prepared.thinking:
-        cure = "leave the thoughts out of them, or ask for thoughts (chat_template_kwargs)"
+        cure = "remove their reasoning, or turn reasoning on in `chat_template_kwargs`"
         found.append(f"{prepared.thinking:,} rows think, where the chat template has the model answer at once: {cure}")
     talks = sum(any(turn["role"] == "assistant" for turn in example.prompt) for example in job.examples)
     if talks and job.params.turns == "last" and prepared.rows[0].answer and not prepared.rows[0].rejected:

@@ -21,6 +21,7 @@ kernels' workspaces and fragmentation.
 import math
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
+from functools import lru_cache
 from statistics import fmean, pstdev
 from typing import Any
 
@@ -142,7 +143,7 @@ def estimate_training(
         case _ if job.teacher_server is not None:
             teacher = 0
         case OtherModel(model=other, revision=revision):
-            teacher = (2 if narrow else 4) * skeleton(other, revision, False).num_parameters()
+            teacher = (2 if narrow else 4) * _count_weights(other, revision)
         case "ema" if machine.device != "cpu" and params.teacher_offload:
             teacher = 2 * 4 * head  # its head, and one tensor in transit
         case "ema":
@@ -187,6 +188,11 @@ def estimate_inference(model: Any, rows: int, tokens: int, *, narrow: bool) -> F
     """Estimate the memory to generate or score `rows` of `tokens` each. `model`: from `skeleton`."""
     weights = (2 if narrow else 4) * sum(weight.numel() for weight in model.parameters())
     return Footprint(weights, 0, 0, _decoding(Dimensions.of(model), rows, tokens, tokens, narrow=narrow))
+
+
+@lru_cache(maxsize=8)
+def _count_weights(teacher: str, revision: str | None) -> int:
+    return int(load_shapes(teacher, revision, False, {})[1].num_parameters())
 
 
 def _layer_bytes(sizes: Dimensions, *, narrow: bool) -> int:

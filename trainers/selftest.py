@@ -74,7 +74,7 @@ def time_training(case: str, model: str, steps: int) -> Timing:
     manifest, ends = _train(case, model, steps, joined=8 if (context_of(config_of(model)) or 2048) >= 2048 else 1)
     seconds = statistics.median(later - earlier for earlier, later in itertools.pairwise(ends))
     peak = torch.cuda.max_memory_allocated() if on_cuda else None
-    return Timing(case, seconds, manifest["final"]["tokens"] / seconds, manifest["memory"]["estimate"], peak)
+    return Timing(case, seconds, manifest["final"]["tokens"] / seconds, manifest["device_memory"]["estimate"], peak)
 
 
 def _train(case: str, model: str, steps: int, joined: int) -> tuple[dict[str, Any], list[float]]:

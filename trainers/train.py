@@ -152,7 +152,8 @@ def _trained(job: TrainJob, folder: Path, progress: Progress | None, say: Say) -
         try:
             with processes.keeping_launch_variables():
                 made = _attempt(_load(workload, tokenizer, chosen, folder), folder, progress, say)
-            return {**made, "memory": {"estimate": chosen.memory, "sharded": chosen.sharded, **chosen.changes}}
+            fitted = {"estimate": chosen.memory, "sharded": chosen.sharded, **chosen.changes}
+            return {**made, "device_memory": fitted}
         except Exception as error:
             _clear_frames(error)
             if not is_out_of_memory(error):

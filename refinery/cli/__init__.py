@@ -70,7 +70,7 @@ COMMANDS = {name: text for group in GROUPS.values() for name, text in group.item
 """Name to help."""
 MODULES = {"validate": "init", "schema": "init", "train": "run", "retry": "run", "preview": "show", "view": "show"} | {
     "diff": "plan", "doctor": "plan", "runs": "status", "import": "compare", "card": "report",
-    "attribute": "diagnose", "repair": "run",
+    "attribute": "diagnose", "repair": "run", "selftest": "plan",
 }  # fmt: skip
 """Modules of the commands that share one; any other module is named after its command."""
 SETTINGS: dict[str, Any] = {"add_completion": False, "pretty_exceptions_enable": False, "rich_markup_mode": None}

@@ -1,4 +1,4 @@
-"""What a run would do, before anything is spent: `refinery plan`, `refinery diff` and `refinery doctor`."""
+"""Before anything is spent: `refinery plan`, `refinery diff`, `refinery doctor` and `refinery selftest`."""
 
 import json as json_
 from collections import Counter
@@ -15,15 +15,17 @@ from rich.text import Text
 
 from refinery import old_names
 from refinery.cli.options import Json, Overrides, SpecPath
-from refinery.cli.printing import add, console, number, print_json, table
+from refinery.cli.printing import add, console, echo, number, print_json, table
 from refinery.errors import UserError
 from refinery.graph.steps import source_fingerprints, stands
+from refinery.models.local.devices import default_device, describe_device, format_bytes
 from refinery.pipeline.progress import tokens
 from refinery.pipeline.stored_spec import stored_spec
 from refinery.plan.batch_rounds import count_rounds, describe_rounds
 from refinery.plan.changes import Change, Difference, Effect, difference, rows_of
 from refinery.plan.cost import Estimate, estimate
 from refinery.plan.doctor import Finding, checkup
+from refinery.plan.doctor_devices import find_unusable_gpu
 from refinery.plan.plan import StepPlan, stop_words
 from refinery.plan.plan import plan as plan_steps
 from refinery.records import SOURCE
@@ -34,6 +36,7 @@ from refinery.spec.spec import Spec, trainings
 from refinery.store import history as looking
 from refinery.store.batches import OpenBatches
 from refinery.store.store import Row, Store, looked_at
+from refinery.versions import needed_by, versions
 
 STATES = {"stands": "up to date"}
 """Words for people; JSON keeps the released values."""
@@ -276,6 +279,52 @@ def doctor(spec: SpecPath, set_: Overrides = [], json: Json = False) -> None:  #
         out.print(f"{counts['ok']} ok, {counts['warn']} to look at, {counts['fail']} failed")
     if counts["fail"]:
         raise typer.Exit(2)
+
+
+TIMED_MODEL = "Qwen/Qwen2.5-0.5B-Instruct"
+
+
+def selftest(
+    model: Annotated[
+        str, typer.Option("--model", help=f"The model to time. Default: {TIMED_MODEL} on a GPU, lab on a CPU.")
+    ] = "",
+    steps: Annotated[int, typer.Option("--steps", min=2, help="Optimiser steps of each timed run.")] = 6,
+    json: Json = False,
+) -> None:
+    """Compare training on the device with the CPU, then time it."""
+    with needed_by("training"):
+        from trainers.selftest import BATCH, CASES, check_agreement, time_training
+
+        on_gpu, device = default_device() != "cpu", describe_device()
+    model = model or (TIMED_MODEL if on_gpu else "lab")
+
+    def show(line: str) -> None:
+        echo(line, err=json)
+
+    show(f"device: {device}")
+    if unusable := find_unusable_gpu("auto"):
+        show(f"warning: {unusable.message}; {unusable.cure}")
+    agreements, timings, skipped = [], [], {}
+    for case in CASES if on_gpu else ():
+        agreements.append(result := check_agreement(case))
+        losses = f"loss {result.loss_on_device:.4f} here, {result.loss_on_cpu:.4f} on the CPU"
+        show(f"{case}: {'agrees' if result.agrees else 'DIFFERS'}: {losses}")
+    for case in CASES:
+        try:
+            timings.append(timing := time_training(case, model, steps))
+        except UserError as error:  # such as full fine-tuning of a model that fits only with LoRA
+            skipped[case] = str(error)
+            show(f"{case} of {model}: not timed: {error}")
+            continue
+        speed = f"{timing.seconds_per_step:.2f} s per step of {BATCH} rows, {timing.tokens_per_second:,.0f} tokens/s"
+        peak = f", peak {format_bytes(timing.peak_bytes)}" if timing.peak_bytes else ""
+        show(f"{case} of {model}: {speed}; memory: estimated {format_bytes(timing.estimated_bytes)}{peak}")
+    passed = bool(timings) and not unusable and all(each.agrees for each in agreements)
+    if json:
+        results = {"agreement": agreements, "timings": timings, "skipped": skipped}
+        print_json({"ok": passed, "device": device, "model": model, **results, "versions": versions()})
+    if not passed:
+        raise typer.Exit(1)
 
 
 old_names.keep(__name__)

@@ -83,7 +83,7 @@ def card(
     chosen = method or next((name for name in data.checkpoints if name != data.spec.report.baseline), "")
     chosen = chosen or next(iter(data.checkpoints), "")
     if not chosen:
-        raise UserError(f"card: {spec} has no finished training yet; refinery run makes one")
+        raise UserError(f"card: {spec} has no finished training run yet; run `refinery run` first")
     rows = {row["seed"]: row for row in data.checkpoints[chosen]}
     if seed is not None and seed not in rows:
         raise UserError(f"card: {chosen} was trained with seed {', '.join(map(str, rows))}, not {seed}")

@@ -140,6 +140,7 @@ def _written(spec: Spec, found: Attribution, costs: Path, folder: Path) -> dict[
         "name": f"without-{found.method}-{found.seed}",
         "model": spec.model,
         **{key: value for key, value in about.items() if value},
+        **{key: value for key, value in spec.public().items() if key in ("device", "fast_paths")},
         **({"models": asked} if asked else {}),
         "source": {"path": str(costs), "split": {"train": 1.0, "validation": 0, "test": 0}},
         **({"sources": sources} if sources else {}),

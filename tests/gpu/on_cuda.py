@@ -156,7 +156,7 @@ def test_the_estimate_is_near_the_peak_and_all_is_given_back(
 ) -> None:
     before = card.live
     manifest = json.loads((train(job_on(twin, method, repeats, **params)) / "manifest.json").read_text())
-    assert 0.8 < card.peak / manifest["memory"]["estimate"] < 1.03
+    assert 0.8 < card.peak / manifest["device_memory"]["estimate"] < 1.03
     assert card.reserved - before < 10_000
 
 
@@ -166,7 +166,7 @@ def test_a_tight_card_changes_the_micro_batch_and_not_the_checkpoint(twin: Twin)
     tight = train(job_on(twin, "sft", 8, "tight", lora=True), say=notes.append)
     first, second = (json.loads((folder / "manifest.json").read_text()) for folder in (roomy, tight))
     assert tight.name == roomy.name and first["params"] == second["params"]
-    assert "micro_batch_size" in second["memory"] and "micro_batch_size" not in first["memory"]
+    assert "micro_batch_size" in second["device_memory"] and "micro_batch_size" not in first["device_memory"]
     assert second["final"]["loss"] == pytest.approx(first["final"]["loss"], rel=1e-3)
     assert not any("out of memory" in line for line in notes)
 

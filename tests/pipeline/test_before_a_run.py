@@ -119,3 +119,10 @@ def test_a_password_in_a_rollout_server_s_address_is_not_stored() -> None:
     (row,) = Store(spec.store_path).checkpoints()
     assert "127.0.0.1" in json.dumps(row["params"])
     assert not [file for file in Path("runs").rglob("*") if file.is_file() and b"s3cret" in file.read_bytes()]
+
+
+def test_a_teacher_that_is_not_there_is_left_to_its_training_run() -> None:
+    Path("empty").mkdir()
+    spec = write_spec(train={"methods": {"gkd": {"method": "gkd", "teacher": {"model": "./empty"}}}})
+    (finding,) = memory_check.check_memory(spec, None)
+    assert finding.level == "warn" and "not estimated" in finding.message

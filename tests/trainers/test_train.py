@@ -187,7 +187,7 @@ def test_another_configuration_in_the_folder_is_refused(job: JobMaker) -> None:
     folder.mkdir(parents=True)
     other = {**json.loads(json.dumps({"seed": 5}))}
     (folder / "configuration.json").write_text(json.dumps(other))
-    with pytest.raises(UserError, match="holds a training with another base, data, method"):
+    with pytest.raises(UserError, match="holds a training run with another base, data, method"):
         train(one)
 
 
