@@ -21,7 +21,7 @@ from refinery.models.local.devices import is_out_of_memory, release_memory
 from refinery.models.local.head import Room, head_of
 from refinery.models.local.kv_cache import rope_switch
 from refinery.models.local.passes import states
-from refinery.models.local.reasoning import decode_reply, find_markers
+from refinery.models.local.reasoning import decode_reply, hides_markers
 from refinery.models.tokens import render_chat
 from refinery.records import Message
 
@@ -194,7 +194,7 @@ class InProcess(HFLM):
             ends = {self.tokenizer.eos_token_id, self.tokenizer.pad_token_id}
             ends |= set(saved if isinstance(saved, list) else [saved])
             self._length = next((place for place, token in enumerate(tokens) if token in ends), len(tokens))
-            if (markers := find_markers(self.tokenizer)) and not markers.visible:
+            if hides_markers(self.tokenizer):
                 text = decode_reply(self.tokenizer, tokens)
             self._text = text
         return text

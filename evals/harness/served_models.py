@@ -27,6 +27,7 @@ from refinery.errors import RowError, UserError
 from refinery.models import open_model
 from refinery.models.files.gguf import stored_as
 from refinery.models.interface import Reply, Sampling
+from refinery.models.local.reasoning import decode_reply, hides_markers
 from refinery.models.replies import BEGUN
 from refinery.models.settings import ModelSpec
 from refinery.models.tokens import render_chat
@@ -37,6 +38,9 @@ T = TypeVar("T")
 
 STOPS = 4
 """Number of stop strings that OpenAI-style servers accept; the others are applied locally."""
+
+KEEP_SPECIAL = {"skip_special_tokens": False, "spaces_between_special_tokens": False}
+"""Makes vLLM return the special tokens that mark a model's reasoning."""
 
 OF_THE_SERVER = "the server's own"
 """The chat template of a server with no local tokenizer."""
@@ -84,6 +88,8 @@ class Served:
         if self.adapter is not None:
             self._merged = tempfile.TemporaryDirectory(prefix="refinery-merged-")
             entry = entry.model_copy(update={"model": _merge(entry, self.adapter, self._merged.name)})
+        if self.tokenizer is not None and hides_markers(self.tokenizer):
+            entry = entry.model_copy(update={"extra_body": {**KEEP_SPECIAL, **entry.extra_body}})
         model = open_model(entry, self.name, known=entry.model)
         return ServedLM(model, self.tokenizer, self.context, self.place, entry.template_options)
 
@@ -225,7 +231,10 @@ class ServedLM(TemplateLM):
             if self.context:
                 ids = ids[-(self.context - sampling.max_tokens) :]
             name = digest([self.model.identity, prompt, repr(sampling), sample])
-            return await self.model.complete_ids(ids, sampling, name)
+            reply = await self.model.complete_ids(ids, sampling, name)
+            if not hides_markers(self.tokenizer):
+                return reply
+            return replace(reply, text=decode_reply(self.tokenizer, self.tok_encode(reply.text, False)))
         except RowError as error:
             if error.reason in ("empty_response", "refused"):
                 return Reply("", "length" if "length" in error.detail else "stop", 0, 0)

@@ -1,7 +1,9 @@
 """Reasoning is split from the answer, and plain rows do not train the empty think block: on the makers' own chat
 templates, which TRL ships."""
 
+from contextlib import closing
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
@@ -9,7 +11,10 @@ import trl
 from tokenizers import AddedToken
 from transformers import AutoTokenizer
 
+from evals.harness.served_models import Served
+from refinery.models import ModelSpec, Reply
 from refinery.models.local.reasoning import decode_reply, find_markers, split_reasoning
+from refinery.models.openai import OpenAIModel
 from refinery.models.replies import THOUGHTS, without_thinking
 from refinery.models.tokens import opens_thoughts, switch
 from refinery.records import Example
@@ -85,3 +90,22 @@ def test_stored_reasoning_is_trained_in_the_models_own_markers(name: str) -> Non
 @pytest.mark.parametrize("name", ["llama3_1", "qwen2_5", "gemma3", "phi3"])
 def test_templates_without_reasoning_have_no_markers(name: str) -> None:
     assert find_markers(tokenizer_with(name, CHATML)) is None
+
+
+def test_served_model_is_asked_for_its_markers_and_scored_on_its_answer(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    special, reasoning, _ = TEMPLATES["gptoss"]
+    tokenizer = tokenizer_with("gptoss", special)
+    tokenizer.save_pretrained(tmp_path)
+
+    async def complete(client: OpenAIModel, *_: Any) -> Reply:
+        """As vLLM, which drops special tokens by default."""
+        skip = client.spec.body.get("skip_special_tokens", True)
+        return Reply(tokenizer.decode(tokenizer.encode(f"{reasoning}blue"), skip_special_tokens=skip), "stop", 1, 9)
+
+    monkeypatch.setattr(OpenAIModel, "complete_ids", complete)
+    entry = ModelSpec(backend="openai", model="m", base_url="http://127.0.0.1:9/v1", tokenizer=str(tmp_path))
+    with closing(Served(entry)) as served:
+        (text,) = served.lm.generate_until([SimpleNamespace(args=("which?", {"until": [], "max_gen_toks": 20}))])
+    assert without_thinking(text).strip() == "blue"

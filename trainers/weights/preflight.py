@@ -59,11 +59,8 @@ def _try_saving(run: Run, folder: Path) -> None:
         raise UserError(f"{job.name}: {job.model} is stored quantised, so trained weights cannot be merged in; {cure}")
     (folder / STATE).mkdir(parents=True, exist_ok=True)
     size = model.num_parameters()
-    needed, free = (
-        size * (2 if saves_bfloat16(job.params, run.arguments["bf16"]) else 4),
-        shutil.disk_usage(folder).free,
-    )
-    if needed > free:
+    needed = size * (2 if saves_bfloat16(job.params, run.arguments["bf16"]) else 4)
+    if needed > (free := shutil.disk_usage(folder).free):
         sizes = f"{needed / 2**30:.1f} GiB, and {folder.parent} has {free / 2**30:.1f} GiB free"
         raise UserError(f"{job.name}: its checkpoint needs {sizes}; free some space or move `store`")
     if (key := (job.model, job.base_identity)) in _saved:

@@ -57,6 +57,12 @@ def find_markers(tokenizer: Any) -> Markers | None:
     return cached[1]  # type: ignore[no-any-return]
 
 
+def hides_markers(tokenizer: Any) -> bool:
+    """Whether plain decoding would leave reasoning and answer indistinguishable to `without_thinking`."""
+    markers = find_markers(tokenizer)
+    return markers is not None and not markers.visible
+
+
 def _rendered_markers(tokenizer: Any) -> tuple[str, str] | None:
     """Read the markers off an assistant turn that has its reasoning in a field."""
     question = {"role": "user", "content": QUESTION}
