@@ -15,7 +15,7 @@ from trainers.distill.balance import last_layer
 from trainers.distill.params import OtherModel
 from trainers.job import Run
 from trainers.losses.likeliest import Likeliest
-from trainers.weights.casting import frozen_copy
+from trainers.weights import casting
 
 __all__ = ["AVERAGE", "Teacher", "WeightAverage", "causal_model", "evaluating", "last_layer", "other_model"]
 
@@ -52,7 +52,7 @@ class Teacher:
         """Return the model before training. A copy never changes, so it is in bfloat16 if training uses bfloat16."""
         if run.adapter is not None:
             return cls("adapter")
-        return cls("copy", frozen_copy(run.model, torch.bfloat16 if run.arguments["bf16"] else torch.float32))
+        return cls("copy", casting.frozen_copy(run.model, torch.bfloat16 if run.arguments["bf16"] else torch.float32))
 
     @classmethod
     def other(cls, run: Run, named: OtherModel) -> "Teacher":

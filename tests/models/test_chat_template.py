@@ -82,7 +82,9 @@ def test_rows_are_learnt_as_the_model_will_be_asked(tokenizer: Any) -> None:
     first, second = (tokenizer.decode(row.prompt) for row in made.rows)
     assert first.endswith(ENDED) and tokenizer.decode(made.rows[0].answer) == "4<|end|>"
     assert second.endswith("<|im_start|>assistant\n") and made.thinking == 1
-    with pytest.raises(UserError, match=r'qwen3: .* knows no enable_thinkin \(did you mean "enable_thinking"\?\)'):
+    with pytest.raises(
+        UserError, match=r'qwen3: .* has no variable enable_thinkin \(did you mean "enable_thinking"\?\)'
+    ):
         switch(tokenizer, {"enable_thinkin": False}, "model qwen3")
 
 

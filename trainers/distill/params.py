@@ -171,7 +171,7 @@ class DistillParams(TrainParams):
             "no revision": isinstance(self.teacher, OtherModel) and self.teacher.revision is not None,
         }
         wanted = ", ".join(need for need, missing in needs.items() if missing)
-        return f"a served teacher tells its likeliest words alone: it needs {wanted}" if wanted else None
+        return f"a served teacher returns only its top-k tokens: it needs {wanted}" if wanted else None
 
     def words_needed(self, teacher: ModelSpec) -> str | None:
         """Return a note if the server needs a higher --max-logprobs, else None. Servers that we start get the flag."""

@@ -38,9 +38,9 @@ def unknown(template: str, switches: Mapping[str, Any]) -> dict[str, str]:
     found = {}
     for name in switches:
         if name in OF_EACH_CHAT:
-            found[name] = f"{name} belongs to each chat and is no switch"
+            found[name] = f"{name} is set for each chat, not in chat_template_kwargs"
         elif name not in words:
-            found[name] = f"its chat template knows no {name}{did_you_mean(name, sorted(words))}"
+            found[name] = f"its chat template has no variable {name}{did_you_mean(name, sorted(words))}"
     return found
 
 
