@@ -20,6 +20,7 @@ if signal.getsignal(signal.SIGINT) == signal.SIG_IGN:  # as a shell starts what 
 
 MEMORY, ROOM = "/dev/shm", 8e9
 LONGEST = """
+    gpu/test_stand_in families/test_table recipe/test_whole_runs
     graph/test_reuse graph/test_faults trainers/test_kills cluster/test_cluster specs/test_smollm2 graph/test_kill
     cli/test_several_processes specs/test_alpaca cluster/test_bucket specs/test_specs evals/benchmarks/test_exact
     evals/test_harness cluster/test_evaluations specs/test_reinforcement trainers/test_attribution
