@@ -2,10 +2,13 @@
 
 from collections.abc import Iterator
 from dataclasses import dataclass
+from itertools import islice
 from pathlib import Path
+from typing import Any
 
 from evals.compare.items import BASE
 from evals.compare.results import Comparison, Effect, MethodResult
+from refinery.spec.sections import TrainSpec
 from reports import numbers
 from reports.blocks import Item, clean, shorten
 from reports.data import VALIDATION, ReportData, is_primary
@@ -172,8 +175,7 @@ def _advise(data: ReportData, chosen: MethodResult, *, repairs: bool) -> Iterato
             yield f"{kept[0]} shows no loss of general skill, but was not chosen on validation; it is in {link}."
         else:
             cure = "raise max_steps and the number of general prompts" if repairs else "halve learning_rate"
-            anchored = any(method.method == "lwf" for method in data.spec.train.methods.values())
-            also = ", or double kl_rows and mu" if anchored else ""
+            also = "".join(islice(_stronger_anchors(data.spec.train), 1))
             yield f"No recipe kept all general skill. Next, in {file}: {cure}{also}."
     gain = chosen.domain_mean
     if gain is None and repairs:
@@ -186,6 +188,14 @@ def _advise(data: ReportData, chosen: MethodResult, *, repairs: bool) -> Iterato
         yield f"To see a gain, bring more rows or double epochs in {file}; `refinery view` shows the wrong answers."
     elif _was_still_learning(data, chosen.name):
         yield f"Its validation score was still rising: more epochs in {file} may teach it more."
+
+
+def _stronger_anchors(train: TrainSpec) -> Iterator[str]:
+    for name, method in train.methods.items():
+        if method.method == "lwf":
+            params: Any = method.params
+            kl_rows = 2 * (params.kl_rows or params.batch_size)
+            yield f", or give the method {name} `kl_rows: {kl_rows}, mu: {2 * params.mu:g}`"
 
 
 def _was_still_learning(data: ReportData, method: str) -> bool:

@@ -162,6 +162,16 @@ def test_a_forgotten_return_names_the_file() -> None:
     assert done.code == 2 and "count_words.py: apply returned NoneType; return settle(" in done.err
 
 
+@pytest.mark.parametrize(
+    ("wrong", "hint"), [("example.text", "; it has answer, "), ("__import__('json').loads('x')", "(raised at ")]
+)
+def test_an_error_in_a_plugin_is_one_line_with_its_place(wrong: str, hint: str) -> None:
+    Path("count_words.py").write_text(OPERATION.replace("example.question", wrong))
+    line = OPERATION[: OPERATION.index("example.question")].count("\n") + 1
+    done = call(*REFINE, "--plugin", "count_words.py")
+    assert done.code == 2 and f"count_words.py:{line}: " in done.err.splitlines()[-1] and hint in done.err
+
+
 def test_results_that_are_older_than_an_edit_are_noted() -> None:
     refinery.load_plugin("count_words.py")
     assert ["VERSION" in call(*REFINE).err for _ in range(2)] == [False, False]

@@ -306,7 +306,8 @@ def test_columns_that_nothing_uses_are_named_once(tmp_path: Path) -> None:
     spec = {"source": {"path": "level"}, "graph": {"few": {"by": "topic", "prompt": "{{ id }} {{ question }}"}}}
     (note,) = source_notes({"source": source}, spec)
     assert (
-        note == "source: nothing uses the columns Source page, level (a template would name one as {{ Source_page }})"
+        note == "source: nothing uses the columns Source page, level "
+        "(if you meant to use one, write {{ Source_page }} in a template)"
     )
     query = {"query": "SELECT question, answer, topic, level AS height FROM t", "tables": {"t": str(path)}}
     (note,) = source_notes({"source": SourceSpec(sql=query)}, spec)

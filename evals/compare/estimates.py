@@ -181,9 +181,9 @@ def pairing(panels: Sequence[Panel], one: str, other: str) -> str:
     for panel in panels:
         if len(panel.trained([one, other])) == 2:
             shared, most = len(panel.shared([one, other])[0]), max(len(panel.values[name]) for name in (one, other))
-            if not shared:
+            if not shared and most > 1:  # with one run each there is nothing to pair
                 return f"{one} and {other} have no seed in common: their difference is one of means, not paired by seed"
-            if shared < most:
+            if 0 < shared < most:
                 which = "one seed" if shared == 1 else f"{shared} seeds"
                 return f"{one} and {other} are compared on the {which} that both have"
     return ""

@@ -77,7 +77,7 @@ def detect_kind(prompts: Sequence[str], answers: Sequence[str]) -> Detected:
         shares["other text"] = total - sum(shares.values())
         raise MixedAnswers(", ".join(f"{n / total:.0%} {name}" for name, n in shares.items() if n >= total / 100))
     median = sorted(map(count, answers))[total // 2]
-    return found("prose", f"the answers are free text, of {median:,} words at the median")
+    return found("prose", f"they are free text with a median of {median:,} words")
 
 
 def rule_for(kind: AnswerKind, answers: Sequence[str]) -> str | None:

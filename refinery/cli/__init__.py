@@ -164,8 +164,8 @@ for each, text in COMMANDS.items():
 
 
 def main() -> None:
-    """Entry point. A `UserError`, a missing library or a full disk prints one line and exits with code 2; a bug keeps
-    its traceback."""
+    """Entry point. A `UserError`, a missing library, a full disk or an error in a plugin file prints one line and exits
+    with code 2; a bug of ours keeps its traceback."""
     claim_packages()
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))
     with masked_output():
@@ -179,7 +179,9 @@ def main() -> None:
             typer.echo(f"{error}", err=True)
             sys.exit(1)
         except Exception as error:
-            if not (line := describe_disk_error(error)):
+            from refinery.spec.plugins import describe_plugin_error
+
+            if not (line := describe_disk_error(error) or describe_plugin_error(error)):
                 raise
             typer.echo(f"error: {UserError(line)}", err=True)
             sys.exit(2)

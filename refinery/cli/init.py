@@ -111,7 +111,9 @@ def init(
             raise UserError(f"{target} exists and differs (use --force to overwrite it)")
         target.write_text(text, "utf-8")
     there = "" if to.resolve() == Path.cwd() else f"cd {shlex.quote(str(to))} && "
-    typer.echo(f"wrote {to / f'{template}.yaml'}\nnext: {there}refinery run {template}.yaml")
+    row_files = sorted(path.name for path in data if path.parent == folder)
+    rows = f" with {', '.join(row_files)}" if row_files else ""
+    typer.echo(f"wrote {to / f'{template}.yaml'}{rows}\nnext: {there}refinery run {template}.yaml")
 
 
 def _ready_specs() -> Path:

@@ -112,7 +112,9 @@ def show_train_plan(spec: Spec, as_json: bool = False, memory: str | None = None
         machine = machine_of(memory) if memory else training_machine()
     with looked_at(spec.store_path) as store:
         jobs, gates = plan_jobs(spec, store, machine)
-    unknown = f"the final ones of {len(spec.train.methods)} methods follow the grid" if spec.train.tune else ""
+    unknown = (
+        "these are the tuning runs; the final ones get the settings that validation chooses" if spec.train.tune else ""
+    )
     if as_json:
         return print_json({"jobs": jobs, "gates": gates, "note": unknown})
     found = table(

@@ -85,7 +85,7 @@ class RunContext:
         for _, name in marked(spec.graph[step].params, "model"):
             model = spec.models[name]
             if model.backend == "transformers":
-                self.note_once(f"models.{name} runs on {describe_device(model.device, model.dtype)}")
+                self.note_once(f"{model.model} (models.{name}) runs on {describe_device(model.device, model.dtype)}")
 
     def note_once(self, line: str) -> None:
         if line not in self._noted:

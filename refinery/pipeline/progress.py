@@ -94,9 +94,16 @@ class Task:
         words = [f"{_rate(rows)} {self.unit}/s"] if rows and self.unit else []
         if self.ended is not None:
             words.append(f"took {seconds(self.ended - self.started)}")
-        elif rows:
-            words.append(f"{seconds((self.total - self.done) / rows)} left")
+        elif rows and (left := self._seconds_left(rows)) > 0:
+            words.append(f"{seconds(left)} left")
         return ", ".join(words)
+
+    def _seconds_left(self, rate: float) -> float:
+        if self.unit:
+            return (self.total - self.done) / rate
+        # A checkpoint or a step takes long, and the estimate must not rise while it is worked on.
+        (start, before, _), (last, done, _) = self.samples[0], self.samples[-1]
+        return (self.total - self.done) * (last - start) / (done - before) - (time.monotonic() - last)
 
     def words(self) -> str:
         """ "rewritten 60/100, 38 rows/s, 1 s left, 120 requests"."""

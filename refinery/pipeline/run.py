@@ -69,6 +69,7 @@ def run(
         with store.finishing(run_id):
             with progress.during(wanted[0]):
                 _check_before(spec, current, [stage for stage in wanted if not (on and stage == "evaluate")])
+            ends_in_verdict = "report" in wanted and spec.train is not None and bool(spec.train.select.among)
             for stage in wanted:
                 started = time.monotonic()
                 if stage == "report" and stage == wanted[-1]:
@@ -78,11 +79,12 @@ def run(
                     failed[stage] = STAGES[stage](spec, current)
                 if stage != wanted[-1]:
                     release_memory()
-                if getattr(spec, stage, True) is not None:  # no line for a stage that the spec omits
+                is_omitted = getattr(spec, stage, True) is None
+                if not is_omitted and not (stage == "report" and ends_in_verdict):
                     progress.note(f"{stage} done in {seconds(time.monotonic() - started)}")
-            if "refine" in wanted:
-                with progress.during("refine"):
-                    data_lines(spec, current)
+                if "refine" in wanted and stage == ("refine" if ends_in_verdict else wanted[-1]):
+                    with progress.during("refine"):
+                        data_lines(spec, current)
             if any(failed.values()):
                 head, *lines = _failures(spec, failed)
                 raise together(head, lines)

@@ -46,7 +46,7 @@ def describe_check(rows: Rows, judge: JudgeOptions) -> str:
         else "no rule can mark them right, so held-out loss and similarity to the reference are measured (--judge "
         "names a model that grades them)"
     )
-    return f"The answers are taken for {rows.kind}, since {rows.answers.reason}: {how}."
+    return f"The answers are treated as {rows.kind}, since {rows.answers.reason}: {how}."
 
 
 def describe_rows(rows: Rows, judge: JudgeOptions) -> list[str]:
@@ -129,8 +129,7 @@ def defaults_lines(settings: Settings) -> list[str]:
     lines += format_entry("batch_size", settings.batch_size, fits, 4)
     lines += format_entry("max_length", settings.max_length, "longer rows would be left out, and counted", 4)
     for key, value in savers.items():
-        reason = "all weights would not fit" if key == "lora" else "saves memory and changes no result"
-        lines += format_entry(key, value, reason, 4)
+        lines += format_entry(key, value, "all weights would not fit", 4)
     return lines
 
 

@@ -18,6 +18,7 @@ from pathlib import Path
 from types import ModuleType
 
 from refinery.errors import UserError, one_line
+from refinery.records import Example
 from refinery.spec.additions import BENCHMARKS, METHODS, OPS, RECORDS, SECTIONS, Addition
 
 VARIABLE = "REFINERY_PLUGINS"
@@ -73,6 +74,21 @@ def load_plugin(path: Path | str) -> None:
     except UserError:
         _set_files([each for each in before if each != file])
         raise
+
+
+def describe_plugin_error(error: Exception) -> str | None:
+    """Return one line with the place in a plugin file where `error` arose; None if it came from no plugin's code."""
+    frames = list(traceback.walk_tb(error.__traceback__))
+    in_plugins = [each for each in frames if each[0].f_globals.get("__name__", "").startswith(f"{__name__}.")]
+    if not in_plugins:
+        return None
+    frame, line = in_plugins[-1]
+    message = f"{frame.f_code.co_filename}:{line}: {type(error).__name__}: {one_line(error)}"
+    if isinstance(error, AttributeError) and isinstance(error.obj, Example):
+        message += f"; it has {', '.join(name for name in dir(error.obj) if not name.startswith('_'))}"
+    elif frames[-1][0] is not frame:
+        message += f" (raised at {frames[-1][0].f_code.co_filename}:{frames[-1][1]})"
+    return message
 
 
 def find_plugins(package: str) -> list[Plugin]:

@@ -6,7 +6,7 @@ import signal
 import subprocess
 import sys
 import time
-from collections import Counter
+from collections import Counter, deque
 from pathlib import Path
 from unittest import mock
 
@@ -235,3 +235,5 @@ def test_a_task_that_begins_anew_counts_from_there() -> None:
     task.samples[0] = (time.monotonic() - 10, 1, 0)
     task.note(26, 51)
     assert task.pace() == "10 s left"
+    task.samples = deque((when - 4, *counts) for when, *counts in task.samples)
+    assert task.pace() == "6 s left", "the estimate falls while one long item is worked on"

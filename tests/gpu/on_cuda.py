@@ -113,7 +113,7 @@ def test_the_one_command_on_24_gigabytes(twin: Twin) -> None:
     overrides = [*SHORT_RECIPE, "train.tune={}"]
     done = refinery("run", "rows.jsonl", "--model", twin.path, "--answers", "labels", overrides=overrides)
     assert_finished_as_planned(done)
-    assert "models.self runs on cuda (pretended" in done.err
+    assert "(models.self) runs on cuda (pretended" in done.err
     assert all(each["params"]["lora"] for each in manifests()) and Path("runs/rows/model/config.json").exists()
 
 
@@ -177,7 +177,7 @@ def test_models_of_consecutive_steps_take_turns_on_the_card(twin: Twin) -> None:
     graph = {"first": {**step, "from": "source"}, "second": {**step, "from": "source", "model": "other"}}
     spec = write_spec(model=twin.path, models={"self": {"batch_size": 4}, "other": {"model": twin.other}}, graph=graph)
     done = refinery("run", spec, "--stage", "refine", overrides=["models.other.batch_size=4"])
-    assert "out of memory" not in done.err and "models.other runs on cuda" in done.err
+    assert "out of memory" not in done.err and "(models.other) runs on cuda" in done.err
 
 
 def test_refinement_goes_on_with_smaller_batches(twin: Twin) -> None:

@@ -80,6 +80,7 @@ def test_one_command_resumes_and_gives_a_model_that_learnt_and_did_not_forget(tr
 def test_the_verdict_ends_the_run_and_opens_the_report(trained):
     *_, domain, general, weights = [line for line in trained.out.splitlines() if "Next, in" not in line]
     assert domain.startswith("anchored learnt the task") and "recovers" in general
+    assert general.startswith("It kept") and ("Next, in" not in trained.out or "`kl_rows: 4, mu: 2`" in trained.out)
     assert weights.endswith("runs/lab_clinic/model") and trained.out.count("\n> ") == 3 and "<|" not in trained.out
     store = refinery.open_store("lab_clinic")
     chosen = json.loads(Path("runs/lab_clinic/model/manifest.json").read_text())["fingerprint"]
@@ -89,14 +90,18 @@ def test_the_verdict_ends_the_run_and_opens_the_report(trained):
 
 
 def test_the_tutorials_other_steps(trained, capsys):
-    assert list(COMMANDS) == ["init", "run", "eval", "repair", "plan"]
+    assert list(COMMANDS) == ["init", "run", "eval", "repair", "train"]
     assert TUTORIAL.partition("```json\n")[2].partition("\n")[0] in Path("lab_clinic.jsonl").read_text()
     (code,) = re.findall(r"```python\n(.*?)```", TUTORIAL, re.DOTALL)
     exec(code, {})
     assert capsys.readouterr().out.strip() == code.rpartition("# ")[2].strip()
     evaluated = call(*COMMANDS["eval"], "--limit", "40", "--out", "checked")
     assert evaluated.code == 0 and "refinery repair" in evaluated.out
-    assert call(*COMMANDS["plan"]).code == 0
+    changed = call(*COMMANDS["train"], *QUICK, "--set", "train.methods.anchored.kl_rows=4", "--json")
+    assert {(job["name"], job["state"]) for job in json.loads(changed.out)["jobs"]} == {
+        ("sft", "stands"),
+        ("anchored", "new"),
+    }
 
 
 def test_eval_names_repair_and_takes_the_bases_answers_from_the_other_spec(trained, monkeypatch):

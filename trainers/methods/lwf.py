@@ -36,7 +36,7 @@ class Params(TrainParams):
     kl_rows: int | None = Field(None, ge=1)
     """General prompts per step. Default: batch_size."""
     mu: float = Field(1.0, ge=0)
-    """μ"""
+    """μ, the weight of the KL divergence. Higher keeps more general skill, and learns the task more slowly."""
 
 
 def build(run: Run) -> Any:
