@@ -64,7 +64,7 @@ def judge_chosen(data: ReportData) -> Verdict | None:
         return None
     finals = {row["fingerprint"]: name for name, rows in data.checkpoints.items() for row in rows}
     chosen = data.comparison.methods.get(finals.get(delivered["fingerprint"], ""))
-    return chosen and _judge(data, data.comparison, chosen, folder)
+    return _judge(data, data.comparison, chosen, folder) if chosen else None
 
 
 def judge_best(data: ReportData) -> Verdict | None:

@@ -167,10 +167,10 @@ def _fit(
     for adapter in adapters:
         chosen = fitting.choose_settings(workload.changed(adapter), machine)
         assert chosen is not None
-        if fitting.fits(chosen.memory, machine.memory):
-            return adapter, chosen.memory
+        if fitting.fits(needed := chosen.memory, machine.memory):
+            return adapter, needed
     raise UserError(
-        f"model {model}: even with LoRA and one row at a time, training needs about {format_bytes(chosen.memory)}, "
+        f"model {model}: even with LoRA and one row at a time, training needs about {format_bytes(needed)}, "
         f"too much for {machine}; take a smaller model, or shorter rows"
     )
 

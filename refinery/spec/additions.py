@@ -9,7 +9,6 @@ import difflib
 import inspect
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, fields
-from functools import cache
 from pathlib import Path
 from types import ModuleType
 from typing import Any, ClassVar, Self
@@ -88,7 +87,6 @@ class Addition:
         ]
 
 
-@cache
 def hook_names(kind: type[Addition]) -> tuple[str, ...]:
     return tuple(each.name for each in fields(kind) if each.name != "module")
 

@@ -190,7 +190,7 @@ class _Importer:
     def find_spec(self, name: str, path: object = None, target: object = None) -> ModuleSpec | None:
         parent, _, stem = name.rpartition(".")
         file = next((each for each in list_files() if each.stem == stem), None) if parent == __name__ else None
-        return file and spec_from_file_location(name, file, loader=self)  # type: ignore[arg-type]
+        return spec_from_file_location(name, file, loader=self) if file else None  # type: ignore[arg-type]
 
     def create_module(self, spec: ModuleSpec) -> None:
         """Use the import system's default module creation."""

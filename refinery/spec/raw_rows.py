@@ -63,7 +63,7 @@ def with_raw_defaults(step: StepSpec) -> BaseModel:
     if not isinstance(params, operation.Params):
         return step.params
     defaults = dict(operation.raw_defaults(params)) if operation.raw_defaults else {}
-    rejects = step.op in FILTERS and (step.op != "judge" or params.min_score is not None)
+    rejects = step.op in FILTERS and (step.op != "judge" or getattr(params, "min_score", None) is not None)
     if rejects and not _compares_with_itself(step.op, params):
         defaults["fallback"] = "drop"
     defaults = {key: value for key, value in defaults.items() if key not in params.model_fields_set}

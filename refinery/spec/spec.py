@@ -168,7 +168,7 @@ class Spec(Section):
         return shlex.join(["refinery", verb, str(self._file or "SPEC"), *options, *overrides, *plugins])
 
     @property
-    def load_options(self) -> dict[str, bool]:
+    def load_options(self) -> dict[str, Any]:
         """What every loader of this spec's checkpoints takes."""
         return {"trust_remote_code": self.trust_remote_code, "fast_paths": self.fast_paths}
 

@@ -40,7 +40,7 @@ def ran(tmp_path_factory):
 
 def test_every_verb_that_reads_a_spec_has_it():
     without = {name for name in COMMANDS if not any("--set" in p.opts for p in command(name).params)}
-    assert without == {"init", "schema", "mcp"}
+    assert without == {"init", "schema", "mcp", "selftest"}
 
 
 @pytest.mark.parametrize("verb", VERBS)
@@ -62,7 +62,7 @@ def test_what_is_advised_has_it_too(tmp_path, monkeypatch):
         quoted = "spec.yaml --set name=cs --set graph.agrees.fallback=drop --set 'report.sections=[funnel]'"
         command = load_spec("spec.yaml", given[1:2]).command("run", "--stage", "refine")
         assert command == "refinery run spec.yaml --stage refine --set name=cs"
-        with mock.patch("refinery.pipeline.run.run_graph", side_effect=KeyboardInterrupt):
+        with mock.patch("refinery.pipeline.context.RunContext.run_graph", side_effect=KeyboardInterrupt):
             done = call("run", "spec.yaml", *given)
         assert done.code == 130 and f"`refinery run {quoted}` goes on" in done.err, done.err
         assert f"`refinery run {quoted}`" in " ".join(call("status", "spec.yaml", *given).out.split())

@@ -135,6 +135,6 @@ def test_the_file_is_written_again_when_its_rows_change(tmp_path):
 
 @pytest.mark.parametrize("given", ["output=s3://key:hidden@rows/run", "output=ftp://rows", "store=s3://rows/s.duckdb"])
 def test_what_is_no_place_for_results(tmp_path, given):
-    with pytest.raises(UserError, match=r"keys belong in the environment|a bucket goes under output") as raised:
+    with pytest.raises(UserError, match=r"keys belong in the environment|a bucket goes under `output`") as raised:
         load_spec(project(tmp_path / "p", "http://127.0.0.1:1/v1", 8), [given])
     assert "hidden" not in str(raised.value)

@@ -90,7 +90,7 @@ def test_what_it_does_not_tell_is_refused(job: JobMaker, stranger: Path) -> None
             ({"top_k": 8, "tail": "bucket", "temperature": 2}, "tail: renorm, or temperature: 1$"),
             ({"top_k": 8, "rollout_source": "teacher"}, "rollout_source: student or stored$"),
         ):
-            with pytest.raises(UserError, match=f"^gkd: teacher big: a served teacher tells .*: it needs {needs}"):
+            with pytest.raises(UserError, match=f"^gkd: teacher big: a served teacher returns .*: it needs {needs}"):
                 train(taught(job, server, "gkd", **params))
         assert not server.bodies
         with pytest.raises(UserError, match=r"greater than max allowed: 20; lower top_k, .* --max-logprobs 32$"):

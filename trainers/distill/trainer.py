@@ -334,9 +334,8 @@ class ConditionedDistillation(Loop, Rollouts):
         """Compute both losses of a batch in one student forward pass over the prompts with their answers and with their
         rollouts. A rollout's skipped tokens count as part of its prompt."""
         asked = [(p, z) for p, zs in zip(batch["prompt"], batch["rollout"], strict=True) for z in zs]
-        answered = [
-            (p, y) for p, y in zip(batch.get("answer_prompt", batch["prompt"]), batch["answer"], strict=True) if y
-        ]
+        prompts = batch["answer_prompt" if "answer_prompt" in batch else "prompt"]
+        answered = [(p, y) for p, y in zip(prompts, batch["answer"], strict=True) if y]
         skip = self.params.skip_tokens
         prompts = [p for p, _ in [*answered, *asked]]
         skips = [0] * len(answered) + [skip] * len(asked)

@@ -73,6 +73,7 @@ def _fused_agrees(probe: Probe, temperature: float, router_loss: bool) -> bool:
     options = {"output_router_logits": True} if router_loss else {}
     output = probe.model(input_ids=ids, labels=ids, fused_lm_head=True, **options)
     expected = _from_logits(probe.model, {"input_ids": ids, "labels": ids}, temperature)
+    assert expected.log_probs is not None
     return probe.agrees(output.log_probs, expected.log_probs) and (not router_loss or torch.is_tensor(output.aux_loss))
 
 

@@ -31,7 +31,7 @@ def build_lora_config(job: TrainJob, model: Any = None) -> Any:
         names = ", ".join(sorted({name.rpartition(".")[2] for name in _targets(empty, None)[0]}))
         raise UserError(f"{job.name}: `lora.layers` names no layer of {type(model).__name__}; its layers are {names}")
     if modules.keys() != _matching(empty, lora.layers).keys() or (experts and lora.dropout):
-        config.target_modules = set(modules)
+        config.target_modules = set(modules)  # type: ignore[assignment]  # peft itself makes a set of a list
     if experts and not lora.dropout:  # peft adapts a parameter by changing it, which leaves no input to drop
         config.target_parameters = sorted(experts)
         # On some MoE architectures peft takes an MLP's layer names for the experts', and skips the dense MLPs.

@@ -6,7 +6,7 @@ estimated from evenly spaced entries of every tensor.
 """
 
 from collections.abc import Iterable, Iterator, Mapping
-from typing import Any
+from typing import Any, cast
 
 from trainers.weights.lora import base_weight
 
@@ -40,8 +40,8 @@ def lora_updates(model: Any) -> Iterator[Update]:
 
     for layer in model.modules():
         if isinstance(layer, LoraLayer):
-            weight = base_weight(layer)
-            yield _sample(weight), _sample(weight) + _sample(layer.get_delta_weight("default")), weight.numel()
+            weight, delta = base_weight(layer), cast(Any, layer).get_delta_weight("default")  # each subclass has it
+            yield _sample(weight), _sample(weight) + _sample(delta), weight.numel()
 
 
 def kept_in_bfloat16(updates: Iterable[Update]) -> float | None:

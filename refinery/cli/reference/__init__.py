@@ -176,7 +176,7 @@ def _presets(addition: Operation | Method) -> list[str]:
             for key, each in values.items()
         ]
         lines.append(f"- `{name}`: {safe(', '.join(words)) or 'the defaults'}")
-    taken = addition.Params.model_fields["preset"].default if lines else None
+    taken = addition.Params.model_fields["preset"].default if lines else ""
     which = f" (without one it is `{taken}`, whatever the table's defaults are)" if presets.get(taken) else ""
     return ["", f"What a `preset` sets, for keys that the spec leaves out{which}:", "", *lines, ""] if lines else []
 

@@ -39,7 +39,8 @@ def default_device() -> str:
     """Return what device auto means: cuda, mps or cpu. Does not initialise CUDA."""
     import torch
 
-    usable = {"cuda": torch.cuda.is_available, "mps": torch.backends.mps.is_available, "cpu": lambda: True}
+    usable: dict[str, Any] = {"cuda": torch.cuda.is_available, "mps": torch.backends.mps.is_available}
+    usable["cpu"] = lambda: True
     wanted = os.environ.get(DEVICE_VARIABLE) or "auto"
     if wanted not in DEVICES:
         raise UserError(f"{DEVICE_VARIABLE}={wanted} is none of {', '.join(DEVICES)}")
