@@ -1,7 +1,7 @@
 # Run: refinery run specs/dart.yaml
 # yaml-language-server: $schema=refinery.schema.json
 #
-# DART (arXiv:2605.26924): a mapper is trained by reinforcement to write demonstrations that the model would rather say
+# DART (arXiv:2605.26924): a mapper is trained by RL to write demonstrations that the model would rather say
 # itself, then writes the data, each checked and else left as it was; SFT learns them. Beside it SFT on the raw data, and
 # on what the same prompt gives without the training of a mapper.
 #
@@ -41,7 +41,7 @@ graph:
     prompt: *asks # lab
     max_tokens: 48 # lab
   verified: {op: check_answer, from: mapped, kind: last_word, of: "{{ key }}"} # else the raw demonstration
-  dart: {op: select, from: verified, by: likelihood, model: self} # of those that are right the likeliest
+  dart: {op: select, from: verified, by: likelihood, model: self} # of those that are right, the most likely
 
   asked: # the same without training
     op: rewrite

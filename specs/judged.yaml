@@ -23,7 +23,7 @@ source:
   split: {validation: 0, test: 0}
 
 graph:
-  own: {op: generate, from: source, into: meta.own, max_tokens: 96} # what the model would say by itself, as a column
+  own: {op: generate, from: source, into: meta.own, max_tokens: 96} # what the model would say unaided, as a column
   drafts:
     op: rewrite
     from: own

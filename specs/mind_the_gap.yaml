@@ -1,7 +1,7 @@
 # Run: refinery run specs/mind_the_gap.yaml
 # yaml-language-server: $schema=refinery.schema.json
 #
-# Mind the Gap (arXiv:2509.15157): rows whose question the model can answer by itself are trained on in its own words;
+# Mind the Gap (arXiv:2509.15157): rows whose question the model can answer unaided are trained on in its own words;
 # for the others it digests the reference and tells it anew; what is still wrong keeps the reference. Every text must
 # pass a check of its answer. The paper's number of samples is not public; the preset draws four.
 #

@@ -1,8 +1,8 @@
 # Run: refinery run specs/rewriting_rl.yaml
 # yaml-language-server: $schema=refinery.schema.json
 #
-# The rewriting agent of "Patch the Distribution Mismatch" (arXiv:2602.11220): trained by reinforcement behind a gate on
-# the answer, paid for texts that are close to what the model says by itself and differ from one another. It rewrites
+# The rewriting agent of "Patch the Distribution Mismatch" (arXiv:2602.11220): trained by RL behind a gate on
+# the answer, rewarded for texts that are close to what the model says unaided and differ from one another. It rewrites
 # each solution greedily, as in the paper, and by sampling; what fails the check stays as it was. SFT learns either.
 #
 # On a real model delete what is marked "lab"; kind: boxed is what preset agent asks for. Greedy rewriting shows nothing

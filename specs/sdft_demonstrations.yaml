@@ -2,7 +2,7 @@
 # yaml-language-server: $schema=refinery.schema.json
 #
 # Demonstrations for on-policy self-distillation (SDFT, arXiv:2601.19897, section 4): answers of the model's own that a
-# check found right. Rows that it solves by itself come from there; the others are asked again with the answer shown; a
+# check found right. Rows that it solves unaided come from there; the others are asked again with the answer shown; a
 # row that fails both ways keeps the expert's answer, which is a demonstration too. `refinery show` says which is which.
 #
 # `train: {methods: {sdft: {method: sdft}}}` distils from the model that is shown them. On a real model: set `model`,

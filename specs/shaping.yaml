@@ -5,7 +5,7 @@
 # the answers is drawn, a share moves to validation, a fifth of general data is mixed in for replay, SQL adds a column,
 # the longest answers go, and the result is written for other tools. No model is asked. (Weighted draws: Efraimidis and Spirakis, 2006.)
 #
-# On your own rows set `source` and `sources`; every step stands for itself and can be left out.
+# On your own rows set `source` and `sources`; every step is independent and can be left out.
 # Hardware: a CPU with 4 GB of memory.
 name: shaping
 model: lab

@@ -264,7 +264,7 @@ def test_a_refusal_names_the_first_bad_rows_and_counts_the_rest(tmp_path: Path) 
     with pytest.raises(UserError) as caught:
         read(file)
     shown = "; ".join(f"missing_column at {file}:{line}: answer" for line in range(2, 7))
-    cure = "mend them, or leave them out with on_bad_row: drop"
+    cure = "fix them, or leave them out with on_bad_row: drop"
     cure += ', or name the columns to read: prompt: "{{ column }}" and answer: "{{ column }}"'
     assert str(caught.value) == f"source: 8 of 9 rows are bad: {shown}; and 3 more ({cure})"
 

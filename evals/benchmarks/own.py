@@ -25,7 +25,7 @@ from refinery import templates
 from refinery.checks import READINGS, agrees
 from refinery.data import columns, files
 from refinery.data.settings import SourceSpec
-from refinery.data.sources import Reading
+from refinery.data.sources import BadRows, Reading
 from refinery.data.turns import as_text, chosen_from
 from refinery.errors import RowError, UserError
 from refinery.records import Example
@@ -64,8 +64,8 @@ def items_of(name: str, own: OwnBenchmark) -> list[dict[str, Any]]:
     try:
         with Reading(_source(own), f"evaluate.own.{name}", list_choices=not ranking) as reading:
             rows = [outcome.example for outcome in reading.outcomes() if outcome.example is not None]
-    except UserError as error:  # a source may leave rows out, a benchmark may not
-        raise UserError(str(error).partition(" (mend them")[0]) from error
+    except BadRows as error:  # a source may leave rows out, a benchmark may not
+        raise UserError(error.problem) from error
     if not ranking:
         reference = str if own.check == "loss" else strip_reasoning
         return [item(row.prompt, reference(row.answer), asked=row.conversation, **_cluster(own, row)) for row in rows]

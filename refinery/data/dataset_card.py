@@ -156,7 +156,7 @@ def _funnel(info: About) -> str:
 _PAIRS = """## Use
 
 Preference pairs. Hugging Face datasets: `load_dataset("PATH")`, where PATH is this folder. TRL's DPOTrainer reads
-`prompt`, `chosen` and `rejected` as they stand."""
+`prompt`, `chosen` and `rejected` as they are."""
 
 
 def _use(info: About, counts: Mapping[str, int], folder: Path) -> str:
@@ -165,8 +165,8 @@ def _use(info: About, counts: Mapping[str, int], folder: Path) -> str:
         [
             "## Use\n\nOnly the last turn of a conversation is what the rows teach; where there are earlier turns of "
             "the assistant, tell the trainer so, as below.",
-            'Hugging Face datasets: `load_dataset("PATH")`. TRL reads `prompt` and `completion` as they stand.',
-            "LLaMA-Factory (`dataset_info.json` stands in this folder):\n\n"
+            'Hugging Face datasets: `load_dataset("PATH")`. TRL reads `prompt` and `completion` as they are.',
+            "LLaMA-Factory (`dataset_info.json` is in this folder):\n\n"
             + fenced(f"dataset_dir: PATH\ndataset: {name}\nmask_history: true\n", "yaml"),
             "axolotl (`roles_to_train` and `train_on_eos` left empty train the last turn alone):\n\n"
             + fenced(axolotl(Path("PATH")) + "  roles_to_train:\n  train_on_eos:\n", "yaml"),

@@ -121,7 +121,7 @@ class SourceSpec(_Stored):
     system: Template | None = None
     """A system turn before the user's."""
     thinking: Annotated[Literal["drop", "keep"], Later] = "drop"
-    """Reasoning that stands apart from an answer, in a key, a part or a column: keep puts it before the answer, as a
+    """Reasoning stored apart from an answer, in a key, a part or a column: keep puts it before the answer, as a
     `<think>` block."""
     on_bad_row: Literal["refuse", "drop"] = "refuse"
     """refuse stops and lists the bad rows; drop leaves them out, each counted with its reason."""

@@ -45,6 +45,13 @@ CHANGES = {CHAT_VERSION: "all parts of turns are read, and held-out rows stay ou
 SPLITS = ("train", "validation", "test")
 
 
+class BadRows(UserError):
+    """A source that refuses bad rows has some."""
+
+    problem: str
+    """The message without its cure, which names keys that only a source has."""
+
+
 def read_source(source: SourceSpec, *, list_choices: bool = True) -> list[Outcome]:
     with Reading(source, list_choices=list_choices) as reading:
         return list(reading.outcomes())
@@ -124,7 +131,7 @@ class Reading:
         kept = np.frombuffer(good, dtype=bool)
         wrong = int((~kept).sum())
         if wrong and self.source.on_bad_row == "refuse":
-            raise UserError(f"{self.name}: {_refusal(bad, wrong, self.rows)}")
+            raise _refusal(self.name, bad, wrong, self.rows)
         if wrong == self.rows:
             shown = _shown(bad)
             raise UserError(f"{self.name}: no rows" if not wrong else f"{self.name}: all {wrong} rows are bad: {shown}")
@@ -389,12 +396,15 @@ def plain(value: Any) -> Any:
     return value if isinstance(value, int | float | None) else str(value)
 
 
-def _refusal(bad: list[Any], wrong: int, total: int) -> str:
+def _refusal(name: str, bad: list[Any], wrong: int, total: int) -> BadRows:
     rest = f"; and {wrong - SHOWN} more" if wrong > SHOWN else ""
-    cure = "mend them, or leave them out with on_bad_row: drop"
+    cure = "fix them, or leave them out with on_bad_row: drop"
     if any(reason == "missing_column" for reason, _ in bad):  # the columns may have been inferred from other rows
         cure += """, or name the columns to read: prompt: "{{ column }}" and answer: "{{ column }}\""""
-    return f"{wrong} of {total} rows are bad: {_shown(bad)}{rest} ({cure})"
+    problem = f"{name}: {wrong} of {total} rows are bad: {_shown(bad)}{rest}"
+    error = BadRows(f"{problem} ({cure})")
+    error.problem = problem
+    return error
 
 
 def _shown(bad: Iterable[Any]) -> str:

@@ -93,7 +93,7 @@ class ModelSpec(Section):
     fast_paths: bool = True
     """transformers: false generates with transformers' own `generate`. Default: the spec's `fast_paths`."""
     chat_template_kwargs: dict[str, Any] = {}
-    """Switches of its chat template, like the spec's `chat_template_kwargs`, which are the default if this entry is for
+    """Arguments of its chat template, like the spec's `chat_template_kwargs`, which are the default if this entry is for
     the spec's own model. They are sent to vLLM and SGLang with every chat request."""
     extra_body: dict[str, Any] = {}
     """Sent unchanged with every request, for server options beyond the OpenAI fields; null removes a field: {seed:

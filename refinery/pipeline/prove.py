@@ -29,8 +29,8 @@ ALL, WITHOUT, OTHERS = "all_rows", "without_costliest", "without_others"
 WITHOUT_THEM = "cheap"
 """The step with all rows but the costliest."""
 HEAD = """\
-# Whether the rows that cost most did it: written by `refinery attribute`, and left as it is while it stands here.
-# Change what your training had otherwise, how many seeds there are, or the share that is left out; then prove again.
+# Tests whether the most harmful rows caused the loss. `refinery attribute` wrote this file and will not overwrite it.
+# Edit the training settings, the seeds or the share of rows that is left out; then run `--prove` again.
 """
 
 

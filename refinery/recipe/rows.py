@@ -18,7 +18,7 @@ from refinery.checks.answer_kinds import (
 )
 from refinery.data import columns, files
 from refinery.data.settings import SourceSpec
-from refinery.data.sources import Reading
+from refinery.data.sources import BadRows, Reading
 from refinery.errors import UserError, check_known, did_you_mean
 from refinery.models.replies import without_thinking
 from refinery.records import Example, digest
@@ -201,6 +201,5 @@ def _read_test_rows(path: str, templates: dict[str, str]) -> list[Example]:
     try:
         with Reading(SourceSpec.model_validate({"path": path, **templates}), path) as reading:
             return [outcome.example for outcome in reading.outcomes() if outcome.example]
-    except UserError as error:  # its cure names keys of a source; a test leaves no row out
-        cause, cut, _ = str(error).partition(" (mend them")
-        raise UserError(f"{cause}; mend or remove them" if cut else cause) from None
+    except BadRows as error:  # a test leaves no row out
+        raise UserError(f"{error.problem}; fix or remove them") from None

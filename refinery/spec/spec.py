@@ -83,7 +83,7 @@ class Spec(Section):
     plain forward pass (docs/models.md). false forces the code of transformers, TRL and lm-eval, and computes results
     anew."""
     chat_template_kwargs: dict[str, Any] = Field(default_factory=dict)
-    """Switches of the base model's chat template: {enable_thinking: false} for Qwen3 and SmolLM3. They apply wherever
+    """Arguments of the base model's chat template: {enable_thinking: false} for Qwen3 and SmolLM3. They apply wherever
     the template is used: in generation, in training (rollouts and teachers too) and in evaluation. Trained checkpoints
     are saved with them."""
     models: dict[Name, ModelSpec] = Field(default_factory=dict)

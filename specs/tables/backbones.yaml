@@ -4,7 +4,7 @@
 # Three backbones by five domains: does refining and RAFT help a smaller and a larger base as it helps the middle one?
 # Every combination is a point with its own scores and report, side by side in runs/table_backbones/matrix.csv. A point
 # that was cut short goes on when the command is given again; `refinery train specs/tables/backbones.yaml --plan` shows
-# what stands. The learning rate is the same everywhere, not tuned for each size.
+# what is complete. The learning rate is the same everywhere, not tuned for each size.
 # `python -m tests.bench.lab_tables backbones` runs it in pieces, each point in a store of its own.
 name: table_backbones
 seed: 0

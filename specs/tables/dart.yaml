@@ -2,12 +2,12 @@
 # yaml-language-server: $schema=../refinery.schema.json
 #
 # DART (arXiv:2605.26924) against what its training must beat, at equal volume: as many optimiser steps of the same batch
-# on every set of rows. The untrained mapper, the likeliest of as many samples without training, rows that lie far from
+# on every set of rows. The untrained mapper, the most likely of as many samples without training, rows that lie far from
 # the model's own words left out, raw rows beside their paraphrases, and the model's own right answers. GRPO on the model
 # itself is in reinforced.yaml. `python -m tests.bench.lab_tables dart` runs it in pieces; each piece has a seed of its
 # own for the mapper's training and all sampling, and counts every token that it generates.
 #
-# self_sft: the base is right by itself on no row of a domain, so all of its rows fall back and are the raw ones.
+# self_sft: the base is right unaided on no row of a domain, so all of its rows fall back and are the raw ones.
 name: table_dart
 seed: 0
 model: lab

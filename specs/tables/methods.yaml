@@ -5,8 +5,8 @@
 # the weights or words before, changes of finished weights, others' and own answers, and every way to distil along
 # rollouts. `python -m tests.bench.lab_tables methods` runs it in pieces, one method and seed each.
 #
-# The lab's base is never right on a domain by itself. So its own correct samples exist only where it is shown the answer
-# (self_sft), sdpo learns from feedback that names the answer, and grpo, which would never be paid, stands in
+# The lab's base is never right on a domain unaided. So its own correct samples exist only where it is shown the answer
+# (self_sft), sdpo learns from feedback that names the answer, and grpo, which would never be rewarded, is in
 # reinforced.yaml: from a short start.
 name: table_methods
 seed: 0

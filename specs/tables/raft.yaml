@@ -55,7 +55,7 @@ train:
     kl_fused: {method: raft, teacher_prompt: null}
     raft_raw: {method: raft, data: source, teacher_prompt: &known "Known: {{ response }}\n{{ question }}"}
     raft: {method: raft, teacher_prompt: *known}
-    # what the teacher is shown (null and the fused answer stand above)
+    # what the teacher is shown (null and the fused answer are above)
     shown_hint: {method: raft, teacher_prompt: "Think of what you know of this.\n{{ question }}"}
     shown_shuffled: {method: raft, teacher_prompt: *known, teacher_shuffle: true}
     shown_raw: {method: raft, teacher_prompt: "Known: {{ answer }}\n{{ question }}"}

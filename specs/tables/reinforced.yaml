@@ -2,7 +2,7 @@
 # yaml-language-server: $schema=../refinery.schema.json
 #
 # GRPO on the model itself, beside fine-tuning and SDPO, all three from the same short start: the lab's base is never
-# right by itself, so it would never be paid. Completes methods.yaml, and is the target's own reinforcement of dart.yaml.
+# right unaided, so it would never be rewarded. Completes methods.yaml, and is the target's own reinforcement of dart.yaml.
 # `python -m tests.bench.lab_tables reinforced` runs it in pieces.
 name: table_reinforced
 seed: 0
