@@ -95,6 +95,11 @@ def has_lost(effect: Effect | None) -> bool:
     return effect.vs_base.value <= -(SMALL if effect.vs_base.high < 0 else DOUBTFUL)
 
 
+def _keeps_most(effect: Effect) -> bool:
+    share = effect.damage_recovered
+    return share.estimable and share.low >= MOST and effect.score.value >= MOST * effect.base.value
+
+
 def _against(effect: Effect, baseline: MethodResult | None, other: Effect | None, *, percent: bool = True) -> str:
     """ "93%, against 3% for the base and 95% for sft"."""
 
@@ -121,8 +126,9 @@ def _describe_domain(data: ReportData, chosen: MethodResult, baseline: MethodRes
     rows = "training rows, as a recall test," if list(chosen.domain) == ["recall"] else "test rows"
     if repairs and baseline and other:  # it was learnt before
         verb = "lost some of the task" if effect.vs_baseline.high < 0 else "shows no significant loss on the task"
-        rows = f"rows that {baseline.name} may have been trained on" if "heldout" in chosen.domain else rows
-    return f"{chosen.name} {verb}: on {items} {rows} it scores {_against(effect, baseline, other)}."
+        rows = "rows, which the fine-tuning may have seen," if "heldout" in chosen.domain else rows
+    subject = f"The {chosen.name} model" if repairs else chosen.name
+    return f"{subject} {verb}: on {items} {rows} it scores {_against(effect, baseline, other)}."
 
 
 def _describe_losses(data: ReportData, arms: list[str]) -> str:
@@ -145,9 +151,7 @@ def _describe_general(chosen: MethodResult, baseline: MethodResult | None) -> st
     if (effect := chosen.general_mean) is None:
         return "General skill was not measured."
     verb = "shows no loss of general skill"
-    share = effect.damage_recovered
-    recovers_most = baseline is not None and share.estimable and share.low >= MOST
-    if has_lost(effect) and recovers_most and effect.score.value >= MOST * effect.base.value:
+    if has_lost(effect) and baseline and _keeps_most(effect):
         verb = "kept most of its general skill, but not all"
     elif has_lost(effect):
         verb = "lost general skill" if effect.vs_base.high < 0 else "may have lost general skill"
@@ -159,7 +163,7 @@ def _describe_general(chosen: MethodResult, baseline: MethodResult | None) -> st
         verb = "may have lost a little general skill, but there are too few items to tell"
     tested = next(iter(chosen.general)) if len(chosen.general) == 1 else f"{len(chosen.general)} benchmarks"
     figures = _against(effect, baseline, baseline.general_mean if baseline else None)
-    recovered = ""
+    share, recovered = effect.damage_recovered, ""
     if baseline and share.estimable and share.value > 0:
         recovered = f", so it recovers {numbers.ratio_interval(share)} of {baseline.name}'s loss"
     return f"It {verb}: on {numbers.count(effect.score.n_items)} items of {tested} it scores {figures}{recovered}."
@@ -168,7 +172,7 @@ def _describe_general(chosen: MethodResult, baseline: MethodResult | None) -> st
 def _advise(data: ReportData, chosen: MethodResult, *, repairs: bool) -> Iterator[str]:
     assert data.comparison is not None and data.spec.train is not None
     methods, file = data.comparison.methods, data.spec._file or "the spec"
-    if has_lost(chosen.general_mean):
+    if chosen.general_mean and has_lost(chosen.general_mean):
         kept = [name for name in data.trained if name in methods and not has_lost(methods[name].general_mean)]
         if kept:
             link = data.spec.store_path.parent / "models" / f"{kept[0]}-seed{data.spec.train.seeds[0]}"
@@ -176,7 +180,10 @@ def _advise(data: ReportData, chosen: MethodResult, *, repairs: bool) -> Iterato
         else:
             cure = "raise max_steps and the number of general prompts" if repairs else "halve learning_rate"
             also = "".join(islice(_stronger_anchors(data.spec.train), 1))
-            yield f"No recipe kept all general skill. Next, in {file}: {cure}{also}."
+            lead = (
+                "There is room to keep more." if _keeps_most(chosen.general_mean) else "No recipe kept general skill."
+            )
+            yield f"{lead} Next, in {file}: {cure}{also}."
     gain = chosen.domain_mean
     if gain is None and repairs:
         yield "Try it on your task before you use it, or repair again with --rows."

@@ -79,7 +79,11 @@ def _format(given: str, to: Path) -> exporting.Format:
     kind = given or {".jsonl": "jsonl", ".parquet": "parquet", "": "hf"}.get(to.suffix, "")
     known: dict[str, exporting.Format] = {"jsonl": "jsonl", "parquet": "parquet", "hf": "hf"}
     if kind not in known:
-        unknown = f'no format "{given}"{did_you_mean(given, known)}' if given else f"what should {to} be"
+        unknown = (
+            f'no format "{given}"{did_you_mean(given, known)}'
+            if given
+            else f"{to}: its name ends in no format that can be exported"
+        )
         raise UserError(f"export: {unknown}; --format is one of {', '.join(known)}")
     return known[kind]
 

@@ -16,6 +16,7 @@ from rich.text import Text
 
 from refinery import old_names
 from refinery.cli.printing import TextConsole, console, print_wide_table
+from refinery.errors.terminal import printable, wrap_prose
 from refinery.pipeline import progress
 
 if TYPE_CHECKING:
@@ -29,7 +30,7 @@ class Display(progress.Progress):
 
     def __init__(self, lines: bool = True):
         self.console: Console = TextConsole(stderr=True)
-        super().__init__(lambda line: self.console.print(line, soft_wrap=True))
+        super().__init__(lambda line: _print_prose(self.console, line))
         self.lines = lines and not self.console.is_terminal
         self._live: Live | None = None
 
@@ -75,6 +76,13 @@ class Display(progress.Progress):
         return whole
 
 
+def _print_prose(out: Console, text: str, style: str = "") -> None:
+    """A terminal would break a long line inside a word or a number; a log keeps it whole."""
+    out.print(
+        wrap_prose(printable(text), out.width) if out.is_terminal else text, style=style, markup=False, soft_wrap=True
+    )
+
+
 # ---- the final summary
 
 
@@ -83,37 +91,39 @@ def show_report(spec: Spec, data: Sequence[ReportData], files: Sequence[tuple[st
     from reports.verdict import judge_chosen
 
     out = console()
+    verdict = None if spec.matrix else judge_chosen(data[0])
     if not spec.matrix:
-        _show_comparison(out, data[0])
+        _show_comparison(out, data[0], briefly=verdict is not None)
     for kind, path in files:
         out.print(f"{kind} report: {path}", soft_wrap=True)
     if spec.matrix:
         _show_matrix(out, spec)
-    elif verdict := judge_chosen(data[0]):
+    elif verdict:
         out.print()
         for line in str(verdict).splitlines():
             style = "bold" if line in (verdict.domain, verdict.general) else "yellow" if line in verdict.advice else ""
-            out.print(Text(line, style=style), soft_wrap=True)
+            _print_prose(out, line, style)
 
 
-def _show_comparison(out: Console, data: ReportData) -> None:
+def _show_comparison(out: Console, data: ReportData, *, briefly: bool) -> None:
+    """`briefly`: only the main table and the notes, since a verdict follows."""
     from reports.formats import terminal
     from reports.sections.summary import few, in_a_sentence, nothing_to_lose
 
     notes = [*data.notes, *nothing_to_lose(data)]
     if data.comparison is not None:
         out.print(terminal.terminal_table(data.comparison))
-        if beside := terminal.apart(data.comparison):
+        if not briefly and (beside := terminal.apart(data.comparison)):
             out.print()
             terminal.draw(out, beside)
             out.print()
-        for said in filter(None, map(in_a_sentence, data.comparison.methods.values())):
-            out.print(said, style="bold", markup=False, soft_wrap=True)
+        for said in () if briefly else filter(None, map(in_a_sentence, data.comparison.methods.values())):
+            _print_prose(out, said, "bold")
         notes += [*few(data.comparison), *data.comparison.notes]
     elif data.base and data.spec.evaluate and not data.spec.compared:
         notes.append(f"only the base was scored: `{data.spec.command('status')}` shows its scores")
     for note in dict.fromkeys(notes):
-        out.print(f"note: {note}", style="yellow", markup=False, soft_wrap=True)
+        _print_prose(out, f"note: {note}", "yellow")
 
 
 def _show_matrix(out: Console, spec: Spec) -> None:

@@ -68,7 +68,7 @@ def _row_notes(source: SourceSpec) -> tuple[list[str], set[str]]:
 def unused(name: str, source: SourceSpec, columns: Sequence[str], named: Set[str]) -> list[str]:
     """Return a note on the columns that neither the source nor the rest of the spec (`named`) uses, or [] if all are
     used."""
-    taken = used(source, columns)
+    taken = used(source, columns) | ({"answer"} if source.answer else set())  # replaced on purpose
     left = [each for each in columns if each not in taken and same(each) not in named]
     if not left or {*columns} == COSTS:
         return []

@@ -2,6 +2,7 @@
 
 import re
 import sys
+import textwrap
 import traceback
 from collections.abc import Iterator
 from contextlib import contextmanager, redirect_stderr, redirect_stdout
@@ -56,3 +57,17 @@ def masked_output() -> Iterator[None]:
 
 def _print_traceback(*exception: Any) -> None:
     sys.stderr.write(escape_controls(mask_secrets("".join(traceback.format_exception(*exception)))))
+
+
+def wrap_prose(text: str, width: int) -> str:
+    """Break lines between words, and never inside an interval. A line with a command stays whole, to be copied."""
+
+    def wrap(line: str) -> str:
+        if re.search(r"\b(refinery|pip) [a-z]", line):
+            return line
+        glued = re.sub(r"\[[^][]{1,30}\]|`[^`]{1,40}`", lambda match: match[0].replace(" ", "\0"), line)
+        indent = " " * (len(line) - len(line.lstrip()))
+        lines = textwrap.wrap(glued, width, subsequent_indent=indent, break_long_words=False, break_on_hyphens=False)
+        return "\n".join(lines).replace("\0", " ")
+
+    return "\n".join(map(wrap, text.split("\n")))

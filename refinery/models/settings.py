@@ -93,8 +93,8 @@ class ModelSpec(Section):
     fast_paths: bool = True
     """transformers: false generates with transformers' own `generate`. Default: the spec's `fast_paths`."""
     chat_template_kwargs: dict[str, Any] = {}
-    """Arguments of its chat template, like the spec's `chat_template_kwargs`, which are the default if this entry is for
-    the spec's own model. They are sent to vLLM and SGLang with every chat request."""
+    """Arguments of its chat template, like the spec's `chat_template_kwargs`, which are the default if this entry is
+    for the spec's own model. They are sent to vLLM and SGLang with every chat request."""
     extra_body: dict[str, Any] = {}
     """Sent unchanged with every request, for server options beyond the OpenAI fields; null removes a field: {seed:
     null}. Fields that a server rejects by name are omitted or renamed automatically."""

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shutil
 import sys
 import threading
 import time
@@ -11,7 +12,7 @@ from contextlib import contextmanager
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
-from refinery.errors.terminal import printable
+from refinery.errors.terminal import printable, wrap_prose
 from refinery.records import SOURCE
 
 if TYPE_CHECKING:
@@ -116,7 +117,12 @@ def _rate(value: float) -> str:
 
 
 def to_stderr(line: str) -> None:
-    print(printable(line), file=sys.stderr, flush=True)
+    line = printable(line)
+    print(
+        wrap_prose(line, shutil.get_terminal_size().columns) if sys.stderr.isatty() else line,
+        file=sys.stderr,
+        flush=True,
+    )
 
 
 class Progress:

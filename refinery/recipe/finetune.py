@@ -68,6 +68,7 @@ def init(
         raise UserError(f"--model: {wrong}")
     for line in sections.describe_rows(surveyed, grader):
         log(line)
+    log(f"choosing settings for {model} on this machine")
     write_spec(target, command, spec_lines(name, model, surveyed, choose_settings(model, surveyed), grader))
     log(f"wrote {target}")
     return load_spec(target)
@@ -126,7 +127,8 @@ def _train_lines(rows: Rows, settings: Settings, judge: JudgeOptions) -> list[st
     anchor = {"method": "lwf", **data, "prompts": "own_answers", "answers": "stored"}
     lines += ["  methods:", *format_entry("sft", {"method": "sft"}, "the control: plain fine-tuning", 4)]
     reason = "The recipe: SFT, plus the KL divergence from the base model along its own answers to general prompts."
-    lines += format_entry("anchored", anchor | {"kl_rows": settings.batch_size // 4}, reason, 4)
+    reason += " kl_rows: such prompts per step; mu: the weight of their divergence. More of either keeps more."
+    lines += format_entry("anchored", anchor | {"kl_rows": settings.batch_size // 4, "mu": 1}, reason, 4)
     rollout = {"max_completion_length": settings.answer_tokens}
     others = {
         "replay": {"method": "sft_replay", **data, "replay": "own_answers", "ratio": 0.15},

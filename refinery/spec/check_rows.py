@@ -231,6 +231,9 @@ def _source(draft: Draft, path: KeyPath, source: SourceSpec) -> list[str] | None
     for key in ("prompt", "answer", "system"):
         if template := getattr(source, key):
             check_template(draft, (*path, key), template, columns)
+            if key != "system" and template in columns:
+                cure = f'write {key}: "{{{{ {templates.variable(template)} }}}}"'
+                draft.add((*path, key), f'every row would get the text "{template}", not that column; {cure}')
     if source.split.by is not None:
         draft.check_name((*path, "split", "by"), "column", source.split.by, columns)
     if lost := sources.unreadable_columns(source, columns):

@@ -14,6 +14,7 @@ import pytest
 from rich.console import Console
 
 from refinery.cli.progress import Display
+from refinery.errors.terminal import wrap_prose
 from refinery.graph.run import StepProgress, StepResult
 from refinery.models.cache import Counts
 from refinery.pipeline.progress import Progress, Task, describe
@@ -237,3 +238,13 @@ def test_a_task_that_begins_anew_counts_from_there() -> None:
     assert task.pace() == "10 s left"
     task.samples = deque((when - 4, *counts) for when, *counts in task.samples)
     assert task.pace() == "6 s left", "the estimate falls while one long item is worked on"
+
+
+def test_prose_in_a_terminal_breaks_between_words_and_keeps_intervals_and_commands_whole() -> None:
+    sentence = "On 2,880 items of six benchmarks it recovers 89.5% [88.0, 91.1] of the baseline's loss."
+    for width in range(15, 90):
+        lines = wrap_prose(sentence, width).split("\n")
+        assert " ".join(lines) == sentence and max(map(len, lines)) <= width
+        assert any("[88.0, 91.1]" in line for line in lines)
+    command = "next: refinery repair out/sft --base some/model --rows rows.jsonl"
+    assert wrap_prose(command, 20) == command

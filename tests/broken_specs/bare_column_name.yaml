@@ -1,0 +1,1 @@
+source: {path: columns.csv, prompt: text, answer: "{{ label }}"}
