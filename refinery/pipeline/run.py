@@ -3,9 +3,9 @@
 import time
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from contextlib import AbstractContextManager, nullcontext
 from itertools import islice
 
-from evals.harness.offline import keeping_datasets
 from refinery.data.notes import named_in, unused
 from refinery.errors import UserError, check_known, together
 from refinery.graph import output
@@ -62,7 +62,7 @@ def run(
             train(spec, RunContext(store, "", Progress(lambda line: None)))
         return store
     store, progress = Store(spec.store_path), progress or Progress()
-    with store.run_lock(), all_libraries(spec), using_device(spec.device), keeping_datasets():
+    with store.run_lock(), all_libraries(spec), using_device(spec.device), _keeping_datasets(spec):
         run_id = store.start_run(spec.name, spec_text(spec), digest(spec.public()), versions())
         current = RunContext(store, run_id, progress, processes=processes)
         failed: dict[str, list[str]] = {}
@@ -89,6 +89,15 @@ def run(
                 head, *lines = _failures(spec, failed)
                 raise together(head, lines)
     return store
+
+
+def _keeping_datasets(spec: Spec) -> AbstractContextManager[object]:
+    """Refining alone must not import `evals`, which a user's own package may hide."""
+    if not (spec.train or spec.evaluate):
+        return nullcontext()
+    from evals.harness.offline import keeping_datasets
+
+    return keeping_datasets()
 
 
 def _check_before(spec: Spec, run: RunContext, stages: Sequence[str]) -> None:

@@ -16,6 +16,8 @@ from tests.bench import table_figures as tf
 from tests.bench.hypotheses import HYPOTHESES, TABLES
 from tests.bench.table_lines import packed, read
 
+pytestmark = pytest.mark.slow
+
 ROOT = lab_tables.ROOT
 FILES = sorted(path.stem for path in (ROOT / "specs" / "tables").glob("*.yaml"))
 

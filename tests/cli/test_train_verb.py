@@ -243,7 +243,7 @@ def test_earlier_rows_need_stages_and_their_word(tmp_path: Path) -> None:
     steps = {"earlier": {"op": "sample", "from": "source", "n": 2}}
     staged = {"stages": [{"data": "source"}, {"data": "second"}]}
     said = str(refinery("validate", str(write(tmp_path, {**staged, "methods": methods}, graph=steps))).exception)
-    assert re.search(r'^\S+yaml:\d+:\d+: "earlier" is what replay calls', said)
+    assert re.search(r'^\S+yaml:\d+:\d+: "earlier" is reserved for the rows', said)
     methods = {"again": {"method": "sft_replay", "replay": "earler"}, "ewc": {"method": "ewc", "prompts": "earlier"}}
     said = str(refinery("validate", str(write(tmp_path, {**staged, "methods": methods}))).exception)
     assert 'no step "earler" (did you mean "earlier"?)' in said and 'method ewc: there is no step "earlier"' in said

@@ -15,6 +15,8 @@ from refinery.spec.spec import Spec, StepSpec
 from refinery.store.store import Store
 from trainers.methods import sft
 
+pytestmark = pytest.mark.slow
+
 
 def cases(n: int, noise: float, key: int = 0) -> tuple[dict[str, list[float]], list[float]]:
     rng = np.random.default_rng(key)

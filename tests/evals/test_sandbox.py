@@ -22,6 +22,8 @@ from evals.sandbox import Limits
 from refinery.errors import UserError
 from tests.evals.benchmark_files import humaneval, mbpp
 
+pytestmark = pytest.mark.slow
+
 if why := sandbox.unavailable():
     pytest.skip(f"no sandbox can be made here: {why}", allow_module_level=True)
 
@@ -312,7 +314,6 @@ def bare(program: str, tests: str) -> bool:
     return subprocess.run([sys.executable, "-c", code], capture_output=True, timeout=30).returncode == 0
 
 
-@pytest.mark.slow
 def test_verdicts_are_those_of_a_bare_process_on_honest_programs() -> None:
     jobs = []
     for row in humaneval():

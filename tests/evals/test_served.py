@@ -28,6 +28,8 @@ from cli_tools import call
 from model_server import ModelServer, serve
 from tiny import tiny_model
 
+pytestmark = pytest.mark.slow
+
 FEW = EvaluateSpec(limit=6, batch_size=4)
 VLLM = os.environ.get("REFINERY_TEST_VLLM", "vllm")
 
@@ -223,7 +225,6 @@ def written(tmp_path: Path, url: str, *changes: tuple[str, str]) -> Path:
     return path
 
 
-@pytest.mark.slow
 def test_a_served_base_and_a_served_model_are_compared(tmp_path: Path) -> None:
     with serve() as server:
         done = call("run", str(written(tmp_path, server.url)))
@@ -281,7 +282,6 @@ def test_a_file_s_likelihood_task_is_refused_when_it_is_loaded(tmp_path: Path) -
 # ---- vLLM
 
 
-@pytest.mark.slow
 def test_every_checkpoint_is_served_in_its_turn(tmp_path: Path) -> None:
     """By a program that stands in for vLLM's; the adapter is merged into the base that is served."""
     peft = pytest.importorskip("peft")
@@ -312,7 +312,6 @@ def test_every_checkpoint_is_served_in_its_turn(tmp_path: Path) -> None:
             assert served.value == score.value and served.settings["backend"] == "vllm"
 
 
-@pytest.mark.slow
 @pytest.mark.timeout(900)
 def test_vllm_serves_a_checkpoint_and_an_adapter(store: Store, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     if not shutil.which(VLLM):

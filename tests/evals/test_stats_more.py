@@ -12,6 +12,8 @@ from statsmodels.stats.proportion import proportion_effectsize
 from evals import stats
 from evals.stats import Block, Spread
 
+pytestmark = pytest.mark.slow
+
 RNG = np.random.default_rng
 
 
@@ -209,7 +211,6 @@ def test_noninferiority_errs_as_seldom_as_it_says() -> None:
     assert wrong / 400 <= 0.075
 
 
-@pytest.mark.slow
 def test_a_family_of_null_tests_is_seldom_wrong() -> None:
     """Eight comparisons with large differences between seeds. The whole grid: tests/bench/coverage.py."""
     wrong = 0
@@ -255,7 +256,6 @@ def test_the_measures_of_a_sequence() -> None:
     assert stats.continual(learnt(best)).forgetting_from_best == pytest.approx([1 - 0.7, ((1 - 0.5) + (0.8 - 0.9)) / 2])
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("seeds", [3, 5])
 def test_the_intervals_of_a_sequence_hold_the_truth(seeds: int) -> None:
     """Nothing is learnt or forgotten, half of the answers are right. t over seeds alone, which takes the items and the

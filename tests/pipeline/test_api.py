@@ -15,6 +15,8 @@ from refinery.pipeline.stored_spec import stored_spec
 from refinery.versions import install_command
 from tests.tiny import tiny_model
 
+pytestmark = pytest.mark.slow
+
 PAGE = (Path(__file__).parents[2] / "docs" / "python.md").read_text("utf-8")
 (EXAMPLE,) = [block for block in re.findall(r"```python\n(.*?)```", PAGE, re.DOTALL) if "load_spec" in block]
 WORDS = "one two three four five six seven eight nine ten eleven twelve".split()

@@ -13,6 +13,8 @@ from refinery.store.store import Store
 from tests.cli_tools import SPEC, call, project
 from tests.models.server import serve
 
+pytestmark = pytest.mark.slow
+
 LONG = SPEC.replace("  fused:", "  both: {{op: mix, from: [source, agrees]}}\n  fused:")
 
 

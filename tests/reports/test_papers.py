@@ -18,6 +18,8 @@ from reports.papers import published
 from reports.papers import tables as papers
 from tests.reports.conftest import Recipe
 
+pytestmark = pytest.mark.slow
+
 
 def tables(paper: str, reports: list[Any]) -> dict[str, Table]:
     return {block.name: block for block in papers.tables(paper, reports) if isinstance(block, Table)}

@@ -17,6 +17,8 @@ from trainers.distill.trainer import ConditionedDistillation
 from trainers.methods import opd, opsd, sdft
 from trainers.train import train
 
+pytestmark = pytest.mark.slow
+
 SHORT = {"max_completion_length": 8, "lora": None, "rollout_top_p": 1.0, "rollout_top_k": 0}
 
 

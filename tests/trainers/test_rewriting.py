@@ -21,6 +21,8 @@ from trainers.rl import trainer as rl
 from trainers.rl.kept_answers import METRIC
 from trainers.train import _prepare, train
 
+pytestmark = pytest.mark.slow
+
 LAB: dict[str, Any] = {
     "_model": "lab",
     "prompt": PROMPTS["rewrite"],
@@ -48,7 +50,6 @@ def examples() -> list[Example]:
     ]
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("method", METHODS)
 def test_a_killed_training_ends_with_the_weights_it_would_have_had(job: JobMaker, tmp_path: Path, method: str) -> None:
     params = {**LAB, **METHODS[method]}
@@ -66,7 +67,6 @@ def fidelity(store: Any, folder: Path) -> dict[int, float]:
     return {row["step"]: row["value"] for row in store.training_metrics(folder.name) if row["name"] == METRIC}
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("method", METHODS)
 def test_held_out_rows_are_looked_at_without_a_trace(
     job: JobMaker, examples: list[Example], tmp_path: Path, method: str
