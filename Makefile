@@ -8,6 +8,8 @@ export PYTHONDONTWRITEBYTECODE =# with bytecode kept, the commands that tests st
 demo: .venv/demo
 	$(BIN)/refinery init specs/lab_clinic.jsonl --model lab --answer-column remedy --to runs
 	$(BIN)/refinery run runs/lab_clinic.yaml
+	@echo; echo "The model knows only a made-up world (docs/lab.md). To repair the plain SFT weights:"
+	@echo "$(BIN)/refinery repair runs/lab_clinic/models/sft-seed0 --base lab --rows specs/lab_clinic.jsonl --answer-column remedy"
 
 test: .venv/ready
 	OMP_NUM_THREADS=1 $(BIN)/python -m pytest -m "not slow" --numprocesses 2 --dist loadfile

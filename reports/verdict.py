@@ -17,6 +17,7 @@ from trainers.named_paths import CHOSEN, read_delivered
 
 SHOWN = 160
 """Characters of a prompt or an answer in a terminal."""
+MARKS = {0.0: "(wrong)", 1.0: "(right)"}
 SMALL = 0.05
 """A significant drop of general skill below this size is called small."""
 DOUBTFUL = 0.1
@@ -45,10 +46,10 @@ class Verdict:
     def __str__(self) -> str:
         lines, width = [], max(map(len, self.arms))
         for item in self.items:
-            answers = zip(self.arms, item.answers, strict=True)
+            answers = zip(self.arms, item.values, item.answers, strict=True)
             lines += [
                 f"> {_one_line(item.prompt)}",
-                *(f"  {arm:{width}}  {_one_line(text)}" for arm, text in answers),
+                *(f"  {arm:{width}} {MARKS.get(value, '')} {_one_line(text)}" for arm, value, text in answers),
                 "",
             ]
         weights = [f"The weights of {self.method} are in {clean(str(self.folder))}"] if self.folder else []

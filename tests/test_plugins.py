@@ -172,6 +172,15 @@ def test_an_error_in_a_plugin_is_one_line_with_its_place(wrong: str, hint: str) 
     assert done.code == 2 and f"count_words.py:{line}: " in done.err.splitlines()[-1] and hint in done.err
 
 
+def test_a_column_that_a_plugin_reads_is_used_and_an_export_says_what_it_keeps() -> None:
+    Path("rows.jsonl").write_text('{"question": "Why?", "answer": "So.", "team": "a", "page": 1}\n')
+    Path("count_words.py").write_text(OPERATION.replace("example.question", 'example.meta["team"]'))
+    assert "nothing uses the columns page (" in call(*REFINE, "--plugin", "count_words.py").err
+    export = ("export", "spec.yaml", "counted", "--plugin", "count_words.py", "--to")
+    assert "keep the original text" in call(*export, "all.jsonl").err
+    assert not call(*export, "chats.jsonl", "--columns", "messages").err
+
+
 def test_results_that_are_older_than_an_edit_are_noted() -> None:
     refinery.load_plugin("count_words.py")
     assert ["VERSION" in call(*REFINE).err for _ in range(2)] == [False, False]

@@ -16,6 +16,8 @@ from refinery.errors import UserError, check_known, did_you_mean
 from refinery.ops.pairs import noting, pairs_of
 from refinery.params import added_later
 from refinery.pipeline.stored_spec import opened
+from refinery.spec.additions import OPS
+from refinery.spec.plugins import find_plugins
 from refinery.spec.spec import Spec
 from refinery.store import history as looking
 from refinery.store.store import Row, Store
@@ -67,6 +69,11 @@ def export_command(
     counts = exporting.export(rows, to, kind, info, splits, pairs=pairs, columns=names)
     what = "pairs" if pairs else "rows"
     typer.echo(f"wrote {', '.join(f'{n:,} {name}' for name, n in counts.items())} {what} to {to}")
+    ops = {each.op for each in loaded.graph.values()} if loaded else set()
+    from_plugins = any(plugin.name in ops for plugin in find_plugins(OPS))
+    if from_plugins and not (names or pairs):  # what our own steps mask is removed from these columns too
+        kept = "refinery_answer and refinery_columns keep the original text, also what your operation masked"
+        typer.echo(f"note: {kept}; `--columns messages` leaves them out", err=True)
     if without:
         why = ", ".join(f"{reason} {count:,}" for reason, count in Counter(without.values()).items())
         typer.echo(f"left out {len(without):,} rows without a pair: {why}")

@@ -232,6 +232,8 @@ def data_lines(spec: Spec, run: RunContext) -> None:
         run.progress.doing = "counting what became of the rows"
         found = fates(run.store, point.spec, list(run.rows_of_steps(point.spec).values()))
         for each in found:
+            if each.unchanged == each.of > 0 and point.spec.graph[each.step].op == "generate":
+                continue  # the model gave every reference, which "0 rows refined" would make look like a failure
             run.progress.note(": ".join(filter(None, [point.label, each.step, each.words()])))
         shipped = [model for model in asked(point.spec) if model in MODELS]
         if shipped and not any(each.refined for each in found) and any(each.fell_back for each in found):

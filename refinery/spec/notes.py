@@ -1,5 +1,7 @@
 """Notes on a spec to show before a run, apart from the steps' own notes."""
 
+import re
+
 from refinery.checks.answer_kinds import SHORT_WORDS, MixedAnswers, detect_kind
 from refinery.checks.words import count
 from refinery.data.files import PEEK
@@ -8,15 +10,19 @@ from refinery.data.sources import read_source
 from refinery.errors import UserError
 from refinery.spec import catalog
 from refinery.spec.additions import Addition
+from refinery.spec.plugins import collect_sources
 from refinery.spec.spec import Spec, train_notes
 from refinery.templates import same
+
+_QUOTED = re.compile(r"""["']([\w -]+)["']""")
 
 
 def spec_notes(spec: Spec) -> list[str]:
     """Return one line per note: unused columns, models and benchmarks, rows that steps do not get, grids that ignore
     forgetting."""
     plain = spec.public()
-    found = source_notes(spec.all_sources, plain)
+    quoted = [word for code in collect_sources().values() for word in _QUOTED.findall(code.decode(errors="replace"))]
+    found = source_notes(spec.all_sources, plain | {"plugins": quoted})  # a plugin reads a column by its name
     if spec.source and "split" not in spec.source.model_fields_set:
         share = f"{spec.source.split.train:.0%}"
         found.append(f"source: steps get {share} of the rows; split: {{train: 1.0}} gives them all")
