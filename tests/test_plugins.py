@@ -181,6 +181,15 @@ def test_a_column_that_a_plugin_reads_is_used_and_an_export_says_what_it_keeps()
     assert not call(*export, "chats.jsonl", "--columns", "messages").err
 
 
+def test_an_operation_that_changes_text_despite_keeps_text_is_noted() -> None:
+    assert "KEEPS_TEXT" not in call(*REFINE, "--plugin", "count_words.py").err
+    changing = OPERATION.replace("example, example.response,", "example, 'other',").replace(
+        "VERSION = 1", "VERSION = 2"
+    )
+    Path("count_words.py").write_text(changing)
+    assert "count_words.py sets KEEPS_TEXT" in call(*REFINE, "--plugin", "count_words.py").err
+
+
 def test_results_that_are_older_than_an_edit_are_noted() -> None:
     refinery.load_plugin("count_words.py")
     assert ["VERSION" in call(*REFINE).err for _ in range(2)] == [False, False]

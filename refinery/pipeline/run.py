@@ -151,6 +151,7 @@ def refine(spec: Spec, run: RunContext) -> list[str]:
             run.known[point.id] = Resolved({name: each.fingerprint for name, each in results.items()}, [])
             lines = [_told(result, point.spec) for result in results.values()]
             lines += [*_edited(results.values(), run.store), *_unused(results.values(), point.spec, run)]
+            lines += _broken_promises(results.values())
             lines += _advice(results.values(), point.spec, run.store)
             for line in [*lines, *losses(results.values(), point.spec)]:
                 if line not in told:
@@ -169,6 +170,14 @@ def _told(result: StepResult, spec: Spec) -> str:
     step = spec.graph.get(result.name)
     where = f"; in {step.params.to}" if step and step.op == "export" else ""  # type: ignore[attr-defined]
     return f"{result.name}: {describe(result)}{where}"
+
+
+def _broken_promises(results: Iterable[StepResult]) -> Iterator[str]:
+    """Notes on operations that changed rows, though their files say that they never do."""
+    for result in results:
+        changed = any(action == "changed" for action, _ in result.counts)
+        if changed and result.op != SOURCE and catalog.operation(result.op).KEEPS_TEXT:
+            yield f"note: {result.name} changed rows, but {result.op}.py sets KEEPS_TEXT; remove that line"
 
 
 def _edited(results: Iterable[StepResult], store: Store) -> Iterator[str]:
@@ -211,7 +220,7 @@ def losses(results: Iterable[StepResult], spec: Spec) -> list[str]:
         for (action, reason), n in result.counts.items():
             if action in ("fell_back", "dropped") and not _chooses(result.op):
                 lost[reason] += n
-        if lost:
+        if lost and (len(spec.graph) != 1 or result.failed):  # a lone step's own line has said it
             share, why = lost.total() / result.rows, ", ".join(f"{reason} {n:,}" for reason, n in lost.most_common())
             lines.append(f"not refined at {result.name}: {share:.1%} of {result.rows:,} rows ({why})")
     if waiting:

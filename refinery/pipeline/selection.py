@@ -82,7 +82,7 @@ class Selection:
         kept = general_mean(scores) - base if keep else 0.0
         measure = "validation loss" if self.select.by == "loss" else "validation"
         parts = [f"{measure} {score.value:.3f} [{score.low:.3f}, {score.high:.3f}]"] if score else []
-        parts += [f"general {kept:+.3f} against the base"] if keep else []
+        parts += [f"general {100 * kept:+.1f} points against the base"] if keep else []
         self.run.progress.note(f"{candidate.label}: {', '.join(parts)}")
         return Tried(candidate.point, score, kept)
 
