@@ -74,10 +74,10 @@ class Served:
     def context(self) -> int | None:
         if self.entry.max_context or self.tokenizer is None:
             return self.entry.max_context
-        from transformers import AutoConfig
+        from refinery.models.loading import config_of
 
         try:
-            config = AutoConfig.from_pretrained(_files(self.entry), trust_remote_code=self.entry.trust_remote_code)
+            config = config_of(_files(self.entry), trust_remote_code=self.entry.trust_remote_code)
             return longest(config, self.tokenizer)
         except (OSError, ValueError):  # a tokenizer alone
             return None

@@ -113,12 +113,13 @@ def _show_comparison(out: Console, data: ReportData, *, briefly: bool) -> None:
     notes = [*data.notes, *nothing_to_lose(data)]
     if data.comparison is not None:
         out.print(terminal.terminal_table(data.comparison))
-        if not briefly and (beside := terminal.apart(data.comparison)):
-            out.print()
-            terminal.draw(out, beside)
-            out.print()
-        for said in () if briefly else filter(None, map(in_a_sentence, data.comparison.methods.values())):
-            _print_prose(out, said, "bold")
+        if not briefly:
+            if beside := terminal.apart(data.comparison):
+                out.print()
+                terminal.draw(out, beside)
+                out.print()
+            for said in filter(None, map(in_a_sentence, data.comparison.methods.values())):
+                _print_prose(out, said, "bold")
         notes += [*few(data.comparison), *data.comparison.notes]
     elif data.base and data.spec.evaluate and not data.spec.compared:
         notes.append(f"only the base was scored: `{data.spec.command('status')}` shows its scores")
