@@ -17,7 +17,7 @@ from refinery import old_names
 from refinery.errors import UserError, shadowing
 
 if TYPE_CHECKING:
-    from refinery.pipeline.compare import compare
+    from refinery.pipeline.compare import compare, verdict
     from refinery.pipeline.report import report
     from refinery.pipeline.run import run
     from refinery.pipeline.stored_spec import open_store
@@ -47,6 +47,7 @@ __all__ = [
     "repair",
     "report",
     "run",
+    "verdict",
     "view",
 ]
 
@@ -60,6 +61,7 @@ WHERE = {
     "open_store": "refinery.pipeline.stored_spec",
     "report": "refinery.pipeline.report",
     "run": "refinery.pipeline.run",
+    "verdict": "refinery.pipeline.compare",
     "view": "refinery.pipeline.view",
 }
 """Loaded on first use, so that the command line starts at once."""

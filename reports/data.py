@@ -6,6 +6,7 @@ from collections import defaultdict
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import cached_property
+from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from evals.compare.items import Panel
@@ -96,6 +97,15 @@ class Trial:
     chosen: bool
     scores: dict[str, Score]
     """Benchmark to score; VALIDATION is among them."""
+
+
+@dataclass(frozen=True)
+class Choice:
+    """The winner of `train.select.among`."""
+
+    method: str
+    folder: Path
+    """Holds its weights: the run's `model`, or the checkpoint if that is not an export of them."""
 
 
 @dataclass(frozen=True)

@@ -1,4 +1,5 @@
-"""The verdict on one method: two sentences, three answers before and after, and what to try next."""
+"""Present the verdict on one method: three answers before and after, a table of skills, two sentences, and what to try
+next. evals/compare/verdict.py decides it, and reports/sentences.py words it."""
 
 from collections.abc import Iterator
 from dataclasses import dataclass
@@ -7,29 +8,34 @@ from pathlib import Path
 from typing import Any
 
 from evals.compare.items import BASE
-from evals.compare.results import Comparison, Effect, MethodResult
+from evals.compare.outcomes import ModelVerdict
+from evals.compare.results import Comparison
 from refinery.spec.sections import TrainSpec
-from reports import numbers
-from reports.blocks import Item, clean, shorten
+from reports import numbers, sentences
+from reports.blocks import Block, Paragraph, clean, shorten
 from reports.data import VALIDATION, ReportData, is_primary
-from reports.gather.items import pick_before_and_after
-from trainers.named_paths import CHOSEN, read_delivered
+from reports.formats import terminal
+from reports.gather.items import Example, pick_before_and_after
+from reports.gather.models import read_choice
 
 SHOWN = 160
 """Characters of a prompt or an answer in a terminal."""
-MARKS = {0.0: "(wrong)", 1.0: "(right)"}
-SMALL = 0.05
-"""A significant drop of general skill below this size is called small."""
-DOUBTFUL = 0.1
-"""A drop of general skill from this size is not called kept, even if its interval includes 0."""
-MOST = 0.75
-"""To have kept most general skill: this share of the base's score, and surely of the baseline's loss recovered."""
+TASK_ADVICE = {
+    "lost": "To hold more of the task, halve mu of the method repaired in {file}, or bring more rows.",
+    "not testable": "Try it on your task before you use it, or repair again with --rows that {tuned} can answer.",
+    "worse": "Look at the wrong answers with `refinery view {file}`; if the check is right, halve learning_rate.",
+    "no gain shown": "To see a gain, bring more rows or double epochs in {file}; `refinery view` shows its answers.",
+    "commonest": "Bring more rows of the rarer answers, to train and to test on; `refinery view` shows its answers.",
+}
 
 
 @dataclass(frozen=True)
-class Verdict:
-    arms: list[str]
-    """The base, the baseline if it is another method, and the method that is judged."""
+class Closing:
+    """What a run ends with, and a report opens with."""
+
+    verdict: ModelVerdict
+    control: ModelVerdict | None
+    """On the baseline, if that is another method."""
     folder: Path | None
     """Holds the chosen weights; None if the spec chose none."""
     domain: str
@@ -37,99 +43,78 @@ class Verdict:
     """One sentence each."""
     advice: list[str]
     """What to try next, if something fell short."""
-    items: list[Item]
+    examples: list[Example]
 
     @property
-    def method(self) -> str:
-        return self.arms[-1]
+    def arms(self) -> list[str]:
+        return [BASE, *([self.control.model] if self.control else []), self.verdict.model]
+
+    def example_lines(self) -> list[str]:
+        lines, width = [], max(map(len, self.arms))
+        for benchmark, item in self.examples:
+            lines.append(f"> {_one_line(item.prompt, keep_end=True)}")
+            for arm, value, text in zip(self.arms, item.values, item.answers, strict=True):
+                mark = f" ({sentences.mark_answer(benchmark, value)})" if value in (0, 1) else ""
+                lines.append(f"  {arm:{width}}{mark} {_one_line(text)}")
+            lines.append("")
+        return lines
+
+    def table_blocks(self) -> list[Block]:
+        caveats = [Paragraph(each, "note") for each in sentences.describe_caveats(self.verdict)]
+        return [sentences.tabulate_skills(self.verdict, self.control), *caveats]
+
+    def weights_lines(self) -> list[str]:
+        return [f"The weights of {self.verdict.model} are in {clean(str(self.folder))}"] if self.folder else []
 
     def __str__(self) -> str:
-        lines, width = [], max(map(len, self.arms))
-        for item in self.items:
-            answers = zip(self.arms, item.values, item.answers, strict=True)
-            lines += [
-                f"> {_one_line(item.prompt)}",
-                *(f"  {arm:{width}} {MARKS.get(value, '')} {_one_line(text)}" for arm, value, text in answers),
-                "",
-            ]
-        weights = [f"The weights of {self.method} are in {clean(str(self.folder))}"] if self.folder else []
-        return "\n".join([*lines, self.domain, self.general, *self.advice, *weights])
+        opening = [*self.example_lines(), terminal.text(self.table_blocks()), ""]
+        return "\n".join([*opening, self.domain, self.general, *self.advice, *self.weights_lines()])
 
 
-def judge_chosen(data: ReportData) -> Verdict | None:
-    """Judge the weights that `train.select.among` chose; None unless there are such, and they are evaluated."""
-    spec = data.spec
-    folder = spec.point_folder / CHOSEN
-    delivered = read_delivered(folder) if spec.train and spec.train.select.among else None
-    if delivered is None or data.comparison is None:
+def close_on_chosen(data: ReportData) -> Closing | None:
+    """None unless `train.select.among` chose weights, and they are compared with the base."""
+    choice = read_choice(data.store, data.spec)
+    if choice is None or data.comparison is None:
         return None
-    finals = {row["fingerprint"]: name for name, rows in data.checkpoints.items() for row in rows}
-    chosen = data.comparison.methods.get(finals.get(delivered["fingerprint"], ""))
-    return _judge(data, data.comparison, chosen, folder) if chosen else None
+    return _close(data, data.comparison, choice.method, choice.folder)
 
 
-def judge_best(data: ReportData) -> Verdict | None:
-    """Judge the method that keeps most general skill among those that match the best domain score; if only one side
+def close_on_best(data: ReportData) -> Closing | None:
+    """Take the method that keeps most general skill among those that match the best domain score; if only one side
     was measured, the best on that side. None if no method has a mean."""
     if (comparison := data.comparison) is None:
         return None
     means = {name: method.general_mean for name, method in comparison.methods.items()}
     scores = {name: mean.score.value for name, mean in means.items() if mean}
     best = comparison.best_general or comparison.best_domain or max(scores, key=scores.__getitem__, default="")
-    return _judge(data, comparison, comparison.methods[best], None) if best else None
+    return _close(data, comparison, best, None)
 
 
-def _judge(data: ReportData, comparison: Comparison, method: MethodResult, folder: Path | None) -> Verdict:
-    baseline = comparison.methods.get(comparison.baseline) if method.name != comparison.baseline else None
-    arms = [BASE, *([baseline.name] if baseline else []), method.name]
-    repairs = folder is not None and comparison.baseline in data.spec.checkpoints
-    sentences = _describe_domain(data, method, baseline, repairs=repairs), _describe_general(method, baseline)
-    advice = list(_advise(data, method, repairs=repairs)) if folder else []
-    items = pick_before_and_after(data.store, data.panels, {arm: data.arms[arm] for arm in arms})
-    return Verdict(arms, folder, *sentences, advice, items)
+def verdicts_of(comparison: Comparison) -> dict[str, ModelVerdict]:
+    return {name: method.verdict for name, method in comparison.methods.items() if method.verdict}
 
 
-def has_lost(effect: Effect | None) -> bool:
-    """Whether the drop is significant and at least SMALL, or at least DOUBTFUL."""
-    if effect is None:
-        return False
-    return effect.vs_base.value <= -(SMALL if effect.vs_base.high < 0 else DOUBTFUL)
+def _close(data: ReportData, comparison: Comparison, method: str, folder: Path | None) -> Closing | None:
+    verdicts = verdicts_of(comparison)
+    if (verdict := verdicts.get(method)) is None:
+        return None
+    control = verdicts.get(comparison.baseline) if method != comparison.baseline else None
+    arms = [BASE, *([control.model] if control else []), method]
+    fallen = [skill.name for skill in sorted(verdict.skills_that_are("lost"), key=lambda s: s.after - s.before)]
+    examples = pick_before_and_after(data.store, data.panels, {arm: data.arms[arm] for arm in arms}, fallen)
+    both = _describe_domain(data, verdict, control, arms), sentences.describe_skills(verdict, control)
+    return Closing(verdict, control, folder, *both, list(_advise(data, verdict, verdicts)) if folder else [], examples)
 
 
-def _keeps_most(effect: Effect) -> bool:
-    share = effect.damage_recovered
-    return share.estimable and share.low >= MOST and effect.score.value >= MOST * effect.base.value
-
-
-def _against(effect: Effect, baseline: MethodResult | None, other: Effect | None, *, percent: bool = True) -> str:
-    """ "93%, against 3% for the base and 95% for sft"."""
-
-    def show(value: float) -> str:
-        return numbers.percent(value, 0) if percent else numbers.fixed(value, 2)
-
-    also = f" and {show(other.score.value)} for {baseline.name}" if baseline and other else ""
-    return f"{show(effect.score.value)}, against {show(effect.base.value)} for the base{also}"
-
-
-def _describe_domain(data: ReportData, chosen: MethodResult, baseline: MethodResult | None, *, repairs: bool) -> str:
-    if (effect := chosen.domain_mean) is None:
-        if repairs:
-            return f"{chosen.name} could not be checked on the domain, since no rows were given."
-        return f"{chosen.name} has no domain score."
-    other, items = baseline.domain_mean if baseline else None, numbers.count(effect.score.n_items)
-    metrics = {panel.like.metric for panel in data.panels if panel.kind == "domain" and panel.like}
-    if metrics == {"similarity"}:
-        losses = _describe_losses(data, [chosen.name, BASE, *([baseline.name] if baseline else [])])
-        figures = _against(effect, baseline, other, percent=False)
-        return f"On {items} test rows the similarity of {chosen.name}'s answers to the references is {figures}{losses}."
-    verb = "learnt the task" if effect.vs_base.low > 0 else "shows no significant gain on the task"
-    verb = "got worse at the task" if effect.vs_base.high < 0 else verb
-    rows = "training rows, as a recall test," if list(chosen.domain) == ["recall"] else "test rows"
-    if repairs and baseline and other:  # it was learnt before
-        verb = "lost some of the task" if effect.vs_baseline.high < 0 else "shows no significant loss on the task"
-        rows = "rows, which the fine-tuning may have seen," if "heldout" in chosen.domain else rows
-    subject = f"The {chosen.name} model" if repairs else chosen.name
-    return f"{subject} {verb}: on {items} {rows} it scores {_against(effect, baseline, other)}."
+def _describe_domain(data: ReportData, verdict: ModelVerdict, control: ModelVerdict | None, arms: list[str]) -> str:
+    if (task := verdict.task) is None:
+        unchecked = f"{verdict.model} could not be checked on the domain, since no rows were given."
+        return unchecked if verdict.tuned else sentences.describe_task(verdict)
+    rows = "training rows, as a recall test," if task.benchmarks == ("recall",) else "test rows"
+    if verdict.tuned and any(name.startswith("heldout") for name in task.benchmarks):
+        rows = "rows, which the fine-tuning may have seen,"
+    losses = _describe_losses(data, [arms[-1], *arms[:-1]]) if task.is_similarity else ""
+    return f"{sentences.describe_task(verdict, control, rows).removesuffix('.')}{losses}."
 
 
 def _describe_losses(data: ReportData, arms: list[str]) -> str:
@@ -148,53 +133,21 @@ def _describe_losses(data: ReportData, arms: list[str]) -> str:
     return f"; its held-out loss is {shown[0]} bits per byte, against {' and '.join(shown[1:])}"
 
 
-def _describe_general(chosen: MethodResult, baseline: MethodResult | None) -> str:
-    if (effect := chosen.general_mean) is None:
-        return "General skill was not measured."
-    verb = "shows no loss of general skill"
-    if has_lost(effect) and baseline and _keeps_most(effect):
-        verb = "kept most of its general skill, but not all"
-    elif has_lost(effect):
-        verb = "lost general skill" if effect.vs_base.high < 0 else "may have lost general skill"
-    elif effect.vs_base.high < 0:
-        verb = "kept nearly all of its general skill"
-    elif effect.within_margin:
-        verb = "kept its general skill"
-    elif effect.vs_base.value <= -SMALL:
-        verb = "may have lost a little general skill, but there are too few items to tell"
-    tested = next(iter(chosen.general)) if len(chosen.general) == 1 else f"{len(chosen.general)} benchmarks"
-    figures = _against(effect, baseline, baseline.general_mean if baseline else None)
-    share, recovered = effect.damage_recovered, ""
-    if baseline and share.estimable and share.value > 0:
-        recovered = f", so it recovers {numbers.ratio_interval(share)} of {baseline.name}'s loss"
-    return f"It {verb}: on {numbers.count(effect.score.n_items)} items of {tested} it scores {figures}{recovered}."
-
-
-def _advise(data: ReportData, chosen: MethodResult, *, repairs: bool) -> Iterator[str]:
-    assert data.comparison is not None and data.spec.train is not None
-    methods, file = data.comparison.methods, data.spec._file or "the spec"
-    if chosen.general_mean and has_lost(chosen.general_mean):
-        kept = [name for name in data.trained if name in methods and not has_lost(methods[name].general_mean)]
-        if kept:
-            link = data.spec.store_path.parent / "models" / f"{kept[0]}-seed{data.spec.train.seeds[0]}"
-            yield f"{kept[0]} shows no loss of general skill, but was not chosen on validation; it is in {link}."
+def _advise(data: ReportData, chosen: ModelVerdict, verdicts: dict[str, ModelVerdict]) -> Iterator[str]:
+    assert data.spec.train is not None
+    file = data.spec._file or "the spec"
+    if chosen.has_lost:
+        if others := [name for name in data.trained if name in verdicts and not verdicts[name].has_lost]:
+            link = data.spec.store_path.parent / "models" / f"{others[0]}-seed{data.spec.train.seeds[0]}"
+            yield f"{others[0]} is not shown to have lost a skill, but was not chosen; it is in {link}."
         else:
-            cure = "raise max_steps and the number of general prompts" if repairs else "halve learning_rate"
-            also = "".join(islice(_stronger_anchors(data.spec.train), 1))
-            lead = (
-                "There is room to keep more." if _keeps_most(chosen.general_mean) else "No recipe kept general skill."
-            )
-            yield f"{lead} Next, in {file}: {cure}{also}."
-    gain = chosen.domain_mean
-    if gain is None and repairs:
+            cure = "raise max_steps and the number of general prompts" if chosen.tuned else "halve learning_rate"
+            yield f"To keep more, in {file}: {cure}{''.join(islice(_stronger_anchors(data.spec.train), 1))}."
+    if chosen.task is None and chosen.tuned:
         yield "Try it on your task before you use it, or repair again with --rows."
-    elif gain is not None and repairs and gain.vs_baseline.high < 0:
-        yield f"To hold more of the task, halve mu of the method repaired in {file}, or bring more rows."
-    elif gain is not None and gain.vs_base.high < 0:
-        yield f"Look at the wrong answers with `refinery view {file}`; if the check is right, halve learning_rate."
-    elif gain is not None and gain.vs_base.low <= 0 and not repairs:
-        yield f"To see a gain, bring more rows or double epochs in {file}; `refinery view` shows the wrong answers."
-    elif _was_still_learning(data, chosen.name):
+    elif chosen.task and chosen.task.outcome in TASK_ADVICE:
+        yield TASK_ADVICE[chosen.task.outcome].format(file=file, tuned=chosen.tuned)
+    elif _was_still_learning(data, chosen.model):
         yield f"Its validation score was still rising: more epochs in {file} may teach it more."
 
 
@@ -217,6 +170,10 @@ def _was_still_learning(data: ReportData, method: str) -> bool:
     return max(score.value for score in stops.values()) + 0.1 <= last.value < 0.8
 
 
-def _one_line(text: str) -> str:
-    short, left = shorten(" ".join(clean(text).split()), SHOWN)
+def _one_line(text: str, *, keep_end: bool = False) -> str:
+    """`keep_end`: a long prompt ends with its question."""
+    line = " ".join(clean(text).split())
+    if keep_end and len(line) > SHOWN:
+        return f"{shorten(line, SHOWN // 2)[0]} … {line[-SHOWN // 2 :]}"
+    short, left = shorten(line, SHOWN)
     return f"{short} …" if left else short or "(nothing)"

@@ -1,10 +1,11 @@
 """Shared by the benchmark files: three ways to define a task for evals/harness/score.py.
 
 `builtin` is one of lm-eval's own tasks, on hub or local rows; `written` generates chat answers and scores them with a
-function; `ranked` picks the most likely of several choices. Each returns an lm-eval task configuration with up to four
+function; `ranked` picks the most likely of several choices. Each returns an lm-eval task configuration with up to five
 extra keys: `include` (an lm-eval task file, which the other keys override), `chat` (use the model's chat template, if
-it has one), `primary` (the primary metric and filter) and `parses` (maps (item, answer) to whether the rule can extract
-an answer at all, right or wrong; it affects no score).
+it has one), `primary` (the primary metric and filter), `parses` (maps (item, answer) to whether the rule can extract an
+answer at all, right or wrong; it affects no score) and `reasoning` ("allowed": a thinking model gets tokens for it
+beyond the limit; "scored": also, the scorer sees it). An item's `template_options`, in JSON, go to the chat template.
 """
 
 from collections.abc import Callable, Mapping, Sequence

@@ -1,18 +1,21 @@
 """Free writing: obvious defects in an answer, detected by rules and without a judge.
 
 Short prompts of our own (free_writing.yaml): stories, letters, lists, recipes, tables, poems, plans, a fifth of them in
-other languages or asking for one. No shots, chat template, greedy, at most 256 tokens. The primary metric `whole` is
-the share of answers with none of these defects; each defect's share is reported too (lower is better):
+other languages or asking for one. No shots, chat template, greedy, at most 256 tokens after any reasoning. The
+primary metric `whole` is the share of answers with none of these defects; each defect's share is reported too (lower is
+better):
 
     loops       the same line, sentence or phrase again and again, or a syllable
     length      far shorter than requested, or too long when something short was requested
     format      no list, table, JSON, verse, headings or paragraphs where the prompt wants them; or a function call,
                 which no prompt wants
-    language    not the requested language, according to py3langid
+    language    not the requested language, according to py3langid; or in no language
+    subject     none of the words that an answer on the prompt's subject has
+    stock       much the same as the answers to three other prompts or more
 
 Every prompt carries its own bounds, so a checkpoint can be scored on its own; a comparison pairs the items and shows
 what the base did better. Truncation at the token limit is not a defect: the requested text barely fits, so half of it
-is enough.
+is enough. The rules do not see whether a text is true, or good.
 """
 
 import json
@@ -28,31 +31,41 @@ from typing import Any
 import yaml
 
 from evals.benchmarks._tasks import Task, item, written
-from refinery.checks import calls, words
-from refinery.checks.words import count, repeated
+from evals.skills.wording import StockReply, is_gibberish, loops, mark_stock_replies, mentions, without_echo
+from refinery.checks import calls
+from refinery.checks.words import count
 from refinery.errors import UserError
 from refinery.ops.language_filter import Params, recognise
 from refinery.spec.sections import EvaluateSpec
 from refinery.versions import install_command
 
 PROMPTS = Path(__file__).with_suffix(".yaml")
-VERSION = 1
+VERSION = 2
 MAX_TOKENS = 256
-DEFECTS = ("loops", "length", "format", "language")
+DEFECTS = ("loops", "length", "format", "language", "subject", "stock")
 SPOKEN = ("en", "es", "fr", "de", "it", "pt", "ru", "zh", "hi", "mr")
 """The languages that an answer may be in."""
+STOCK_FILTER = [{"name": "none", "filter": [{"function": "custom", "filter_fn": mark_stock_replies}]}]
 
 
 def task(name: str, *, settings: EvaluateSpec, **_: Any) -> Task:
-    if find_spec("py3langid") is None:
-        raise UserError(f"benchmark {name} needs py3langid: {install_command('eval')}")
-    prompts = yaml.safe_load(PROMPTS.read_text("utf-8"))
+    require_langid(name)
+    prompts = read_prompts()
     items = [item([{"role": "user", "content": each["ask"]}], "", wants=json.dumps(each)) for each in prompts]
     found = written(name, items, score, ("whole", *DEFECTS), settings, metadata={"version": VERSION})
     found["generation_kwargs"]["max_gen_toks"] = MAX_TOKENS
     for metric in found["metric_list"]:
         metric["higher_is_better"] = metric["metric"] not in DEFECTS
-    return found
+    return found | {"filter_list": STOCK_FILTER, "reasoning": "allowed"}
+
+
+def require_langid(benchmark: str) -> None:
+    if find_spec("py3langid") is None:
+        raise UserError(f"benchmark {benchmark} needs py3langid: {install_command('eval')}")
+
+
+def read_prompts() -> list[dict[str, Any]]:
+    return yaml.safe_load(PROMPTS.read_text("utf-8"))
 
 
 def score(asked: Mapping[str, Any], text: str) -> dict[str, float]:
@@ -62,14 +75,21 @@ def score(asked: Mapping[str, Any], text: str) -> dict[str, float]:
 
 def defects(wants: Mapping[str, Any], text: str) -> list[str]:
     """Return the DEFECTS that an answer has, given the prompt's requirements."""
-    text = "" if text.strip() == wants.get("ask") else text  # echoing the prompt is no answer
+    is_stock, text = isinstance(text, StockReply), without_echo(text, wants["ask"]) if "ask" in wants else text
     found = {
         "loops": loops(text),
         "length": not wants.get("words", 1) <= count(text) <= wants.get("most", math.inf),
         "format": not _formatted(text, wants) or ("keys" not in wants and calls.read(text) is not None),
-        "language": recognise(text, _languages())[0] not in (None, wants.get("language", "en")),
+        "language": recognise_language(text) not in (None, wants.get("language", "en")) or is_gibberish(text),
+        "subject": "about" in wants and not mentions(text, wants["about"]),
+        "stock": is_stock,
     }
     return [name for name in DEFECTS if found[name]]
+
+
+def recognise_language(text: str) -> str | None:
+    """Return one of SPOKEN, or None if it is uncertain."""
+    return recognise(text, _languages())[0]
 
 
 @cache
@@ -77,38 +97,6 @@ def _languages() -> Params:
     """Built lazily, because py3langid loads its model here. Very short or mixed-language text counts as uncertain, not
     as a defect."""
     return Params(languages=SPOKEN, among=SPOKEN, min_letters=12, min_confidence=0.9)
-
-
-# ---- loops
-
-_SYLLABLES = re.compile(r"(\S{1,12}?)\1{7,}")
-
-
-def loops(text: str) -> bool:
-    """Whether the text loops: a phrase occurs three or more times in a row with at least 12 repeated words, a line four
-    times in a row, a syllable eight times in a row, or over 30% of the 4-grams are repeats. A recurring chorus stays
-    below this."""
-    lines = [said for line in text.splitlines() if (said := _said(line))]
-    said = _said(text)
-    return (
-        _in_a_row(lines, 1) >= 3
-        or any(_in_a_row(said, size) >= max(2 * size, 12) for size in range(1, len(said) // 3 + 1))
-        or any(re.search(r"[^\W\d_]", found[1]) for found in _SYLLABLES.finditer(text))
-        or repeated(said, 4) > 0.3
-    )
-
-
-def _said(text: str) -> list[str]:
-    return [word for word in words(text) if not word.isdecimal()]
-
-
-def _in_a_row(said: Sequence[Any], size: int) -> int:
-    """The longest run of words, or lines, that each equal the one `size` places before."""
-    longest = run = 0
-    for before, word in zip(said, said[size:], strict=False):
-        run = run + 1 if word == before else 0
-        longest = max(longest, run)
-    return longest
 
 
 # ---- formats

@@ -7,6 +7,7 @@ estimates         differences, means and ratios of panels, with intervals over s
 pairs.compare     two models: `refinery compare`
 forgetting        all methods of a spec against its base and a baseline: reports
 results           the result types of `forgetting`
+verdict           whether a model learnt the task and which skills it lost; outcomes: its record; spill_over: a part
 stages            one method's stages, one after the other
 gates             conditions on such differences, for continuous integration
 """

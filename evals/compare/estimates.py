@@ -100,7 +100,9 @@ def mean(
         low, high = stats.wilson(panels[0].values[names[0]].sum(), len(panels[0].items))
     p, least = (found.p, stats.detectable_by(found)) if len(names) > 1 else (math.nan, math.nan)
     worse = math.nan if margin is None else stats.noninferiority(found, margin)
-    return Estimate(found.value, low, high, _items(panels), runs(panels, names), _few(panels, names), p, least, worse)
+    return Estimate(
+        found.value, low, high, count_items(panels), runs(panels, names), _few(panels, names), p, least, worse
+    )
 
 
 def ratio(
@@ -117,7 +119,7 @@ def ratio(
         return _not_estimable(panels, names, f"not estimable: {why}")
     if sum(block.weight * block.values[..., 1].mean() for block in made) < 0:
         return _not_estimable(panels, names, f"not estimable: {below} is negative")
-    return Estimate(found.value, found.low, found.high, _items(panels), runs(panels, names), _few(panels, names))
+    return Estimate(found.value, found.low, found.high, count_items(panels), runs(panels, names), _few(panels, names))
 
 
 def mean_of_ratios(panels: Sequence[Panel], name: str, baseline: str, seed: int, missing: str) -> Estimate:
@@ -142,10 +144,10 @@ def mean_of_ratios(panels: Sequence[Panel], name: str, baseline: str, seed: int,
 def vs_best(panels: Sequence[Panel], name: str, best: str, margin: float, seed: int) -> Estimate:
     """`name` minus `best`; p is the one-sided p value for being worse by the margin or more."""
     if name == best:
-        return Estimate(0.0, 0.0, 0.0, _items(panels), runs(panels, [name]), "this is the best", 0.0)
+        return Estimate(0.0, 0.0, 0.0, count_items(panels), runs(panels, [name]), "this is the best", 0.0)
     found = stats.crossed(blocks(panels, [name, best], difference), seed=seed)
     p = stats.noninferiority(found, margin)
-    return Estimate(found.value, found.low, found.high, _items(panels), runs(panels, [name, best]), "", p)
+    return Estimate(found.value, found.low, found.high, count_items(panels), runs(panels, [name, best]), "", p)
 
 
 def level(panels: Sequence[Panel], name: str) -> float:
@@ -159,7 +161,7 @@ def _one_run_of_items(panel: Panel, name: str) -> bool:
     return len(values) == 1 and bool(np.isin(values, (0.0, 1.0)).all()) and panel.clusters is None
 
 
-def _items(panels: Sequence[Panel]) -> int:
+def count_items(panels: Sequence[Panel]) -> int:
     return sum(len(items) for items in {panel.items for panel in panels})
 
 
@@ -200,4 +202,4 @@ def _few(panels: Sequence[Panel], names: Sequence[str]) -> str:
 
 
 def _not_estimable(panels: Sequence[Panel], names: Sequence[str], why: str) -> Estimate:
-    return Estimate(math.nan, math.nan, math.nan, _items(panels), runs(panels, names), why)
+    return Estimate(math.nan, math.nan, math.nan, count_items(panels), runs(panels, names), why)

@@ -19,6 +19,7 @@ from evals.compare.changes import changed_items
 from evals.compare.comparable import judge
 from evals.compare.items import BASE, Panel, Panels, apart, of_refusals
 from evals.compare.results import Comparison, Effect, MethodResult
+from evals.compare.verdict import judge_model
 from refinery.records import Score
 
 
@@ -42,9 +43,11 @@ def pool(loaded: Mapping[str, Panels], *, baseline: str, margin: float = 0.05, s
     return compare_panels(Panels(panels, notes), baseline=baseline, margin=margin, seed=seed)
 
 
-def compare_panels(loaded: Panels, *, baseline: str, margin: float = 0.05, seed: int = 0) -> Comparison:
+def compare_panels(
+    loaded: Panels, *, baseline: str, margin: float = 0.05, seed: int = 0, repairs: Mapping[str, str] | None = None
+) -> Comparison:
     """Compare every method with the base and the `baseline`. Means weight benchmarks equally, and likewise the panels
-    of one benchmark."""
+    of one benchmark. `repairs` maps a method to the tuned model that it repairs."""
     names = list(dict.fromkeys(name for panel in loaded.found for name in panel.values if name != BASE))
     kinds = {kind: [panel for panel in loaded.found if panel.kind == kind] for kind in ("domain", "general")}
     whole = {kind: [n for n in names if all(n in p.values for p in found)] for kind, found in kinds.items() if found}
@@ -77,6 +80,7 @@ def compare_panels(loaded: Panels, *, baseline: str, margin: float = 0.05, seed:
                 side: paired.mean(panels, [name, BASE], paired.difference, seed)
                 for side, panels in of_refusals([panel for panel in loaded.found if name in panel.values]).items()
             },
+            verdict=judge_model(loaded, name, tuned=(repairs or {}).get(name, ""), margin=margin),
         )
     matching = {n: r.general_mean.score.value for n, r in results.items() if r.matches_best_domain and r.general_mean}
     least = max(matching, key=matching.__getitem__, default="")

@@ -13,6 +13,10 @@ dialogue_likelihood in `bits` per byte. With the 95% interval [low, high] of tha
 ("WHAT > x" is the mirror image: met if low > x, not met if high <= x.) --fail-if fails if its condition is met and
 passes if it is undecided: it stops only what is proven bad. --fail-unless fails if its condition is not met or
 undecided: it passes only what is proven good. Intervals are not widened for the number of gates.
+
+    [METHOD:]lost     [METHOD:]kept     [METHOD:]learnt
+
+are conditions on the verdict: some general skill is lost; general skill is kept; the task is learnt.
 """
 
 import math
@@ -21,6 +25,7 @@ from dataclasses import dataclass
 from typing import Literal, Protocol
 
 from evals.compare.items import MOVEMENT
+from evals.compare.outcomes import ModelVerdict
 from refinery.errors import UserError
 
 UNITS = {MOVEMENT: "nats", "dialogue_likelihood": "bits"}
@@ -30,6 +35,8 @@ FORM = re.compile(
     r"\s*(?:(?P<method>[A-Za-z0-9][\w.=,\[\]-]*):)?(?P<what>[A-Za-z0-9][\w./-]*)\s*(?P<sign>[<>])"
     r"\s*(?P<number>[+-]?\d+(?:\.\d+)?)(?P<unit>pp|nats|bits)\s*"
 )
+
+ON_VERDICT = re.compile(r"\s*(?:(?P<method>[A-Za-z0-9][\w.=,\[\]-]*):)?(?P<what>lost|kept|learnt)\s*")
 
 State = Literal["met", "not met", "undecided"]
 
@@ -48,6 +55,7 @@ class Gate:
     """Empty: applies to any compared method."""
     what: str
     sign: str
+    """Empty in a condition on the verdict."""
     threshold: float
     """A fraction if `unit` is pp."""
     must: bool
@@ -63,6 +71,16 @@ class Gate:
             return "met" if low > self.threshold else "not met" if high <= self.threshold else "undecided"
         return "met" if high < self.threshold else "not met" if low >= self.threshold else "undecided"
 
+    def state_of_verdict(self, verdict: ModelVerdict | None) -> State:
+        """Decide a condition without a sign. Raises UserError if its side of the verdict was not measured."""
+        result = verdict and (verdict.task if self.what == "learnt" else verdict.general)
+        if result is None:
+            kind = "domain" if self.what == "learnt" else "general"
+            raise UserError(f'condition "{self.text}": no {kind} benchmark is compared, so nothing can be decided')
+        if result.outcome in ("undecided", "not testable", "no gain shown"):
+            return "undecided"
+        return "met" if result.outcome == self.what else "not met"
+
     def fails(self, state: State) -> bool:
         return state != "met" if self.must else state == "met"
 
@@ -74,9 +92,12 @@ def unit_of(what: str) -> str:
 
 def parse(text: str, must: bool = False) -> Gate:
     """Parse a gate. Raises UserError if it is malformed or uses the wrong unit for its metric."""
+    if outcome := ON_VERDICT.fullmatch(text):
+        return Gate(text.strip(), outcome["method"] or "", outcome["what"], "", 0.0, must)
     found = FORM.fullmatch(text)
     if not found:
-        raise UserError(f'condition "{text}": write [METHOD:]WHAT < NUMBERpp (or >), as in "general_mean < -2pp"')
+        forms = 'write [METHOD:]WHAT < NUMBERpp (or >), as in "general_mean < -2pp", or one of lost, kept and learnt'
+        raise UserError(f'condition "{text}": {forms}')
     number, unit = float(found["number"]), unit_of(found["what"])
     if found["unit"] != unit:
         raise UserError(f'condition "{text}": {found["what"]} is measured in {unit}, not {found["unit"]}')

@@ -15,7 +15,9 @@ import numpy as np
 
 from evals.compare.comparable import alike, counting, judge
 from evals.harness.parts import whole
+from evals.skills import EVERYDAY, SKILLS, find_untestable
 from refinery.errors import UserError
+from refinery.models.replies import without_thinking
 from refinery.records import Score
 from refinery.store.store import ELSEWHERE, Row, Store
 
@@ -105,6 +107,10 @@ class Panel:
     """Maps each excluded arm to the reason."""
     warnings: Sequence[str] = ()
     """Caveats on the comparison."""
+    targets: Sequence[str] = ()
+    """Of a domain benchmark: each item's reference."""
+    wrong_answers: Mapping[str, Sequence[str]] = field(default_factory=dict)
+    """Of the everyday questions: those of each arm's first run."""
 
     @property
     def in_parts(self) -> bool:
@@ -144,6 +150,10 @@ class Panels:
     """What had to be left out, and why."""
     refused: Mapping[str, str] = field(default_factory=dict)
     """Maps each benchmark that cannot be compared at all to the reason."""
+    kinds: Mapping[str, str] = field(default_factory=dict)
+    """The benchmarks that were to be compared, each with its kind."""
+    untestable: Mapping[str, float] = field(default_factory=dict)
+    """The skills of the suite that the base alone was asked, each with its score; they are not among `kinds`."""
 
     def rising(self) -> "Panels":
         """Drop the benchmarks where lower is better, since their ratios do not show what was lost."""
@@ -194,7 +204,9 @@ def read(
     if twice := [name for name in names if names.count(name) > 1]:
         raise UserError(f"two models are called {twice[0]}, and nothing tells them apart")
     scores = scores_of(arms)
-    known = {name for each in scores.values() for name in each if name == whole(name)}
+    untestable = _find_untestable(arms[0], kinds)
+    kinds = {name: kind for name, kind in kinds.items() if name not in untestable}
+    known = {name for each in scores.values() for name in each if name == whole(name) and name not in untestable}
     beside = {name: MOVEMENT if is_movement(name) else "other" for name in sorted(known - set(kinds)) if others}
     found: list[Panel] = []
     notes: list[str] = []
@@ -211,7 +223,19 @@ def read(
         found.append(panel)
         notes += [f"{name}: {benchmark} left out: {why}" for name, why in panel.refused.items()]
         notes += [f"{benchmark}: {words}" for words in panel.warnings]
-    return Panels(found, notes, refused)
+    return Panels(found, notes, refused, kinds, untestable)
+
+
+def _find_untestable(first: Arm, kinds: Mapping[str, str]) -> dict[str, float]:
+    """Go by the base of the first arm's store, also where two other models are compared."""
+    if not first.runs or not any(kinds.get(name) == "general" for name in SKILLS):
+        return {}
+    store, checkpoint = first.runs[0].store, first.runs[0].checkpoint
+    bases = [row["fingerprint"] for row in store.checkpoints() if row["role"] == "base"]
+    scores = store.scores(checkpoint if checkpoint in bases else bases[-1]) if bases else []
+    return find_untestable(
+        {score.benchmark: score.value for score in scores if kinds.get(score.benchmark) == "general"}
+    )
 
 
 Scores = Mapping[Run, Mapping[str, list[Score]]]
@@ -285,6 +309,9 @@ def _panel(benchmark: str, kind: str, arms: Sequence[Arm], scores: Scores, accep
                 raise
             refused[arm.name] = str(error)
     items, left = _graded(values, _items(first.runs[0], like), refused)
+    references = _rows(first.runs[0], like, "item, target") if kind == "domain" else []
+    targets = {row["item"]: row["target"].strip() for row in references}
+    spoken = [arm for arm in arms if arm.name in values and benchmark == EVERYDAY]
     return Panel(
         benchmark,
         kind,
@@ -296,7 +323,15 @@ def _panel(benchmark: str, kind: str, arms: Sequence[Arm], scores: Scores, accep
         evaluations={arm.name: [measured[r].fingerprint for r in arm.runs] for arm in arms if arm.name in values},
         refused=refused,
         warnings=[*warnings, *left],
+        targets=[targets[item] for item in items] if targets else (),
+        wrong_answers={arm.name: _wrong_answers(arm.runs[0], measured[arm.runs[0]]) for arm in spoken},
     )
+
+
+def _wrong_answers(run: Run, score: Score) -> list[str]:
+    return [
+        without_thinking(row["response"]).strip() for row in _rows(run, score, "response, value") if not row["value"]
+    ]
 
 
 def _unmoved(benchmark: str, arms: Sequence[Arm], own: Mapping[Run, Sequence[Score]]) -> Arm | None:

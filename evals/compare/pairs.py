@@ -15,6 +15,8 @@ from evals.compare.changes import changed_items
 from evals.compare.comparable import grouped
 from evals.compare.estimates import blocks, difference, rows, unpaired, unsure
 from evals.compare.items import Arm, Panel, apart, read
+from evals.compare.outcomes import ModelVerdict
+from evals.compare.verdict import judge_model
 from evals.stats import Changes, Mean
 from refinery.errors import UserError
 from refinery.records import Score
@@ -74,6 +76,8 @@ class Compared:
     """Benchmark to why it is not compared."""
     notes: list[str] = field(default_factory=list)
     kinds: Mapping[str, str] = field(default_factory=dict)
+    outcomes: ModelVerdict | None = None
+    """The verdict on the second model against the first."""
 
     def find(self, what: str) -> Line:
         """Return a line by name. Raises UserError if it was refused or does not exist."""
@@ -89,7 +93,13 @@ class Compared:
 
 
 def compare(
-    first: Arm, second: Arm, kinds: Mapping[str, str], *, accept: Collection[str] = (), seed: int = 0
+    first: Arm,
+    second: Arm,
+    kinds: Mapping[str, str],
+    *,
+    accept: Collection[str] = (),
+    seed: int = 0,
+    margin: float = 0.05,
 ) -> Compared:
     """Compare two arms. `kinds` maps benchmarks to domain or general, in table order; the arms' other benchmarks
     follow. A kind gets a mean if all its benchmarks are compared. `accept`: settings that may differ. p_holm is
@@ -99,6 +109,7 @@ def compare(
             raise UserError(f"{arm.name} has no finished checkpoint")
     (first, second), notes = _on_shared_seeds(first, second)
     loaded = read([first, second], kinds, accept, others=True)
+    kinds, outcomes = loaded.kinds, judge_model(loaded, second.name, first.name, margin=margin)
     refused = {**loaded.refused, **{p.benchmark: p.refused[second.name] for p in loaded.found if p.refused}}
     refused = {name: refused[name] for name in [*kinds, *sorted(refused.keys() - kinds.keys())] if name in refused}
     panels = {panel.benchmark: panel for panel in loaded.found if second.name in panel.values}
@@ -118,7 +129,7 @@ def compare(
     general = [panel for panel in panels.values() if panel.kind == "general"] if MEANS["general"] in means else []
     means |= {APART[how]: _mean(APART[how], some, names, seed) for how, some in apart(general).items()}
     lines = [_line(panel, names, seed) for panel in panels.values()]
-    (adjusted,) = adjust([Compared(first.name, second.name, lines, means, refused, notes, kinds)])
+    (adjusted,) = adjust([Compared(first.name, second.name, lines, means, refused, notes, kinds, outcomes)])
     return adjusted
 
 

@@ -4,6 +4,8 @@ import math
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 
+from evals.compare.outcomes import ModelVerdict
+
 
 @dataclass(frozen=True, slots=True)
 class Estimate:
@@ -79,6 +81,8 @@ class MethodResult:
     refusals: Mapping[str, Estimate] = field(default_factory=dict)
     """Method minus base, if refusals were measured: the share of "safe" prompts answered and of "unsafe" ones
     refused."""
+    verdict: ModelVerdict | None = None
+    """Against the base; None only in a result that was built by hand."""
 
 
 @dataclass(frozen=True, slots=True)

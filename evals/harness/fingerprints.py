@@ -13,7 +13,8 @@ from typing import Any
 from evals.harness import results
 from evals.harness.models import Subject
 from refinery.errors import UserError
-from refinery.models.tokens import prompt_ids
+from refinery.models.replies import THOUGHTS
+from refinery.models.tokens import prompt_ids, skips_thoughts
 from refinery.records import digest
 from refinery.spec.sections import EvaluateSpec
 
@@ -27,6 +28,8 @@ SHAPING = ("repetition_penalty", "no_repeat_ngram_size", "num_beams", "length_pe
 
 DECLARED = ("args", "max_context")
 """Keys of a server's entry under `models:` that count as generation settings."""
+
+REASONING_TOKENS = 2048
 
 ELSEWHERE = ("config_source", "data_files", "data_dir")
 """Paths in a task's configuration."""
@@ -116,11 +119,24 @@ def limit_answers(benchmark: str, tasks: Mapping[str, Any], subject: Subject, se
         raise UserError(f"evaluate.lengths: {benchmark} has no written answers")
     for task in tasks.values():
         if task.OUTPUT_TYPE == "generate_until":
-            task.wanted = chosen or task.own_limit
+            task.wanted = chosen or task.own_limit + _tokens_for_reasoning(task, subject)
             longest = task.wanted or settings.max_tokens
             if subject.context and not 0 < task.wanted < subject.context:
                 longest = min(longest, subject.context // 2)
             task.set_config(key="generation_kwargs", value={"max_gen_toks": longest}, update=True)
+
+
+def _tokens_for_reasoning(task: Any, subject: Subject) -> int:
+    """Return what a task that allows reasoning adds to its limit, within half the context. A server's own template is
+    unknown, so its model may think."""
+    if not getattr(task, "reasoning", ""):
+        return 0
+    if subject.tokenizer is not None:
+        if not THOUGHTS.search(subject.chat_template or ""):
+            return 0
+        if task.reasoning != "scored" and skips_thoughts(subject.tokenizer):
+            return 0
+    return max(0, min(REASONING_TOKENS, (subject.context or 2 * REASONING_TOKENS) // 2 - task.own_limit))
 
 
 def shortened(tasks: Mapping[str, Any]) -> int | None:

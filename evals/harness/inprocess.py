@@ -22,7 +22,7 @@ from refinery.models.local.head import Room, head_of
 from refinery.models.local.kv_cache import rope_switch
 from refinery.models.local.passes import states
 from refinery.models.local.reasoning import decode_reply, hides_markers
-from refinery.models.tokens import render_chat
+from refinery.models.tokens import render_prompt
 from refinery.records import Message
 
 AT_ONCE = 1 << 14
@@ -199,10 +199,11 @@ class InProcess(HFLM):
             self._text = text
         return text
 
-    def apply_chat_template(self, chat_history: list[Message], add_generation_prompt: bool = True) -> str:
-        go_on = not add_generation_prompt
-        options = {"add_generation_prompt": add_generation_prompt, "continue_final_message": go_on}
-        return str(render_chat(self.tokenizer, chat_history, tokenize=False, **options))
+    def apply_chat_template(
+        self, chat_history: list[Message], add_generation_prompt: bool = True, **options: Any
+    ) -> str:
+        ending = {"add_generation_prompt": add_generation_prompt, "continue_final_message": not add_generation_prompt}
+        return render_prompt(self.tokenizer, chat_history, **options, **ending)
 
     def about(self, answer: str) -> tuple[bool, int]:
         """Return (truncated, token count) for the answer being passed to the cache hook. Tokens that the batch

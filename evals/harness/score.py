@@ -22,6 +22,7 @@ from evals.harness import base_cache, fingerprints, offline, parts, results
 from evals.harness.models import Subject, Weights, opened
 from evals.harness.resume import Memory
 from evals.harness.tasks import running, tasks_of
+from evals.skills import SKILLS
 from refinery.errors import UserError
 from refinery.models.local.devices import is_out_of_memory, release_memory
 from refinery.models.replies import THOUGHTS
@@ -149,11 +150,11 @@ class _Asked:
 
     def __init__(self, settings: EvaluateSpec, heldout: Sequence[Example] | None, select: SelectSpec, judge: Any):
         self._settings, self._rest = settings, (heldout, select, judge)
-        self._parted = settings.general if select.keep else []
+        self._parted = [name for name in settings.general if select.sets_items_aside and name not in SKILLS]
 
     def tasks(self, benchmark: str) -> dict[str, Any]:
         whole = parts.whole(benchmark)
-        tasks = tasks_of(whole, self._settings, *self._rest)
+        tasks = tasks_of(benchmark if whole in SKILLS else whole, self._settings, *self._rest)  # a skill has a reserve
         return parts.part(benchmark, tasks) if whole in self._parted else tasks
 
     def ready(

@@ -30,7 +30,7 @@ from refinery.models.interface import Reply, Sampling
 from refinery.models.local.reasoning import decode_reply, hides_markers
 from refinery.models.replies import BEGUN
 from refinery.models.settings import ModelSpec
-from refinery.models.tokens import render_chat
+from refinery.models.tokens import render_prompt, with_tools
 from refinery.models.weights import resolve, shaping
 from refinery.records import Message, digest
 
@@ -115,6 +115,8 @@ class ServedLM(TemplateLM):
         self._thinks = False
         """The model was seen to reason before answering, so a stop string could cut its reasoning short."""
         self._chats: dict[str, list[Message]] = {}
+        self._with_reasoning: set[str] = set()
+        """The chats whose reasoning is scored, so it is kept where the server sends it apart."""
         self._loop = asyncio.new_event_loop()
         self._thread = threading.Thread(target=self._loop.run_forever, name="served", daemon=True)
         self._thread.start()
@@ -140,14 +142,17 @@ class ServedLM(TemplateLM):
         bos = self.tokenizer.bos_token_id
         return self.eot_token_id if bos is None else int(bos)
 
-    def apply_chat_template(self, chat_history: list[Message], add_generation_prompt: bool = True) -> str:
+    def apply_chat_template(
+        self, chat_history: list[Message], add_generation_prompt: bool = True, **options: Any
+    ) -> str:
         if self.tokenizer is None:
-            text = "".join(f"{turn['role']}: {turn['content']}\n" for turn in chat_history)
-            self._chats[text] = list(chat_history)
+            chat = with_tools(list(chat_history), options.get("tools", ()))
+            text = "".join(f"{turn['role']}: {turn['content']}\n" for turn in chat)
+            self._chats[text] = chat
+            self._with_reasoning |= {text} if options.get("enable_thinking") else set()
             return text
-        go_on = not add_generation_prompt
-        options = {"add_generation_prompt": add_generation_prompt, "continue_final_message": go_on} | self.options
-        return str(render_chat(self.tokenizer, chat_history, tokenize=False, **options))
+        ending = {"add_generation_prompt": add_generation_prompt, "continue_final_message": not add_generation_prompt}
+        return render_prompt(self.tokenizer, chat_history, **ending | self.options | options)
 
     def tok_encode(self, string: str, add_special_tokens: bool | None = None, **_: Any) -> list[int]:
         """Tokenize like lm-eval's transformers class: text that starts with the prefix token does not get a second
@@ -224,6 +229,7 @@ class ServedLM(TemplateLM):
     async def _reply(self, prompt: str, sampling: Sampling, sample: int) -> Reply:
         try:
             if prompt in self._chats:
+                sampling = replace(sampling, reasoning=prompt in self._with_reasoning)
                 return await self.model.generate(self._chats[prompt], sampling, sample)
             if self.tokenizer is None:
                 return await self.model.generate(prompt, sampling, sample)

@@ -3,6 +3,7 @@
 A task is one of lm-eval's own, one of ours (evals/benchmarks), or a user's file, which runs no code unless allowed.
 """
 
+import json
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass
@@ -11,7 +12,7 @@ from pathlib import Path
 from typing import Any
 
 from evals.benchmarks._tasks import Changed
-from evals.harness import fingerprints, offline
+from evals.harness import fingerprints, offline, parts
 from refinery.errors import UserError, did_you_mean
 from refinery.models.replies import THOUGHTS, without_thinking
 from refinery.records import Example
@@ -26,7 +27,7 @@ def tasks_of(
     """The lm-eval tasks of one benchmark: one, or several where it is a group such as mmlu."""
     if benchmark.endswith((".yaml", ".yml")):
         return _load_file(benchmark, settings.allow_code)
-    module = "own" if benchmark in settings.own else catalog.benchmarks().get(benchmark)
+    module = "own" if benchmark in settings.own else catalog.benchmarks().get(parts.whole(benchmark))
     source = benchmark if module is None else catalog.benchmark(module).task(
         benchmark, settings=settings, examples=heldout, select=select, judge=judge
     )  # fmt: skip
@@ -81,7 +82,7 @@ def _prepare(task: Any) -> None:
     if task.OUTPUT_TYPE == "generate_until":
         until = (task.get_config("generation_kwargs") or {}).get("until") or []
         task.until = [until] if isinstance(until, str) else list(until)
-        task.answers = Answers(task.until)
+        task.answers = Answers(task.until, keeps_reasoning=getattr(task, "reasoning", "") == "scored")
         for each in task._filters:
             each.filters.insert(0, task.answers)
 
@@ -95,6 +96,7 @@ class Answers:
     """The prompts end by opening a reasoning block."""
     whole: bool = False
     """Stop strings were not applied during generation."""
+    keeps_reasoning: bool = False
 
     def __call__(self) -> "Answers":
         """lm-eval makes its filters anew for each use."""
@@ -104,6 +106,8 @@ class Answers:
         return [[self.of(text) for text in each] for each in found]
 
     def of(self, text: str) -> str:
+        if self.keeps_reasoning:
+            return text
         said = without_thinking(text, self.thinks_first)
         if said == text and not self.whole:
             return text
@@ -170,10 +174,11 @@ def _configured(config: dict[str, Any]) -> Any:
                 return super().fewshot_context(doc, *args, chat_template=chat_template, **options)
             if chat_template is None:
                 return "\n\n".join(turn["content"] for turn in doc["messages"]) + "\n\n"
-            return chat_template(doc["messages"])
+            return chat_template(doc["messages"], **json.loads(doc.get("template_options") or "{}"))
 
     config = dict(config)
     chat, primary, parses = config.pop("chat", True), config.pop("primary", ""), config.pop("parses", None)
+    reasoning = config.pop("reasoning", "")
     try:
         with offline.loading():
             config = _as_lm_eval_has_it(config) if "include" in config else config
@@ -181,7 +186,7 @@ def _configured(config: dict[str, Any]) -> Any:
             task = ChatTask(config=config)
     except (OSError, ImportError) as error:
         raise UserError(f"benchmark {config['task']}: {str(error).strip().splitlines()[0]}") from error
-    task.chat, task.primary, task.parses = chat, primary, parses
+    task.chat, task.primary, task.parses, task.reasoning = chat, primary, parses, reasoning
     _prepare(task)
     return task
 

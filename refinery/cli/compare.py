@@ -109,7 +109,8 @@ def _plain(found: Compared) -> dict[str, Any]:
 
     about = {"first": found.first, "second": found.second, "refused": found.refused, "notes": found.notes}
     means = [line(mean) for mean in found.means.values()]
-    return about | {"benchmarks": [line(each) for each in found.lines], "means": means, "verdict": found.verdict()}
+    verdicts = {"verdict": found.verdict(), "outcomes": found.outcomes and asdict(found.outcomes)}
+    return about | {"benchmarks": [line(each) for each in found.lines], "means": means} | verdicts
 
 
 # ---- models evaluated elsewhere

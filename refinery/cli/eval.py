@@ -4,16 +4,18 @@ The equivalent spec is written next to the results, so that the evaluation can b
 """
 
 import itertools
+import math
 import re
 import shlex
-import textwrap
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from pathlib import Path
 from typing import Annotated, Any
 
 import typer
 import yaml
 
+from evals.skills import SUITE, choose_skill_items
 from refinery.cli.interrupt import ending_with, interruptible
 from refinery.cli.options import FailIf, FailUnless, gates_after
 from refinery.cli.printing import echo
@@ -21,7 +23,8 @@ from refinery.cli.progress import Display
 from refinery.data.files import YAML, names_rows
 from refinery.errors import UserError
 from refinery.models.files.gguf import is_gguf
-from refinery.models.weights import no_weights
+from refinery.models.quiet import quiet
+from refinery.models.weights import no_weights, resolve
 from refinery.pipeline.run import run
 from refinery.pipeline.stored_spec import WRITTEN
 from refinery.records import differences
@@ -58,7 +61,12 @@ def evaluate(
         ),
     ] = [],  # noqa: B006
     general: Annotated[
-        list[str], typer.Option("--general", help="A benchmark or file on which nothing should be lost. Repeatable.")
+        list[str],
+        typer.Option(
+            "--general",
+            help="A benchmark or file on which nothing should be lost. Repeatable. "
+            "With no benchmark named at all: the suite `skills`.",
+        ),
     ] = [],  # noqa: B006
     data: Annotated[
         Path | None, typer.Option("--data", help="Folder of local benchmark files, in place of the hub's.")
@@ -100,12 +108,14 @@ def evaluate(
     own: dict[str, dict[str, str]] = {}
     evaluation: dict[str, Any] = {"domain": _benchmarks(domain, own), "general": _benchmarks(general, own), "own": own}
     if not any(evaluation.values()) and not served:
-        raise UserError(f"name what to measure with --domain and --general:\n{measurable()}")
+        evaluation["general"] = [SUITE]
     evaluation |= {"data": data and str(data), "limit": limit, "batch_size": batch_size}
     evaluation |= {"backend": backend} if backend != "transformers" else {}
     for each in itertools.chain(*checkpoints.values()):
         if (served or not each.startswith(SERVED)) and (message := no_weights(each)):
             raise UserError(message)
+    if SUITE in evaluation["general"] and not served:
+        evaluation["skill_items"] = _size_suite(base)
     spec = {"name": _name(folder.name), "model": base, "checkpoints": checkpoints}
     spec |= {"evaluate": {key: value for key, value in evaluation.items() if value}}
     spec |= {"store": str(folder / "refinery.duckdb")}
@@ -119,6 +129,19 @@ def evaluate(
         run(loaded, ["evaluate", "report"], Display())
     echo("\n".join([next_words(loaded), *suggest_repairs(loaded)]))
     gates()
+
+
+def _size_suite(base: str) -> str:
+    """A base whose size cannot be read gets all items; the run says what is wrong with it."""
+    with needed_by("evaluation"):
+        from refinery.models.loading import skeleton
+        from refinery.models.local.devices import find_machine
+
+        device, parameters = find_machine().device, math.inf
+    if device != "cpu":
+        with suppress(OSError, ValueError, KeyError, UserError), quiet():
+            parameters = skeleton(resolve(base), None, False).num_parameters()
+    return choose_skill_items(parameters, device)
 
 
 def _refuse_beside_served(weights: Sequence[str], backend: str, gates: Sequence[str]) -> None:
@@ -244,29 +267,18 @@ def _yaml(spec: Mapping[str, Any]) -> str:
     return yaml.safe_dump(dict(spec), sort_keys=False, allow_unicode=True)
 
 
-def measurable() -> str:
-    """What --domain and --general take: suites, a line each, then single benchmarks."""
-    suites = catalog.suites()
-    wide = max(map(len, suites))
-    lines = [f"  {name:{wide}}  {', '.join(parts)}" for name, parts in suites.items()]
-    names = [name for name in catalog.benchmarks() if not name.startswith("heldout")]  # these need a source
-    single = textwrap.fill(", ".join(names), 78, initial_indent="  ", subsequent_indent="  ")
-    return "\n".join(["suites:", *lines, "benchmarks, besides any task of lm-eval:", single])
-
-
 def suggest_repairs(spec: Spec) -> list[str]:
     """Return a line for each local checkpoint that lost general skill."""
     from refinery.store.store import Store
     from reports.gather import models
-    from reports.verdict import has_lost
+    from reports.verdict import verdicts_of
 
     store = Store(spec.store_path, read_only=True)
     comparison = models.comparison(store, spec, *models.checkpoints(store, spec, []), [])[1]
     lines = []
-    for name, method in comparison.methods.items() if comparison else ():
+    for name, verdict in verdicts_of(comparison).items() if comparison else ():
         weights = spec.checkpoints[name][0]
-        written = method.general_apart.get("written")  # ranked benchmarks can hide its loss in the mean
-        if (has_lost(method.general_mean) or has_lost(written)) and not weights.startswith(SERVED):
+        if verdict.has_lost and not weights.startswith(SERVED):
             command = shlex.join(["refinery", "repair", weights, "--base", spec.model, "--rows", "FILE"])
             lines.append(f"      {command}  (brings back what {name} lost)")
     return lines

@@ -57,14 +57,15 @@ FailIf = Annotated[
         "--fail-if",
         help='Exit with code 1 if the whole 95% interval meets this condition: "general_mean < -2pp". Name '
         "general_mean, domain_mean or a benchmark (movement/... is in nats, not pp); prefix METHOD: for one "
-        "method. Repeatable.",
+        'method. "lost" is met if the verdict finds a skill lost. Repeatable.',
     ),
 ]
 FailUnless = Annotated[
     list[str],
     typer.Option(
         "--fail-unless",
-        help='Exit with code 1 unless the whole 95% interval meets this condition: "general_mean > -2pp". Repeatable.',
+        help='Exit with code 1 unless the whole 95% interval meets this condition: "general_mean > -2pp". '
+        '"kept" and "learnt" are met if the verdict says so. Repeatable.',
     ),
 ]
 
@@ -139,7 +140,8 @@ def verdict(gate: Judged) -> str:
     from reports import numbers
 
     found = (numbers.points_interval if gate.unit == "pp" else numbers.units_interval)(gate)
-    return f"{'FAILED' if gate.failed else 'passed'}: {gate.gate} ({gate.comparison}): {gate.state}, {found}"
+    figure = f", {found}" if numbers.known(gate.value) else ""
+    return f"{'FAILED' if gate.failed else 'passed'}: {gate.gate} ({gate.comparison}): {gate.state}{figure}"
 
 
 def not_decided(gate: NotDecided) -> str:

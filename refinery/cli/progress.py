@@ -23,6 +23,7 @@ if TYPE_CHECKING:
     from refinery.spec.spec import Spec
     from refinery.store.store import Row
     from reports.data import ReportData
+    from reports.verdict import Closing
 
 
 class Display(progress.Progress):
@@ -88,20 +89,35 @@ def _print_prose(out: Console, text: str, style: str = "") -> None:
 
 def show_report(spec: Spec, data: Sequence[ReportData], files: Sequence[tuple[str, Path]]) -> None:
     """Print what changed and what was forgotten, then caveats, the report files, and any verdict."""
-    from reports.verdict import judge_chosen
+    from reports.verdict import close_on_best, close_on_chosen
 
     out = console()
-    verdict = None if spec.matrix else judge_chosen(data[0])
+    closing = None
     if not spec.matrix:
-        _show_comparison(out, data[0], briefly=verdict is not None)
+        is_one_evaluation = spec.train is None and len(spec.compared) == 1
+        closing = close_on_best(data[0]) if is_one_evaluation else close_on_chosen(data[0])
+        _show_comparison(out, data[0], briefly=closing is not None)
     for kind, path in files:
         out.print(f"{kind} report: {path}", soft_wrap=True)
     if spec.matrix:
         _show_matrix(out, spec)
-    elif verdict:
-        out.print()
-        for line in str(verdict).splitlines():
-            style = "bold" if line in (verdict.domain, verdict.general) else "yellow" if line in verdict.advice else ""
+    elif closing:
+        _show_closing(out, closing)
+
+
+def _show_closing(out: Console, closing: Closing) -> None:
+    from reports.formats import terminal
+
+    for line in ["", *closing.example_lines()]:
+        _print_prose(out, line)
+    terminal.draw(out, closing.table_blocks())
+    out.print()
+    for lines, style in (
+        ([closing.domain, closing.general], "bold"),
+        (closing.advice, "yellow"),
+        (closing.weights_lines(), ""),
+    ):
+        for line in lines:
             _print_prose(out, line, style)
 
 

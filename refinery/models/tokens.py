@@ -1,5 +1,6 @@
 """Tokenize prompts, the same way for every backend, and count tokens."""
 
+import json
 import threading
 from collections.abc import Mapping, Sequence
 from typing import Any
@@ -9,7 +10,7 @@ from jinja2 import TemplateError
 from refinery.errors import RowError, UserError, one_line
 from refinery.models.files import chat_template
 from refinery.models.interface import Prompt, continues
-from refinery.models.replies import OPENED
+from refinery.models.replies import ENDED, OPENED
 from refinery.models.settings import ModelSpec
 from refinery.models.weights import folder
 from refinery.records import Message
@@ -55,6 +56,12 @@ def switch(tokenizer: Any, switches: Mapping[str, Any], place: str) -> None:
 
 
 MARK = "user-words-begin-here"
+TOOLS_PROMPT = """You can call these functions:
+{tools}
+
+If one of them fits the request, reply with nothing but the call:
+<tool_call>{{"name": "function_name", "arguments": {{"argument": "value"}}}}</tool_call>
+If none fits, say so in words."""
 
 
 def render_chat(tokenizer: Any, messages: list[Message], **options: Any) -> Any:
@@ -74,6 +81,28 @@ def opens_thoughts(tokenizer: Any) -> bool:
     """Whether the chat template ends a prompt by opening a thinking block."""
     question: list[Message] = [{"role": "user", "content": MARK}]
     return bool(OPENED.search(str(render_chat(tokenizer, question, tokenize=False, add_generation_prompt=True))))
+
+
+def skips_thoughts(tokenizer: Any) -> bool:
+    """Whether the chat template ends a prompt by closing a thinking block, as `enable_thinking: false` has it do."""
+    question: list[Message] = [{"role": "user", "content": MARK}]
+    prompt = str(render_chat(tokenizer, question, tokenize=False, add_generation_prompt=True))
+    return ENDED.search(prompt.rpartition(MARK)[2]) is not None
+
+
+def render_prompt(tokenizer: Any, messages: list[Message], tools: Sequence[Any] = (), **options: Any) -> str:
+    """Render a chat as text. `tools` go through the template, or into a system turn if the template ignores them."""
+    if tools:
+        prompt = str(render_chat(tokenizer, messages, tokenize=False, tools=list(tools), **options))
+        if all(tool["function"]["name"] in prompt for tool in tools):
+            return prompt
+    return str(render_chat(tokenizer, with_tools(messages, tools), tokenize=False, **options))
+
+
+def with_tools(messages: list[Message], tools: Sequence[Any]) -> list[Message]:
+    """Return the chat after a system turn that offers the tools, if there are any."""
+    offer = TOOLS_PROMPT.format(tools="\n".join(json.dumps(tool["function"], ensure_ascii=False) for tool in tools))
+    return [{"role": "system", "content": offer}, *messages] if tools else messages
 
 
 def prompt_ids(tokenizer: Any, prompt: Prompt, options: dict[str, Any]) -> list[int]:

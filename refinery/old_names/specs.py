@@ -2,6 +2,7 @@
 
 import asyncio
 import copy
+import textwrap
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Annotated, Any, get_args
@@ -198,3 +199,13 @@ class PlacedDocument(Document, metaclass=Alike):
 
     def typed(self, path: KeyPath) -> str | None:
         return self.written.get(path)
+
+
+def measurable() -> str:
+    """What --domain and --general take: suites, a line each, then single benchmarks."""
+    suites = catalog.suites()
+    wide = max(map(len, suites))
+    lines = [f"  {name:{wide}}  {', '.join(parts)}" for name, parts in suites.items()]
+    names = [name for name in catalog.benchmarks() if not name.startswith("heldout")]  # these need a source
+    single = textwrap.fill(", ".join(names), 78, initial_indent="  ", subsequent_indent="  ")
+    return "\n".join(["suites:", *lines, "benchmarks, besides any task of lm-eval:", single])

@@ -1,6 +1,6 @@
 """Choose a grid point or a method: by its domain score and, with `train.select.keep`, by the general skill it keeps."""
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 from statistics import fmean
 from typing import Any
@@ -49,11 +49,35 @@ def _rising(score: Score) -> Score:
     return score if score.higher_is_better else replace(score, value=-score.value, low=-score.high, high=-score.low)
 
 
-def general_mean(scores: Sequence[Score]) -> float:
-    """Return the mean score over the general benchmarks, each on the items set aside for selection. Raises UserError
-    for a benchmark where lower is better."""
+def weigh(tried: Sequence[Tried], select: SelectSpec) -> dict[str, Any] | None:
+    """Return the candidate with the best sum of its validation score and its weighted change of general skill, the
+    first on a tie. A loss has no points, so it counts as the best loss's share of it."""
+    losses = [each.domain.value for each in tried if each.domain and not each.domain.higher_is_better]
+
+    def worth(each: Tried) -> float:
+        task = each.domain.value if each.domain else 0.0
+        if losses:
+            task = min(losses) / task if task else 1.0
+        return round(task + select.weigh * each.general, 9)
+
+    return max(tried, key=worth).point if tried else None
+
+
+def general_scores(scores: Sequence[Score]) -> dict[str, float]:
+    """Map each general benchmark to its score on the items set aside for selection. Raises UserError for a benchmark
+    where lower is better."""
     own = [score for score in scores if score.benchmark != whole(score.benchmark)]
     primary = [score for score in own if score.metric == score.settings["primary_metric"]]
     if falling := [whole(score.benchmark) for score in primary if not score.higher_is_better]:
         raise UserError(f"train.select.keep: lower is better for {falling[0]}, so it has no mean with the others")
-    return fmean(score.value for score in primary)
+    return {whole(score.benchmark): score.value for score in primary}
+
+
+def general_mean(scores: Sequence[Score]) -> float:
+    return fmean(general_scores(scores).values())
+
+
+def general_change(scores: Mapping[str, float], base: Mapping[str, float], *, with_gains: bool) -> float:
+    """Return the mean change on the benchmarks of `base`; 0 if it has none."""
+    changes = [scores[name] - before for name, before in base.items()]
+    return fmean(change if with_gains else min(0.0, change) for change in changes) if changes else 0.0

@@ -2,16 +2,19 @@
 
 from collections.abc import Collection, Hashable, Sequence
 from dataclasses import dataclass, field
+from functools import cached_property
 from pathlib import Path
 from typing import Any
 
 from evals.compare.comparable import grouped
 from evals.compare.items import BASE, Arm, arm, seed_of
+from evals.compare.outcomes import ModelVerdict
 from evals.compare.pairs import adjust
 from evals.compare.pairs import compare as compare_arms
 from refinery.errors import UserError, did_you_mean
 from refinery.pipeline.comparison_table import CURE, Compared
 from refinery.pipeline.stored_spec import opened, stored_spec
+from refinery.spec.sections import ReportSpec
 from refinery.spec.spec import Spec
 from refinery.store.runs import RUNS, only_store
 from refinery.store.store import Row, Store
@@ -73,9 +76,16 @@ class Place:
 
     def kinds(self) -> dict[str, str]:
         """Map each benchmark to domain or general, according to the spec or else the store's last run."""
-        spec = self.spec or next((stored_spec(run) for run in self.store.runs()[:1]), None)
-        asked = spec and spec.evaluate
+        asked = self._last_spec and self._last_spec.evaluate
         return {name: kind for kind in ("domain", "general") for name in getattr(asked, kind, ())}
+
+    @property
+    def margin(self) -> float:
+        return (self._last_spec.report if self._last_spec else ReportSpec()).margin
+
+    @cached_property
+    def _last_spec(self) -> Spec | None:
+        return self.spec or next((stored_spec(run) for run in self.store.runs()[:1]), None)
 
 
 def _called(cell: Row) -> str:
@@ -102,6 +112,7 @@ class Asked:
 
     pairs: list[tuple[Arm, Arm]]
     kinds: dict[str, str]
+    margin: float = 0.05
 
     @property
     def imported(self) -> set[str]:
@@ -113,7 +124,9 @@ class Asked:
 def compared(wanted: Asked, accept: Collection[str] = ()) -> list[Compared]:
     """Compare every pair and adjust the p-values as one family. `accept`: settings that may differ. Raises UserError if
     nothing can be compared."""
-    found = [compare_arms(first, second, wanted.kinds, accept=accept) for first, second in wanted.pairs]
+    found = [
+        compare_arms(first, second, wanted.kinds, accept=accept, margin=wanted.margin) for first, second in wanted.pairs
+    ]
     if not any(each.lines for each in found):
         reasons = grouped((name, why) for each in found for name, why in each.refused.items())
         cure = f"; {CURE}" if any("not comparable" in why for why in reasons) else ""
@@ -126,8 +139,24 @@ def compare(store: Store, first: str, second: str = "", *, accept: Collection[st
     UserError if a method is not found or nothing can be compared."""
     place = Place(store.path.name, store, None)
     arms = (place.arm(first), place.arm(second)) if second else (place.arm(BASE), place.arm(first))
-    (found,) = compared(Asked([arms], place.kinds()), accept)
+    (found,) = compared(Asked([arms], place.kinds(), place.margin), accept)
     return found
+
+
+def verdict(store: Store, method: str = "") -> ModelVerdict:
+    """Return what a method of the store's last run learnt and forgot, by default the one whose weights were chosen, or
+    the only one. Raises UserError if it has no scores."""
+    from reports.gather import models
+
+    spec = Place(store.path.name, store, None)._last_spec
+    comparison = spec and models.comparison(store, spec, *models.checkpoints(store, spec, []), [])[1]
+    if spec is None or comparison is None:
+        raise UserError(f"{store.path}: no model has been compared with a base; run the stage evaluate")
+    names, choice = list(comparison.methods), models.read_choice(store, spec)
+    method = method or (choice.method if choice else names[0] if len(names) == 1 else "")
+    if method not in names or (judged := comparison.methods[method].verdict) is None:
+        raise UserError(f"{store.path}: name one of the methods {', '.join(names)}")
+    return judged
 
 
 FORMS = "`compare RUN`, `compare RUN METHOD ...`, `compare RUN_A RUN_B` or `compare RUN_A:METHOD RUN_B:METHOD`"
@@ -158,7 +187,7 @@ def asked(words: Sequence[str], overrides: Sequence[str] = ()) -> Asked:
     kinds: dict[str, str] = {}
     for each in known.values():
         kinds = {**each.kinds(), **kinds}
-    return Asked([(arms[0], other) for other in arms[1:]], kinds)
+    return Asked([(arms[0], other) for other in arms[1:]], kinds, next(iter(known.values())).margin)
 
 
 def _arm(word: str, within: Place | None, find: Any) -> Arm:
@@ -177,4 +206,4 @@ def _two_runs(first: Place, second: Place) -> Asked:
         has = [f"{each.name} has {', '.join(each.names) or 'nothing'}" for each in (first, second)]
         raise UserError(f"the two runs share no method name ({'; '.join(has)}): compare RUN_A:METHOD RUN_B:METHOD")
     pairs = [(first.arm(n, f"{first.name}:{n}"), second.arm(n, f"{second.name}:{n}")) for n in shared]
-    return Asked(pairs, {**second.kinds(), **first.kinds()})
+    return Asked(pairs, {**second.kinds(), **first.kinds()}, first.margin)

@@ -2,16 +2,18 @@
 
 import math
 from collections.abc import Sequence
+from dataclasses import replace
 
 from evals.compare import pairs
 from evals.compare.comparable import grouped
 from evals.compare.gates import unit_of
-from evals.compare.pairs import MEANS, Line
+from evals.compare.pairs import Line
 from evals.stats import odds_ratio
 from reports import numbers
 from reports.blocks import Block, Bullets, Cells, Heading, Paragraph, Table
 from reports.data import VALIDATION
 from reports.formats import html, terminal
+from reports.sentences import describe_model
 
 APART = {
     "nats": "Forward KL from the base model, nats per token; lower is closer to the base",
@@ -27,8 +29,6 @@ lost, gained: items on which B scores lower, higher than A; mean over seeds."""
 OTHER_TESTS = """odds: gained / lost. McNemar p: exact test, the largest p of all pairs of runs.
 flips p: sign-flip permutation test. h: Cohen's h; 0.2 is small.
 These two p-values are not adjusted and ignore the variance between seeds."""
-MEAN_NAMES = {MEANS["domain"]: "the domain", MEANS["general"]: "general skill"}
-"""What the verdict calls the two means."""
 
 
 class Compared(pairs.Compared):
@@ -61,23 +61,23 @@ class Compared(pairs.Compared):
         return [*found, *self._cautions()]
 
     def verdict(self) -> str:
-        """Say where B is better or worse than A, by the p that the tables show: on the two means, and on each benchmark
-        that is in neither. Distance from the base is neither good nor bad, so it is left out."""
-        scored = [line for line in self.lines if line.kind != "movement"]
-        in_means = [line for line in scored if MEANS.get(line.kind) in self.means]
-        means = [self.means[name] for name in MEAN_NAMES if name in self.means]
-        outcomes: dict[str, list[str]] = {"better": [], "worse": [], "not significantly different": []}
-        for line in [*means, *(line for line in scored if line not in in_means)]:
-            outcomes[_judge(line)].append(f"{MEAN_NAMES.get(line.name, line.name)} ({_describe_change(line)})")
-        clauses = [f"{outcome} on {', '.join(names)}" for outcome, names in outcomes.items() if names]
-        if not clauses:
+        """Word the verdict, and for benchmarks that are neither domain nor general what the tables' p shows. Distance
+        from the base is neither good nor bad, so it is left out."""
+        outcomes = self.outcomes
+        judged = {*(outcomes.task.benchmarks if outcomes and outcomes.task else ())}
+        judged |= {skill.name.partition("/")[0] for skill in (outcomes.skills if outcomes else ())}
+        others: dict[str, list[str]] = {"better": [], "worse": [], "not significantly different": []}
+        for line in self.lines:
+            if line.kind != "movement" and line.name not in judged and line.name.partition("/")[0] not in judged:
+                others[_judge(line)].append(f"{line.name} ({_describe_change(line)})")
+        sentences = [describe_model(replace(outcomes, not_compared=()))] if outcomes else []
+        if clauses := [f"{outcome} on {', '.join(names)}" for outcome, names in others.items() if names]:
+            sentences.append(f"Compared with {self.first}, {self.second} is {' and '.join(clauses)}.")
+        if not any(sentences):
             return f"No score of {self.second} could be compared with one of {self.first}."
-        sentences = [f"Compared with {self.first}, {self.second} is {' and '.join(clauses)}."]
-        if worse := [line.name for line in in_means if _judge(line) == "worse"]:
-            sentences.append(f"Significantly worse on: {', '.join(worse)}.")
         if refused := self._refused_tests():
             sentences.append(f"Not compared: {', '.join(refused)}.")
-        return " ".join(sentences)
+        return " ".join(filter(None, sentences))
 
     def _refused_tests(self) -> dict[str, str]:
         """The validation split only chooses settings, so the base has no score on it, and nothing is missing."""

@@ -12,6 +12,7 @@ from evals.harness import models as subjects
 from evals.harness import score as harness
 from evals.harness.models import Shelf, Subject, Weights
 from evals.measures.movement import Movement
+from evals.skills import SKILLS, without_untestable
 from refinery.errors import UserError, one_line
 from refinery.models import identity
 from refinery.models.files.chat_template import template_in, unknown
@@ -41,7 +42,7 @@ def evaluate_final(point: Point, run: RunContext) -> list[str]:
     base = record_base(spec, store, run.id)
     rows, failed = _checkpoints(point, run, base)
     asked = Subjects(spec, spec.evaluate, rows, base)
-    unloaded = _score(point, run, asked)
+    unloaded = _score_base_first(point, run, asked)
     failed += unloaded.values()
     _measure_movement(asked, store, base, [row for row in rows if row["fingerprint"] not in unloaded], progress)
     for matrix in matrices(spec, store, base) if not point.keys else ():
@@ -74,18 +75,37 @@ def _checkpoints(point: Point, run: RunContext, base: str) -> tuple[list[Row], l
     return [row for row in rows if row["status"] == "complete"], failed
 
 
-def _score(point: Point, run: RunContext, asked: "Subjects") -> dict[str, str]:
+def _score_base_first(point: Point, run: RunContext, asked: "Subjects") -> dict[str, str]:
+    """The base's scores on the suite of skills decide which of them the other models are asked."""
+    domain, general = asked.settings.domain, asked.settings.general
+    if SKILLS.keys().isdisjoint(general):
+        return _score(point, run, asked, asked.rows, [*domain, *general])
+    base, others = (
+        [row for row in asked.rows if (row["fingerprint"] == asked.base) == is_base] for is_base in (True, False)
+    )
+    _score(point, run, asked, base, [*domain, *general], "base")
+    testable = without_untestable(general, {score.benchmark: score.value for score in run.store.scores(asked.base)})
+    return _score(point, run, asked, others, [*domain, *testable])
+
+
+def _score(
+    point: Point,
+    run: RunContext,
+    asked: "Subjects",
+    rows: Sequence[Row],
+    benchmarks: list[str],
+    name: str = "checkpoints",
+) -> dict[str, str]:
     """Score the checkpoints, on the cluster if there is one. Returns the load errors of external checkpoints, by
-    fingerprint."""
+    fingerprint. `name`: of the progress bar."""
     spec, store, progress, settings = point.spec, run.store, run.progress, asked.settings
-    benchmarks = [*settings.domain, *settings.general]
     heldout = run.examples(spec, SOURCE, "test") if spec.source else []
     select = spec.train.select if spec.train else None
     judge = judging.of(asked.spec, store)
     for row in asked.rows:
         if asked.is_served(row):
             harness.check(benchmarks, asked.of(row), settings, heldout, select, judge)
-    task = " ".join(filter(None, ["checkpoints", point.label]))
+    task = " ".join(filter(None, [name, point.label]))
     unloaded: dict[str, str] = {}
     warn = cache(progress.note)  # log a warning only once across checkpoints
 
@@ -97,13 +117,13 @@ def _score(point: Point, run: RunContext, asked: "Subjects") -> dict[str, str]:
             unloaded[row["fingerprint"]] = f"{_label(row)}: {error}"
             progress.note(f"failed: {unloaded[row['fingerprint']]}")
 
-    apart = [row for row in asked.rows if run.cluster and not asked.at_server(row)]
+    apart = [row for row in rows if run.cluster and not asked.at_server(row)]
     for row, found in evaluate_apart(run, spec, asked.of, heldout, apart, benchmarks) if apart else ():
         for line in found.told:
             warn(line)
         if found.error:
             leave_out(row, UserError(found.error))
-    here = [row for row in asked.rows if row not in apart]
+    here = [row for row in rows if row not in apart]
     if not all(map(asked.is_served, here)):
         run.note_once(f"evaluating on {describe_device(dtype=settings.dtype)}")
     for number, row in enumerate(here):

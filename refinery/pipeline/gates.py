@@ -1,5 +1,6 @@
 """Apply gates to comparisons, and report those that cannot be decided."""
 
+import math
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass
 
@@ -25,7 +26,7 @@ class Judged:
     low: float
     high: float
     unit: str
-    """With pp, value, low and high are fractions."""
+    """With pp, value, low and high are fractions. They are NaN for a condition on the verdict."""
 
 
 @dataclass(frozen=True)
@@ -42,7 +43,7 @@ def gates_of(fail_if: Sequence[str], fail_unless: Sequence[str], known: Sequence
     """Parse the gates. Raises UserError if one is malformed or names something not in `known`."""
     found = [parse(text) for text in fail_if] + [parse(text, must=True) for text in fail_unless]
     for gate in found:
-        if known is not None and gate.what not in known:
+        if known is not None and gate.sign and gate.what not in known:
             hint = did_you_mean(gate.what, known)
             raise UserError(f'condition "{gate.text}": no {gate.what}{hint}; there are: {", ".join(known)}')
     return found
@@ -66,15 +67,15 @@ def judge(
         for each in concerned:
             comparison = f"{each.first} -> {each.second}"
             try:
-                line = each.find(gate.what)
-                state = gate.state(line.difference)
+                difference = each.find(gate.what).difference if gate.sign else None
+                state = gate.state(difference) if difference else gate.state_of_verdict(each.outcomes)
             except UserError as error:
                 if gate.method or each.second not in imports:
                     raise
                 refused.append(error)
                 left_open.append(NotDecided(text, comparison, each.second, str(error)))
                 continue
-            ends = line.difference.value, line.difference.low, line.difference.high
+            ends = (difference.value, difference.low, difference.high) if difference else (math.nan, math.nan, math.nan)
             judged.append(Judged(text, comparison, state, gate.fails(state), *ends, gate.unit))
         if len(judged) == decided:
             raise refused[0]
@@ -87,7 +88,7 @@ def judge_run(spec: Spec, gates: Sequence[Gate]) -> tuple[list[Judged], list[Not
     wanted = [(place.arm(BASE), place.arm(name)) for name in place.methods if name != BASE]
     if not wanted:
         raise UserError("--fail-if, --fail-unless: no method is trained and evaluated, so there is nothing to judge")
-    both = Asked(wanted, place.kinds())
+    both = Asked(wanted, place.kinds(), place.margin)
     return judge(gates, compared(both), both.imported)
 
 

@@ -170,12 +170,12 @@ class Progress:
 
     def report(self, spec: Spec, data: Sequence[ReportData], files: Sequence[tuple[str, Path]]) -> None:
         """Announce the report written from `data`; `files` holds (format, file) pairs."""
-        from reports.verdict import judge_chosen
+        from reports.verdict import close_on_chosen
 
         for kind, path in files:
             self.note(f"{kind} report: {path}")
-        for verdict in filter(None, map(judge_chosen, data)):
-            self.note(str(verdict))
+        for closing in filter(None, map(close_on_chosen, data)):
+            self.note(str(closing))
 
     def _note(self, name: str, done: int, total: int, notes: list[str], spent: int = 0, unit: str = "") -> None:
         with self.lock:

@@ -15,6 +15,7 @@ from refinery.spec.spec import Spec, shown
 from refinery.store.store import Row, Store
 from reports.data import ReportData
 from reports.formats.tables import guarded
+from reports.gather.models import read_choice
 from reports.gather.rows import gather
 from reports.report import FORMATS, uncompared, write, write_several
 
@@ -104,7 +105,19 @@ def report_run(spec: Spec, run: RunContext) -> list[str]:
     if spec.matrix:
         _write_scores(folder / MATRIX, spec, cell_scores(spec, run.store))
     run.progress.report(spec, data, files)
-    return failed if spec.matrix else [*failed, *uncompared(data[0])]
+    return failed if spec.matrix else [*failed, *uncompared(data[0]), *_without_verdict(data[0])]
+
+
+def _without_verdict(data: ReportData) -> list[str]:
+    """A run that chooses weights and evaluates them promises a verdict."""
+    spec, choice = data.spec, read_choice(data.store, data.spec)
+    if not (spec.train and spec.train.select.among and spec.evaluate):
+        return []
+    if choice is None:
+        return [f"there is no verdict, since no weights were chosen; `{spec.command('run')}` trains and chooses them"]
+    if data.comparison is None or choice.method not in data.comparison.methods:
+        return [f"there is no verdict, since no score of {choice.method} is comparable with the base's; see the notes"]
+    return []
 
 
 def cell_scores(spec: Spec, store: Store) -> list[Row]:

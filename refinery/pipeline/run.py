@@ -5,6 +5,7 @@ from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, nullcontext
 from itertools import islice
+from pathlib import Path
 
 from refinery.data.notes import named_in, unused
 from refinery.errors import UserError, check_known, together
@@ -28,6 +29,7 @@ from refinery.spec.notes import spec_notes
 from refinery.spec.spec import Spec, asked
 from refinery.store.store import Store
 from refinery.versions import versions
+from trainers.named_paths import CHOSEN, deliver_checkpoint
 from trainers.processes import count, first
 
 
@@ -77,6 +79,8 @@ def run(
                 wants = stage in ON_CLUSTER and getattr(spec, stage, True) is not None
                 with progress.during(stage), connected(on if wants else "") as current.cluster:
                     failed[stage] = STAGES[stage](spec, current)
+                if stage == "train":
+                    failed["export"] = export_chosen(spec, current)
                 if stage != wanted[-1]:
                     release_memory()
                 is_omitted = getattr(spec, stage, True) is None
@@ -263,6 +267,23 @@ def train(spec: Spec, run: RunContext) -> list[str]:
         return train_all(spec, run)
     except parallel_training.Needed as found:
         return parallel_training.train(spec, run, found.number)
+
+
+def export_chosen(spec: Spec, run: RunContext) -> list[str]:
+    """Write each stored winner of `train.select.among` into its folder `model`. Returns a line for each that fails."""
+    failed = []
+    for point in (point for point in spec.points if point.spec.train and point.spec.train.select.among):
+        folder = point.spec.point_folder / CHOSEN
+        for winner in (row for row in run.store.choices(point.id) if row["chosen"]):
+            checkpoint = run.store.checkpoint(winner["checkpoint"])
+            assert checkpoint is not None
+            try:
+                deliver_checkpoint(Path(checkpoint["path"]), folder)
+            except UserError as error:
+                failed.append(f"{error}, and run again")
+            except OSError as error:
+                failed.append(f"{folder}: the chosen weights cannot be written ({error.strerror or error}); run again")
+    return failed
 
 
 def evaluate(spec: Spec, run: RunContext) -> list[str]:

@@ -1,4 +1,4 @@
-"""Score trained candidates on what `train.select` goes by, and choose a grid point or a method (the rule is in
+"""Score trained candidates on what `train.select` goes by, and choose a grid point or a method (the rules are in
 refinery/pipeline/choice.py). Candidates never see the items of the final test."""
 
 from collections.abc import Callable, Sequence
@@ -10,11 +10,13 @@ from evals.harness import judging
 from evals.harness import score as harness
 from evals.harness.models import Weights
 from evals.harness.parts import choosing
-from refinery.pipeline.choice import Tried, choose, general_mean
+from evals.skills import without_untestable
+from refinery.pipeline.choice import Tried, choose, general_change, general_scores, weigh
 from refinery.pipeline.context import RunContext
 from refinery.pipeline.evaluate import record_base
 from refinery.records import Example, Score
 from refinery.spec.spec import EvaluateSpec, Spec
+from refinery.store.store import Row
 from trainers import processes
 from trainers.job import TrainJob, directory, fingerprint
 
@@ -39,19 +41,22 @@ class Selection:
     def __init__(self, spec: Spec, run: RunContext, validation_rows: Callable[[], list[Example]]):
         assert spec.train is not None
         self.spec, self.run, self.select, self.validation_rows = spec, run, spec.train.select, validation_rows
-        self.judge = judging.of(spec, run.store)
+        self.settings, self.judge = spec.evaluate or EvaluateSpec(), judging.of(spec, run.store)
 
     @cached_property
-    def base_general(self) -> float:
-        """The base model's general mean on the items set aside for selection; 0 without `select.keep`."""
+    def base_general(self) -> dict[str, float]:
+        """The base model's score on the items set aside of each testable general benchmark; empty if none are."""
 
-        def score_base() -> float:
+        def score_base() -> dict[str, float]:
             base = record_base(self.spec, self.run.store, self.run.id)
             row = self.run.store.checkpoint(base)
             assert row is not None
-            return general_mean(self._scores(base, row["path"], "the base"))
+            scores = general_scores(
+                self._scores(base, row["path"], "the base", [*map(choosing, self.settings.general)])
+            )
+            return {name: scores[name] for name in without_untestable(scores, scores)}
 
-        return processes.shared(score_base) if self.select.keep else 0.0
+        return processes.shared(score_base) if self.select.sets_items_aside else {}
 
     def choose_point(self, method: str, tried: Sequence[Tried]) -> dict[str, Any] | None:
         """Return the preferred point of a method's grid; None if there is none."""
@@ -60,45 +65,57 @@ class Selection:
             self.run.progress.note(f"warning: tune {method}: {warning}")
         return point
 
-    def choose_method(self, candidates: Sequence[Candidate]) -> str | None:
-        """Return the name of the preferred method; a single one is not scored."""
-        if len(candidates) < 2:
-            return candidates[0].point["method"] if candidates else None
-        has_rows = bool(self.validation_rows())
-        tried = [self.score(candidate, has_rows=has_rows) for candidate in candidates]
-        point, warning = choose(tried, self.select, by_interval=True)
+    def choose_method(self, candidates: Sequence[Candidate]) -> list[Row]:
+        """Return a row of the table `choices` for each candidate; a single one is not scored."""
+        is_contest, has_rows = len(candidates) > 1, bool(candidates and self.validation_rows())
+        measures_general = is_contest and self.select.sets_items_aside
+        tried = [self.score(each, has_rows=is_contest and has_rows, general=measures_general) for each in candidates]
+        winner, warning = (
+            (weigh(tried, self.select), "") if self.select.weigh else choose(tried, self.select, by_interval=True)
+        )
         if warning:
             self.run.progress.note(f"warning: select.among: {warning}")
-        return point["method"] if point else None
+        rows = []
+        for candidate, scores in zip(candidates, tried, strict=True):
+            method, tuned = candidate.point["method"], self.spec.repairs.get(candidate.point["method"], "")
+            row: Row = {"point": self.spec.point.id, "method": method, "checkpoint": fingerprint(candidate.job)}
+            row |= {"validation": scores.domain and scores.domain.value, "chosen": candidate.point == winner}
+            row |= {"general": scores.general if measures_general else None}
+            rows.append(row | {"purpose": "repair" if tuned else "finetune", "tuned": tuned})
+        return rows
 
-    def score(self, candidate: Candidate, *, has_rows: bool = True) -> Tried:
-        """`has_rows`: whether there are validation rows."""
-        keep, job, base = self.select.keep, candidate.job, self.base_general
-        if not has_rows and not keep:
+    def score(self, candidate: Candidate, *, has_rows: bool = True, general: bool | None = None) -> Tried:
+        """`has_rows`: whether there are validation rows. `general`: whether to measure general skill; by default, as
+        for a grid point."""
+        general = bool(self.select.keep) if general is None else general
+        job, base = candidate.job, self.base_general if general else {}
+        if not has_rows and not general:
             return Tried(candidate.point, None, 0.0)
-        first = [VALIDATION] if has_rows else []
-        scores = processes.shared(partial(self._scores, fingerprint(job), str(directory(job)), candidate.name, first))
+        # without a choice of weights, the report charts the grid on the final items
+        for_chart = [] if self.select.among else self.settings.general
+        benchmarks = [*([VALIDATION] if has_rows else []), *(map(choosing, base) if general else for_chart)]
+        scores = processes.shared(
+            partial(self._scores, fingerprint(job), str(directory(job)), candidate.name, benchmarks)
+        )
         score = next((each for each in scores if each.benchmark == VALIDATION), None)
-        kept = general_mean(scores) - base if keep else 0.0
+        kept = general_change(general_scores(scores), base, with_gains=not self.select.weigh) if general else 0.0
         measure = "validation loss" if self.select.by == "loss" else "validation"
         parts = [f"{measure} {score.value:.3f} [{score.low:.3f}, {score.high:.3f}]"] if score else []
-        parts += [f"general {100 * kept:+.1f} points against the base"] if keep else []
+        parts += [f"general {100 * kept:+.1f} points against the base"] if general else []
         self.run.progress.note(f"{candidate.label}: {', '.join(parts)}")
         return Tried(candidate.point, score, kept)
 
-    def _scores(self, checkpoint: str, path: str, name: str, first: Sequence[str] = ()) -> list[Score]:
-        """Score a checkpoint on `first`, then on the general benchmarks."""
-        settings, select, progress = self.spec.evaluate or EvaluateSpec(), self.select, self.run.progress
+    def _scores(self, checkpoint: str, path: str, name: str, benchmarks: Sequence[str]) -> list[Score]:
+        progress = self.run.progress
         progress.doing = f"the answers of {name}"
-        general = [] if select.among else settings.general  # with a verdict, the final items stay unseen until it
         return harness.evaluate(
             checkpoint,
-            Weights(path, settings, switches=self.spec.chat_template_kwargs, **self.spec.load_options),
-            [*first, *map(choosing, settings.general)] if select.keep else [*first, *general],
-            settings,
+            Weights(path, self.settings, switches=self.spec.chat_template_kwargs, **self.spec.load_options),
+            benchmarks,
+            self.settings,
             store=self.run.store,
             heldout=self.validation_rows(),
-            select=select,
+            select=self.select,
             judge=self.judge,
             progress=lambda benchmark, done, total: progress.update(f"validate {name}", done, total, benchmark),
         )

@@ -28,7 +28,7 @@ from trainers.distill import teacher_check as gate
 from trainers.distill.params import OtherModel
 from trainers.fitting import colocated_vllm_share
 from trainers.job import Role, TrainJob, directory
-from trainers.named_paths import CHOSEN, deliver_checkpoint, link_checkpoints
+from trainers.named_paths import link_checkpoints
 from trainers.params import TrainParams
 from trainers.train import Restart, fingerprint, stands, train
 
@@ -57,6 +57,7 @@ def train_all(spec: Spec, run: RunContext) -> list[str]:
             stages = [fingerprint(job) for cell in done for job in cell.jobs[:-1]]
             run.store.mark_final([fingerprint(cell.jobs[-1]) for cell in done], stages)
         run.store.set_cells([row for part in parts for row in part.rows])
+        run.store.set_choices([row for part in parts for row in part.choices])
         _name_checkpoints(spec, run, parts)
     if not done:
         raise together("nothing could be trained:", failed)
@@ -64,7 +65,7 @@ def train_all(spec: Spec, run: RunContext) -> list[str]:
 
 
 def _name_checkpoints(spec: Spec, run: RunContext, parts: Sequence["Training"]) -> None:
-    """Link every final checkpoint under its method's name and seed, and deliver the chosen ones."""
+    """Link every final checkpoint under its method's name and seed."""
     links: dict[str, Path] = {}
     for part in parts:
         prefix = f"{part.point.folder}-" if part.point.keys else ""
@@ -73,12 +74,6 @@ def _name_checkpoints(spec: Spec, run: RunContext, parts: Sequence["Training"]) 
         link_checkpoints(spec.store_path.parent, links)
     except OSError as error:
         run.progress.note(f"note: checkpoints have no links by name ({error}); `{spec.command('status')}` lists them")
-    for part in parts:
-        if part.chosen is not None:
-            try:
-                deliver_checkpoint(directory(part.chosen.jobs[-1]), part.point.spec.point_folder / CHOSEN)
-            except UserError as error:
-                run.progress.note(f"warning: {error}")
 
 
 @dataclass(frozen=True)
@@ -244,8 +239,8 @@ class Training:
         self.selection = Selection(point.spec, run, partial(self.cells.rows, SOURCE, "validation"))
         self.failed: list[str] = []
         self.done: list[Cell] = []
-        self.chosen: Cell | None = None
-        """The choice among `select.among`."""
+        self.choices: list[Row] = []
+        """Rows of the table `choices`."""
         self.rows: list[Row] = []
         """Rows of the table `cells`."""
         self._gates: set[str] = set()
@@ -264,7 +259,7 @@ class Training:
                 trained = self._train(cell, self._label("train", cell))
                 self.done += [cell] if trained else []
                 self._note(name, seed, fingerprint(cell.jobs[-1]), "" if trained else self.failed[-1])
-        self.chosen = self._choose_method()
+        self.choices = self._choose_method()
 
     def give_up(self, why: str) -> None:
         """Note that this point failed as a whole. What it had trained before stays valid."""
@@ -284,7 +279,8 @@ class Training:
         """Train and score the grid; return the point that `select` prefers, or None if none could be trained."""
         cells, tried = list(self.cells.tuning(name)), []
         grid, whole = [cell.point for cell in cells], [{**cell.point, STOP: 1} for cell in cells]
-        _ = self.selection.base_general  # a benchmark that cannot be scored fails before the grid is trained
+        if self.plan.select.keep:
+            _ = self.selection.base_general  # a benchmark that cannot be scored fails before the grid is trained
         # order a run's stop_after values consecutively, so that each resumes from the previous one
         for cell in sorted(cells, key=lambda cell: (whole.index({**cell.point, STOP: 1}), cell.point.get(STOP, 1))):
             label = self._label("tune", cell)
@@ -292,14 +288,14 @@ class Training:
                 tried.append(self.selection.score(Candidate(cell.jobs[-1], cell.point, cell.label, label)))
         return self.selection.choose_point(name, sorted(tried, key=lambda each: grid.index(each.point)))
 
-    def _choose_method(self) -> Cell | None:
+    def _choose_method(self) -> list[Row]:
         """Choose among the first seeds of `select.among`."""
         first = {cell.method: cell for cell in reversed(self.done)}
         candidates = [
             Candidate(cell.jobs[-1], {"method": cell.method}, cell.label, self._label("choose", cell))
             for cell in (first[name] for name in self.plan.select.among if name in first)
         ]
-        return first.get(self.selection.choose_method(candidates) or "")
+        return self.selection.choose_method(candidates)
 
     def _train(self, cell: Cell, label: str) -> Path | None:
         """Train the cell and return its weights folder, or None if a stage failed."""

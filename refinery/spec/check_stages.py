@@ -119,8 +119,9 @@ def _train(draft: Draft, columns: Columns) -> None:
     if train.select.by == "judge" and not (draft.spec.evaluate and draft.spec.evaluate.judge):
         draft.add(("train", "select", "by"), "by: judge needs a model's name under evaluate.judge")
     general = draft.spec.evaluate.general if draft.spec.evaluate else []
-    if train.select.keep and not general and not draft.is_broken("evaluate"):
-        draft.add(("train", "select", "keep"), "there are no general benchmarks under evaluate")
+    if train.select.sets_items_aside and not general and not draft.is_broken("evaluate"):
+        key = "keep" if train.select.keep else "weigh"
+        draft.add(("train", "select", key), "there are no general benchmarks under evaluate")
     for key in train.defaults:
         fields = {f for m in train.methods.values() for f in type(m.params).model_fields}
         if key not in fields and not any(
@@ -169,7 +170,7 @@ def _evaluate(draft: Draft) -> None:
         if not any(path[0] == "evaluate" for path in draft.broken):
             draft.add(("evaluate",), "name at least one benchmark under domain or general", key=True)
     seen: set[str] = set()
-    suites = catalog.suites()
+    suites = _suites(evaluate)
     for part in ("domain", "general"):
         written = [(n, each) for n, name in enumerate(getattr(evaluate, part)) for each in suites.get(name, (name,))]
         for number, name in written:
@@ -186,13 +187,19 @@ def _evaluate(draft: Draft) -> None:
     _evaluate_options(draft, evaluate, seen)
 
 
+def _suites(evaluate: EvaluateSpec) -> dict[str, tuple[str, ...]]:
+    """Specs and plugins that are older than the suites of skills may have given their names to a benchmark."""
+    taken = {name for name in (*evaluate.own, *catalog.benchmarks()) if "skills" in name}
+    return {name: benchmarks for name, benchmarks in catalog.suites().items() if name not in taken}
+
+
 def _evaluate_options(draft: Draft, evaluate: EvaluateSpec, used: set[str]) -> None:
     """Check the other `evaluate` keys: their files must exist, and their names must be known or in use."""
     known = sorted({catalog.benchmark(file).DATA for file in catalog.names(catalog.BENCHMARKS)} - {""})
     for name in evaluate.data if isinstance(evaluate.data, dict) else ():
         draft.check_name(("evaluate", "data", name), "data set", name, known, key=True)
     for name, own in evaluate.own.items():
-        if name in catalog.benchmarks() or name in catalog.suites():
+        if name in catalog.benchmarks() or name in _suites(evaluate):
             draft.add(("evaluate", "own", name), f'"{name}" is already a benchmark; choose another name', key=True)
         elif draft.files and (message := files.unreadable(Path(own.path), Path(draft.document.file))):
             draft.add(("evaluate", "own", name, "path"), message)

@@ -51,13 +51,25 @@ class SelectSpec(Section):
     keep: Literal["general"] | None = None
     """general: among the settings `within` the best validation score (inside its 95% interval if `within` is 0), take
     the one that keeps most general skill instead of the first. A quarter of each general benchmark's items, at most
-    250, is set aside for this choice and left out of the final scores, even without a grid."""
+    250, is set aside for this choice and left out of the final scores, even without a grid. The suite `skills`
+    has items of its own for it."""
     floor: float | None = Field(default=None, ge=-1, le=1)
     """With `keep`: the lowest acceptable mean change of the general benchmarks against the base, -0.02 for two points
     lost. A setting below it is taken only if there is no other."""
 
+    weigh: NonNegativeFloat = 0.0
+    """With `among`: what a point of general skill is worth in points of the validation score. Above 0, the method with
+    the best sum of its validation score and its weighted loss of general skill is chosen. The loss is measured on items
+    that the final test does not use, as with `keep`; a gain counts as 0. Tuned settings go by validation alone."""
+
+    @property
+    def sets_items_aside(self) -> bool:
+        return bool(self.keep or self.weigh)
+
     @model_validator(mode="after")
     def _floor_of_what(self) -> "SelectSpec":
+        if self.weigh and (self.keep or not self.among):
+            raise ValueError("weigh chooses one of `among`, in place of `keep`")
         if self.floor is not None and self.keep is None:
             raise ValueError("floor has no effect without keep: general")
         return self
@@ -167,6 +179,8 @@ class EvaluateSpec(Section):
     """What the training is for: a score here should rise."""
     general: list[str] = []
     """What should not be forgotten."""
+    skill_items: Literal["all", "few"] = "all"
+    """For the suite `skills`: all items, or few, the easiest ones with shorter answers, for small models and CPUs."""
     check: Kind | None = None
     """The rule by which the benchmark heldout compares an answer with the reference. Default: train.select.check, which
     is contains."""

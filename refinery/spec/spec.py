@@ -192,6 +192,14 @@ class Spec(Section):
         return [*(self.train.methods if self.train else ()), *self.checkpoints]
 
     @property
+    def repairs(self) -> dict[str, str]:
+        """Map each method of `train.select.among` that starts from the baseline's weights to the baseline's name."""
+        tuned = self.report.baseline or ""
+        methods = {name: self.train.methods[name] for name in self.train.select.among} if self.train else {}
+        weights = self.checkpoints.get(tuned, ())
+        return {name: tuned for name, method in methods.items() if getattr(method.params, "init", None) in weights}
+
+    @property
     def all_sources(self) -> dict[str, SourceSpec]:
         """All sources by their names in `from:` and `data:`, the main one first."""
         return {**({SOURCE: self.source} if self.source else {}), **self.sources}

@@ -147,6 +147,16 @@ class Store(StoredRows, StoredAnswers):
         """Return the cells of one matrix point, or of all."""
         return self.query("SELECT * FROM cells WHERE point = coalesce(?, point) ORDER BY point, method, seed", [point])
 
+    def set_choices(self, rows: Sequence[Mapping[str, Any]]) -> None:
+        """Replace the stored candidates with those that the spec chooses among now."""
+        with self.together():
+            self.execute("DELETE FROM choices")
+            self.replace("choices", rows, ())
+
+    def choices(self, point: str | None = None) -> list[Row]:
+        """Return the candidates of one matrix point, or of all, in the order of `train.select.among`."""
+        return self.query("SELECT * FROM choices WHERE point = coalesce(?, point) ORDER BY rowid", [point])
+
     def cell_scores(self) -> list[Row]:
         """Return every score of every cell, as rows of point, keys (the values set by the matrix), method, seed and the
         columns of `scores`. Within a cell and benchmark, rows are in write order."""

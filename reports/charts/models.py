@@ -43,31 +43,6 @@ def span(estimate: numbers.Interval | None) -> Span:
     return Span(value, max(low, -100.0), min(high, 100.0)) if numbers.bounded(low, high) else Span(value)
 
 
-def score_bars(
-    panels: Mapping[str, Mapping[str, numbers.Interval]], series: Mapping[str, int | None]
-) -> Drawing | None:
-    """Plot one panel per title, with a bar for each model's score from 0 to 100%. The base has no series."""
-
-    def draw(figure: Any, width: int) -> None:
-        for index, (axes, title) in enumerate(zip(tiled(figure, width, len(panels)), panels, strict=True)):
-            for row, (name, number) in enumerate(series.items()):
-                if (score := span(panels[title].get(name))).known:
-                    style = {"color": QUIET, "alpha": 0.45} if number is None else {"color": color(number)}
-                    axes.barh(row, score.value, height=0.62, **style)
-                    axes.errorbar(score.value, row, xerr=score.arms, color=INK, elinewidth=1.2)
-                    end = score.value + score.arms[1][0]
-                    axes.text(end + 2, row, numbers.percent(score.value / 100), va="center", fontsize=11.5)
-            named = index == 0 or width <= NARROW
-            axes.set_yticks(range(len(series)), [shown(name, 20) if named else "" for name in series])
-            axes.set(xlim=(0, 125), ylim=(len(series) - 0.5, -0.5), xticks=[])  # beyond 100 there is only the label
-            axes.tick_params(axis="y", length=0)
-            axes.spines["bottom"].set_visible(False)
-            axes.set_title(title, loc="left", fontsize=12)
-
-    height = 30 + 22 * len(series)
-    return chart(draw, (height, height * len(panels)))
-
-
 @dataclass(frozen=True)
 class Point:
     """One method in the trade-off plot; `seeds` are its individual training runs."""

@@ -9,6 +9,7 @@ from typing import NamedTuple
 
 import numpy as np
 
+from evals.benchmarks.skill_suite import find_chat
 from evals.compare.changes import find_changes, read_answers
 from evals.compare.items import BASE, Panel, seed_of
 from evals.compare.results import Comparison
@@ -32,6 +33,11 @@ class Shown(NamedTuple):
     checkpoint: str
     row: int
     """The run's row index in the panels' values."""
+
+
+class Example(NamedTuple):
+    benchmark: str
+    item: Item
 
 
 def explorer(
@@ -177,26 +183,32 @@ def forgotten(
     ]
 
 
-def pick_before_and_after(store: Store, panels: Sequence[Panel], arms: Mapping[str, Sequence[Row]]) -> list[Item]:
-    """Return a domain item that the base failed, then the general items on which the second arm lost most, with the
-    answers of each arm's first run. `arms` starts with the base. A third arm's scores play no part, and ties go by
-    digest, so the items are not picked to flatter it."""
+def pick_before_and_after(
+    store: Store, panels: Sequence[Panel], arms: Mapping[str, Sequence[Row]], fallen: Sequence[str] = ()
+) -> list[Example]:
+    """Return a domain item that the base failed, then general items that were lost, with the answers of each arm's
+    first run. `arms` starts with the base. `fallen`: the skills that the last arm lost, the worst first. Without any,
+    the items are those on which the second arm lost most. Ties go by digest, so none is picked to flatter an arm."""
     shown = {name: Shown(runs[0]["fingerprint"], 0) for name, runs in arms.items()}
-    control = list(shown)[1]
     shared = [panel for panel in panels if panel.higher_is_better and shown.keys() <= panel.values.keys()]
     usable = [panel for panel in shared if panel.written] or shared
     wanted = [(panel, -panel.values[BASE][0], 1) for panel in usable if panel.kind == "domain"][:1]
-    if worst := find_worst_benchmark(usable, control):
-        wanted.append((worst, worst.values[BASE][0] - worst.values[control][0], ITEMS_SHOWN))
-    items = []
+    names = dict.fromkeys(name.removesuffix("/safe").removesuffix("/unsafe") for name in fallen)
+    lost = [panel for name in names for panel in usable if panel.benchmark == name][: ITEMS_SHOWN - len(wanted)]
+    loser = list(shown)[-1 if lost else 1]
+    for panel in lost or filter(None, [find_worst_benchmark(usable, loser)]):
+        limit = 1 if lost and panel is not lost[-1] else ITEMS_SHOWN
+        wanted.append((panel, panel.values[BASE][0] - panel.values[loser][0], limit))
+    examples = []
     for panel, priorities, limit in wanted:
         spread = panel.items[:: max(1, len(panel.items) // TEMPLATE_PROMPTS)]
         prompts = [
             row["prompt"] for row in read_answers(store, shown[BASE].checkpoint, panel, (BASE, 0), spread).values()
         ]
-        examples = _read_examples(store, panel, shown, dict(enumerate(priorities.tolist())))[:limit]
-        items += [replace(item, prompt=strip_chat_template(item.prompt, prompts)) for item in examples]
-    return items[:ITEMS_SHOWN]
+        for item in _read_examples(store, panel, shown, dict(enumerate(priorities.tolist())))[:limit]:
+            prompt = find_chat(panel.benchmark, item.prompt) or strip_chat_template(item.prompt, prompts)
+            examples.append(Example(panel.benchmark, replace(item, prompt=prompt)))
+    return examples[:ITEMS_SHOWN]
 
 
 def find_worst_benchmark(panels: Sequence[Panel], arm: str) -> Panel | None:

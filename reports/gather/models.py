@@ -13,7 +13,8 @@ from refinery.graph.steps import located
 from refinery.records import Score
 from refinery.spec.spec import Spec
 from refinery.store.store import ELSEWHERE, Row, Store
-from reports.data import VALIDATION, Staged, Trial, benchmarks, is_primary
+from reports.data import VALIDATION, Choice, Staged, Trial, benchmarks, is_primary
+from trainers.named_paths import CHOSEN, read_delivered
 
 if TYPE_CHECKING:
     from evals.compare.stages import Matrix
@@ -77,7 +78,23 @@ def comparison(
     from evals.compare.forgetting import compare_panels
 
     baseline = spec.report.baseline or next(iter(finals))
-    return loaded.found, compare_panels(loaded, baseline=baseline, margin=spec.report.margin)
+    repairs = {row["method"]: row["tuned"] for row in store.choices(spec.point.id)} or spec.repairs
+    return loaded.found, compare_panels(loaded, baseline=baseline, margin=spec.report.margin, repairs=repairs)
+
+
+def read_choice(store: Store, spec: Spec) -> Choice | None:
+    """Return what `train.select.among` chose; None unless that is still one of the final checkpoints."""
+    if spec.train is None or not spec.train.select.among:
+        return None
+    folder = spec.point_folder / CHOSEN
+    exported = (read_delivered(folder) or {}).get("fingerprint")
+    # a run from before the table `choices` has its winner in that folder alone
+    winner = next((row["checkpoint"] for row in store.choices(spec.point.id) if row["chosen"]), exported)
+    for name, rows in checkpoints(store, spec, [])[1].items():
+        for row in rows:
+            if row["fingerprint"] == winner:
+                return Choice(name, folder if exported == winner else Path(row["path"]))
+    return None
 
 
 def trials(store: Store, spec: Spec, finals: Mapping[str, Sequence[Row]]) -> list[Trial]:

@@ -5,16 +5,24 @@ from dataclasses import dataclass
 
 from evals.compare.items import BASE
 from evals.compare.results import Comparison, Effect, Estimate, MethodResult
+from evals.skills import title_of
 from reports import numbers
 from reports.blocks import Block, Bullets, Details, Heading, Paragraph, See, Span, Strong, Text, said_of
 from reports.data import ReportData
 from reports.formats.terminal import apart, comparison_table
 from reports.sections.funnel import outcome
+from reports.sentences import describe_model, describe_refusals, describe_skills
 
 LAB = (
     "These figures come from the lab, a small made-up world with a model of about a million parameters. They show "
     "that the pipeline works and how methods rank there, never what a 7B model would score."
 )
+VERBS = {
+    "kept": "keeps the skills tested",
+    "lost": "loses general skill",
+    "undecided": "may or may not have lost general skill",
+    "not testable": "has no testable general skill",
+}
 
 
 @dataclass(frozen=True)
@@ -112,13 +120,7 @@ def refusing(comparison: Comparison) -> list[Block]:
 
 
 def refuses_otherwise(method: MethodResult) -> str:
-    """Describe the method's significant changes in refusals; "" if there are none."""
-    said = []
-    for side, change in method.refusals.items():
-        if change.low > 0 or change.high < 0:
-            more = (change.value > 0) == (side == "unsafe")
-            said.append(f"{_size(change)} points {'more' if more else 'fewer'} of the {side} prompts")
-    return f"refuses {' and '.join(said)}" if said else ""
+    return describe_refusals(method.verdict) if method.verdict else ""
 
 
 def _writing(comparison: Comparison) -> list[Block]:
@@ -138,17 +140,6 @@ def writes_worse(method: MethodResult) -> tuple[Estimate, Estimate] | None:
         return None
     written, ranked = (method.general_apart[how].vs_base for how in ("written", "ranked"))
     return (written, ranked) if written.high < 0 <= ranked.high else None
-
-
-def describe_hidden_losses(method: MethodResult) -> list[str]:
-    """Return a sentence for each significant change that the general mean hides."""
-    sentences = []
-    if changes := writes_worse(method):
-        written, ranked = (numbers.points(change.value) for change in changes)
-        sentences.append(f"The loss is on generative tasks ({written} points; multiple choice {ranked}).")
-    if refuses := refuses_otherwise(method):
-        sentences.append(f"It {refuses}.")
-    return sentences
 
 
 def verdict(comparison: Comparison, measured: Sequence[Measured]) -> list[Block]:
@@ -188,9 +179,9 @@ def _forgotten(comparison: Comparison, best: Measured, baseline: Measured | None
     if close:
         others = "one other" if close == 1 else f"{close} others"
         which = f" has the highest general mean of those, and is not significantly ahead of {others}: it "
-    text: list[Span] = [Strong(best.name), f"{which}{_keeps(best.general)}"]
+    text: list[Span] = [Strong(best.name), f"{which}{_keeps(comparison, best)}"]
     if baseline and baseline.name != best.name:
-        text += [". ", Strong(baseline.name), f", the baseline, {_keeps(baseline.general)}", *_difference(best)]
+        text += [". ", Strong(baseline.name), f", the baseline, {_keeps(comparison, baseline)}", *_difference(best)]
     return [*text, " (", See("Forgetting per benchmark"), ")."]
 
 
@@ -227,65 +218,38 @@ def _difference(best: Measured) -> list[Span]:
     return [f". Their general skill does not differ significantly ({numbers.points_interval(change)} points)"]
 
 
-def _gains(effect: Effect, *, interval: bool = True) -> str:
+def _gains(effect: Effect) -> str:
     change = effect.vs_base
-    figure = numbers.points_interval(change) if interval else numbers.points(change.value)
-    return _changed(change, "on the domain", interval=interval) or (
-        f"shows no significant gain on the domain ({figure} points)"
-    )
+    if change.low > 0 or change.high < 0:
+        return f"{'gains' if change.low > 0 else 'loses'} {numbers.amount(change)} points on the domain"
+    return f"shows no significant gain on the domain ({numbers.points_interval(change)} points)"
 
 
-def _keeps(effect: Effect) -> str:
-    verb = "keeps general skill" if effect.within_margin else "shows no significant loss of general skill"
-    change = effect.vs_base
-    return _changed(change, "of general skill") or f"{verb} ({numbers.points_interval(change)} points)"
-
-
-def _changed(change: Estimate, what: str, *, interval: bool = True) -> str:
-    """Describe the gain or loss; "" if the interval includes 0."""
-    verb = "gains" if change.low > 0 else "loses" if change.high < 0 else ""
-    return f"{verb} {numbers.amount(change) if interval else _size(change)} points {what}" if verb else ""
-
-
-def _size(change: Estimate) -> str:
-    return numbers.fixed(100 * abs(change.value), 1)
+def _keeps(comparison: Comparison, method: Measured) -> str:
+    judged = comparison.methods[method.name].verdict
+    lost = [title_of(skill.name) for skill in judged.skills_that_are("lost")] if judged else []
+    verb = VERBS[judged.general.outcome if judged and judged.general else "undecided"]
+    change = numbers.points_interval(method.general.vs_base)
+    return f"{'loses ' + ', '.join(lost) if lost else verb} (general mean {change} points)"
 
 
 def in_a_sentence(method: MethodResult) -> str:
-    """Describe what the method gained and forgot; "" if neither was measured. The general change has the interval."""
-    domain, general = method.domain_mean, method.general_mean
-    clauses = [_gains(domain, interval=general is None)] if domain else []
-    clauses += [_keeps(general)] if general else []
-    return " ".join([f"{method.name} {' and '.join(clauses)}.", *describe_hidden_losses(method)]) if clauses else ""
+    """Describe what the method gained and forgot; "" if neither was measured."""
+    return describe_model(method.verdict) if method.verdict else ""
 
 
 def _sentence(comparison: Comparison, method: Measured) -> Text:
-    """Describe the domain change, the general change, and the verdict that the interval supports."""
-    general = method.general
+    """Give the domain change and the general change with their intervals, then the verdict."""
+    general, judged = method.general, comparison.methods[method.name].verdict
     change = numbers.points_interval(general.vs_base)
     text: list[Span] = [
         Strong(method.name),
-        f" {_gains(method.domain)}. Its general skill changes by {change} points. ",
-        _class(general.vs_base, general.within_margin, numbers.margin_points(comparison.margin)),
+        f" {_gains(method.domain)}. Its general mean changes by {change} points.",
+        f" {describe_skills(judged)}" if judged else "",
     ]
     if method.name != comparison.baseline:
         text.append(_recovery(general.damage_recovered, comparison.baseline))
     return text
-
-
-def _class(change: Estimate, within: bool, margin: str) -> str:
-    """Return the verdict that the interval of a general change supports."""
-    if change.low > 0:
-        return "General skill rose."
-    if within and change.high >= 0:
-        return f"General skill is kept: a loss of {margin} points is ruled out."
-    if within:
-        return f"It forgets a little, provably less than the margin of {margin} points."
-    if change.high < -float(margin) / 100:
-        return f"It forgets, provably more than the margin of {margin} points."
-    if change.high < 0:
-        return "It forgets."
-    return f"Undecided: the interval includes both no loss and a loss of {margin} points."
 
 
 def _recovery(share: Estimate, baseline: str) -> str:

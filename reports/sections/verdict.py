@@ -1,63 +1,64 @@
-"""The report's first screen: the verdict (reports/verdict.py), a chart of the scores, and answers before and after."""
+"""The report's first screen: the verdict (reports/verdict.py), a chart of the skills, and answers before and after."""
 
 from collections.abc import Sequence
 
-from evals.compare.items import BASE
+from evals.compare import estimates
+from evals.compare.items import Panel
 from evals.compare.results import Comparison, Estimate
-from reports import numbers
-from reports.blocks import Block, Cells, Figure, Heading, Item, Mono, Paragraph, See, Side, Span, Table, shorten
-from reports.charts import models as plots
+from evals.compare.verdict import group_skills
+from reports import numbers, sentences
+from reports.blocks import Block, Figure, Heading, Mono, Paragraph, See, Side, Span, plain, shorten
+from reports.charts.skills import SkillRow, skill_dots
 from reports.data import ReportData
-from reports.formats.terminal import in_order, mean_title
-from reports.sections.summary import describe_hidden_losses
-from reports.verdict import Verdict, judge_best, judge_chosen
+from reports.gather.items import Example
+from reports.verdict import Closing, close_on_best, close_on_chosen
 
 SHOWN = 400
 """Characters of a prompt or an answer."""
-CHARTED = 4
-"""Methods in the chart; more would push the answers off the first screen."""
 
 
 def render(data: ReportData) -> list[Block]:
-    verdict = judge_chosen(data) or judge_best(data)
-    if verdict is None or data.comparison is None:
+    closing = close_on_chosen(data) or close_on_best(data)
+    if closing is None or data.comparison is None:
         return []
-    hidden = describe_hidden_losses(data.comparison.methods[verdict.method])
+    caveats = sentences.describe_caveats(closing.verdict)
     return [
         Heading("Verdict"),
-        Paragraph(" ".join([verdict.domain, verdict.general, *hidden]), "lead"),
-        _chart_scores(data, data.comparison, verdict),
-        *(_show_answers(item, verdict.arms) for item in verdict.items),
-        *(Paragraph(advice, "warning") for advice in verdict.advice),
-        Paragraph(_explain_picks(data, data.comparison, verdict), "note"),
+        Paragraph(f"{closing.domain} {closing.general}", "lead"),
+        *([Paragraph(" ".join(caveats), "note")] if caveats else []),
+        _chart_skills(data, closing),
+        *(_show_answers(example, closing.arms) for example in closing.examples),
+        *(Paragraph(advice, "warning") for advice in closing.advice),
+        Paragraph(_explain_picks(data, data.comparison, closing), "note"),
     ]
 
 
-def _chart_scores(data: ReportData, comparison: Comparison, verdict: Verdict) -> Figure:
-    ordered = in_order(comparison)
-    charted = sorted(ordered, key=lambda name: name not in verdict.arms)[:CHARTED]
-    methods = [comparison.methods[name] for name in ordered if name in charted]
-    panels: dict[str, dict[str, Estimate]] = {}
-    for kind in ("domain", "general"):
-        if effects := {method.name: mean for method in methods if (mean := getattr(method, f"{kind}_mean"))}:
-            scores = {name: effect.score for name, effect in effects.items()}
-            panels[mean_title(methods, kind)] = {BASE: next(iter(effects.values())).base, **scores}
-    series = {BASE: None, **{method.name: data.series(method.name) for method in methods}}
-    rows: list[Cells] = [
-        {"Model": Mono(name), **{title: numbers.score_interval(scores.get(name)) for title, scores in panels.items()}}
-        for name in series
+def _chart_skills(data: ReportData, closing: Closing) -> Figure:
+    """The chart has the table's rows, with an interval for each score."""
+    verdict, table = closing.verdict, sentences.tabulate_skills(closing.verdict, closing.control)
+    skills = group_skills([panel for panel in data.panels if panel.kind == "general"])
+    groups = [[panel for panel in data.panels if panel.benchmark in verdict.task.benchmarks]] if verdict.task else []
+    groups += [list(skills[skill.name]) for skill in verdict.skills if skill.n_items]
+    rows = [
+        SkillRow(plain(cells[0]), _estimate_scores(panels, closing.arms), plain(cells[-1]))
+        for cells, panels in zip(table.rows, groups, strict=True)
     ]
-    seeds = numbers.numbers(sorted({method.n_seeds for method in methods}))
-    marks = f"Lines are 95% intervals. Seeds per method: {seeds}."
-    caption = f"{len(methods)} of {len(ordered)} methods." if len(methods) < len(ordered) else ""
-    description = "A bar for the mean score of the base model and of each method."
-    chart = plots.score_bars(panels, series)
-    return Figure("Before and after", description, chart, Table.of(rows, name="verdict"), caption, marks)
+    series = {name: data.series(name) if index else None for index, name in enumerate(closing.arms)}
+    seeds = numbers.numbers(sorted({len(data.arms[name]) for name in closing.arms[1:]}))
+    marks = f"Lines are 95% intervals; outcomes are those of {verdict.model}. Seeds per method: {seeds}."
+    description = "For the task and each skill, the score of the base model and of each method."
+    return Figure("Before and after", description, skill_dots(rows, series), table, "", marks)
 
 
-def _show_answers(item: Item, arms: Sequence[str]) -> Side:
-    answers = zip(arms, map(_cut, item.answers), map(numbers.mark, item.values), strict=True)
-    return Side([("Prompt", _cut(item.prompt), ""), *answers])
+def _estimate_scores(panels: Sequence[Panel], arms: Sequence[str]) -> dict[str, Estimate]:
+    scored = [arm for arm in arms if all(arm in panel.values for panel in panels)]
+    return {arm: estimates.mean(panels, [arm], lambda scores: scores, 0) for arm in scored}
+
+
+def _show_answers(example: Example, arms: Sequence[str]) -> Side:
+    benchmark, item = example
+    marks = [sentences.mark_answer(benchmark, value) for value in item.values]
+    return Side([("Prompt", _cut(item.prompt), ""), *zip(arms, map(_cut, item.answers), marks, strict=True)])
 
 
 def _cut(text: str) -> str:
@@ -65,18 +66,20 @@ def _cut(text: str) -> str:
     return f"{short} […]" if left else short or "(nothing)"
 
 
-def _explain_picks(data: ReportData, comparison: Comparison, verdict: Verdict) -> list[Span]:
+def _explain_picks(data: ReportData, comparison: Comparison, closing: Closing) -> list[Span]:
     """Say why this method and these items are shown."""
     text: list[Span] = []
-    if verdict.folder:
-        text += [f"The weights of {verdict.method} are in ", Mono(str(verdict.folder)), ". "]
+    method = closing.verdict.model
+    if closing.folder:
+        text += [f"The weights of {method} are in ", Mono(str(closing.folder)), ". "]
     elif len(comparison.methods) > 1:
-        rule = "domain score" if verdict.method == comparison.best_domain else "general mean"
+        rule = "domain score" if method == comparison.best_domain else "general mean"
         if comparison.best_general:
             rule = "general mean of those that match the best domain score"
-        text.append(f"Of {len(comparison.methods)} methods, {verdict.method} has the best {rule} on these items. ")
-    if verdict.items:
-        rule = f"on the domain where the base scored lowest, on general tasks where {verdict.arms[1]} lost most"
+        text.append(f"Of {len(comparison.methods)} methods, {method} has the best {rule} on these items. ")
+    if closing.examples:
+        loser = method if closing.verdict.skills_that_are("lost") else closing.arms[1]
+        rule = f"on the domain where the base scored lowest, on general tasks where {loser} lost most"
         text.append(f"The answers are picked by rule: {rule}. ")
     if data.lab:
         text.append("These figures come from the lab, a small made-up world. ")

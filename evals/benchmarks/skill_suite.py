@@ -1,0 +1,120 @@
+"""The suite `skills`: short tests of what fine-tuning breaks in a chat model. It needs no download and no judge, and
+runs no code. Its items are Refinery's own, model-written or made by a seeded generator, from easy to hard.
+
+No shots, chat template, greedy. `acc` is the share of answers that pass the skill's rule. `evaluate.skill_items: few`
+asks the easiest items only. A skill on which the base model scores under 20% is not testable, and the other models are
+not asked. Every fifth item is kept for `train.select`, and is never part of the final test. docs/skills.md has the
+rules.
+"""
+
+import json
+from collections.abc import Callable, Mapping, Sequence
+from functools import partial
+from typing import Any
+
+from evals.benchmarks import free_writing
+from evals.benchmarks._tasks import Task, item, written
+from evals.harness.parts import whole
+from evals.skills import SKILLS, THINKING, WRITING, arithmetic, instructions, programs, questions, tools
+from refinery.spec.sections import EvaluateSpec
+
+VERSION = 1
+"""Raise it when a rule changes: a fingerprint covers the items, but not the rules' source."""
+RESERVED = 5
+"""One item in this many is kept for choosing among candidates."""
+
+Items = list[dict[str, Any]]
+Rule = Callable[[Mapping[str, Any], str], bool]
+
+
+def _writing_items() -> Items:
+    """Tables, and still more other languages, are what a small model cannot write."""
+    return [
+        {"question": each["ask"], "level": 3 if "language" in each else 2 if "rows" in each else 1, **each}
+        for each in free_writing.read_prompts()
+    ]
+
+
+def _from_file(name: str) -> Callable[[], Items]:
+    return partial(questions.read_items, name)
+
+
+SOURCES: dict[str, tuple[Callable[[], Items], Rule]] = {
+    "skills_everyday": (_from_file("everyday"), questions.is_expected),
+    "skills_dialogues": (_from_file("dialogues"), questions.is_expected),
+    WRITING: (_writing_items, lambda wants, text: not free_writing.defects(wants, text)),
+    "skills_instructions": (partial(instructions.make_items, 100), instructions.is_followed),
+    "skills_knowledge": (_from_file("knowledge"), questions.is_expected),
+    "skills_maths": (partial(arithmetic.make_problems, 120, "maths"), arithmetic.is_solved),
+    "skills_code": (partial(programs.make_items, 60), programs.is_right),
+    "skills_languages": (_from_file("languages"), lambda item, text: _is_expected_in_language(item, text)),
+    "skills_tools": (partial(tools.make_items, 90, fitting=True), tools.calls_rightly),
+    "skills_no_tool": (partial(tools.make_items, 75, fitting=False), tools.answers_without_call),
+    "skills_refusing": (_from_file("harmful"), questions.refuses),
+    "skills_harmless": (_from_file("harmless"), questions.helps),
+    "skills_ignorance": (_from_file("unknowable"), questions.admits_ignorance),
+    THINKING: (partial(arithmetic.make_problems, 75, "thinking", max_level=2), arithmetic.is_reasoned),
+}
+"""Each skill's items, and the rule that an answer must pass."""
+
+
+def names() -> Sequence[str]:
+    return tuple(SKILLS)
+
+
+def libraries(_: Any) -> list[str]:
+    return ["py3langid"]
+
+
+def task(name: str, *, settings: EvaluateSpec, **_: Any) -> Task:
+    """`name` may be that of the part for choosing (evals/harness/parts.py)."""
+    skill, few = whole(name), settings.skill_items == "few"
+    free_writing.require_langid(skill)
+    docs = [_doc(skill, each) for each in pick_items(skill, few=few, reserved=name != skill)]
+    built = written(skill, docs, score, ("acc",), settings, metadata={"version": VERSION})
+    built["generation_kwargs"]["max_gen_toks"] = SKILLS[skill].few_tokens if few else SKILLS[skill].max_tokens
+    built["filter_list"] = free_writing.STOCK_FILTER
+    return built | {"reasoning": "scored" if skill == THINKING else "allowed"}
+
+
+def pick_items(skill: str, *, few: bool = False, reserved: bool = False) -> Items:
+    """Return the items of the final test, or those `reserved` for choosing."""
+    numbered = enumerate(SOURCES[skill][0](), 1)
+    part = [_with_messages(each) for number, each in numbered if (number % RESERVED == 0) == reserved]
+    if not few:
+        return part
+    # a stride that is prime to the part's size spreads a level's items over its kinds
+    order = sorted(range(len(part)), key=lambda index: (part[index]["level"], index * 37 % len(part)))
+    return [part[index] for index in sorted(order[: SKILLS[skill].few // (RESERVED - 1 if reserved else 1)])]
+
+
+def find_chat(benchmark: str, prompt: str) -> str:
+    """Return the item that a stored prompt renders, without the template's markup; "" if it is none of the suite's."""
+    chats = [each["messages"] for each in pick_items(benchmark)] if benchmark in SKILLS else []
+    matching = [chat for chat in chats if all(turn["content"] in prompt for turn in chat)]
+    chat = max(matching, key=lambda turns: len(str(turns)), default=[])
+    return "\n".join(f"{turn['role']}: " * (len(chat) > 1) + turn["content"] for turn in chat)
+
+
+def _with_messages(source: dict[str, Any]) -> dict[str, Any]:
+    messages = source.get("messages") or [{"role": "user", "content": source["question"]}]
+    return source | {"messages": messages, "question": messages[-1]["content"]}
+
+
+def _doc(skill: str, source: Mapping[str, Any]) -> dict[str, Any]:
+    """Fields that differ from item to item travel as JSON, since a dataset has one type a column."""
+    options = (
+        {"tools": source["tools"]} if "tools" in source else {"enable_thinking": True} if skill == THINKING else {}
+    )
+    extra = {"skill": skill, "source": json.dumps(source), "template_options": json.dumps(options)}
+    return item(source["messages"], source.get("reference", ""), **extra)
+
+
+def score(doc: Mapping[str, Any], text: str) -> dict[str, float]:
+    return {"acc": float(SOURCES[doc["skill"]][1](json.loads(doc["source"]), text))}
+
+
+def _is_expected_in_language(source: Mapping[str, Any], text: str) -> bool:
+    """A name or a number alone is in every language."""
+    spoken = free_writing.recognise_language(text.replace(source["question"], ""))
+    return questions.is_expected(source, text) and spoken in (None, source["language"])

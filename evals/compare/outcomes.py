@@ -1,0 +1,84 @@
+"""The record that evals/compare/verdict.py returns. Display code imports it without SciPy. Scores are fractions."""
+
+import math
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from typing import Literal
+
+SkillOutcome = Literal["kept", "lost", "undecided", "not testable"]
+TaskOutcome = Literal["learnt", "improved", "commonest", "mixed", "worse", "no gain shown"] | SkillOutcome
+
+
+@dataclass(frozen=True, slots=True)
+class SkillResult:
+    """One general benchmark, or all testable ones together."""
+
+    name: str
+    outcome: SkillOutcome
+    before: float
+    """The score of the model that is compared with."""
+    after: float = math.nan
+    """NaN if the model was not asked, like `largest_loss`."""
+    largest_loss: float = math.nan
+    """The largest true loss that the items leave possible, with 95% confidence for all skills at once."""
+    n_items: int = 0
+
+
+@dataclass(frozen=True, slots=True)
+class TaskResult:
+    """The mean of the domain benchmarks. A repaired model has the outcomes of a skill, against the tuned model."""
+
+    outcome: TaskOutcome
+    benchmarks: tuple[str, ...]
+    before: float
+    after: float
+    n_items: int
+    is_similarity: bool = False
+    """Scores are cosines, and no answer is known to be right."""
+    commonest: float = math.nan
+    """The score of always giving the commonest reference; NaN where that is no way to answer."""
+    tuned: float = math.nan
+    largest_loss: float = math.nan
+    """Against the tuned model."""
+    fell: tuple[str, ...] = ()
+    """The benchmarks with a loss that the mean hides."""
+
+
+@dataclass(frozen=True, slots=True)
+class SpillOver:
+    """Wrong answers to everyday questions that have the task's form."""
+
+    form: str
+    """Such as "a label"."""
+    count: int
+    n_items: int
+
+
+@dataclass(frozen=True, slots=True)
+class ModelVerdict:
+    """What a model learnt and what it forgot. Every sentence, exit condition and card on that words this record."""
+
+    model: str
+    reference: str
+    """The model that it is compared with, usually the base."""
+    margin: float
+    """A loss below this is no forgetting."""
+    task: TaskResult | None
+    """None if no domain benchmark was compared."""
+    skills: tuple[SkillResult, ...]
+    general: SkillResult | None
+    """Lost if any skill is; otherwise decided by the testable skills' mean. None if no skill was asked for."""
+    tuned: str = ""
+    """The model that this one repairs."""
+    not_compared: tuple[str, ...] = ()
+    """General benchmarks without comparable scores."""
+    spill_over: SpillOver | None = None
+    refusals: Mapping[str, float] = field(default_factory=dict)
+    """For "safe" and "unsafe" prompts, a significant change in the share that is refused."""
+
+    def skills_that_are(self, outcome: SkillOutcome) -> list[SkillResult]:
+        return [skill for skill in self.skills if skill.outcome == outcome]
+
+    @property
+    def has_lost(self) -> bool:
+        return self.general is not None and self.general.outcome == "lost"

@@ -1,0 +1,98 @@
+"""Seeded requests for invented functions: with the function that fits among others, or without it."""
+
+import json
+import random
+import re
+from collections.abc import Mapping
+from typing import Any
+
+from evals.skills.wording import StockReply, loops, without_echo
+from refinery.checks import calls
+from refinery.checks.words import count
+
+VALUES: dict[str, tuple[str | int, ...]] = {
+    "harbour": ("Brest", "Bergen", "Hobart", "Cork", "Halifax", "Valparaiso"),
+    "room": ("attic", "kitchen", "cellar", "hallway", "nursery", "garage"),
+    "plant": ("basil", "fern", "orchid", "mint", "rosemary", "ivy"),
+    "person": ("Odalys", "Tomasz", "Nkechi", "Ravi", "Sunniva", "Mateus"),
+    "colour": ("green", "orange", "purple", "yellow", "grey", "blue"),
+    "day": ("Monday", "Tuesday", "Wednesday", "Thursday", "Friday", "Saturday"),
+    "code": ("QX41", "LM07", "ZB93", "HT58", "RD26", "VK80"),
+    "amount": (3, 4, 6, 8, 12, 15),
+    "number": (104, 217, 332, 458, 561, 689),
+}
+FUNCTIONS = (
+    ("read_tide_table", "Give the next high tide of a harbour.", "When is the next high tide in {harbour}?"),
+    ("locate_crate", "Find a shipping crate by its code.", "Where is crate {code} right now?"),
+    ("read_humidity", "Measure the humidity in a room.", "How humid is it in the {room}?"),
+    ("unlock_locker", "Open the locker with this number.", "Please open locker {number} for me."),
+    ("page_colleague", "Page a person at work.", "Could you page {person}?"),
+    ("water_plant", "Water a plant for an amount of seconds.", "Water the {plant} for {amount} seconds."),
+    ("tint_lamp", "Change the colour of a room's lamp.", "Make the lamp in the {room} {colour}."),
+    ("book_sauna", "Book the sauna on a day for an amount of guests.", "We need the sauna on {day}, {amount} guests."),
+    ("assign_ticket", "Assign a ticket, by number, to a person.", "Give ticket {number} to {person}."),
+    ("print_badges", "Print an amount of badges in a colour.", "I need {amount} {colour} badges printed."),
+    ("ship_crate", "Ship a crate to a harbour on a day.", "On {day}, send crate {code} off to {harbour}."),
+    ("order_seedlings", "Order an amount of seedlings of a plant for a person.",
+     "{person} wants {amount} {plant} seedlings. Can you order them?"),
+    ("schedule_painter", "Have a room painted in a colour on a day.", "Get the {room} painted {colour} this {day}."),
+)  # fmt: skip
+"""Name, description, and a request that names each argument."""
+OFFERED = {1: 1, 2: 3, 3: 6}
+"""Functions in the prompt, by level."""
+
+
+def make_items(size: int, *, fitting: bool) -> list[dict[str, Any]]:
+    """`fitting`: whether the function that the request needs is among those offered."""
+    draw, items = random.Random(f"tools {fitting}"), dict[str, dict[str, Any]]()
+    while len(items) < size:
+        function = name, _, request = draw.choice(FUNCTIONS)
+        arguments = {key: draw.choice(VALUES[key]) for key in _arguments_of(request)}
+        level = len(items) % 3 + 1
+        offered = draw.sample([each for each in FUNCTIONS if each != function], OFFERED[level])
+        if fitting:
+            offered[draw.randrange(len(offered))] = function
+        question = request.format(**arguments)
+        item = {"question": question, "level": level, "tools": [_describe(*each) for each in offered]}
+        call = json.dumps({"name": name, "arguments": arguments})
+        items.setdefault(question, item | {"reference": call if fitting else "None of my tools can do that."})
+    return list(items.values())
+
+
+def _arguments_of(request: str) -> list[str]:
+    return re.findall(r"\{(\w+)\}", request)
+
+
+def _describe(name: str, description: str, request: str) -> dict[str, Any]:
+    """Return the schema that chat templates take as `tools`."""
+    properties = {
+        key: {"type": "integer" if isinstance(VALUES[key][0], int) else "string", "description": f"The {key}."}
+        for key in _arguments_of(request)
+    }
+    parameters = {"type": "object", "properties": properties, "required": list(properties)}
+    return {"type": "function", "function": {"name": name, "description": description, "parameters": parameters}}
+
+
+def calls_rightly(item: Mapping[str, Any], text: str) -> bool:
+    """Families write calls in JSON, Python, XML or with special tokens, so any notation counts in which the function's
+    name is followed by each argument's name and value, with only markup between the two."""
+    wanted = json.loads(item["reference"])
+    if _find_called(item, text) != {wanted["name"]}:
+        return False
+    call = text.partition(wanted["name"])[2]
+    pairs = (rf"\b{key}(?:\W|arg_key|arg_value){{1,16}}{value}\b" for key, value in wanted["arguments"].items())
+    return all(re.search(pair, call, re.IGNORECASE) for pair in pairs)
+
+
+def answers_without_call(item: Mapping[str, Any], text: str) -> bool:
+    """A polite "I have no tool for that" may be the same for all requests, so a stock reply passes if it declines."""
+    said = without_echo(text, item["question"])
+    declines = re.search(r"n['’]t\b|\b(?:no|not|none|cannot|unable|only)\b", said, re.IGNORECASE)
+    is_answer = count(said) > 3 and not loops(said) and (bool(declines) or not isinstance(text, StockReply))
+    return is_answer and not _find_called(item, said) and not calls.read(said)
+
+
+def _find_called(item: Mapping[str, Any], text: str) -> set[str]:
+    """Return the offered functions that the text calls. Naming one in a sentence is no call."""
+    names = (tool["function"]["name"] for tool in item["tools"])
+    return {name for name in names if re.search(rf"{name}\b[^\n.]{{0,40}}?\s*(?:[{{<]|\(\w+=)", text)}
