@@ -88,10 +88,14 @@ def init(
     answer_column: options.AnswerColumn = None,
     judge: options.JudgeModel = None,
     judge_url: options.JudgeUrl = None,
+    set_: Overrides = [],  # noqa: B006
 ) -> None:
     about_rows = options.row_options(test, answers, prompt_column, answer_column, judge, judge_url)
-    if for_rows := options.write_spec_for_rows(Path(template), model, **about_rows, **({"to": to} if model else {})):
-        return typer.echo(f"next: {shlex.join(['refinery', 'run', str(for_rows)])}")
+    about_rows |= {"to": to} if model else {}
+    if for_rows := options.write_spec_for_rows(Path(template), model, set_, **about_rows):
+        return typer.echo(f"next: {load_spec(for_rows, set_).command('run')}")
+    if set_:
+        raise UserError("--set goes with a file of rows and --model; a ready spec takes it in `refinery run`")
     folder = _ready_specs()
     starters = sorted(path.stem for path in folder.glob("*.yaml") if path.stem not in NOT_STARTERS)
     if list_:

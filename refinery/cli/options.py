@@ -82,7 +82,7 @@ def row_options(
     return {"test": test, "answers": answers, **columns, "judge": judge, "judge_url": judge_url}
 
 
-def write_spec_for_rows(rows: Path, model: str | None, **options: Any) -> Path | None:
+def write_spec_for_rows(rows: Path, model: str | None, overrides: Sequence[str], **options: Any) -> Path | None:
     """With --model, write the spec for a file of rows, or find the one written before, and return its path. Without,
     return None. `options`: those of refinery.init."""
     from refinery.data.files import YAML, names_rows
@@ -96,7 +96,7 @@ def write_spec_for_rows(rows: Path, model: str | None, **options: Any) -> Path |
         raise UserError(f"{rows} is a spec, and --model goes with a file of rows; use --set model={model}")
     from refinery.recipe.finetune import init
 
-    return init(rows, model, **options)._file
+    return init(rows, model, overrides=overrides, **options)._file
 
 
 def _holds_spec(path: Path) -> bool:

@@ -45,7 +45,7 @@ def run(
     judge_url: options.JudgeUrl = None,
 ) -> None:
     about_rows = options.row_options(test, answers, prompt_column, answer_column, judge, judge_url)
-    loaded = load_spec(options.write_spec_for_rows(spec, model, **about_rows) or spec, set_)
+    loaded = load_spec(options.write_spec_for_rows(spec, model, set_, **about_rows) or spec, set_)
     gates = gates_after(loaded, fail_if, fail_unless)
     with interruptible(loaded, *(["--on", on] if on else [])):
         run_pipeline(loaded, stage, Display(), on=on, processes=processes)
@@ -78,8 +78,7 @@ def repair(
     from refinery.recipe.repair import write_repair_spec
 
     about_rows = options.row_options(test, answers, prompt_column, answer_column, judge, judge_url)
-    written = write_repair_spec(tuned, base, rows=rows, out=out, **about_rows)
-    loaded = load_spec(str(written._file), set_)
+    loaded = write_repair_spec(tuned, base, rows=rows, out=out, overrides=set_, **about_rows)
     with interruptible(loaded):
         run_pipeline(loaded, [], Display())
 

@@ -1,14 +1,14 @@
-"""The parts of YAML that the generated specs share, each choice with its reason."""
+"""The parts that the generated specs share, each choice with its reason."""
 
 import textwrap
 from dataclasses import dataclass
 from typing import Any
 
 from refinery.errors import UserError
-from refinery.lab import SKILLS
+from refinery.recipe.cure import count_anchor_tokens
+from refinery.recipe.outline import Block, Entry, Variable
 from refinery.recipe.rows import Rows
-from refinery.recipe.settings import Settings
-from refinery.recipe.spec_file import format_comment, format_entry
+from refinery.recipe.settings import Settings, round_up
 
 CHECKS = {
     "exact": "an answer is right if it is exactly the label",
@@ -62,114 +62,83 @@ def describe_rows(rows: Rows, judge: JudgeOptions) -> list[str]:
     return lines
 
 
-def format_size(parameters: int) -> str:
-    return f"{parameters / 1e9:.1f}B" if parameters >= 1e9 else f"{parameters / 1e6:.0f}M"
+def choose_max_length(settings: Settings) -> int:
+    return min(settings.context, round_up(max(settings.longest_row, count_anchor_tokens(settings)), 128))
 
 
-def model_lines(model: str, settings: Settings, judge: JudgeOptions, **others: dict[str, Any]) -> list[str]:
-    lines = format_entry("model", model)
-    if settings.chat_template_kwargs:
-        reason = "no reasoning in the rows, so none in training and tests"
-        lines += format_entry("chat_template_kwargs", settings.chat_template_kwargs, reason)
+def outline_models(model: str, settings: Settings, judge: JudgeOptions, **others: dict[str, Any]) -> Block:
     batch = {"batch_size": settings.generation_batch_size}
-    lines += ["models:", *format_entry("self", batch, f"prompts at a time, to fit {settings.machine}", 2)]
-    for name, entry in others.items():
-        lines += format_entry(name, entry | batch, indent=2)
+    models = Block({"self": Entry(batch, f"prompts at a time, to fit {settings.machine}")})
+    models |= {name: entry | batch for name, entry in others.items()}
     if judge.url:
-        entry = {"backend": "openai", "model": judge.model, "base_url": judge.url}
-        lines.append(format_entry("judge", entry, indent=2)[0].removesuffix("}") + ', api_key: "${OPENAI_API_KEY:-}"}')
+        server = {"base_url": judge.url, "api_key": Variable("OPENAI_API_KEY")}
+        models["judge"] = {"backend": "openai", "model": judge.model, **server}
     elif judge.model:
-        lines += format_entry("judge", {"model": judge.model}, indent=2)
-    return lines
+        models["judge"] = {"model": judge.model}
+    outline = Block(model=model, models=models)
+    if switches := settings.chat_template_kwargs:
+        is_off = switches.get("enable_thinking") is False
+        outline["chat_template_kwargs"] = Entry(switches, "no reasoning in training and tests" if is_off else "")
+    return outline
 
 
-def source_lines(rows: Rows) -> list[str]:
-    lines = ["source:", *format_entry("path", rows.path, f"{rows.count:,} rows", 2)]
-    for key, template in rows.templates.items():
-        lines += format_entry(key, template, indent=2)
+def outline_source(rows: Rows) -> Block:
+    source = Block(path=Entry(rows.path, f"{rows.count:,} rows"), **rows.templates)
     if rows.bad:
         reasons = ", ".join(f"{reason} {count:,}" for reason, count in rows.bad.most_common())
-        lines += format_entry("on_bad_row", "drop", f"{rows.bad.total():,} rows are left out ({reasons})", 2)
+        source["on_bad_row"] = Entry("drop", f"{rows.bad.total():,} rows are left out ({reasons})")
     reason = f"{rows.count_in('validation')} rows choose settings"
     reason += f"; the test is {rows.test}" if rows.test else f", {rows.count_in('test')} others are the test"
     if rows.recall_only:
         reason = "each row has a fact of its own, so a held-out one could be neither learnt nor answered"
-    return lines + format_entry("split", rows.split, reason, 2)
+    source["split"] = Entry(rows.split, reason)
+    return Block(source=source)
 
 
-def general_source(settings: Settings) -> dict[str, Any]:
-    return {"shipped": "lab_prompts" if settings.is_lab else "general_prompts", "limit": settings.general_prompts}
-
-
-def general_source_lines(settings: Settings) -> list[str]:
-    reason = "prompts of all kinds, without answers" + ("; all 400 on a GPU" if settings.is_slow else "")
-    return ["sources:", *format_entry("general", general_source(settings), reason, 2)]
-
-
-def keep_reasoning(settings: Settings) -> dict[str, str]:
-    """Answers without their reasoning would teach the model to skip it."""
-    return {"thinking": "keep"} if settings.reasons else {}
-
-
-def own_answers_lines(settings: Settings, prompts: str = "general") -> list[str]:
-    step = {"op": "generate", "from": prompts, "max_tokens": settings.general_tokens, "cut_off": "keep"}
-    reason = (
-        "The base model answers the general prompts. An answer that reaches the limit is kept, without an end token."
-    )
-    return format_entry("own_answers", step | keep_reasoning(settings) | {"on_error": "drop"}, reason, 2)
-
-
-def defaults_lines(settings: Settings) -> list[str]:
+def outline_defaults(settings: Settings) -> Block:
     """The settings that all methods share, without the number of steps."""
-    savers = settings.memory_savers
-    how = "LoRA on" if "lora" in savers else "full fine-tuning of"
-    reason = f"for {how} {format_size(settings.parameters)} parameters"
-    lines = ["  defaults:", *format_entry("learning_rate", settings.learning_rate, reason, 4)]
     fits = f"training takes about {settings.memory / 2**30:.1f} of {settings.machine}"
-    lines += format_entry("batch_size", settings.batch_size, fits, 4)
-    lines += format_entry("max_length", settings.max_length, "longer rows would be left out, and counted", 4)
-    for key, value in savers.items():
-        lines += format_entry(key, value, "all weights would not fit", 4)
-    return lines
+    defaults = Block(
+        learning_rate=Entry(settings.learning_rate, f"for {settings.describe_training()}"),
+        batch_size=Entry(settings.batch_size, fits),
+        max_length=Entry(choose_max_length(settings), "longer rows would be left out, and counted"),
+    )
+    if settings.lora:
+        defaults["lora"] = Entry(settings.lora, "all weights would not fit")
+    return Block(train=Block(defaults=defaults))
 
 
-def select_by(rows: Rows | None, judge: JudgeOptions) -> dict[str, Any]:
+def outline_validation(rows: Rows | None, judge: JudgeOptions) -> Block:
     """The keys of `train.select` that say how validation rows are scored."""
     if rows is None:
-        return {}
-    return {"check": rows.answers.rule} if rows.answers.rule else {"by": "judge" if judge.model else "loss"}
+        return Block()
+    rule = rows.answers.rule
+    return Block(train=Block(select=Block(check=rule) if rule else Block(by="judge" if judge.model else "loss")))
 
 
-def evaluate_lines(rows: Rows | None, settings: Settings, judge: JudgeOptions) -> list[str]:
-    lines = ["evaluate:", *(_domain_lines(rows, settings, judge) if rows else [])]
-    if settings.is_lab:
-        lines += format_entry("general", [f"lab_{skill}" for skill in SKILLS], "all that the lab's model can do", 2)
-    else:
-        reason = "78 shipped requests to write, checked by rules: forgetting shows here first"
-        lines += format_entry("general", ["free_writing"], reason, 2)
-        lines.append("  # general: [free_writing, ifeval, arc_easy, gsm8k] # a wider test, with data from the hub")
-    lines += format_entry("judge", "judge", indent=2) if judge.model else []
-    lines += format_entry("batch_size", settings.generation_batch_size, indent=2)
-    return lines + format_entry("movement", 0, "32 also measures the KL divergence from the base model", 2)
+def outline_evaluation(rows: Rows | None, settings: Settings, judge: JudgeOptions) -> Block:
+    evaluate = _outline_domain_test(rows, settings, judge) if rows else Block()
+    evaluate |= {"judge": "judge"} if judge.model else {}
+    evaluate["batch_size"] = settings.generation_batch_size
+    evaluate["movement"] = Entry(0, "32 also measures the KL divergence from the base model")
+    return Block(evaluate=evaluate)
 
 
-def _domain_lines(rows: Rows, settings: Settings, judge: JudgeOptions) -> list[str]:
-    rule, lines = rows.answers.rule, format_comment(describe_check(rows, judge), 2)
+def _outline_domain_test(rows: Rows, settings: Settings, judge: JudgeOptions) -> Block:
+    rule, stem, evaluate = rows.answers.rule, "heldout", Block()
     measures = {"": rule} if rule else {"_judged": "judge"} if judge.model else {"_similarity": "similarity"}
     measures |= {} if rule or judge.model else {"_loss": "loss"}
     if rows.test or rows.recall_only:
-        stem = "test" if rows.test else "recall"
-        if rows.recall_only:
-            lines += format_comment("This asks training rows again. For other wordings, give a file with --test.", 2)
-        if rows.test_in_train:
-            lines += format_comment(f"{rows.test_in_train:,} of its prompts are among the training rows too.", 2)
-        lines.append("  own:")
-        for suffix, check in measures.items():
-            entry = {"path": rows.test or rows.path, **rows.templates, "check": check}
-            lines += format_entry(stem + suffix, entry | ({} if rows.test else {"limit": MAX_TEST_ROWS}), indent=4)
-    else:
-        stem = "heldout"
-        lines += format_entry("check", rule, indent=2) if rule else []
-    lines += format_entry("domain", [stem + suffix for suffix in measures], indent=2)
-    tokens = max(settings.answer_tokens, 96 if settings.is_lab else 0)
-    return lines + format_entry("max_tokens", tokens, "room for 95% of the references, and a quarter more", 2)
+        stem, comment = "recall", "This asks training rows again. For other wordings, give a file with --test."
+        if rows.test:
+            stem, comment = "test", f"{rows.test_in_train:,} of its prompts are among the training rows too."
+        file = {"path": rows.test or rows.path, **rows.templates}
+        limit = {} if rows.test else {"limit": MAX_TEST_ROWS}
+        own = Block({stem + suffix: {**file, "check": check, **limit} for suffix, check in measures.items()})
+        evaluate["own"] = Entry(own, comment if rows.recall_only or rows.test_in_train else "")
+    elif rule:
+        evaluate["check"] = rule
+    evaluate["domain"] = Entry([stem + suffix for suffix in measures], describe_check(rows, judge))
+    tokens = max(settings.answer_tokens, 96 if settings.tier == "lab" else 0)
+    evaluate["max_tokens"] = Entry(tokens, "room for 95% of the references, and a quarter more")
+    return evaluate

@@ -1,27 +1,23 @@
-"""Training settings for a model, its rows and this machine. Downloads the model's small files, and no weights."""
+"""Training settings for a model and its rows. Downloads the model's small files, and no weights."""
 
 import math
-from collections.abc import Sequence
-from dataclasses import dataclass
-from pathlib import Path
-from typing import Any
+from dataclasses import dataclass, field
+from typing import Any, Literal
 
 from refinery.errors import UserError
 from refinery.lab import MODELS
 from refinery.models import weights
-from refinery.models.loading import tokenizer_of
-from refinery.models.local.devices import Machine, find_machine, format_bytes
-from refinery.models.quiet import quiet
+from refinery.models.local.devices import Machine
 from refinery.models.replies import THOUGHTS
 from refinery.models.tokens import context_of, switch
 from refinery.recipe.rows import Rows
 from refinery.records import Example
-from refinery.versions import needed_by
-from trainers import data, fitting
-from trainers.fitting import Workload
-from trainers.job import TrainJob, course
-from trainers.memory_estimate import estimate_inference, skeleton
-from trainers.methods import lwf
+from refinery.spec.spec import Spec
+from trainers import data
+from trainers.memory_estimate import load_shapes
+
+Tier = Literal["lab", "cpu", "gpu"]
+"""What generating text costs: little with the lab's model or on a GPU, much with a real model on a CPU."""
 
 REFERENCE_SIZE, REFERENCE_RATE, REFERENCE_STEPS = 135e6, 1e-4, 45
 """Measured on SmolLM2-135M-Instruct (docs/results.md). The rate falls with the square root of the size, which gives
@@ -34,32 +30,53 @@ REASONING_TOKENS = 1024
 
 
 @dataclass(frozen=True)
+class BaseShapes:
+    """The model to train, without its weights."""
+
+    name: str
+    tokenizer: Any
+    skeleton: Any
+    chat_template_kwargs: dict[str, Any]
+
+
+@dataclass(frozen=True)
 class Settings:
     machine: Machine
+    tier: Tier
     parameters: int
-    is_lab: bool
     chat_template_kwargs: dict[str, Any]
     reasons: bool
     """Whether the model may write reasoning before its answers."""
-    learning_rate: float
+    reasoning_tokens: int
+    """To add to a token limit."""
     epochs: float
     batch_size: int
-    max_length: int
-    memory_savers: dict[str, Any]
-    """Parameters that make training fit and change its result: lora, or none."""
-    memory: int
-    """Estimated bytes of training with them."""
+    steps: int
+    """Optimiser steps of `epochs` over the training rows."""
+    context: int
+    """The most tokens that a row may have."""
+    longest_row: int
     answer_tokens: int
     """Token limit of an answer to a domain prompt."""
-    general_prompts: int
-    general_tokens: int
-    """Token limit of the model's own answer to a general prompt."""
-    generation_batch_size: int
+    rows: data.Prepared = field(repr=False)
+    """A sample and the longest rows, tokenised."""
+    lora: Any = None
+    """The value of `lora` with which training fits. It and the next two are set by fit.py."""
+    memory: int = 0
+    """Estimated bytes of training."""
+    generation_batch_size: int = 1
 
     @property
-    def is_slow(self) -> bool:
-        """Whether generating text costs much time here."""
-        return self.machine.device == "cpu" and not self.is_lab
+    def learning_rate(self) -> float:
+        return choose_learning_rate(self.parameters, lora=bool(self.lora))
+
+    def describe_training(self) -> str:
+        size = f"{self.parameters / 1e9:.1f}B" if self.parameters >= 1e9 else f"{self.parameters / 1e6:.0f}M"
+        return f"{'LoRA on' if self.lora else 'full fine-tuning of'} {size} parameters"
+
+    def keep_reasoning(self) -> dict[str, str]:
+        """Return keys for a `generate` step. Answers without their reasoning would teach the model to skip it."""
+        return {"thinking": "keep"} if self.reasons else {}
 
 
 def choose_learning_rate(parameters: int, *, lora: bool) -> float:
@@ -71,114 +88,75 @@ def choose_batch_size(rows: int) -> int:
     return 8 if rows < 2000 else 16 if rows < 20_000 else 32
 
 
-def choose_epochs(rows: Rows, parameters: int) -> float:
+def choose_epochs(rows: Rows, parameters: int, batch_size: int) -> float:
     """Enough for a minimum number of steps, which small models need more of. A fact must be seen more often than a
     format, and prose is soon learnt by heart."""
     count = rows.count_in("train")
     slowness = max(1.0, (REFERENCE_SIZE / parameters) ** (1 / 3))
     least = 10 if rows.recall_only else 5 if rows.kind == "facts" else 2 if count < 10_000 else 1
     most = slowness * (3 if rows.kind in ("prose", "numbers") else 10)
-    for_steps = min(most, REFERENCE_STEPS * slowness * choose_batch_size(count) / count)
+    for_steps = min(most, REFERENCE_STEPS * slowness * batch_size / count)
     return max(least, round(2 * for_steps) / 2)
 
 
-def choose_settings(
-    model: str, rows: Rows | None, machine: Machine | None = None, *, repairs: bool = False
-) -> Settings:
-    """`repairs`: training starts from other weights, with the model beside them as the teacher. Raises UserError if
-    the model is not found, is no chat model, or fits this machine in no way."""
-    with needed_by("choosing settings"):
-        machine = machine or find_machine()
-        tokenizer, shapes = _load_shapes(model)
-    is_lab, parameters = model in MODELS, shapes.num_parameters()
+def load_base(spec: Spec) -> BaseShapes:
+    """Raises UserError if the spec's model is not found, or is no chat model."""
+    place = weights.folder(spec.model, spec.revision, fetch=True, weights=False)
+    if wrong := weights.no_writer(spec.model):
+        raise UserError(f"--model {wrong}")
+    try:
+        tokenizer, skeleton = load_shapes(str(place), None, spec.trust_remote_code, spec.chat_template_kwargs)
+    except UserError as error:
+        if "trust_remote_code" in str(error.__cause__):
+            cure = "read it, and if you trust it add `--set trust_remote_code=true`"
+            raise UserError(f"model {spec.model} brings its own Python code; {cure}") from error
+        raise UserError(str(error).replace(str(place), spec.model)) from error
+    if not tokenizer.chat_template:
+        cure = "name an instruction-tuned model (often ...-Instruct)"
+        raise UserError(f"model {spec.model} has no chat template; {cure}")
+    return BaseShapes(spec.model, tokenizer, skeleton, spec.chat_template_kwargs)
+
+
+def choose_settings(base: BaseShapes, rows: Rows | None, machine: Machine, defaults: dict[str, Any]) -> Settings:
+    """`defaults`: what the user has set of `train.defaults`."""
+    tokenizer, parameters = base.tokenizer, base.skeleton.num_parameters()
     examples = (
         [*rows.sample[:500], *rows.longest] if rows else [Example("", [{"role": "user", "content": "?"}], ".", ".")]
     )
     template = tokenizer.get_chat_template()
     plain_rows = not any(THOUGHTS.search(row.answer) for row in examples)
     switches = {"enable_thinking": False} if "enable_thinking" in template and plain_rows else {}
-    switch(tokenizer, switches, f"model {model}")
-    reasoning = REASONING_TOKENS if plain_rows and not switches and data.Chat(tokenizer).ending.thinks_first else 0
+    switches |= base.chat_template_kwargs
+    switch(tokenizer, switches, f"model {base.name}")
+    may_reason = switches.get("enable_thinking") is not False
+    reasoning = REASONING_TOKENS if plain_rows and may_reason and data.Chat(tokenizer).ending.thinks_first else 0
 
-    context = min(context_of(shapes.config) or MAX_LENGTH, MAX_LENGTH)
-    tokenised = data.prepare(examples, tokenizer, max_length=context).rows
-    answers = sorted(len(row.answer) for row in tokenised)
+    limit = defaults.get("max_length", MAX_LENGTH)
+    context = min(context_of(base.skeleton.config) or limit, limit)
+    prepared = data.prepare(examples, tokenizer, max_length=context)
+    answers = sorted(len(row.answer) for row in prepared.rows)
     least_tokens = {"facts": 32, "numbers": 128}.get(rows.kind, 16) if rows else 16
-    answer_tokens = max(least_tokens, _round_up(1.25 * answers[len(answers) * 95 // 100], 16)) + reasoning
-    slow = machine.device == "cpu" and not is_lab
-    general_tokens = (96 if slow or is_lab else 256) + reasoning
-    longest = max(max(row.tokens, len(row.prompt) + answer_tokens) for row in tokenised)
-    max_length = min(context, _round_up(max(longest, 384 + general_tokens), 128))
+    answer_tokens = max(least_tokens, round_up(1.25 * answers[len(answers) * 95 // 100], 16)) + reasoning
 
-    batch_size = choose_batch_size(rows.count_in("train")) if rows else 8
-    shape = {"batch_size": batch_size, "max_length": max_length, "max_completion_length": general_tokens}
-    anchor = {"prompts": "general", "kl_rows": batch_size // (2 if repairs else 4), "init": model if repairs else None}
-    params = lwf.Params.model_validate({**shape, **anchor})
-    epochs = choose_epochs(rows, parameters) if rows else 1
-    # the divergence on a prompt is higher at its second visit than at its first, so longer trainings get more prompts
-    is_short = rows is not None and not repairs and rows.count_in("train") * epochs / batch_size < 50
-    savers, memory = _fit(model, params, examples, tokenizer, shapes, machine)
+    count = rows.count_in("train") if rows else 0
+    batch_size = defaults.get("batch_size") or choose_batch_size(count)
+    epochs = choose_epochs(rows, parameters, batch_size) if rows else 1
     return Settings(
         machine=machine,
+        tier="lab" if base.name in MODELS else "cpu" if machine.device == "cpu" else "gpu",
         parameters=parameters,
-        is_lab=is_lab,
         chat_template_kwargs=switches,
-        reasons=not switches and THOUGHTS.search(template) is not None,
-        learning_rate=choose_learning_rate(parameters, lora="lora" in savers),
+        reasons=may_reason and THOUGHTS.search(template) is not None,
+        reasoning_tokens=reasoning,
         epochs=epochs,
         batch_size=batch_size,
-        max_length=max_length,
-        memory_savers=savers,
-        memory=memory,
+        steps=math.ceil(count * epochs / batch_size),
+        context=context,
+        longest_row=max(max(row.tokens, len(row.prompt) + answer_tokens) for row in prepared.rows),
         answer_tokens=min(answer_tokens, context // 2),
-        general_prompts=(64 if is_short else 128) if slow else 400,
-        general_tokens=general_tokens,
-        generation_batch_size=_fit_generation(model, shapes, max_length, machine),
+        rows=prepared,
     )
 
 
-def _round_up(value: float, step: int) -> int:
+def round_up(value: float, step: int) -> int:
     return math.ceil(value / step) * step
-
-
-def _load_shapes(model: str) -> tuple[Any, Any]:
-    """Return the tokenizer, and the model without its weights."""
-    place = weights.folder(model, fetch=True, weights=False)
-    if wrong := weights.no_writer(model):
-        raise UserError(f"--model {wrong}")
-    try:
-        with quiet():
-            tokenizer, shapes = tokenizer_of(str(place)), skeleton(str(place), None, False)
-    except (OSError, ValueError, KeyError) as error:
-        raise UserError(f"model {model}: {weights.why(model, None, error)}") from error
-    if not tokenizer.chat_template:
-        raise UserError(f"model {model} has no chat template; name an instruction-tuned model (often ...-Instruct)")
-    return tokenizer, shapes
-
-
-def _fit(
-    model: str, params: lwf.Params, examples: Sequence[Example], tokenizer: Any, shapes: Any, machine: Machine
-) -> tuple[dict[str, Any], int]:
-    """Return the first of full fine-tuning, LoRA and (on CUDA) LoRA over 4-bit weights that fits, and the estimated
-    bytes. Micro-batch and gradient checkpointing are chosen when training begins, so the spec suits other cards too."""
-    job = TrainJob("estimate", "lwf", params, 0, model, examples, "", Path(), "")
-    workload = Workload(job, course(job, tokenizer), shapes)
-    adapters: list[dict[str, Any]] = [{}, {"lora": True}, *([{"lora": {"bits": 4}}] * (machine.device == "cuda"))]
-    for adapter in adapters:
-        chosen = fitting.choose_settings(workload.changed(adapter), machine)
-        assert chosen is not None
-        if fitting.fits(needed := chosen.memory, machine.memory):
-            return adapter, needed
-    raise UserError(
-        f"model {model}: even with LoRA and one row at a time, training needs about {format_bytes(needed)}, "
-        f"too much for {machine}; take a smaller model, or shorter rows"
-    )
-
-
-def _fit_generation(model: str, shapes: Any, length: int, machine: Machine) -> int:
-    """Return how many rows of `length` tokens fit beside the weights. Raises UserError if not even one does."""
-    one = estimate_inference(shapes, 1, length, narrow=machine.auto_is_bfloat16)
-    if one.total > machine.memory:
-        needs = f"generation and evaluation need about {format_bytes(one.total)}"
-        raise UserError(f"model {model}: {needs}, too much for {machine}; take a smaller model")
-    return max(1, min(80, int((machine.memory / (1 + fitting.ROOM) - one.weights) / one.activations)))

@@ -14,8 +14,8 @@ import time
 from pathlib import Path
 
 import refinery
+from refinery.recipe.outline import format_value
 from refinery.recipe.repair import write_repair_spec
-from refinery.recipe.spec_file import format_value
 from refinery.records import digest
 from reports.data import is_primary
 

@@ -15,9 +15,10 @@ from refinery.data.settings import SourceSpec
 from refinery.data.sources import read_source
 from refinery.errors import UserError
 from refinery.lab import SKILLS, items
+from refinery.models.local.devices import Machine
+from refinery.recipe.outline import Block, Entry, render_yaml
+from refinery.recipe.repair import write_repair_spec
 from refinery.recipe.rows import RowOptions, survey_rows
-from refinery.recipe.settings import Machine, choose_settings
-from refinery.recipe.spec_file import format_entry
 from refinery.spec.notes import spec_notes
 from refinery.spec.yaml import parse
 from tests.cli_tools import call
@@ -61,7 +62,7 @@ def worked(count=60):
 )
 def test_spec_for_each_kind_of_rows(rows, steps, domain, select):
     spec = refinery.init(SPECS / rows, "lab")
-    assert [step.op for step in spec.graph.values()] == ["generate", *steps]
+    assert [step.op for step in spec.graph.values()] == [*steps, "generate"]
     assert spec.evaluate.domain == domain and (spec.train.select.check, spec.train.select.by) == select
     control, cure = (spec.train.methods[name] for name in reversed(spec.train.select.among))
     assert (control.method, control.data, cure.data) == ("sft", "source", "grounded" if steps else "source")
@@ -160,7 +161,7 @@ def test_rows_in_yaml_keep_their_file():
 
 @pytest.mark.parametrize("text", ["no", "1e3", "a: b # c", "${HOME}", "two\nlines", "é\u2028", "{x}", "null", "a,b"])
 def test_any_text_stays_that_text_in_the_spec(text):
-    assert parse("\n".join(format_entry("key", {"inner": text}, text)), "spec").data == {"key": {"inner": text}}
+    assert parse(render_yaml(Block(name=Entry({"inner": text}, text))), "spec").data == {"name": {"inner": text}}
 
 
 def qwen_shaped(folder, hidden, inner, layers, heads):
@@ -171,21 +172,54 @@ def qwen_shaped(folder, hidden, inner, layers, heads):
     return str(folder)
 
 
-def test_settings_follow_the_model_and_the_card(tmp_path):
-    rows = survey_rows(write_rows("rows.jsonl", labelled(3000)), RowOptions())
+@pytest.mark.slow
+def test_settings_follow_the_model_and_the_card(tmp_path, monkeypatch):
+    rows = write_rows("rows.jsonl", labelled(3000))
     small, large = qwen_shaped(tmp_path / "a", 896, 4864, 24, 14), qwen_shaped(tmp_path / "b", 3584, 18944, 28, 28)
+    monkeypatch.setattr("refinery.recipe.finetune.no_weights", lambda _: None)
+    monkeypatch.setattr("refinery.recipe.repair._find_tuned", lambda tuned, *_: {"model": tuned})
 
-    def settings(model, gigabytes):
-        return choose_settings(model, rows, Machine("cuda", gigabytes * 2**30))
+    def choose(model, gigabytes, repairs=False):
+        monkeypatch.setattr("refinery.recipe.fit.find_machine", lambda: Machine("cuda", gigabytes * 2**30))
+        Path("rows.yaml").unlink(missing_ok=True)
+        spec = write_repair_spec(model, model, rows=rows) if repairs else refinery.init(rows, model)
+        return spec.train.defaults.get("lora"), spec.train.defaults["learning_rate"]
 
-    assert (settings(small, 24).memory_savers, settings(small, 24).learning_rate) == ({}, 5e-5)
-    assert settings(large, 24).memory_savers["lora"] is True and settings(large, 24).learning_rate == 1e-4
-    assert settings(large, 17).memory_savers == {"lora": {"bits": 4}}
-    assert choose_settings(large, rows, Machine("cuda", 24 * 2**30), repairs=True).memory_savers["lora"] == {"bits": 4}
+    assert (choose(small, 24), choose(large, 24)) == ((None, 5e-5), (True, 1e-4))
+    assert choose(large, 17)[0] == choose(large, 24, repairs=True)[0] == {"bits": 4}
     with pytest.raises(UserError, match=r"training needs .* take a smaller model"):
-        settings(large, 4)
+        choose(large, 4)
     with pytest.raises(UserError, match="generation and evaluation need about 14 GiB"):  # they take whole weights
-        settings(large, 12)
+        choose(large, 12)
+
+
+def test_settings_are_chosen_with_overrides_and_only_their_premises_are_kept():
+    overrides = ["train.defaults.lora.rank=4", "train.defaults.batch_size=32", "train.defaults.max_steps=5"]
+    spec = refinery.init(write_rows("rows.jsonl", labelled()), "lab", overrides=overrides)
+    assert spec.train.methods["anchored"].params.max_steps == 5 and "LoRA on" in spec._file.read_text()
+    kept = refinery.load_spec("rows.yaml").train.methods["anchored"].params
+    assert (kept.lora.rank, kept.batch_size, kept.max_steps) == (4, 32, None)
+
+
+def test_a_model_with_its_own_code_is_taken_once_it_is_trusted(tmp_path):
+    folder = Path(shutil.copytree(tiny_model(), tmp_path / "own_code"))
+    config = json.loads((folder / "config.json").read_text())
+    classes = {"AutoConfig": "own.OwnConfig", "AutoModelForCausalLM": "own.OwnModel"}
+    (folder / "config.json").write_text(json.dumps(config | {"model_type": "own", "auto_map": classes}))
+    (folder / "own.py").write_text(
+        "from transformers import LlamaConfig, LlamaForCausalLM\n"
+        "class OwnConfig(LlamaConfig): model_type = 'own'\n"
+        "class OwnModel(LlamaForCausalLM): config_class = OwnConfig\n"
+    )
+    command = ["init", write_rows("rows.jsonl", labelled()), "--model", str(folder)]
+    assert "trust_remote_code" in call(*command).err
+    assert call(*command, "--set", "trust_remote_code=true").code == 0
+    assert refinery.load_spec("rows.yaml").trust_remote_code
+
+
+def test_repair_trains_at_the_rate_that_its_defaults_show():
+    spec = write_repair_spec(tiny_model(), str(tiny_model()), out="out")
+    assert spec.train.methods["repaired"].params.learning_rate == spec.train.defaults["learning_rate"]
 
 
 def test_shipped_prompts_are_no_items_of_a_benchmark():

@@ -1,0 +1,103 @@
+"""Apply `--set` to an outline, and fit the spec that results to this machine."""
+
+from collections.abc import Callable, Sequence
+from dataclasses import replace
+from functools import reduce
+from pathlib import Path
+from typing import Any
+
+from refinery.errors import UserError
+from refinery.models.local.devices import Machine, find_machine, format_bytes, using_device
+from refinery.recipe.outline import Block, Entry, merge_blocks, render_yaml
+from refinery.recipe.rows import Rows
+from refinery.recipe.sections import choose_max_length
+from refinery.recipe.settings import BaseShapes, Settings, choose_settings, load_base
+from refinery.spec.load import checked
+from refinery.spec.spec import Spec
+from refinery.spec.yaml import parse, path_of
+from refinery.versions import needed_by
+from trainers import fitting
+from trainers.job import Course
+from trainers.memory_check import Samples, pending_methods
+from trainers.memory_estimate import estimate_inference
+
+PREMISES = (
+    *((key,) for key in ("model", "revision", "trust_remote_code", "chat_template_kwargs", "device")),
+    *(("train", "defaults", key) for key in ("lora", "batch_size", "max_length", "optimizer", "dtype")),
+)
+"""Keys that other settings are chosen from, so the spec keeps what `--set` gives them. Any other override holds for
+one call, as with every spec: a trial of five steps must not shorten the real run, nor a secret get into the file."""
+MAX_GENERATION_BATCH = 80
+
+
+def fit_outline(
+    build: Callable[[Settings], Block],
+    model: str,
+    rows: Rows | None,
+    overrides: Sequence[str],
+    path: Path,
+    machine: Machine | None = None,
+) -> tuple[Block, Settings]:
+    """Return the outline that `build` makes for the first of full fine-tuning, LoRA and (on CUDA) LoRA over 4-bit
+    weights that fits. Micro-batch and gradient checkpointing are chosen when training begins, so the spec suits other
+    cards too. `path` names the spec in messages. Raises UserError if nothing fits."""
+    start, premises = _read_premises(model, overrides, path)
+    assert start.train is not None
+    defaults = start.train.defaults
+    with using_device(start.device), needed_by("choosing settings"):
+        machine = machine or find_machine()
+        base = load_base(start)
+        settings = choose_settings(base, rows, machine, defaults)
+        adapters = [None, True, *([{"bits": 4}] * (machine.device == "cuda"))]
+        for lora in [defaults["lora"]] if "lora" in defaults else adapters:
+            settings = replace(settings, lora=lora)
+            spec = _load_outline(build(settings), overrides, path)
+            needed = _estimate_training(spec, base, settings)
+            if fitting.fits(needed, machine.memory) or "lora" in defaults:  # the run warns of the user's own choice
+                settings = replace(settings, memory=needed, generation_batch_size=_fit_generation(base, settings))
+                return merge_blocks(build(settings), premises), settings
+    raise UserError(
+        f"model {base.name}: even with LoRA and one row at a time, training needs about {format_bytes(needed)}, "
+        f"too much for {machine}; take a smaller model, or shorter rows"
+    )
+
+
+def _load_outline(outline: Block, overrides: Sequence[str], path: Path) -> Spec:
+    return checked(parse(render_yaml(outline), str(path), overrides), path, overrides)
+
+
+def _read_premises(model: str, overrides: Sequence[str], path: Path) -> tuple[Spec, Block]:
+    """Return the smallest spec with the overrides of PREMISES, and these as a part of an outline."""
+    given = {each: path_of(each.partition("=")[0]) for each in overrides}
+    kept = {each: key for each, named in given.items() for key in PREMISES if named[: len(key)] == key}
+    smallest = Block(model=model, source={"shipped": "lab_prompts"}, train={"methods": {"sft": {"method": "sft"}}})
+    document = parse(render_yaml(smallest), str(path), list(kept))
+    spec, parts = checked(document, path, list(kept)), []
+    for key in kept.values():
+        part: Any = Entry(reduce(lambda data, name: data[name], key, document.data), "from --set")
+        for name in reversed(key):
+            part = Block({name: part})
+        parts.append(part)
+    # Settings.chat_template_kwargs holds the user's beside those that the rows call for
+    return spec, merge_blocks(*(part for part in parts if "chat_template_kwargs" not in part))
+
+
+def _estimate_training(spec: Spec, base: BaseShapes, settings: Settings) -> int:
+    """Return the bytes of the largest of the spec's training runs. The surveyed rows stand in for each one's data,
+    since they include the longest."""
+    samples, course = Samples(spec), Course(settings.rows, 1, [], {})
+    samples.shapes = base.tokenizer, base.skeleton
+    workloads = filter(None, map(samples.workload, pending_methods(spec, None, ["train"])))
+    choices = (fitting.choose_settings(replace(each, course=course), settings.machine) for each in workloads)
+    return max((choice.memory for choice in choices if choice), default=0)
+
+
+def _fit_generation(base: BaseShapes, settings: Settings) -> int:
+    """Return how many of the longest rows fit beside the weights. Raises UserError if not even one does."""
+    machine = settings.machine
+    one = estimate_inference(base.skeleton, 1, choose_max_length(settings), narrow=machine.auto_is_bfloat16)
+    if one.total > machine.memory:
+        needs = f"generation and evaluation need about {format_bytes(one.total)}"
+        raise UserError(f"model {base.name}: {needs}, too much for {machine}; take a smaller model")
+    fitting_rows = (machine.memory / (1 + fitting.ROOM) - one.weights) / one.activations
+    return max(1, min(MAX_GENERATION_BATCH, int(fitting_rows)))
