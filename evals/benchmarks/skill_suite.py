@@ -92,7 +92,7 @@ def find_chat(benchmark: str, prompt: str) -> str:
     """Return the item that a stored prompt renders, without the template's markup; "" if it is none of the suite's."""
     chats = [each["messages"] for each in pick_items(benchmark)] if benchmark in SKILLS else []
     matching = [chat for chat in chats if all(turn["content"] in prompt for turn in chat)]
-    chat = max(matching, key=lambda turns: len(str(turns)), default=[])
+    chat: Items = max(matching, key=lambda turns: len(str(turns)), default=[])
     return "\n".join(f"{turn['role']}: " * (len(chat) > 1) + turn["content"] for turn in chat)
 
 

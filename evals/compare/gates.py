@@ -73,7 +73,7 @@ class Gate:
 
     def state_of_verdict(self, verdict: ModelVerdict | None) -> State:
         """Decide a condition without a sign. Raises UserError if its side of the verdict was not measured."""
-        result = verdict and (verdict.task if self.what == "learnt" else verdict.general)
+        result = None if verdict is None else verdict.task if self.what == "learnt" else verdict.general
         if result is None:
             kind = "domain" if self.what == "learnt" else "general"
             raise UserError(f'condition "{self.text}": no {kind} benchmark is compared, so nothing can be decided')

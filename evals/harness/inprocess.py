@@ -202,8 +202,8 @@ class InProcess(HFLM):
     def apply_chat_template(
         self, chat_history: list[Message], add_generation_prompt: bool = True, **options: Any
     ) -> str:
-        ending = {"add_generation_prompt": add_generation_prompt, "continue_final_message": not add_generation_prompt}
-        return render_prompt(self.tokenizer, chat_history, **options, **ending)
+        options |= {"add_generation_prompt": add_generation_prompt, "continue_final_message": not add_generation_prompt}
+        return render_prompt(self.tokenizer, chat_history, **options)
 
     def about(self, answer: str) -> tuple[bool, int]:
         """Return (truncated, token count) for the answer being passed to the cache hook. Tokens that the batch

@@ -110,10 +110,11 @@ class SourceSpec(_Stored):
     folder or pattern (parts/*.jsonl) of such files, or a folder written by datasets' save_to_disk."""
     hub: Annotated[HubSource, BeforeValidator(_hub_id)] | None = None
     sql: SqlSource | None = None
-    shipped: Annotated[Literal["general_prompts", "lab_prompts"] | None, Later] = None
+    shipped: Annotated[Literal["general_prompts", "rehearsal_prompts", "lab_prompts"] | None, Later] = None
     """general_prompts: 400 model-written prompts without answers, of 26 kinds of task in 17 languages, for a `generate`
-    step to answer. They are shuffled, so `limit` takes a fair mix, and none is an item of a benchmark. lab_prompts:
-    the same for the lab's models, from their general skills."""
+    step to answer. They are shuffled, so `limit` takes a fair mix, and none is an item of a benchmark.
+    rehearsal_prompts: 480 more: short messages, dialogues, system prompts, tools, constraints, requests to decline and
+    questions that cannot be answered. lab_prompts: the same for the lab's models, from their general skills."""
     prompt: Template | None = None
     """The user turn, as a template over the row's columns: "{{ question }}"."""
     answer: Template | None = None

@@ -149,7 +149,7 @@ def verdict(store: Store, method: str = "") -> ModelVerdict:
     from reports.gather import models
 
     spec = Place(store.path.name, store, None)._last_spec
-    comparison = spec and models.comparison(store, spec, *models.checkpoints(store, spec, []), [])[1]
+    comparison = models.comparison(store, spec, *models.checkpoints(store, spec, []), [])[1] if spec else None
     if spec is None or comparison is None:
         raise UserError(f"{store.path}: no model has been compared with a base; run the stage evaluate")
     names, choice = list(comparison.methods), models.read_choice(store, spec)

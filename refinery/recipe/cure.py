@@ -6,6 +6,7 @@ Each function returns a part of a spec, which finetune.py or repair.py merges wi
 from dataclasses import dataclass
 from typing import Any
 
+from evals.skills import SUITE, choose_skill_items
 from refinery.lab import SKILLS
 from refinery.recipe.outline import Block, Entry, merge_blocks
 from refinery.recipe.settings import Settings, Tier
@@ -13,21 +14,27 @@ from refinery.recipe.settings import Settings, Tier
 
 @dataclass(frozen=True)
 class Anchors:
+    """Whether a model answers or labels is decided in its first tokens. The divergence is a mean over tokens, so many
+    short answers give those their weight; a few long ones keep the writing."""
+
     shipped: str
-    prompts: int
-    prompts_if_short: int
-    """The divergence on a prompt is higher at its second visit than at its first, so longer trainings get more."""
-    tokens: int
+    long_prompts: int
+    long_tokens: int
     """Token limit of the model's own answer."""
+    short_prompts: int
+    short_tokens: int
+    per_row: float
+    """Prompts in a step, for each of its training rows."""
     repair_steps: int
 
 
 ANCHORS: dict[Tier, Anchors] = {
-    "lab": Anchors("lab_prompts", prompts=400, prompts_if_short=400, tokens=96, repair_steps=200),
-    "cpu": Anchors("general_prompts", prompts=128, prompts_if_short=64, tokens=96, repair_steps=60),
-    "gpu": Anchors("general_prompts", prompts=400, prompts_if_short=400, tokens=256, repair_steps=200),
+    "lab": Anchors("lab_prompts", 400, 96, short_prompts=0, short_tokens=0, per_row=0.25, repair_steps=200),
+    "cpu": Anchors("general_prompts", 64, 96, short_prompts=288, short_tokens=16, per_row=1, repair_steps=60),
+    "gpu": Anchors("general_prompts", 120, 160, short_prompts=480, short_tokens=24, per_row=1, repair_steps=200),
 }
-SHORT_STEPS = 50
+WEIGH = 0.5
+"""Two points of general skill are worth one of the task."""
 PROMPT_TOKENS = 384
 """Room for the longest general prompt."""
 REPAIR_RATE = 0.5
@@ -36,14 +43,14 @@ REPAIR_RATE = 0.5
 
 def count_anchor_tokens(settings: Settings) -> int:
     """Return the length that `max_length` must allow, for a general prompt and its answer."""
-    return PROMPT_TOKENS + ANCHORS[settings.tier].tokens + settings.reasoning_tokens
+    return PROMPT_TOKENS + ANCHORS[settings.tier].long_tokens + settings.reasoning_tokens
 
 
 def outline_finetuning(settings: Settings, data: str) -> Block:
     """`data`: the step whose rows the recipe learns. The control learns the source's."""
     rows = {} if data == "source" else {"data": data}
-    anchored = {"method": "lwf", **rows, "prompts": "own_answers", "answers": "stored"}
-    anchored_with = {"kl_rows": max(1, settings.batch_size // 4), "mu": 1}
+    anchored = {"method": "lwf", **rows, "prompts": _anchor_step(settings), "answers": "stored"}
+    anchored_with = {"kl_rows": max(1, int(settings.batch_size * ANCHORS[settings.tier].per_row)), "mu": 1}
     reason = "The recipe: SFT, plus the KL divergence from the base model along its own answers to general prompts."
     reason += " kl_rows: such prompts per step; mu: the weight of their divergence. More of either keeps more."
     rollout = {"max_completion_length": settings.answer_tokens}
@@ -58,17 +65,20 @@ def outline_finetuning(settings: Settings, data: str) -> Block:
         anchored=Entry(anchored | anchored_with, reason),
         **{name: Entry(method, enabled=False) for name, method in others.items()},
     )
-    choice = "The weights for runs/NAME/model: the first of these whose validation score is as good as any."
-    train = Block(methods=methods, select=Block(among=Entry(["anchored", "sft"], choice)))
-    anchors = _outline_anchors(settings, is_short=settings.steps < SHORT_STEPS)
-    return merge_blocks(anchors, Block(train=train), _outline_general_test(settings))
+    choice = (
+        "The weights for runs/NAME/model: the best sum of the validation score and `weigh` times the loss of general"
+    )
+    choice += " skill, both on items that the final test does not use."
+    train = Block(methods=methods, select=Block(among=Entry(["anchored", "sft"], choice), weigh=WEIGH))
+    return merge_blocks(_outline_anchors(settings), Block(train=train), _outline_general_test(settings))
 
 
 def outline_repair(settings: Settings, data: str | None, checked_rows: int) -> Block:
     """`data`: the step with the tuned model's answers; None without rows. `checked_rows`: validation rows that a rule
     or a judge marks."""
-    repaired: dict[str, Any] = {"method": "lwf", "data": data or "own_answers", "prompts": "own_answers"}
-    repaired |= {"answers": "stored", "kl_rows" if data else "batch_size": max(1, settings.batch_size // 2), "mu": 3}
+    prompts, kl_rows = _anchor_step(settings), int(settings.batch_size * max(0.5, ANCHORS[settings.tier].per_row))
+    repaired: dict[str, Any] = {"method": "lwf", "data": data or prompts, "prompts": prompts, "answers": "stored"}
+    repaired |= {"kl_rows" if data else "batch_size": max(1, kl_rows), "mu": 3}
     reason = "KL divergence from the base along its own answers, and cross-entropy on "
     interpolated = {"method": "wise_ft", "data": "source", "coefficient": 0.5}
     methods = Block(
@@ -81,7 +91,7 @@ def outline_repair(settings: Settings, data: str | None, checked_rows: int) -> B
         epochs=Entry(100, "so that max_steps alone ends the training"),
     )
     choice = "Of the candidates near the best validation score, the one" if data else "The candidate"
-    choice += " that is best on a quarter of the general items goes to `model`. The final test leaves those items out."
+    choice += " that keeps most general skill goes to `model`, on items that the final test does not use."
     select = Block(among=Entry(["repaired", "interpolated"], choice), keep="general")
     if checked_rows:
         select["within"] = round(min(0.5, max(0.02, 2 / checked_rows)), 3)  # one row is noise
@@ -90,29 +100,47 @@ def outline_repair(settings: Settings, data: str | None, checked_rows: int) -> B
     return merge_blocks(anchors, Block(train=train), _outline_general_test(settings))
 
 
-def _outline_anchors(settings: Settings, *, is_short: bool = False, is_source: bool = False) -> Block:
+def _anchor_step(settings: Settings) -> str:
+    return "anchors" if ANCHORS[settings.tier].short_prompts else "own_answers"
+
+
+def _outline_anchors(settings: Settings, *, is_source: bool = False) -> Block:
     """`is_source`: there are no other rows, so the general prompts are the spec's `source`."""
     anchors = ANCHORS[settings.tier]
-    prompts = {"shipped": anchors.shipped, "limit": anchors.prompts_if_short if is_short else anchors.prompts}
+    prompts = {"shipped": anchors.shipped, "limit": anchors.long_prompts}
     if is_source:
         unchecked = "Without --rows the domain is neither held nor checked."
         sources = Block(source=Entry(prompts | {"split": {"train": 1.0}}, unchecked))
     else:
-        more = "; all 400 on a GPU" if settings.tier == "cpu" else ""
-        sources = Block(sources=Block(general=Entry(prompts, f"prompts of all kinds, without answers{more}")))
-    step: dict[str, Any] = {"op": "generate", "from": "source" if is_source else "general"}
-    step |= {"max_tokens": anchors.tokens + settings.reasoning_tokens, "cut_off": "keep"}
-    step |= {**settings.keep_reasoning(), "on_error": "drop"}
+        sources = Block(sources=Block(general=Entry(prompts, "prompts of all kinds, without answers")))
+
+    def answer(source: str, tokens: int) -> dict[str, Any]:
+        step = {"op": "generate", "from": source, "max_tokens": tokens, "cut_off": "keep"}
+        return step | {**settings.keep_reasoning(), "on_error": "drop"}
+
     reason = (
         "The base model answers the general prompts. An answer that reaches the limit is kept, without an end token."
     )
-    return merge_blocks(sources, Block(graph=Block(own_answers=Entry(step, reason))))
+    long_answers = answer("source" if is_source else "general", anchors.long_tokens + settings.reasoning_tokens)
+    outline = merge_blocks(sources, Block(graph=Block(own_answers=Entry(long_answers, reason))))
+    if not anchors.short_prompts:
+        return outline
+    rehearsal = {"shipped": "rehearsal_prompts", "limit": anchors.short_prompts}
+    opening = (
+        "Whether a model answers, declines, calls a tool or gives your task's form is decided in its first tokens."
+    )
+    graph = Block(
+        own_openings=Entry(answer("rehearsal", anchors.short_tokens), opening),
+        anchors={"op": "mix", "from": ["own_answers", "own_openings"]},
+    )
+    kinds = "short messages, dialogues, system prompts, tools and more"
+    return merge_blocks(outline, Block(sources=Block(rehearsal=Entry(rehearsal, kinds)), graph=graph))
 
 
 def _outline_general_test(settings: Settings) -> Block:
     if settings.tier == "lab":
         general = Entry([f"lab_{skill}" for skill in SKILLS], "all that the lab's model can do")
-    else:
-        reason = "78 shipped requests to write, checked by rules: forgetting shows here first. A wider test, with data"
-        general = Entry(["free_writing"], f"{reason} from the hub, adds ifeval, arc_easy and gsm8k.")
-    return Block(evaluate=Block(general=general))
+        return Block(evaluate=Block(general=general))
+    general = Entry([SUITE], "shipped items, checked by rules; public_skills adds samples of public benchmarks")
+    size = Entry(choose_skill_items(settings.parameters, settings.machine.device), "few, the easiest ones, or all")
+    return Block(evaluate=Block(general=general, skill_items=size))
