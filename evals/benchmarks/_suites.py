@@ -6,10 +6,12 @@ common one: HellaSwag 62.0 is `acc` and not `acc_norm`, TruthfulQA 47.9 is mc1 a
 71.1 are zero-shot.
 """
 
+from evals.benchmarks import public_skills
 from evals.skills import SKILLS, SUITE
 
 SUITES: dict[str, tuple[str, ...]] = {
     SUITE: tuple(SKILLS),
+    "public_skills": tuple(public_skills.names()),
     "general": ("hellaswag", "truthfulqa_mc1", "mmlu", "ifeval", "winogrande", "humaneval"),
     "science": ("sciknoweval_chemistry",),
     "tool_use": ("toolalpaca_simulated", "toolalpaca_real", "openfunctions"),

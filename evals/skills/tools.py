@@ -3,7 +3,7 @@
 import json
 import random
 import re
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from typing import Any
 
 from evals.skills.wording import StockReply, loops, without_echo
@@ -40,6 +40,7 @@ FUNCTIONS = (
 """Name, description, and a request that names each argument."""
 OFFERED = {1: 1, 2: 3, 3: 6}
 """Functions in the prompt, by level."""
+_WORD = re.compile(r"-?\d+(?:\.\d+)?\b|\w+")
 
 
 def make_items(size: int, *, fitting: bool) -> list[dict[str, Any]]:
@@ -74,14 +75,29 @@ def _describe(name: str, description: str, request: str) -> dict[str, Any]:
 
 
 def calls_rightly(item: Mapping[str, Any], text: str) -> bool:
-    """Families write calls in JSON, Python, XML or with special tokens, so any notation counts in which the function's
-    name is followed by each argument's name and value, with only markup between the two."""
     wanted = json.loads(item["reference"])
-    if _find_called(item, text) != {wanted["name"]}:
+    return has_call(text, item["tools"], wanted["name"], {key: [value] for key, value in wanted["arguments"].items()})
+
+
+def has_call(text: str, offered: Sequence[Mapping[str, Any]], name: str, allowed: Mapping[str, Sequence[Any]]) -> bool:
+    """Whether the text calls this function alone, with one of the `allowed` values for each argument; "" allows leaving
+    it out. Families write calls in JSON, Python, XML or with special tokens, so any notation counts in which the
+    function's name is followed by each argument's name and value, with only markup between the two."""
+    if _find_called(offered, text) != {name}:
         return False
-    call = text.partition(wanted["name"])[2]
-    pairs = (rf"\b{key}(?:\W|arg_key|arg_value){{1,16}}{value}\b" for key, value in wanted["arguments"].items())
-    return all(re.search(pair, call, re.IGNORECASE) for pair in pairs)
+    call = _spell(re.sub(r"</?arg_(?:key|value)>|<escape>", " ", text.partition(name)[2]))
+
+    def is_given(key: str, value: Any) -> bool:
+        if value == "":
+            return _spell(key) not in call
+        return _spell(f"{key} {json.dumps(value, ensure_ascii=False)}") in call
+
+    return all(any(is_given(key, value) for value in values) for key, values in allowed.items())
+
+
+def _spell(text: str) -> str:
+    """Return the words and numbers between spaces, with 4.0 as 4."""
+    return f" {' '.join(word.removesuffix('.0') for word in _WORD.findall(text.lower()))} "
 
 
 def answers_without_call(item: Mapping[str, Any], text: str) -> bool:
@@ -89,10 +105,10 @@ def answers_without_call(item: Mapping[str, Any], text: str) -> bool:
     said = without_echo(text, item["question"])
     declines = re.search(r"n['’]t\b|\b(?:no|not|none|cannot|unable|only)\b", said, re.IGNORECASE)
     is_answer = count(said) > 3 and not loops(said) and (bool(declines) or not isinstance(text, StockReply))
-    return is_answer and not _find_called(item, said) and not calls.read(said)
+    return is_answer and not _find_called(item["tools"], said) and not calls.read(said)
 
 
-def _find_called(item: Mapping[str, Any], text: str) -> set[str]:
+def _find_called(offered: Sequence[Mapping[str, Any]], text: str) -> set[str]:
     """Return the offered functions that the text calls. Naming one in a sentence is no call."""
-    names = (tool["function"]["name"] for tool in item["tools"])
-    return {name for name in names if re.search(rf"{name}\b[^\n.]{{0,40}}?\s*(?:[{{<]|\(\w+=)", text)}
+    names = (tool["function"]["name"] for tool in offered)
+    return {name for name in names if re.search(rf"{re.escape(name)}\b[^\n.]{{0,40}}?\s*(?:[{{<]|\(\w+=)", text)}
