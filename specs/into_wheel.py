@@ -15,9 +15,7 @@ class BuildPy(build_py):  # type: ignore[misc]
             folder = Path(self.build_lib, "refinery", "starters")
             folder.mkdir(parents=True, exist_ok=True)
             for file in self._ready():
-                target = folder / file.relative_to(HERE)
-                target.parent.mkdir(parents=True, exist_ok=True)
-                self.copy_file(str(file), str(target))
+                self.copy_file(str(file), str(folder / file.name))
 
     def get_source_files(self) -> list[str]:
         """What goes into a source archive, from which a wheel can be built as well."""
@@ -28,5 +26,5 @@ class BuildPy(build_py):  # type: ignore[misc]
         ]
 
     def _ready(self) -> list[Path]:
-        found = sorted(file for kind in KINDS for file in HERE.glob(kind))
-        return [*found, *(file for spec in found for file in sorted(spec.with_suffix("").rglob("*")) if file.is_file())]
+        """No subfolders: samples of public data may have been drawn there."""
+        return sorted(file for kind in KINDS for file in HERE.glob(kind))

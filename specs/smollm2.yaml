@@ -1,7 +1,8 @@
 # Run: refinery run specs/smollm2.yaml
 # yaml-language-server: $schema=refinery.schema.json
 # A real instruction-tuned model of 135M parameters learns function calls: what it gains, and what it forgets in ranked
-# choices and in its own writing. On a laptop's CPU, in pieces that resume; specs/smollm2/README.md has the data.
+# choices and in its own writing. On a laptop's CPU, in pieces that resume.
+# Its rows and items are samples of public data sets, drawn on first use (docs/specs.md, "Public data").
 # Hardware: a CPU with 8 GB of memory.
 name: smollm2
 model: smollm2

@@ -2,6 +2,7 @@
 # yaml-language-server: $schema=refinery.schema.json
 # The model of smollm2.yaml on a second domain, with the same settings: chemistry questions, answered by a letter in a
 # tag. The rows hold no reasoning that could be rewritten, so there is no graph.
+# Its rows and items are samples of public data sets, drawn on first use (docs/specs.md, "Public data").
 # Hardware: a CPU with 8 GB of memory.
 name: smollm2_chemistry
 model: smollm2

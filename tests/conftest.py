@@ -13,6 +13,7 @@ from typing import Any
 
 import pytest
 
+from refinery.data.public import publishers
 from refinery.store.database import Database
 
 if signal.getsignal(signal.SIGINT) == signal.SIG_IGN:  # as a shell starts what runs in the background
@@ -76,6 +77,14 @@ def _frozen_objects_are_counted_once() -> Iterator[None]:
     """Every run of a graph asks whether any are frozen, and counting a million takes 0.1 s."""
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(gc, "get_freeze_count", functools.cache(gc.get_freeze_count))
+        yield
+
+
+@pytest.fixture(scope="session", autouse=True)
+def _public_data_is_not_downloaded(tmp_path_factory: pytest.TempPathFactory) -> Iterator[None]:
+    """A test that would download fails on every machine, not only on those without a network."""
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(publishers, "HOST", tmp_path_factory.mktemp("no_downloads").as_uri())
         yield
 
 

@@ -13,6 +13,7 @@ from pathlib import Path
 import pytest
 
 from refinery.checks import LIBRARIES
+from refinery.data.public.samples import SAMPLES
 from refinery.old_names import MODULES
 from refinery.versions import DISTRIBUTION, EXTRAS, versions
 
@@ -129,7 +130,7 @@ def test_every_file_that_a_text_names_is_there() -> None:
         for path in texts
         if path.is_file()
         for name in named.findall(path.read_text("utf-8"))
-        if not (ROOT / name).exists()
+        if not (ROOT / name).exists() and name.removeprefix("specs/") not in SAMPLES
     ]
     assert not gone, "\n".join(gone)
 

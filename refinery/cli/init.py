@@ -13,6 +13,7 @@ from refinery import old_names
 from refinery.cli import options
 from refinery.cli.options import Json, Overrides, SpecPath
 from refinery.cli.printing import echo, print_json
+from refinery.data.public.samples import draw_for_spec
 from refinery.errors import UserError, did_you_mean
 from refinery.spec.load import load_spec
 from refinery.spec.notes import spec_notes
@@ -101,8 +102,7 @@ def init(
     spec = folder / f"{template}.yaml"
     written = spec.read_text("utf-8")
     data = [path for path in folder.glob("*.jsonl") if path.name in written]
-    folders = [folder / name for name in starters if name == template or f"specs/{name}/" in written]
-    data += sorted(path for each in folders for path in each.rglob("*") if path.is_file())
+    draw_for_spec(written, to, force=force)
     for source in (spec, *data, folder / "refinery.schema.json"):
         target = to / source.relative_to(folder)
         target.parent.mkdir(exist_ok=True, parents=True)
@@ -111,7 +111,7 @@ def init(
             raise UserError(f"{target} exists and differs (use --force to overwrite it)")
         target.write_text(text, "utf-8")
     there = "" if to.resolve() == Path.cwd() else f"cd {shlex.quote(str(to))} && "
-    row_files = sorted(path.name for path in data if path.parent == folder)
+    row_files = sorted(path.name for path in data)
     rows = f" with {', '.join(row_files)}" if row_files else ""
     typer.echo(f"wrote {to / f'{template}.yaml'}{rows}\nnext: {there}refinery run {template}.yaml")
 

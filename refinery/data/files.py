@@ -16,6 +16,7 @@ from refinery.data.columns import tells
 from refinery.data.content import look, readable, unchanged
 from refinery.data.hub import read_saved
 from refinery.data.limits import bounded_rows
+from refinery.data.public.samples import draw_if_missing
 from refinery.data.turns import laid_open
 from refinery.errors import UserError, did_you_mean
 
@@ -117,7 +118,11 @@ def is_saved(path: Path) -> bool:
 
 
 def unreadable(path: Path, spec: Path | None = None) -> str | None:
-    """Return why `path` cannot be a source, or None. Reads only a file's head. `spec`: the file that names it."""
+    """Return why `path` cannot be a source, or None. Reads only a file's head. `spec`: the file that names it.
+
+    A clone's sample of public data is drawn here, on its first use; raises UserError if that fails.
+    """
+    draw_if_missing(path)
     if message := absent(path, spec):
         return message
     try:

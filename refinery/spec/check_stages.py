@@ -7,6 +7,7 @@ from pathlib import Path
 from pydantic import ValidationError
 
 from refinery.data import files
+from refinery.data.public.samples import draw_if_missing
 from refinery.errors import UserError, did_you_mean
 from refinery.models.settings import ModelSpec
 from refinery.models.weights import no_weights
@@ -243,6 +244,10 @@ def _files(evaluate: EvaluateSpec, name: str, benchmark: Benchmark) -> str | Non
     """Return what is wrong with the location of a benchmark's data files, or None."""
     if not benchmark.DATA:
         return None
+    if isinstance(evaluate.data, str):
+        draw_if_missing(Path(evaluate.data, benchmark.DATA))
+    elif evaluate.data and benchmark.DATA in evaluate.data:
+        draw_if_missing(Path(evaluate.data[benchmark.DATA]))
     try:
         place = catalog.module(catalog.BENCHMARKS, "_files").root(evaluate, benchmark.DATA)
     except UserError as error:

@@ -16,7 +16,9 @@ import time
 from pathlib import Path
 from statistics import median
 
-ROWS = Path(__file__).parents[2] / "specs" / "bank" / "train.jsonl"
+from refinery.data.public.samples import draw_sample
+
+ROWS = "bank/train.jsonl"
 RESULT = Path(__file__).parent / "results" / "cpu_settings.json"
 WARM_UP = 2
 
@@ -31,7 +33,7 @@ def time_steps(name, layout, steps):
 
     model, tokenizer = load(name, device="cpu")
     optimizer = torch.optim.AdamW(model.parameters(), 1e-4, fused=True)
-    rows, measured = [json.loads(line) for line in ROWS.read_text("utf-8").splitlines()], []
+    rows, measured = [json.loads(line) for line in draw_sample(ROWS).splitlines()], []
     for step in range(WARM_UP + steps):
         chats = [[{"role": "user", "content": row["question"]}] for row in rows[8 * step : 8 * step + 8]]
         prompts = tokenizer.apply_chat_template(chats, add_generation_prompt=True, return_dict=False)

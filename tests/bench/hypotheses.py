@@ -548,8 +548,8 @@ NOTES = {
 def index(tables: Tables) -> str:
     parts = [INDEX_HEAD]
     for name in (REAL, SECOND, *TABLES):
-        known = tables[name]
-        parts.append(f"## {name}\n\n{NOTES.get(name, '')}{table_pages.page(name, lab_tables.spec_of(name), known)}\n")
+        page = table_pages.page(name, lab_tables.spec_of(name, files=False), tables[name])
+        parts.append(f"## {name}\n\n{NOTES.get(name, '')}{page}\n")
     return "\n".join(parts)
 
 

@@ -57,8 +57,8 @@ def document(table: str) -> dict[str, Any]:
     return found
 
 
-def spec_of(table: str, more: Sequence[str] = ()) -> Spec:
-    return load_spec(ROOT / place(table), list(more))
+def spec_of(table: str, more: Sequence[str] = (), *, files: bool = True) -> Spec:
+    return load_spec(ROOT / place(table), list(more), files=files)
 
 
 def domains_of(table: str) -> list[str]:
@@ -270,7 +270,7 @@ def main() -> None:
             report(args.table, domain)
     elif not args.show:
         work(args.table, args.domains or domains_of(args.table), args.methods, args.seeds, args.minutes)
-    print(table_pages.page(args.table, spec_of(args.table), read(args.table)))
+    print(table_pages.page(args.table, spec_of(args.table, files=False), read(args.table)))
 
 
 if __name__ == "__main__":

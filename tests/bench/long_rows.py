@@ -11,7 +11,9 @@ import sys
 import tempfile
 from pathlib import Path
 
-TEXTS = Path(__file__).parents[2] / "specs" / "smollm2" / "general.jsonl"
+from refinery.data.public.samples import draw_sample
+
+TEXTS = "smollm2/general.jsonl"
 LENGTH = 70_000
 SPEC = """
 source: {{path: rows.jsonl, split: {{train: 1.0}}}}
@@ -31,7 +33,7 @@ def measured(folder: str, *command: str) -> str:
 
 
 if __name__ == "__main__":
-    texts, chance = [json.loads(line)["answer"] for line in TEXTS.read_text("utf-8").splitlines()], random.Random(0)
+    texts, chance = [json.loads(line)["answer"] for line in draw_sample(TEXTS).splitlines()], random.Random(0)
     print("| rows | refining, s | GiB | export, s | GiB |\n|---:|---:|---:|---:|---:|")
     for rows in map(int, sys.argv[1:]):
         with tempfile.TemporaryDirectory() as folder:

@@ -20,6 +20,7 @@ from pathlib import Path
 from statistics import median
 from typing import Any
 
+from refinery.data.public.samples import draw_if_missing
 from refinery.records import SOURCE, digest
 
 ROOT = Path(__file__).parent.parent.parent
@@ -145,6 +146,7 @@ def task(kind: str, folder: Path) -> Path:
         "generate_until": ("openfunctions/test.jsonl", "{{instruction}}", "exact_match", {}, "{{output}}"),
     }
     file, text, metric, more, target = asked[kind]
+    draw_if_missing(ROOT / "specs" / "smollm2" / file)
     written = {
         "task": f"speed_{kind}", "dataset_path": "json", "test_split": "test", "output_type": kind, **more,
         "dataset_kwargs": {"data_files": {"test": str(ROOT / "specs" / "smollm2" / file)}},

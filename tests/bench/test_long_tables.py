@@ -29,7 +29,7 @@ OTHERS = (
 
 @cache
 def methods(table: str) -> dict:
-    return dict(lab_tables.spec_of(table).train.methods)
+    return dict(lab_tables.spec_of(table, files=False).train.methods)
 
 
 def test_every_table_has_a_page_and_says_how_it_is_run() -> None:

@@ -1,4 +1,4 @@
-"""Kinds of answers, on the real rows that are shipped and on rows of known kinds."""
+"""Kinds of answers, on model-written rows of known kinds."""
 
 import json
 import random
@@ -8,6 +8,7 @@ import pytest
 
 from refinery.checks import agrees
 from refinery.checks.answer_kinds import MixedAnswers, can_hold_out_facts, detect_kind
+from tests.own_rows import OWN_ROWS
 
 SPECS = Path(__file__).parents[2] / "specs"
 
@@ -17,6 +18,10 @@ def shipped(name):
     return [row["question"] for row in rows], [row["answer"] for row in rows]
 
 
+def own(name):
+    return [row["question"] for row in OWN_ROWS[name]], [row["answer"] for row in OWN_ROWS[name]]
+
+
 def made(answer, question="Question {}?", count=60):
     return [question.format(n) for n in range(count)], [answer(n) for n in range(count)]
 
@@ -24,10 +29,10 @@ def made(answer, question="Question {}?", count=60):
 @pytest.mark.parametrize(
     ("rows", "kind", "rule"),
     [
-        (shipped("bank/train.jsonl"), "labels", "exact"),
-        (shipped("facts/train.jsonl"), "facts", "contains"),
-        (shipped("smollm2/function_calls.jsonl"), "calls", "tool_call"),
-        (shipped("smollm2/general.jsonl"), "prose", None),
+        (own("labels/train.jsonl"), "labels", "exact"),
+        (own("facts/train.jsonl"), "facts", "contains"),
+        (own("calls.jsonl"), "calls", "tool_call"),
+        (own("prose.jsonl"), "prose", None),
         (shipped("quickstart.jsonl"), "prose", None),
         (made(lambda n: "ABCD"[n % 4]), "labels", "choice"),
         (made(lambda n: str(n % 2)), "labels", "exact"),
@@ -57,22 +62,22 @@ def test_kind_and_rule(rows, kind, rule):
     assert rule is None or all(agrees(rule, answer, answer) for answer in rows[1])
 
 
-@pytest.mark.parametrize("other", ["bank/train.jsonl", "smollm2/function_calls.jsonl", "facts/train.jsonl"])
+@pytest.mark.parametrize("other", ["labels/train.jsonl", "calls.jsonl", "facts/train.jsonl"])
 def test_prose_with_another_kind_is_mixed(other):
-    (prompts, answers), (more_prompts, more_answers) = shipped("smollm2/general.jsonl"), shipped(other)
+    (prompts, answers), (more_prompts, more_answers) = own("prose.jsonl"), own(other)
     with pytest.raises(MixedAnswers, match="% other text"):
         detect_kind(prompts + more_prompts[:120], answers + more_answers[:120])
 
 
 def test_kind_does_not_depend_on_the_order_of_rows():
-    rows = list(zip(*shipped("facts/train.jsonl"), strict=True))
+    rows = list(zip(*own("facts/train.jsonl"), strict=True))
     for seed in range(5):
         random.Random(seed).shuffle(rows)
         assert detect_kind(*zip(*rows, strict=True)).kind == "facts"
 
 
 def test_facts_can_be_held_out_only_if_other_rows_or_the_prompt_state_them():
-    assert can_hold_out_facts(*shipped("facts/train.jsonl"))
+    assert can_hold_out_facts(*own("facts/train.jsonl"))
     assert not can_hold_out_facts(*made(lambda n: f"Town{n % 20}", "Where was person{} born?"))
     assert can_hold_out_facts(*made(lambda n: f"Town{n}", "Ann lives in Town{}. Where does she live?"))
 

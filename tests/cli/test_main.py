@@ -13,6 +13,7 @@ import pytest
 from refinery.cli import COMMANDS
 from refinery.versions import install_command
 from tests.cli_tools import Done, call
+from tests.public_data import is_public
 
 ROOT = Path(__file__).parents[2]
 
@@ -107,7 +108,7 @@ def test_init_into_another_folder_says_where_to_run(tmp_path: Path) -> None:
     assert called("init", "quickstart", cwd=tmp_path).out.endswith("next: refinery run quickstart.yaml\n")
 
 
-STARTERS = {path.stem for path in (ROOT / "specs").glob("*.yaml")} - {"alpaca", "lab_tuned"}
+STARTERS = {path.stem for path in (ROOT / "specs").glob("*.yaml") if not is_public(path)} - {"alpaca", "lab_tuned"}
 
 
 def test_every_starter_validates_where_it_was_written(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -1,7 +1,6 @@
 """`refinery init ROWS --model MODEL`: what the spec decides, and which files are refused before any download."""
 
 import json
-import shutil
 from pathlib import Path
 
 import pytest
@@ -21,6 +20,7 @@ from refinery.recipe.spec_file import format_entry
 from refinery.spec.notes import spec_notes
 from refinery.spec.yaml import parse
 from tests.cli_tools import call
+from tests.own_rows import write_own_rows
 from tests.tiny import tiny_model
 
 ROOT = Path(__file__).parents[2]
@@ -48,11 +48,11 @@ def worked(count=60):
 @pytest.mark.parametrize(
     ("rows", "steps", "domain", "select"),
     [
-        ("bank/train.jsonl", [], ["test"], ("exact", "check")),
+        ("labels/train.jsonl", [], ["test"], ("exact", "check")),
         ("facts/train.jsonl", ["rewrite", "check_answer", "grounding_filter"], ["test"], ("contains", "check")),
-        ("smollm2/function_calls.jsonl", [], ["heldout"], ("tool_call", "check")),
+        ("calls.jsonl", [], ["heldout"], ("tool_call", "check")),
         (
-            "smollm2/general.jsonl",
+            "prose.jsonl",
             ["rewrite", "semantic_filter", "grounding_filter"],
             ["heldout_similarity", "heldout_loss"],
             ("contains", "loss"),
@@ -60,7 +60,7 @@ def worked(count=60):
     ],
 )
 def test_spec_for_each_kind_of_rows(rows, steps, domain, select):
-    spec = refinery.init(SPECS / rows, "lab")
+    spec = refinery.init(write_own_rows(Path("rows")) / rows, "lab")
     assert [step.op for step in spec.graph.values()] == ["generate", *steps]
     assert spec.evaluate.domain == domain and (spec.train.select.check, spec.train.select.by) == select
     control, cure = (spec.train.methods[name] for name in reversed(spec.train.select.among))
@@ -194,7 +194,6 @@ def test_shipped_prompts_are_no_items_of_a_benchmark():
         for name in ("general_prompts", "lab_prompts")
     )
     tested = [each["ask"] for each in yaml.safe_load((ROOT / "evals/benchmarks/free_writing.yaml").read_text("utf-8"))]
-    tested += [line for path in (SPECS / "smollm2").glob("*/*.jsonl") for line in path.read_text("utf-8").splitlines()]
     phrases = {phrase for text in tested for phrase in ngrams(words(text), 8)}
     assert len(set(general)) == 400 and not set(general) & set(tested)
     assert not [prompt for prompt in general if not phrases.isdisjoint(ngrams(words(prompt), 8))]
@@ -202,7 +201,7 @@ def test_shipped_prompts_are_no_items_of_a_benchmark():
 
 
 def test_heldout_names_the_rule_that_suits_long_references():
-    shutil.copy(SPECS / "bank/train.jsonl", "short.jsonl")
+    write_rows("short.jsonl", labelled())
     write_rows("long.jsonl", worked())
 
     def notes(rows, more=""):

@@ -21,11 +21,12 @@ from refinery.spec import catalog, task_files
 from refinery.spec.load import load_spec
 from refinery.spec.problems import SpecErrors
 from refinery.spec.spec import Spec, StepSpec, fingerprints, order
+from tests.public_data import is_public
 
 ROOT = Path(__file__).parents[2]
 BROKEN = Path(__file__).parents[1] / "broken_specs"
 SPECS = sorted((ROOT / "specs").glob("*.yaml"))
-READY = [file for file in SPECS if "REFINERY_DATA" not in file.read_text("utf-8")]
+READY = [file for file in SPECS if "REFINERY_DATA" not in file.read_text("utf-8") and not is_public(file)]
 """Those that need no data from elsewhere."""
 
 SMALL = """\
@@ -403,7 +404,7 @@ def test_every_ready_spec_is_valid(file: Path, monkeypatch: pytest.MonkeyPatch) 
     assert first.startswith("# Run: ") and first.endswith(f"refinery run specs/{file.name}")
     assert second == "# yaml-language-server: $schema=refinery.schema.json"
     try:
-        spec = load_spec(f"specs/{file.name}")
+        spec = load_spec(f"specs/{file.name}", files=not is_public(file))
     except SpecErrors as error:
         assert file not in READY and all("there is no file data/" in p.message for p in error.problems), str(error)
     else:

@@ -1,7 +1,7 @@
 """Real rows, real rewrites, the real encoder: `specs/alpaca.yaml` against sentence-transformers and plain Python.
 
-The rows are not part of the repository (non-commercial licence). They are looked for in $REFINERY_DATA/alpaca, then in
-shared/data/alpaca beside the repository; without them these tests are skipped.
+The rows are not part of the repository (non-commercial licence). They are looked for in $REFINERY_DATA/alpaca;
+without them these tests are skipped.
 """
 
 import functools
@@ -23,7 +23,7 @@ from tests.loopback_rewrites import Recorded, serving
 pytest.importorskip("sentence_transformers")
 
 ROOT = Path(__file__).parents[2]
-FOLDERS = [Path(os.environ["REFINERY_DATA"])] if "REFINERY_DATA" in os.environ else [ROOT.parent / "shared" / "data"]
+FOLDERS = [Path(os.environ["REFINERY_DATA"])] if "REFINERY_DATA" in os.environ else []
 FOLDER = next((f / "alpaca" for f in FOLDERS if (f / "alpaca" / "distilled_alpaca.json").is_file()), None)
 LIMIT = 150
 """Rows that are refined: under 768, where a Fréchet distance of 384 numbers a vector is not estimable."""

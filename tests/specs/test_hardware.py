@@ -10,6 +10,7 @@ from refinery.models.local.devices import Machine
 from refinery.spec.load import load_spec
 from refinery.store.store import looked_at
 from tests.gpu.twins import GIB, SHAPES, write_shapes
+from tests.public_data import init_public_spec, is_public
 from trainers.memory_estimate import estimate_inference, load_shapes
 
 ROOT = Path(__file__).parents[2]
@@ -42,6 +43,9 @@ def test_a_ready_spec_fits_the_hardware_that_it_names(
     path: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.chdir(ROOT)
+    if is_public(path):
+        path = init_public_spec(path.stem, tmp_path)
+        monkeypatch.chdir(tmp_path)
     model, given = load_spec(path).model, [f"store={tmp_path / 'store.duckdb'}", "train.seeds=[0]"]
     if model in SHAPES:
         given.append(f"model={write_shapes(tmp_path / 'model', model)}")

@@ -8,6 +8,7 @@ from refinery.errors import UserError
 from refinery.models.weights import folder
 from refinery.store.store import Store
 from tests.cli_tools import call
+from tests.public_data import init_public_spec
 
 SLICE = [
     "source.limit=10",
@@ -29,14 +30,16 @@ SLICE = [
 
 
 @pytest.mark.slow
-def test_a_slice_runs_from_rows_to_report(tmp_path: Path) -> None:
+def test_a_slice_runs_from_rows_to_report(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    spec = init_public_spec("smollm2", tmp_path)
+    monkeypatch.chdir(tmp_path)
     try:
         folder("smollm2", fetch=True)
     except UserError as error:
         pytest.skip(str(error))
     store = tmp_path / "slice.duckdb"
     settings = [word for each in [*SLICE, f"store={store}"] for word in ("--set", each)]
-    done = call("run", "specs/smollm2.yaml", *settings)
+    done = call("run", spec.name, *settings)
     assert done.code == 0, done.err
     opened = Store(store, read_only=True)
     finals = {row["name"]: row for row in opened.checkpoints() if row["role"] == "final"}

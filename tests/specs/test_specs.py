@@ -20,6 +20,7 @@ from refinery.store.store import Store
 from tests.bench import lab_data
 from tests.cli_tools import call
 from tests.models.server import saying
+from tests.public_data import is_public
 
 ROOT = Path(__file__).parents[2]
 SPECS = sorted((ROOT / "specs").glob("*.yaml"))
@@ -41,7 +42,8 @@ LAB = [
 
 
 def load(name: str, overrides: list[str] | tuple[str, ...] = ()):
-    return load_spec(ROOT / "specs" / f"{name}.yaml", list(overrides))
+    path = ROOT / "specs" / f"{name}.yaml"
+    return load_spec(path, list(overrides), files=not is_public(path))
 
 
 @pytest.fixture(autouse=True)
@@ -57,7 +59,7 @@ def in_the_root(monkeypatch, tmp_path_factory):
 
 @pytest.mark.parametrize("path", SPECS, ids=lambda path: path.stem)
 def test_no_ready_spec_trains_or_rehearses_on_what_it_is_judged_by(path: Path) -> None:
-    spec = load_spec(path)
+    spec = load(path.stem)
     names = [*spec.evaluate.domain, *spec.evaluate.general] if spec.evaluate else []
     asked = {item["question"] for name in names if name.startswith("lab_") for item in items(name)}
     for source in (spec.source, *spec.sources.values()):
@@ -91,7 +93,7 @@ def refine(name: str, folder: Path, *overrides: str):
 
 @pytest.mark.parametrize("path", SPECS, ids=lambda path: path.stem)
 def test_loads_and_says_how_to_run_it(path: Path) -> None:
-    spec = load_spec(path)
+    spec = load(path.stem)
     first, second, *_ = path.read_text("utf-8").splitlines()
     assert first.startswith("# Run: ") and first.endswith(f"refinery run specs/{path.name}")
     assert second == "# yaml-language-server: $schema=refinery.schema.json"
@@ -100,7 +102,7 @@ def test_loads_and_says_how_to_run_it(path: Path) -> None:
 
 def steps() -> Iterator[tuple[str, str, object]]:
     for path in SPECS:
-        for name, step in load_spec(path).graph.items():
+        for name, step in load(path.stem).graph.items():
             yield f"{path.stem}.{name}", step.op, step.params
 
 
@@ -111,7 +113,7 @@ def test_every_op_has_a_spec() -> None:
 
 def test_every_backend_has_a_spec() -> None:
     known = set(ModelSpec.model_fields["backend"].annotation.__args__)
-    assert {model.backend for path in SPECS for model in load_spec(path).models.values()} == known
+    assert {model.backend for path in SPECS for model in load(path.stem).models.values()} == known
 
 
 @pytest.mark.parametrize(
@@ -262,7 +264,7 @@ def test_served(folder: Path, url: str, monkeypatch) -> None:
     document["graph"]["written"]["from"] = "graded"
     path.write_text(json.dumps(document), "utf-8")
     store = Store(folder / "served.duckdb")
-    results = run_graph(load_spec(path), store)
+    results = run_graph(load(path.stem), store)
     graded = _outcomes(store, "graded")
     assert results["close"].rows == len(graded) > 0
     for outcome in graded:
@@ -289,7 +291,7 @@ def test_runs_on_the_small_model(name: str, folder: Path) -> None:
 
 
 def test_the_list_of_specs_for_the_small_model_is_whole() -> None:
-    trained = {path.stem for path in SPECS if load_spec(path).train}
+    trained = {path.stem for path in SPECS if load(path.stem).train}
     servers = {"alpaca", "served"}
     assert set(LAB) == {path.stem for path in SPECS} - trained - servers
 
