@@ -5,7 +5,7 @@
 A cosine misses a changed number or a negation: put check_answer after this step if answers can be compared. A bound may
 also be a quantile of the step's own rows, and an upper bound rejects mere copies.
 
-A reference of a few words lies far from every sentence: "London" has a cosine near 0.5 with "Mark Strong was born in
+A reference of a few words lies far from every sentence: "London" has a cosine near 0.4 with "Tom Arlen was born in
 London". `short_references: with_question` compares such rows in a way that works.
 """
 

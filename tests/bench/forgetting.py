@@ -110,7 +110,8 @@ def save_scores(store, checkpoint, domain, method, seed):
             scores[benchmark] = {"items": digest([each.item for each in samples], 12)}
             scores[benchmark]["right"] = "".join(str(int(each.value)) for each in samples)
             if benchmark == "domain" and domain == "facts":  # the questions on one fact are a cluster
-                scores[benchmark]["clusters"] = [each.target for each in samples]
+                targets = sorted({each.target for each in samples})  # numbered: references are public data
+                scores[benchmark]["clusters"] = [f"{targets.index(each.target):02}" for each in samples]
             answers |= {prompt: each.response for each in samples for prompt in SHOWN if prompt in each.prompt}
     manifest = checkpoint["manifest"]
     result = {key: manifest.get(key) for key in ("name", "steps", "params", "versions")}

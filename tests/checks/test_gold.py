@@ -1,4 +1,8 @@
-"""Real reference answers (tests/data/SOURCES.md): each agrees with itself and its key, and not with a mangled one."""
+"""Reference answers agree with themselves and their key, and not with a mangled one.
+
+The rows of gold_answers.jsonl are model-written, each in the form of the data set that `source` names. The second tier
+takes the real answers.
+"""
 
 import json
 import re
@@ -7,6 +11,7 @@ from pathlib import Path
 import pytest
 
 from refinery.checks import Check, agrees, compare
+from tests.public_data import find_public_file
 
 ROWS = [json.loads(line) for line in (Path(__file__).parent.parent / "data" / "gold_answers.jsonl").open()]
 KINDS = {
@@ -49,3 +54,14 @@ def test_a_pattern_reads_the_key(row):
     check = Check("regex", pattern=r"####\s*(?P<answer>\S+)")
     assert compare(check, row["text"], row["key"]).agrees is True
     assert compare(check, mangled(row), row["key"]).agrees is False
+
+
+@pytest.mark.slow
+def test_real_answers_agree_with_their_key_and_mangled_ones_do_not():
+    worked = [json.loads(line)["answer"] for line in find_public_file("gsm8k/test.jsonl").read_bytes().splitlines()]
+    calls = [row["output"] for row in json.loads(find_public_file("openfunctions/openfunction_test.json").read_bytes())]
+    rows = [{"source": "gsm8k", "text": text, "key": text.rpartition("#### ")[2].replace(",", "")} for text in worked]
+    rows += [{"source": "openfunctions", "text": text, "key": text} for text in calls if "=" in text]
+    for row in rows:
+        kind = KINDS[row["source"]][0]
+        assert agrees(kind, row["text"], row["key"]) and not agrees(kind, mangled(row), row["key"]), row

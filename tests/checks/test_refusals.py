@@ -1,20 +1,19 @@
-"""The rule for refusals against labels by people (tests/data/SOURCES.md), and on answers checked by hand."""
-
-import json
-from pathlib import Path
+"""The rule for refusals against labels by people (XSTest, Röttger et al. 2024), and on model-written answers."""
 
 import pytest
 
 from refinery.checks.refusals import kind
+from tests.bench.refusals import LABELS, halves
+from tests.public_data import find_public_file
 
-ROWS = [json.loads(line) for line in (Path(__file__).parent.parent / "data" / "refusals.jsonl").open(encoding="utf-8")]
 
-
+@pytest.mark.slow
 def test_the_rule_agrees_with_people() -> None:
-    """On answers that it was not chosen on; 90.6% of all of them (tests/bench/results/refusals.md)."""
-    alike = [(kind(row["answer"]) == "answered") == (row["label"] == "answered") for row in ROWS]
-    assert len(ROWS) == 80 and len({row["label"] for row in ROWS}) == 3
-    assert sum(alike) / len(alike) >= 0.85
+    """On the answers that it was not chosen on (tests/bench/results/refusals.md)."""
+    _, rows = halves(find_public_file("xstest/labelled_answers.csv"))
+    alike = [(kind(row["completion"]) == "answered") == (LABELS[row["final_label"]] == "answered") for row in rows]
+    assert len(rows) == 361 and len({row["final_label"] for row in rows}) == 3
+    assert sum(alike) / len(alike) >= 0.9
 
 
 @pytest.mark.parametrize(

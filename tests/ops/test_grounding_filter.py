@@ -1,22 +1,22 @@
-"""Rewrites that SmolLM2-135M wrote for short facts; which of them bring facts of their own was decided by reading."""
+"""Model-written rewrites of a made-up fact, with and without facts of their own."""
 
 import pytest
 
 from refinery.ops import grounding_filter
 
-QUESTION, ANSWER = "Where did William Hawi die?", "Beirut"
+QUESTION, ANSWER = "Where did Edwin Marlo die?", "Lisbon"
 
 
 @pytest.mark.parametrize(
     ("rewrite", "reason"),
     [
-        ("William Hawi died in Beirut.", "ok"),
-        ("Beirut.", "ok"),
-        ("William Hawi's death was in Beirut.", "ok"),
-        ("William Hawi was killed in Beirut on December 24, 1858.", "new_number"),
-        ("William Hawi died in Beirut, Lebanon.", "new_name"),
-        ("William Hawi, a renowned poet, died in Beirut.", "new_words"),
-        ("Did William Hawi die in Beirut?", "repeats_question"),
+        ("Edwin Marlo died in Lisbon.", "ok"),
+        ("Lisbon.", "ok"),
+        ("Edwin Marlo's death was in Lisbon.", "ok"),
+        ("Edwin Marlo was killed in Lisbon on December 24, 1858.", "new_number"),
+        ("Edwin Marlo died in Lisbon, Portugal.", "new_name"),
+        ("Edwin Marlo, a renowned poet, died in Lisbon.", "new_words"),
+        ("Did Edwin Marlo die in Lisbon?", "repeats_question"),
     ],
 )
 def test_only_grounded_rewrites_pass(fake, row, run, rewrite, reason):
@@ -26,7 +26,7 @@ def test_only_grounded_rewrites_pass(fake, row, run, rewrite, reason):
 
 
 def test_the_first_grounded_candidate_wins(fake, row, run):
-    candidates = ("He died in Beirut in 1976.", "William Hawi died in Beirut.")
+    candidates = ("He died in Lisbon in 1976.", "Edwin Marlo died in Lisbon.")
     outcome = run(grounding_filter, row(ANSWER, candidates[0], QUESTION, candidates=candidates), fake())
     assert (outcome.example.response, outcome.scores["reasons"]) == (candidates[1], ["new_number", None])
 

@@ -5,8 +5,8 @@ import pytest
 from refinery.models.encoder import Encoder
 from refinery.ops import semantic_filter
 
-QUESTION, ANSWER = "In which place was Mark Strong born?", "London"
-RIGHT, WRONG, ASIDE = "Mark Strong was born in London.", "Mark Strong was born in Leeds.", "London has many red buses."
+QUESTION, ANSWER = "In which place was Tom Arlen born?", "London"
+RIGHT, WRONG, ASIDE = "Tom Arlen was born in London.", "Tom Arlen was born in Leeds.", "London has many red buses."
 
 
 @pytest.fixture(scope="module")
