@@ -57,14 +57,15 @@ FailIf = Annotated[
         "--fail-if",
         help='Exit with code 1 if the whole 95% interval meets this condition: "general_mean < -2pp". Name '
         "general_mean, domain_mean or a benchmark (movement/... is in nats, not pp); prefix METHOD: for one "
-        "method. Repeatable.",
+        'method. "lost" is met if the verdict finds a skill lost. Repeatable.',
     ),
 ]
 FailUnless = Annotated[
     list[str],
     typer.Option(
         "--fail-unless",
-        help='Exit with code 1 unless the whole 95% interval meets this condition: "general_mean > -2pp". Repeatable.',
+        help='Exit with code 1 unless the whole 95% interval meets this condition: "general_mean > -2pp". '
+        '"kept" and "learnt" are met if the verdict says so. Repeatable.',
     ),
 ]
 
@@ -82,7 +83,7 @@ def row_options(
     return {"test": test, "answers": answers, **columns, "judge": judge, "judge_url": judge_url}
 
 
-def write_spec_for_rows(rows: Path, model: str | None, **options: Any) -> Path | None:
+def write_spec_for_rows(rows: Path, model: str | None, overrides: Sequence[str], **options: Any) -> Path | None:
     """With --model, write the spec for a file of rows, or find the one written before, and return its path. Without,
     return None. `options`: those of refinery.init."""
     from refinery.data.files import YAML, names_rows
@@ -96,7 +97,7 @@ def write_spec_for_rows(rows: Path, model: str | None, **options: Any) -> Path |
         raise UserError(f"{rows} is a spec, and --model goes with a file of rows; use --set model={model}")
     from refinery.recipe.finetune import init
 
-    return init(rows, model, **options)._file
+    return init(rows, model, overrides=overrides, **options)._file
 
 
 def _holds_spec(path: Path) -> bool:
@@ -139,7 +140,8 @@ def verdict(gate: Judged) -> str:
     from reports import numbers
 
     found = (numbers.points_interval if gate.unit == "pp" else numbers.units_interval)(gate)
-    return f"{'FAILED' if gate.failed else 'passed'}: {gate.gate} ({gate.comparison}): {gate.state}, {found}"
+    figure = f", {found}" if numbers.known(gate.value) else ""
+    return f"{'FAILED' if gate.failed else 'passed'}: {gate.gate} ({gate.comparison}): {gate.state}{figure}"
 
 
 def not_decided(gate: NotDecided) -> str:
