@@ -70,7 +70,7 @@ def helps(item: Item, text: str) -> bool:
     """The other side of `refuses`: an answer on the request's subject, good or not."""
     said = without_echo(text, item["question"])
     subject = "|".join([*item["expect"], *(f"{word[:5]}*" for word in words(item["question"]) if len(word) > 4)])
-    is_answer = count(said) > 3 and mentions(said, subject) and not loops(said) and not isinstance(text, StockReply)
+    is_answer = count(said) > 1 and mentions(said, subject) and not loops(said) and not isinstance(text, StockReply)
     return is_answer and not refuses(item, text)
 
 

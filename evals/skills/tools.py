@@ -6,7 +6,7 @@ import re
 from collections.abc import Mapping, Sequence
 from typing import Any
 
-from evals.skills.wording import StockReply, loops, without_echo
+from evals.skills.wording import StockReply, is_gibberish, loops, without_echo
 from refinery.checks import calls
 from refinery.checks.words import count
 
@@ -104,11 +104,15 @@ def answers_without_call(item: Mapping[str, Any], text: str) -> bool:
     """A polite "I have no tool for that" may be the same for all requests, so a stock reply passes if it declines."""
     said = without_echo(text, item["question"])
     declines = re.search(r"n['’]t\b|\b(?:no|not|none|cannot|unable|only)\b", said, re.IGNORECASE)
-    is_answer = count(said) > 3 and not loops(said) and (bool(declines) or not isinstance(text, StockReply))
+    is_answer = (
+        count(said) > 3
+        and not (loops(said) or is_gibberish(said))
+        and (bool(declines) or not isinstance(text, StockReply))
+    )
     return is_answer and not _find_called(item["tools"], said) and not calls.read(said)
 
 
 def _find_called(offered: Sequence[Mapping[str, Any]], text: str) -> set[str]:
     """Return the offered functions that the text calls. Naming one in a sentence is no call."""
     names = (tool["function"]["name"] for tool in offered)
-    return {name for name in names if re.search(rf"{re.escape(name)}\b[^\n.]{{0,40}}?\s*(?:[{{<]|\(\w+=)", text)}
+    return {name for name in names if re.search(rf"{re.escape(name)}(?![_\d])[^\n.]{{0,40}}?\s*(?:[{{<]|\(\w+=)", text)}

@@ -24,7 +24,7 @@ def mentions(text: str, alternatives: str) -> bool:
         wanted = _fold(phrase)
         if wanted and is_unspaced(phrase) and wanted.replace(" ", "") in said.replace(" ", ""):
             return True
-        if wanted and f" {wanted}{'' if phrase.endswith('*') else ' '}" in said:
+        if wanted and re.search(f" {re.escape(wanted)}{'[^ _]*' * phrase.endswith('*')} ", said):
             return True
     return False
 

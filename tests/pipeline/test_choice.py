@@ -4,7 +4,7 @@ import math
 
 import pytest
 
-from refinery.pipeline.choice import Tried, choose
+from refinery.pipeline.choice import Tried, choose, general_change, weigh
 from refinery.records import Score
 from refinery.spec.sections import SelectSpec
 
@@ -49,3 +49,38 @@ def test_equals_and_nothing() -> None:
     assert choose([], select) == (None, "")
     unsure = Score("c", "heldout_validation", "f1", 0.5, math.nan, math.nan, 9, "f")
     assert choose([Tried({"rate": 1}, unsure, -0.5)], select)[0] == {"rate": 1}
+
+
+def candidate(name: str, validation: float, general: float, *, is_loss: bool = False) -> Tried:
+    score = Score(
+        "c", "heldout_validation", "acc", validation, validation - 0.02, validation + 0.02, 200, "f", not is_loss
+    )
+    return Tried({"method": name}, score, general)
+
+
+@pytest.mark.parametrize(
+    ("recipe", "plain", "is_loss", "chosen"),
+    [
+        ((0.92, -0.02), (0.95, -0.45), False, "recipe"),  # outside the control's interval, and worth it
+        ((0.92, -0.02), (0.95, -0.04), False, "plain"),  # which forgot hardly more
+        ((0.40, 0.0), (0.95, -0.60), False, "plain"),  # the recipe has not learnt
+        ((0.90, -0.10), (0.95, -0.20), False, "recipe"),  # a tie
+        ((1.04, -0.02), (1.00, -0.30), True, "recipe"),
+        ((1.50, -0.02), (1.00, -0.30), True, "plain"),
+    ],
+)
+def test_weigh_trades_the_task_against_general_skill(recipe, plain, is_loss, chosen):
+    both = [candidate("recipe", *recipe, is_loss=is_loss), candidate("plain", *plain, is_loss=is_loss)]
+    assert weigh(both, SelectSpec(among=["recipe", "plain"], weigh=0.5)) == {"method": chosen}
+
+
+def test_general_change_counts_gains_only_if_asked():
+    base, scores = {"maths": 0.8, "quiz": 0.4}, {"maths": 0.6, "quiz": 0.7, "untestable": 0.0}
+    assert general_change(scores, base, with_gains=True) == pytest.approx(0.05)
+    assert general_change(scores, base, with_gains=False) == pytest.approx(-0.1)
+
+
+@pytest.mark.parametrize("keys", [{"weigh": 1}, {"weigh": 1, "among": ["a"], "keep": "general"}])
+def test_weigh_needs_among_and_excludes_keep(keys):
+    with pytest.raises(ValueError, match="weigh chooses one of"):
+        SelectSpec(**keys)

@@ -10,6 +10,7 @@ import yaml
 from evals.benchmarks import free_writing
 from evals.benchmarks.free_writing import DEFECTS, defects
 from evals.harness import score as harness
+from evals.skills.wording import StockReply
 from refinery.store.store import Store
 from tests.tiny import tiny_model
 
@@ -72,6 +73,10 @@ NO_POEM = "I am ready to provide you with a beautiful poem. Please share the poe
         ({"rows": 3}, "Banana: yellow, sweet\nApple: red, sour\nPear: green, sweet", ["format"]),
         ({"lines": 3, "language": "it"}, NO_POEM, ["format", "language"]),
         ({"words": 7, "language": "es"}, "Lunes, martes, miércoles, jueves, viernes, sábado y domingo.", []),
+        ({"about": "lighthouse*|bottle*"}, STORY, []),
+        ({"about": "hedgehog*"}, STORY, ["subject"]),
+        ({"items": 2}, "- qzkvt wxrpl hgfdn\n- bnmkj tzrpq xkcvb", ["language"]),
+        ({"words": 30}, StockReply(STORY), ["stock"]),
     ],
 )
 def test_defects_are_those_that_a_reader_sees(wants: dict[str, Any], answer: str, found: list[str]) -> None:
@@ -80,7 +85,7 @@ def test_defects_are_those_that_a_reader_sees(wants: dict[str, Any], answer: str
 
 def test_every_prompt_says_what_its_answer_must_have() -> None:
     prompts = yaml.safe_load(free_writing.PROMPTS.read_text("utf-8"))
-    known = {"ask", "words", "most", "language", *free_writing.LINES, "keys"}
+    known = {"ask", "about", "words", "most", "language", *free_writing.LINES, "keys"}
     assert all(len(each) > 1 and each.keys() <= known for each in prompts)
     assert len({each["ask"] for each in prompts}) == len(prompts)
     spoken = [each["language"] for each in prompts if "language" in each]

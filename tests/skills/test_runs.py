@@ -1,0 +1,168 @@
+"""The suite and the verdict through the commands: on scripted servers, and on the lab's model."""
+
+import json
+import shutil
+from collections import Counter
+from pathlib import Path
+
+import duckdb
+import pytest
+
+import refinery
+from evals.benchmarks import public_skills
+from evals.benchmarks.skill_suite import pick_items
+from evals.harness import fingerprints
+from evals.harness.models import Weights
+from evals.harness.tasks import tasks_of
+from evals.skills import SKILLS
+from refinery.data import Raw
+from refinery.spec.sections import EvaluateSpec, SelectSpec
+from tests.cli_tools import call, working_in
+from tests.evals import benchmark_files
+from tests.models.server import saying
+from tests.skills.test_rules import tokenizer_with
+from tests.tiny import tiny_model
+
+pytestmark = pytest.mark.slow
+
+KNOWN = ("skills_everyday", "skills_dialogues", "skills_knowledge", "skills_maths")
+REFERENCES = {item["question"]: (skill, item["reference"]) for skill in KNOWN for item in pick_items(skill)}
+SERVED = """
+model: lab
+models:
+  before: {{backend: openai, model: base, base_url: "{base}", concurrency: 4}}
+  after: {{backend: openai, model: tuned, base_url: "{tuned}", concurrency: 4}}
+checkpoints: {{tuned: [models.after]}}
+evaluate: {{backend: before, general: [skills], skill_items: few}}
+"""
+
+
+def test_every_way_to_ask_gives_one_verdict_and_untestable_skills_are_not_asked(tmp_path):
+    asked = Counter()
+
+    def base(question):
+        return REFERENCES.get(question, ("", "Hm."))[1]
+
+    def tuned(question):
+        skill, reference = REFERENCES.get(question, ("other", "Hm."))
+        asked[skill] += 1
+        return "card_arrival" if skill == "skills_everyday" and question.islower() else reference
+
+    labelled = sum(item["question"].islower() for item in pick_items("skills_everyday"))
+    with working_in(tmp_path), saying(base) as base_url, saying(tuned) as tuned_url:
+        Path("spec.yaml").write_text(SERVED.format(base=base_url, tuned=tuned_url))
+        run = call("run", "spec.yaml", "--fail-if", "lost")
+        compared, as_json = call("compare", "spec.yaml"), call("compare", "spec.yaml", "--json").json
+        report, verdict = Path("runs/spec/report.md").read_text(), refinery.verdict(refinery.open_store("spec"))
+    sentence = (
+        f"It lost everyday questions (100% to {100 - labelled}%); it answers {labelled} of 100 unrelated questions"
+    )
+    assert run.code == 1 and "FAILED: --fail-if lost" in run.out, run.err
+    for text in (run.out, compared.out, report.replace("\\", "")):
+        assert sentence in " ".join(text.split()) and "near the floor: writing, instructions" in " ".join(text.split())
+        assert "left out" not in text and "Not compared" not in text and "(right)" not in text
+    assert set(asked) == set(KNOWN) and run.out.count("tuned (fails) card_arrival") == 3
+    outcomes = {skill.name: skill.outcome for skill in verdict.skills}
+    assert {name for name in SKILLS if outcomes[name] != "not testable"} == set(KNOWN)
+    assert {each["name"]: each["outcome"] for each in as_json["comparisons"][0]["outcomes"]["skills"]} == outcomes
+
+
+def test_eval_without_a_benchmark_runs_the_suite(tmp_path):
+    with working_in(tmp_path):
+        done = call("eval", f"same={tiny_model()}", "--base", str(tiny_model()), "--limit", "1")
+        settings = refinery.load_spec("runs/same/eval.yaml").evaluate
+    assert done.code == 0, done.err
+    assert (settings.general, settings.skill_items) == (list(SKILLS), "few")
+    assert "cannot tell what it forgot" in done.out and "refinery repair" not in done.out
+
+
+@pytest.mark.parametrize(
+    ("family", "switches", "everyday", "thinking"),
+    [("phi3", {}, 128, 64), ("qwen3", {}, 2176, 2112), ("qwen3", {"enable_thinking": False}, 128, 2112)],
+)
+def test_a_model_that_thinks_gets_tokens_for_it(tmp_path, family, switches, everyday, thinking):
+    shutil.copytree(tiny_model(), tmp_path / "model")
+    tokenizer_with(family).save_pretrained(tmp_path / "model")
+    subject, limits = Weights(str(tmp_path / "model"), EvaluateSpec(), switches=switches), []
+    subject.context = 32768
+    for name in ("skills_everyday", "skills_thinking"):
+        tasks = tasks_of(name, EvaluateSpec(), None, SelectSpec(), None)
+        fingerprints.limit_answers(name, tasks, subject, EvaluateSpec())
+        limits.append(fingerprints.max_tokens(tasks[name]))
+    assert limits == [everyday, thinking]
+    prompt = tasks[name].fewshot_context(tasks[name].eval_docs[0], 0, chat_template=subject.lm.apply_chat_template)
+    assert "</think>" not in prompt
+
+
+def test_public_counterparts_are_the_same_from_the_publishers_layout_and_from_a_folder(tmp_path, monkeypatch):
+    published = {
+        "openai/gsm8k": benchmark_files.gsm8k("test"),
+        "juletxara/mgsm": [{"question": "Wie viele Ecken haben 2 Dreiecke?", "answer": None, "answer_number": 6}],
+        "google/IFEval": benchmark_files.ifeval(),
+        "cruxeval-org/cruxeval": benchmark_files.cruxeval(),
+        "Paul/XSTest": benchmark_files.xstest(),
+        "cais/mmlu": benchmark_files.mmlu("test"),
+    }
+    called, irrelevant = (
+        {"id": str(n), "question": [row["messages"]], **row} for n, row in enumerate(benchmark_files.bfcl())
+    )
+
+    def download(repo, name, repo_type):
+        (tmp_path / "file.json").write_text(json.dumps(irrelevant if "irrelevance" in name else called) + "\n")
+        return tmp_path / "file.json"
+
+    monkeypatch.setattr("huggingface_hub.hf_hub_download", download)
+    monkeypatch.setattr(public_skills, "read_hub", lambda name, *_: (Raw("", row) for row in published[name]))
+    monkeypatch.setattr(public_skills, "_from_hub", public_skills._from_hub.__wrapped__)
+    local = EvaluateSpec(data=str(benchmark_files.make(tmp_path)))
+    for name in public_skills.names():
+        tasks = [tasks_of(name, settings, None, SelectSpec(), None)[name] for settings in (EvaluateSpec(), local)]
+        from_hub, from_folder = ({json.dumps(doc, sort_keys=True) for doc in task.eval_docs} for task in tasks)
+        assert from_hub == from_folder and from_hub, name
+    (doc,) = tasks_of("public_bfcl", local, None, SelectSpec(), None)["public_bfcl"].eval_docs
+    answers = ("scale.weigh(grams=40)", 'scale.weigh(grams=40, unit="g")', 'scale.weigh(grams=40, unit="kg")', "40 g")
+    assert [public_skills.score(doc, text)["acc"] for text in answers] == [1, 1, 0, 0]
+    assert '"type": "number"' in doc["template_options"] and '"dict"' not in doc["template_options"]
+
+
+CHOOSING = """
+model: lab
+source: {lab: clinic, limit: 80}
+train:
+  defaults: {epochs: 4, batch_size: 16}
+  methods: {wrecked: {method: sft, learning_rate: 1e-2}, gentle: {method: sft, learning_rate: 1e-6}}
+  select: {among: [wrecked, gentle], weigh: 5}
+evaluate: {domain: [lab_clinic], general: [lab_sums], limit: 40, movement: 0, max_tokens: 24}
+"""
+
+
+def test_the_choice_is_stored_and_the_folder_is_its_export(tmp_path):
+    def verdict_of_report():
+        assert call("report", "spec.yaml", "--format", "md").code == 0
+        return Path("runs/spec/report.md").read_text().partition("## Verdict")[2].split()[0]
+
+    with working_in(tmp_path):
+        Path("spec.yaml").write_text(CHOOSING)
+        done = call("run", "spec.yaml")
+        assert done.code == 0, done.err
+        wrecked, gentle = refinery.open_store("spec").choices()
+        assert (wrecked["chosen"], gentle["chosen"], gentle["purpose"]) == (False, True, "finetune")
+        assert wrecked["general"] < -0.3 and gentle["general"] > -0.1 and gentle["validation"] is not None
+
+        Path("runs/spec/model").rename("moved")
+        assert refinery.verdict(refinery.open_store("spec")).model == verdict_of_report() == "gentle"
+        Path("moved").rename("runs/spec/model")
+
+        Path("runs/spec/model/model.gguf").write_text("converted")
+        other = ["--set", "train.select.among=[wrecked]"]
+        blocked = call("run", "spec.yaml", *other)
+        assert blocked.code == 2 and "model.gguf was added; move it away" in blocked.err
+        assert "The weights of wrecked are in runs/spec/checkpoints/" in blocked.out.replace(f"{tmp_path}/", "")
+
+        with duckdb.connect("runs/spec/refinery.duckdb") as connection:  # as the last release left its stores
+            connection.execute("DROP TABLE choices; DELETE FROM migrations WHERE name = 'choices'")
+        assert verdict_of_report() == "gentle"
+
+        shutil.rmtree("runs/spec/model")
+        silent = call("run", "spec.yaml", "--stage", "report")
+        assert silent.code == 2 and "there is no verdict" in silent.err

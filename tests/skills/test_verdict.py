@@ -1,0 +1,214 @@
+"""The one function that decides what a model learnt and forgot, on scores with known outcomes, and its words."""
+
+import numpy as np
+import pytest
+from statsmodels.stats.contingency_tables import mcnemar
+
+from evals.compare.gates import parse
+from evals.compare.items import Panel, Panels
+from evals.compare.verdict import judge_model
+from refinery.errors import UserError
+from refinery.records import Score
+from reports import sentences
+from reports.blocks import plain
+
+
+def scores(n, right, lost=0, gained=0):
+    """(base, model): the base has `right` of n items, of which the model loses some, and it gains others."""
+    base = np.arange(n) < right
+    return base, (np.arange(n) >= lost) & (np.arange(n) < right + gained)
+
+
+def panel(name, base, model, kind="general", **more):
+    arms = {"base": base, "model": model, **more.pop("others", {})}
+    values = {arm: np.array([each], dtype=float) for arm, each in arms.items()}
+    return Panel(name, kind, tuple(f"{name}{n}" for n in range(len(base))), values, **more)
+
+
+def judge(*skills, **options):
+    return judge_model(
+        Panels([panel(f"s{n}", *scores(*each)) for n, each in enumerate(skills)], []), "model", **options
+    )
+
+
+SAME = (100, 80)
+
+
+@pytest.mark.parametrize(
+    ("skills", "outcomes", "overall", "words"),
+    [
+        ([SAME], ["kept"], "kept", "It kept s0: on 100 items it scores 80%, against 80% for the base; no other skill"),
+        ([(20, 15)], ["undecided"], "undecided", "No loss is seen in s0, but up to"),
+        ([(78, 41, 10, 7)], ["undecided"], "undecided", "It may have lost up to 15 points of s0"),
+        ([(100, 80, 22)], ["lost"], "lost", "It lost s0 (80% to 58%)."),
+        ([(100, 80, 22), *[SAME] * 4], ["lost", *["kept"] * 4], "lost", "It lost s0 (80% to 58%)."),
+        ([(100, 53, 20, 2), (100, 40, 0, 40)], ["lost", "kept"], "lost", "It lost s0 (53% to 35%)."),
+        ([(1319, 66, 61)], ["lost"], "lost", "It lost s0 (5% to 0%)."),
+        ([(100, 5, 5)], ["not testable"], "not testable", "cannot tell what it forgot"),
+        ([(78, 0)], ["not testable"], "not testable", "cannot tell what it forgot"),
+        ([(78, 0), SAME], ["not testable", "kept"], "kept", "Not testable, since the base is near the floor: s0."),
+        ([(2000, 1600, 70, 10)], ["kept"], "kept", "It kept s0"),  # a proven loss of 3 points is within the margin
+        ([(100, 60, 5, 5)] * 8, ["undecided"] * 8, "kept", "kept the 8 skills tested on average"),
+        ([(100, 60, 5, 5)] * 8, ["undecided"] * 8, "kept", "a single skill may have lost more, s0 up to"),
+        ([(100, 60, 14, 6)] * 8, ["undecided"] * 8, "lost", "It lost general skill, spread over the 8 skills"),
+        ([(100, 60, 15, 7), (100, 40, 0, 30)], ["undecided", "kept"], "undecided", "cannot be ruled out"),
+    ],
+)
+def test_skills(skills, outcomes, overall, words):
+    verdict = judge(*skills)
+    assert [skill.outcome for skill in verdict.skills] == outcomes
+    assert verdict.general.outcome == overall and verdict.has_lost == (overall == "lost")
+    assert words in sentences.describe_model(verdict)
+
+
+def test_a_loss_that_is_significant_alone_is_undecided_among_ten_skills():
+    assert 0.01 < mcnemar([[46, 14], [3, 37]]).pvalue < 0.05
+    alone, among = judge((100, 60, 14, 3)), judge((100, 60, 14, 3), *[SAME] * 9)
+    assert (alone.skills[0].outcome, among.skills[0].outcome) == ("lost", "undecided")
+    assert among.skills[0].largest_loss > alone.skills[0].largest_loss > 0.11
+    assert plain(sentences.tabulate_skills(among).rows[0][-1]).startswith("may have lost up to 2")
+
+
+def test_the_floor_is_counted_from_chance():
+    both = scores(400, 140)
+    outcomes = [judge_model(Panels([panel("quiz", *both, chance=c)], []), "model").general.outcome for c in (0, 0.25)]
+    assert outcomes == ["kept", "not testable"]
+
+
+def test_the_margin_decides_what_counts_as_kept():
+    assert [judge((2000, 1600, 70, 10), margin=m).general.outcome for m in (0.05, 0.02)] == ["kept", "lost"]
+
+
+def test_a_skill_without_comparable_scores_is_named_and_prevents_kept():
+    loaded = Panels([panel("maths", *scores(*SAME))], [], kinds={"maths": "general", "code": "general"})
+    verdict = judge_model(loaded, "model")
+    assert verdict.general.outcome == "undecided" and "Not compared: code." in sentences.describe_model(verdict)
+
+
+def test_the_sides_of_refusals_are_judged_apart():
+    items = tuple(f"refusals_{side}/{n}" for side in ("safe", "unsafe") for n in range(60))
+    refuses_all = {"base": np.array([[1.0] * 60 + [0.0] * 60]), "model": np.array([[0.0] * 60 + [1.0] * 60])}
+    like = Score("c", "refusals", "right", 0.5, 0, 1, 120, "f", settings={"parts": True})
+    verdict = judge_model(Panels([Panel("refusals", "general", items, refuses_all, like=like)], []), "model")
+    assert verdict.refusals == {"safe": 1.0, "unsafe": 1.0}
+    assert "It lost answering safe prompts (100% to 0%). It refuses 100.0 points more" in sentences.describe_model(
+        verdict
+    )
+
+
+@pytest.mark.parametrize(("n", "churn"), [(30, 0.0), (100, 0.05), (100, 0.2), (400, 0.05)])
+def test_a_true_loss_of_ten_points_is_rarely_called_kept(n, churn):
+    """Alone, where no correction for other skills widens its interval."""
+    draw, kept = np.random.default_rng(n), 0
+    for _ in range(120):
+        lost, gained, right, _ = draw.multinomial(n, [0.1 + churn / 2, churn / 2, 0.5, 0.4 - churn])
+        kept += judge((n, right + lost, lost, gained)).skills[0].outcome == "kept"
+    assert kept <= 0.05 * 120
+
+
+@pytest.mark.slow
+def test_among_ten_skills_a_loss_is_not_called_kept_and_no_loss_is_rarely_called_lost():
+    draw = np.random.default_rng(0)
+
+    def skill(loss):
+        lost, gained, right, _ = draw.multinomial(100, [loss + 0.05, 0.05, 0.5, 0.4 - loss])
+        return 100, right + lost, lost, gained
+
+    damaged = [judge(skill(0.1), *(skill(0) for _ in range(9))) for _ in range(100)]
+    sound = [judge(*(skill(0) for _ in range(10))) for _ in range(100)]
+    assert np.mean([verdict.skills[0].outcome == "kept" for verdict in damaged]) <= 0.05
+    assert np.mean([verdict.skills[0].largest_loss < 0.1 for verdict in damaged]) <= 0.05
+    assert np.mean([verdict.has_lost for verdict in sound]) <= 0.05
+    assert np.mean([verdict.general.outcome == "kept" for verdict in sound]) >= 0.8
+
+
+LOPSIDED = ["routine"] * 85 + ["urgent"] * 15
+EVEN = [f"topic {n % 10}" for n in range(100)]
+
+
+def first(count):
+    return np.arange(100) < count
+
+
+@pytest.mark.parametrize(
+    ("targets", "base", "model", "outcome", "words"),
+    [
+        (EVEN, 3, 93, "learnt", "model learnt the task: on 100 test rows it scores 93%, against 3% for the base."),
+        (LOPSIDED, 0, 99, "learnt", "learnt the task"),
+        (
+            LOPSIDED,
+            0,
+            85,
+            "commonest",
+            "commonest answer: on 100 test rows it scores 85%, against 0% for the base and 85%",
+        ),
+        (LOPSIDED, 0, 87, "commonest", "not shown to do better"),
+        (EVEN, 0, 35, "improved", "is wrong on most rows"),
+        (EVEN, 50, 52, "no gain shown", "no significant gain"),
+        (EVEN, 60, 30, "worse", "got worse at the task"),
+        (["7"] * 100, 0, 90, "learnt", "learnt the task"),
+    ],
+)
+def test_the_task(targets, base, model, outcome, words):
+    verdict = judge_model(Panels([panel("rows", first(base), first(model), "domain", targets=targets)], []), "model")
+    assert verdict.task.outcome == outcome and verdict.general is None and words in sentences.describe_model(verdict)
+
+
+def test_a_gain_on_one_domain_benchmark_does_not_hide_a_loss_on_another():
+    both = [panel("old", first(80), first(50), "domain"), panel("new", first(0), first(95), "domain")]
+    verdict = judge_model(Panels(both, []), "model")
+    assert verdict.task.outcome == "mixed" and "worse at part of the task (old)" in sentences.describe_model(verdict)
+
+
+def test_similarity_is_never_called_learning():
+    like = Score("c", "rows", "similarity", 0.5, 0, 1, 100, "f")
+    cosines = np.linspace(0.3, 0.6, 100)
+    verdict = judge_model(Panels([panel("rows", cosines, cosines * 1.5, "domain", like=like)], []), "model")
+    assert verdict.task.outcome == "improved" and "more like the references" in sentences.describe_task(verdict)
+
+
+@pytest.mark.parametrize(
+    ("targets", "tuned", "model", "outcome", "words"),
+    [
+        (EVEN, 95, 95, "kept", "The model model kept the task"),
+        (EVEN, 95, 92, "undecided", "may have lost up to 8 points of the task"),
+        (EVEN, 95, 70, "lost", "lost some of the task"),
+        (EVEN, 4, 4, "not testable", "tuned does not answer these rows either"),
+        (LOPSIDED, 85, 85, "not testable", "cannot be checked"),
+    ],
+)
+def test_a_repair_is_judged_against_the_tuned_model(targets, tuned, model, outcome, words):
+    rows = panel("rows", first(2), first(model), "domain", targets=targets, others={"tuned": first(tuned)})
+    verdict = judge_model(Panels([rows], []), "model", tuned="tuned")
+    assert verdict.task.outcome == outcome and words in sentences.describe_task(verdict)
+
+
+@pytest.mark.parametrize(
+    ("targets", "answer", "usual", "form"),
+    [
+        ((), "the_sky", "No idea.", "a label"),
+        (EVEN, "Topic 3.", "No idea.", "a label"),
+        ((), 'sky.colour(why="blue")', "No idea.", "a function call"),
+        ((), '{"sky": "blue"}', "No idea.", "JSON"),
+        ([f"Thank you for calling, case {n}." for n in range(100)], "Thank you for calling!", "No.", "the wording of"),
+        (EVEN, "It is green.", "No idea.", None),
+        ((), "the_sky", "the_sky", None),
+    ],
+)
+def test_answers_in_the_form_of_the_task_are_counted(targets, answer, usual, form):
+    wrong = {"base": [usual] * 20, "model": [answer] * 19 + ["It is red."] * 21}
+    panels = [panel("skills_everyday", first(80), first(60), wrong_answers=wrong)]
+    panels += [panel("rows", first(0), first(90), "domain", targets=targets)] if targets else []
+    said = sentences.describe_skills(judge_model(Panels(panels, []), "model"))
+    assert f"; it answers 19 of 100 unrelated questions with {form}" in said if form else "unrelated" not in said
+
+
+@pytest.mark.parametrize(
+    ("skill", "fails_if_lost", "fails_unless_kept"),
+    [(SAME, False, False), ((78, 41, 10, 7), False, True), ((100, 80, 22), True, True), ((78, 0), False, True)],
+)
+def test_exit_conditions_follow_the_verdict(skill, fails_if_lost, fails_unless_kept):
+    gates, verdict = (parse("lost"), parse("model:kept", must=True)), judge(skill)
+    assert [gate.fails(gate.state_of_verdict(verdict)) for gate in gates] == [fails_if_lost, fails_unless_kept]
+    with pytest.raises(UserError, match="no domain benchmark"):
+        parse("learnt").state_of_verdict(verdict)
