@@ -26,6 +26,7 @@ SIMILARITY_VERBS = TASK_VERBS | {
     "worse": "answers less like the references",
     "no gain shown": "is not shown to answer more like the references",
 }
+BETWEEN_MODELS = TASK_VERBS | {"learnt": "is better at the task", "worse": "is worse at the task"}
 RESULTS = {"kept": "kept", "lost": "LOST", "not testable": "not testable"}
 
 
@@ -33,7 +34,7 @@ def describe_task(verdict: ModelVerdict, control: ModelVerdict | None = None, ro
     """`control`: another model, whose score is given beside. `rows`: what to call the items."""
     if (task := verdict.task) is None:
         return f"{verdict.model} has no domain score."
-    verbs = SIMILARITY_VERBS if task.is_similarity else TASK_VERBS
+    verbs = SIMILARITY_VERBS if task.is_similarity else TASK_VERBS if verdict.reference == BASE else BETWEEN_MODELS
     largest = f"{task.largest_loss:.2f}" if task.is_similarity else _points_up(task.largest_loss)
     verb = verbs[task.outcome].format(fell=", ".join(task.fell), largest=largest, tuned=verdict.tuned)
     others = {_name(verdict.reference): task.before, verdict.tuned: task.tuned}
@@ -113,7 +114,7 @@ def describe_model(verdict: ModelVerdict) -> str:
     """Return all of a verdict as a paragraph; "" if nothing was measured."""
     general = [describe_skills(verdict)] if verdict.general else []
     if verdict.task is None:
-        general = [f"{verdict.model}: {sentence}" for sentence in general]
+        general = [f"{verdict.model} against {_name(verdict.reference)}: {sentence}" for sentence in general]
     return " ".join([*([describe_task(verdict)] if verdict.task else []), *general, *describe_caveats(verdict)])
 
 

@@ -17,7 +17,7 @@ SURFACE = {
         load_plugin(path) load_spec(path,overrides=(),*,files=True) open_store(path) plan(spec)
         repair(tuned,base,*,rows=None,out=None,progress=None,**options)
         report(specs,out=None,formats=(),*,measuring=None)
-        run(spec,stages=(),progress=None,*,on='',processes=None) view(*what,port=0)
+        run(spec,stages=(),progress=None,*,on='',processes=None) verdict(store,method='') view(*what,port=0)
     """,
     "refinery.ops": """
         Context EncoderName Example Fallback Later ModelName Outcome RowError RowParams Table TableParams Template

@@ -16,6 +16,7 @@ import typer
 import yaml
 
 from evals.skills import SUITE, choose_skill_items
+from refinery import lab
 from refinery.cli.interrupt import ending_with, interruptible
 from refinery.cli.options import FailIf, FailUnless, gates_after
 from refinery.cli.printing import echo
@@ -108,7 +109,7 @@ def evaluate(
     own: dict[str, dict[str, str]] = {}
     evaluation: dict[str, Any] = {"domain": _benchmarks(domain, own), "general": _benchmarks(general, own), "own": own}
     if not any(evaluation.values()) and not served:
-        evaluation["general"] = [SUITE]
+        evaluation["general"] = [f"lab_{skill}" for skill in lab.SKILLS] if base in lab.MODELS else [SUITE]
     evaluation |= {"data": data and str(data), "limit": limit, "batch_size": batch_size}
     evaluation |= {"backend": backend} if backend != "transformers" else {}
     for each in itertools.chain(*checkpoints.values()):

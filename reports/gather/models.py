@@ -74,6 +74,10 @@ def comparison(
     loaded = read(arms, benchmarks(spec)).rising()
     if not any(set(panel.values) - {BASE} for panel in loaded.found):
         notes += [f"{note.removesuffix('.')}." for note in loaded.notes]
+        if loaded.untestable and not loaded.kinds:
+            notes.append(
+                "No skill is testable, since the base is near the floor on all; name benchmarks that it can do."
+            )
         return [], None
     from evals.compare.forgetting import compare_panels
 

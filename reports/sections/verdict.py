@@ -2,10 +2,8 @@
 
 from collections.abc import Sequence
 
-from evals.compare import estimates
 from evals.compare.items import Panel
 from evals.compare.results import Comparison, Estimate
-from evals.compare.verdict import group_skills
 from reports import numbers, sentences
 from reports.blocks import Block, Figure, Heading, Mono, Paragraph, See, Side, Span, plain, shorten
 from reports.charts.skills import SkillRow, skill_dots
@@ -35,6 +33,8 @@ def render(data: ReportData) -> list[Block]:
 
 def _chart_skills(data: ReportData, closing: Closing) -> Figure:
     """The chart has the table's rows, with an interval for each score."""
+    from evals.compare.verdict import group_skills  # needs scipy, which a refine-only run does not require
+
     verdict, table = closing.verdict, sentences.tabulate_skills(closing.verdict, closing.control)
     skills = group_skills([panel for panel in data.panels if panel.kind == "general"])
     groups = [[panel for panel in data.panels if panel.benchmark in verdict.task.benchmarks]] if verdict.task else []
@@ -51,6 +51,8 @@ def _chart_skills(data: ReportData, closing: Closing) -> Figure:
 
 
 def _estimate_scores(panels: Sequence[Panel], arms: Sequence[str]) -> dict[str, Estimate]:
+    from evals.compare import estimates
+
     scored = [arm for arm in arms if all(arm in panel.values for panel in panels)]
     return {arm: estimates.mean(panels, [arm], lambda scores: scores, 0) for arm in scored}
 

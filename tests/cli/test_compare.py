@@ -221,19 +221,21 @@ def test_markdown_begins_with_the_verdict_on_means_and_on_benchmarks_without_one
         line = call("compare", "one.yaml", "sft_raw", "--markdown", *words).out.splitlines()[2]
         return re.sub(r" \(.*?\)|\\", "", line)
 
-    start = "- Compared with base, sft_raw is better on the domain and worse on"
-    assert verdict() == f"{start} general skill. Significantly worse on: lab_facts, lab_sums."
+    both = "- sft_raw learnt the task: on 300 test rows it scores 97%, against 2% for the base. It lost lab_facts and lab_sums."
+    assert verdict() == both
     without_mean = verdict("--set", "evaluate.general=[lab_facts, lab_sums, lab_spelling]")
-    assert without_mean == f"{start} lab_facts, lab_sums. Not compared: lab_spelling."
+    assert without_mean == f"{both} Not compared: lab_spelling."
 
 
 def test_compare_ends_in_a_verdict_that_agrees_with_its_numbers() -> None:
     (found,) = call("compare", "one", "sft_raw", LONG, "--json").json["comparisons"]
     domain, general = (mean["difference"] for mean in found["means"])
     assert domain["p"] > 0.05 > general["p"] and general["value"] > 0
-    assert found["verdict"].startswith(
-        f"Compared with sft_raw, {LONG} is better on general skill (+{100 * general['value']:.1f} points) and "
-        "not significantly different on the domain"
+    assert (found["outcomes"]["task"]["outcome"], found["outcomes"]["general"]["outcome"]) == ("no gain shown", "kept")
+    assert found["verdict"].startswith(f"{LONG} shows no significant gain on the task")
+    assert (
+        f"it scores {found['means'][1]['second']:.0%}, against {found['means'][1]['first']:.0%} for sft_raw"
+        in found["verdict"]
     )
     last = call("compare", "one", "sft_raw", LONG).out.partition("\nVerdict\n- ")[2]
     assert last.split() == found["verdict"].split()

@@ -170,7 +170,7 @@ def test_weights_that_changed_in_their_place_are_measured_anew(weights, tmp_path
 @pytest.mark.parametrize(
     ("args", "message"),
     [
-        (("a=x",), "name what to measure"),
+        (("a=x",), "there is no folder x"),
         (("one/w", "two/w", *BENCHMARKS), "would both be called w: write NAME="),
         (("a b=x", *BENCHMARKS), '"a b" cannot be a name'),
         (("a=./nowhere", *BENCHMARKS), "there is no folder ./nowhere"),

@@ -21,7 +21,7 @@ def done_once(tmp_path_factory) -> tuple[Path, Path]:
     shutil.copytree(BASE, folder / "same")
     done = call("eval", f"same={folder}/same", "--base", "lab", *LIKE_BASE, "--out", f"{folder}/out")
     assert done.code == 0, done.err
-    assert "\nsame shows no significant loss of general skill (0 [" in done.out
+    assert "no other skill was tested" in done.out and "It lost" not in done.out
     spec = f"{folder}/out/eval.yaml"
     assert done.out.rstrip().splitlines()[-3:] == [
         f"next: refinery report {spec} --format latex  (or csv, json, html, markdown)",
@@ -130,13 +130,9 @@ def test_a_file_of_questions_and_answers_is_a_benchmark(tmp_path):
     assert printed.count("expected") == 2 and "2 of 4 items; -n shows more" in printed
 
 
-def test_what_can_be_measured_has_suites_first(tmp_path):
-    done = call("eval", f"a={BASE}", "--base", "lab", "--out", f"{tmp_path}/out")
-    lines = done.err.splitlines()
-    assert done.code == 2 and lines[1] == "suites:" and lines[2].split(None, 1)[0] == "general"
-    at = lines.index("benchmarks, besides any task of lm-eval:")
-    assert "  math       gsm8k, math500" in lines[:at]
-    assert "lab_clinic" in " ".join(lines[at:]) and "heldout" not in done.err and max(map(len, lines)) <= 80
+def test_without_a_benchmark_the_labs_model_is_tested_on_its_own_skills(tmp_path):
+    done = call("eval", f"a={BASE}", "--base", "lab", "--limit", "2", "--out", f"{tmp_path}/out")
+    assert done.code == 0 and "- lab_sums" in (tmp_path / "out" / "eval.yaml").read_text()
 
 
 @pytest.mark.parametrize(

@@ -43,9 +43,10 @@ def test_verdict_of_a_hand_written_spec_is_on_its_best_method(data: ReportData) 
     scores = {name: f"{values.mean():.0%}" for name, values in domain.items()}
     assert lead.text.startswith(
         f"raft learnt the task: on 80 test rows it scores {scores['raft']}, against {scores['base']} for the base and "
-        f"{scores['sft_raw']} for sft_raw. It kept its general skill"
+        f"{scores['sft_raw']} for sft_raw. It kept the 3 skills tested on average"
     )
-    assert [plain(row[0]) for row in figure.data.rows] == ["base", "sft_raw", "sft_close", "raft"]
+    assert [column.title for column in figure.data.columns] == ["Skill", "Items", "base", "sft_raw", "raft", "Outcome"]
+    assert list(figure.data.rows[0]) == ["the task", "80", scores["base"], scores["sft_raw"], scores["raft"], "learnt"]
     learnt, *lost = answer_marks(rest)
     assert list(learnt) == ["base", "sft_raw", "raft"] and learnt["base"] == "wrong"
     assert [(marks["base"], marks["sft_raw"]) for marks in lost] == [("right", "wrong")] * 2
@@ -65,13 +66,13 @@ def test_examples_do_not_depend_on_the_judged_methods_scores(data: ReportData) -
 @pytest.mark.parametrize(
     ("kinds", "phrase", "marks"),
     [
-        (("general",), "sft_raw has no domain score. It lost general skill", [["right", "wrong"]] * 3),
+        (("general",), "sft_raw has no domain score. It lost toy_facts (95% to 35%)", [["right", "wrong"]] * 3),
         (("domain",), "General skill was not measured.", [["wrong", "right"]]),
     ],
 )
 def test_verdict_of_an_eval_with_one_side(data: ReportData, kinds: tuple[str], phrase: str, marks: list) -> None:
     blocks = verdict.render(as_eval(data, kinds))
-    assert phrase in blocks[1].text and isinstance(blocks[2], Figure) and len(blocks[2].data.columns) == 2
+    assert phrase in blocks[1].text and isinstance(blocks[2], Figure) and len(blocks[2].data.columns) == 5
     assert [list(each.values()) for each in answer_marks(blocks)] == marks
 
 

@@ -120,7 +120,7 @@ def test_the_verdict_is_what_the_samples_say(text: str, toy: SimpleNamespace) ->
     found = values(toy.store)
     verdict = text[text.index("## Summary") : text.index("## Gain against loss")]
     for name in METHODS:
-        line = re.search(rf"^- \*\*{name}\*\* (.*Its general skill changes by.*)$", verdict, re.MULTILINE)[1]
+        line = re.search(rf"^- \*\*{name}\*\* (.*Its general mean changes by.*)$", verdict, re.MULTILINE)[1]
         shown = re.findall(r"([−+]?[\d.]+)%? \[", line)
         exact = []
         for benchmarks in (["toy_domain"], toy.spec.evaluate.general):
@@ -129,8 +129,8 @@ def test_the_verdict_is_what_the_samples_say(text: str, toy: SimpleNamespace) ->
         for cell, value in zip(shown, exact, strict=False):
             close(numbers(cell)[0], value, cell)
     assert "**raft** gains" in verdict and "forgets least" in verdict
-    assert re.search(r"\*\*raft\*\* .*General skill is kept: a loss of 5 points is ruled out", verdict)
-    assert re.search(r"\*\*sft_raw\*\* .*It forgets, provably more than the margin of 5 points", verdict)
+    assert re.search(r"\*\*raft\*\* .*It kept the 3 skills tested on average", verdict)
+    assert re.search(r"\*\*sft_raw\*\* .*It lost toy\\_facts", verdict)
 
 
 def test_changes_and_lost_items_are_what_the_samples_say(text: str, toy: SimpleNamespace) -> None:

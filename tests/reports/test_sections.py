@@ -163,10 +163,10 @@ def verdict_of(shares: dict[str, float]) -> list[str]:
 
 def test_who_forgets_least_is_said_only_where_it_is_known() -> None:
     apart = verdict_of({"sft": 0.3, "mine": 0.05, "other": 0.2})[1]
-    assert apart.startswith("mine forgets least of those: it loses 5.0")
+    assert apart.startswith("mine forgets least of those: it loses g (general mean −5.0")
     close = verdict_of({"sft": 0.3, "mine": 0.05, "other": 0.055, "third": 0.06})[1]
     assert close.startswith(
-        "mine has the highest general mean of those, and is not significantly ahead of 2 others: it loses 5.0"
+        "mine has the highest general mean of those, and is not significantly ahead of 2 others: it loses g (general mean −5.0"
     )
     assert "ahead of one other" in verdict_of({"sft": 0.3, "mine": 0.05, "other": 0.055})[1]
 

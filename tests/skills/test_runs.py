@@ -69,11 +69,10 @@ def test_every_way_to_ask_gives_one_verdict_and_untestable_skills_are_not_asked(
 
 def test_eval_without_a_benchmark_runs_the_suite(tmp_path):
     with working_in(tmp_path):
-        done = call("eval", f"same={tiny_model()}", "--base", str(tiny_model()), "--limit", "1")
+        done = call("eval", f"same={tiny_model()}", "--base", str(tiny_model()), "--limit", "6")
         settings = refinery.load_spec("runs/same/eval.yaml").evaluate
-    assert done.code == 0, done.err
     assert (settings.general, settings.skill_items) == (list(SKILLS), "few")
-    assert "cannot tell what it forgot" in done.out and "refinery repair" not in done.out
+    assert done.code == 2 and "No skill is testable" in done.out, "random weights have nothing to lose"
 
 
 @pytest.mark.parametrize(

@@ -28,6 +28,7 @@ ROOT = Path(__file__).parent.parent
 LAYOUT = """
 cells: point keys method seed checkpoint status error
 checkpoints: fingerprint run_id name method role seed params data_fingerprint base path status manifest started_at finished_at
+choices: point method checkpoint validation general chosen purpose tuned
 costs: checkpoint learnt step example_id place cost error items gain loss near inputs
 diagnostics: step family name value n low high detail against
 embeddings: encoder text vector
@@ -118,7 +119,9 @@ def test_a_store_of_the_first_layout_is_brought_up_to_date(tmp_path: Path, monke
     assert upgraded.runs()[0]["id"] == run
     assert upgraded.runs()[0]["machine"] is None
     names = [row["name"] for row in upgraded.query("SELECT name FROM migrations ORDER BY applied_at")]
-    assert names == [*"initial readings preferences embeddings cells names passed costs cost_inputs later".split()]
+    assert names == [
+        *"initial readings preferences embeddings cells names passed costs cost_inputs choices later".split()
+    ]
     assert described(path)[1] == []
 
 
