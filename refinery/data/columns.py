@@ -31,6 +31,9 @@ LETTERS = re.compile("(option|choice|)([a-z])")
 UNSEEN = ("image", "images", "video", "videos", "audio", "audios")
 JUDGED = ("kto_tag", "label")
 """Boolean columns that mark an answer as desirable or not."""
+TEXTS = ("text", "sentence", "message", "utterance", "review", "tweet", "comment", "content", "document", "article")
+LABELS = ("label", "labels", "category", "intent", "class", "topic", "sentiment", "emotion", "tags", "rating")
+"""Names in a classification file. A spec names them in templates, which `refinery init` writes."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -91,6 +94,12 @@ def tells(names: Sequence[str]) -> bool:
     """Whether any name is a known prompt, answer or chat column."""
     found = shape(tuple(name.strip() for name in names))
     return bool(found.prompt or found.answer or found.chat)
+
+
+def is_header(cells: Sequence[str]) -> bool:
+    """Whether a table's line has known column names, those of a classification file included."""
+    names = {same(cell.strip()) for cell in cells}
+    return tells(cells) or not (names.isdisjoint(TEXTS) or names.isdisjoint(LABELS))
 
 
 def choices(columns: Sequence[str]) -> tuple[str, ...]:

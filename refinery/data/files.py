@@ -13,9 +13,10 @@ from typing import Literal, NamedTuple
 
 from refinery.data import Raw, json_rows, tables
 from refinery.data.columns import tells
-from refinery.data.content import look, readable, unchanged
+from refinery.data.content import look, readable, text_of, unchanged
 from refinery.data.hub import read_saved
 from refinery.data.limits import bounded_rows
+from refinery.data.settings import Layout
 from refinery.data.turns import laid_open
 from refinery.errors import UserError, did_you_mean
 
@@ -41,20 +42,20 @@ def names_rows(text: str) -> bool:
     return _suffix(Path(text)) in SUFFIXES
 
 
-def read_path(path: Path) -> Iterator[Raw]:
+def read_path(path: Path, layout: Layout = "auto") -> Iterator[Raw]:
     """Iterate over the rows of a file, a folder, a glob pattern (parts/*.jsonl), or a save_to_disk folder. Raises
     UserError if there is nothing to read."""
     if message := absent(path):
         raise UserError(message)
     path = path.expanduser()
-    return bounded_rows(read_saved(path)) if is_saved(path) else _each(path)
+    return bounded_rows(read_saved(path)) if is_saved(path) else _each(path, layout)
 
 
-def columns(path: Path) -> list[str]:
-    return list(dict.fromkeys(name for names in head(path)[0] for name in names))
+def columns(path: Path, layout: Layout = "auto") -> list[str]:
+    return list(dict.fromkeys(name for names in head(path, layout)[0] for name in names))
 
 
-def head(path: Path) -> tuple[list[tuple[str, ...]], list[str], set[str]]:
+def head(path: Path, layout: Layout = "auto") -> tuple[list[tuple[str, ...]], list[str], set[str]]:
     """Return (the distinct column tuples, notes on how it is read, `Raw.opened`) from the first rows of a readable
     path. Reads as little as possible."""
     path = path.expanduser()
@@ -70,18 +71,18 @@ def head(path: Path) -> tuple[list[tuple[str, ...]], list[str], set[str]]:
         return [tuple(names)], [note] if note else [], set()
     found: dict[tuple[str, ...], None] = {}
     notes, inside = [], set[str]()
-    for raw in map(laid_open, islice(read_path(path), PEEK)):
+    for raw in map(laid_open, islice(read_path(path, layout), PEEK)):
         found[tuple(raw.values or ())] = None
         notes += [raw.note] if raw.note else []
         inside.update(raw.opened)
     return list(found), notes, inside
 
 
-def _each(path: Path) -> Iterator[Raw]:
+def _each(path: Path, layout: Layout) -> Iterator[Raw]:
     files, note = files_of(path)
     for file in files:
         with unchanged([file]), readable(file):
-            found = opened(file)
+            found = opened(file, layout)
             found = found._replace(rows=bounded_rows(found.rows, measured=found.kind == "lines"))
             if (note or found.note) and (first := next(found.rows, None)):
                 yield first._replace(note="; ".join(filter(None, (note, found.note, first.note))))
@@ -116,13 +117,13 @@ def is_saved(path: Path) -> bool:
     return (path / "dataset_dict.json").exists() or (path / "state.json").exists()
 
 
-def unreadable(path: Path, spec: Path | None = None) -> str | None:
+def unreadable(path: Path, spec: Path | None = None, layout: Layout = "auto") -> str | None:
     """Return why `path` cannot be a source, or None. Reads only a file's head. `spec`: the file that names it."""
     if message := absent(path, spec):
         return message
     try:
         if not is_saved(path.expanduser()):
-            opened(files_of(path)[0][0])
+            opened(files_of(path)[0][0], layout)
     except UserError as error:
         return str(error)
     return None
@@ -165,18 +166,22 @@ def kind(path: Path) -> str:
     return "json" if is_saved(path.expanduser()) else opened(files_of(path)[0][0]).kind
 
 
-def opened(path: Path) -> Opened:
+def opened(path: Path, layout: Layout = "auto") -> Opened:
     """Open one data file. Raises UserError if its format is not supported."""
     content, suffix = look(path), _suffix(path)
     head = content.head
     if head.startswith(b"PAR1"):
         return Opened("parquet", _parquet(path))
     if head.startswith((b"PK\x03\x04", b"\xd0\xcf\x11\xe0")) and (suffix in SHEETS or b"xl/" in head):
-        return Opened("table", tables.sheet(path))
+        return Opened("table", tables.sheet(path, has_header=layout == "auto"))
     if what := next((what for mark, what in OTHERS.items() if head.startswith(mark)), None):
         raise UserError(f"{path} is {what}")
     if head[257:262] == b"ustar":
         raise UserError(f"{path} is a tar archive: unpack it")
+    separator = "\t" if suffix in (".tsv", ".tab") else ","
+    if layout != "auto":
+        rows = _read_paragraphs(path) if layout == "text" else tables.read_headerless(content, separator)
+        return Opened("table", rows, content.note())
     if suffix in YAML:
         from refinery.data.yaml_rows import read_yaml
 
@@ -189,7 +194,16 @@ def opened(path: Path) -> Opened:
         return Opened("lines" if content.is_plain() else "json", json_rows.read_lines(content), content.note())
     if suffix not in SUFFIXES and not tables.is_table(content):
         raise UserError(f"{path} is none of {KINDS}, nor a folder written by save_to_disk")
-    return Opened("table", tables.separated(content, "\t" if suffix in (".tsv", ".tab") else ","), content.note())
+    return Opened("table", tables.separated(content, separator), content.note())
+
+
+def _read_paragraphs(path: Path) -> Iterator[Raw]:
+    text, line = text_of(path).removeprefix("\ufeff"), 1
+    has_blank_lines = re.search(r"\n[ \t]*\n", text.strip()) is not None
+    for part in re.split(r"(\n\s*\n)" if has_blank_lines else r"(\n)", text):
+        if part.strip():
+            yield Raw(f"{path}:{line}", {"text": part.strip()})
+        line += part.count("\n")
 
 
 def _parquet(path: Path) -> Iterator[Raw]:

@@ -263,7 +263,7 @@ def _inner(value: Mapping[str, Any]) -> tuple[list[Any] | None, str]:
     if isinstance(names, list) and isinstance(table, list) and table:
         if all(isinstance(row, list) and len(row) == len(names) for row in table):
             return [dict(zip(map(str, names), row, strict=True)) for row in table], "it names the columns apart"
-    if value and all(isinstance(each, dict) and shape(tuple(each)).is_whole() for each in value.values()):
+    if value and all(isinstance(each, dict) for each in value.values()) and _are_rows(list(value.values())):
         return list(value.values()), "each of its keys holds a row"
     columns = [list(each.values()) if isinstance(each, dict) else each for each in value.values()]
     even = len(columns) > 1 and all(isinstance(each, list) and len(each) == len(columns[0]) for each in columns)
@@ -271,6 +271,13 @@ def _inner(value: Mapping[str, Any]) -> tuple[list[Any] | None, str]:
         rows = [dict(zip(value, row, strict=True)) for row in zip(*columns, strict=True)]
         return rows, "it holds a list for each column"
     return None, ""
+
+
+def _are_rows(objects: list[dict[str, Any]]) -> bool:
+    """Whether these are rows under their ids, and not columns that hold a value under each row's number."""
+    names = {name for each in objects for name in each}
+    are_named = 0 < 2 * len(names) < len(objects) and not any(name.isdecimal() for name in names)
+    return are_named or all(shape(tuple(each)).is_whole() for each in objects)
 
 
 def _is_chat(key: str, first: dict[str, Any]) -> bool:

@@ -28,7 +28,7 @@ def source_notes(sources: Mapping[str, SourceSpec], spec: Mapping[str, Any]) -> 
         named_files = [source.path] if source.path else list(source.sql.tables.values()) if source.sql else []
         for file in named_files:
             try:
-                rows, notes, opened = files.head(Path(file))
+                rows, notes, opened = files.head(Path(file), source.layout)
             except UserError:  # reported when the source is read
                 continue
             found += [f"{name}: {note}" for note in notes]
@@ -49,7 +49,7 @@ def source_notes(sources: Mapping[str, SourceSpec], spec: Mapping[str, Any]) -> 
 def _row_notes(source: SourceSpec) -> tuple[list[str], set[str]]:
     """Return (notes on the first rows of a file, the columns that name their splits)."""
     try:
-        raws = list(islice(files.read_path(Path(source.path or "")), files.PEEK))
+        raws = list(islice(files.read_path(Path(source.path or ""), source.layout), files.PEEK))
         left_out = sample_left_out(source, raws)
     except UserError:  # reported when the source is read
         return [], set()

@@ -13,8 +13,10 @@ from pydantic import (
 
 from refinery.params import Later, Name, Section, Template, added_later
 
+Layout = Literal["auto", "headerless", "text"]
 
-class _Stored(Section):
+
+class StoredSection(Section):
     """Settings that stores record. Keys marked Later are left out at their default, so that old records stay equal."""
 
     @model_serializer(mode="wrap")
@@ -23,7 +25,7 @@ class _Stored(Section):
         return {key: value for key, value in dump(self).items() if key not in later}
 
 
-class SplitSpec(_Stored):
+class SplitSpec(StoredSection):
     """How rows are split: the graph refines train, validation selects settings, and test is the final test.
 
     The default is 0.7, 0.1 and 0.2. If only some fractions are given, an omitted `train` takes the rest and other
@@ -39,6 +41,9 @@ class SplitSpec(_Stored):
     """Share of the rows."""
     by: str | None = None
     """A column name: rows with the same value stay in one split."""
+    by_prompt: Annotated[bool, Later] = False
+    """Rows with the same prompt, apart from case and spacing, stay in one split. So do dialogues that open alike,
+    unless more than a tenth of all do."""
     seed: int | None = None
     """Defaults to the spec's seed."""
     as_marked: Annotated[bool, Later] = True
@@ -47,6 +52,8 @@ class SplitSpec(_Stored):
 
     @model_validator(mode="after")
     def _sums_to_one(self) -> "SplitSpec":
+        if self.by_prompt and self.by is not None:
+            raise ValueError("`by` and `by_prompt` do not go together; remove one")
         if self.train is None and self.validation is None and self.test is None:
             self.train, self.validation, self.test = 0.7, 0.1, 0.2
         held = (self.validation or 0.0, self.test or 0.0)
@@ -83,7 +90,7 @@ def _hub_id(value: Any) -> Any:
     return {"id": value} if isinstance(value, str) else value
 
 
-class SourceSpec(_Stored):
+class SourceSpec(StoredSection):
     """Where rows come from: exactly one of lab, path, hub, sql and shipped.
 
     Columns with the usual names (messages; prompt and completion; instruction, input, output; question and answer; ...)
@@ -114,6 +121,12 @@ class SourceSpec(_Stored):
     """general_prompts: 400 model-written prompts without answers, of 26 kinds of task in 17 languages, for a `generate`
     step to answer. They are shuffled, so `limit` takes a fair mix, and none is an item of a benchmark. lab_prompts:
     the same for the lab's models, from their general skills."""
+    layout: Annotated[Layout, Later] = "auto"
+    """For a file whose content does not show it. headerless: a table whose first line is a row; its columns are
+    column1, column2, ... text: each paragraph, or each line if there are no blank ones, is a row with the column
+    `text`."""
+    instruction: Annotated[str | None, Later] = None
+    """Text that states the task. It is put before each row's first user turn, with a blank line between them."""
     prompt: Template | None = None
     """The user turn, as a template over the row's columns: "{{ question }}"."""
     answer: Template | None = None

@@ -97,7 +97,7 @@ class Reading:
         contents, asked, groups, good, rest = bytearray(), bytearray(), bytearray(), bytearray(), hashlib.sha256()
         how, words = bytearray(), {"ok": 0}
         details, texts = array("I"), {"": 0}
-        marks, conversations = bytearray(), Conversations()
+        marks, conversations = bytearray(), Conversations(by_prompt=self.source.split.by_prompt)
         foreign, chats = 0, False
         split = self.source.split
         by = self.source.split.by
@@ -270,10 +270,10 @@ def peek(source: SourceSpec, spec: Path | None = None) -> tuple[list[str] | None
             return list(LAB_COLUMNS), []
         return list(LAB_COLUMNS), [(("lab",), f'the lab has no domain "{source.lab}"{hint}')]
     if source.path is not None:
-        if message := files.unreadable(Path(source.path), spec):
+        if message := files.unreadable(Path(source.path), spec, source.layout):
             return None, [(("path",), message)]
         try:
-            return files.columns(Path(source.path)) or None, []
+            return files.columns(Path(source.path), source.layout) or None, []
         except UserError as error:
             return None, [(("path",), str(error))]
     if source.sql is not None:
@@ -290,7 +290,7 @@ def _shipped_file(name: str) -> Path:
 def _raw_rows(source: SourceSpec) -> Iterator[Raw]:
     if source.path is not None:
         for path in train_files(source)[0] if _held_out_files(source) else [Path(source.path)]:
-            yield from files.read_path(path)
+            yield from files.read_path(path, source.layout)
     elif source.shipped:
         yield from files.read_path(_shipped_file(source.shipped))
     elif source.hub is not None:

@@ -4,7 +4,8 @@ import os
 import re
 from array import array
 from collections import defaultdict
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from itertools import takewhile
 from pathlib import Path
 from typing import Any
 
@@ -24,6 +25,8 @@ FILLERS = {"of", "set", "split", "data", "rows", "part", "shard", "sft", "prefs"
 """Words of a file's name that may follow its split: test-00000-of-00002, test_set, test_sft."""
 COMMON = 3
 """An exchange that goes on in more ways than this, or ends more conversations, is a formula such as a greeting."""
+GREETING = 0.1
+"""So is an opening that more than this share of the rows have."""
 
 
 # ---- files
@@ -83,6 +86,11 @@ def read_split_mark(row: Mapping[str, Any]) -> tuple[str, str] | None:
 # ---- conversations
 
 
+def normalise_prompt(turns: Iterable[Message]) -> str:
+    """Return a prompt's text without case and spacing."""
+    return "\n".join(" ".join(turn["content"].casefold().split()) for turn in turns)
+
+
 class Conversations:
     """Finds rows cut from one conversation: one row's question and answer are earlier turns of another.
 
@@ -90,12 +98,18 @@ class Conversations:
     equality is used.
     """
 
-    def __init__(self) -> None:
+    def __init__(self, *, by_prompt: bool = False) -> None:
+        """`by_prompt`: rows with the same prompt or opening form a group too, for 16 more bytes per row."""
+        self._by_prompt, self._prompts, self._openings = by_prompt, array("q"), array("q")
         self._endings, self._contents = array("q"), array("q")
         self._earlier, self._next, self._holders = array("q"), array("q"), array("q")
 
     def add(self, prompt: Sequence[Message], answer: str) -> None:
         """Add the next row."""
+        if self._by_prompt:
+            opening = takewhile(lambda turn: turn["role"] != "assistant", prompt)
+            self._prompts.append(hash(normalise_prompt(prompt)))
+            self._openings.append(hash(normalise_prompt(opening)))
         if len(prompt) == 1:  # most rows
             exchange = hash((prompt[0]["content"].strip(), answer.strip()))
             self._endings.append(exchange)
@@ -114,6 +128,9 @@ class Conversations:
         """Count a row that could not be read."""
         self._endings.append(0)
         self._contents.append(0)
+        if self._by_prompt:
+            self._prompts.append(0)
+            self._openings.append(0)
 
     def find_inside(self, train: np.ndarray) -> np.ndarray:
         """Return (n,) whether each row's question and answer are earlier turns of a row that is `train`, (n,) bool."""
@@ -130,7 +147,7 @@ class Conversations:
                 row = parents[row]
             return row
 
-        for rows in [*self._find_linked(), *(self._find_identical() if identical else ())]:
+        for rows in [*self._find_linked(), *(self._find_identical() if identical else ()), *self._find_asked_alike()]:
             for row in rows:
                 parents[find_root(row)] = find_root(rows[0])
         groups: dict[int, list[int]] = defaultdict(list)
@@ -154,6 +171,16 @@ class Conversations:
             if len({self._contents[row] for row in rows}) <= COMMON
             and len({self._next[index] for index in holding[exchange]}) <= COMMON
         ]
+
+    def _find_asked_alike(self) -> Iterator[list[int]]:
+        for hashes, share in ((self._prompts, 1.0), (self._openings, GREETING)):
+            values = np.array(hashes, dtype=np.int64)
+            distinct, sizes = np.unique(values, return_counts=True)
+            repeated = distinct[(sizes > 1) & (sizes <= share * len(values)) & (distinct != 0)]
+            groups: dict[int, list[int]] = defaultdict(list)
+            for row in np.flatnonzero(np.isin(values, repeated)).tolist():
+                groups[hashes[row]].append(row)
+            yield from groups.values()
 
     def _find_identical(self) -> list[list[int]]:
         first: dict[int, int] = {}

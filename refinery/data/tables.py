@@ -11,12 +11,12 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import suppress
 from functools import partial
 from io import StringIO
-from itertools import islice
+from itertools import chain, islice
 from pathlib import Path
 from typing import Any
 
 from refinery.data import Raw, limits
-from refinery.data.columns import tells
+from refinery.data.columns import is_header, tells
 from refinery.data.content import HEAD, Content
 from refinery.errors import UserError, one_line
 
@@ -46,6 +46,34 @@ def separated(content: Content, usual: str) -> Iterator[Raw]:
         yield from _rows(records, above, f"{content.path}:")
 
 
+def read_headerless(content: Content, usual: str) -> Iterator[Raw]:
+    """Like `separated`, for a file whose first line is a row. It is as wide as most of its first rows."""
+    text = content.head.decode(content.encoding, "replace").removeprefix("\ufeff")
+    widths = {
+        each: Counter(len(row) for row in _sample(text, each) if any(row)).most_common(1) or [(1, 0)]
+        for each in [usual, *SEPARATORS.replace(usual, "")]
+    }
+    separator = max(widths, key=lambda each: widths[each][0][1] * (widths[each][0][0] > 1))
+    width = widths[separator][0][0]
+    csv.field_size_limit(MOST)
+    with content.text() as file:
+        lines = (line or LONG_LINE for line in limits.bounded_lines(file))
+        records = _records(lines, separator, width, False, partial(_quoted_lines, content, separator))
+        joined = ((line, cells and _join_single_quoted(cells, separator, width), how) for line, cells, how in records)
+        yield from _rows(_under_numbers(joined, width), 0, f"{content.path}:")
+
+
+def _under_numbers(records: Iterable[Record], width: int) -> Iterator[Record]:
+    return chain([(0, [f"column{number}" for number in range(1, width + 1)], "")], records)
+
+
+def _join_single_quoted(cells: list[str], separator: str, width: int) -> list[str]:
+    """Some programs put a last cell that holds the separator in single quotes."""
+    last = separator.join(cells[width - 1 :])
+    is_quoted = len(cells) > width and last.startswith("'") and last.endswith("'")
+    return [*cells[: width - 1], last[1:-1].replace("''", "'")] if is_quoted else cells
+
+
 def is_table(content: Content) -> bool:
     """Whether a text has a separator and a row as wide as its header (prose has commas too)."""
     separator, above, header = _layout(content, ",")
@@ -53,7 +81,7 @@ def is_table(content: Content) -> bool:
     return len(header) > 1 and (not rows or any(len(row) == len(header) for row in rows))
 
 
-def sheet(path: Path) -> Iterator[Raw]:
+def sheet(path: Path, *, has_header: bool = True) -> Iterator[Raw]:
     """Yield the rows of a workbook's first sheet with a table, every value as text."""
     import python_calamine as calamine
 
@@ -72,8 +100,9 @@ def sheet(path: Path) -> Iterator[Raw]:
         raise UserError(f"{path}: no sheet has a header and a row under it")
     name = next((name for name, rows in found.items() if tells(rows[_header(rows)])), next(iter(found)))
     note = f'{path}: read its sheet "{name}" alone, not {", ".join(each for each in found if each != name)}'
-    records = ((number, row, "") for number, row in enumerate(found[name], 1))
-    for number, raw in enumerate(_rows(records, _header(found[name]), f"{path}, row ")):
+    records: Iterator[Record] = ((number, row, "") for number, row in enumerate(found[name], 1))
+    records = records if has_header else _under_numbers(records, len(found[name][0]))
+    for number, raw in enumerate(_rows(records, _header(found[name]) if has_header else 0, f"{path}, row ")):
         yield raw._replace(note=note) if number == 0 and len(found) > 1 else raw
 
 
@@ -136,7 +165,7 @@ def _header(rows: Sequence[Sequence[str]]) -> int:
     first = next((at for at, count in enumerate(filled) if count), 0)
     if not rows or tells(rows[first]):
         return first
-    return next((at for at, count in enumerate(filled) if count > filled[first] and tells(rows[at])), first)
+    return next((at for at, count in enumerate(filled) if count > filled[first] and is_header(rows[at])), first)
 
 
 def _rows(records: Iterable[Record], above: int, where: str) -> Iterator[Raw]:

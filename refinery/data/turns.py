@@ -102,6 +102,9 @@ def convert_row(
             raise RowError("empty_prompt")
         if empty:
             raise RowError("empty_turn", f"turn {prompt.index(empty[0]) + 1} ({empty[0]['role']}) is empty")
+    if source.instruction:
+        first = next(turn for turn in prompt if turn["role"] == "user")
+        first["content"] = f"{source.instruction}\n\n{first['content']}"
     if (without := without_end(answer)) != answer:
         answer = without
         told.append("end_token_left_out")
