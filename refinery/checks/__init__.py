@@ -9,15 +9,16 @@ from collections.abc import Callable, Hashable, Mapping
 from dataclasses import dataclass, field, fields
 from typing import Annotated, Any, Literal, get_args
 
-from refinery.checks import calls, formats, maths, names, numbers, texts
+from refinery.checks import calls, formats, forms, labels, maths, names, numbers, programs, texts
 from refinery.checks.numbers import last_number
 from refinery.checks.texts import choice_letter, last_box
 from refinery.checks.words import words
 from refinery.params import Marker
 
 Rule = Literal[
-    "last_word", "exact", "contains", "number", "boxed", "choice", "math", "tool_call", "numbers", "entities", "json"
-]
+    "last_word", "exact", "contains", "number", "boxed", "choice", "math", "tool_call", "numbers", "entities", "json",
+    "label", "label_set", "decision", "rating", "code", "call_or_words", "own_kind",
+]  # fmt: skip
 """The rules that need nothing but the two texts."""
 Kind = Annotated[Rule, Marker("check")]
 """The type of a parameter that names a rule."""
@@ -89,9 +90,14 @@ def compare(check: Check, candidate: str, reference: str) -> Finding:
 
     All rules are symmetric but these: `contains` looks for the whole reference inside the candidate, `boxed` and
     `regex` take a reference without a box or match as the bare value, `math` reads an assignment x = 5 in the candidate
-    as 5, `numbers` and `entities` measure recall and precision, and `json_schema` does not look at the reference.
+    as 5, `numbers` and `entities` measure recall and precision, `json_schema` does not look at the reference, and
+    `own_kind` takes the rule for the reference's form (refinery/checks/forms.py).
     """
     match check.kind:
+        case "call_or_words" if forms.is_call(reference):
+            return compare(Check("tool_call"), candidate, reference)
+        case "own_kind":
+            return compare(Check(forms.RULES.get(forms.find_form(reference), "label")), candidate, reference)
         case "math":
             return Finding(*maths.same(candidate, reference))
         case "json_schema":
@@ -112,6 +118,8 @@ def compare(check: Check, candidate: str, reference: str) -> Finding:
         return Finding(texts.is_within(wanted, found))  # type: ignore[arg-type]
     if check.kind == "number":
         return Finding(numbers.near(found, wanted, check.tolerance))  # type: ignore[arg-type]
+    if check.kind == "rating":
+        return Finding(abs(found - wanted) <= labels.RATING_TOLERANCE + 1e-9)  # type: ignore[operator]
     return Finding(found == wanted)
 
 
@@ -145,6 +153,13 @@ def value_of(check: Check | str, text: str) -> Hashable | None:
     numbers      all numbers; the empty set is a value too, None only if the text is blank
     entities     all proper names and quoted texts (refinery/checks/names.py); the empty set is a value too
     json         the object or array that is the whole text or its one code fence; key order and spacing do not count
+    label        the text without case, quotes and a final full stop
+    label_set    the set of such labels in a JSON list, or between commas, semicolons, bars or lines
+    decision     up to three words after a closing "the answer is" or "verdict:", else before the first punctuation
+    rating       the first number; two agree within half a point
+    code         the tokens of a program, query or command; spacing does not count, nor case in a query's keywords
+    call_or_words  the function calls, or just that there are words and no call
+    own_kind     the text; see `compare`
     regex        the last match of the pattern, with white space collapsed; raises TimeoutError
     json_schema  the text, which is not compared with anything
 
@@ -160,6 +175,13 @@ def value_of(check: Check | str, text: str) -> Hashable | None:
     return _READERS[check.kind](text, check)
 
 
+def _read_call_or_words(text: str) -> Hashable | None:
+    """A call that cannot be parsed is no answer in words either."""
+    if forms.is_call(text):
+        return calls.read(text)
+    return "words" if text.strip() and "<tool_call>" not in text else None
+
+
 _READERS: dict[str, Callable[[str, Check], Hashable | None]] = {
     "last_word": lambda text, _: texts.last_word(text),
     "exact": lambda text, _: texts.exact(text),
@@ -172,6 +194,13 @@ _READERS: dict[str, Callable[[str, Check], Hashable | None]] = {
     "numbers": lambda text, _: frozenset(numbers.all_numbers(text)) if text.strip() else None,
     "entities": lambda text, _: names.read(text) if text.strip() else None,
     "json": lambda text, _: formats.json_value(text),
+    "label": lambda text, _: labels.read_label(text),
+    "label_set": lambda text, _: labels.read_label_set(text),
+    "decision": lambda text, _: labels.read_decision(text),
+    "rating": lambda text, _: labels.read_rating(text),
+    "code": lambda text, _: programs.read_tokens(text),
+    "call_or_words": lambda text, _: _read_call_or_words(text),
+    "own_kind": lambda text, _: texts.exact(text),
     "regex": lambda text, check: formats.last_match(check.pattern, text),
     "json_schema": lambda text, _: text,
 }

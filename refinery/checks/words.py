@@ -58,6 +58,12 @@ def count(text: str) -> int:
     return len(_pattern("counted").findall(text)) if is_unspaced(text) else len(text.split())
 
 
+def estimate_words(text: str) -> float:
+    """Like `count`, but comparable between languages: where there are no spaces, a word has about two characters."""
+    characters = len(_pattern("character").findall(text)) if is_unspaced(text) else 0
+    return count(text) - characters / 2
+
+
 @cache
 def marks() -> str:
     """Return the combining accents and vowel signs as regex ranges."""
@@ -71,6 +77,8 @@ def _pattern(name: str) -> re.Pattern[str]:
     match name:
         case "unspaced":
             return re.compile(f"[{_BEFORE}{_LETTERS}]")  # not their signs: one of those also follows emoji
+        case "character":
+            return re.compile(CHARACTER)
         case "spaced":
             return re.compile(rf"\w[\w{marks()}]*")
         case "mixed":

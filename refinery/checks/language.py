@@ -1,0 +1,30 @@
+"""Whether texts are English, and whether a prompt asks for a translation. Needs no library and no model."""
+
+import re
+from collections.abc import Sequence
+
+from refinery.checks.words import words
+
+_ENGLISH = frozenset(
+    "the of and to is are that it for with you your this be have has from by at not or what which who how where when "
+    "can my we they he she his her its their there were would should does".split()
+)
+"""Frequent words that are rare in other languages: not a, in, was, so."""
+ENGLISH_SHARE = 0.07
+"""English texts have 15 to 35% of these words, others under 3%."""
+_TRANSLATE = re.compile(
+    r"\b(?:translat(?:e|ion)|übersetz|tradu[cizk]|vertaal|переве[дс]|перевод)|翻[译譯訳]|訳して|번역"
+    r"|\b(?:in|into|to) (?:French|German|Spanish|Italian|Chinese|Japanese|Russian|Portuguese|English)\s*[:?]",
+    re.IGNORECASE,
+)
+
+
+def is_english(texts: Sequence[str]) -> bool:
+    """Whether texts are English on the whole; one sentence is too little to tell."""
+    tokens = [word for text in texts[:500] for word in words(text[:500]) if not word.isdigit()]
+    return sum(word in _ENGLISH for word in tokens) >= ENGLISH_SHARE * len(tokens)
+
+
+def asks_translation(prompt: str) -> bool:
+    """The request stands before or after the text, so a mention inside a long one does not count."""
+    return _TRANSLATE.search(f"{prompt[:120]}\n{prompt[-80:]}") is not None
