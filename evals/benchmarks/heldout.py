@@ -2,16 +2,17 @@
 
 Each row is sent as a chat, answered greedily, and checked by a rule from refinery/checks/ (`evaluate.check`). Prose has
 no such rule. For it the test split is also `heldout_judged`, graded by `evaluate.judge`, and `heldout_similarity` and
-`heldout_loss` (_prose.py); `train.select.by` chooses the same for the validation split.
+`heldout_loss` (_prose.py); `train.select.by` chooses the same for the validation split. For preference pairs,
+`heldout_preference` is the share whose chosen answer is likelier than the rejected one.
 """
 
 from collections.abc import Sequence
 from typing import Any
 
 from evals.benchmarks._judged import Judge, Judged, chosen, judged
-from evals.benchmarks._prose import measure_prose
+from evals.benchmarks._own_rows import build_item, list_asked, measure_texts, rank_pairs, score_any
+from evals.benchmarks._tasks import Scored, finds, strip_reasoning
 from evals.benchmarks._tasks import dataset as _dataset
-from evals.benchmarks._tasks import finds, item, strip_reasoning
 from evals.benchmarks.knowledge import asks, read
 from refinery import templates
 from refinery.checks import READINGS, agrees
@@ -20,9 +21,10 @@ from refinery.records import Example
 from refinery.spec.sections import EvaluateSpec, SelectSpec
 
 PROSE = {"heldout_judged": "judge", "heldout_similarity": "similarity", "heldout_loss": "loss"}
-SPLITS = {"heldout": "test", "heldout_validation": "validation", **dict.fromkeys(PROSE, "test")}
+PAIRS = "heldout_preference"
+SPLITS = {"heldout": "test", "heldout_validation": "validation", PAIRS: "test", **dict.fromkeys(PROSE, "test")}
 NEEDS_JUDGE = ("heldout_judged",)
-RANKED = ("heldout_loss",)
+RANKED = ("heldout_loss", PAIRS)
 
 
 def names() -> Sequence[str]:
@@ -50,16 +52,17 @@ def task(
     if not rows:
         raise UserError(f"benchmark {name}: the source has no {split} rows (source.split.{split})")
     settings = settings or EvaluateSpec()
+    if name == PAIRS:
+        return rank_pairs(name, rows, settings)
     if name == "heldout" and settings.check:
         select = select.model_copy(update={"check": settings.check})
-    docs = [_doc(example, select, whole=measure == "loss") for example in rows]
+    asked = list_asked(name, rows, settings, select.check if measure == "check" else measure)
+    docs = [_doc(each.row, select, whole=measure == "loss") | each.fields for each in asked]
     if measure != "check":
-        items = [
-            item(doc["messages"], doc["reference"], asked=row.conversation) for doc, row in zip(docs, rows, strict=True)
-        ]
+        items = [build_item(each, doc["reference"], measure) for each, doc in zip(asked, docs, strict=True)]
         if grader is not None:
             return judged(name, items, Judged(grader, asks, read), ("strict", "lenient"), settings)
-        return measure_prose(name, measure, items, settings)
+        return measure_texts(name, measure, items, settings, settings)
     return {
         "task": name,
         "output_type": "generate_until",
@@ -68,7 +71,7 @@ def task(
         "doc_to_text": "question",
         "doc_to_target": "reference",
         "generation_kwargs": {"until": [], "do_sample": False},
-        "process_results": scored,
+        "process_results": Scored(score_any) if "others" in docs[0] else scored,
         "parses": finds(select.check),
         "metric_list": [{"metric": "acc", "aggregation": "mean", "higher_is_better": True}],
         "num_fewshot": 0,

@@ -18,8 +18,9 @@ from pathlib import Path
 from typing import Any
 
 from evals.benchmarks._judged import Judge, Judged, chosen, judged
-from evals.benchmarks._prose import MEASURES, measure_prose
-from evals.benchmarks._tasks import Task, finds, item, ranked, strip_reasoning, written
+from evals.benchmarks._own_rows import build_item, list_asked, measure_texts, rank_pairs, score_any
+from evals.benchmarks._prose import MEASURES
+from evals.benchmarks._tasks import Task, finds, ranked, strip_reasoning, written
 from evals.benchmarks.knowledge import asks, read
 from refinery import templates
 from refinery.checks import READINGS, agrees
@@ -41,15 +42,18 @@ def task(name: str, *, settings: EvaluateSpec, judge: Judge | None = None, **_: 
     own = settings.own[name]
     if message := mistake(name, own):
         raise UserError(message)
+    if own.check == "preference":
+        return rank_pairs(name, _read_rows(name, own), settings)
     items = items_of(name, own)
     if ranks(own):
         return ranked(name, items, settings, chat=bool(own.chat_template))
     if own.check == "judge":
         return judged(name, items, Judged(chosen(name, judge), asks, read), ("strict", "lenient"), settings)
     if own.check in MEASURES:
-        return measure_prose(name, own.check, items, settings)
+        return measure_texts(name, own.check, items, own, settings)
+    scorer = score_any if "others" in items[0] else score
     found = written(
-        name, [each | {"check": own.check} for each in items], score, ("acc",), settings, parses=finds(own.check)
+        name, [each | {"check": own.check} for each in items], scorer, ("acc",), settings, parses=finds(own.check)
     )
     found["metadata"]["version"] = READINGS.get(own.check or "", 1)
     found["chat"] = own.chat_template is not False
@@ -58,17 +62,21 @@ def task(name: str, *, settings: EvaluateSpec, judge: Judge | None = None, **_: 
     return found
 
 
-def items_of(name: str, own: OwnBenchmark) -> list[dict[str, Any]]:
-    """Read the file's rows as items. Raises UserError if any row is bad."""
-    ranking = ranks(own)
+def _read_rows(name: str, own: OwnBenchmark) -> list[Example]:
     try:
-        with Reading(_source(own), f"evaluate.own.{name}", list_choices=not ranking) as reading:
-            rows = [outcome.example for outcome in reading.outcomes() if outcome.example is not None]
+        with Reading(_source(own), f"evaluate.own.{name}", list_choices=not ranks(own)) as reading:
+            return [outcome.example for outcome in reading.outcomes() if outcome.example is not None]
     except BadRows as error:  # a source may leave rows out, a benchmark may not
         raise UserError(error.problem) from error
-    if not ranking:
+
+
+def items_of(name: str, own: OwnBenchmark) -> list[dict[str, Any]]:
+    """Read the file's rows as items. Raises UserError if any row is bad."""
+    rows = _read_rows(name, own)
+    if not ranks(own):
         reference = str if own.check == "loss" else strip_reasoning
-        return [item(row.prompt, reference(row.answer), asked=row.conversation, **_cluster(own, row)) for row in rows]
+        asked = list_asked(name, rows, own, own.check)
+        return [build_item(each, reference(each.row.answer), own.check) | _cluster(own, each.row) for each in asked]
     try:
         return _ranks(name, own, rows, bool(own.chat_template))
     except RowError as error:  # from a template under `choices`
@@ -88,7 +96,8 @@ def _source(own: OwnBenchmark) -> SourceSpec:
     if answer is None and ranks(own):
         known = {same(name): name for name in _columns(own)}
         answer = next((f"{{{{ {variable(known[name])} }}}}" for name in RIGHT if name in known), None)
-    return _Items(path=own.path, prompt=own.prompt, answer=answer, system=own.system, limit=own.limit)
+    reading = own.model_dump(include={"system", "instruction", "layout", "thinking"})
+    return _Items(path=own.path, prompt=own.prompt, answer=answer, limit=own.limit, **reading)
 
 
 def ranks(own: OwnBenchmark) -> bool:
@@ -112,7 +121,7 @@ def mistake(name: str, own: OwnBenchmark) -> str:
 def _columns(own: OwnBenchmark) -> list[str]:
     """Return the file's columns, or [] if it is unreadable; that error is reported when the rows are read."""
     try:
-        return files.columns(Path(own.path))
+        return files.columns(Path(own.path), own.layout)
     except (UserError, OSError):
         return []
 

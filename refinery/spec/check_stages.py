@@ -194,7 +194,7 @@ def _evaluate_options(draft: Draft, evaluate: EvaluateSpec, used: set[str]) -> N
     for name, own in evaluate.own.items():
         if name in catalog.benchmarks() or name in catalog.suites():
             draft.add(("evaluate", "own", name), f'"{name}" is already a benchmark; choose another name', key=True)
-        elif draft.files and (message := files.unreadable(Path(own.path), Path(draft.document.file))):
+        elif draft.files and (message := files.unreadable(Path(own.path), Path(draft.document.file), own.layout)):
             draft.add(("evaluate", "own", name, "path"), message)
         elif draft.files and (message := catalog.module(catalog.BENCHMARKS, "own").mistake(name, own)):
             draft.add(("evaluate", "own", name), message)

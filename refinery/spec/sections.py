@@ -14,7 +14,8 @@ from pydantic import (
 )
 
 from refinery.checks import Kind
-from refinery.params import Name, OpParams, Section, Template
+from refinery.data.settings import Layout, StoredSection
+from refinery.params import EncoderName, Later, Name, OpParams, Section, Template
 
 
 class StepSpec(Section):
@@ -132,7 +133,21 @@ class TrainSpec(Section):
     checkpoint is evaluated. A method's own `data` is then ignored."""
 
 
-class OwnBenchmark(Section):
+class ItemsSpec(StoredSection):
+    """How rows become test items."""
+
+    turns: Annotated[Literal["last", "all"], Later] = "last"
+    """Of your own rows (heldout, or an entry of `own`): all makes an item of every answer of a dialogue."""
+    merge_prompts: Annotated[bool, Later] = False
+    """Own rows with the same prompt are one item, for which any of their answers is right."""
+    references: Annotated[Template | None, Later] = None
+    """A list of further right answers, as a template over an own row's columns: "{{ answers }}"."""
+    encoder: Annotated[EncoderName | None, Later] = None
+    """The encoder that measures similarity on own rows. Default: all-MiniLM-L6-v2; for Asian scripts a multilingual
+    one."""
+
+
+class OwnBenchmark(ItemsSpec):
     """A file of rows as a benchmark: generated answers checked by a rule, or multiple choice scored by likelihood."""
 
     path: str
@@ -144,11 +159,18 @@ class OwnBenchmark(Section):
     """The reference answer. With choices: the right choice's text, its letter, or its number (from 0 or from 1)."""
     system: Template | None = None
     """A system turn before the user's."""
+    instruction: Annotated[str | None, Later] = None
+    """As in `source`."""
+    layout: Annotated[Layout, Later] = "auto"
+    """As in `source`."""
+    thinking: Annotated[Literal["drop", "keep"], Later] = "drop"
+    """As in `source`."""
     choices: str | list[Template] | None = None
     """A column that holds a list of choices, or one template per choice. The most likely after the prompt is taken."""
-    check: Kind | Literal["judge", "similarity", "loss"] = "exact"
+    check: Kind | Literal["judge", "similarity", "loss", "preference"] = "exact"
     """How a generated answer is compared with the reference; judge uses the model under evaluate.judge. For prose
-    without a judge: similarity (the cosine of sentence embeddings) and loss (of the reference, in bits per byte)."""
+    without a judge: similarity (the cosine of sentence embeddings) and loss (of the reference, in bits per byte).
+    For pairs: preference (whether the chosen answer is likelier than the rejected one)."""
     chat_template: bool | None = None
     """Whether to use the model's chat template. Default: only for generated answers."""
     max_tokens: PositiveInt | None = None
@@ -160,7 +182,7 @@ class OwnBenchmark(Section):
     """Use only this many rows, from the start."""
 
 
-class EvaluateSpec(Section):
+class EvaluateSpec(ItemsSpec):
     """Benchmarks and suites by name, or {task: file.yaml} for an lm-eval task file (kept as the file's path)."""
 
     domain: list[str] = []
