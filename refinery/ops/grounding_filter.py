@@ -8,13 +8,14 @@ lower-case words ("a renowned poet") is caught only by `max_new_words`, which su
 """
 
 import re
-from typing import Any
+from typing import Annotated, Any, Literal
 
 from pydantic import Field
 
 from refinery.checks import names, numbers, words
 from refinery.ops._context import Context
 from refinery.ops._row import Fallback, RowParams, Threshold, candidates_of, sift
+from refinery.params import Later
 from refinery.records import Example, Outcome
 
 VERSION = 1
@@ -23,6 +24,8 @@ THRESHOLDS = {"max_new_words": Threshold("$.new_words", "new_words")}
 _LIST_NUMBER = re.compile(r"^[\s*#]*(?:step\s+)?\d{1,2}[.):](?=[\s*])", re.IGNORECASE | re.MULTILINE)
 _JOINING = frozenset("a an the is are was were be been has have had of in on at to by from as it its and s".split())
 """English words that make a sentence of a question and its answer, and claim nothing."""
+_NEGATION = re.compile(r"\b(?:no|not|never|none|nothing|nobody|neither|nor|cannot)\b|n['’]t\b", re.IGNORECASE)
+_YES_OR_NO = re.compile(r"\W*(yes|no|true|false)(?:[^\w\s]|$)", re.IGNORECASE)
 
 
 class Params(RowParams):
@@ -30,13 +33,17 @@ class Params(RowParams):
     """How many different words may be new, apart from English articles, auxiliaries and prepositions. Words count as
     equal if they share their first three letters (die, died). null allows any number."""
     fallback: Fallback = "answer"
+    keeps: Annotated[tuple[Literal["names", "numbers", "negation"], ...], Later] = ()
+    """What of the reference a rewrite must also keep. negation, in English: an opening yes or no, and whether anything
+    is denied."""
 
 
 async def apply(example: Example, params: Params, ctx: Context) -> Outcome:
     """Grounded candidates stay in their order; the first becomes the response.
 
     scores: `new_words` (per candidate), `reasons`, `winner`. Reasons: new_number, new_name, new_words, and
-    repeats_question for a candidate that ends in a question mark where the reference does not.
+    repeats_question for a candidate that ends in a question mark where the reference does not. With `keeps`: lost_name,
+    lost_number, changed_negation.
     """
     given = "\n".join([*(turn["content"] for turn in example.prompt), example.answer])
     candidates = [_LIST_NUMBER.sub("", text) for text in candidates_of(example)]
@@ -50,10 +57,27 @@ async def apply(example: Example, params: Params, ctx: Context) -> Outcome:
             return "new_name"
         if text.rstrip().endswith("?") and not example.answer.rstrip().endswith("?"):
             return "repeats_question"
+        if lost := _find_lost(text, example, params):
+            return lost
         return "new_words" if params.max_new_words is not None and new > params.max_new_words else None
 
     scores: dict[str, Any] = {"new_words": new_words}
     return sift(example, list(map(find_reason, candidates, new_words)), scores, params.fallback)
+
+
+def _find_lost(text: str, example: Example, params: Params) -> str | None:
+    answer = _LIST_NUMBER.sub("", example.answer)
+    if "names" in params.keeps and _name_words(answer) - set(_plain_words(text)):
+        return "lost_name"
+    if "numbers" in params.keeps and numbers.all_numbers(answer) - numbers.all_numbers(text):
+        return "lost_number"
+    if "negation" not in params.keeps:
+        return None
+    opening, wanted = (match[1].lower() if (match := _YES_OR_NO.match(each)) else None for each in (text, answer))
+    denies, should_deny = (_NEGATION.search(each) is not None for each in (text, answer))
+    may_deny = should_deny or _NEGATION.search(example.question) is not None
+    is_kept = wanted in (None, opening) and (may_deny if denies else not should_deny)
+    return None if is_kept else "changed_negation"
 
 
 def _plain_words(text: str) -> list[str]:

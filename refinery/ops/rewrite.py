@@ -23,22 +23,27 @@ The sdft2024 presets ban the phrases of the paper's own acceptance test, as whol
 reference contains them. The paper's test of the task's answer is a separate step: check_answer.
 """
 
+from collections.abc import Iterable, Sequence
 from typing import Annotated, Any, Literal
 
 from pydantic import Field, model_validator
 
+from refinery.checks import forms, language, programs
 from refinery.errors import RowError
 from refinery.ops._context import Context
 from refinery.ops._row import (
     WRITER_CHANGES,
     WriterParams,
     conversation,
+    give_up,
     refusals,
     same_texts,
     settle,
     with_preset,
     write_all,
 )
+from refinery.ops._table import Table
+from refinery.ops._trial import Trial, run_trial
 from refinery.params import Later, Template
 from refinery.records import Example, Outcome
 
@@ -194,11 +199,34 @@ class Params(WriterParams):
     banned: tuple[str, ...] = BANNED
     samples: int = Field(1, ge=1, le=64)
     """Candidates for each row, with sample indices 0 to samples - 1. The usable ones become `candidates`."""
+    only_prose: Annotated[bool, Later] = False
+    """A row keeps its answer, as not_prose, if that holds code, a call or JSON, or if it is a translation."""
+    trial: Annotated[Trial | None, Later] = None
+    """Rewrite 16 rows first. If hardly any rewrite is usable, no more are requested, and every row keeps its answer as
+    trial_failed."""
 
     @model_validator(mode="before")
     @classmethod
     def _preset(cls, data: Any) -> Any:
         return with_preset(data, PRESETS, "raft")
+
+
+def needs_all(params: Params) -> bool:
+    return params.trial is not None
+
+
+async def prepare(tables: Sequence[Table], params: Params, ctx: Context) -> str | None:
+    """Return why the trial failed, or None."""
+    assert params.trial is not None
+    rows = (row for row in tables[0] if not row.fell_back and not _keeps_wording(row, params))
+    return await run_trial(params.trial, rows, lambda row: _rewrite(row, params, ctx), ctx)
+
+
+def _keeps_wording(example: Example, params: Params) -> bool:
+    if not params.only_prose:
+        return False
+    has_form = forms.find_form(example.answer) in ("calls", "json") or programs.holds_code(example.answer)
+    return has_form or language.asks_translation(example.question)
 
 
 async def apply(example: Example, params: Params, ctx: Context) -> Outcome:
@@ -208,12 +236,27 @@ async def apply(example: Example, params: Params, ctx: Context) -> Outcome:
     row fails with the first sample's reason. A transient failure of any sample fails the row too: on retry the row gets
     all its samples, the answered ones from the store.
     """
+    if _keeps_wording(example, params):
+        return give_up(example, "answer", "not_prose")
+    if params.trial and ctx.prepared:
+        return give_up(example, "answer", "trial_failed", detail=ctx.prepared)
+    return await _rewrite(example, params, ctx)
+
+
+async def _rewrite(example: Example, params: Params, ctx: Context) -> Outcome:
     messages = conversation(example, params.prompt, params.system, example.fields())
     samples = await write_all(example, params, ctx, messages, range(params.samples))
     texts = [sample for sample in samples if isinstance(sample, str)]
     if not texts:
         raise next(sample for sample in samples if isinstance(sample, RowError))
     return settle(example, texts[0], texts, {"valid": len(texts), "refused": refusals(samples)})
+
+
+def advice(params: Params, outcomes: Iterable[Outcome]) -> str | None:
+    """Return a note after the run if the trial failed."""
+    why = next((outcome.detail for outcome in outcomes if outcome.reason == "trial_failed"), None)
+    cure = "raise `max_tokens`" if why and "(cut_off" in why else "name a stronger `model` or another `prompt`"
+    return why and f"{why}, so rewriting stopped and all rows keep their answers; to rewrite them, {cure}"
 
 
 def requests(params: Params) -> int:
