@@ -1,140 +1,342 @@
 """Tell what kind of answers a data set has, and so which rule can check them. All thresholds are shares of the rows."""
 
+import builtins
 import re
 from collections import Counter, defaultdict
-from collections.abc import Sequence
+from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
+from functools import cached_property
 from itertools import takewhile
 from math import sqrt
+from statistics import median
 from typing import Literal, get_args
 
-from refinery.checks import calls, formats, texts
-from refinery.checks.words import count, words
+from refinery.checks import calls, labels, programs, texts
+from refinery.checks.forms import SHORT_WORDS as SHORT_WORDS
+from refinery.checks.forms import Form, find_form
+from refinery.checks.language import asks_translation, is_english
+from refinery.checks.words import count, estimate_words, words
 
-AnswerKind = Literal["labels", "facts", "numbers", "calls", "json", "prose"]
+AnswerKind = Literal[
+    "labels", "facts", "numbers", "calls", "json", "code", "decisions", "translations", "mixed", "prose"
+]
 ANSWER_KINDS: tuple[AnswerKind, ...] = get_args(AnswerKind)
 
 MOST = 0.8
 """A file is of the kind that this share of its answers has."""
 SOME = 0.2
-"""A file is mixed if a kind with a rule of its own has more than this share, but not MOST."""
-SHORT_WORDS = 5
-"""An answer of at most this many words is a label or a short fact."""
+"""A file is mixed if a form with a rule of its own has more than this share, but not MOST."""
+FEW = 0.02
+"""Tool calls are what a file teaches even at this share."""
 LABEL_WORDS = 12
 """An answer that recurs may be a label up to this length."""
+MAX_DECISIONS = 12
+FACT_PROMPT_WORDS = 40
+"""A longer prompt holds what the answer is worked out from."""
 
-_NUMBER = r"[-−+]?[$€£]?\d[\d,]*(?:\.\d+)?(?:/\d+)?\s?%?"
-_SUM = r"\d ?[-+*/x×÷] ?[$€£]?[\d.,]+ ?="
-"""An equals sign alone also ends queries and code."""
-_BARE_NUMBER = re.compile(rf"{_NUMBER}\.?")
-_RESULT = re.compile(
-    rf"(?:####|\b(?:answer|result|total)(?:\s+is)?:?|{_SUM}|\bso)[\s*]*{_NUMBER}(?: \w+)?[\s.*]*\Z", re.I
-)
 _DIGIT = re.compile(r"\d")
-"""A number is a fact, such as a year, if its prompt has none to compute it from."""
-_CALL = re.compile(r"""\s*(?:```\w*\s*)?(?:[\[{]|<tool_call>|[A-Za-z_][\w.]*\()|.*(?:<tool_call>|Action ?:)""", re.S)
+_FORMULA = re.compile(r"\$[^$]*[\\^=][^$]*\$|\\[a-z]{3,}|\d ?[+*×÷^=] ?[\d(a-z]")
+_QUESTION = re.compile(r"[?？]\s*$|^\W*(?:who|what|when|where|which|how|in wh|name)\b", re.IGNORECASE)
 _CLASSIFYING = re.compile(r"\b(?:classif\w+|categor\w+|label|sentiment|intent|topic)\b", re.IGNORECASE)
-
-_NAMES = {"calls": "function calls", "json": "JSON", "numbers": "worked numbers", "short": "labels or short facts"}
+_COURTESIES = re.compile(
+    r"(?:sure|certainly|of course|absolutely|ok|okay|well|oh|ah|hello|hi|hey|dear|thank|sorry|great|good|i|first)\b"
+    r"|step\b|[您你]好|好的|当然|抱歉|こんにちは|\d"
+)
+"""Openings that recur and decide nothing."""
 
 
 @dataclass(frozen=True)
 class Detected:
     kind: AnswerKind
     rule: str | None
-    """The rule of refinery/checks that fits; None for prose."""
+    """The rule of refinery/checks that fits; None if no rule can mark such an answer right."""
     reason: str
     """The evidence, as a clause: "200 answers take 10 different values"."""
 
 
-class MixedAnswers(ValueError):
-    """No one rule can check these answers. The message lists the kinds with their shares."""
+class Answers:
+    """Prompts and their answers, with what several kinds ask of them."""
+
+    def __init__(self, prompts: Sequence[str], answers: Sequence[str], hint: AnswerKind | None = None):
+        """`hint`: the kind that the columns' names suggest."""
+        self.prompts, self.texts, self.hint = prompts, [answer.strip() for answer in answers], hint
+        self.total = len(answers)
+        self.classes = Counter(labels.read_label(text) or text for text in self.texts)
+
+    @cached_property
+    def forms(self) -> Counter[Form]:
+        forms = Counter[Form]()
+        for text, times in Counter(self.texts).items():
+            forms[find_form(text, LABEL_WORDS if times > 2 else SHORT_WORDS)] += times
+        return forms
+
+    def share(self, *forms: Form) -> float:
+        return sum(self.forms[form] for form in forms) / self.total
+
+    def share_of(self, holds: Iterable[object]) -> float:
+        return sum(map(bool, holds)) / self.total
+
+    @cached_property
+    def tool_calls(self) -> float:
+        """Share of calls to tools. Python's notation counts only if it is frequent: print(1) may be a line of code."""
+        written = self.share("calls")
+        if written > SOME and self.share("code") < SOME:
+            return written
+        marked = (text for text in self.texts if "<tool_call>" in text or text.startswith(("{", "[")))
+        return self.share_of(map(calls.read, marked))
+
+    @cached_property
+    def are_extracted(self) -> bool:
+        """Whether the answers are quoted from their prompts."""
+        pairs = zip(self.prompts, self.texts, strict=True)
+        quoted = (len(text) < 0.7 * len(prompt) and text.casefold() in prompt.casefold() for prompt, text in pairs)
+        return self.share_of(quoted) >= MOST
+
+    @cached_property
+    def are_computed(self) -> bool:
+        """Whether the prompts are problems. A number is a fact, such as a year, if there is none to compute it from."""
+        numeric = self.share("bare_number") > 0.5 and self.share_of(map(_DIGIT.search, self.prompts)) >= 0.5
+        return numeric or self.share_of(map(_FORMULA.search, self.prompts)) >= 0.5
+
+    @cached_property
+    def are_questions(self) -> bool:
+        return self.share_of(map(_QUESTION.search, self.prompts)) >= MOST
+
+    @cached_property
+    def state_the_task(self) -> bool:
+        """Whether the prompts share an instruction."""
+        backwards = shared_prefix([prompt[::-1] for prompt in self.prompts])
+        shared = max(count(shared_prefix(self.prompts)), count(backwards))
+        return shared >= 6 or self.share_of(map(_CLASSIFYING.search, self.prompts)) >= MOST
+
+    @cached_property
+    def are_label_sets(self) -> bool:
+        """Whether each answer lists any number of labels, whose order says nothing: they come from a closed set, or are
+        quoted in the order of the prompt. Tags for each word repeat, and a ranking has a fixed length."""
+        lists = [labels.list_labels(text) or [] for text in self.texts]
+        several = [each for each in lists if len(each) > 1]
+        if len(several) < FEW * self.total or len(set(map(len, lists))) < 2:
+            return False
+        if sum(len(set(each)) < len(each) for each in several) > SOME * len(several):
+            return False
+        if self.share_of(text.startswith("[") for text in self.texts) >= MOST and self._are_quoted_in_order(lists):
+            return True
+        times = Counter(label for each in lists for label in each)
+        if _share_of_singles(times) > 0.1 or median(map(estimate_words, times)) > 3:
+            return False
+        first, later = {each[0] for each in lists if each}, [label for each in several for label in each[1:]]
+        return sum(label in first for label in later) >= len(later) / 2
+
+    def _are_quoted_in_order(self, lists: Sequence[list[str]]) -> bool:
+        pairs = zip(self.prompts, lists, strict=True)
+        starts = [[prompt.casefold().find(label) for label in each] for prompt, each in pairs if len(each) > 1]
+        return sum(min(each) >= 0 and each == sorted(each) for each in starts) >= 0.6 * len(starts)
+
+    @cached_property
+    def are_ratings(self) -> bool:
+        """Whether the answers are fractions on a scale that ends at about 5 or 10."""
+        if self.share("bare_number") < 1 or (self.are_computed and self.hint != "labels"):
+            return False
+        values = {labels.read_rating(text) or 0.0 for text in self.texts}
+        return min(values) >= 0 and 3 <= max(values) <= 10 and sum(not each.is_integer() for each in values) > 2
 
 
-def detect_kind(prompts: Sequence[str], answers: Sequence[str]) -> Detected:
-    """Raises MixedAnswers."""
-    answers = [answer.strip() for answer in answers]
-    times, total = Counter(answers), len(answers)
-    forms = Counter(_form_of(answer, times[answer]) for answer in answers)
-    short = forms["short"] + forms["unique_short"] + forms["bare_number"]
-
-    def found(kind: AnswerKind, reason: str) -> Detected:
-        return Detected(kind, rule_for(kind, answers), reason)
-
-    if forms["calls"] >= MOST * total:
-        return found("calls", f"{forms['calls']:,} of {total:,} answers are function calls")
-    if (structured := forms["json"] + forms["calls"]) >= MOST * total and forms["calls"] <= SOME * total:
-        return found("json", f"{structured:,} of {total:,} answers are JSON")
-    if short >= MOST * total and _are_labels(prompts, times):
-        return found("labels", f"{total:,} answers take {len(times):,} different values")
-    recalled = forms["bare_number"] > total / 2 and sum(map(bool, map(_DIGIT.search, prompts))) < total / 2
-    if not recalled and (numeric := forms["numbers"] + forms["bare_number"]) >= MOST * total:
-        return found("numbers", f"{numeric:,} of {total:,} answers end in a result")
-    if short >= MOST * total:
-        return found("facts", f"{short:,} of {total:,} answers have a few words, and {len(times):,} are different")
-    if any(forms[form] > SOME * total for form in _NAMES if form != "short") or _are_partly_short(answers, times):
-        shares = {name: forms[form] for form, name in _NAMES.items()} | {"other text": 0}
-        shares["other text"] = total - sum(shares.values())
-        raise MixedAnswers(", ".join(f"{n / total:.0%} {name}" for name, n in shares.items() if n >= total / 100))
-    median = sorted(map(count, answers))[total // 2]
-    return found("prose", f"they are free text with a median of {median:,} words")
+def _share_of_singles(times: Counter[str]) -> float:
+    """The chance that one more row has a new value (Good and Turing): near 0 for a closed set."""
+    return sum(n == 1 for n in times.values()) / times.total()
 
 
-def rule_for(kind: AnswerKind, answers: Sequence[str]) -> str | None:
-    """Return the rule that checks these answers as this kind. A label must be exact, as "not spam" contains "spam"."""
-    if kind == "labels":
-        return "choice" if {answer.strip() for answer in answers} <= set(texts.LETTERS) else "exact"
-    if kind == "numbers":
-        return "boxed" if sum("\\boxed" in answer for answer in answers) >= MOST * len(answers) else "number"
-    return {"facts": "contains", "calls": "tool_call", "json": "json"}.get(kind)
+# ---- each of these returns its evidence if the answers are of its kind
 
 
-def can_hold_out_facts(prompts: Sequence[str], answers: Sequence[str]) -> bool:
-    """Whether a held-out row can be answered after training on the others: its prompt holds the answer, or other rows
-    ask for the same fact. Rows are taken to do so if they alone share a word, and all have one answer."""
+def _find_calls(answers: Answers) -> str | None:
+    if answers.tool_calls >= 1 - FEW:
+        return f"{answers.tool_calls:.0%} of them are function calls"
+    if answers.share("prose", "short") < 0.5:
+        return None
+    names = [{name for name, _ in calls.read(text) or ()} - set(dir(builtins)) for text in answers.texts]
+    has_tools = (
+        answers.share_of(names) >= MOST and _share_of_singles(Counter(min(each) for each in names if each)) < 0.1
+    )
+    return f"{answers.share_of(names):.0%} of them call a few functions" if has_tools else None
+
+
+def _find_calls_and_words(answers: Answers) -> str | None:
+    return f"{answers.tool_calls:.0%} of them are function calls" if answers.tool_calls >= FEW else None
+
+
+def _find_label_sets(answers: Answers) -> str | None:
+    return "each lists any number of labels" if answers.are_label_sets else None
+
+
+def _find_json(answers: Answers) -> str | None:
+    return f"{answers.share('json'):.0%} of them are JSON" if answers.share("json") >= MOST else None
+
+
+def _find_code(answers: Answers) -> str | None:
+    share = answers.share("code", "calls")
+    is_closed = len(answers.classes) <= sqrt(answers.total) and answers.share("short") > SOME
+    return f"{share:.0%} of them are programs, queries or commands" if share > 0.5 and not is_closed else None
+
+
+def _find_translations(answers: Answers) -> str | None:
+    if answers.hint == "translations":
+        return "their columns are named after languages"
+    if len(answers.classes) < answers.total / 2:
+        return None
+    if answers.share_of(map(asks_translation, answers.prompts)) >= MOST:
+        return "the prompts ask for them"
+    asked, said = (median(map(estimate_words, each)) for each in (answers.prompts, answers.texts))
+    are_sentences = said > SHORT_WORDS and 0.5 <= asked / said <= 2 and not answers.are_computed
+    differ = are_sentences and answers.share("prose") > 0.5 and is_english(answers.prompts) != is_english(answers.texts)
+    return "they are as long as their prompts, in another language" if differ and not answers.are_questions else None
+
+
+def _find_labels(answers: Answers) -> str | None:
+    if answers.are_ratings:
+        return "they are ratings on a scale"
+    is_short = answers.share("short", "bare_number") >= MOST
+    return (
+        f"{answers.total:,} answers take {len(answers.classes):,} values" if is_short and _are_labels(answers) else None
+    )
+
+
+def _are_labels(answers: Answers) -> bool:
+    """Labels come from a closed set. So may the answers of facts (cities) and of sums, but those are names or numbers
+    that a question asks for."""
+    classes, total = answers.classes, answers.total
+    if answers.hint == "labels" and _share_of_singles(classes) < MOST:
+        return True
+    if len(classes) <= sqrt(total) or answers.share_of("_" in text for text in answers.texts) > 0.5:
+        return True
+    if len(classes) > total / 2 or answers.are_computed:
+        return False
+    are_named = answers.share_of(not text.split()[-1][0].islower() for text in answers.texts) >= 0.5
+    is_closed = _share_of_singles(classes) <= 0.1
+    return answers.state_the_task or not are_named or (is_closed and not answers.are_questions)
+
+
+def _find_numbers(answers: Answers) -> str | None:
+    share = answers.share("worked", "boxed", "bare_number")
+    are_recalled = answers.share("bare_number") > 0.5 and not answers.are_computed
+    return f"{share:.0%} of them end in a result" if share >= MOST and not are_recalled else None
+
+
+def _find_facts(answers: Answers) -> str | None:
+    if answers.are_extracted and median(map(estimate_words, answers.texts)) <= LABEL_WORDS:
+        return "they are a few words from their prompts"
+    share = answers.share("short", "bare_number")
+    return (
+        f"{share:.0%} of them have a few words, and {len(answers.classes):,} are different" if share >= MOST else None
+    )
+
+
+def _find_decisions(answers: Answers) -> str | None:
+    decisions = Counter(
+        each for each in map(labels.read_decision, answers.texts) if each and not _COURTESIES.match(each)
+    )
+    most = min(MAX_DECISIONS, int(sqrt(answers.total)))
+    common = [(each, times) for each, times in decisions.most_common(most) if times > 2]
+    if len(common) < 2 or sum(times for _, times in common) < MOST * answers.total:
+        return None
+    if len(answers.classes) <= 2 * len(common):  # stock replies, each with its own opening
+        return None
+    return f"each gives a reason for one of a few ({', '.join(each for each, _ in common[:5])})"
+
+
+def _find_mixture(answers: Answers) -> str | None:
+    """Instruction data has short answers too, but they do not recur."""
+    recurring = sum(
+        times for each, times in answers.classes.items() if times > 1 and estimate_words(each) <= SHORT_WORDS
+    )
+    shares = {
+        "JSON": answers.share("json"),
+        "worked numbers": answers.share("worked", "boxed"),
+        "labels": recurring / answers.total,
+    }
+    if max(shares.values()) <= SOME:
+        return None
+    return "they hold " + ", ".join(f"{share:.0%} {name}" for name, share in shares.items() if share >= FEW)
+
+
+_FINDERS: tuple[tuple[AnswerKind, Callable[[Answers], str | None]], ...] = (
+    ("calls", _find_calls),
+    ("mixed", _find_calls_and_words),
+    ("labels", _find_label_sets),
+    ("json", _find_json),
+    ("code", _find_code),
+    ("translations", _find_translations),
+    ("labels", _find_labels),
+    ("numbers", _find_numbers),
+    ("facts", _find_facts),
+    ("decisions", _find_decisions),
+    ("mixed", _find_mixture),
+)
+"""The first that fits decides."""
+
+
+def detect_kind(answers: Answers) -> Detected:
+    for kind, find in _FINDERS:
+        if reason := find(answers):
+            return Detected(kind, choose_rule(kind, answers), reason)
+    length = round(median(map(estimate_words, answers.texts)))
+    return Detected("prose", None, f"they are free text with a median of {length:,} words")
+
+
+def choose_rule(kind: AnswerKind, answers: Answers) -> str | None:
+    """Return the rule that checks these answers as this kind. A label must be whole, as "not spam" contains "spam"."""
+    match kind:
+        case "labels" if set(answers.texts) <= set(texts.LETTERS):
+            return "choice"
+        case "labels" if answers.are_label_sets:
+            return "label_set"
+        case "labels" if answers.are_ratings:
+            return "rating"
+        case "labels":
+            return "label" if find_spellings(answers.texts) else "exact"
+        case "numbers":
+            return "boxed" if answers.share("boxed") >= MOST else "number"
+        case "facts":  # nobody repeats a paragraph word for word
+            return "contains" if median(map(estimate_words, answers.texts)) <= LABEL_WORDS else None
+        case "code":  # two right programs are seldom the same
+            is_brief = (
+                programs.is_query(text) or len(programs.read_tokens(text) or ()) <= 30 for text in answers.texts
+            )
+            return "code" if answers.share_of(is_brief) >= MOST else None
+        case "decisions":
+            letters = (labels.read_decision(text) in set(texts.LETTERS.lower()) for text in answers.texts)
+            return "choice" if answers.share_of(letters) >= MOST else "decision"
+        case "mixed":
+            return "call_or_words" if answers.tool_calls >= FEW else "own_kind"
+    return {"calls": "tool_call", "json": "json"}.get(kind)
+
+
+def find_spellings(answers: Iterable[str]) -> list[list[str]]:
+    """Return the spellings of each label that has several."""
+    spellings: dict[str | None, dict[str, None]] = defaultdict(dict)
+    for answer in answers:
+        spellings[labels.read_label(answer)][answer] = None
+    return [list(each) for each in spellings.values() if len(each) > 1]
+
+
+def can_hold_out_facts(answers: Answers) -> bool:
+    """Whether a held-out row can be answered after training on the others: its prompt holds the answer or what it is
+    worked out from, or other rows ask for the same fact in other words. Rows are taken to do so if they alone share a
+    word, and all have one answer."""
+    if answers.are_computed or median(map(estimate_words, answers.prompts)) > FACT_PROMPT_WORDS:
+        return True
+    rows = list(dict.fromkeys(zip(answers.prompts, answers.texts, strict=True)))
     answers_by_word: dict[str, list[str]] = defaultdict(list)
-    for prompt, answer in zip(prompts, answers, strict=True):
+    for prompt, answer in rows:
         for word in set(words(prompt)):
             answers_by_word[word].append(answer)
     subjects = {word for word, said in answers_by_word.items() if len(said) > 1 and len(set(said)) == 1}
     answerable = sum(
-        answer.casefold() in prompt.casefold() or not subjects.isdisjoint(words(prompt))
-        for prompt, answer in zip(prompts, answers, strict=True)
+        set(words(answer)) <= set(words(prompt)) or not subjects.isdisjoint(words(prompt)) for prompt, answer in rows
     )
-    return answerable >= len(prompts) / 2
+    return answerable >= len(rows) / 2
 
 
 def shared_prefix(texts: Sequence[str]) -> str:
     letters = zip(min(texts), max(texts), strict=False)
     return "".join(first for first, _ in takewhile(lambda pair: pair[0] == pair[1], letters))
-
-
-def _form_of(answer: str, times: int) -> str:
-    if _BARE_NUMBER.fullmatch(answer):
-        return "bare_number"
-    if _CALL.match(answer) and calls.read(answer):
-        return "calls"
-    if answer[:1] in "[{`" and formats.json_value(answer) is not None:
-        return "json"
-    if count(answer) <= (LABEL_WORDS if times > 2 else SHORT_WORDS):
-        return "short" if times > 1 else "unique_short"
-    return "numbers" if "\\boxed" in answer or _RESULT.search(answer[-200:]) else "prose"
-
-
-def _are_labels(prompts: Sequence[str], times: Counter[str]) -> bool:
-    """Labels come from a closed set. So may the answers of facts (cities), but those are names or numbers, and their
-    prompts share no instruction."""
-    total = times.total()
-    if len(times) <= sqrt(total) or sum(n for answer, n in times.items() if "_" in answer) > total / 2:
-        return True
-    if len(times) > total / 2:
-        return False
-    named = sum(n for answer, n in times.items() if not answer.split()[-1][0].islower())
-    shared = max(count(shared_prefix(prompts)), count(shared_prefix([prompt[::-1] for prompt in prompts])))
-    instructed = shared >= 6 or sum(_CLASSIFYING.search(prompt) is not None for prompt in prompts) >= MOST * total
-    return instructed or named < total / 2
-
-
-def _are_partly_short(answers: Sequence[str], times: Counter[str]) -> bool:
-    """Instruction data has short answers too, but they do not recur."""
-    return sum(times[answer] > 1 and count(answer) <= SHORT_WORDS for answer in answers) > SOME * len(answers)

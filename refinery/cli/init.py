@@ -89,8 +89,13 @@ def init(
     judge: options.JudgeModel = None,
     judge_url: options.JudgeUrl = None,
     set_: Overrides = [],  # noqa: B006
+    prompt: options.PromptTemplate = None,
+    answer: options.AnswerTemplate = None,
+    instruction: options.Instruction = None,
+    system: options.SystemPrompt = None,
+    rewrite: options.Rewrite = None,
 ) -> None:
-    about_rows = options.row_options(test, answers, prompt_column, answer_column, judge, judge_url)
+    about_rows = options.row_options(locals())
     about_rows |= {"to": to} if model else {}
     if for_rows := options.write_spec_for_rows(Path(template), model, set_, **about_rows):
         return typer.echo(f"next: {load_spec(for_rows, set_).command('run')}")

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any
 
@@ -34,13 +34,37 @@ TestRows = Annotated[
 ]
 AnswerKind = Annotated[
     str | None,
-    typer.Option("--answers", metavar="KIND", help="labels, facts, numbers, calls, json or prose. Default: detected."),
+    typer.Option(
+        "--answers",
+        metavar="KIND",
+        help="labels, facts, numbers, calls, json, code, decisions, translations, mixed, prose or documents. "
+        "Default: detected.",
+    ),
 ]
 PromptColumn = Annotated[
-    str | None, typer.Option("--prompt-column", help="The column of the prompts, if it has no usual name.")
+    str | None, typer.Option("--prompt-column", help="The column of the prompts: its name, outer.inner, or its number.")
 ]
 AnswerColumn = Annotated[
-    str | None, typer.Option("--answer-column", help="The column of the answers, if it has no usual name.")
+    str | None, typer.Option("--answer-column", help="The column of the answers: its name, outer.inner, or its number.")
+]
+PromptTemplate = Annotated[
+    str | None,
+    typer.Option("--prompt", metavar="TEMPLATE", help="The prompt, made of columns: '{{ title }}\\n{{ body }}'."),
+]
+AnswerTemplate = Annotated[
+    str | None, typer.Option("--answer", metavar="TEMPLATE", help="The answer, made of columns: '{{ labels[0] }}'.")
+]
+Instruction = Annotated[
+    str | None, typer.Option("--instruction", help="States the task, before each prompt: 'Name the intent.'")
+]
+SystemPrompt = Annotated[str | None, typer.Option("--system", help="A system prompt for every row.")]
+Rewrite = Annotated[
+    bool | None,
+    typer.Option(
+        "--rewrite/--no-rewrite",
+        help="Whether the model rewords the answers before it learns them. Default: where a rule or a judge verifies.",
+        show_default=False,
+    ),
 ]
 JudgeModel = Annotated[
     str | None,
@@ -69,17 +93,15 @@ FailUnless = Annotated[
 ]
 
 
-def row_options(
-    test: Path | None,
-    answers: str | None,
-    prompt_column: str | None,
-    answer_column: str | None,
-    judge: str | None,
-    judge_url: str | None,
-) -> dict[str, Any]:
-    """Return the options that describe a file of rows, as keywords of refinery.init and refinery.repair."""
-    columns = {"prompt_column": prompt_column, "answer_column": answer_column}
-    return {"test": test, "answers": answers, **columns, "judge": judge, "judge_url": judge_url}
+ROW_OPTIONS = (
+    *("test", "answers", "prompt_column", "answer_column", "prompt", "answer", "instruction", "system"),
+    *("rewrite", "judge", "judge_url"),
+)
+
+
+def row_options(arguments: Mapping[str, Any]) -> dict[str, Any]:
+    """Return those of a command's arguments that describe a file of rows, as keywords of refinery.init and repair."""
+    return {name: arguments[name] for name in ROW_OPTIONS if arguments.get(name) is not None}
 
 
 def write_spec_for_rows(rows: Path, model: str | None, overrides: Sequence[str], **options: Any) -> Path | None:
@@ -89,7 +111,7 @@ def write_spec_for_rows(rows: Path, model: str | None, overrides: Sequence[str],
 
     is_yaml = rows.suffix.lower() in YAML
     if model is None:
-        if (names_rows(str(rows)) and not is_yaml and not _holds_spec(rows)) or any(options.values()):
+        if (names_rows(str(rows)) and not is_yaml and not _holds_spec(rows)) or options:
             raise UserError(f"{rows}: to fine-tune on a file of rows, name the model: --model ORG/NAME or a folder")
         return None
     if _holds_spec(rows):

@@ -12,7 +12,9 @@ from refinery.cli.interrupt import interruptible
 from refinery.cli.options import FailIf, FailUnless, Json, Overrides, Processes, SpecPath, gates_after
 from refinery.cli.progress import Display
 from refinery.pipeline import retry as retrying
+from refinery.pipeline.progress import to_stderr
 from refinery.pipeline.run import run as run_pipeline
+from refinery.recipe.spec_file import warn_of_changed_rows
 from refinery.spec.load import load_spec
 
 
@@ -43,9 +45,16 @@ def run(
     answer_column: options.AnswerColumn = None,
     judge: options.JudgeModel = None,
     judge_url: options.JudgeUrl = None,
+    prompt: options.PromptTemplate = None,
+    answer: options.AnswerTemplate = None,
+    instruction: options.Instruction = None,
+    system: options.SystemPrompt = None,
+    rewrite: options.Rewrite = None,
 ) -> None:
-    about_rows = options.row_options(test, answers, prompt_column, answer_column, judge, judge_url)
+    about_rows = options.row_options(locals())
     loaded = load_spec(options.write_spec_for_rows(spec, model, set_, **about_rows) or spec, set_)
+    if model is None:  # else writing or finding the spec has looked at its rows
+        warn_of_changed_rows(loaded, to_stderr)
     gates = gates_after(loaded, fail_if, fail_unless)
     with interruptible(loaded, *(["--on", on] if on else [])):
         run_pipeline(loaded, stage, Display(), on=on, processes=processes)
@@ -74,10 +83,14 @@ def repair(
     judge: options.JudgeModel = None,
     judge_url: options.JudgeUrl = None,
     set_: Overrides = [],  # noqa: B006
+    prompt: options.PromptTemplate = None,
+    answer: options.AnswerTemplate = None,
+    instruction: options.Instruction = None,
+    system: options.SystemPrompt = None,
 ) -> None:
     from refinery.recipe.repair import write_repair_spec
 
-    about_rows = options.row_options(test, answers, prompt_column, answer_column, judge, judge_url)
+    about_rows = options.row_options(locals())
     loaded = write_repair_spec(tuned, base, rows=rows, out=out, overrides=set_, **about_rows)
     with interruptible(loaded):
         run_pipeline(loaded, [], Display())

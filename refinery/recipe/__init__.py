@@ -1,6 +1,10 @@
 """Specs that Refinery writes itself. They are ordinary specs: nothing here runs a step or trains.
 
-rows.py       what a file of rows holds: how many, which kind of answers, where its test rows are
+options.py    what the user says about a file of rows
+columns.py    which columns make the prompt and the answer; column_templates.py writes them as templates
+rows.py       what the file holds: how many rows, which kind of answers, where its test rows are
+describe.py   what the user is told about that
+rewriting.py  whether the answers are rewritten, and how that is verified
 settings.py   learning rate, epochs and batch sizes for a model and its rows
 outline.py    a spec as data with comments, and its YAML
 sections.py   the parts that both specs share

@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import Any
 
 from refinery.errors import UserError
-from refinery.models.local.devices import Machine, find_machine, format_bytes, using_device
+from refinery.models.local.devices import find_machine, format_bytes, using_device
 from refinery.recipe.outline import Block, Entry, merge_blocks, render_yaml
 from refinery.recipe.rows import Rows
 from refinery.recipe.sections import choose_max_length
@@ -36,7 +36,8 @@ def fit_outline(
     rows: Rows | None,
     overrides: Sequence[str],
     path: Path,
-    machine: Machine | None = None,
+    *,
+    rewrites: bool = False,
 ) -> tuple[Block, Settings]:
     """Return the outline that `build` makes for the first of full fine-tuning, LoRA and (on CUDA) LoRA over 4-bit
     weights that fits. Micro-batch and gradient checkpointing are chosen when training begins, so the spec suits other
@@ -45,9 +46,9 @@ def fit_outline(
     assert start.train is not None
     defaults = start.train.defaults
     with using_device(start.device), needed_by("choosing settings"):
-        machine = machine or find_machine()
+        machine = find_machine()
         base = load_base(start)
-        settings = choose_settings(base, rows, machine, defaults)
+        settings = choose_settings(base, rows, machine, defaults, rewrites=rewrites)
         adapters = [None, True, *([{"bits": 4}] * (machine.device == "cuda"))]
         for lora in [defaults["lora"]] if "lora" in defaults else adapters:
             settings = replace(settings, lora=lora)

@@ -1,7 +1,7 @@
 """The spec that brings general skill back to weights that were fine-tuned elsewhere."""
 
 from collections.abc import Callable, Sequence
-from dataclasses import asdict, replace
+from dataclasses import asdict
 from pathlib import Path
 from typing import Any
 
@@ -11,12 +11,14 @@ from refinery.models.local.cpu import limit_spinning
 from refinery.pipeline.progress import Progress, to_stderr
 from refinery.pipeline.run import run
 from refinery.recipe import cure, sections
+from refinery.recipe.describe import describe_long_rows, describe_rows
 from refinery.recipe.fit import fit_outline
+from refinery.recipe.options import RowOptions
 from refinery.recipe.outline import Block, Entry, merge_blocks
-from refinery.recipe.rows import RowOptions, Rows, survey_rows
+from refinery.recipe.rows import Rows, survey_rows
 from refinery.recipe.sections import JudgeOptions
 from refinery.recipe.settings import Settings
-from refinery.recipe.spec_file import format_command, is_written, name_after, write_spec
+from refinery.recipe.spec_file import format_command, is_written, load_written, name_after, write_spec
 from refinery.spec.load import load_spec
 from refinery.spec.spec import Spec
 from refinery.store.store import Store
@@ -60,17 +62,20 @@ def write_repair_spec(
     tuned, path = str(tuned), rows and str(Path(rows))
     options = RowOptions(**{name: str(value) for name, value in row_options.items() if value is not None})
     if not path and options != RowOptions():
-        raise UserError("--test, --answers and the column options describe rows; name those with --rows")
+        raise UserError(
+            "--test, --answers and the options on prompts and answers describe rows; name those with --rows"
+        )
     folder = Path(out) if out else Path("runs", f"{_name_weights(tuned)}-repaired")
     command = format_command("repair", tuned, base=base, rows=path, **asdict(options), judge=judge, judge_url=judge_url)
     target, grader = folder / FILE, JudgeOptions(judge, judge_url)
     if is_written(target, command, "name another folder with --out"):
-        log(f"{target} is there already, and is used as it is")
-        return load_spec(target, overrides)
-    surveyed = replace(survey_rows(path, options), recall_only=False) if path else None  # tuned has seen them all
+        return load_written(target, overrides, log)
+    surveyed = survey_rows(path, options, is_trained_on=True) if path else None
+    if surveyed and surveyed.purpose == "documents":
+        raise UserError(f"{path}: documents have no prompts for the tuned model to answer; repair without --rows")
     grader.check(surveyed)
     teacher = _find_tuned(tuned, base, folder)
-    for line in sections.describe_rows(surveyed, grader) if surveyed else ():
+    for line in describe_rows(surveyed, grader) if surveyed else ():
         log(line)
 
     def build(settings: Settings) -> Block:
@@ -80,8 +85,10 @@ def write_repair_spec(
             _outline_repair(tuned, surveyed, grader, settings),
         )
 
-    write_spec(target, command, fit_outline(build, base, surveyed, overrides, target)[0])
-    log(f"wrote {target}")
+    outline, settings = fit_outline(build, base, surveyed, overrides, target)
+    write_spec(target, command, outline, path or None)
+    for line in [*describe_long_rows(settings), f"wrote {target}"]:
+        log(line)
     return load_spec(target, overrides)
 
 
@@ -114,11 +121,11 @@ def _find_tuned(tuned: str, base: str, out: Path) -> dict[str, str]:
 
 
 def _outline_repair(tuned: str, rows: Rows | None, judge: JudgeOptions, settings: Settings) -> Block:
-    checked_rows = rows.count_in("validation") if rows and (rows.answers.rule or judge.model) else 0
+    checked_rows = rows.count_in("validation") if rows and (sections.get_validation_rule(rows) or judge.model) else 0
     return merge_blocks(
         Block(checkpoints=Entry({"tuned": [tuned]}, "the damaged weights, for comparison"), train=Block(gate=False)),
         _outline_domain(rows, settings) if rows else Block(),
-        sections.outline_defaults(settings),
+        sections.outline_defaults(rows, settings),
         Block(train=Block(defaults=Block(init=tuned))),
         sections.outline_evaluation(rows, settings, judge),
         cure.outline_repair(settings, "tuned_answers" if rows else None, checked_rows),

@@ -1,62 +1,75 @@
-"""Read a file of rows once and say what it holds. Needs no model, so a bad file is refused before any download."""
+"""Read a file of rows and say what it holds. Needs no model, so a bad file is refused before any download."""
 
 import heapq
 import random
 import re
 from collections import Counter
-from dataclasses import dataclass
+from dataclasses import dataclass, field, replace
 from pathlib import Path
+from typing import Literal
 
 from refinery.checks.answer_kinds import (
     ANSWER_KINDS,
+    MOST,
     AnswerKind,
+    Answers,
     Detected,
-    MixedAnswers,
     can_hold_out_facts,
+    choose_rule,
     detect_kind,
-    rule_for,
 )
-from refinery.data import columns, files
+from refinery.data import columns, files, pairs
 from refinery.data.settings import SourceSpec
 from refinery.data.sources import BadRows, Reading
-from refinery.errors import UserError, check_known, did_you_mean
+from refinery.data.splits import normalise_prompt
+from refinery.errors import RowError, UserError
 from refinery.models.replies import without_thinking
-from refinery.records import Example, digest
-from refinery.templates import same, variable
+from refinery.recipe.columns import ColumnChoice, choose_columns
+from refinery.recipe.options import RowOptions
+from refinery.records import Example
+from trainers.data import every_turn
 
 MIN_ROWS = 30
 """Fewer leave under 5 test rows and 3 validation rows."""
 MAX_BAD = 0.05
 """Share of unreadable rows up to which they are left out, each with its reason, and the file is not refused."""
-TEXTS, LABELS = ("text", "sentence", "message", "utterance"), ("label", "category", "intent", "class", "topic")
-"""Names in a classification file of two columns."""
+UNWANTED = "unwanted_answer"
+"""The reason of a row that its file marks as a bad example. It is not unreadable, however many there are."""
 SAMPLE, LONGEST = 5000, 16
 """Rows kept in memory: a random sample, and the longest."""
 
+Purpose = Literal["answers", "pairs", "documents"]
 
-@dataclass(frozen=True)
-class RowOptions:
-    """What the user said about the rows; None is for Refinery to decide."""
 
-    test: str | None = None
-    answers: str | None = None
-    prompt_column: str | None = None
-    answer_column: str | None = None
+@dataclass
+class Scan:
+    """One pass over a source."""
+
+    splits: Counter[str] = field(default_factory=Counter)
+    """Usable rows by split."""
+    answers: int = 0
+    """Assistant turns to learn in them."""
+    bad: Counter[str] = field(default_factory=Counter)
+    """Rows that are left out, by reason."""
+    first_bad: str = ""
+    remarks: Counter[str] = field(default_factory=Counter)
+    """Usable rows by what is left out of them, or looks wrong in them."""
+    sample: list[Example] = field(default_factory=list)
+    longest: list[Example] = field(default_factory=list)
+    prompts: set[int] = field(default_factory=set)
+    """Hashes."""
 
 
 @dataclass(frozen=True)
 class Rows:
     path: str
-    templates: dict[str, str]
-    """The keys `prompt` and `answer` of a source, where the columns do not have the usual names."""
-    count: int
-    """Usable rows."""
-    marked: Counter[str]
-    """Of them, those that a column assigns to validation or test."""
-    bad: Counter[str]
-    """Unreadable rows, by reason."""
+    options: RowOptions
+    columns: ColumnChoice
+    scan: Scan
+    purpose: Purpose
     sample: list[Example]
-    longest: list[Example]
+    """One for each answer that is learnt."""
+    evidence: Answers
     answers: Detected
     test: str | None
     """A file of test rows."""
@@ -67,120 +80,161 @@ class Rows:
     reasons: bool
     """Most answers begin with reasoning."""
     notes: list[str]
+    split: dict[str, float] = field(default_factory=dict)
+    """The value of the source's key."""
+    counts: Counter[str] = field(default_factory=Counter)
+    """Rows in each split."""
 
     @property
     def kind(self) -> AnswerKind:
         return self.answers.kind
 
     @property
-    def split(self) -> dict[str, float]:
-        """Validation and test rows stop growing where more would only cost time."""
-        if self.recall_only:
-            return {"train": 1.0}
-        shares = {"validation": min(0.1, 200 / self.count)} | (
-            {} if self.test else {"test": min(0.15, 500 / self.count)}
-        )
-        return {name: float(f"{share:.2g}") for name, share in shares.items()}
+    def count(self) -> int:
+        return self.scan.splits.total()
+
+    @property
+    def has_turns(self) -> bool:
+        """Whether some rows have several answers to learn."""
+        return self.purpose == "answers" and self.scan.answers > self.count
+
+    @property
+    def repeats_prompts(self) -> bool:
+        return len(self.scan.prompts) < self.count
 
     def count_in(self, split: str) -> int:
-        free = self.count - self.marked.total()
-        held_out = {name: round(share * free) for name, share in self.split.items() if name != "train"} | self.marked
-        return self.count - sum(held_out.values()) if split == "train" else held_out.get(split, 0)
+        return self.counts[split]
+
+    def count_trained_answers(self) -> int:
+        return round(self.counts["train"] * (self.scan.answers / self.count if self.has_turns else 1))
 
 
-def survey_rows(path: str, options: RowOptions) -> Rows:
-    """Raises UserError, in one line, for a file that is missing, empty, tiny, unlabelled or mixed."""
-    if options.answers is not None:
-        check_known("kind of answers", options.answers, ANSWER_KINDS)
-    templates = _find_templates(path, options)
-    splits, bad, sample, longest, prompts = _scan(path, templates)
-    count, notes = splits.total(), list[str]()
-    marked = Counter({name: rows for name, rows in splits.items() if name != "train"})
-    if count < MIN_ROWS:
-        raise UserError(f"{path}: {count} rows are too few to train, validate and test on; bring at least {MIN_ROWS}")
-    questions = ["\n".join(turn["content"] for turn in row.prompt) for row in sample]
-    answers = [without_thinking(row.answer).strip() or row.answer for row in sample]
-    reasons = sum(said != row.answer.strip() for said, row in zip(answers, sample, strict=True)) > len(sample) / 2
-    if len(set(answers)) == 1:
-        raise UserError(f"{path}: every row has the answer {answers[0][:40]!r}; name their column with --answer-column")
-    detected = _detect(path, questions, answers, options.answers)
-    test = options.test or _find_test_file(path, templates, notes)
-    in_train = sum(digest(row.prompt, 16) in prompts for row in _read_test_rows(test, templates)) if test else 0
-    recall_only = not test and not marked and detected.kind == "facts" and not can_hold_out_facts(questions, answers)
-    return Rows(
-        path, templates, count, marked, bad, sample, longest, detected, test, in_train, recall_only, reasons, notes
+def survey_rows(path: str, options: RowOptions, *, is_trained_on: bool = False) -> Rows:
+    """`is_trained_on`: a model has seen all the rows already. Raises UserError, in one line, for a file that is
+    missing, empty, tiny or unlabelled."""
+    choice = choose_columns(path, options)
+    scan = _scan(path, choice.keys)
+    if _has_reasoning_apart(choice, scan, options):
+        choice = replace(choice, keys=choice.keys | {"thinking": "keep"})
+        scan = _scan(path, choice.keys)
+    _check_usable(path, scan)
+    purpose: Purpose = "documents" if choice.document else "answers"
+    if not (is_trained_on or options.answer or options.answer_column or options.answers) and _are_pairs(scan.sample):
+        purpose = "pairs"
+    sample = every_turn(scan.sample)[-SAMPLE:] if purpose == "answers" else scan.sample
+    said = [without_thinking(row.answer).strip() or row.answer for row in sample]
+    if len(set(said)) == 1:
+        raise UserError(f"{path}: every row has the answer {said[0][:40]!r}; name their column with --answer-column")
+    evidence = Answers(["\n".join(turn["content"] for turn in row.prompt) for row in sample], said, choice.hint)
+    detected, notes = _detect(evidence, options.answers, purpose), list(choice.notes)
+    test = options.test or _find_test_file(path, choice.keys, notes)
+    tested = _read_test_rows(test, choice.keys) if test else []
+    in_train = sum(hash(normalise_prompt(row.prompt)) in scan.prompts for row in tested)
+    is_free = not (test or is_trained_on) and set(scan.splits) == {"train"}
+    recall_only = is_free and detected.kind == "facts" and (not detected.rule or not can_hold_out_facts(evidence))
+    reasons = sum(text != row.answer.strip() for text, row in zip(said, sample, strict=True)) > len(sample) / 2
+    return _split_rows(
+        Rows(
+            path,
+            options,
+            choice,
+            scan,
+            purpose,
+            sample,
+            evidence,
+            detected,
+            test,
+            in_train,
+            recall_only,
+            reasons,
+            notes,
+        )
     )
 
 
-def _find_templates(path: str, options: RowOptions) -> dict[str, str]:
-    if wrong := files.unreadable(Path(path)):
-        raise UserError(wrong)
-    present = files.columns(Path(path))
-    if not present:
-        raise UserError(f"{path}: there are no rows; each needs a prompt and an answer")
-    named = {"prompt": options.prompt_column, "answer": options.answer_column}
-    text, label = (next((each for each in present if same(each) in names), None) for names in (TEXTS, LABELS))
-    if len(present) == 2 and text and label and not any(named.values()):
-        named = {"prompt": text, "answer": label}
-    templates: dict[str, str] = {}
-    for key, column in named.items():
-        if column is not None and same(column) not in map(same, present):
-            there = did_you_mean(column, present) or f"; there are: {', '.join(present)}"
-            raise UserError(f'{path}: --{key}-column: no column "{column}"{there}')
-        templates |= {} if column is None else {key: f"{{{{ {variable(column)} }}}}"}
-    shape = columns.shape(tuple(present))
-    missing = [key for key in ("prompt", "answer") if not (shape.chat or getattr(shape, key) or key in templates)]
-    if missing and len(present) == 1:
-        raise UserError(f"{path}: the rows have no answers, only the column {present[0]}; add a column `answer`")
-    if missing:
-        cure = " ".join(f"--{key}-column NAME" for key in missing)
-        raise UserError(f"{path}: no column is known as the {' or '.join(missing)} ({', '.join(present)}); give {cure}")
-    return templates
-
-
-def _scan(
-    path: str, templates: dict[str, str]
-) -> tuple[Counter[str], Counter[str], list[Example], list[Example], set[str]]:
-    """Return (usable rows by the split that they are marked with, bad rows by reason, sample, longest rows, digests of
-    the prompts)."""
-    source = SourceSpec.model_validate({"path": path, "on_bad_row": "drop", "split": {"train": 1.0}, **templates})
-    count, bad, first_bad, draw = 0, Counter[str](), "", random.Random(0)
-    sample: list[Example] = []
+def _scan(path: str, keys: dict[str, str], split: dict[str, float] | None = None) -> Scan:
+    """Without `split`, only rows that a column marks are held out."""
+    settings = {"path": path, "on_bad_row": "drop", "split": {"seed": 0, **(split or {"train": 1.0})}, **keys}
+    scan, draw = Scan(), random.Random(0)
     longest: list[tuple[int, int, Example]] = []
-    splits, prompts = Counter[str](), set()
-    with Reading(source, path) as reading:
+    with Reading(SourceSpec.model_validate(settings), path) as reading:
         for outcome in reading.outcomes():
             if (row := outcome.example) is None:
-                bad[outcome.reason] += 1
-                first_bad = first_bad or f"{outcome.reason} at {outcome.detail}"
+                scan.bad[outcome.reason] += 1
+                if not scan.first_bad and outcome.reason != UNWANTED:
+                    scan.first_bad = f"{outcome.reason} at {outcome.detail}"
                 continue
-            count += 1
-            splits[row.split] += 1
-            prompts.add(digest(row.prompt, 16))
-            if len(sample) < SAMPLE:
-                sample.append(row)
+            scan.splits[row.split] += 1
+            scan.answers += len(every_turn([row])) if len(row.prompt) > 1 else 1
+            scan.remarks.update(re.findall(r"\w+(?: \(.*?\))?", outcome.detail))
+            scan.prompts.add(hash(normalise_prompt(row.prompt)))
+            count = scan.splits.total()
+            if len(scan.sample) < SAMPLE:
+                scan.sample.append(row)
             elif (slot := draw.randrange(count)) < SAMPLE:
-                sample[slot] = row
+                scan.sample[slot] = row
             size = len(row.answer) + sum(len(turn["content"]) for turn in row.prompt)
             (heapq.heappush if len(longest) < LONGEST else heapq.heappushpop)(longest, (size, count, row))
-    if bad.total() > MAX_BAD * (count + bad.total()):
-        share = f"{bad.total():,} of {count + bad.total():,} rows cannot be trained on"
-        raise UserError(f"{path}: {share} (the first: {first_bad}); give each a prompt and an answer, or remove it")
-    return splits, bad, sample, [row for _, _, row in longest], prompts
+    scan.longest = [row for _, _, row in longest]
+    return scan
 
 
-def _detect(path: str, prompts: list[str], answers: list[str], given: str | None) -> Detected:
+def _check_usable(path: str, scan: Scan) -> None:
+    count, bad = scan.splits.total(), scan.bad.total() - scan.bad[UNWANTED]
+    if bad > MAX_BAD * (count + bad):
+        share = f"{bad:,} of {count + bad:,} rows cannot be trained on (the first: {scan.first_bad})"
+        raise UserError(f"{path}: {share}; give each a prompt and an answer, or remove it")
+    if count < MIN_ROWS:
+        raise UserError(f"{path}: {count} rows are too few to train, validate and test on; bring at least {MIN_ROWS}")
+
+
+def _has_reasoning_apart(choice: ColumnChoice, scan: Scan, options: RowOptions) -> bool:
+    """A template of the user's says all that the answer holds."""
+    column = columns.shape(tuple(choice.names)).thought
+    is_own = column is not None and column not in (options.answer_column, options.prompt_column)
+    has_column = is_own and any(isinstance(row.meta.get(column or ""), str) for row in scan.sample)
+    return not options.answer and (has_column or "thoughts_left_out" in scan.remarks)
+
+
+def _are_pairs(sample: list[Example]) -> bool:
+    def has_rejected(row: Example) -> bool:
+        try:
+            return bool(pairs.rejected(row))
+        except RowError:
+            return False
+
+    return sum(map(has_rejected, sample[:200])) >= MOST * len(sample[:200])
+
+
+def _detect(evidence: Answers, given: str | None, purpose: Purpose) -> Detected:
+    if purpose != "answers":
+        return Detected("prose", None, f"they are {purpose}")
     for kind in ANSWER_KINDS:
         if kind == given:
-            return Detected(kind, rule_for(kind, answers), "--answers says so")
-    try:
-        return detect_kind(prompts, answers)
-    except MixedAnswers as error:
-        cure = "give each kind its own file, or take all as prose with --answers prose"
-        raise UserError(f"{path}: no one check fits these mixed answers ({error}); {cure}") from None
+            return Detected(kind, choose_rule(kind, evidence), "--answers says so")
+    return detect_kind(evidence)
 
 
-def _find_test_file(path: str, templates: dict[str, str], notes: list[str]) -> str | None:
+def _split_rows(rows: Rows) -> Rows:
+    """Validation and test rows stop growing where more would only cost time."""
+    if rows.recall_only:
+        return replace(rows, split={"train": 1.0}, counts=rows.scan.splits)
+    items = rows.scan.answers if rows.has_turns else rows.count
+    shares = {"validation": min(0.1, 200 / items)} | ({} if rows.test else {"test": min(0.15, 500 / items)})
+    shares = {name: float(f"{share:.2g}") for name, share in shares.items()}
+    split = shares | {"by_prompt": True}
+    if not rows.repeats_prompts and not rows.has_turns and set(rows.scan.splits) == {"train"}:
+        held = Counter({name: round(share * rows.count) for name, share in shares.items()})
+        return replace(rows, split=split, counts=held + Counter(train=rows.count - held.total()))
+    counts = _scan(rows.path, rows.columns.keys, split).splits
+    if all(counts[name] for name in ("train", *shares)):
+        return replace(rows, split=split, counts=counts)
+    note = f"Only {len(rows.scan.prompts):,} prompts differ, too few to hold some out: the test asks trained prompts."
+    counts = _scan(rows.path, rows.columns.keys, shares).splits
+    return replace(rows, split=shares, counts=counts, notes=[*rows.notes, note])
+
+
+def _find_test_file(path: str, keys: dict[str, str], notes: list[str]) -> str | None:
     """Return test.jsonl for train.jsonl, or bank_test.csv for bank_train.csv, if it exists and has usable rows."""
     read = files.files_of(Path(path))[0]
     if len(read) != 1:
@@ -190,16 +244,16 @@ def _find_test_file(path: str, templates: dict[str, str], notes: list[str]) -> s
     if beside == file or not beside.expanduser().is_file():
         return None
     try:
-        _read_test_rows(str(beside), templates)
+        _read_test_rows(str(beside), keys)
     except UserError as error:  # published test sets often have no answers
         notes.append(f"note: rows are held out, since the test file cannot be used: {error}")
         return None
     return str(beside)
 
 
-def _read_test_rows(path: str, templates: dict[str, str]) -> list[Example]:
+def _read_test_rows(path: str, keys: dict[str, str]) -> list[Example]:
     try:
-        with Reading(SourceSpec.model_validate({"path": path, **templates}), path) as reading:
+        with Reading(SourceSpec.model_validate({"path": path, **keys}), path) as reading:
             return [outcome.example for outcome in reading.outcomes() if outcome.example]
     except BadRows as error:  # a test leaves no row out
         raise UserError(f"{error.problem}; fix or remove them") from None

@@ -1,10 +1,11 @@
 """The parts that the generated specs share, each choice with its reason."""
 
-import textwrap
 from dataclasses import dataclass
 from typing import Any
 
+from refinery.checks.language import is_english
 from refinery.errors import UserError
+from refinery.models.encoder import MULTILINGUAL
 from refinery.recipe.cure import count_anchor_tokens
 from refinery.recipe.outline import Block, Entry, Variable
 from refinery.recipe.rows import Rows
@@ -18,6 +19,19 @@ CHECKS = {
     "boxed": "an answer is right if its last box holds the reference's",
     "tool_call": "an answer is right if it makes the same calls with the same arguments",
     "json": "an answer is right if it is the same JSON, in any order of keys",
+    "label": "an answer is right if it is the label, apart from case and a full stop",
+    "label_set": "an answer is right if it lists the same labels, in any order",
+    "rating": "an answer is right if it is within half a point",
+    "decision": "an answer is right if it comes to the same decision, whatever its reason",
+    "code": "an answer is right if it is the same apart from spacing; nothing is run",
+    "call_or_words": "a call is right if it is the same call, and words are right where the row has no call",
+    "own_kind": "each row is checked by the rule for its own kind, and prose by held-out loss",
+}
+PURPOSES = {
+    "pairs": "The rows are preference pairs: DPO learns from both answers, and the test asks which is likelier "
+    "(--answers prose learns the chosen ones alone).",
+    "documents": "The rows are documents without prompts: they are learnt as text (method cpt), and the test continues "
+    "held-out ones. To answer questions on them, a model needs the rows that `refinery init knowledge_qa` makes.",
 }
 MAX_TEST_ROWS = 500
 
@@ -34,12 +48,14 @@ class JudgeOptions:
             raise UserError("--judge-url needs --judge, the model's name at that server")
         if self.url and ("@" in self.url or "?" in self.url):
             raise UserError("--judge-url is written into the spec, so it takes no credentials; set OPENAI_API_KEY")
-        if self.model and (rows is None or rows.kind != "prose"):
+        if self.model and (rows is None or rows.answers.rule or rows.purpose != "answers"):
             raise UserError("--judge grades prose, and these answers have a rule; leave it out, or add --answers prose")
 
 
 def describe_check(rows: Rows, judge: JudgeOptions) -> str:
     """Say what the answers were taken for, and how they are checked."""
+    if rows.purpose in PURPOSES:
+        return PURPOSES[rows.purpose]
     how = CHECKS.get(rows.answers.rule or "") or (
         "a judge grades them"
         if judge.model
@@ -49,17 +65,10 @@ def describe_check(rows: Rows, judge: JudgeOptions) -> str:
     return f"The answers are treated as {rows.kind}, since {rows.answers.reason}: {how}."
 
 
-def describe_rows(rows: Rows, judge: JudgeOptions) -> list[str]:
-    """Return what to tell the user before the model is fetched. A row as it was read shows a wrong column at once."""
-    row = rows.sample[0]
-    prompt, answer = (textwrap.shorten(text, 200, placeholder=" …") for text in (row.prompt[-1]["content"], row.answer))
-    lines = [f"{rows.count:,} rows, such as: {prompt} → {answer}", describe_check(rows, judge), *rows.notes]
-    if rows.recall_only:
-        lines.append(
-            "Each row has a fact of its own, so all are trained on and the test asks them again; --test FILE gives "
-            "other wordings, and --answers labels holds rows out."
-        )
-    return lines
+def choose_encoder(rows: Rows) -> dict[str, str]:
+    """Return the key `encoder`, unless the default, which reads English alone, will do."""
+    fits_default = rows.kind == "code" or is_english(rows.evidence.texts)
+    return {} if fits_default else {"encoder": MULTILINGUAL}
 
 
 def choose_max_length(settings: Settings) -> int:
@@ -83,19 +92,20 @@ def outline_models(model: str, settings: Settings, judge: JudgeOptions, **others
 
 
 def outline_source(rows: Rows) -> Block:
-    source = Block(path=Entry(rows.path, f"{rows.count:,} rows"), **rows.templates)
-    if rows.bad:
-        reasons = ", ".join(f"{reason} {count:,}" for reason, count in rows.bad.most_common())
-        source["on_bad_row"] = Entry("drop", f"{rows.bad.total():,} rows are left out ({reasons})")
+    source = Block(path=Entry(rows.path, f"{rows.count:,} rows"), **rows.columns.keys)
+    if bad := rows.scan.bad:
+        reasons = ", ".join(f"{reason} {count:,}" for reason, count in bad.most_common())
+        source["on_bad_row"] = Entry("drop", f"{bad.total():,} rows are left out ({reasons})")
     reason = f"{rows.count_in('validation')} rows choose settings"
     reason += f"; the test is {rows.test}" if rows.test else f", {rows.count_in('test')} others are the test"
+    reason += "; rows with one prompt stay together" if rows.split.get("by_prompt") else ""
     if rows.recall_only:
         reason = "each row has a fact of its own, so a held-out one could be neither learnt nor answered"
     source["split"] = Entry(rows.split, reason)
     return Block(source=source)
 
 
-def outline_defaults(settings: Settings) -> Block:
+def outline_defaults(rows: Rows | None, settings: Settings) -> Block:
     """The settings that all methods share, without the number of steps."""
     fits = f"training takes about {settings.memory / 2**30:.1f} of {settings.machine}"
     defaults = Block(
@@ -103,16 +113,23 @@ def outline_defaults(settings: Settings) -> Block:
         batch_size=Entry(settings.batch_size, fits),
         max_length=Entry(choose_max_length(settings), "longer rows would be left out, and counted"),
     )
+    if rows and rows.has_turns:
+        defaults["turns"] = Entry("all", "every answer of a dialogue is learnt")
     if settings.lora:
         defaults["lora"] = Entry(settings.lora, "all weights would not fit")
     return Block(train=Block(defaults=defaults))
+
+
+def get_validation_rule(rows: Rows) -> str | None:
+    """The loss also covers the prose among mixed answers."""
+    return None if rows.answers.rule == "own_kind" else rows.answers.rule
 
 
 def outline_validation(rows: Rows | None, judge: JudgeOptions) -> Block:
     """The keys of `train.select` that say how validation rows are scored."""
     if rows is None:
         return Block()
-    rule = rows.answers.rule
+    rule = get_validation_rule(rows)
     return Block(train=Block(select=Block(check=rule) if rule else Block(by="judge" if judge.model else "loss")))
 
 
@@ -124,21 +141,39 @@ def outline_evaluation(rows: Rows | None, settings: Settings, judge: JudgeOption
     return Block(evaluate=evaluate)
 
 
+def _choose_measures(rows: Rows, judge: JudgeOptions) -> dict[str, str]:
+    """Return the `check` of each domain benchmark, by the end of its name."""
+    if rows.purpose == "pairs":
+        return {"_preference": "preference"}
+    if rule := rows.answers.rule:
+        return {"": rule, "_loss": "loss"} if rule in ("own_kind", "call_or_words") else {"": rule}
+    return {"_judged": "judge"} if judge.model else {"_similarity": "similarity", "_loss": "loss"}
+
+
+def _choose_items(rows: Rows, measures: dict[str, str]) -> dict[str, Any]:
+    """Return the keys that say how rows become test items. Two labels for one text are noise, not both right."""
+    keys: dict[str, Any] = {"turns": "all"} if rows.has_turns else {}
+    if rows.repeats_prompts and rows.purpose == "answers" and rows.kind not in ("labels", "decisions"):
+        keys["merge_prompts"] = True
+    keys |= {"references": rows.columns.references} if rows.columns.references else {}
+    return keys | (choose_encoder(rows) if "_similarity" in measures else {})
+
+
 def _outline_domain_test(rows: Rows, settings: Settings, judge: JudgeOptions) -> Block:
-    rule, stem, evaluate = rows.answers.rule, "heldout", Block()
-    measures = {"": rule} if rule else {"_judged": "judge"} if judge.model else {"_similarity": "similarity"}
-    measures |= {} if rule or judge.model else {"_loss": "loss"}
+    measures, stem = _choose_measures(rows, judge), "heldout"
+    items = _choose_items(rows, measures)
+    evaluate = Block({} if rows.recall_only else items)
     if rows.test or rows.recall_only:
         stem, comment = "recall", "This asks training rows again. For other wordings, give a file with --test."
         if rows.test:
             stem, comment = "test", f"{rows.test_in_train:,} of its prompts are among the training rows too."
-        file = {"path": rows.test or rows.path, **rows.templates}
+        file = {"path": rows.test or rows.path, **rows.columns.keys, **items}
         limit = {} if rows.test else {"limit": MAX_TEST_ROWS}
         own = Block({stem + suffix: {**file, "check": check, **limit} for suffix, check in measures.items()})
         evaluate["own"] = Entry(own, comment if rows.recall_only or rows.test_in_train else "")
-    elif rule:
-        evaluate["check"] = rule
+    elif rows.answers.rule:
+        evaluate["check"] = rows.answers.rule
     evaluate["domain"] = Entry([stem + suffix for suffix in measures], describe_check(rows, judge))
     tokens = max(settings.answer_tokens, 96 if settings.tier == "lab" else 0)
-    evaluate["max_tokens"] = Entry(tokens, "room for 95% of the references, and a quarter more")
+    evaluate["max_tokens"] = Entry(tokens, "room for 95% of the answers that are learnt, and a quarter more")
     return evaluate

@@ -1,18 +1,21 @@
 """Training settings for a model and its rows. Downloads the model's small files, and no weights."""
 
 import math
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
+from statistics import fmean
 from typing import Any, Literal
 
 from refinery.errors import UserError
 from refinery.lab import MODELS
 from refinery.models import weights
 from refinery.models.local.devices import Machine
+from refinery.models.quiet import quiet
 from refinery.models.replies import THOUGHTS
 from refinery.models.tokens import context_of, switch
 from refinery.recipe.rows import Rows
 from refinery.records import Example
 from refinery.spec.spec import Spec
+from refinery.templates import render
 from trainers import data
 from trainers.memory_estimate import load_shapes
 
@@ -25,6 +28,10 @@ the usual 1e-5 to 2e-5 at 7B, and the lab's 1e-3 at 1M."""
 LORA_FACTOR, MAX_RATE = 10, 1e-3
 """Adapters take about ten times the rate of full fine-tuning."""
 MAX_LENGTH = 8192
+DOCUMENT_TOKENS = 1024
+"""Longer documents continue in further rows."""
+TOKENISED = 500
+"""Rows whose lengths stand for all."""
 REASONING_TOKENS = 1024
 """Added to every token limit for a model that always reasons before it answers."""
 
@@ -58,6 +65,10 @@ class Settings:
     longest_row: int
     answer_tokens: int
     """Token limit of an answer to a domain prompt."""
+    rewrite_tokens: int
+    """Token limit of a rewrite, which is often much longer than its reference."""
+    too_long: int
+    """Rows with more than `context` tokens, estimated from a sample."""
     rows: data.Prepared = field(repr=False)
     """A sample and the longest rows, tokenised."""
     lora: Any = None
@@ -88,13 +99,12 @@ def choose_batch_size(rows: int) -> int:
     return 8 if rows < 2000 else 16 if rows < 20_000 else 32
 
 
-def choose_epochs(rows: Rows, parameters: int, batch_size: int) -> float:
+def choose_epochs(rows: Rows, count: int, parameters: int, batch_size: int) -> float:
     """Enough for a minimum number of steps, which small models need more of. A fact must be seen more often than a
-    format, and prose is soon learnt by heart."""
-    count = rows.count_in("train")
+    format, and prose is soon learnt by heart. `count`: samples in one epoch."""
     slowness = max(1.0, (REFERENCE_SIZE / parameters) ** (1 / 3))
     least = 10 if rows.recall_only else 5 if rows.kind == "facts" else 2 if count < 10_000 else 1
-    most = slowness * (3 if rows.kind in ("prose", "numbers") else 10)
+    most = slowness * (3 if rows.kind in ("prose", "numbers", "translations", "decisions") else 10)
     for_steps = min(most, REFERENCE_STEPS * slowness * batch_size / count)
     return max(least, round(2 * for_steps) / 2)
 
@@ -117,14 +127,14 @@ def load_base(spec: Spec) -> BaseShapes:
     return BaseShapes(spec.model, tokenizer, skeleton, spec.chat_template_kwargs)
 
 
-def choose_settings(base: BaseShapes, rows: Rows | None, machine: Machine, defaults: dict[str, Any]) -> Settings:
-    """`defaults`: what the user has set of `train.defaults`."""
+def choose_settings(
+    base: BaseShapes, rows: Rows | None, machine: Machine, defaults: dict[str, Any], *, rewrites: bool
+) -> Settings:
+    """`defaults`: what the user has set of `train.defaults`. `rewrites`: the model learns rewritten answers."""
     tokenizer, parameters = base.tokenizer, base.skeleton.num_parameters()
-    examples = (
-        [*rows.sample[:500], *rows.longest] if rows else [Example("", [{"role": "user", "content": "?"}], ".", ".")]
-    )
+    sample = _thin_out(rows.sample) if rows else [Example("", [{"role": "user", "content": "?"}], ".", ".")]
     template = tokenizer.get_chat_template()
-    plain_rows = not any(THOUGHTS.search(row.answer) for row in examples)
+    plain_rows = not any(THOUGHTS.search(row.answer) for row in sample)
     switches = {"enable_thinking": False} if "enable_thinking" in template and plain_rows else {}
     switches |= base.chat_template_kwargs
     switch(tokenizer, switches, f"model {base.name}")
@@ -133,14 +143,15 @@ def choose_settings(base: BaseShapes, rows: Rows | None, machine: Machine, defau
 
     limit = defaults.get("max_length", MAX_LENGTH)
     context = min(context_of(base.skeleton.config) or limit, limit)
-    prepared = data.prepare(examples, tokenizer, max_length=context)
-    answers = sorted(len(row.answer) for row in prepared.rows)
+    lengths = _measure_rows(rows, sample, tokenizer, context)
     least_tokens = {"facts": 32, "numbers": 128}.get(rows.kind, 16) if rows else 16
-    answer_tokens = max(least_tokens, round_up(1.25 * answers[len(answers) * 95 // 100], 16)) + reasoning
+    answer_tokens = max(least_tokens, round_up(1.25 * lengths.answer, 16)) + reasoning
+    rewrite_tokens = max(answer_tokens, round_up(2.5 * lengths.answer + 32, 16) + reasoning)
+    answer_tokens = rewrite_tokens if rewrites else answer_tokens
 
-    count = rows.count_in("train") if rows else 0
+    prepared, count = lengths.prepared, round(lengths.samples)
     batch_size = defaults.get("batch_size") or choose_batch_size(count)
-    epochs = choose_epochs(rows, parameters, batch_size) if rows else 1
+    epochs = choose_epochs(rows, count, parameters, batch_size) if rows else 1
     return Settings(
         machine=machine,
         tier="lab" if base.name in MODELS else "cpu" if machine.device == "cpu" else "gpu",
@@ -154,8 +165,52 @@ def choose_settings(base: BaseShapes, rows: Rows | None, machine: Machine, defau
         context=context,
         longest_row=max(max(row.tokens, len(row.prompt) + answer_tokens) for row in prepared.rows),
         answer_tokens=min(answer_tokens, context // 2),
+        rewrite_tokens=min(rewrite_tokens, context // 2),
+        too_long=lengths.too_long,
         rows=prepared,
     )
+
+
+@dataclass(frozen=True)
+class _Lengths:
+    prepared: data.Prepared
+    answer: int
+    """Tokens that 95% of the answers stay within."""
+    samples: float
+    """Training samples in one epoch."""
+    too_long: int
+
+
+def _thin_out(sample: list[Example]) -> list[Example]:
+    """A file may be sorted, so its first rows will not do."""
+    return sample[:: math.ceil(len(sample) / TOKENISED)]
+
+
+def _measure_rows(rows: Rows | None, sample: list[Example], tokenizer: Any, context: int) -> _Lengths:
+    """Raises UserError if no row fits the context."""
+    longest = [replace(row, id="longest") for row in rows.scan.longest] if rows else []
+    try:
+        prepared = data.prepare([*sample, *longest], tokenizer, max_length=context)
+    except UserError as error:
+        if not rows or "too_long" not in str(error):
+            raise
+        cure = "shorten them, or take a model with a longer context and `--set train.defaults.max_length=N`"
+        raise UserError(f"{rows.path}: the rows are longer than {context:,} tokens; {cure}") from None
+    fitting = [row for row in prepared.rows if row.id != "longest"] or prepared.rows
+    answer = sorted(len(row.answer) for row in fitting)[len(fitting) * 95 // 100]
+    if rows is None:
+        return _Lengths(prepared, answer, 0, 0)
+    if rows.columns.document:
+        length = min(context, DOCUMENT_TOKENS)
+        texts = [render(rows.columns.document, row.fields()) for row in sample]
+        with quiet():  # the tokenizer warns of texts that are longer than the context
+            sizes = [len(ids) + 1 for ids in tokenizer(texts)["input_ids"]]
+        pieces = [data.Row("", [], [0] * min(size, length), []) for size in sizes]
+        samples = rows.count_in("train") * fmean(math.ceil(size / length) for size in sizes)
+        return _Lengths(replace(prepared, rows=pieces), answer, samples, 0)
+    share, longest_left_out = min(1, len(fitting) / len(sample)), len(longest) + len(fitting) - len(prepared.rows)
+    too_long = max(round((1 - share) * rows.count), longest_left_out) if prepared.dropped["too_long"] else 0
+    return _Lengths(prepared, answer, max(1, share * rows.count_trained_answers()), too_long)
 
 
 def round_up(value: float, step: int) -> int:

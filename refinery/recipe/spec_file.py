@@ -2,39 +2,74 @@
 
 import re
 import shlex
+from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import Any
 
+from refinery.data import files
 from refinery.errors import UserError
 from refinery.recipe.outline import Block, render_yaml
-from refinery.spec.load import checked
+from refinery.records import digest, file_digest
+from refinery.spec.load import checked, load_spec
+from refinery.spec.spec import Spec
 from refinery.spec.yaml import parse, read_text
 
 WRITTEN_BY = "# Written by: "
+WRITTEN_FOR = "# Digest of the rows that its settings were chosen for: "
 
 
 def format_command(*words: str, **options: Any) -> str:
     """Return the command line that writes a spec; options that are None are left out."""
-    given = [(f"--{name.replace('_', '-')}", str(value)) for name, value in options.items() if value is not None]
+    given = [_format_option(name.replace("_", "-"), value) for name, value in options.items() if value is not None]
     command = shlex.join(["refinery", *words, *(word for pair in given for word in pair)])
     return "".join(char if char.isprintable() else "?" for char in command)
+
+
+def _format_option(name: str, value: Any) -> list[str]:
+    if isinstance(value, bool):
+        return [f"--{name}" if value else f"--no-{name}"]
+    return [f"--{name}", str(value)]
+
+
+def _read_header(path: Path, lead: str) -> str | None:
+    return next((line.removeprefix(lead) for line in read_text(path).splitlines() if line.startswith(lead)), None)
 
 
 def is_written(path: Path, command: str, cure: str) -> bool:
     """Whether `command` has written this spec before. Raises UserError if the file is another's."""
     if not path.exists():
         return False
-    lines = read_text(path).splitlines()
-    earlier = next((line.removeprefix(WRITTEN_BY) for line in lines if line.startswith(WRITTEN_BY)), None)
+    earlier = _read_header(path, WRITTEN_BY)
     if earlier != command:
         by = f", written by `{earlier}`" if earlier else ""
         raise UserError(f"{path} exists{by}, and is never overwritten; edit it and run it, or {cure}")
     return True
 
 
-def write_spec(path: Path, command: str, outline: Block) -> None:
-    """Check the spec, then write it whole or not at all."""
+def load_written(path: Path, overrides: Sequence[str], log: Callable[[str], None]) -> Spec:
+    log(f"{path} is there already, and is used as it is; delete it to have its settings chosen again")
+    spec = load_spec(path, overrides)
+    warn_of_changed_rows(spec, log)
+    return spec
+
+
+def warn_of_changed_rows(spec: Spec, log: Callable[[str], None]) -> None:
+    """Say so if Refinery wrote this spec for other rows than it now reads."""
+    rows = spec.source.path if spec.source else None
+    earlier = _read_header(spec._file, WRITTEN_FOR) if rows and spec._file and spec._file.is_file() else None
+    if rows and earlier and earlier != _digest_rows(rows):
+        cure = f"delete {spec._file} and repeat the command at its top to choose them again"
+        log(f"warning: {rows} has changed since the check, split and epochs in {spec._file} were chosen; {cure}")
+
+
+def _digest_rows(rows: str) -> str:
+    return digest([file_digest(file) for file in files.files_of(Path(rows))[0]], 12)
+
+
+def write_spec(path: Path, command: str, outline: Block, rows: str | None) -> None:
+    """Check the spec, then write it whole or not at all. `rows`: the path of its source."""
     head = [f"# Run: {format_command('run', str(path))}", f"{WRITTEN_BY}{command}"]
+    head += [f"{WRITTEN_FOR}{_digest_rows(rows)}"] if rows else []
     text = "\n".join(
         [*head, "# Edit it and run it again: what is finished and unchanged is kept.", render_yaml(outline)]
     )

@@ -2,7 +2,7 @@
 
 import re
 
-from refinery.checks.answer_kinds import SHORT_WORDS, MixedAnswers, detect_kind
+from refinery.checks.answer_kinds import SHORT_WORDS, Answers, detect_kind
 from refinery.checks.words import count
 from refinery.data.files import PEEK
 from refinery.data.notes import named_in, source_notes
@@ -63,11 +63,9 @@ def _heldout_notes(spec: Spec) -> list[str]:
         rows = [outcome.example for outcome in outcomes if outcome.example]
         if sum(count(row.answer) <= SHORT_WORDS for row in rows) > len(rows) / 2:
             return []
-        rule = detect_kind([row.question for row in rows], [row.answer for row in rows]).rule
+        rule = detect_kind(Answers([row.question for row in rows], [row.answer for row in rows])).rule
     except UserError:  # reported when the source is read
         return []
-    except MixedAnswers:
-        rule = None
     if rule and rule != "contains":
         return [f"{note}; these answers suit `check: {rule}` under evaluate"]
     return [f"{note}; evaluate.check names another rule (number, last_word, ...); {cure}"]
