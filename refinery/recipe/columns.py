@@ -139,8 +139,6 @@ def choose_columns(path: str, options: RowOptions) -> ColumnChoice:
 
 
 def _find_layout(path: str, options: RowOptions) -> Layout:
-    if wrong := files.absent(Path(path)):
-        raise UserError(wrong)
     is_text = re.search(r"\.(?:txt|md|text)(?:\.\w{2,3})?$", path, re.IGNORECASE) is not None
     if wrong := files.unreadable(Path(path)):
         if is_text and not files.unreadable(Path(path), layout="text"):
