@@ -2,7 +2,7 @@
 
     python -m tests.bench.forgetting bank:anchored:0 facts:raft:2    # pieces: DOMAIN:METHOD:SEED
     python -m tests.bench.forgetting --all --minutes 60              # begins missing pieces for an hour
-    python -m tests.bench.forgetting --tables                        # the page and the chart, from stored results
+    python -m tests.bench.forgetting --tables                        # the page, from stored results
 
 A piece resumes after any stop. Its per-item scores go into results/forgetting/; pieces of different domains or seeds
 can run side by side. Run it from a folder that may hold `runs`.

@@ -1,4 +1,4 @@
-"""The tables and the chart of tests/bench/forgetting.py, from its stored per-item scores."""
+"""The tables of tests/bench/forgetting.py, from its stored per-item scores."""
 
 import json
 import re
@@ -13,7 +13,7 @@ from reports import numbers
 from tests.bench.forgetting import PIECES, RESULTS
 
 ROOT = Path(__file__).parents[2]
-CHART, PAGE = ROOT / "docs" / "forgetting.png", ROOT / "docs" / "results.md"
+PAGE = ROOT / "docs" / "results.md"
 TITLES = {
     "bank": "Banking77 topics",
     "facts": "ParaRel facts",
@@ -23,7 +23,7 @@ TITLES = {
 NAMES = {
     BASE: "base",
     "sft": "plain SFT",
-    "anchored": "the default recipe",
+    "anchored": "anchored",
     "raft": "RAFT",
     "sft_refined": "SFT on refined rows",
     "replay": "replay",
@@ -84,29 +84,6 @@ def full_table(results, methods):
     return markdown([*head, "lost writing recovered", "seeds", "steps"], rows)
 
 
-def draw_chart(compared):
-    from matplotlib.figure import Figure
-
-    figure = Figure(figsize=(9, 2.5), dpi=110, layout="constrained")
-    for axes, domain in zip(figure.subplots(1, 2), ("bank", "facts"), strict=True):
-        methods = compared[domain][1]
-        names = [name for name in NAMES if name == BASE or name in methods]
-        for shift, label, colour in ((-0.19, "the new task", "#0072b2"), (0.19, "free writing", "#e69f00")):
-            for row, name in enumerate(names):
-                method = methods["sft" if name == BASE else name]
-                effect = method.domain["domain"] if shift < 0 else method.general["free_writing"]
-                score = effect.base if name == BASE else effect.score
-                value, low, high = (100 * min(1, max(0, each)) for each in (score.value, score.low, score.high))
-                bar = {"color": colour, "label": label if name == BASE else None, "error_kw": {"linewidth": 0.8}}
-                axes.barh(row + shift, value, 0.36, xerr=[[value - low], [high - value]], **bar)
-        axes.set(xlim=(0, 100), title=TITLES[domain], xlabel="% of items passed, with 95% intervals")
-        axes.set_yticks(range(len(names)), [NAMES[name] for name in names])
-        axes.spines[["top", "right"]].set_visible(False)
-        axes.invert_yaxis()
-    figure.legend(*axes.get_legend_handles_labels(), loc="outside upper center", ncols=2, frameon=False)
-    figure.savefig(CHART, metadata={"Software": None})
-
-
 def format_tables():
     return "\n\n".join(f"**{TITLES[domain]}**\n\n{full_table(*each)}" for domain, each in compare_all().items())
 
@@ -114,4 +91,3 @@ def format_tables():
 def write_tables():
     marked = re.compile(r"(?<=<!-- measured -->\n).*?(?=<!-- end -->)", re.DOTALL)
     PAGE.write_text(marked.sub(lambda _: f"\n{format_tables()}\n\n", PAGE.read_text("utf-8")), "utf-8")
-    draw_chart(compare_all())
