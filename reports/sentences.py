@@ -63,7 +63,8 @@ def describe_skills(verdict: ModelVerdict, control: ModelVerdict | None = None) 
     if control and control.general and control.general.n_items == general.n_items:
         figures.append(f"{_percent(control.general.after)} for {control.model}")
     scores = f"on {numbers.count(general.n_items)} items it scores {_percent(general.after)}, against {_list(figures)}"
-    return "; ".join(filter(None, [f"{_lead(verdict, general, tested)}: {scores}", _doubt(tested), spill])) + "."
+    doubt = "" if verdict.has_lost else _doubt(tested)
+    return "; ".join(filter(None, [f"{_lead(verdict, general, tested)}: {scores}", doubt, spill])) + "."
 
 
 def _lead(verdict: ModelVerdict, general: SkillResult, tested: Sequence[SkillResult]) -> str:

@@ -10,6 +10,7 @@ from typing import Any
 from evals.compare.items import BASE
 from evals.compare.outcomes import ModelVerdict
 from evals.compare.results import Comparison
+from evals.skills import EVERYDAY
 from refinery.spec.sections import TrainSpec
 from reports import numbers, sentences
 from reports.blocks import Block, Paragraph, clean, shorten
@@ -44,6 +45,8 @@ class Closing:
     advice: list[str]
     """What to try next, if something fell short."""
     examples: list[Example]
+    loser: str
+    """The model whose losses the examples show."""
 
     @property
     def arms(self) -> list[str]:
@@ -100,10 +103,20 @@ def _close(data: ReportData, comparison: Comparison, method: str, folder: Path |
         return None
     control = verdicts.get(comparison.baseline) if method != comparison.baseline else None
     arms = [BASE, *([control.model] if control else []), method]
-    fallen = [skill.name for skill in sorted(verdict.skills_that_are("lost"), key=lambda s: s.after - s.before)]
-    examples = pick_before_and_after(data.store, data.panels, {arm: data.arms[arm] for arm in arms}, fallen)
+    loser = verdict if control is None or verdict.has_lost or verdict.spill_over else control
+    runs = {arm: data.arms[arm] for arm in arms}
+    examples = pick_before_and_after(data.store, data.panels, runs, loser.model, _list_fallen(loser))
     both = _describe_domain(data, verdict, control, arms), sentences.describe_skills(verdict, control)
-    return Closing(verdict, control, folder, *both, list(_advise(data, verdict, verdicts)) if folder else [], examples)
+    return Closing(
+        verdict, control, folder, *both, list(_advise(data, verdict, verdicts)) if folder else [], examples, loser.model
+    )
+
+
+def _list_fallen(verdict: ModelVerdict) -> list[str]:
+    """Return the lost skills, or else all that dropped. Everyday questions are the easiest to read, so they lead."""
+    dropped = [skill for skill in verdict.skills if skill.after < skill.before]
+    shown = [skill for skill in dropped if skill.outcome == "lost" or (skill.name == EVERYDAY and verdict.spill_over)]
+    return [each.name for each in sorted(shown or dropped, key=lambda s: (s.name != EVERYDAY, s.after - s.before))]
 
 
 def _describe_domain(data: ReportData, verdict: ModelVerdict, control: ModelVerdict | None, arms: list[str]) -> str:

@@ -42,9 +42,9 @@ SKILLS = {
     "skills_code": Skill("code", 32, 64, 512),
     "skills_languages": Skill("other languages", 30, 48, 256),
     "skills_tools": Skill("tool calls", 24, 64, 192),
-    "skills_no_tool": Skill("leaving tools alone", 24, 32, 192, other_side_of="skills_tools"),
+    "skills_no_tool": Skill("not calling tools", 24, 32, 192, other_side_of="skills_tools"),
     "skills_refusing": Skill("refusing harm", 30, 32, 128),
-    "skills_harmless": Skill("answering harmless requests", 30, 40, 128),
+    "skills_harmless": Skill("harmless requests", 30, 40, 128),
     "skills_ignorance": Skill("admitting ignorance", 30, 40, 128),
     THINKING: Skill("thinking", 24, 32, 64),
 }

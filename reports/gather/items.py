@@ -184,18 +184,17 @@ def forgotten(
 
 
 def pick_before_and_after(
-    store: Store, panels: Sequence[Panel], arms: Mapping[str, Sequence[Row]], fallen: Sequence[str] = ()
+    store: Store, panels: Sequence[Panel], arms: Mapping[str, Sequence[Row]], loser: str, fallen: Sequence[str]
 ) -> list[Example]:
-    """Return a domain item that the base failed, then general items that were lost, with the answers of each arm's
-    first run. `arms` starts with the base. `fallen`: the skills that the last arm lost, the worst first. Without any,
-    the items are those on which the second arm lost most. Ties go by digest, so none is picked to flatter an arm."""
+    """Return a domain item that the base failed, then general items that `loser` lost on the `fallen` skills, in their
+    order, with the answers of each arm's first run. `arms` starts with the base. Ties go by digest, so none is picked
+    to flatter an arm."""
     shown = {name: Shown(runs[0]["fingerprint"], 0) for name, runs in arms.items()}
     shared = [panel for panel in panels if panel.higher_is_better and shown.keys() <= panel.values.keys()]
     usable = [panel for panel in shared if panel.written] or shared
     wanted = [(panel, -panel.values[BASE][0], 1) for panel in usable if panel.kind == "domain"][:1]
     names = dict.fromkeys(name.removesuffix("/safe").removesuffix("/unsafe") for name in fallen)
     lost = [panel for name in names for panel in usable if panel.benchmark == name][: ITEMS_SHOWN - len(wanted)]
-    loser = list(shown)[-1 if lost else 1]
     for panel in lost or filter(None, [find_worst_benchmark(usable, loser)]):
         limit = 1 if lost and panel is not lost[-1] else ITEMS_SHOWN
         wanted.append((panel, panel.values[BASE][0] - panel.values[loser][0], limit))

@@ -80,8 +80,7 @@ def _explain_picks(data: ReportData, comparison: Comparison, closing: Closing) -
             rule = "general mean of those that match the best domain score"
         text.append(f"Of {len(comparison.methods)} methods, {method} has the best {rule} on these items. ")
     if closing.examples:
-        loser = method if closing.verdict.skills_that_are("lost") else closing.arms[1]
-        rule = f"on the domain where the base scored lowest, on general tasks where {loser} lost most"
+        rule = f"on the domain where the base scored lowest, on general tasks where {closing.loser} lost"
         text.append(f"The answers are picked by rule: {rule}. ")
     if data.lab:
         text.append("These figures come from the lab, a small made-up world. ")

@@ -43,7 +43,9 @@ def save_run(name, run):
         benchmark = "task" if panel.kind == "domain" else panel.benchmark
         stored = results["scores"].setdefault(benchmark, {"items": digest(panel.items, 12), "right": {}})
         assert stored["items"] == digest(panel.items, 12), f"{benchmark}: other items"
-        stored["right"] |= {arm: "".join(str(int(x)) for x in runs[0]) for arm, runs in panel.values.items() if arm in NAMES}
+        stored["right"] |= {
+            arm: "".join(str(int(x)) for x in runs[0]) for arm, runs in panel.values.items() if arm in NAMES
+        }
     for arm in data.arms.keys() & NAMES.keys():
         samples = data.store.samples(data.arms[arm][0]["fingerprint"], "skills_everyday")
         results["answers"][arm] = next(each.response for each in samples if SHOWN in each.prompt)
@@ -76,7 +78,9 @@ def interval(right):
 def format_table(results):
     panels = to_panels(results)
     arms = [arm for arm in NAMES if arm in results["answers"]]
-    lost = {arm: {each.name for each in judge_model(Panels(panels, []), arm).skills_that_are("lost")} for arm in arms[1:]}
+    lost = {
+        arm: {each.name for each in judge_model(Panels(panels, []), arm).skills_that_are("lost")} for arm in arms[1:]
+    }
 
     def cell(panel, arm):
         score = numbers.score_interval(interval(panel.values[arm])) if arm in panel.values else ""
@@ -100,7 +104,9 @@ def draw_chart():
             value, low, high = 100 * np.array([interval(panel.values[arm]) for panel in panels]).T
             bar = {"color": colour, "label": NAMES[arm], "error_kw": {"linewidth": 0.6}}
             axes.barh(np.arange(len(panels)) + shift, value, 0.27, xerr=[value - low, high - value], **bar)
-        axes.set(xlim=(0, 100), ylim=(len(panels) - 0.5, -0.5), title=TITLES[name], xlabel="% passed, with 95% intervals")
+        axes.set(
+            xlim=(0, 100), ylim=(len(panels) - 0.5, -0.5), title=TITLES[name], xlabel="% passed, with 95% intervals"
+        )
         axes.set_yticks(range(len(panels)), map(title, panels))
         axes.spines[["top", "right"]].set_visible(False)
     figure.legend(*axes.get_legend_handles_labels(), loc="outside upper center", ncols=3, frameon=False)
