@@ -117,6 +117,7 @@ def evaluate(
             raise UserError(message)
     if SUITE in evaluation["general"] and not served:
         evaluation["skill_items"] = _size_suite(base)
+        set_ = ["evaluate.movement=0", *set_]  # the verdict does not use it, and on a CPU it takes minutes
     spec = {"name": _name(folder.name), "model": base, "checkpoints": checkpoints}
     spec |= {"evaluate": {key: value for key, value in evaluation.items() if value}}
     spec |= {"store": str(folder / "refinery.duckdb")}
