@@ -12,6 +12,7 @@ from pathlib import Path
 from typing import Any
 
 from refinery.errors import UserError
+from refinery.models.files.asking import ASKING_FILE
 from refinery.models.files.modelfile import is_generated_modelfile, write_modelfile
 from trainers.folder import CONFIGURATION, MANIFEST, STATE, read_json
 
@@ -46,7 +47,7 @@ def deliver_checkpoint(checkpoint: Path, folder: Path) -> None:
     if earlier:
         for added in folder.iterdir():  # a converted file of the earlier weights would pass for one of these
             delivered = (checkpoint.with_name(earlier["fingerprint"]) / added.name).exists()
-            if not delivered and not is_generated_modelfile(added):
+            if not delivered and not is_generated_modelfile(added) and added.name != ASKING_FILE:
                 shutil.rmtree(partial)
                 raise UserError(f"{folder}: other weights are chosen now, but {added.name} was added; move it away")
         folder.rename(replaced)

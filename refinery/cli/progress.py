@@ -17,6 +17,7 @@ from rich.text import Text
 from refinery import old_names
 from refinery.cli.printing import TextConsole, console, print_wide_table
 from refinery.errors.terminal import printable, wrap_prose
+from refinery.models.files.asking import describe_asking
 from refinery.pipeline import progress
 
 if TYPE_CHECKING:
@@ -103,6 +104,8 @@ def show_report(spec: Spec, data: Sequence[ReportData], files: Sequence[tuple[st
         _show_matrix(out, spec)
     elif closing:
         _show_closing(out, closing)
+        for line in describe_asking(spec.source if closing.folder else None):
+            out.print(printable(line), markup=False, highlight=False, soft_wrap=True)
 
 
 def _show_closing(out: Console, closing: Closing) -> None:
