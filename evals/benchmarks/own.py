@@ -66,7 +66,7 @@ def _read_rows(name: str, own: OwnBenchmark) -> list[Example]:
     try:
         with Reading(_source(own), f"evaluate.own.{name}", list_choices=not ranks(own)) as reading:
             return [outcome.example for outcome in reading.outcomes() if outcome.example is not None]
-    except BadRows as error:  # a source may leave rows out, a benchmark may not
+    except BadRows as error:  # a source may leave rows out, a benchmark only if told to
         raise UserError(error.problem) from error
 
 
@@ -96,7 +96,7 @@ def _source(own: OwnBenchmark) -> SourceSpec:
     if answer is None and ranks(own):
         known = {same(name): name for name in _columns(own)}
         answer = next((f"{{{{ {variable(known[name])} }}}}" for name in RIGHT if name in known), None)
-    reading = own.model_dump(include={"system", "instruction", "layout", "thinking"})
+    reading = own.model_dump(include={"system", "instruction", "layout", "thinking", "on_bad_row"})
     return _Items(path=own.path, prompt=own.prompt, answer=answer, limit=own.limit, **reading)
 
 

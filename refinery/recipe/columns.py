@@ -19,6 +19,7 @@ from refinery.data.settings import Layout
 from refinery.data.sources import plain
 from refinery.data.turns import laid_open
 from refinery.errors import UserError, did_you_mean
+from refinery.models.files.asking import CONTINUE
 from refinery.recipe import column_templates as write
 from refinery.recipe.options import RowOptions
 from refinery.templates import same
@@ -197,7 +198,7 @@ def _split_single_text(head: Head, options: RowOptions) -> ColumnChoice | None:
             keys = {"prompt": f"{{{{ {parts}[0] | trim }}}}", "answer": f"{{{{ {parts}[1] | trim }}}}"}
             return ColumnChoice(keys, notes=[f'Each text is cut into prompt and answer at its last "{mark.strip()}".'])
     cut = f"[({text} | length) // 2, 200] | min"
-    keys = {"prompt": f"Continue this text:\n\n{{{{ {text}[:{cut}] }}}}", "answer": f"{{{{ {text}[{cut}:][:300] }}}}"}
+    keys = {"prompt": f"{CONTINUE}{{{{ {text}[:{cut}] }}}}", "answer": f"{{{{ {text}[{cut}:][:300] }}}}"}
     return ColumnChoice(keys, document=f"{{{{ {text} }}}}")
 
 

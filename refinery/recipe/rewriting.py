@@ -74,7 +74,7 @@ def outline_rewriting(rows: Rows, judge: JudgeOptions, rewriting: Rewriting, set
     rewrite |= {"samples": 4 if settings.tier != "cpu" else 3 if is_short else 1, "max_tokens": settings.rewrite_tokens}
     rewrite |= {"prompt": PROMPTS["rewrite"]} if settings.tier == "lab" else {"prompt": SENTENCE} if is_short else {}
     trial = "If hardly any of 16 rewrites passes these filters, the other rows keep their answers."
-    rewrite["trial"] = Entry({op: verify, "grounding_filter": ground}, trial)
+    rewrite["trial"] = Entry(Block({op: verify, "grounding_filter": ground}), trial)
     steps = {
         "rewritten": (Block(rewrite), ""),
         "verified": ({"op": op, "from": "rewritten", **verify}, "A rewrite that fails gives way to the row's answer."),

@@ -168,7 +168,8 @@ def _outline_domain_test(rows: Rows, settings: Settings, judge: JudgeOptions) ->
         if rows.test:
             stem, comment = "test", f"{rows.test_in_train:,} of its prompts are among the training rows too."
         file = {"path": rows.test or rows.path, **rows.columns.keys, **items}
-        limit = {} if rows.test else {"limit": MAX_TEST_ROWS}
+        limit: dict[str, Any] = {} if rows.test else {"limit": MAX_TEST_ROWS}
+        limit |= {"on_bad_row": "drop"} if rows.scan.bad and not rows.test else {}
         own = Block({stem + suffix: {**file, "check": check, **limit} for suffix, check in measures.items()})
         evaluate["own"] = Entry(own, comment if rows.recall_only or rows.test_in_train else "")
     elif rows.answers.rule:

@@ -177,6 +177,8 @@ class OwnBenchmark(ItemsSpec):
     """As in `source`."""
     thinking: Annotated[Literal["drop", "keep"], Later] = "drop"
     """As in `source`."""
+    on_bad_row: Annotated[Literal["refuse", "drop"], Later] = "refuse"
+    """drop suits a test on the training file, whose bad rows are not trained on either."""
     choices: str | list[Template] | None = None
     """A column that holds a list of choices, or one template per choice. The most likely after the prompt is taken."""
     check: Kind | Literal["judge", "similarity", "loss", "preference"] = "exact"

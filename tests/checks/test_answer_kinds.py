@@ -7,7 +7,8 @@ from pathlib import Path
 import pytest
 
 from refinery.checks import agrees
-from refinery.checks.answer_kinds import MixedAnswers, can_hold_out_facts, detect_kind
+from refinery.checks.answer_kinds import Answers, can_hold_out_facts, detect_kind
+from refinery.checks.programs import is_code
 from tests.own_rows import OWN_ROWS
 
 SPECS = Path(__file__).parents[2] / "specs"
@@ -40,9 +41,11 @@ def made(answer, question="Question {}?", count=60):
         (made(lambda n: f"Team {n % 20}", "Classify ticket {}"), "labels", "exact"),
         (made(lambda n: f"card_problem_{n}"), "labels", "exact"),
         (made(lambda n: f"Card problem {'x' * (1 + n % 25)}"), "labels", "exact"),
+        (made(lambda n: " ".join(["N", "V", "N"][: 1 + n % 3]).replace(" ", ", "), "Tag {}"), "labels", "exact"),
+        (made(lambda n: f"{('Sure', 'Of course')[n % 2]}, I can tell you all about number {n}."), "prose", None),
         (made(lambda n: str(37 * n)), "numbers", "number"),
         (made(lambda n: str(1800 + n), "When was she born?"), "facts", "contains"),
-        (made(lambda n: f"SELECT name FROM users WHERE age > 3 AND id = {n}"), "prose", None),
+        (made(lambda n: f"SELECT name FROM users WHERE age > 3 AND id = {n}"), "code", "code"),
         (
             made(lambda n: f"She has {n} and buys 4, so {n}+4=<<{n}+4={n + 4}>>{n + 4}.\n#### {n + 4}"),
             "numbers",
@@ -57,7 +60,7 @@ def made(answer, question="Question {}?", count=60):
     ],
 )
 def test_kind_and_rule(rows, kind, rule):
-    detected = detect_kind(*rows)
+    detected = detect_kind(Answers(*rows))
     assert (detected.kind, detected.rule) == (kind, rule)
     assert rule is None or all(agrees(rule, answer, answer) for answer in rows[1])
 
@@ -65,21 +68,39 @@ def test_kind_and_rule(rows, kind, rule):
 @pytest.mark.parametrize("other", ["labels/train.jsonl", "calls.jsonl", "facts/train.jsonl"])
 def test_prose_with_another_kind_is_mixed(other):
     (prompts, answers), (more_prompts, more_answers) = own("prose.jsonl"), own(other)
-    with pytest.raises(MixedAnswers, match="% other text"):
-        detect_kind(prompts + more_prompts[:120], answers + more_answers[:120])
+    detected = detect_kind(Answers(prompts + more_prompts[:120], answers + more_answers[:120]))
+    assert (detected.kind, detected.rule) == ("mixed", "call_or_words" if "calls" in other else "own_kind")
 
 
 def test_kind_does_not_depend_on_the_order_of_rows():
     rows = list(zip(*own("facts/train.jsonl"), strict=True))
     for seed in range(5):
         random.Random(seed).shuffle(rows)
-        assert detect_kind(*zip(*rows, strict=True)).kind == "facts"
+        assert detect_kind(Answers(*zip(*rows, strict=True))).kind == "facts"
 
 
 def test_facts_can_be_held_out_only_if_other_rows_or_the_prompt_state_them():
-    assert can_hold_out_facts(*own("facts/train.jsonl"))
-    assert not can_hold_out_facts(*made(lambda n: f"Town{n % 20}", "Where was person{} born?"))
-    assert can_hold_out_facts(*made(lambda n: f"Town{n}", "Ann lives in Town{}. Where does she live?"))
+    assert can_hold_out_facts(Answers(*own("facts/train.jsonl")))
+    assert not can_hold_out_facts(Answers(*made(lambda n: f"Town{n % 20}", "Where was person{} born?")))
+    assert can_hold_out_facts(Answers(*made(lambda n: f"Town{n}", "Ann lives in Town{}. Where does she live?")))
+
+
+@pytest.mark.parametrize(
+    ("text", "expected"),
+    [
+        ("git stash pop", True),
+        ("for (let i = 0; i < 3; i++) {\n  total += i;\n}", True),
+        ("<ul>\n<li>one</li>\n</ul>", True),
+        ("squares = [n * n for n in range(9)]", True),
+        ("Here:\n```go\nfmt.Println(strings.ToUpper(name))\n```", True),
+        ("Select a file from the menu.", False),
+        ("find the key under the mat", False),
+        ("x = 3 + 4\ny = x - 1\nSo y is 6.", False),
+        ("For the sauce:\nbutter;\nflour;\nmilk", False),
+    ],
+)
+def test_code_is_told_from_words(text, expected):
+    assert is_code(text) is expected
 
 
 @pytest.mark.parametrize(

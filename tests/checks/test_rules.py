@@ -8,6 +8,19 @@ import pytest
 from refinery import checks
 
 AGREE = [
+    ("label", "Cafe\u0301.", "café"),
+    ("label_set", "glad, Calm.", "calm|glad"),
+    ("label_set", '["b", "a"]', '["a", "b"]'),
+    ("label_set", "[]", "[]"),
+    ("decision", "**Yes**, since it rains.", "Yes. It is wet."),
+    ("decision", "No doubt, it is wet. Verdict: guilty.", "Guilty, because it is wet."),
+    ("decision", "是，因为下雨。", "是。地是湿的。"),
+    ("rating", "3.5 out of 5", "3.0"),
+    ("code", "```sql\nselect a from t where b>=1;\n```", "SELECT a\nFROM t WHERE b >= 1"),
+    ("call_or_words", "f(b=2, a=1)", '<tool_call>{"name": "f", "arguments": {"a": 1, "b": 2}}</tool_call>'),
+    ("call_or_words", "For which town?", "Where do you live?"),
+    ("own_kind", "so 12", "Six and six are added, and the answer is 12."),
+    ("own_kind", '{"b": 2, "a": 1}', '{"a": 1, "b": 2}'),
     ("json", '{"b": 2, "a": 1.0}', '{"a": 1, "b": 2}'),
     ("last_word", "It is **Paris**.", "paris"),
     ("last_word", "The answer is Paris . ", "So: PARIS!"),
@@ -84,6 +97,18 @@ AGREE = [
 ]
 
 DIFFER = [
+    ("label", "not spam", "spam"),
+    ("label_set", "calm", "calm, glad"),
+    ("decision", "No. It is wet.", "Yes. It is wet."),
+    ("decision", "It may well be wet or not.", "It may well be wet or not."),
+    ("rating", "2.4", "3.0"),
+    ("code", "SELECT a FROM t WHERE b != 1", "SELECT a FROM t WHERE b = 1"),
+    ("code", "SELECT a FROM t WHERE b = 'x'", "SELECT a FROM t WHERE b = 'X'"),
+    ("code", "ls -r", "ls -R"),
+    ("call_or_words", "I call f with a as 1.", "f(a=1)"),
+    ("call_or_words", "f(a=1)", "For which town?"),
+    ("call_or_words", "<tool_call>{", "For which town?"),
+    ("own_kind", "so 13", "Six and six are added, and the answer is 12."),
     ("json", '{"a": "1"}', '{"a": 1}'),
     ("last_word", "Paris it is", "Paris"),
     ("last_word", "", ""),

@@ -38,6 +38,13 @@ def test_an_unreadable_reference_is_told_from_disagreement(fake, row, run):
 
 
 PER_KIND = [
+    ("label", {}, "Spam.", "not spam", "spam"),
+    ("label_set", {}, "b, a", "a", "a, b"),
+    ("decision", {}, "Yes, it does.", "No, it does not.", "Yes. It rains."),
+    ("rating", {}, "2.6", "3.6", "2.4"),
+    ("code", {}, "x=y+1", "x = y - 1", "x = y + 1"),
+    ("call_or_words", {}, "Which one?", "f(a=1)", "Say which."),
+    ("own_kind", {}, "it is 7", "8", "7"),
     ("json", {}, '{"b":2,"a":1}', '{"a": 1}', '{"a": 1, "b": 2}'),
     ("last_word", {}, "It is Paris.", "Lyon", "Paris"),
     ("exact", {}, "a b", "a c", "a  b"),

@@ -34,3 +34,20 @@ def test_the_first_grounded_candidate_wins(fake, row, run):
 def test_numbers_of_a_list_are_no_facts(fake, row, run):
     rewrite = "1. Take the 50 apples.\nStep 2: Remove 8, which leaves 42."
     assert run(grounding_filter, row("50 - 8 = 42", rewrite, "8 of 50 apples are eaten."), fake()).reason == "ok"
+
+
+@pytest.mark.parametrize(
+    ("answer", "rewrite", "reason"),
+    [
+        ("I am Moss, and I know 3 tools.", "My name is Moss; I know 3 tools.", "ok"),
+        ("I am Moss, and I know 3 tools.", "I know 3 tools.", "lost_name"),
+        ("I am Moss, and I know 3 tools.", "I am Moss, and I know tools.", "lost_number"),
+        ("Lisbon", "He did not die in Lisbon.", "changed_negation"),
+        ("He isn't dead.", "He is dead.", "changed_negation"),
+        ("Yes, he is not there.", "No, he is not there.", "changed_negation"),
+    ],
+)
+def test_keeps_refuses_what_a_rewrite_loses(fake, row, run, answer, rewrite, reason):
+    example = row(answer, rewrite, QUESTION)
+    assert run(grounding_filter, example, fake(), keeps=["names", "numbers", "negation"]).reason == reason
+    assert run(grounding_filter, example, fake()).reason == "ok"

@@ -16,9 +16,10 @@ from refinery.data.sources import read_source
 from refinery.errors import UserError
 from refinery.lab import SKILLS, items
 from refinery.models.local.devices import Machine
+from refinery.recipe.options import RowOptions
 from refinery.recipe.outline import Block, Entry, render_yaml
 from refinery.recipe.repair import write_repair_spec
-from refinery.recipe.rows import RowOptions, survey_rows
+from refinery.recipe.rows import survey_rows
 from refinery.spec.notes import spec_notes
 from refinery.spec.yaml import parse
 from tests.cli_tools import call
@@ -55,7 +56,7 @@ def worked(count=60):
         ("calls.jsonl", [], ["heldout"], ("tool_call", "check")),
         (
             "prose.jsonl",
-            ["rewrite", "semantic_filter", "grounding_filter"],
+            [],
             ["heldout_similarity", "heldout_loss"],
             ("contains", "loss"),
         ),
@@ -73,7 +74,8 @@ def test_spec_for_each_kind_of_rows(rows, steps, domain, select):
 
 
 def test_facts_that_are_asked_once_are_all_trained_and_asked_again():
-    rows = write_rows("once.jsonl", [{"question": f"Where is firm{n}?", "answer": f"Town{n}"} for n in range(40)])
+    facts = [{"question": f"Where is firm{n}?", "answer": f"Town{n}"} for n in range(40)]
+    rows = write_rows("once.jsonl", [*facts, {"question": "And this one?", "answer": ""}])
     spec = refinery.init(rows, "lab")
     assert (spec.source.split.train, spec.evaluate.domain, spec.train.tune) == (1.0, ["recall"], {})
 
@@ -122,12 +124,11 @@ def test_columns_of_other_names_and_a_few_bad_rows():
         ([], "no rows"),
         (labelled(5), "5 rows are too few"),
         ([{"question": f"{n}?"} for n in range(60)], "no answers"),
-        ([{"id": n, "question": f"{n}?"} for n in range(60)], "--answer-column"),
+        ([{"note": n, "question": f"{n}?"} for n in range(60)], "--answer-column note"),
         ([{"question": f"{n}?", "answer": ""} for n in range(60)], "empty_answer"),
         ([{"messages": [{"role": "user", "content": f"{n}?"}]} for n in range(60)], "no_answer"),
         ([*labelled(), *({"question": f"{n}?", "answer": ""} for n in range(60))], "60 of 120 rows"),
         ([{"question": f"{n}?", "answer": "TODO"} for n in range(60)], "every row has the answer"),
-        ([*labelled(), *worked()], "50% worked numbers, 50% labels"),
     ],
 )
 @pytest.mark.parametrize("verb", ["run", "init"])

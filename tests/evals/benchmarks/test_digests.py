@@ -33,7 +33,8 @@ def digested(folder, monkeypatch):
     own = {"quiz": OwnBenchmark(path=str(folder / "quiz.csv"))}
     settings = EvaluateSpec(data=str(make(folder)), own=own, run_code=True, judge="judge")
     heldout = [
-        Example(part, [{"role": "user", "content": "q"}], "a", "a", split=part) for part in ("validation", "test")
+        Example(part, [{"role": "user", "content": "q"}], "a", "a", split=part, meta={"rejected": "b"})
+        for part in ("validation", "test")
     ]
     found, getsource = {}, inspect.getsource
 

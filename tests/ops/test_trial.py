@@ -1,0 +1,48 @@
+"""`rewrite` with a trial on a few rows, and with rows whose wording must stay."""
+
+import asyncio
+from dataclasses import replace
+
+import pytest
+
+from refinery.errors import RowError
+from refinery.models.interface import Reply
+from refinery.ops import rewrite
+
+TRIAL = {"trial": {"check_answer": {"kind": "contains"}, "grounding_filter": {}}}
+
+
+@pytest.mark.parametrize(
+    ("reply", "fault"),
+    [
+        ("The capital is Paris.", None),
+        ("I like trains.", "disagrees 16"),
+        ("It is Paris, since 1793.", "new_number 16"),
+        (Reply("It is", "length", 5, 5), "cut_off 16"),
+        (RowError("server_error", transient=True), None),
+    ],
+)
+def test_rewriting_goes_on_only_after_a_usable_trial(fake, row, run, reply, fault):
+    ctx, params = fake(lambda *_: reply), rewrite.Params(**TRIAL)
+    rows = [replace(row("Paris"), id=f"r{n}") for n in range(40)]
+    ctx.prepared = asyncio.run(rewrite.prepare([rows], params, ctx))
+    assert len(ctx.requests) == 16 and (ctx.prepared is None) == (fault is None)
+    if fault:
+        outcome = run(rewrite, rows[0], ctx, **TRIAL)
+        assert (outcome.reason, outcome.example.response, len(ctx.requests)) == ("trial_failed", "Paris", 16)
+        assert fault in rewrite.advice(params, [outcome]) and not outcome.failed
+
+
+@pytest.mark.parametrize(
+    ("question", "answer", "reason"),
+    [
+        ("How?", "Turn it off and on.", "ok"),
+        ("How?", "Run `ls -a` in that folder.", "not_prose"),
+        ("How?", "Like this:\nSELECT a FROM t", "not_prose"),
+        ("How?", "reset(device=3)", "not_prose"),
+        ("Translate into German: Good night.", "Gute Nacht.", "not_prose"),
+    ],
+)
+def test_only_prose_leaves_code_calls_and_translations(fake, row, run, question, answer, reason):
+    outcome = run(rewrite, row(answer, question=question), fake(lambda *_: "Other words."), only_prose=True)
+    assert outcome.reason == reason and (outcome.example.response == answer) == (reason != "ok")
