@@ -37,6 +37,7 @@ FACT_PROMPT_WORDS = 40
 _DIGIT = re.compile(r"\d")
 _FORMULA = re.compile(r"\$[^$]*[\\^=][^$]*\$|\\[a-z]{3,}|\d ?[+*×÷^=] ?[\d(a-z]")
 _QUESTION = re.compile(r"[?？]\s*$|^\W*(?:who|what|when|where|which|how|in wh|name)\b", re.IGNORECASE)
+_PERSONAL = re.compile(r"\b(?:I|[Mm]y|me|[Ww]e|[Oo]ur)\b")
 _CLASSIFYING = re.compile(r"\b(?:classif\w+|categor\w+|label|sentiment|intent|topic)\b", re.IGNORECASE)
 _COURTESIES = re.compile(
     r"(?:sure|certainly|of course|absolutely|ok|okay|well|oh|ah|hello|hi|hey|dear|thank|sorry|great|good|i|first)\b"
@@ -203,9 +204,10 @@ def _find_labels(answers: Answers) -> str | None:
 
 def _are_labels(answers: Answers) -> bool:
     """Labels come from a closed set. So may the answers of facts (cities) and of sums, but those are names or numbers
-    that a question asks for."""
+    that a question asks for, and nobody asks for a fact with "my card"."""
     classes, total = answers.classes, answers.total
-    if answers.hint == "labels" and _share_of_singles(classes) < MOST:
+    are_messages = answers.share_of(map(_PERSONAL.search, answers.prompts)) >= 0.5 and not answers.are_computed
+    if _share_of_singles(classes) < (MOST if answers.hint == "labels" else 0.5 if are_messages else 0):
         return True
     if len(classes) <= sqrt(total) or answers.share_of("_" in text for text in answers.texts) > 0.5:
         return True

@@ -6,7 +6,7 @@ Lines above the header, empty rows and columns, and repeated headers (concatenat
 import csv
 import datetime
 import re
-from collections import Counter, deque
+from collections import Counter, defaultdict, deque
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import suppress
 from functools import partial
@@ -49,18 +49,24 @@ def separated(content: Content, usual: str) -> Iterator[Raw]:
 def read_headerless(content: Content, usual: str) -> Iterator[Raw]:
     """Like `separated`, for a file whose first line is a row. It is as wide as most of its first rows."""
     text = content.head.decode(content.encoding, "replace").removeprefix("\ufeff")
-    widths = {
-        each: Counter(len(row) for row in _sample(text, each) if any(row)).most_common(1) or [(1, 0)]
-        for each in [usual, *SEPARATORS.replace(usual, "")]
-    }
-    separator = max(widths, key=lambda each: widths[each][0][1] * (widths[each][0][0] > 1))
-    width = widths[separator][0][0]
+    fits = {each: _find_width(_sample(text, each)) for each in [usual, *SEPARATORS.replace(usual, "")]}
+    separator = max(fits, key=lambda each: fits[each][1])
+    width = fits[separator][0]
     csv.field_size_limit(MOST)
     with content.text() as file:
         lines = (line or LONG_LINE for line in limits.bounded_lines(file))
         records = _records(lines, separator, width, False, partial(_quoted_lines, content, separator))
         joined = ((line, cells and _join_single_quoted(cells, separator, width), how) for line, cells, how in records)
         yield from _rows(_under_numbers(joined, width), 0, f"{content.path}:")
+
+
+def _find_width(rows: Sequence[Sequence[str]]) -> tuple[int, float]:
+    """Return (the commonest width, how well the separator fits). A space after it suggests a comma in a sentence."""
+    weights: dict[int, float] = defaultdict(float)
+    for row in rows:
+        if len(row) > 1 and any(row):
+            weights[len(row)] += 0.5 if row[1].startswith(" ") else 1
+    return max(weights.items(), key=lambda each: each[1], default=(1, 0.0))
 
 
 def _under_numbers(records: Iterable[Record], width: int) -> Iterator[Record]:

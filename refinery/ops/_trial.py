@@ -13,9 +13,21 @@ from refinery.params import OpParams
 from refinery.records import Example, Outcome
 
 _FILTERS = (check_answer, semantic_filter, grounding_filter)
-CheckParams = check_answer.Params
-SemanticParams = semantic_filter.Params
-GroundingParams = grounding_filter.Params
+
+
+class TrialCheck(check_answer.Params):
+    """The parameters of `check_answer`."""
+
+
+class TrialSimilarity(semantic_filter.Params):
+    """The parameters of `semantic_filter`, without quantiles."""
+
+    min_quantile: None = None
+    max_quantile: None = None
+
+
+class TrialGrounding(grounding_filter.Params):
+    """The parameters of `grounding_filter`."""
 
 
 class Trial(OpParams):
@@ -25,12 +37,9 @@ class Trial(OpParams):
     """Rows to try. Their rewrites are used afterwards, so they are not paid for twice."""
     min_usable: float = Field(0.15, gt=0, le=1)
     """Share of them that must have a usable rewrite."""
-    check_answer: CheckParams | None = None
-    """Parameters of that operation."""
-    semantic_filter: SemanticParams | None = None
-    """Parameters of that operation, without quantiles."""
-    grounding_filter: GroundingParams | None = None
-    """Parameters of that operation."""
+    check_answer: TrialCheck | None = None
+    semantic_filter: TrialSimilarity | None = None
+    grounding_filter: TrialGrounding | None = None
 
 
 async def run_trial(

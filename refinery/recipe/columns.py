@@ -83,6 +83,8 @@ class Head:
         self.all_names = list(dict.fromkeys(name for row in self.rows for name in row))
         opened = {name for raw in raws for name in raw.opened}
         self.names = [name for name in self.all_names if not _INDEX.fullmatch(name) and name not in opened]
+        if layout == "headerless":  # a separator at the end of each line adds an empty column
+            self.names = [name for name in self.names if self.values(name)]
         self.nested = {
             f"{name}.{key}": (name, key)
             for name in self.names

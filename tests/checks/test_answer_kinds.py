@@ -43,6 +43,7 @@ def made(answer, question="Question {}?", count=60):
         (made(lambda n: f"Card problem {'x' * (1 + n % 25)}"), "labels", "exact"),
         (made(lambda n: " ".join(["N", "V", "N"][: 1 + n % 3]).replace(" ", ", "), "Tag {}"), "labels", "exact"),
         (made(lambda n: f"{('Sure', 'Of course')[n % 2]}, I can tell you all about number {n}."), "prose", None),
+        (made(lambda n: f"Desk {n % 40}", "Why is my card{} late?"), "labels", "exact"),
         (made(lambda n: str(37 * n)), "numbers", "number"),
         (made(lambda n: str(1800 + n), "When was she born?"), "facts", "contains"),
         (made(lambda n: f"SELECT name FROM users WHERE age > 3 AND id = {n}"), "code", "code"),

@@ -59,7 +59,7 @@ def test_steps_that_are_off_can_be_uncommented_and_their_encoder_fits_the_langua
     start, end = text.index("  # rewritten:"), text.index("  own_answers:")
     spec._file.write_text(text[:start] + re.sub(r"# (?=\w+: ?[\w{\"\n])", "", text[start:end]) + text[end:], "utf-8")
     graph = refinery.load_spec(spec._file).graph
-    assert graph["verified"].params == graph["rewritten"].params.trial.semantic_filter
+    assert dict(graph["verified"].params) == dict(graph["rewritten"].params.trial.semantic_filter)
     assert graph["verified"].params.encoder == spec.evaluate.encoder
 
 

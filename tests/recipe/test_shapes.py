@@ -330,6 +330,9 @@ SHAPES = {
         lambda n: [remark(n), n % 3, f"e{n}x"], LABELS, "rows.tsv", refused=True, prompt=remark(0)
     ),
     "no header, label first": Shape(lambda n: [MOODS[n % 2], remark(n)], LABELS, "rows.tsv", prompt=remark(0)),
+    "no header, commas in the text": Shape(
+        lambda n: f"{MOODS[n % 2]};{advice(n)};", LABELS, "rows.csv", prompt=advice(0)
+    ),
     "no header, title and text": Shape(
         lambda n: [n % 4, thing(n) * n, remark(n)],
         LABELS,
