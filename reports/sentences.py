@@ -26,6 +26,16 @@ SIMILARITY_VERBS = TASK_VERBS | {
     "worse": "answers less like the references",
     "no gain shown": "is not shown to answer more like the references",
 }
+LOSS_VERBS = {
+    "improved": "predicts the references better",
+    "worse": "predicts the references worse",
+    "no gain shown": "is not shown to predict the references better",
+}
+MEASURES = {
+    "accuracy": (TASK_VERBS, "it scores"),
+    "similarity": (SIMILARITY_VERBS, "its similarity is"),
+    "loss": (LOSS_VERBS, "its loss in bits per byte is"),
+}
 BETWEEN_MODELS = TASK_VERBS | {"learnt": "is better at the task", "worse": "is worse at the task"}
 RESULTS = {"kept": "kept", "lost": "LOST", "not testable": "not testable"}
 
@@ -34,14 +44,16 @@ def describe_task(verdict: ModelVerdict, control: ModelVerdict | None = None, ro
     """`control`: another model, whose score is given beside. `rows`: what to call the items."""
     if (task := verdict.task) is None:
         return f"{verdict.model} has no domain score."
-    verbs = SIMILARITY_VERBS if task.is_similarity else TASK_VERBS if verdict.reference == BASE else BETWEEN_MODELS
-    largest = f"{task.largest_loss:.2f}" if task.is_similarity else _points_up(task.largest_loss)
+    verbs, measure = MEASURES[task.measure]
+    verbs = BETWEEN_MODELS if task.measure == "accuracy" and verdict.reference != BASE else verbs
+    largest = _points_up(task.largest_loss) if task.measure == "accuracy" else f"{task.largest_loss:.2f}"
     verb = verbs[task.outcome].format(fell=", ".join(task.fell), largest=largest, tuned=verdict.tuned)
     others = {_name(verdict.reference): task.before, verdict.tuned: task.tuned}
     others |= {control.model: control.task.after} if control and control.task else {}
     others |= {"that answer": task.commonest} if task.outcome == "commonest" else {}
-    figures = _list([f"{_task_score(task, score)} for {name}" for name, score in others.items() if name])
-    measure = "its similarity is" if task.is_similarity else "it scores"
+    figures = _list(
+        [f"{_task_score(task, score)} for {name}" for name, score in others.items() if numbers.known(score)]
+    )
     subject = f"The {verdict.model} model" if verdict.tuned else verdict.model
     on = f"on {numbers.count(task.n_items)} {rows}"
     return f"{subject} {verb}: {on} {measure} {_task_score(task, task.after)}, against {figures}."
@@ -123,7 +135,7 @@ def tabulate_skills(verdict: ModelVerdict, control: ModelVerdict | None = None) 
     """One row for the task and each skill that the model was asked; its last column is the model's outcome."""
     arms = [each for each in (control, verdict) if each]
     rows: list[Cells] = []
-    if task := verdict.task:
+    if (task := verdict.task) and task.measure != "loss":  # in every row, higher is better
         scores = {each.model: _task_score(task, each.task.after) if each.task else numbers.ABSENT for each in arms}
         row: Cells = {"Skill": "the task", "Items": numbers.count(task.n_items)}
         rows.append(row | {verdict.reference: _task_score(task, task.before), **scores, "Outcome": _task_result(task)})
@@ -159,7 +171,7 @@ def _shows_drop(skill: SkillResult, margin: float) -> bool:
 
 
 def _task_score(task: TaskResult, score: float) -> str:
-    return numbers.fixed(score, 2) if task.is_similarity else _percent(score)
+    return _percent(score) if task.measure == "accuracy" else numbers.fixed(score, 2)
 
 
 def _percent(score: float) -> str:

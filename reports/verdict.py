@@ -126,7 +126,7 @@ def _describe_domain(data: ReportData, verdict: ModelVerdict, control: ModelVerd
     rows = "training rows, as a recall test," if task.benchmarks == ("recall",) else "test rows"
     if verdict.tuned and any(name.startswith("heldout") for name in task.benchmarks):
         rows = "rows, which the fine-tuning may have seen,"
-    losses = _describe_losses(data, [arms[-1], *arms[:-1]]) if task.is_similarity else ""
+    losses = _describe_losses(data, [arms[-1], *arms[:-1]]) if task.measure == "similarity" else ""
     return f"{sentences.describe_task(verdict, control, rows).removesuffix('.')}{losses}."
 
 

@@ -154,6 +154,8 @@ class Panels:
     """The benchmarks that were to be compared, each with its kind."""
     untestable: Mapping[str, float] = field(default_factory=dict)
     """The skills of the suite that the base alone was asked, each with its score; they are not among `kinds`."""
+    falling: Sequence[Panel] = ()
+    """Those that `rising` took out of `found`."""
 
     def rising(self) -> "Panels":
         """Drop the benchmarks where lower is better, since their ratios do not show what was lost."""
@@ -163,7 +165,9 @@ class Panels:
                 kept.append(panel)
             else:
                 notes.append(f"{panel.benchmark} left out: lower {panel.like.metric} is better, so a ratio misleads")
-        return replace(self, found=kept, notes=notes)
+        return replace(
+            self, found=kept, notes=notes, falling=[each for each in self.found if not each.higher_is_better]
+        )
 
 
 def apart(panels: Sequence[Panel]) -> dict[str, list[Panel]]:

@@ -33,8 +33,8 @@ class TaskResult:
     before: float
     after: float
     n_items: int
-    is_similarity: bool = False
-    """Scores are cosines, and no answer is known to be right."""
+    measure: Literal["accuracy", "similarity", "loss"] = "accuracy"
+    """By cosines, or by the references' bits per byte, no answer is known to be right."""
     commonest: float = math.nan
     """The score of always giving the commonest reference; NaN where that is no way to answer."""
     tuned: float = math.nan

@@ -13,6 +13,7 @@ from collections import Counter
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 from statistics import fmean
+from typing import Literal
 
 import numpy as np
 
@@ -57,13 +58,15 @@ def judge_model(
         )
     elif overall and overall.outcome == "kept" and not_compared:
         overall = replace(overall, outcome="undecided")
+    losses = [each for each in (*loaded.found, *loaded.falling) if each.kind == "domain" and not each.higher_is_better]
+    losses = [panel for panel in losses if {model, reference} <= panel.values.keys()]
     tuned = tuned if all(tuned in panel.values for panel in domain) else ""
     everyday = next((panel for panel in general if panel.benchmark == EVERYDAY), None)
     return ModelVerdict(
         model=model,
         reference=reference,
         margin=margin,
-        task=_judge_task(domain, model, reference, tuned, margin) if domain else None,
+        task=_judge_task(domain, model, reference, tuned, margin) if domain else _judge_loss(losses, model, reference),
         skills=tuple(skills),
         general=overall,
         tuned=tuned,
@@ -155,14 +158,13 @@ def _find_changed_refusals(panels: Sequence[Panel], model: str, reference: str) 
 def _judge_task(panels: Sequence[Panel], model: str, reference: str, tuned: str, margin: float) -> TaskResult:
     groups, gain = _by_benchmark(panels), _measure(panels, model, reference)
     is_similarity = all(panel.like and panel.like.metric == "similarity" for panel in panels)
+    measure: Literal["similarity", "accuracy"] = "similarity" if is_similarity else "accuracy"
     with_constant = [] if is_similarity else _with_commonest(panels)
     over_constant = _measure(with_constant, model, COMMONEST) if with_constant else None
     commonest = over_constant.before if over_constant else math.nan
     each = {name: _measure(own, model, tuned or reference) for name, own in groups.items() if len(groups) > 1}
     fell = tuple(sorted(name for name in _find_significant_losses(each) if _largest_loss(each[name]) >= margin))
-    result = TaskResult(
-        "learnt", tuple(groups), gain.before, gain.after, gain.n_items, is_similarity, commonest, fell=fell
-    )
+    result = TaskResult("learnt", tuple(groups), gain.before, gain.after, gain.n_items, measure, commonest, fell=fell)
     if tuned:
         held = _measure(panels, model, tuned)
         has_task = not is_near_floor(held.before) and held.before > gain.before and not held.before <= commonest
@@ -177,6 +179,16 @@ def _judge_task(panels: Sequence[Panel], model: str, reference: str, tuned: str,
         "improved": is_similarity or gain.after < LEARNT,
     }
     return replace(result, outcome=next((outcome for outcome, holds in shortfalls.items() if holds), "learnt"))
+
+
+def _judge_loss(panels: Sequence[Panel], model: str, reference: str) -> TaskResult | None:
+    """For documents, whose only measure is one where lower is better."""
+    if not panels:
+        return None
+    change = _measure(panels, model, reference)
+    fell, rose = change.difference.high < 0, change.difference.low > 0
+    outcome: TaskOutcome = "improved" if fell else "worse" if rose else "no gain shown"
+    return TaskResult(outcome, tuple(_by_benchmark(panels)), change.before, change.after, change.n_items, "loss")
 
 
 def _with_commonest(panels: Sequence[Panel]) -> list[Panel]:

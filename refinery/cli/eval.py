@@ -16,7 +16,7 @@ import typer
 import yaml
 
 from evals.skills import SUITE, choose_skill_items
-from refinery import lab
+from refinery import lab, old_names
 from refinery.cli.interrupt import ending_with, interruptible
 from refinery.cli.options import FailIf, FailUnless, gates_after
 from refinery.cli.printing import echo
@@ -298,3 +298,6 @@ def next_words(spec: Spec) -> str:
             f"      {spec.command('attribute', here[0], '--rows', 'FILE')}  (which training rows did most harm)"
         )
     return "\n".join(lines)
+
+
+old_names.keep(__name__)

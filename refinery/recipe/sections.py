@@ -30,8 +30,8 @@ CHECKS = {
 PURPOSES = {
     "pairs": "The rows are preference pairs: DPO learns from both answers, and the test asks which is likelier "
     "(--answers prose learns the chosen ones alone).",
-    "documents": "The rows are documents without prompts: they are learnt as text (method cpt), and the test continues "
-    "held-out ones. To answer questions on them, a model needs the rows that `refinery init knowledge_qa` makes.",
+    "documents": "The rows are documents without prompts: they are learnt as text (method cpt), and the test is the "
+    "held-out loss. To answer questions on them, a model needs the rows that `refinery init knowledge_qa` makes.",
 }
 MAX_TEST_ROWS = 500
 
@@ -145,6 +145,8 @@ def _choose_measures(rows: Rows, judge: JudgeOptions) -> dict[str, str]:
     """Return the `check` of each domain benchmark, by the end of its name."""
     if rows.purpose == "pairs":
         return {"_preference": "preference"}
+    if rows.purpose == "documents":  # a continuation need not resemble the original to be learnt
+        return {"_loss": "loss"}
     if rule := rows.answers.rule:
         return {"": rule, "_loss": "loss"} if rule in ("own_kind", "call_or_words") else {"": rule}
     return {"_judged": "judge"} if judge.model else {"_similarity": "similarity", "_loss": "loss"}

@@ -37,7 +37,8 @@ def _chart_skills(data: ReportData, closing: Closing) -> Figure:
 
     verdict, table = closing.verdict, sentences.tabulate_skills(closing.verdict, closing.control)
     skills = group_skills([panel for panel in data.panels if panel.kind == "general"])
-    groups = [[panel for panel in data.panels if panel.benchmark in verdict.task.benchmarks]] if verdict.task else []
+    task = [panel for panel in data.panels if verdict.task and panel.benchmark in verdict.task.benchmarks]
+    groups = [task] if task else []
     groups += [list(skills[skill.name]) for skill in verdict.skills if skill.n_items]
     rows = [
         SkillRow(plain(cells[0]), _estimate_scores(panels, closing.arms), plain(cells[-1]))

@@ -221,7 +221,8 @@ def test_markdown_begins_with_the_verdict_on_means_and_on_benchmarks_without_one
         line = call("compare", "one.yaml", "sft_raw", "--markdown", *words).out.splitlines()[2]
         return re.sub(r" \(.*?\)|\\", "", line)
 
-    both = "- sft_raw learnt the task: on 300 test rows it scores 97%, against 2% for the base. It lost lab_facts and lab_sums."
+    both = "- sft_raw learnt the task: on 300 test rows it scores 97%, against 2% for the base."
+    both += " It lost lab_facts and lab_sums."
     assert verdict() == both
     without_mean = verdict("--set", "evaluate.general=[lab_facts, lab_sums, lab_spelling]")
     assert without_mean == f"{both} Not compared: lab_spelling."

@@ -109,7 +109,7 @@ def test_rows_past_the_context_are_counted_before_the_run():
 
 def test_documents_and_pairs_get_their_own_method():
     for name, method, domain in (
-        ("documents", "cpt", "heldout_similarity"),
+        ("documents", "cpt", "heldout_loss"),
         ("pairs in ShareGPT", "dpo", "heldout_preference"),
     ):
         spec, _ = init(name, to=method)

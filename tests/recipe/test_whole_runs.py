@@ -109,18 +109,11 @@ def test_the_tutorials_other_steps(trained, capsys):
 def test_eval_names_repair_and_takes_the_bases_answers_from_the_other_spec(trained, monkeypatch):
     from evals.harness.inprocess import InProcess
 
+    command = ["eval", TUNED, "--base", "lab", "--general", "lab_sums", "--limit", "80"]
+    assert call(*command, "--out", "first").code == 0
     generate, asked = InProcess.generate_until, []
     monkeypatch.setattr(InProcess, "generate_until", lambda *given: asked.append(1) or generate(*given))
-    settings = refinery.load_spec("lab_clinic.yaml").evaluate
-    same = [
-        "--limit",
-        "80",
-        "--batch-size",
-        str(settings.batch_size),
-        "--set",
-        f"evaluate.max_tokens={settings.max_tokens}",
-    ]
-    done = call("eval", TUNED, "--base", "lab", "--general", "lab_sums", *same)
+    done = call(*command)
     assert f"refinery repair {TUNED} --base lab --rows FILE" in done.out and len(asked) == 1
 
 
@@ -154,7 +147,7 @@ def test_prose_is_measured_by_loss_and_similarity(tmp_path):
         Path("prose.jsonl").write_text("".join(json.dumps(row) + "\n" for row in ROWS[:60]))
         done = call("run", "prose.jsonl", "--model", "lab", *QUICK, "--set", "train.defaults.max_steps=20")
         assert done.code == 0, done.err
-        assert "similarity of" in done.out and "bits per byte" in done.out and "Domain accuracy" not in done.out
+        assert "its similarity is" in done.out and "bits per byte" in done.out and "Domain accuracy" not in done.out
         store = refinery.open_store("prose")
         base = next(row["fingerprint"] for row in store.checkpoints() if row["role"] == "base")
         similar, loss = (store.samples(base, name)[0] for name in ("heldout_similarity", "heldout_loss"))

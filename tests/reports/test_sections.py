@@ -166,7 +166,7 @@ def test_who_forgets_least_is_said_only_where_it_is_known() -> None:
     assert apart.startswith("mine forgets least of those: it loses g (general mean −5.0")
     close = verdict_of({"sft": 0.3, "mine": 0.05, "other": 0.055, "third": 0.06})[1]
     assert close.startswith(
-        "mine has the highest general mean of those, and is not significantly ahead of 2 others: it loses g (general mean −5.0"
+        "mine has the highest general mean of those, and is not significantly ahead of 2 others: it loses g"
     )
     assert "ahead of one other" in verdict_of({"sft": 0.3, "mine": 0.05, "other": 0.055})[1]
 

@@ -160,6 +160,14 @@ def test_a_gain_on_one_domain_benchmark_does_not_hide_a_loss_on_another():
     assert verdict.task.outcome == "mixed" and "worse at part of the task (old)" in sentences.describe_model(verdict)
 
 
+@pytest.mark.parametrize(("factor", "outcome"), [(0.7, "improved"), (1.3, "worse"), (1.0, "no gain shown")])
+def test_documents_are_judged_by_their_loss(factor, outcome):
+    like, bits = Score("c", "rows", "bits_per_byte", 1, 0, 2, 100, "f", False), np.linspace(1, 3, 100)
+    verdict = judge_model(Panels([panel("rows", bits, bits * factor, "domain", like=like)], []).rising(), "model")
+    assert verdict.task.outcome == outcome
+    assert f"bits per byte is {2 * factor:.2f}, against 2.00 for the base." in sentences.describe_task(verdict)
+
+
 def test_similarity_is_never_called_learning():
     like = Score("c", "rows", "similarity", 0.5, 0, 1, 100, "f")
     cosines = np.linspace(0.3, 0.6, 100)
