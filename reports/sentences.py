@@ -106,7 +106,11 @@ def _doubt(tested: Sequence[SkillResult]) -> str:
 def describe_caveats(verdict: ModelVerdict) -> list[str]:
     """Return a sentence each on changed refusals, and on the skills that the verdict says nothing of."""
     refusals = describe_refusals(verdict)
-    sentences = [f"It {refusals}."] if refusals else []
+    return [*([f"It {refusals}."] if refusals else []), *describe_untested(verdict)]
+
+
+def describe_untested(verdict: ModelVerdict) -> list[str]:
+    sentences = []
     if untestable := [title_of(skill.name) for skill in verdict.skills_that_are("not testable")]:
         sentences.append(f"Not testable, since {_name(verdict.reference)} is near the floor: {', '.join(untestable)}.")
     if verdict.not_compared:

@@ -13,7 +13,7 @@ from refinery.pipeline.diagnose import diagnose_steps
 from refinery.pipeline.progress import Progress
 from refinery.spec.spec import Spec, shown
 from refinery.store.store import Row, Store
-from reports.data import ReportData
+from reports.data import ReportData, benchmarks
 from reports.formats.tables import guarded
 from reports.gather.models import read_choice
 from reports.gather.rows import gather
@@ -109,9 +109,10 @@ def report_run(spec: Spec, run: RunContext) -> list[str]:
 
 
 def _without_verdict(data: ReportData) -> list[str]:
-    """A run that chooses weights and evaluates them promises a verdict."""
+    """A run that chooses weights promises a verdict, once it has come as far as evaluating."""
     spec, choice = data.spec, read_choice(data.store, data.spec)
-    if not (spec.train and spec.train.select.among and spec.evaluate):
+    is_evaluated = any(benchmark in benchmarks(spec) for _, benchmark in data.scores)
+    if not (spec.train and spec.train.select.among and is_evaluated):
         return []
     if choice is None:
         return [f"there is no verdict, since no weights were chosen; `{spec.command('run')}` trains and chooses them"]

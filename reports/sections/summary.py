@@ -1,7 +1,7 @@
 """All methods in one table, caveats, and the findings in words. A sentence carries one interval at most."""
 
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from evals.compare.items import BASE
 from evals.compare.results import Comparison, Effect, Estimate, MethodResult
@@ -11,7 +11,7 @@ from reports.blocks import Block, Bullets, Details, Heading, Paragraph, See, Spa
 from reports.data import ReportData
 from reports.formats.terminal import apart, comparison_table
 from reports.sections.funnel import outcome
-from reports.sentences import describe_model, describe_refusals, describe_skills
+from reports.sentences import describe_model, describe_refusals, describe_skills, describe_untested
 
 LAB = (
     "These figures come from the lab, a small made-up world with a model of about a million parameters. They show "
@@ -64,6 +64,8 @@ def _cautions(data: ReportData) -> list[Block]:
     """Return the caveats that the reader must not miss."""
     found = [*([LAB] if data.lab else []), *data.notes, *_no_room(data), *nothing_to_lose(data)]
     if data.comparison:
+        verdicts = [method.verdict for method in data.comparison.methods.values() if method.verdict]
+        found += describe_untested(replace(verdicts[0], not_compared=())) if verdicts else []
         found += few(data.comparison)
         found += [f"{note.removesuffix('.')}." for note in data.comparison.notes]
     return [Paragraph(text, "warning") for text in found]
