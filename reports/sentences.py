@@ -141,11 +141,11 @@ def tabulate_skills(verdict: ModelVerdict, control: ModelVerdict | None = None) 
     rows: list[Cells] = []
     if (task := verdict.task) and task.measure != "loss":  # in every row, higher is better
         scores = {each.model: _task_score(task, each.task.after) if each.task else numbers.ABSENT for each in arms}
-        row: Cells = {"Skill": "the task", "Items": numbers.count(task.n_items)}
+        row: Cells = {"Skill": "the task", "n": numbers.count(task.n_items)}
         rows.append(row | {verdict.reference: _task_score(task, task.before), **scores, "Outcome": _task_result(task)})
     for skill in (skill for skill in verdict.skills if skill.n_items):
         after = {each.model: next((s.after for s in each.skills if s.name == skill.name), math.nan) for each in arms}
-        row = {"Skill": title_of(skill.name), "Items": numbers.count(skill.n_items)}
+        row = {"Skill": title_of(skill.name), "n": numbers.count(skill.n_items)}
         row |= {name: _percent(score) for name, score in {verdict.reference: skill.before, **after}.items()}
         rows.append(row | {"Outcome": _skill_result(skill, verdict.margin)})
     return Table.of(rows, name="skills", words=["Outcome"])

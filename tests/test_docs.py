@@ -10,7 +10,7 @@ import pytest
 from refinery import cli
 from refinery.checks import agrees
 from refinery.spec import load_spec
-from tests.bench import forgetting_tables
+from tests.bench import forgetting_tables, skills
 
 ROOT = Path(__file__).parent.parent
 README = (ROOT / "README.md").read_text("utf-8")
@@ -73,10 +73,10 @@ def test_readmes_spec_is_valid(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) 
 def test_the_real_models_tables_and_answers_are_those_of_the_stored_scores() -> None:
     page = forgetting_tables.PAGE.read_text("utf-8")
     assert forgetting_tables.format_tables() in page, "python -m tests.bench.forgetting --tables"
-    results, shown = forgetting_tables.load_results("bank"), " ".join(README.split())
-    for method in ("sft", "repair"):
-        (answer,) = results[method][0]["answers"].values()
-        assert " ".join(answer.split())[:60] in shown
+    assert skills.format_tables() in page, "python -m tests.bench.skills --tables"
+    answers, shown = skills.load_results()["instruction"]["answers"], " ".join(README.split())
+    for method in ("sft", "anchored"):
+        assert f"`{' '.join(answers[method].split())[:60]}" in shown
 
 
 def test_make_targets_exist() -> None:

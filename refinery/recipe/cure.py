@@ -25,13 +25,14 @@ class Anchors:
     short_tokens: int
     per_row: float
     """Prompts in a step, for each of its training rows."""
+    mu: float
     repair_steps: int
 
 
 ANCHORS: dict[Tier, Anchors] = {
-    "lab": Anchors("lab_prompts", 400, 96, short_prompts=0, short_tokens=0, per_row=0.25, repair_steps=200),
-    "cpu": Anchors("general_prompts", 64, 96, short_prompts=288, short_tokens=16, per_row=1, repair_steps=60),
-    "gpu": Anchors("general_prompts", 120, 160, short_prompts=480, short_tokens=24, per_row=1, repair_steps=200),
+    "lab": Anchors("lab_prompts", 400, 96, short_prompts=0, short_tokens=0, per_row=0.25, mu=1, repair_steps=200),
+    "cpu": Anchors("general_prompts", 64, 96, short_prompts=288, short_tokens=16, per_row=1, mu=3, repair_steps=60),
+    "gpu": Anchors("general_prompts", 120, 160, short_prompts=480, short_tokens=24, per_row=1, mu=3, repair_steps=200),
 }
 WEIGH = 0.5
 """Two points of general skill are worth one of the task."""
@@ -50,7 +51,8 @@ def outline_finetuning(settings: Settings, data: str) -> Block:
     """`data`: the step whose rows the recipe learns. The control learns the source's."""
     rows = {} if data == "source" else {"data": data}
     anchored = {"method": "lwf", **rows, "prompts": _anchor_step(settings), "answers": "stored"}
-    anchored_with = {"kl_rows": max(1, int(settings.batch_size * ANCHORS[settings.tier].per_row)), "mu": 1}
+    anchors = ANCHORS[settings.tier]
+    anchored_with = {"kl_rows": max(1, int(settings.batch_size * anchors.per_row)), "mu": anchors.mu}
     reason = "The recipe: SFT, plus the KL divergence from the base model along its own answers to general prompts."
     reason += " kl_rows: such prompts per step; mu: the weight of their divergence. More of either keeps more."
     rollout = {"max_completion_length": settings.answer_tokens}

@@ -122,7 +122,7 @@ def main():
         save_run(*options.save)
     if options.tables:
         page, marked = DOCS / "results.md", re.compile(r"(?<=<!-- skills -->\n).*?(?=<!-- end -->)", re.DOTALL)
-        page.write_text(marked.sub(lambda _: f"\n{format_tables()}\n\n", page.read_text("utf-8")), "utf-8")
+        page.write_text(marked.sub(lambda _: f"\n{format_tables()}\n\n", page.read_text("utf-8"), count=1), "utf-8")
         draw_chart()
 
 

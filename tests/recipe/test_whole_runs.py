@@ -80,7 +80,7 @@ def test_one_command_resumes_and_gives_a_model_that_learnt_and_did_not_forget(tr
 def test_the_verdict_ends_the_run_and_opens_the_report(trained):
     *_, domain, general, weights = [line for line in trained.out.splitlines() if "To keep more" not in line]
     assert domain.startswith("anchored learnt the task") and re.search(
-        r"(?m)^Skill +Items +base +sft +anchored", trained.out
+        r"(?m)^Skill +n +base +sft +anchored", trained.out
     )
     assert general.startswith("It lost") == ("To keep more" in trained.out) == ("`kl_rows: 4, mu: 2`" in trained.out)
     assert weights.endswith("runs/lab_clinic/model") and trained.out.count("\n> ") == 3 and "<|" not in trained.out

@@ -45,7 +45,7 @@ def test_verdict_of_a_hand_written_spec_is_on_its_best_method(data: ReportData) 
         f"raft learnt the task: on 80 test rows it scores {scores['raft']}, against {scores['base']} for the base and "
         f"{scores['sft_raw']} for sft_raw. It kept the 3 skills tested on average"
     )
-    assert [column.title for column in figure.data.columns] == ["Skill", "Items", "base", "sft_raw", "raft", "Outcome"]
+    assert [column.title for column in figure.data.columns] == ["Skill", "n", "base", "sft_raw", "raft", "Outcome"]
     assert list(figure.data.rows[0]) == ["the task", "80", scores["base"], scores["sft_raw"], scores["raft"], "learnt"]
     learnt, *lost = answer_marks(rest)
     assert list(learnt) == ["base", "sft_raw", "raft"] and learnt["base"] == "wrong"
