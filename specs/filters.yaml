@@ -69,7 +69,16 @@ graph:
       {type: object, required: [city, millions], properties: {city: {type: string}, millions: {type: number}}}
   json: {op: check_answer, from: is_json_schema, kind: json} # the same rows by their values, not by their shape
 
-  # All of them together again.
+  # Some of the same rows by the rules that `refinery init` chooses for labels, verdicts, ratings, code and mixed files.
+  label: {op: check_answer, from: is_exact, kind: label} # case and a full stop do not count
+  label_set: {op: check_answer, from: is_exact, kind: label_set} # nor the order of several labels
+  decision: {op: check_answer, from: is_choice, kind: decision}
+  rating: {op: check_answer, from: is_number, kind: rating, of: "{{ key }}"}
+  code: {op: check_answer, from: is_tool_call, kind: code}
+  call_or_words: {op: check_answer, from: is_tool_call, kind: call_or_words}
+  own_kind: {op: check_answer, from: drafted, kind: own_kind}
+
+  # Each row once again, after the check of its own kind.
   checked:
     op: mix
     from:

@@ -38,8 +38,11 @@ class Trial(OpParams):
     min_usable: float = Field(0.15, gt=0, le=1)
     """Share of them that must have a usable rewrite."""
     check_answer: TrialCheck | None = None
+    """The parameters of a `check_answer` step."""
     semantic_filter: TrialSimilarity | None = None
+    """Those of a `semantic_filter` step, without quantiles."""
     grounding_filter: TrialGrounding | None = None
+    """Those of a `grounding_filter` step."""
 
 
 async def run_trial(

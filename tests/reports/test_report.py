@@ -130,7 +130,7 @@ def test_the_verdict_is_what_the_samples_say(text: str, toy: SimpleNamespace) ->
             close(numbers(cell)[0], value, cell)
     assert "**raft** gains" in verdict and "forgets least" in verdict
     assert re.search(r"\*\*raft\*\* .*It kept the 3 skills tested on average", verdict)
-    assert re.search(r"\*\*sft_raw\*\* .*It lost toy\\_facts", verdict)
+    assert re.search(r"\*\*sft_raw\*\* .*It lost toy_facts", verdict)
 
 
 def test_changes_and_lost_items_are_what_the_samples_say(text: str, toy: SimpleNamespace) -> None:
