@@ -21,6 +21,7 @@ TASK_VERBS = {
     "undecided": "may have lost up to {largest} of the task",
     "not testable": "cannot be checked on the task, since {tuned} does not answer these rows either",
 }
+NO_LOSS_SEEN = "scores like {tuned} on the task, though a loss of {largest} cannot be ruled out"
 SIMILARITY_VERBS = TASK_VERBS | {
     "improved": "answers more like the references",
     "worse": "answers less like the references",
@@ -47,7 +48,10 @@ def describe_task(verdict: ModelVerdict, control: ModelVerdict | None = None, ro
     verbs, measure = MEASURES[task.measure]
     verbs = BETWEEN_MODELS if task.measure == "accuracy" and verdict.reference != BASE else verbs
     largest = _points_up(task.largest_loss) if task.measure == "accuracy" else f"{task.largest_loss:.2f}"
-    verb = verbs[task.outcome].format(fell=", ".join(task.fell), largest=largest, tuned=verdict.tuned)
+    is_level = task.outcome == "undecided" and task.tuned - task.after <= verdict.margin / 2
+    verb = (NO_LOSS_SEEN if is_level else verbs[task.outcome]).format(
+        fell=", ".join(task.fell), largest=largest, tuned=verdict.tuned
+    )
     others = {_name(verdict.reference): task.before, verdict.tuned: task.tuned}
     others |= {control.model: control.task.after} if control and control.task else {}
     others |= {"that answer": task.commonest} if task.outcome == "commonest" else {}

@@ -180,6 +180,7 @@ def test_similarity_is_never_called_learning():
     [
         (EVEN, 95, 95, "kept", "The model model kept the task"),
         (EVEN, 95, 92, "undecided", "may have lost up to 8 points of the task"),
+        (EVEN, 95, 93, "undecided", "scores like tuned on the task, though a loss of"),
         (EVEN, 95, 70, "lost", "lost some of the task"),
         (EVEN, 4, 4, "not testable", "tuned does not answer these rows either"),
         (LOPSIDED, 85, 85, "not testable", "cannot be checked"),
