@@ -13,7 +13,7 @@ from pathlib import Path
 import pytest
 
 import refinery
-from refinery.checks.answer_kinds import detect_kind
+from refinery.checks.answer_kinds import Answers, detect_kind
 from refinery.checks.words import ngrams, words
 from refinery.data.public import publishers, samples
 from refinery.data.settings import SourceSpec
@@ -248,7 +248,7 @@ def test_a_ready_spec_on_real_samples_is_valid(starter: str, clone: Path, monkey
 def test_the_kind_of_real_answers_is_detected(name: str, kind: str) -> None:
     require_public_files()
     rows = [json.loads(line) for line in samples.draw_sample(name).splitlines()]
-    assert detect_kind([row["question"] for row in rows], [row["answer"] for row in rows]).kind == kind
+    assert detect_kind(Answers([row["question"] for row in rows], [row["answer"] for row in rows])).kind == kind
 
 
 @pytest.mark.slow

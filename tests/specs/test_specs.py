@@ -264,7 +264,7 @@ def test_served(folder: Path, url: str, monkeypatch) -> None:
     document["graph"]["written"]["from"] = "graded"
     path.write_text(json.dumps(document), "utf-8")
     store = Store(folder / "served.duckdb")
-    results = run_graph(load(path.stem), store)
+    results = run_graph(load_spec(path), store)
     graded = _outcomes(store, "graded")
     assert results["close"].rows == len(graded) > 0
     for outcome in graded:
