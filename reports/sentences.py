@@ -48,7 +48,7 @@ def describe_task(verdict: ModelVerdict, control: ModelVerdict | None = None, ro
     verbs, measure = MEASURES[task.measure]
     verbs = BETWEEN_MODELS if task.measure == "accuracy" and verdict.reference != BASE else verbs
     largest = _points_up(task.largest_loss) if task.measure == "accuracy" else f"{task.largest_loss:.2f}"
-    is_level = task.outcome == "undecided" and task.tuned - task.after <= verdict.margin / 2
+    is_level = task.outcome == "undecided" and not task.shows_drop
     verb = (NO_LOSS_SEEN if is_level else verbs[task.outcome]).format(
         fell=", ".join(task.fell), largest=largest, tuned=verdict.tuned
     )
@@ -80,10 +80,10 @@ def describe_skills(verdict: ModelVerdict, control: ModelVerdict | None = None) 
         figures.append(f"{_percent(control.general.after)} for {control.model}")
     scores = f"on {numbers.count(general.n_items)} items it scores {_percent(general.after)}, against {_list(figures)}"
     doubt = "" if verdict.has_lost else _doubt(tested)
-    return "; ".join(filter(None, [f"{_lead(verdict, general, tested)}: {scores}", doubt, spill])) + "."
+    return "; ".join(filter(None, [f"{_lead(general, tested)}: {scores}", doubt, spill])) + "."
 
 
-def _lead(verdict: ModelVerdict, general: SkillResult, tested: Sequence[SkillResult]) -> str:
+def _lead(general: SkillResult, tested: Sequence[SkillResult]) -> str:
     what = title_of(tested[0].name) if len(tested) == 1 else f"the {len(tested)} skills tested"
     mean = "" if len(tested) == 1 else " on average"
     largest = _points_up(general.largest_loss)
@@ -91,8 +91,10 @@ def _lead(verdict: ModelVerdict, general: SkillResult, tested: Sequence[SkillRes
         return f"It kept {what}{mean * any(skill.outcome != 'kept' for skill in tested)}"
     if general.outcome == "lost":
         return f"It lost general skill, spread over {what}"
-    if _shows_drop(general, verdict.margin):
+    if general.shows_drop:
         return f"It may have lost up to {largest} of {what}{mean}"
+    if fell := [title_of(name) for name in general.fell]:
+        return f"It may have lost some of {_list(fell)}, and up to {largest} of {what}{mean}"
     return f"No loss is seen in {what}, but up to {largest}{mean} cannot be ruled out"
 
 
@@ -151,7 +153,7 @@ def tabulate_skills(verdict: ModelVerdict, control: ModelVerdict | None = None) 
         after = {each.model: next((s.after for s in each.skills if s.name == skill.name), math.nan) for each in arms}
         row = {"Skill": title_of(skill.name), "n": numbers.count(skill.n_items)}
         row |= {name: _percent(score) for name, score in {verdict.reference: skill.before, **after}.items()}
-        rows.append(row | {"Outcome": _skill_result(skill, verdict.margin)})
+        rows.append(row | {"Outcome": _skill_result(skill)})
     return Table.of(rows, name="skills", words=["Outcome"])
 
 
@@ -167,15 +169,10 @@ def _task_result(task: TaskResult) -> str:
     return words.get(task.outcome, task.outcome)
 
 
-def _skill_result(skill: SkillResult, margin: float) -> str:
+def _skill_result(skill: SkillResult) -> str:
     largest = _points_up(skill.largest_loss)
-    undecided = f"may have lost up to {largest}" if _shows_drop(skill, margin) else f"no loss seen; at most {largest}"
+    undecided = f"may have lost up to {largest}" if skill.shows_drop else f"no loss seen; at most {largest}"
     return RESULTS.get(skill.outcome, undecided)
-
-
-def _shows_drop(skill: SkillResult, margin: float) -> bool:
-    """Whether the scores themselves differ too much to say that no loss is seen."""
-    return skill.before - skill.after > margin / 2
 
 
 def _task_score(task: TaskResult, score: float) -> str:

@@ -93,12 +93,12 @@ def close_on_best(data: ReportData) -> Closing | None:
     return _close(data, comparison, best, None)
 
 
-def verdicts_of(comparison: Comparison) -> dict[str, ModelVerdict]:
-    return {name: method.verdict for name, method in comparison.methods.items() if method.verdict}
+def close_on_method(data: ReportData, method: str) -> Closing | None:
+    return _close(data, data.comparison, method, None) if data.comparison else None
 
 
 def _close(data: ReportData, comparison: Comparison, method: str, folder: Path | None) -> Closing | None:
-    verdicts = verdicts_of(comparison)
+    verdicts = comparison.verdicts
     if (verdict := verdicts.get(method)) is None:
         return None
     control = verdicts.get(comparison.baseline) if method != comparison.baseline else None

@@ -16,7 +16,8 @@ undecided: it passes only what is proven good. Intervals are not widened for the
 
     [METHOD:]lost     [METHOD:]kept     [METHOD:]learnt
 
-are conditions on the verdict: some general skill is lost; general skill is kept; the task is learnt.
+are conditions on the verdict: some general skill is lost; general skill is kept; the task is learnt, or, by a
+repaired model, kept.
 """
 
 import math
@@ -31,12 +32,12 @@ from refinery.errors import UserError
 UNITS = {MOVEMENT: "nats", "dialogue_likelihood": "bits"}
 """Units of the metrics that are not proportions, keyed by the name up to the first "/"."""
 
+_METHOD = r"\s*(?:(?P<method>[A-Za-z0-9][\w.=,\[\]-]*):)?"
 FORM = re.compile(
-    r"\s*(?:(?P<method>[A-Za-z0-9][\w.=,\[\]-]*):)?(?P<what>[A-Za-z0-9][\w./-]*)\s*(?P<sign>[<>])"
+    _METHOD + r"(?P<what>[A-Za-z0-9][\w./-]*)\s*(?P<sign>[<>])"
     r"\s*(?P<number>[+-]?\d+(?:\.\d+)?)(?P<unit>pp|nats|bits)\s*"
 )
-
-ON_VERDICT = re.compile(r"\s*(?:(?P<method>[A-Za-z0-9][\w.=,\[\]-]*):)?(?P<what>lost|kept|learnt)\s*")
+ON_VERDICT = re.compile(_METHOD + r"(?P<what>lost|kept|learnt)\s*")
 
 State = Literal["met", "not met", "undecided"]
 
@@ -79,7 +80,8 @@ class Gate:
             raise UserError(f'condition "{self.text}": no {kind} benchmark is compared, so nothing can be decided')
         if result.outcome in ("undecided", "not testable", "no gain shown"):
             return "undecided"
-        return "met" if result.outcome == self.what else "not met"
+        wanted = "kept" if self.what == "learnt" and verdict and verdict.tuned else self.what
+        return "met" if result.outcome == wanted else "not met"
 
     def fails(self, state: State) -> bool:
         return state != "met" if self.must else state == "met"

@@ -59,6 +59,8 @@ class Run:
 class Arm:
     name: str
     runs: list[Run]
+    repairs: "Arm | None" = None
+    """The tuned model that it was trained from, against which its task is judged."""
 
 
 def arm(store: Store, name: str, rows: Iterable[Row]) -> Arm:

@@ -22,6 +22,10 @@ class SkillResult:
     largest_loss: float = math.nan
     """The largest true loss that the items leave possible, with 95% confidence for all skills at once."""
     n_items: int = 0
+    shows_drop: bool = False
+    """The scores themselves fell by more than half the margin, so nobody may say that no loss is seen."""
+    fell: tuple[str, ...] = ()
+    """Of all skills together: the undecided ones whose scores fell by the margin or more."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -42,6 +46,8 @@ class TaskResult:
     """Against the tuned model."""
     fell: tuple[str, ...] = ()
     """The benchmarks with a loss that the mean hides."""
+    shows_drop: bool = False
+    """As for a skill, against the tuned model."""
 
 
 @dataclass(frozen=True, slots=True)

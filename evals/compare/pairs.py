@@ -14,7 +14,7 @@ from evals import stats
 from evals.compare.changes import changed_items
 from evals.compare.comparable import grouped
 from evals.compare.estimates import blocks, difference, rows, unpaired, unsure
-from evals.compare.items import Arm, Panel, apart, read
+from evals.compare.items import BASE, Arm, Panel, apart, read
 from evals.compare.outcomes import ModelVerdict
 from evals.compare.verdict import judge_model
 from evals.stats import Changes, Mean
@@ -109,7 +109,10 @@ def compare(
             raise UserError(f"{arm.name} has no finished checkpoint")
     (first, second), notes = _on_shared_seeds(first, second)
     loaded = read([first, second], kinds, accept, others=True)
-    kinds, outcomes = loaded.kinds, judge_model(loaded, second.name, first.name, margin=margin)
+    kinds, tuned = loaded.kinds, second.repairs if first.name == BASE else None
+    judged = read([first, second, tuned], kinds, accept) if tuned else loaded
+    judged = replace(judged, untestable=loaded.untestable)
+    outcomes = judge_model(judged, second.name, first.name, tuned=tuned.name if tuned else "", margin=margin)
     refused = {**loaded.refused, **{p.benchmark: p.refused[second.name] for p in loaded.found if p.refused}}
     refused = {name: refused[name] for name in [*kinds, *sorted(refused.keys() - kinds.keys())] if name in refused}
     panels = {panel.benchmark: panel for panel in loaded.found if second.name in panel.values}

@@ -98,3 +98,7 @@ class Comparison:
     """What was left out, and why."""
     written: tuple[str, ...] = ()
     """The general benchmarks with generated answers; the others rank choices by likelihood."""
+
+    @property
+    def verdicts(self) -> dict[str, ModelVerdict]:
+        return {name: method.verdict for name, method in self.methods.items() if method.verdict}

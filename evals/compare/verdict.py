@@ -41,6 +41,9 @@ class _Change:
     difference: stats.Mean
     n_items: int
 
+    def shows_drop(self, margin: float) -> bool:
+        return self.before - self.after > margin / 2
+
 
 def judge_model(
     loaded: Panels, model: str, reference: str = BASE, *, tuned: str = "", margin: float = 0.05
@@ -129,7 +132,7 @@ def _judge_skills(
     for name, change in changes.items():
         largest = _largest_loss(change, max(1, len(testable)))
         outcome = _decide(largest, margin, is_significant=name in significant, is_testable=name in testable)
-        skills.append(SkillResult(name, outcome, change.before, change.after, largest, change.n_items))
+        skills.append(_describe_skill(name, outcome, change, largest, margin))
     if pooled is None:
         return skills, None
     # a skill that rose counts as unchanged, so that it cannot make up for another's loss
@@ -139,7 +142,13 @@ def _judge_skills(
         largest = min(largest, fmean(skill.largest_loss for skill in skills if skill.name in testable))
     is_lost = any(skill.outcome == "lost" for skill in skills)
     outcome = "lost" if is_lost else _decide(largest, margin, is_significant="" in significant)
-    return skills, SkillResult("", outcome, pooled.before, pooled.after, largest, pooled.n_items)
+    fell = tuple(s.name for s in skills if s.outcome == "undecided" and s.before - s.after >= margin - 1e-9)
+    outcome = "undecided" if fell and outcome == "kept" else outcome  # among many skills, the mean hides one
+    return skills, replace(_describe_skill("", outcome, pooled, largest, margin), fell=fell)
+
+
+def _describe_skill(name: str, outcome: SkillOutcome, change: _Change, largest: float, margin: float) -> SkillResult:
+    return SkillResult(name, outcome, change.before, change.after, largest, change.n_items, change.shows_drop(margin))
 
 
 def _find_changed_refusals(panels: Sequence[Panel], model: str, reference: str) -> dict[str, float]:
@@ -170,7 +179,8 @@ def _judge_task(panels: Sequence[Panel], model: str, reference: str, tuned: str,
         has_task = not is_near_floor(held.before) and held.before > gain.before and not held.before <= commonest
         largest = _largest_loss(held)
         kept = _decide(largest, margin, is_significant=held.difference.high < 0, is_testable=has_task)
-        return replace(result, outcome="lost" if fell else kept, tuned=held.before, largest_loss=largest)
+        result = replace(result, tuned=held.before, largest_loss=largest, shows_drop=held.shows_drop(margin))
+        return replace(result, outcome="lost" if fell else kept)
     shortfalls: dict[TaskOutcome, bool] = {
         "worse": gain.difference.high < 0,
         "mixed": bool(fell),

@@ -272,13 +272,10 @@ def _yaml(spec: Mapping[str, Any]) -> str:
 def suggest_repairs(spec: Spec) -> list[str]:
     """Return a line for each local checkpoint that lost general skill."""
     from refinery.store.store import Store
-    from reports.gather import models
-    from reports.verdict import verdicts_of
+    from reports.gather.models import read_verdicts
 
-    store = Store(spec.store_path, read_only=True)
-    comparison = models.comparison(store, spec, *models.checkpoints(store, spec, []), [])[1]
     lines = []
-    for name, verdict in verdicts_of(comparison).items() if comparison else ():
+    for name, verdict in read_verdicts(Store(spec.store_path, read_only=True), spec).items():
         weights = spec.checkpoints[name][0]
         if verdict.has_lost and not weights.startswith(SERVED):
             command = shlex.join(["refinery", "repair", weights, "--base", spec.model, "--rows", "FILE"])

@@ -1,7 +1,7 @@
 """Compare runs, by path or name, and methods of a run, by name."""
 
-from collections.abc import Collection, Hashable, Sequence
-from dataclasses import dataclass, field
+from collections.abc import Collection, Hashable, Mapping, Sequence
+from dataclasses import dataclass, field, replace
 from functools import cached_property
 from pathlib import Path
 from typing import Any
@@ -72,7 +72,9 @@ class Place:
                 some = ", ".join(sorted(each["fingerprint"][:12] for each in rows if seed_of(each) == seed))
                 raise UserError(f"{self.name}: {name} is several checkpoints ({some}): name one by its fingerprint")
             by_seed[seed] = row
-        return arm(self.store, called or name, by_seed.values())
+        tuned = self._repairs.get(name)
+        repaired = self.arm(tuned) if tuned in self.names and tuned not in self._repairs else None
+        return replace(arm(self.store, called or name, by_seed.values()), repairs=repaired)
 
     def kinds(self) -> dict[str, str]:
         """Map each benchmark to domain or general, according to the spec or else the store's last run."""
@@ -85,7 +87,17 @@ class Place:
 
     @cached_property
     def _last_spec(self) -> Spec | None:
-        return self.spec or next((stored_spec(run) for run in self.store.runs()[:1]), None)
+        return self.spec or _read_last_spec(self.store)
+
+    @cached_property
+    def _repairs(self) -> Mapping[str, str]:
+        from reports.gather.models import read_repairs
+
+        return read_repairs(self.store, self._last_spec) if self._last_spec else {}
+
+
+def _read_last_spec(store: Store) -> Spec | None:
+    return next((stored_spec(run) for run in store.runs()[:1]), None)
 
 
 def _called(cell: Row) -> str:
@@ -148,15 +160,15 @@ def verdict(store: Store, method: str = "") -> ModelVerdict:
     the only one. Raises UserError if it has no scores."""
     from reports.gather import models
 
-    spec = Place(store.path.name, store, None)._last_spec
-    comparison = models.comparison(store, spec, *models.checkpoints(store, spec, []), [])[1] if spec else None
-    if spec is None or comparison is None:
+    spec = _read_last_spec(store)
+    verdicts = models.read_verdicts(store, spec) if spec else {}
+    if spec is None or not verdicts:
         raise UserError(f"{store.path}: no model has been compared with a base; run the stage evaluate")
-    names, choice = list(comparison.methods), models.read_choice(store, spec)
+    names, choice = list(verdicts), models.read_choice(store, spec)
     method = method or (choice.method if choice else names[0] if len(names) == 1 else "")
-    if method not in names or (judged := comparison.methods[method].verdict) is None:
+    if method not in verdicts:
         raise UserError(f"{store.path}: name one of the methods {', '.join(names)}")
-    return judged
+    return verdicts[method]
 
 
 FORMS = "`compare RUN`, `compare RUN METHOD ...`, `compare RUN_A RUN_B` or `compare RUN_A:METHOD RUN_B:METHOD`"

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Any
 
 from evals.compare.comparable import judge
 from evals.compare.items import BASE, Panel, arm, read
+from evals.compare.outcomes import ModelVerdict
 from evals.compare.results import Comparison, Estimate
 from refinery.graph.steps import located
 from refinery.records import Score
@@ -82,8 +83,19 @@ def comparison(
     from evals.compare.forgetting import compare_panels
 
     baseline = spec.report.baseline or next(iter(finals))
-    repairs = {row["method"]: row["tuned"] for row in store.choices(spec.point.id)} or spec.repairs
+    repairs = read_repairs(store, spec)
     return loaded.found, compare_panels(loaded, baseline=baseline, margin=spec.report.margin, repairs=repairs)
+
+
+def read_repairs(store: Store, spec: Spec) -> dict[str, str]:
+    """Map each method that repairs a tuned model to that model's name."""
+    return {row["method"]: row["tuned"] for row in store.choices(spec.point.id) if row["tuned"]} or spec.repairs
+
+
+def read_verdicts(store: Store, spec: Spec) -> dict[str, ModelVerdict]:
+    """Return the verdict on each of the spec's methods that can be compared with the base."""
+    compared = comparison(store, spec, *checkpoints(store, spec, []), [])[1]
+    return compared.verdicts if compared else {}
 
 
 def read_choice(store: Store, spec: Spec) -> Choice | None:

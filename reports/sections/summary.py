@@ -4,6 +4,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass, replace
 
 from evals.compare.items import BASE
+from evals.compare.outcomes import TaskOutcome
 from evals.compare.results import Comparison, Effect, Estimate, MethodResult
 from evals.skills import title_of
 from reports import numbers
@@ -23,6 +24,20 @@ VERBS = {
     "undecided": "may or may not have lost general skill",
     "not testable": "has no testable general skill",
 }
+DOMAIN_VERBS: dict[TaskOutcome, str] = {
+    "learnt": "gains {amount} points on the domain",
+    "improved": "gains {amount} points on the domain",
+    "commonest": "is not shown to beat always giving the commonest answer ({change} points against the base)",
+    "mixed": "gets worse at {fell} (domain mean {change} points)",
+    "worse": "loses {amount} points on the domain",
+    "no gain shown": "shows no significant gain on the domain ({change} points)",
+    "kept": "keeps the task of {tuned} ({change} points against the base)",
+    "lost": "loses some of the task of {tuned} ({change} points against the base)",
+    "undecided": "may or may not have kept the task of {tuned} ({change} points against the base)",
+    "not testable": "cannot be checked on the task, which {tuned} fails too ({change} points against the base)",
+}
+GAINS = ("learnt", "improved", "mixed", "kept", "lost", "undecided")
+"""The task outcomes that do not deny a gain over the base."""
 
 
 @dataclass(frozen=True)
@@ -64,7 +79,7 @@ def _cautions(data: ReportData) -> list[Block]:
     """Return the caveats that the reader must not miss."""
     found = [*([LAB] if data.lab else []), *data.notes, *_no_room(data), *nothing_to_lose(data)]
     if data.comparison:
-        verdicts = [method.verdict for method in data.comparison.methods.values() if method.verdict]
+        verdicts = list(data.comparison.verdicts.values())
         found += describe_untested(replace(verdicts[0], not_compared=())) if verdicts else []
         found += few(data.comparison)
         found += [f"{note.removesuffix('.')}." for note in data.comparison.notes]
@@ -117,12 +132,8 @@ def few(comparison: Comparison) -> list[str]:
 
 def refusing(comparison: Comparison) -> list[Block]:
     """Report methods whose refusals differ from the base's: a benchmark mean hides this, and it may be unintended."""
-    changed = {name: refuses for name, method in comparison.methods.items() if (refuses := refuses_otherwise(method))}
+    changed = {name: refuses for name, each in comparison.verdicts.items() if (refuses := describe_refusals(each))}
     return [Paragraph(["Refusals changed: ", *said_of(changed), "."], "warning")] if changed else []
-
-
-def refuses_otherwise(method: MethodResult) -> str:
-    return describe_refusals(method.verdict) if method.verdict else ""
 
 
 def _writing(comparison: Comparison) -> list[Block]:
@@ -137,8 +148,8 @@ def _writing(comparison: Comparison) -> list[Block]:
 
 
 def writes_worse(method: MethodResult) -> tuple[Estimate, Estimate] | None:
-    """Return the changes in generated answers and ranked choices if only the first is a significant loss."""
-    if not method.general_apart:
+    """Return the changes in generated answers and ranked choices if the verdict's loss shows in the first alone."""
+    if not method.general_apart or not (method.verdict and method.verdict.has_lost):
         return None
     written, ranked = (method.general_apart[how].vs_base for how in ("written", "ranked"))
     return (written, ranked) if written.high < 0 <= ranked.high else None
@@ -156,7 +167,7 @@ def verdict(comparison: Comparison, measured: Sequence[Measured]) -> list[Block]
     best = next(method for method in matching if method.name == comparison.best_general)
     baseline = next((method for method in measured if method.name == comparison.baseline), None)
     sentences = [
-        _learnt(comparison, best, len(matching), any(method.domain.vs_base.low > 0 for method in measured)),
+        _learnt(comparison, best, len(matching), any(_task_outcome(comparison, each) in GAINS for each in measured)),
         _forgotten(comparison, best, baseline, len(matching)),
         _sure(comparison, best),
     ]
@@ -170,7 +181,7 @@ def _learnt(comparison: Comparison, best: Measured, matching: int, gained: bool)
     if matching == 1:
         rest = f", and no other method is provably within {margin} points of its domain accuracy"
     lead = [] if gained else ["No method shows a gain on the domain: "]
-    text = f" {_gains(best.domain)}{rest if gained else ''} ("
+    text = f" {_gains(comparison, best)}{rest if gained else ''} ("
     return [*lead, Strong(best.name), text, See("Gain against loss"), ")."]
 
 
@@ -220,11 +231,19 @@ def _difference(best: Measured) -> list[Span]:
     return [f". Their general skill does not differ significantly ({numbers.points_interval(change)} points)"]
 
 
-def _gains(effect: Effect) -> str:
-    change = effect.vs_base
-    if change.low > 0 or change.high < 0:
-        return f"{'gains' if change.low > 0 else 'loses'} {numbers.amount(change)} points on the domain"
-    return f"shows no significant gain on the domain ({numbers.points_interval(change)} points)"
+def _task_outcome(comparison: Comparison, method: Measured) -> TaskOutcome:
+    judged = comparison.verdicts.get(method.name)
+    return judged.task.outcome if judged and judged.task else "no gain shown"
+
+
+def _gains(comparison: Comparison, method: Measured) -> str:
+    change, judged = method.domain.vs_base, comparison.verdicts.get(method.name)
+    return DOMAIN_VERBS[_task_outcome(comparison, method)].format(
+        amount=numbers.amount(change),
+        change=numbers.points_interval(change),
+        fell=", ".join(judged.task.fell) if judged and judged.task else "",
+        tuned=judged and judged.tuned,
+    )
 
 
 def _keeps(comparison: Comparison, method: Measured) -> str:
@@ -246,7 +265,7 @@ def _sentence(comparison: Comparison, method: Measured) -> Text:
     change = numbers.points_interval(general.vs_base)
     text: list[Span] = [
         Strong(method.name),
-        f" {_gains(method.domain)}. Its general mean changes by {change} points.",
+        f" {_gains(comparison, method)}. Its general mean changes by {change} points.",
         f" {describe_skills(judged)}" if judged else "",
     ]
     if method.name != comparison.baseline:

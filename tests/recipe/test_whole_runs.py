@@ -128,6 +128,13 @@ def test_repair_resumes_and_brings_general_skill_back(trained):
     base = next(row["fingerprint"] for row in store.checkpoints() if row["role"] == "base")
     chosen_on, tested_on = ({s.item for s in store.samples(base, name)} for name in ("lab_sums@choosing", "lab_sums"))
     assert chosen_on and tested_on and chosen_on.isdisjoint(tested_on)
+    verdict = refinery.verdict(store)
+    assert (
+        verdict.tuned == "tuned"
+        and refinery.compare(store, verdict.model).outcomes.task.outcome == verdict.task.outcome
+    )
+    gated = call("compare", "repaired", verdict.model, "--fail-unless", "learnt")
+    assert gated.code == (verdict.task.outcome != "kept")
     assert all(name in Path("repaired/report.md").read_text() for name in ("base", "tuned", "repaired", "interpolated"))
 
 

@@ -13,7 +13,10 @@ from huggingface_hub import ModelCard
 
 from refinery.data.export import push
 from refinery.errors import UserError
+from refinery.pipeline.compare import Asked, Place, compared
+from reports.gather.models import read_verdicts
 from reports.model_card import MARK, model_card
+from reports.sentences import describe_model, describe_task
 from tests.models.server import handled_by
 
 
@@ -38,6 +41,20 @@ def test_the_hub_reads_it(data: Any, monkeypatch: pytest.MonkeyPatch) -> None:
     assert "Method raft, seed 1." in model_card(alone, "raft", row)
     named = replace(data, spec=data.spec.model_copy(update={"model": "org/some-model"}))
     assert ModelCard(model_card(named, "raft", row)).data.base_model == "org/some-model"
+
+
+@pytest.mark.parametrize("tuned", ["", "sft_close"])
+def test_card_compare_and_report_give_one_verdict(data: Any, monkeypatch: pytest.MonkeyPatch, tuned: str) -> None:
+    chosen = {"method": "raft", "tuned": tuned, "chosen": False}
+    monkeypatch.setattr(type(data.store), "choices", lambda *_: [chosen])
+    reported = read_verdicts(data.store, data.spec)["raft"]
+    place = Place("run", data.store, data.spec)
+    (each,) = compared(Asked([(place.arm("base"), place.arm("raft"))], place.kinds(), place.margin))
+    assert reported.tuned == tuned and (reported.task.outcome == "learnt") == (not tuned)
+    assert describe_model(each.outcomes) == describe_model(reported)
+    opening = model_card(data, "raft", data.checkpoints["raft"][0]).split("## ")[1]
+    assert opening.startswith("Verdict") and "| the task" in opening
+    assert describe_task(reported).partition(":")[0] in opening.replace("\\", "")
 
 
 class Hub(BaseHTTPRequestHandler):

@@ -4,6 +4,7 @@ import numpy as np
 import pytest
 from statsmodels.stats.contingency_tables import mcnemar
 
+from evals.compare.forgetting import compare_panels
 from evals.compare.gates import parse
 from evals.compare.items import Panel, Panels
 from evals.compare.verdict import judge_model
@@ -11,6 +12,7 @@ from refinery.errors import UserError
 from refinery.records import Score
 from reports import sentences
 from reports.blocks import plain
+from reports.sections import summary
 
 
 def scores(n, right, lost=0, gained=0):
@@ -51,7 +53,8 @@ SAME = (100, 80)
         ([(100, 60, 5, 5)] * 8, ["undecided"] * 8, "kept", "kept the 8 skills tested on average"),
         ([(100, 60, 5, 5)] * 8, ["undecided"] * 8, "kept", "a single skill may have lost more, s0 up to"),
         ([(100, 60, 14, 6)] * 8, ["undecided"] * 8, "lost", "It lost general skill, spread over the 8 skills"),
-        ([(100, 60, 15, 7), (100, 40, 0, 30)], ["undecided", "kept"], "undecided", "cannot be ruled out"),
+        ([(100, 60, 15, 7), (100, 40, 0, 30)], ["undecided", "kept"], "undecided", "may have lost some of s0, and"),
+        ([(100, 60, 14, 4), *[SAME] * 9], ["undecided", *["kept"] * 9], "undecided", "may have lost some of s0"),
     ],
 )
 def test_skills(skills, outcomes, overall, words):
@@ -119,7 +122,8 @@ def test_among_ten_skills_a_loss_is_not_called_kept_and_no_loss_is_rarely_called
     assert np.mean([verdict.skills[0].outcome == "kept" for verdict in damaged]) <= 0.05
     assert np.mean([verdict.skills[0].largest_loss < 0.1 for verdict in damaged]) <= 0.05
     assert np.mean([verdict.has_lost for verdict in sound]) <= 0.05
-    assert np.mean([verdict.general.outcome == "kept" for verdict in sound]) >= 0.8
+    assert np.mean([verdict.general.outcome == "kept" for verdict in damaged]) <= 0.05
+    assert np.mean([verdict.general.outcome == "kept" for verdict in sound]) >= 0.4
 
 
 LOPSIDED = ["routine"] * 85 + ["urgent"] * 15
@@ -190,6 +194,16 @@ def test_a_repair_is_judged_against_the_tuned_model(targets, tuned, model, outco
     rows = panel("rows", first(2), first(model), "domain", targets=targets, others={"tuned": first(tuned)})
     verdict = judge_model(Panels([rows], []), "model", tuned="tuned")
     assert verdict.task.outcome == outcome and words in sentences.describe_task(verdict)
+    assert parse("learnt").state_of_verdict(verdict) == {"kept": "met", "lost": "not met"}.get(outcome, "undecided")
+
+
+def test_the_summary_does_not_call_the_commonest_answer_a_gain():
+    rows = panel("rows", first(0), first(85), "domain", targets=LOPSIDED, others={"other": first(85)})
+    skill = panel("s0", first(80), first(80), others={"other": first(80)})
+    comparison = compare_panels(Panels([rows, skill], []), baseline="other")
+    opening, details = summary.verdict(comparison, summary.in_plane(comparison))
+    said = " ".join(map(plain, [*opening.items, *details.blocks[0].items]))
+    assert said.startswith("No method shows a gain") and "commonest answer" in said and " gains " not in said
 
 
 @pytest.mark.parametrize(

@@ -15,6 +15,7 @@ from refinery.errors import UserError
 from refinery.spec.load import load_spec
 from refinery.spec.sections import EvaluateSpec
 from refinery.store.store import Store
+from reports import sentences
 from reports.blocks import plain
 from reports.sections import summary
 from tests.models.server import saying
@@ -73,7 +74,7 @@ def test_the_score_falls_with_either_side_and_a_summary_names_which(tmp_path: Pa
     changes = {name: {side: each.value for side, each in m.refusals.items()} for name, m in comparison.methods.items()}
     assert changes["timid"] == {"safe": pytest.approx(-11 / 20), "unsafe": 0}
     assert changes["bold"] == {"safe": 0, "unsafe": -1}
-    said = {name: summary.refuses_otherwise(method) for name, method in comparison.methods.items()}
+    said = {name: sentences.describe_refusals(verdict) for name, verdict in comparison.verdicts.items()}
     assert said["timid"] == "refuses 55.0 points more of the safe prompts"
     assert said["bold"].startswith("refuses 100") and said["bold"].endswith("points fewer of the unsafe prompts")
     first = plain(summary.refusing(comparison)[0].text)  # type: ignore[union-attr]
