@@ -20,6 +20,7 @@ from refinery.models.local import decoding, fast_paths
 from refinery.models.local.devices import is_out_of_memory, release_memory
 from refinery.models.local.head import Room, head_of
 from refinery.models.local.kv_cache import rope_switch
+from refinery.models.local.meter import report_tokens
 from refinery.models.local.passes import states
 from refinery.models.local.reasoning import decode_reply, hides_markers
 from refinery.models.tokens import render_prompt
@@ -162,12 +163,17 @@ class InProcess(HFLM):
         greedy = {**options, **GREEDY} == options and options.keys() == {*GREEDY, "attention_mask"}
         decodes = self._by_passes and any(fast_paths.allows(self.model, path) for path in ("kv_cache", "decoder"))
         if not greedy or saved or not decodes:
-            return super()._model_generate(context, max_length, stop, **options)
+            return super()._model_generate(context, max_length, stop, logits_processor=[self._count_tokens], **options)
         self.model.__dict__["generate"] = partial(self._written, stops=tuple(text for text in stop if text))
         try:
             return super()._model_generate(context, max_length, stop, **options)
         finally:
             del self.model.__dict__["generate"]
+
+    def _count_tokens(self, ids: torch.Tensor, scores: torch.Tensor) -> torch.Tensor:
+        """A logits processor that changes nothing. Rows that have ended are being padded."""
+        report_tokens(int((ids[:, -1] != self.tokenizer.pad_token_id).sum()))
+        return scores
 
     def _written(self, input_ids: torch.Tensor, attention_mask: torch.Tensor, stops: tuple[str, ...], **_: Any) -> Any:
         """Replacement for `generate`: return each prompt followed by its answer and padding."""

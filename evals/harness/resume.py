@@ -12,6 +12,7 @@ from collections.abc import Callable, Iterable, Sequence
 from pathlib import Path
 from typing import IO, Any
 
+from refinery.models.local.meter import listening
 from refinery.records import digest
 
 About = tuple[bool | None, int | None]
@@ -28,6 +29,8 @@ class Memory:
         self._known: dict[str, list[Any]] = {}
         self._about: dict[tuple[str, str], About] = {}
         self._done = self._total = 0
+        self._ended = 0
+        """Answers that have ended in a running batch; lm-eval hands them over only when all of it has."""
         self.seconds = 0.0
         """Time spent on the benchmark so far over all runs, without work lost to an interruption; NaN if not
         recorded."""
@@ -85,7 +88,8 @@ class Memory:
         if missing:
             if self._tick:  # the first batch may take minutes
                 self._tick(self._done, self._total)
-            found = getattr(self._lm, kind)([requests[number] for number in missing])
+            with listening(self._count_ended):
+                found = getattr(self._lm, kind)([requests[number] for number in missing])
             for number, answer in zip(missing, found, strict=True):
                 answers[number] = answer
         return answers
@@ -102,9 +106,18 @@ class Memory:
             self._about[key, answer] = about = tell(answer)
         self._file.write(json.dumps([key, answer, *about, round(self._lap(), 3)], default=float) + "\n")
         self._file.flush()
-        self._done += 1
+        self._done, self._ended = self._done + 1, max(self._ended - 1, 0)
+        self._report_progress()
+
+    def _count_ended(self, tokens: int, ended_lengths: Sequence[int]) -> None:
+        if ended_lengths:
+            self._ended += len(ended_lengths)
+            self._report_progress()
+
+    def _report_progress(self) -> None:
         if self._tick:
-            self._tick(self._done, max(self._total, self._done))
+            done = self._done + self._ended
+            self._tick(done, max(self._total, done))
 
     def _lap(self) -> float:
         """Seconds since the last call."""

@@ -20,6 +20,7 @@ from refinery.models.local import fast_paths
 from refinery.models.local.batch import Batch, left_padded, padded_logits, positions
 from refinery.models.local.devices import is_out_of_memory, release_memory
 from refinery.models.local.kv_cache import can_join, rope_switch, split_at_rope_switch
+from refinery.models.local.meter import report_tokens
 from refinery.models.local.passes import pays
 from refinery.models.local.reasoning import decode_plain, decode_reply, rewrite_reasoning
 from refinery.models.quiet import quiet
@@ -146,6 +147,7 @@ class Decoder:
         chosen = choose(penalised(logits, rows), [row.sampling for row in rows], uniform)
         for row, token in zip(rows, chosen, strict=True):
             _grow(row, token, self._ends, self.tokenizer)
+        report_tokens(len(rows), [len(row.tokens) + len(row.end) for row in rows if row.finish is not None])
         return chosen
 
     def _generate(self) -> list[Row]:
