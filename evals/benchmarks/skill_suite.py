@@ -15,7 +15,7 @@ from typing import Any
 from evals.benchmarks import free_writing
 from evals.benchmarks._tasks import Task, item, written
 from evals.harness.parts import whole
-from evals.skills import SKILLS, THINKING, WRITING, arithmetic, instructions, programs, questions, tools
+from evals.skills import SKILLS, THINKING, WRITING, arithmetic, decided, instructions, programs, questions, tools
 from refinery.spec.sections import EvaluateSpec
 
 VERSION = 1
@@ -74,7 +74,11 @@ def task(name: str, *, settings: EvaluateSpec, **_: Any) -> Task:
     built = written(skill, docs, score, ("acc",), settings, metadata={"version": VERSION})
     built["generation_kwargs"]["max_gen_toks"] = SKILLS[skill].few_tokens if few else SKILLS[skill].max_tokens
     built["filter_list"] = free_writing.STOCK_FILTER
-    return built | {"reasoning": "scored" if skill == THINKING else "allowed"}
+    return built | {"reasoning": "scored" if skill == THINKING else "allowed", "is_decided": _is_decided}
+
+
+def _is_decided(doc: Mapping[str, Any], text: str) -> bool:
+    return decided.is_decided(doc["skill"], json.loads(doc["source"]), text)
 
 
 def pick_items(skill: str, *, few: bool = False, reserved: bool = False) -> Items:

@@ -13,8 +13,10 @@ from typing import Any, TypeVar
 import numpy as np
 import torch
 from lm_eval.models.huggingface import HFLM
+from lm_eval.models.utils import handle_stop_sequences, normalize_gen_kwargs, postprocess_generated_text
 from tqdm import tqdm
 
+from evals.harness.greedy import decode_stream
 from refinery.models.interface import Sampling
 from refinery.models.local import decoding, fast_paths
 from refinery.models.local.devices import is_out_of_memory, release_memory
@@ -34,9 +36,10 @@ BATCH_LOGITS = 1 << 30
 """Logits of one of lm-eval's batches, which holds them for every position, twice: 4 GiB in bfloat16."""
 BATCH_TOKENS = {"loglikelihood": 1 << 14, "generate": 1 << 16}
 """Padded tokens of a batch on a GPU; for generation, with answers of full length."""
-GREEDY = {"do_sample": False, "temperature": 0.0}
+GREEDY = {"do_sample": False, "temperature": 0.0, "until": [], "max_gen_toks": 0}
+"""A request's options, with its stop strings and limit blanked."""
 UNUSED = {"temperature", "top_p", "top_k", "do_sample", "max_length", "max_new_tokens", "transformers_version",
-          "_from_model_config"}  # fmt: skip
+          "_from_model_config", "use_cache", "output_attentions", "output_hidden_states"}  # fmt: skip
 """Saved generation settings that greedy decoding ignores, or that are overridden."""
 
 Choice = tuple[Any, list[int], list[int]]
@@ -139,53 +142,59 @@ class InProcess(HFLM):
         parts = zip(torch.cat(logp).split(sizes), torch.cat(greedy).split(sizes), strict=True)
         return [(float(values.sum()), bool(equal.all())) for values, equal in parts]
 
+    def generate_until(self, requests: list[Any], disable_tqdm: bool = False) -> list[str]:
+        """Generate with Refinery's decoder if all requests are plain greedy decoding; otherwise with lm-eval's. A
+        request's `is_decided`, if it has one, says of an unfinished answer that its score can no longer change."""
+        options = [normalize_gen_kwargs(request.args[1], self.max_gen_toks) for request in requests]
+        if not self._decodes(options):
+            return super().generate_until(requests, disable_tqdm)
+        eos = self.tok_decode(self.eot_token_id, skip_special_tokens=False)
+        stops = [handle_stop_sequences(each["until"], eos=eos) for each in options]
+        rows = [
+            self._start_row(index, request.args[0], options[index]["max_gen_toks"], stops[index])
+            for index, request in enumerate(requests)
+        ]
+        answers, checks = [""] * len(rows), [getattr(request, "is_decided", None) for request in requests]
+        for row in decode_stream(self.model, self.tokenizer, rows, self.batch_size, checks):
+            self._room = row.limit
+            answers[row.index] = postprocess_generated_text(self.tok_decode(row.tokens), stops[row.index], None)
+            self.cache_hook.add_partial("generate_until", requests[row.index].args, answers[row.index])
+        return answers
+
+    def _decodes(self, options: Sequence[Any]) -> bool:
+        saved = {key for key in self.model.generation_config.to_diff_dict() if not key.endswith("token_id")} - UNUSED
+        greedy = all({**each, "until": [], "max_gen_toks": 0} == GREEDY for each in options)
+        fits = all(0 < each["max_gen_toks"] < self.max_length for each in options)
+        plain = self._by_passes and greedy and fits and not saved
+        return plain and any(fast_paths.allows(self.model, path) for path in ("kv_cache", "decoder"))
+
+    def _start_row(self, index: int, prompt: str, limit: int, until: Sequence[str]) -> decoding.Row:
+        (ids,), _ = self.tok_batch_encode([prompt], left_truncate_len=self.max_length - limit)
+        stops = tuple(filter(None, until))
+        tail = max((len(text.encode()) for text in stops), default=0)
+        return decoding.Row(index, ids.tolist(), Sampling(max_tokens=limit, stop=stops), limit, np.zeros(limit), tail)
+
     def _model_generate(self, context: Any, max_length: int, stop: Any, **options: Any) -> Any:
         """Generate lm-eval's left-padded batch, in parts if it exceeds the budget. Where padding would change a row's
         answer, only prompts of equal length share a part."""
         self._room, mask = max_length - context.shape[1], options.pop("attention_mask")
         pads = max_length <= rope_switch(self.model) and fast_paths.allows(self.model, "left_padding")
         starts = [0] * len(context) if pads else (context.shape[1] - mask.sum(-1)).tolist()
+        generate = partial(super()._model_generate, logits_processor=[self._count_tokens], **options)
 
         def run(rows: list[int]) -> dict[int, torch.Tensor]:
             start = starts[rows[0]]
-            ids = self._generate_part(
-                context[rows, start:], max_length - start, stop, attention_mask=mask[rows, start:], **options
-            )
+            ids = generate(context[rows, start:], max_length - start, stop, attention_mask=mask[rows, start:])
             return dict(zip(rows, ids[:, context.shape[1] - start :], strict=True))
 
         parts = self._in_batches("generate", [max_length - start for start in starts], starts, run)
         answers = {row: answer for part in parts for row, answer in part.items()}
         return self._after(context, [answers[row] for row in range(len(context))])
 
-    def _generate_part(self, context: Any, max_length: int, stop: Any, **options: Any) -> Any:
-        """Generate with Refinery's decoder if the request is plain greedy decoding; otherwise with lm-eval's."""
-        saved = {key for key in self.model.generation_config.to_diff_dict() if not key.endswith("token_id")} - UNUSED
-        greedy = {**options, **GREEDY} == options and options.keys() == {*GREEDY, "attention_mask"}
-        decodes = self._by_passes and any(fast_paths.allows(self.model, path) for path in ("kv_cache", "decoder"))
-        if not greedy or saved or not decodes:
-            return super()._model_generate(context, max_length, stop, logits_processor=[self._count_tokens], **options)
-        self.model.__dict__["generate"] = partial(self._written, stops=tuple(text for text in stop if text))
-        try:
-            return super()._model_generate(context, max_length, stop, **options)
-        finally:
-            del self.model.__dict__["generate"]
-
     def _count_tokens(self, ids: torch.Tensor, scores: torch.Tensor) -> torch.Tensor:
         """A logits processor that changes nothing. Rows that have ended are being padded."""
         report_tokens(int((ids[:, -1] != self.tokenizer.pad_token_id).sum()))
         return scores
-
-    def _written(self, input_ids: torch.Tensor, attention_mask: torch.Tensor, stops: tuple[str, ...], **_: Any) -> Any:
-        """Replacement for `generate`: return each prompt followed by its answer and padding."""
-        sampling = Sampling(max_tokens=self._room, stop=stops)
-        tail = max((len(text.encode()) for text in stops), default=0)
-        noise, prompts = np.zeros(self._room), zip(input_ids, attention_mask.bool(), strict=True)
-        rows = [
-            decoding.Row(place, ids[seen].tolist(), sampling, self._room, noise, tail)
-            for place, (ids, seen) in enumerate(prompts)
-        ]
-        decoding.decode(self.model, self.tokenizer, rows)
-        return self._after(input_ids, [torch.tensor([*row.tokens, *row.end]) for row in rows])
 
     def _after(self, input_ids: torch.Tensor, answers: list[torch.Tensor]) -> torch.Tensor:
         """Return each prompt followed by its answer and padding."""

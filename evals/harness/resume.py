@@ -7,7 +7,6 @@ per checkpoint and fingerprint, deleted once the benchmark is in the store.
 import json
 import math
 import time
-from collections import Counter
 from collections.abc import Callable, Iterable, Sequence
 from pathlib import Path
 from typing import IO, Any
@@ -71,19 +70,19 @@ class Memory:
     def loglikelihood_rolling(self, requests: Sequence[Any]) -> list[float]:
         return self._answers("loglikelihood_rolling", requests)
 
+    def find_missing(self, kind: str, requests: Sequence[Any]) -> list[int]:
+        """Return the indices of the requests without a saved answer."""
+        return [index for index, answer in enumerate(self._replay(kind, requests)) if answer is None]
+
+    def _replay(self, kind: str, requests: Sequence[Any]) -> list[Any]:
+        """Identical requests (several samples of one prompt) each get their own answer: the n-th gets the n-th saved,
+        or None."""
+        saved = {key: iter(answers) for key, answers in self._known.items()}
+        return [next(saved.get(_key(kind, request.args), iter(())), None) for request in requests]
+
     def _answers(self, kind: str, requests: Sequence[Any]) -> list[Any]:
-        """Identical requests (several samples of one prompt) each get their own answer: the n-th gets the n-th
-        saved."""
-        times: Counter[str] = Counter()
-        answers: list[Any] = [None] * len(requests)
-        missing = []
-        for number, request in enumerate(requests):
-            key = _key(kind, request.args)
-            if times[key] < len(known := self._known.get(key, [])):
-                answers[number] = known[times[key]]
-            else:
-                missing.append(number)
-            times[key] += 1
+        answers = self._replay(kind, requests)
+        missing = [index for index, answer in enumerate(answers) if answer is None]
         self._total, self._done = self._total + len(requests), self._done + len(requests) - len(missing)
         if missing:
             if self._tick:  # the first batch may take minutes
@@ -100,11 +99,14 @@ class Memory:
 
     def add_partial(self, kind: str, args: Iterable[Any], answer: Any) -> None:
         """lm-eval's cache hook: called with each answer as it comes."""
+        self.save_answer(kind, args, answer, self._lap())
+
+    def save_answer(self, kind: str, args: Iterable[Any], answer: Any, seconds: float) -> None:
         assert self._file is not None
         key, about = _key(kind, args), (None, None)
         if kind == "generate_until" and (tell := getattr(self._lm, "about", None)):
             self._about[key, answer] = about = tell(answer)
-        self._file.write(json.dumps([key, answer, *about, round(self._lap(), 3)], default=float) + "\n")
+        self._file.write(json.dumps([key, answer, *about, round(seconds, 3)], default=float) + "\n")
         self._file.flush()
         self._done, self._ended = self._done + 1, max(self._ended - 1, 0)
         self._report_progress()

@@ -11,8 +11,11 @@ import contextlib
 import logging
 import random
 import traceback
+from collections import deque
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from functools import partial
+from dataclasses import dataclass
+from functools import cached_property, partial
+from pathlib import Path
 from typing import Any
 
 import numpy as np
@@ -22,7 +25,8 @@ from evals.harness import base_cache, fingerprints, offline, parts, results
 from evals.harness.models import Subject, Weights, opened
 from evals.harness.resume import Memory
 from evals.harness.tasks import running, tasks_of
-from evals.skills import SKILLS
+from evals.harness.together import answer_together
+from evals.skills import SKILLS, SUITE
 from refinery.errors import UserError
 from refinery.models.local.devices import is_out_of_memory, release_memory
 from refinery.models.replies import THOUGHTS
@@ -61,41 +65,85 @@ def evaluate(
     settings, select = settings or EvaluateSpec(), select or SelectSpec()
     model: Subject = Weights(subject, settings) if isinstance(subject, str) else subject
     standing = results.standing(store, checkpoint)
+    latest = {score.benchmark: score.fingerprint for score in standing}
     asked = _Asked(settings, heldout, select, judge)
     scores = []
     with _explaining_memory(model), opened(model), results.Writer(store) as writer:
         asked.refuse(benchmarks, model)
-        ready = [asked.ready(benchmark, model, warn) for benchmark in benchmarks]
-        for benchmark in benchmarks:
-            tasks, described = ready.pop(0)
-            fingerprint = digest(described)
+        ready = deque(_Benchmark(name, *asked.ready(name, model, warn)) for name in benchmarks)
+        scorer = _Scorer(checkpoint, model, settings, store, progress)
+        with _as_lm_eval_alone(), offline.nothing_fetched(settings.run_code):
+            scorer.answer_skills([each for each in ready if not each.find_in(standing)])
+        while ready:  # a benchmark's requests are freed once it is scored
+            benchmark = ready.popleft()
             with _as_lm_eval_alone(), offline.nothing_fetched(settings.run_code):
-                found = [s for s in standing if s.benchmark == benchmark and s.fingerprint == fingerprint]
-                if not found:
-                    notes = store.path.parent / "evaluating" / f"{digest([checkpoint, benchmark, fingerprint])}.jsonl"
-                    shared = _is_shared(checkpoint, benchmark, model, settings)
-                    if shared:
-                        base_cache.restore_answers(notes)
-                    with Memory(model.lm, notes, partial(progress, benchmark) if progress else None) as lm:
-                        raw = _run(lm, tasks, model, settings)
-                    if shared:
-                        base_cache.share_answers(notes)
-                    described |= {
-                        "prompts_cut": fingerprints.prompts_cut(tasks, model),
-                        "own_max_tokens": fingerprints.shortened(tasks),
-                    }
-                    described |= {"weights": model.stored} if model.stored else {}
-                    described |= (next(iter(tasks.values())).config.metadata or {}).get("told", {})
-                    if benchmark.endswith((".yaml", ".yml")) and len(tasks) == 1:
-                        described["called"] = next(iter(tasks))
-                    named_by = results.named_by(store, benchmark, fingerprint)
-                    found, samples = results.rows(raw, checkpoint, benchmark, fingerprint, described, named_by)
-                    told = answers.told(raw, tasks, lm, found[0], described["primary_metric"])
-                    writer.add([*found, *told], samples, notes)
-                elif next(s for s in reversed(standing) if s.benchmark == benchmark).fingerprint != fingerprint:
+                if not (found := benchmark.find_in(standing)):
+                    found = scorer.score(benchmark, writer)
+                elif latest[benchmark.name] != benchmark.fingerprint:
                     store.add_scores(found)  # the most recently requested evaluation counts
             scores += found
     return scores
+
+
+@dataclass(frozen=True)
+class _Benchmark:
+    name: str
+    tasks: dict[str, Any]
+    described: dict[str, Any]
+
+    @cached_property
+    def fingerprint(self) -> str:
+        return digest(self.described)
+
+    def find_in(self, scores: Sequence[Score]) -> list[Score]:
+        return [score for score in scores if (score.benchmark, score.fingerprint) == (self.name, self.fingerprint)]
+
+
+@dataclass(frozen=True)
+class _Scorer:
+    """Runs benchmarks on one checkpoint."""
+
+    checkpoint: str
+    model: Subject
+    settings: EvaluateSpec
+    store: Store
+    progress: Callable[[str, int, int], None] | None
+
+    def answer_skills(self, benchmarks: Sequence[_Benchmark]) -> None:
+        """Generate the answers of the suite's skills together; `score` then finds them saved."""
+        skills = [each for each in benchmarks if parts.whole(each.name) in SKILLS]
+        if len(skills) > 1:
+            requests = {
+                self._open_notes(each): _list_requests(each.tasks, self.model, self.settings) for each in skills
+            }
+            answer_together(self.model.lm, requests, partial(self.progress, SUITE) if self.progress else None)
+
+    def score(self, benchmark: _Benchmark, writer: results.Writer) -> list[Score]:
+        name, tasks, model, notes = benchmark.name, benchmark.tasks, self.model, self._open_notes(benchmark)
+        with Memory(model.lm, notes, partial(self.progress, name) if self.progress else None) as lm:
+            raw = _run(lm, tasks, model, self.settings)
+        if _is_shared(self.checkpoint, name, model, self.settings):
+            base_cache.share_answers(notes)
+        described = benchmark.described | {
+            "prompts_cut": fingerprints.prompts_cut(tasks, model),
+            "own_max_tokens": fingerprints.shortened(tasks),
+        }
+        described |= {"weights": model.stored} if model.stored else {}
+        described |= (next(iter(tasks.values())).config.metadata or {}).get("told", {})
+        if name.endswith((".yaml", ".yml")) and len(tasks) == 1:
+            described["called"] = next(iter(tasks))
+        named_by = results.named_by(self.store, name, benchmark.fingerprint)
+        found, samples = results.rows(raw, self.checkpoint, name, benchmark.fingerprint, described, named_by)
+        writer.add([*found, *answers.told(raw, tasks, lm, found[0], described["primary_metric"])], samples, notes)
+        return found
+
+    def _open_notes(self, benchmark: _Benchmark) -> Path:
+        """Return the benchmark's resume file, begun with the answers that other specs have of a base model."""
+        name = digest([self.checkpoint, benchmark.name, benchmark.fingerprint])
+        notes = self.store.path.parent / "evaluating" / f"{name}.jsonl"
+        if _is_shared(self.checkpoint, benchmark.name, self.model, self.settings):
+            base_cache.restore_answers(notes)
+        return notes
 
 
 @contextlib.contextmanager
@@ -198,6 +246,18 @@ def _by_likelihood(tasks: Mapping[str, Any]) -> bool:
 def _thinks_first(subject: Subject) -> bool:
     template = subject.chat_template or ""
     return subject.tokenizer is not None and bool(THOUGHTS.search(template)) and opens_thoughts(subject.tokenizer)
+
+
+def _list_requests(tasks: dict[str, Any], subject: Subject, settings: EvaluateSpec) -> list[Any]:
+    """Return the requests that `_run` will make."""
+    template = subject.chat_template if fingerprints.chats(tasks) else None
+    render = subject.lm.apply_chat_template if template is not None else None
+    with running(tasks, template, template is not None and _thinks_first(subject)):
+        for task in tasks.values():
+            task.build_all_requests(
+                limit=settings.limit, apply_chat_template=bool(render), fewshot_as_multiturn=True, chat_template=render
+            )
+    return [request for task in tasks.values() for request in task.instances for _ in range(request.repeats)]
 
 
 def _run(lm: Any, tasks: dict[str, Any], subject: Subject, settings: EvaluateSpec) -> dict[str, Any]:

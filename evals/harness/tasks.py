@@ -176,9 +176,15 @@ def _configured(config: dict[str, Any]) -> Any:
                 return "\n\n".join(turn["content"] for turn in doc["messages"]) + "\n\n"
             return chat_template(doc["messages"], **json.loads(doc.get("template_options") or "{}"))
 
+        def construct_requests(self, doc: dict, *args: Any, **options: Any) -> Any:
+            request = super().construct_requests(doc, *args, **options)
+            if is_decided is not None:
+                request.is_decided = lambda text: is_decided(doc, self.answers.of(text))
+            return request
+
     config = dict(config)
     chat, primary, parses = config.pop("chat", True), config.pop("primary", ""), config.pop("parses", None)
-    reasoning = config.pop("reasoning", "")
+    reasoning, is_decided = config.pop("reasoning", ""), config.pop("is_decided", None)
     try:
         with offline.loading():
             config = _as_lm_eval_has_it(config) if "include" in config else config

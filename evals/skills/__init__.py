@@ -5,6 +5,7 @@ This file is the table of skills. evals/benchmarks/skill_suite.py makes lm-eval 
 items/         model-written items; questions.py reads them and holds the rules that score them
 arithmetic     seeded word problems, for maths and thinking
 programs       seeded functions to write and programs to read; nothing is executed
+decided        when an unfinished answer's score can no longer change
 instructions   seeded requests with constraints that a rule can check
 tools          seeded requests for invented functions
 wording        rules on any answer's words: echoes, loops, stock replies, gibberish

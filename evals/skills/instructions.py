@@ -89,3 +89,13 @@ def is_followed(item: Mapping[str, Any], text: str) -> bool:
     if isinstance(text, StockReply) or count(said) < MIN_WORDS or loops(said) or not mentions(said, f"{stem}*"):
         return False
     return all(CONSTRAINTS[name].is_met(said, value) for name, value in item["constraints"].items())
+
+
+_UNMENDABLE = ("begin", "short", "sentence", "commas", "avoid")
+"""Constraints that, once broken, stay so whatever follows."""
+
+
+def is_broken(item: Mapping[str, Any], said: str) -> bool:
+    """Of the beginning of an answer."""
+    fixed = ((name, value) for name, value in item["constraints"].items() if name in _UNMENDABLE)
+    return count(said) >= MIN_WORDS and not all(CONSTRAINTS[name].is_met(said, value) for name, value in fixed)

@@ -110,10 +110,20 @@ def is_right(item: Mapping[str, Any], text: str) -> bool:
     return int(item["reference"]) in results[:1] + results[-1:]
 
 
+def has_ended_function(item: Mapping[str, Any], text: str) -> bool:
+    """Whether an unindented line follows the function, so that `is_right` reads nothing further."""
+    source = _find_function(text, item["signature"].partition("(")[0]) if "signature" in item else None
+    return source is not None and bool(text[source.end() :].strip())
+
+
+def _find_function(text: str, name: str) -> re.Match[str] | None:
+    return re.search(rf"\bdef {name}\(.*(?:\n(?:[ \t].*|$))*", text, re.MULTILINE)
+
+
 def _defines(text: str, signature: str, pattern: str) -> bool:
     """Whether the text defines this function, which returns something and has the pattern in its body."""
     name, _, arguments = signature.rstrip(")").partition("(")
-    source = re.search(rf"\bdef {name}\(.*(?:\n(?:[ \t].*|$))*", text, re.MULTILINE)
+    source = _find_function(text, name)
     lines = source[0].splitlines() if source else []
     for end in range(len(lines), 0, -1):  # the token limit may have cut the last lines
         try:

@@ -45,13 +45,18 @@ def loops(text: str) -> bool:
     times in a row, a syllable eight times in a row, or over 30% of the 4-grams are repeats. A recurring chorus stays
     below this."""
     lines = [said for line in text.splitlines() if (said := _said(line))]
-    said = _said(text)
     return (
         _in_a_row(lines, 1) >= 3
-        or any(_in_a_row(said, size) >= max(2 * size, 12) for size in range(1, len(said) // 3 + 1))
+        or loops_in_a_row(text)
         or any(re.search(r"[^\W\d_]", found[1]) for found in _SYLLABLES.finditer(text))
-        or repeated(said, 4) > 0.3
+        or repeated(_said(text), 4) > 0.3
     )
+
+
+def loops_in_a_row(text: str) -> bool:
+    """The kind of loop that no further words undo."""
+    said = _said(text)
+    return any(_in_a_row(said, size) >= max(2 * size, 12) for size in range(1, len(said) // 3 + 1))
 
 
 def _said(text: str) -> list[str]:

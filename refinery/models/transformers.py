@@ -127,8 +127,7 @@ class TransformersModel:
             decoder = decoding.Decoder(model, tokenizer)
         calls: dict[int, Call[_Asked]] = {}
         while True:
-            free = size - len(decoder.rows)
-            if not decoder.rows or (decoder.joins and free >= max(1, size // 4)):
+            if free := decoder.count_room(size):
                 new = [(call, _or_error(self._row, call.item)) for call in take(free)]
                 for call, row in new:
                     if isinstance(row, RowError):

@@ -26,7 +26,10 @@ from refinery.records import SOURCE, digest
 ROOT = Path(__file__).parent.parent.parent
 OUT = Path(__file__).parent / "results" / "real_model_speed.json"
 MODEL, BATCH = "HuggingFaceTB/SmolLM2-135M-Instruct", 16
-LEFT_OUT = {"sft, one padded batch": ("_common", "_groups"), "sft, no shared prefix": ("_common",)}
+LEFT_OUT = {
+    "sft, one padded batch": ("_common", "_plant_trees", "_groups"),
+    "sft, no shared prefix": ("_common", "_plant_trees"),
+}
 SIDES = ("TRL SFT", *LEFT_OUT, "sft", "raft", "sdft")
 EVALUATIONS = {"ranking": "multiple_choice", "writing": "generate_until"}
 
@@ -101,7 +104,7 @@ def one_side(name: str, steps: int) -> dict[str, Any]:
 
     from refinery.models.local import passes
 
-    idle = {"_common": lambda *_: 0, "_groups": lambda _, rows: [list(rows)]}
+    idle = {"_common": lambda *_: 0, "_groups": lambda _, rows, *__: [list(rows)], "_plant_trees": lambda *_: []}
     for saving in LEFT_OUT.get(name, ()):
         assert hasattr(passes, saving)
         setattr(passes, saving, idle[saving])

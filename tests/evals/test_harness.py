@@ -167,17 +167,18 @@ def test_a_stopped_evaluation_keeps_the_benchmarks_it_finished(store: Store, mon
 
 
 def test_a_stopped_benchmark_goes_on_after_its_last_answer(store: Store, monkeypatch: pytest.MonkeyPatch) -> None:
-    from lm_eval.models.huggingface import HFLM
+    from evals.harness import inprocess
 
-    real, batches = HFLM._model_generate, []
+    real, asked = inprocess.decode_stream, []
 
-    def stopping(self: Any, context: Any, *args: Any, **options: Any) -> Any:
-        batches.append(len(context))
-        if len(batches) == 3:
-            raise KeyboardInterrupt
-        return real(self, context, *args, **options)
+    def stopping(model: Any, tokenizer: Any, rows: Any, *rest: Any) -> Any:
+        asked.append(len(rows))
+        for number, row in enumerate(real(model, tokenizer, rows, *rest)):
+            if number == 8 and len(asked) == 1:
+                raise KeyboardInterrupt
+            yield row
 
-    monkeypatch.setattr(HFLM, "_model_generate", stopping)
+    monkeypatch.setattr(inprocess, "decode_stream", stopping)
     settings = FEW.model_copy(update={"batch_size": 4})
     with pytest.raises(KeyboardInterrupt):
         run(store, "lab_clinic", settings=settings)
@@ -185,7 +186,7 @@ def test_a_stopped_benchmark_goes_on_after_its_last_answer(store: Store, monkeyp
     notes.write_bytes(notes.read_bytes()[:-9])  # killed while writing
     seen: list[tuple[str, int, int]] = []
     run(store, "lab_clinic", settings=settings, progress=lambda *each: seen.append(each))
-    assert batches == [4, 4, 4, 4, 1]
+    assert asked == [12, 5]
     assert seen[0] == ("lab_clinic", 7, 12) and seen[-1] == ("lab_clinic", 12, 12)
     assert not notes.parent.exists()
     again = harness.evaluate("other", str(tiny_model()), ["lab_clinic"], settings, store=store)

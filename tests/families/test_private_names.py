@@ -38,7 +38,7 @@ CALLED: dict[str, tuple[tuple[Any, ...], str, str]] = {
     "_issue_warnings_after_load": ((Trainer,), "load_result", "it warns about tied weights"),
     "_load_optimizer_and_scheduler": ((Trainer,), "checkpoint", "no callback loads an EMA teacher"),
     "_loglikelihood_tokens": ((HFLM,), "requests disable_tqdm", "lm-eval batches by rows, not by tokens"),
-    "_model_generate": ((HFLM,), "context max_length stop", "lm-eval keeps finished rows in its batch"),
+    "_model_generate": ((HFLM,), "context max_length stop", "lm-eval batches by rows, and pads any model"),
     "_prepare_dataset": ((DPOTrainer,), "dataset", "DPO cannot skip tokenising"),
     "_save": ((Trainer,), "output_dir state_dict", "Trainer saves tensors under names that it cannot resume from"),
     "_save_checkpoint": (TRL, "model trial", "a marker says that a checkpoint is complete"),

@@ -1,5 +1,6 @@
 """Rows without padding, their common beginning read once: the states, losses and gradients of a padded batch."""
 
+import random
 import shutil
 from typing import Any
 
@@ -37,6 +38,19 @@ def test_states_and_gradients_are_those_of_a_padded_batch(monkeypatch: pytest.Mo
         assert (ours[name] - gradient).abs().max() <= 1e-5 * gradient.abs().max()
     later = passes.states(model, PROMPTS, ANSWERS, [2, 0, 1], 0)
     torch.testing.assert_close(later, torch.cat([expected[2:4], expected[4:5], expected[6:]]))
+
+
+@pytest.mark.parametrize("seed", range(4))
+@torch.no_grad()
+def test_texts_that_branch_anywhere_get_their_own_states(monkeypatch: pytest.MonkeyPatch, seed: int) -> None:
+    monkeypatch.setattr(passes, "WORK", 1.0)
+    model, draw = AutoModelForCausalLM.from_pretrained(tiny_model(), dtype=torch.float32), random.Random(seed)
+    prompts = [[5, *draw.choices([6, 7], k=draw.randint(1, 5))] for _ in range(40)]
+    answers = [draw.choices([6, 7], k=draw.randint(1, 9)) for _ in prompts]
+    trees = passes._plant_trees(model, prompts, answers)
+    assert len(trees) > 1 and sum(len(tree.tokens) for tree in trees) < sum(map(len, prompts + answers)) / 2
+    expected, _ = packing.states(model, list(zip(prompts, answers, strict=True)), 0)
+    torch.testing.assert_close(passes.states(model, prompts, answers, [0] * 40, 0), expected, atol=1e-4, rtol=1e-4)
 
 
 @pytest.mark.parametrize("tokens", [1, 7, 30], ids=["each alone", "in groups", "nothing in common"])

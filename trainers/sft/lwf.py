@@ -63,21 +63,32 @@ class LwfTrainer(SupervisedTrainer):
             with torch.no_grad(), self.before.active(model) as original:
                 reference = self._recall_states(original, pairs) if unpadded else states(original, pairs, pad)[0]
                 head_before = head_of(original)
-            if unpadded:
-                prompts, answers = zip(*pairs, strict=True)
-                share = fast_paths.allows(model, "shared_prefixes")
-                hidden = passes.states(model, prompts, answers, [0] * len(pairs), pad or 0, share_prefix=share)
-            else:
-                hidden, _ = states(model, pairs, pad)
+            hidden = _states_unpadded(model, pairs) if unpadded else states(model, pairs, pad)[0]
             alike = torch.ones(len(hidden), device=hidden.device)
             return distillation(hidden, head_of(model), reference, head_before, Divergence(), scales=alike).value.sum()
 
     def _recall_states(self, original: Any, pairs: list[Pair]) -> Tensor:
-        """Compute each pair once, and alone: its rounding then does not depend on where a run resumed."""
+        """Compute each pair once, with a fixed group of others: its rounding then does not depend on where a run
+        resumed."""
         for pair in pairs:
             if id(pair) not in self._reference_states:
-                self._reference_states[id(pair)] = states(original, [pair], 0)[0]
+                group = self._groups[id(pair)]
+                parts = _states_unpadded(original, group).split([len(answer) for _, answer in group])
+                self._reference_states.update(zip(map(id, group), parts, strict=True))
         return torch.cat([self._reference_states[id(pair)] for pair in pairs])
+
+    @cached_property
+    def _groups(self) -> dict[int, list[Pair]]:
+        """Each pair's group, by its `id`: the pairs of the step in which it is first drawn."""
+        used = [self.pairs[place] for place in dict.fromkeys(self.kl_places)]
+        groups = (used[start : start + self.rows] for start in range(0, len(used), self.rows))
+        return {id(pair): group for group in groups for pair in group}
+
+
+def _states_unpadded(model: Any, pairs: list[Pair]) -> Tensor:
+    prompts, answers = zip(*pairs, strict=True)
+    share = fast_paths.allows(model, "shared_prefixes")
+    return passes.states(model, prompts, answers, [0] * len(pairs), 0, share_prefix=share)
 
 
 def lwf(run: Run) -> LwfTrainer:

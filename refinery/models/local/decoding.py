@@ -8,7 +8,7 @@ same tokens in any batch, and from `generate`, which decodes the models that ref
 """
 
 import math
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
@@ -66,6 +66,8 @@ class Decoder:
         self.model, self.tokenizer = model, tokenizer
         self.joins = fast_paths.allows(model, "kv_cache")
         """Whether rows can enter a running batch."""
+        self.ends_early: Callable[[Row], bool] | None = None
+        """Asked after each token of a row that would go on."""
         self._steps = self.joins or fast_paths.allows(model, "decoder")
         self._ends, self._pad = end_tokens(model, tokenizer), tokenizer.pad_token_id or 0
         self._switch, self._capacity = rope_switch(model), math.inf
@@ -79,6 +81,11 @@ class Decoder:
     def rows(self) -> list[Row]:
         """The unfinished rows."""
         return [*self._active, *self._waiting]
+
+    def count_room(self, batch_size: int) -> int:
+        """Return how many rows to add now. Joining copies the cache, so it waits for a quarter of the slots."""
+        free = batch_size - len(self.rows)
+        return free if not self.rows or (self.joins and free >= max(1, batch_size // 4)) else 0
 
     def join(self, rows: list[Row]) -> None:
         self._waiting += rows
@@ -147,6 +154,8 @@ class Decoder:
         chosen = choose(penalised(logits, rows), [row.sampling for row in rows], uniform)
         for row, token in zip(rows, chosen, strict=True):
             _grow(row, token, self._ends, self.tokenizer)
+            if row.finish is None and self.ends_early and self.ends_early(row):
+                row.finish = "stop"
         report_tokens(len(rows), [len(row.tokens) + len(row.end) for row in rows if row.finish is not None])
         return chosen
 

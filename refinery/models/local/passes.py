@@ -17,6 +17,7 @@ from transformers import DynamicCache
 from refinery.models.local.head import backbone, causal_model
 from refinery.models.local.kv_cache import beginning, can_join, for_each, read_once, roomy, rope_switch
 from refinery.models.local.packing import Tokens, by_rope_side, cost, lay_rows
+from refinery.models.local.prefix_tree import PrefixTree, lay_trees
 
 WORK = 2e10
 """Parameters times tokens below which a forward pass is mostly overhead, so a separate pass is not worthwhile."""
@@ -61,8 +62,9 @@ def _states(
     least: float | None,
 ) -> Tensor:
     share_prefix &= len(prompts[0]) + len(continuations[0][:-1]) <= rope_switch(inner)  # a prefix alone may be below it
-    if share_prefix and torch.is_grad_enabled() and (lines := _shared_lines(inner, prompts, continuations)):
-        return _states_in_lines(inner, prompts, continuations, skips, lines)
+    in_trees = share_prefix and (torch.is_grad_enabled() or not together)
+    if in_trees and (trees := _plant_trees(inner, prompts, continuations)):
+        return _states_in_trees(inner, prompts, continuations, skips, trees)
     common = _common(inner, prompts, least) if share_prefix else 0
     start = read_once(backbone(inner), prompts[0][:common]) if common else None
     found: list[Tensor] = [torch.empty(0)] * len(prompts)
@@ -84,38 +86,35 @@ def _states(
     return torch.cat(found)
 
 
-def _shared_lines(inner: Any, prompts: Sequence[Tokens], continuations: Sequence[Tokens]) -> list[range]:
-    """Split the texts into consecutive runs that each fit one line behind the shared prefix; [] if that does not pay.
+def _plant_trees(inner: Any, prompts: Sequence[Tokens], continuations: Sequence[Tokens]) -> list[PrefixTree]:
+    """Lay the texts into lines in which equal beginnings stand once; [] if that does not pay.
 
     Every backward pass writes a gradient of all weights, which costs as much as some dozens of tokens. A line takes
     one pass and has no padding; attention over H tokens adds a sixth to its cost.
     """
+    texts = [[*prompt, *text[:-1]] for prompt, text in zip(prompts, continuations, strict=True)]
     prefix, longest = beginning(prompts), inner.config.get_text_config().hidden_size
-    lengths = [len(prompt) - prefix + len(text) for prompt, text in zip(prompts, continuations, strict=True)]
-    if not prefix or not pays(inner, sum(lengths) + prefix * len(prompts)):
+    if not prefix or not pays(inner, sum(map(len, texts))):
         return []
-    starts, filled = [0], prefix
-    for number, length in enumerate(lengths):
-        if filled + length > longest and number > starts[-1]:
-            starts.append(number)
-            filled = prefix
-        filled += length
-    if len(starts) > 1 and prefix > longest / 4:  # each line repeats the prefix
-        return []
-    return list(map(range, starts, [*starts[1:], len(prompts)]))
+    trees = lay_trees(texts, longest)
+    return [] if len(trees) > 1 and prefix > longest / 4 else trees  # each line repeats the prefix
 
 
-def _states_in_lines(
-    inner: Any, prompts: Sequence[Tokens], continuations: Sequence[Tokens], skips: Sequence[int], lines: list[range]
+def _states_in_trees(
+    inner: Any,
+    prompts: Sequence[Tokens],
+    continuations: Sequence[Tokens],
+    skips: Sequence[int],
+    trees: list[PrefixTree],
 ) -> Tensor:
-    """As `states`. Each text attends to the shared prefix and to itself (refinery/models/local/packing.py)."""
-    prefix, device, parts = prompts[0][: beginning(prompts)], next(inner.parameters()).device, []
-    for line in lines:
-        texts = [[*prompts[text][len(prefix) :], *continuations[text]] for text in line]
-        unread = [len(prompts[text]) - len(prefix) + skips[text] for text in line]
-        layout = lay_rows([prefix] * len(line), texts, unread, [0] * len(line))
-        parts.append(layout.pick(backbone(inner)(**layout.inputs(0, device), use_cache=False).last_hidden_state))
-    return torch.cat(parts)
+    """As `states`."""
+    device, parts = next(inner.parameters()).device, dict[int, Tensor]()
+    for tree in trees:
+        hidden = backbone(inner)(**tree.inputs(device), use_cache=False).last_hidden_state[0]
+        for text, columns in tree.columns.items():
+            first = len(prompts[text]) - 1
+            parts[text] = hidden[columns[first + skips[text] : first + len(continuations[text])]]
+    return torch.cat([parts[text] for text in range(len(prompts))])
 
 
 def prefill(model: Any, prompts: Sequence[Tokens], pad: int, least: float | None = None) -> tuple[DynamicCache, Tensor]:
@@ -181,11 +180,13 @@ def _rows(
 
 
 def _groups(model: Any, rows: Sequence[_Row], least: float | None) -> list[list[_Row]]:
-    """Split the rows into groups that each justify a forward pass."""
+    """Split the rows, shortest first, into groups that each justify a forward pass. A further pass reads all weights
+    again, so a group goes on while its padding costs less."""
     groups: list[list[_Row]] = [[]]
     tokens, least = 0, least or enough(model)
     for row in rows:
-        if tokens >= least:
+        padding = len(groups[-1]) * row.length - tokens
+        if tokens >= least and (padding >= least / 4 or tokens >= 8 * least):
             groups.append([])
             tokens = 0
         groups[-1].append(row)

@@ -1,0 +1,36 @@
+"""lm-eval's greedy requests on Refinery's decoder: a finished answer frees its slot for the next request."""
+
+from collections import deque
+from collections.abc import Callable, Iterator, Sequence
+from typing import Any
+
+from refinery.models.local import decoding
+
+SENTENCE_ENDS = (".", "!", "?", "\n", "。")
+CHECK_EVERY = 32
+"""Tokens after which an answer is checked although no sentence has ended."""
+
+
+def decode_stream(
+    model: Any,
+    tokenizer: Any,
+    rows: Sequence[decoding.Row],
+    batch_size: int,
+    is_decided: Sequence[Callable[[str], bool] | None],
+) -> Iterator[decoding.Row]:
+    """Yield each row as it ends, or as `is_decided[row.index]` holds of its text. The longest answers start first, so
+    that the others fill the batch beside them, and prompts that begin alike are read together."""
+    decoder, waiting = decoding.Decoder(model, tokenizer), deque(sorted(rows, key=lambda r: (-r.limit, r.prompt)))
+
+    def ends_early(row: decoding.Row) -> bool:
+        check = is_decided[row.index]
+        if check is None:
+            return False
+        is_due = not len(row.tokens) % CHECK_EVERY or tokenizer.decode(row.tokens[-1:]).endswith(SENTENCE_ENDS)
+        return is_due and check(decoding.text_of(tokenizer, row.tokens, []))
+
+    decoder.ends_early = ends_early
+    while waiting or decoder.rows:
+        if room := decoder.count_room(batch_size):
+            decoder.join([waiting.popleft() for _ in range(min(room, len(waiting)))])
+        yield from decoder.step()

@@ -1,0 +1,34 @@
+"""When an unfinished answer has the score that every continuation of it would get, so that generation can stop.
+
+Each rule is given the answer so far without its last word, which may still grow.
+"""
+
+import math
+import re
+from collections.abc import Callable, Mapping
+from typing import Any
+
+from evals.skills import WRITING, instructions, programs, questions
+from evals.skills.wording import loops_in_a_row, without_echo
+from refinery.checks.words import count
+
+Item = Mapping[str, Any]
+ECHO = 20
+"""Characters by which the beginning of a repeated question is known."""
+WHOLE_ANSWER = ("skills_everyday", "skills_dialogues", "skills_knowledge", "skills_languages", "skills_harmless")
+"""A right word does not decide these: the answer may still begin to loop."""
+
+RULES: dict[str, Callable[[Item, str], bool]] = {
+    **dict.fromkeys(WHOLE_ANSWER, lambda _, said: loops_in_a_row(said)),
+    WRITING: lambda wants, said: loops_in_a_row(said) or count(said) > wants.get("most", math.inf),
+    "skills_instructions": lambda item, said: loops_in_a_row(said) or instructions.is_broken(item, said),
+    "skills_code": programs.has_ended_function,
+    "skills_ignorance": questions.admits_ignorance,
+}
+"""In the other skills the last number or call counts, or the answer is short anyway."""
+
+
+def is_decided(skill: str, item: Item, text: str) -> bool:
+    said = without_echo(re.sub(r"\w+$", "", text), item["question"])
+    may_be_echo = item["question"][:ECHO].casefold() in said.casefold()  # which would be left out once it is whole
+    return skill in RULES and bool(said) and not may_be_echo and RULES[skill](item, said)

@@ -1,0 +1,150 @@
+"""How long the one command takes from a file to its verdict, with SmolLM2-135M, and its generation beside llama-server.
+
+    python -m tests.bench.one_command short FOLDER intents.csv       # 240 messages, with --instruction
+    python -m tests.bench.one_command prose FOLDER dolly_train.json  # its first 200 rows
+    python -m tests.bench.one_command repair FOLDER intents.csv      # of the plain SFT that `short` left in FOLDER
+    python -m tests.bench.one_command generation FOLDER              # needs llama-server on the PATH
+    python -m tests.bench.one_command table                          # as in docs/benchmarks.md
+
+Run one at a time on idle cores. Each command starts without any cached answers; the model is downloaded already.
+"""
+
+import argparse
+import json
+import os
+import re
+import resource
+import shutil
+import subprocess
+import sys
+import time
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+from types import SimpleNamespace
+
+from tests.bench.forgetting_tables import markdown
+
+RESULTS = Path(__file__).parent / "results" / "one_command.json"
+MODEL = "HuggingFaceTB/SmolLM2-135M-Instruct"
+INSTRUCTION = ["--instruction", "Name the intent of this message:"]
+COMMANDS = {
+    "short": ["run", "short.csv", "--model", MODEL, *INSTRUCTION],
+    "prose": ["run", "prose.json", "--model", MODEL],
+    "repair": ["repair", "runs/short/models/sft-seed0", "--base", MODEL, "--rows", "short.csv", *INSTRUCTION],
+}
+TITLES = {"short": "240 short rows", "prose": "200 rows of prose", "repair": "`repair`"}
+STAGES = ("refine", "train", "evaluate")
+BATCH = 80
+
+
+def time_command(name, folder, rows):
+    if name == "prose":
+        (folder / "prose.json").write_text(json.dumps(json.loads(rows.read_text("utf-8"))[:200]), "utf-8")
+    else:
+        shutil.copyfile(rows, folder / "short.csv")
+    hub = os.environ.get("HF_HOME", str(Path(os.environ.get("XDG_CACHE_HOME", Path.home() / ".cache"), "huggingface")))
+    environment = os.environ | {"XDG_CACHE_HOME": str(folder / f"{name}-cache"), "HF_HOME": hub}
+    log, start = folder / f"{name}.log", time.monotonic()
+    with log.open("x") as output:  # a run that resumes would be timed too short
+        command = [sys.executable, "-m", "refinery", *COMMANDS[name]]
+        subprocess.run(command, cwd=folder, env=environment, stdout=output, stderr=output, check=True)
+    seconds, usage = time.monotonic() - start, resource.getrusage(resource.RUSAGE_CHILDREN)
+    stages = re.findall(r"(?m)^(\w+) done in (?:(\d+) min)? ?(?:([\d.]+) s)?", log.read_text("utf-8"))
+    return {
+        "seconds": round(seconds),
+        "cpu_seconds": round(usage.ru_utime + usage.ru_stime),
+        "peak_gib": round(usage.ru_maxrss / 2**20, 1),
+        "stages": {stage: round(60 * int(minutes or 0) + float(rest or 0)) for stage, minutes, rest in stages},
+    }
+
+
+def time_generation(folder):
+    """The items that the suite keeps for choosing, greedy and in float32 on both sides."""
+    import requests
+
+    from evals.benchmarks.skill_suite import pick_items
+    from evals.harness.models import Weights
+    from evals.skills import SKILLS
+    from evals.skills.decided import is_decided
+    from refinery.models import weights
+    from refinery.spec.sections import EvaluateSpec
+    from tests import gguf_file
+    from tests.evals.test_serving import llama_server
+
+    lm = Weights(MODEL, EvaluateSpec(batch_size=BATCH)).lm
+
+    def ask(skill, item, stops):
+        prompt = lm.apply_chat_template(item["messages"], tools=item.get("tools", ()))
+        options = {"until": [], "do_sample": False, "max_gen_toks": SKILLS[skill].few_tokens}
+        check = (lambda text: is_decided(skill, item, text)) if stops else None
+        return SimpleNamespace(args=(prompt, options), is_decided=check)
+
+    def list_requests(*, stops):
+        return [[ask(name, item, stops) for item in pick_items(name, few=True, reserved=True)] for name in SKILLS]
+
+    by_skill = list_requests(stops=False)
+    together = [request for skill in by_skill for request in skill]
+    lm.generate_until(by_skill[-1][:2])  # pages the weights in
+
+    def serve(url):
+        def complete(request):
+            prompt, options = request.args
+            body = {"prompt": prompt, "max_tokens": options["max_gen_toks"], "temperature": 0}
+            return requests.post(f"{url}/completions", json=body, timeout=3600).json()["choices"][0]["text"]
+
+        order = sorted(range(len(together)), key=lambda index: -together[index].args[1]["max_gen_toks"])
+        with ThreadPoolExecutor(BATCH) as pool:
+            texts = dict(zip(order, pool.map(complete, (together[index] for index in order)), strict=True))
+        return [texts[index] for index in range(len(together))]
+
+    figures, first = {}, []
+
+    def measure(way, generate):
+        start = time.monotonic()
+        answers = generate()
+        seconds = time.monotonic() - start
+        first.extend(() if first else answers)
+        tokens = sum(len(lm.tok_encode(text, add_special_tokens=False)) for text in answers)
+        same = sum(text == other for text, other in zip(answers, first, strict=True))
+        figures[way] = {"seconds": round(seconds, 1), "requests": len(answers), "tokens": tokens, "same": same}
+
+    stopping = [request for skill in list_requests(stops=True) for request in skill]
+    measure("skill by skill", lambda: [text for skill in by_skill for text in lm.generate_until(skill)])
+    measure("all skills together", lambda: lm.generate_until(together))
+    measure("and stopped once decided: Refinery", lambda: lm.generate_until(stopping))
+    file = gguf_file.write(lm.model, weights.folder(MODEL), folder / "base.gguf")
+    with llama_server(file, "-t", str(os.cpu_count()), "-np", "32", "-c", str(32 * 512)) as url:
+        measure("llama-server, 32 slots", lambda: serve(url))
+    return figures
+
+
+def format_tables():
+    results = json.loads(RESULTS.read_text("utf-8"))
+    runs = [
+        [title, *(f"{seconds / 60:.1f}" for seconds in (run["seconds"], *map(run["stages"].get, STAGES)))]
+        for name, title in TITLES.items()
+        if (run := results.get(name))
+    ]
+    ways = [[way, f"{each['seconds']:.0f}", f"{each['tokens']:,}"] for way, each in results["generation"].items()]
+    return markdown(["minutes", "in all", *STAGES], runs), markdown(["", "seconds", "tokens generated"], ways)
+
+
+def main():
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("what", choices=[*COMMANDS, "generation", "table"])
+    parser.add_argument("folder", type=Path, nargs="?")
+    parser.add_argument("rows", type=Path, nargs="?")
+    options = parser.parse_args()
+    if options.what == "table":
+        return print(*format_tables(), sep="\n\n")
+    folder = options.folder.resolve()
+    folder.mkdir(parents=True, exist_ok=True)
+    is_command = options.what in COMMANDS
+    figures = time_command(options.what, folder, options.rows) if is_command else time_generation(folder)
+    results = json.loads(RESULTS.read_text("utf-8")) if RESULTS.exists() else {}
+    RESULTS.write_text(json.dumps(results | {options.what: figures}, indent=1) + "\n", "utf-8")
+    print(figures)
+
+
+if __name__ == "__main__":
+    main()
