@@ -243,7 +243,7 @@ def test_fitting_a_gpu_given_in_bytes(tmp_path: Path) -> None:
 
     from refinery.lab import BASE
     from trainers.job import TrainJob, course
-    from trainers.memory_estimate import skeleton
+    from trainers.memory.estimate import skeleton
     from trainers.methods.sft import Params
 
     rows = [Example("1", [{"role": "user", "content": "One?"}], "1", "1")]

@@ -4,10 +4,12 @@ Nothing here imports torch.
 """
 
 from collections.abc import Callable, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Literal
 
+from refinery.errors import UserError
 from refinery.models.files.chat_template import PLAIN
 from refinery.models.loading import config_of
 from refinery.models.settings import ModelSpec
@@ -28,6 +30,8 @@ from sft. rewriter: they write data for another model."""
 
 Progress = Callable[[int, int, float], None]
 """Called after each optimiser step with (step, total steps, loss)."""
+MEASURED = 1000
+"""Rows of another step whose lengths stand for all."""
 
 
 @dataclass(frozen=True)
@@ -149,6 +153,8 @@ class Course:
     """The method's entries for the manifest."""
     told: list[str] = field(default_factory=list)
     """Notes to show the user before training: dropped rows, answers that are not trained on."""
+    other_lengths: dict[str, list[int]] = field(default_factory=dict)
+    """For the memory estimate: tokens of the rows of other steps, by the parameter that names the step."""
 
     def batch(self, step: int) -> list[str]:
         """The ids of the rows of optimiser step `step`, counted from 1."""
@@ -181,7 +187,17 @@ def course(job: TrainJob, tokenizer: Any) -> Course:
         plan, notes = method.plan(job, prepared, tokenizer)
     else:
         plan = data.plan(prepared.rows, params, job.seed)
-    return Course(replace(prepared, rows=plan.rows), plan.steps, plan.places, notes, _told(given, prepared, longest))
+    told, others = _told(given, prepared, longest), _measure_other_steps(job, tokenizer)
+    return Course(replace(prepared, rows=plan.rows), plan.steps, plan.places, notes, told, others)
+
+
+def _measure_other_steps(job: TrainJob, tokenizer: Any) -> dict[str, list[int]]:
+    lengths = {}
+    for name, examples in job.extra.items():
+        with suppress(UserError):  # prompts without answers
+            prepared = data.prepare(examples[:MEASURED], tokenizer, max_length=job.params.max_length)
+            lengths[name] = [row.tokens for row in prepared.rows]
+    return lengths
 
 
 def base_config(job: TrainJob) -> Any:

@@ -6,6 +6,7 @@ from typing import Annotated, Any, ClassVar, Literal, Self
 from pydantic import BaseModel, ConfigDict, Field, ModelWrapValidatorHandler, field_validator, model_validator
 
 from refinery.params import Later, OpParams, StepName, added_later
+from trainers.memory.use import MemoryUse, MicroBatch
 
 WATCHING = frozenset(
     "save_every report_to probe_every probe_prompts probe_rows gradients_every heldout_every heldout_rows vllm "
@@ -152,6 +153,13 @@ class TrainParams(OpParams):
         no change."""
         rows = math.gcd(self.batch_size // processes, self.micro_batch_size or 0)
         return [{}, *({"micro_batch_size": size} for size in smaller_divisors(rows))]
+
+    def declare_memory(self, batch: MicroBatch) -> MemoryUse:
+        """Say what a pass keeps in memory. A method that needs more than plain fine-tuning overrides this."""
+        if batch.data[0].rejected:  # both answers of a pair are padded to the longest of either
+            longest = max(len(row.prompt) + max(len(row.answer), len(row.rejected)) for row in batch.data)
+            return MemoryUse(2 * batch.rows * longest)
+        return MemoryUse(batch.count_tokens([row.tokens for row in batch.data], packed=self.packing))
 
     @property
     def libraries(self) -> tuple[str, ...]:

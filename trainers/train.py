@@ -33,7 +33,6 @@ from refinery.spec import catalog
 from refinery.store.database import Held
 from refinery.versions import EXTRAS, install_command, versions
 from trainers import processes
-from trainers.fitting import TEACHER_SHARE, Fitting, Workload, advise, choose_settings
 from trainers.folder import (
     CONFIGURATION,
     MANIFEST,
@@ -59,7 +58,8 @@ from trainers.job import (
     longer,
     parent,
 )
-from trainers.memory_estimate import load_shapes
+from trainers.memory.estimate import load_shapes
+from trainers.memory.fitting import TEACHER_SHARE, Fitting, Workload, advise, choose_settings
 from trainers.watch.energy import Meter
 from trainers.watch.trackers import tracked, tracking
 from trainers.weights.initial import initial_folder, starting_from_init

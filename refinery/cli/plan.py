@@ -260,7 +260,7 @@ def doctor(spec: SpecPath, set_: Overrides = [], json: Json = False) -> None:  #
     else:
         findings = list(checkup(loaded, spec))
         if (loaded.train or loaded.rewriters or loaded.evaluate) and not any(each.level == "fail" for each in findings):
-            from trainers.memory_check import check_memory
+            from trainers.memory.check import check_memory
 
             with looked_at(loaded.store_path) as store:
                 findings += check_memory(loaded, store)

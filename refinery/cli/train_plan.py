@@ -26,10 +26,10 @@ from refinery.spec import catalog
 from refinery.spec.spec import Spec
 from refinery.store.store import Store, looked_at
 from trainers.distill import teacher_check as gate
-from trainers.fitting import Workload, advise, choose_settings, fits, usable_memory
 from trainers.job import TrainJob, course, directory, fingerprint, parent
-from trainers.memory_check import Samples, sharing_processes, training_machine, variants
-from trainers.memory_estimate import load_shapes
+from trainers.memory.check import Samples, sharing_processes, training_machine, variants
+from trainers.memory.estimate import load_shapes
+from trainers.memory.fitting import Workload, advise, choose_settings, fits, usable_memory
 
 STATES = {"stands": "complete"}
 """How the table words the states of the JSON output."""
@@ -53,7 +53,7 @@ class Planned:
     tokens: int | None
     """Prompts and answers of all steps; what is generated on the way is not counted."""
     memory: int | None
-    """Bytes on each device; see trainers/memory_estimate.py."""
+    """Bytes on each device; see trainers/memory/estimate.py."""
     fingerprint: str
     advice: str = ""
     """If `memory` exceeds the device's: how to make the job fit."""

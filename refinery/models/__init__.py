@@ -13,7 +13,7 @@ from refinery.records import digest
 def identity(spec: ModelSpec, *, fetch: bool = False) -> str:
     """Identify the model, wherever it runs: a local model's weights digest, or a served model's name and provider.
 
-    Other settings that affect answers are included if set: adapter, max_context, dtype, extra_body, the chat template's
+    Other settings that affect answers count if set: adapter, max_context, dtype, bits, extra_body, the chat template's
     switches and, for a server that scores text, the tokenizer (it is sent token ids). The address, key, price and
     concurrency are not, nor whether vLLM or transformers runs the weights. A hub model that is not on this machine is
     identified by name until `fetch` downloads it. Loads no weights.
@@ -29,6 +29,7 @@ def identity(spec: ModelSpec, *, fetch: bool = False) -> str:
         base = f"weights:{weights_digest(path)}" if path else f"hub:{resolve(spec.model)}@{spec.revision or 'main'}"
         declared["max_context"] = spec.max_context
         declared["dtype"] = spec.dtype if spec.dtype != "auto" else None
+        declared["bits"] = spec.bits
         declared["adapter"] = weights_digest(adapter_folder(spec.adapter)) if spec.adapter else None
         declared["fast_paths"] = "off" if spec.backend == "transformers" and not spec.fast_paths else None
         declared["args"] = shaping(spec.args) if spec.backend == "vllm" else None

@@ -81,6 +81,8 @@ class ModelSpec(Section):
     dtype: str = "auto"
     """float32, bfloat16 or float16. With transformers, auto is bfloat16 on a GPU that supports it, else float32. With
     vllm, auto is the weights' dtype, but float32 on a CPU without bfloat16 support."""
+    bits: Literal[4, 8] | None = None
+    """transformers: quantise the weights as they are loaded. Needs bitsandbytes."""
     device: str = "auto"
     """transformers: cpu, cuda, cuda:1, mps; default: the spec's `device`. vllm: cuda:1 gives the engine that GPU."""
     batch_size: PositiveInt = 32

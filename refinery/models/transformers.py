@@ -94,7 +94,7 @@ class TransformersModel:
                 with needed_by("backend transformers"):
                     device, _ = arithmetic(spec.device)
                 with device_lock(device):
-                    loaded = load(spec.model, *options, fast_paths=spec.fast_paths)
+                    loaded = load(spec.model, *options, bits=spec.bits, fast_paths=spec.fast_paths)
                 if not loaded[1].chat_template:
                     raise UserError(f"{self.place}: {spec.model} has no chat template; use a chat model or add one")
                 tokens.switch(loaded[1], spec.chat_template_kwargs, self.place)

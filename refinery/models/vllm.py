@@ -1,7 +1,7 @@
 """`vllm serve` on this machine, started and stopped with one run, and queried through the shared HTTP client.
 
 `command:` names the program, which need not be in Refinery's environment. Its log is kept in the temporary folder; if
-it dies, the error shows the last lines. It listens only on loopback, with its own API key.
+it dies, the error shows the cause. It listens only on loopback, with its own API key.
 """
 
 import asyncio
@@ -44,7 +44,16 @@ SHARE = "--gpu-memory-utilization"
 ALL_ENGINES = 0.88
 """Share of a GPU that several models divide among them; the rest is for their processes' CUDA contexts."""
 
-_NO_ROOM = re.compile(r"gpu.memory.utilization", re.IGNORECASE)
+ENGINE_BYTES = 2 * 2**30
+"""What an engine needs beside its weights, however small they are."""
+
+CURES = {
+    r"KV cache|max.model.len": "set a smaller `max_context`, or a larger share of the GPU",
+    r"gpu.memory.utilization": f"end what else uses the GPU, or set its share: args: [{SHARE}=0.5]",
+}
+"""By a pattern in the error; the first that matches counts."""
+_ERROR = re.compile(r"\b[\w.]+(?:Error|Exception): .*")
+_WRAPPER = re.compile(r"See root cause above|See stack trace for root cause")
 _STARTING = threading.Lock()
 """vLLM measures the GPU's free memory while it starts, and fails if another engine changes it meanwhile."""
 
@@ -131,7 +140,7 @@ class VllmServer:
         if self._process is None or self._process.poll() is None:
             return None
         lines = self._last_lines()
-        cure = f"; end what else uses the GPU, or set its share: args: [{SHARE}=0.5]" if _NO_ROOM.search(lines) else ""
+        cure = next((f"; {cure}" for cause, cure in CURES.items() if re.search(cause, lines, re.IGNORECASE)), "")
         return UserError(f"{self.place}: vllm serve ended (exit code {self._process.returncode}); {lines}{cure}")
 
     def _arguments(self, port: int) -> list[str]:
@@ -141,7 +150,8 @@ class VllmServer:
         found += ["--enable-prefix-caching", f"--dtype={arithmetic(spec.dtype)}"]
         found += [f"--revision={spec.revision}"] if spec.revision else []
         found += ["--trust-remote-code"] if spec.trust_remote_code else []
-        found += [f"--max-model-len={spec.max_context}"] if spec.max_context else []
+        if not any(each.replace("_", "-").startswith("--max-model-len") for each in spec.args):
+            found += [f"--max-model-len={spec.max_context or -1}"]  # -1: as much of the model's context as fits
         if spec.adapter:
             folder = adapter_folder(spec.adapter)
             rank = json.loads((folder / "adapter_config.json").read_text("utf-8")).get("r", 16)
@@ -168,11 +178,10 @@ class VllmServer:
 
     def _last_lines(self) -> str:
         whole = self.log.read_text("utf-8", "replace").strip().splitlines()
-        telling = [line for line in whole if re.search(r"\w(Error|Exception): ", line)]
-        lines = whole[-LAST_LINES:]
-        if telling and not set(telling) & set(lines):  # the last lines are only cleanup output
-            lines = [*telling[-2:], *lines[-2:]]
-        return f"the end of {self.log}: " + " | ".join(line.strip() for line in lines)
+        errors = [error[0] for line in whole if (error := _ERROR.search(line)) and not _WRAPPER.search(line)]
+        if errors:  # the engine's own error stands long before the server's
+            return f"{errors[-1].strip()} (log: {self.log})"
+        return f"the end of {self.log}: " + " | ".join(line.strip() for line in whole[-LAST_LINES:])
 
 
 class VllmModel(OpenAIModel):
@@ -230,6 +239,16 @@ class VllmModel(OpenAIModel):
         self.servers.halt(error)
 
 
+def find_start_error(spec: ModelSpec) -> str | None:
+    """Start an engine on random weights of the model's size, and end it. Return why it does not start, or None."""
+    trial = spec.model_copy(update={"args": [*spec.args, "--load-format=dummy"]})
+    try:
+        with VllmServer(trial, "vLLM"):
+            return None
+    except UserError as error:
+        return str(error).removeprefix("vLLM: ")
+
+
 def declared_share(spec: ModelSpec) -> float | None:
     """Return the share of the GPU that the entry's `args` give its engine, if they do."""
     match = re.search(rf"{SHARE}[= ]([\d.]+)", " ".join(spec.args).replace("_", "-"))
@@ -245,7 +264,7 @@ def with_share(spec: ModelSpec, share: float) -> ModelSpec:
 
 def share_gpus(models: Mapping[str, ModelSpec], groups: Iterable[Collection[str]]) -> dict[str, ModelSpec]:
     """Return the models with a share of the GPU for each engine that runs beside another local model on one GPU, since
-    vLLM's default is 92%. `groups`: the names that run at the same time. Shares follow the size of the weights."""
+    vLLM's default is 92%. `groups`: the names that run at the same time. Shares follow weights and ENGINE_BYTES."""
     shares: list[tuple[ModelSpec, float]] = []
     for group in groups:
         local = [models[name] for name in group if models[name].backend != "openai"]
@@ -256,7 +275,8 @@ def share_gpus(models: Mapping[str, ModelSpec], groups: Iterable[Collection[str]
             if len(beside) > 1 and declared_share(engine) is None:
                 left = ALL_ENGINES - sum(declared_share(spec) or 0 for spec in beside)
                 sizes = [_weight_bytes(spec) for spec in beside if declared_share(spec) is None]
-                shares.append((engine, left * (_weight_bytes(engine) / sum(sizes) if all(sizes) else 1 / len(sizes))))
+                by_size = (_weight_bytes(engine) + ENGINE_BYTES) / (sum(sizes) + len(sizes) * ENGINE_BYTES)
+                shares.append((engine, left * (by_size if all(sizes) else 1 / len(sizes))))
     least = {name: [share for engine, share in shares if engine == spec] for name, spec in models.items()}
     return {name: with_share(spec, min(least[name])) if least[name] else spec for name, spec in models.items()}
 

@@ -17,10 +17,10 @@ from refinery.models.local.head import Head
 from trainers import processes
 from trainers.data import Chat, Ending
 from trainers.distill import teacher_check
-from trainers.fitting import Fitting, Workload, choose_settings, fits, propose
 from trainers.job import Course, Run, TrainJob
 from trainers.losses.chunked import by_chunks
 from trainers.losses.targets import token_kl
+from trainers.memory.fitting import Fitting, Workload, choose_settings, fits, propose
 from trainers.teachers import Teacher
 from trainers.watch import trackers
 from trainers.watch.base_model import original

@@ -22,7 +22,7 @@ from refinery.pipeline.context import RunContext
 from refinery.pipeline.progress import Progress
 from refinery.spec.spec import Spec
 from trainers import processes
-from trainers.memory_check import sharing_processes
+from trainers.memory.check import sharing_processes
 from trainers.params import TrainParams
 
 JOB, DONE, ERRORS, SETTINGS = "job.pickle", "done-{}.pickle", "stderr", "accelerate.json"

@@ -109,7 +109,7 @@ def _check_before(spec: Spec, run: RunContext, stages: Sequence[str]) -> None:
     """Raise UserError, before anything is paid for, if a stage cannot fit the GPU or a benchmark cannot be loaded."""
     if not (spec.train or spec.rewriters or spec.evaluate) or count() > 1:
         return
-    from trainers.memory_check import check_memory, pending_methods
+    from trainers.memory.check import check_memory, pending_methods
 
     run.progress.doing = "estimating memory"
     findings = list(check_memory(spec, run.store, stages, run.processes))

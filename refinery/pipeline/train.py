@@ -26,8 +26,8 @@ from refinery.store.store import Row
 from trainers import processes
 from trainers.distill import teacher_check as gate
 from trainers.distill.params import OtherModel
-from trainers.fitting import colocated_vllm_share
 from trainers.job import Role, TrainJob, directory
+from trainers.memory.fitting import colocated_vllm_share
 from trainers.named_paths import link_checkpoints
 from trainers.params import TrainParams
 from trainers.train import Restart, fingerprint, stands, train

@@ -74,7 +74,7 @@ def init(
         log(line)
     log(f"choosing settings for {model} on this machine")
     build = partial(outline_spec, name, model, surveyed, grader, rewriting)
-    outline, settings = fit_outline(build, model, surveyed, overrides, target, rewrites=rewriting.is_on)
+    outline, settings = fit_outline(build, model, surveyed, overrides, target, rewrites=rewriting.is_on, log=log)
     write_spec(target, command, outline, path)
     for line in [*describe_long_rows(settings), f"wrote {target}"]:
         log(line)

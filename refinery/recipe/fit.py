@@ -8,6 +8,8 @@ from typing import Any
 
 from refinery.errors import UserError
 from refinery.models.local.devices import find_machine, format_bytes, using_device
+from refinery.pipeline.progress import to_stderr
+from refinery.recipe.engine import choose_vllm_context
 from refinery.recipe.outline import Block, Entry, merge_blocks, render_yaml
 from refinery.recipe.rows import Rows
 from refinery.recipe.sections import choose_max_length
@@ -16,10 +18,10 @@ from refinery.spec.load import checked
 from refinery.spec.spec import Spec
 from refinery.spec.yaml import parse, path_of
 from refinery.versions import needed_by
-from trainers import fitting
 from trainers.job import Course
-from trainers.memory_check import Samples, pending_methods
-from trainers.memory_estimate import estimate_inference
+from trainers.memory import fitting
+from trainers.memory.check import Samples, pending_methods
+from trainers.memory.inference import FEW_ROWS, Inference, choose_inference
 
 PREMISES = (
     *((key,) for key in ("model", "revision", "trust_remote_code", "chat_template_kwargs", "device")),
@@ -27,7 +29,6 @@ PREMISES = (
 )
 """Keys that other settings are chosen from, so the spec keeps what `--set` gives them. Any other override holds for
 one call, as with every spec: a trial of five steps must not shorten the real run, nor a secret get into the file."""
-MAX_GENERATION_BATCH = 80
 
 
 def fit_outline(
@@ -38,6 +39,7 @@ def fit_outline(
     path: Path,
     *,
     rewrites: bool = False,
+    log: Callable[[str], None] = to_stderr,
 ) -> tuple[Block, Settings]:
     """Return the outline that `build` makes for the first of full fine-tuning, LoRA and (on CUDA) LoRA over 4-bit
     weights that fits. Micro-batch and gradient checkpointing are chosen when training begins, so the spec suits other
@@ -55,7 +57,8 @@ def fit_outline(
             spec = _load_outline(build(settings), overrides, path)
             needed = _estimate_training(spec, base, settings)
             if fitting.fits(needed, machine.memory) or "lora" in defaults:  # the run warns of the user's own choice
-                settings = replace(settings, memory=needed, generation_batch_size=_fit_generation(base, settings))
+                settings = replace(settings, memory=needed, inference=_fit_inference(base, settings, log))
+                settings = replace(settings, vllm_context=choose_vllm_context(start, base, settings, overrides, log))
                 return merge_blocks(build(settings), premises), settings
     raise UserError(
         f"model {base.name}: even with LoRA and one row at a time, training needs about {format_bytes(needed)}, "
@@ -93,12 +96,16 @@ def _estimate_training(spec: Spec, base: BaseShapes, settings: Settings) -> int:
     return max((choice.memory for choice in choices if choice), default=0)
 
 
-def _fit_generation(base: BaseShapes, settings: Settings) -> int:
-    """Return how many of the longest rows fit beside the weights. Raises UserError if not even one does."""
-    machine = settings.machine
-    one = estimate_inference(base.skeleton, 1, choose_max_length(settings), narrow=machine.auto_is_bfloat16)
-    if one.total > machine.memory:
-        needs = f"generation and evaluation need about {format_bytes(one.total)}"
-        raise UserError(f"model {base.name}: {needs}, too much for {machine}; take a smaller model")
-    fitting_rows = (machine.memory / (1 + fitting.ROOM) - one.weights) / one.activations
-    return max(1, min(MAX_GENERATION_BATCH, int(fitting_rows)))
+def _fit_inference(base: BaseShapes, settings: Settings, log: Callable[[str], None]) -> Inference:
+    """Raises UserError if not even one of the longest rows fits beside the weights."""
+    inference = choose_inference(base.skeleton, choose_max_length(settings), settings.machine)
+    if not inference.batch_size:
+        needs = f"generation and evaluation need about {format_bytes(inference.memory)}"
+        raise UserError(f"model {base.name}: {needs}, too much for {settings.machine}; take a smaller model")
+    if inference.bits:
+        log(f"whole weights do not fit {settings.machine}, so all models generate and are scored in 4 bits")
+    if inference.batch_size < FEW_ROWS:
+        log(
+            f"warning: {settings.machine} holds {inference.batch_size} of these rows at a time; generation will be slow"
+        )
+    return inference

@@ -76,9 +76,16 @@ def choose_max_length(settings: Settings) -> int:
 
 
 def outline_models(model: str, settings: Settings, judge: JudgeOptions, **others: dict[str, Any]) -> Block:
-    batch = {"batch_size": settings.generation_batch_size}
-    models = Block({"self": Entry(batch, f"prompts at a time, to fit {settings.machine}")})
-    models |= {name: entry | batch for name, entry in others.items()}
+    precision = settings.inference.list_precision_keys()
+    here = {"batch_size": settings.inference.batch_size, **precision}
+    served = {"backend": "vllm", "max_context": settings.vllm_context, **precision}
+    own = Entry(here, f"prompts at a time, to fit {settings.machine}")
+    models = Block({"self": Entry(served, "vLLM is installed here, and starts") if settings.vllm_context else own})
+    # vLLM takes only some kinds of adapter
+    models |= {
+        name: entry | (served if settings.vllm_context and "adapter" not in entry else here)
+        for name, entry in others.items()
+    }
     if judge.url:
         server = {"base_url": judge.url, "api_key": Variable("OPENAI_API_KEY")}
         models["judge"] = {"backend": "openai", "model": judge.model, **server}
@@ -136,7 +143,8 @@ def outline_validation(rows: Rows | None, judge: JudgeOptions) -> Block:
 def outline_evaluation(rows: Rows | None, settings: Settings, judge: JudgeOptions) -> Block:
     evaluate = _outline_domain_test(rows, settings, judge) if rows else Block()
     evaluate |= {"judge": "judge"} if judge.model else {}
-    evaluate["batch_size"] = settings.generation_batch_size
+    evaluate |= {"backend": Entry("self", "each checkpoint is served like that model")} if settings.vllm_context else {}
+    evaluate |= {"batch_size": settings.inference.batch_size, **settings.inference.list_precision_keys()}
     evaluate["movement"] = Entry(0, "32 also measures the KL divergence from the base model")
     return Block(evaluate=evaluate)
 

@@ -17,7 +17,8 @@ from refinery.records import Example
 from refinery.spec.spec import Spec
 from refinery.templates import render
 from trainers import data
-from trainers.memory_estimate import load_shapes
+from trainers.memory.estimate import load_shapes
+from trainers.memory.inference import Inference
 
 Tier = Literal["lab", "cpu", "gpu"]
 """What generating text costs: little with the lab's model or on a GPU, much with a real model on a CPU."""
@@ -72,10 +73,12 @@ class Settings:
     rows: data.Prepared = field(repr=False)
     """A sample and the longest rows, tokenised."""
     lora: Any = None
-    """The value of `lora` with which training fits. It and the next two are set by fit.py."""
+    """The value of `lora` with which training fits. It and the following are set by fit.py."""
     memory: int = 0
     """Estimated bytes of training."""
-    generation_batch_size: int = 1
+    inference: Inference = field(default_factory=Inference)
+    vllm_context: int | None = None
+    """None: the model generates and is scored in this process."""
 
     @property
     def learning_rate(self) -> float:

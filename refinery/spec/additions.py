@@ -202,7 +202,7 @@ class Method(Addition):
     }
 
     Params: type[BaseModel]
-    """The method's keys: a subclass of `TrainParams`."""
+    """The method's keys: a subclass of `TrainParams`. Its `declare_memory(batch)` may say what a pass needs."""
     VERSION: int
     """Raise it when the same parameters give other weights: cached checkpoints are then trained again."""
     build: Callable[[Any], Any] | None = None

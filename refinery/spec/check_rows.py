@@ -36,7 +36,7 @@ BACKENDS: dict[str, tuple[str, ...]] = {
     **dict.fromkeys(("concurrency", "timeout", "total_timeout", "retries", "patience", "budget"), SERVERS),
     **dict.fromkeys(("command", "args", "replicas"), ("vllm",)),
     **dict.fromkeys(("adapter", "dtype"), OWN),
-    **dict.fromkeys(("device", "batch_size"), ("transformers",)),
+    **dict.fromkeys(("device", "batch_size", "bits"), ("transformers",)),
 }
 """Maps a key of a `models` entry to the backends that use it; unlisted keys apply to all backends."""
 Columns = dict[str, list[str] | None]

@@ -226,6 +226,9 @@ class EvaluateSpec(ItemsSpec):
     """Lets benchmarks run the programs that the model writes, in a sandbox (evals/sandbox). unsandboxed runs them with
     all your permissions if no sandbox is available."""
     dtype: str = "auto"
+    bits: Literal[4, 8] | None = None
+    """Quantise the base and every checkpoint as they are loaded, where whole weights do not fit. An adapter is put on
+    the quantised base. Needs bitsandbytes and backend transformers."""
     data: str | dict[str, str] | None = None
     """Local files instead of the hub's: a folder with one subfolder per data set (hellaswag, mmlu, ...), or a mapping
     from data set to its folder or file. The benchmarks' descriptions name the files."""

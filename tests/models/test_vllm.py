@@ -99,8 +99,33 @@ def test_one_that_dies_while_it_loads_shows_the_end_of_its_log(program: Program)
     with pytest.raises(UserError) as error, VllmServer(entry(command), "models.writer"):
         pass
     line = str(error.value)
-    assert line.startswith("models.writer: vllm serve ended (exit code 3); the end of ") and "\n" not in line
-    assert line.endswith("loading weights | ValueError: no such thing")
+    assert line.startswith("models.writer: vllm serve ended (exit code 3); ValueError: no such thing (log: ")
+    with (
+        pytest.raises(UserError, match=r"the end of .*: one \| two$"),
+        VllmServer(entry(program("echo one; echo two")), ""),
+    ):
+        pass
+
+
+@pytest.mark.parametrize(
+    ("cause", "cure"),
+    [
+        ("8 GiB KV cache is needed. Raise `gpu_memory_utilization` or lower `max_model_len`.", "smaller `max_context`"),
+        ("Free memory is less than desired GPU memory utilization.", "end what else uses the GPU"),
+    ],
+)
+def test_the_engines_error_is_shown_and_not_the_servers(program: Program, cause: str, cure: str) -> None:
+    wrapper = "echo 'RuntimeError: Engine core initialization failed. See root cause above.'"
+    error = vllm.find_start_error(entry(program(f"echo '(EngineCore pid=7) ValueError: {cause}'; seq 60; {wrapper}")))
+    assert f"; ValueError: {cause} (log" in error and cure in error and "Engine core" not in error
+
+
+@pytest.mark.parametrize(
+    ("keys", "length"), [({}, "-1"), ({"max_context": 100}, "100"), ({"args": ["--max_model_len=50"]}, "50")]
+)
+def test_the_context_is_what_is_asked_for_or_else_what_fits(keys: dict, length: str) -> None:
+    arguments = VllmServer(entry("vllm", **keys), "")._arguments(0)
+    assert [each.partition("=")[2] for each in arguments if "model-len" in each.replace("_", "-")] == [length]
 
 
 def test_one_that_dies_under_the_run_stops_it(program: Program, tmp_path: Path) -> None:

@@ -13,7 +13,7 @@ from refinery.spec.load import load_spec
 from refinery.store.store import Store
 from tests.cli_tools import call
 from tests.gpu.twins import GIB, write_shapes
-from trainers import memory_check
+from trainers.memory import check as memory_check
 
 TRAIN = {"defaults": {"max_steps": 1, "batch_size": 2}, "methods": {"sft": {"method": "sft"}}}
 

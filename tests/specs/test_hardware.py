@@ -11,7 +11,7 @@ from refinery.spec.load import load_spec
 from refinery.store.store import looked_at
 from tests.gpu.twins import GIB, SHAPES, write_shapes
 from tests.public_data import init_public_spec, is_public
-from trainers.memory_estimate import estimate_inference, load_shapes
+from trainers.memory.estimate import estimate_inference, load_shapes
 
 ROOT = Path(__file__).parents[2]
 SPECS = sorted((ROOT / "specs").glob("*.yaml"))

@@ -13,9 +13,9 @@ from refinery.models.local.devices import Machine
 from tests.cli.test_train_verb import planned, refinery, write
 from tests.gpu.twins import GIB, SHAPES, write_shapes
 from tests.trainers.conftest import JobMaker, gap
-from trainers.fitting import Workload, advise, choose_settings, fits, propose
 from trainers.job import course, fingerprint
-from trainers.memory_estimate import load_shapes
+from trainers.memory.estimate import load_shapes
+from trainers.memory.fitting import Workload, advise, choose_settings, fits, propose
 from trainers.train import train
 from trainers.watch.loop import Loop
 

@@ -12,7 +12,7 @@ from refinery.records import Example
 from tests.tiny import CONTEXT, tiny_model
 from tests.trainers.conftest import JobMaker
 from trainers.job import course
-from trainers.memory_estimate import Footprint, footprint, skeleton
+from trainers.memory.estimate import Footprint, footprint, skeleton
 
 GENERAL = [Example("g", [{"role": "user", "content": "say it"}], "it", "it")]
 

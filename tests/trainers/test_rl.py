@@ -18,7 +18,7 @@ from tests.trainers.conftest import JobMaker, gap, make_examples
 from tests.trainers.test_train import Killed, killer, manifest
 from tests.trainers.two_processes import STEADY
 from trainers.job import course, directory
-from trainers.memory_estimate import Footprint, footprint, skeleton
+from trainers.memory.estimate import Footprint, footprint, skeleton
 from trainers.rl import trainer as rl
 from trainers.train import _prepare, train
 from trainers.watch.loop import METRICS

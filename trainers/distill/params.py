@@ -11,6 +11,8 @@ from pydantic import BaseModel, ConfigDict, Field, model_validator
 
 from refinery.models.settings import ModelSpec
 from refinery.params import Later, Template
+from trainers.data import Row
+from trainers.memory.use import Frozen, MemoryUse, MicroBatch
 from trainers.params import Estimator, Kind, Support, Tail, TrainParams
 
 Balance = Literal["ema", "initial", "gradient"]
@@ -154,6 +156,30 @@ class DistillParams(TrainParams):
             raise ValueError("support: random needs top_k, the number of draws, and estimator: analytic")
         return self
 
+    def declare_memory(self, batch: MicroBatch) -> MemoryUse:
+        def count_rollout_tokens(prompt: list[int], row: Row) -> int:
+            stored = len(prompt) + len(row.answer)
+            drawn = self.rollouts * batch.within_context(len(prompt) + self.max_completion_length)
+            return stored if self.rollout_source == "stored" else drawn if self.on_policy == 1 else max(drawn, stored)
+
+        tokens = batch.count_tokens([count_rollout_tokens(row.prompt, row) for row in batch.data])
+        average: Frozen = "offloaded average" if self.teacher_offload else "average"
+        kinds: dict[str, Frozen] = {"frozen": "start", "ema": average, "live": ""}
+        samples_here = self.rollout_source != "stored" and self.rollout_engine == "transformers"
+        return MemoryUse(
+            tokens=self._add_supervised(tokens, super().declare_memory(batch).tokens),
+            frozen=kinds[self.teacher] if isinstance(self.teacher, str) else "other",
+            teacher=("", None) if isinstance(self.teacher, str) else (self.teacher.model, self.teacher.revision),
+            teacher_tokens=batch.count_tokens([count_rollout_tokens(row.teacher_prompt, row) for row in batch.data]),
+            rollouts=batch.step_rows * self.rollouts if samples_here else 0,
+            rollout_tokens=self.max_completion_length,
+            uses_trl_head=False,
+        )
+
+    def _add_supervised(self, distilled: int, supervised: int) -> int:
+        """Return the tokens of the larger pass, where one phase follows the other."""
+        return max(distilled, supervised) if self.SUPERVISED else distilled
+
     def untold(self, teacher: ModelSpec) -> str | None:
         """Return a message listing the settings that this served teacher needs, or None. Along a rollout vLLM returns
         only each position's top-k tokens and the sampled token."""
@@ -199,3 +225,6 @@ class BalancedParams(DistillParams):
     gradients_every: Annotated[int | None, Later] = Field(None, ge=1)
     """Optimiser steps between comparisons of the two losses' gradients over all trained weights (norms, ratio and
     cosine). Each repeats a step's passes and needs memory for two gradients. None turns it off."""
+
+    def _add_supervised(self, distilled: int, supervised: int) -> int:
+        return distilled + supervised

@@ -39,6 +39,7 @@ from trainers.distill.rollouts import Batch, Rollouts, like
 from trainers.losses.chunked import cross_entropy, distillation, reward_to_go, sample_means
 from trainers.losses.divergences import Divergence
 from trainers.losses.likeliest import Likeliest
+from trainers.losses.trl_divergence import distil_with_trl, takes_trl_divergence
 from trainers.processes import refuse_split, split
 from trainers.watch.loop import Loop
 
@@ -368,7 +369,10 @@ class ConditionedDistillation(Loop, Rollouts):
         scales = how.temperature**2 * shares
         if self.params.importance_cap is not None and "sampler" in batch:
             scales = scales * self._importance(states, head, tokens, lengths, batch)
-        found = distillation(states, head, teacher, teacher_head, how, tokens, scales)
+        if teacher_head is not None and isinstance(teacher, Tensor) and takes_trl_divergence(student, how):
+            found = distil_with_trl(states, head, teacher, teacher_head, how)
+        else:
+            found = distillation(states, head, teacher, teacher_head, how, tokens, scales)
         value, masses = found.value, (found.coverage, found.student_coverage, found.entropy)
         kl = (scales * value).sum()
         if how.estimator == "rao_blackwell":

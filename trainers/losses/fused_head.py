@@ -5,9 +5,8 @@ them and the router loss from the backbone's outputs. That assumes where the bac
 experts are counted.
 """
 
-import logging
 from collections.abc import Callable
-from functools import cache, wraps
+from functools import partial, wraps
 from types import MethodType
 from typing import Any
 
@@ -16,8 +15,7 @@ import torch.nn.functional as F
 from torch import Tensor
 from trl.trainer.utils import FusedCausalLMOutput
 
-from refinery.models.local.devices import is_out_of_memory
-from refinery.models.local.fast_paths import Probe, plain_passes
+from refinery.models.local.fast_paths import Check, Probe, passes_check
 from refinery.models.local.head import causal_model
 from refinery.models.local.kv_cache import rope_switch
 from trainers.job import Run
@@ -37,35 +35,25 @@ def adapt_trainer(trainer: Any, run: Run) -> None:
     model, temperature = causal_model(trainer.model), getattr(trainer, "temperature", 1.0)
     if trainer.aux_loss_enabled:  # the trainer also asks in each call, and generation fails with this switch on
         model.config.get_text_config().output_router_logits = False
-    probe = Probe(model)
-    with plain_passes(model):
-        fused = _succeeds(lambda: _fused_agrees(probe, temperature, trainer.aux_loss_enabled))
-        if not fused and trainer.aux_loss_enabled and not _succeeds(lambda: _has_router_loss(probe)):
-            trainer.aux_loss_enabled = False
-            fused = _succeeds(lambda: _fused_agrees(probe, temperature, False))
+        has_loss = _is_fused_right(model, temperature, router_loss=True, warn=False) or passes_check(
+            model, "router_loss", Check(_has_router_loss, "training without it"), warn=False
+        )
+        trainer.aux_loss_enabled = has_loss
+    fused = _is_fused_right(model, temperature, router_loss=trainer.aux_loss_enabled)
     run.notes["fast_paths"] = {**run.notes.get("fast_paths", {}), "trl_fused_head": fused}
     reference = getattr(trainer, "ref_model", None)
     for each in (model, *([] if reference is None else [trainer.accelerator.unwrap_model(reference)])):
         if not fused:
-            _warn_once(type(model).__name__)
             _replace_fused(each, lambda forward, inputs: _from_logits(forward, inputs, temperature))
         if rope_switch(model) < torch.inf and not split(trainer.accelerator):  # shards need equally many passes
             _replace_fused(each, lambda forward, inputs: _by_row(forward, inputs, rope_switch(model)))
 
 
-@cache
-def _warn_once(name: str) -> None:
-    message = "%s: TRL's fused LM head does not match the model; using its full logits, which takes more memory"
-    logging.getLogger("refinery").warning(message, name)
-
-
-def _succeeds(check: Callable[[], bool]) -> bool:
-    try:
-        return check()
-    except Exception as error:  # an architecture can break in any way
-        if is_out_of_memory(error):
-            raise
-        return False
+def _is_fused_right(model: Any, temperature: float, *, router_loss: bool, warn: bool = True) -> bool:
+    """TRL builds the temperature into the head, so each has a verdict of its own."""
+    path = "trl_fused_head" + "_with_router_loss" * router_loss + f"_at_{temperature:g}" * (temperature != 1)
+    agrees = partial(_fused_agrees, temperature=temperature, router_loss=router_loss)
+    return passes_check(model, path, Check(agrees, "using the model's full logits, with more memory,"), warn=warn)
 
 
 def _fused_agrees(probe: Probe, temperature: float, router_loss: bool) -> bool:

@@ -19,10 +19,10 @@ from refinery.records import Example
 from trainers import data
 from trainers.data import Prepared, Row
 from trainers.job import Run, TrainJob
+from trainers.memory.use import MemoryUse, MicroBatch
 from trainers.params import TrainParams
 
 VERSION = 1
-TEACHER = "the model before training"
 
 
 class Params(TrainParams):
@@ -51,6 +51,9 @@ class Params(TrainParams):
         if self.lora is not None and self.lora.dropout:
             raise ValueError("the two models are compared without dropout: leave lora.dropout at 0")
         return self
+
+    def declare_memory(self, batch: MicroBatch) -> MemoryUse:
+        return replace(super().declare_memory(batch), frozen="reference")
 
 
 def prepare(job: TrainJob, tokenizer: Any) -> Prepared:

@@ -11,16 +11,19 @@ With `init`, p0 is still the spec's model: training then brings damaged weights 
 cross-entropy holds what they learnt.
 """
 
+import math
 from typing import Annotated, Any, Literal
 
 from pydantic import Field
 
 from refinery.params import Later, StepName
 from trainers.job import Run
+from trainers.memory.use import MemoryUse, MicroBatch
 from trainers.params import TrainParams
 
 VERSION = 1
-TEACHER = "the model before training"
+GENERAL_PROMPT = 64
+"""Tokens that the memory estimate assumes for a prompt with its chat template."""
 
 
 class Params(TrainParams):
@@ -37,6 +40,13 @@ class Params(TrainParams):
     """General prompts per step. Default: batch_size."""
     mu: float = Field(1.0, ge=0)
     """μ, the weight of the KL divergence. Higher keeps more general skill, and learns the task more slowly."""
+
+    def declare_memory(self, batch: MicroBatch) -> MemoryUse:
+        sampled = [batch.within_context(GENERAL_PROMPT + self.max_completion_length)]
+        lengths = batch.other_lengths.get("prompts", sampled) if self.answers == "stored" else sampled
+        rows = math.ceil((self.kl_rows or self.batch_size) * batch.rows / self.batch_size)
+        tokens = super().declare_memory(batch).tokens + batch.count_tokens(lengths, rows)
+        return MemoryUse(tokens, frozen="base" if self.init else "start")
 
 
 def build(run: Run) -> Any:

@@ -13,6 +13,7 @@ from refinery.checks import Kind as CheckKind
 from refinery.params import Later, Template
 from trainers import data
 from trainers.job import TrainJob
+from trainers.memory.use import MemoryUse, MicroBatch
 from trainers.params import TrainParams, smaller_divisors
 
 
@@ -140,6 +141,16 @@ class RlParams(TrainParams):
         prompts = math.gcd(self.batch_size // processes, self.micro_batch_size or 0)
         rollouts = self.rollouts_per_pass or prompts * self.num_generations
         return [{}, *({"rollouts_per_pass": size} for size in smaller_divisors(rollouts))]
+
+    def declare_memory(self, batch: MicroBatch) -> MemoryUse:
+        prompt = max(max(len(row.prompt), len(row.teacher_prompt)) for row in batch.data)
+        rollouts = self.rollouts_per_pass or batch.rows * self.num_generations
+        return MemoryUse(
+            tokens=rollouts * batch.within_context(prompt + self.max_completion_length),
+            frozen="reference" if self.beta else "",
+            rollouts=batch.step_rows * self.num_generations * self.steps_per_generation,
+            rollout_tokens=self.max_completion_length,
+        )
 
     def shaping(self) -> dict[str, Any]:
         found = super().shaping()

@@ -15,6 +15,7 @@ from trainers.data import order, prepare
 from trainers.job import Run
 from trainers.losses.chunked import distillation
 from trainers.losses.divergences import Divergence
+from trainers.losses.trl_divergence import distil_with_trl, takes_trl_divergence
 from trainers.sft.trainer import SupervisedTrainer, supervised
 from trainers.teachers import Teacher
 from trainers.watch.base_model import general_prompts, original, sample
@@ -64,6 +65,8 @@ class LwfTrainer(SupervisedTrainer):
                 reference = self._recall_states(original, pairs) if unpadded else states(original, pairs, pad)[0]
                 head_before = head_of(original)
             hidden = _states_unpadded(model, pairs) if unpadded else states(model, pairs, pad)[0]
+            if takes_trl_divergence(model, Divergence()):
+                return distil_with_trl(hidden, head_of(model), reference, head_before, Divergence()).value.sum()
             alike = torch.ones(len(hidden), device=hidden.device)
             return distillation(hidden, head_of(model), reference, head_before, Divergence(), scales=alike).value.sum()
 

@@ -2,7 +2,6 @@
 
 import logging
 from collections.abc import Callable
-from functools import cache
 from typing import Any, TypeVar
 
 import torch
@@ -70,15 +69,11 @@ def _pairs(inputs: dict[str, Any]) -> list[Pair]:
 
 def _can_pack(run: Run) -> bool:
     fits = max(row.tokens for row in run.prepared.rows) <= rope_switch(run.model)
-    packs = fits and fast_paths.allows(run.model, "packing", warn=False)
-    if not packs and run.job.fast_paths:
-        _warn_of_padding(type(run.model).__name__)
-    return packs
-
-
-@cache
-def _warn_of_padding(name: str) -> None:
-    logging.getLogger("refinery").warning("%s would mix packed rows; padding them instead, with the same results", name)
+    if not fits:
+        logging.getLogger("refinery").warning(
+            "rows past the model's rope switch cannot be packed; padding them instead"
+        )
+    return fits and fast_paths.allows(run.model, "packing")
 
 
 Kind = TypeVar("Kind", bound=SupervisedTrainer)

@@ -108,6 +108,8 @@ class Check:
     """What happens without this path."""
     applies: Callable[[Any], bool] = lambda model: True
     """False for the architectures that the path is not made for; they fall back without a warning."""
+    unfit: str = ""
+    """Unless this says why: for a path that the user asks for."""
 
 
 CHECKS: dict[Path, Check] = {
@@ -116,7 +118,10 @@ CHECKS: dict[Path, Check] = {
     "left_padding": Check(_check_left_padding, "running rows of different lengths separately"),
     "shared_prefixes": Check(_check_shared_prefixes, "computing each row in full", takes_masks),
     "packing": Check(
-        lambda probe: packing.can_pack(probe.model, probe.rows[0]), "padding rows", lambda model: not keeps_state(model)
+        lambda probe: packing.can_pack(probe.model, probe.rows[0]),
+        "padding rows",
+        lambda model: not keeps_state(model),
+        "would mix packed rows",
     ),
     "chunked_logits": Check(_check_chunked_logits, "using the model's own logits"),
 }
@@ -124,8 +129,8 @@ CHECKS: dict[Path, Check] = {
 
 @dataclass
 class Verdicts:
-    allowed: dict[Path, bool] = field(default_factory=dict)
-    warnings: dict[Path, str] = field(default_factory=dict)
+    allowed: dict[str, bool] = field(default_factory=dict)
+    warnings: dict[str, str] = field(default_factory=dict)
     """Of the paths that failed, until they are shown."""
 
     def __deepcopy__(self, memo: Any) -> "Verdicts":
@@ -142,10 +147,15 @@ def allows(model: Any, path: Path, *, warn: bool = True) -> bool:
     model = causal_model(model)
     if path != "left_padding" and not getattr(model, "uses_fast_paths", True):
         return False
+    return passes_check(model, path, CHECKS[path], warn=warn)
+
+
+def passes_check(model: Any, path: str, check: Check, *, warn: bool = True) -> bool:
+    """Run a check once for each kind of model, and warn once if it fails. Trainers bring checks of TRL's paths."""
     with _checking:
         verdicts = _verdicts_of(model)
         if path not in verdicts.allowed:
-            _check(Probe(model), path, verdicts)
+            _check(Probe(model), path, check, verdicts)
         if warn and (warning := verdicts.warnings.pop(path, None)):
             logging.getLogger("refinery").warning(warning)
         return verdicts.allowed[path]
@@ -157,9 +167,9 @@ def check_all(model: Any) -> dict[Path, bool]:
     if getattr(model, "uses_fast_paths", True):
         with _checking:
             verdicts, probe = _verdicts_of(model), Probe(model)
-            for path in CHECKS:
+            for path, check in CHECKS.items():
                 if path not in verdicts.allowed:
-                    _check(probe, path, verdicts)
+                    _check(probe, path, check, verdicts)
     return {path: allows(model, path, warn=False) for path in CHECKS}
 
 
@@ -173,13 +183,12 @@ def _verdicts_of(model: Any) -> Verdicts:
     return model.fast_path_verdicts  # type: ignore[no-any-return]
 
 
-def _check(probe: Probe, path: Path, verdicts: Verdicts) -> None:
-    check, failure = CHECKS[path], ""
+def _check(probe: Probe, path: str, check: Check, verdicts: Verdicts) -> None:
     try:
         with plain_passes(probe.model):
             applies = check.applies(probe.model)
-            if applies and not check.agrees(probe):
-                failure = "differs from the model's forward pass"
+            agrees = applies and check.agrees(probe)
+            failure = "" if agrees else "differs from the model's forward pass" if applies else check.unfit
     except Exception as error:  # an architecture can break in any way
         if is_out_of_memory(error):
             raise

@@ -13,7 +13,7 @@ from refinery.errors import UserError
 from refinery.errors.secrets import mask_values
 from refinery.models.local.devices import Machine, find_machine, format_bytes, free_memory, using_device
 from refinery.models.tokens import context_of
-from refinery.params import varied
+from refinery.params import marked, varied
 from refinery.plan.doctor_models import Finding
 from refinery.spec import catalog
 from refinery.spec.sections import MethodSpec
@@ -21,9 +21,10 @@ from refinery.spec.spec import Spec
 from refinery.store.store import Store
 from refinery.versions import needed_by
 from trainers import data
-from trainers.fitting import Fitting, Workload, advise, choose_settings, fits, usable_memory
 from trainers.job import Course, TrainJob, parent
-from trainers.memory_estimate import estimate_inference, load_shapes
+from trainers.memory.estimate import estimate_inference, load_shapes
+from trainers.memory.fitting import Fitting, Workload, advise, choose_settings, fits, format_settings, usable_memory
+from trainers.memory.inference import choose_inference
 from trainers.params import TrainParams
 
 SAMPLE = 256
@@ -47,6 +48,7 @@ class Samples:
     def __init__(self, spec: Spec):
         self.spec = spec
         self._courses: dict[tuple[str, int], Course] = {}
+        self._lengths: dict[tuple[str, int, int], list[int]] = {}
 
     @cached_property
     def shapes(self) -> tuple[Any, Any]:
@@ -70,14 +72,26 @@ class Samples:
         key = step, min(params.max_length, context_of(model.config) or params.max_length)
         if key not in self._courses:
             self._courses[key] = Course(self._tokenise(*key), 1, [], {})
-        return Workload(job, self._courses[key], model)
+        named = [(path[0], name) for path, name in marked(params, "step") if name in spec.graph]
+        others = {str(parameter): self._foresee_lengths(name, key[1]) for parameter, name in named}
+        return Workload(job, replace(self._courses[key], other_lengths=others), model)
 
-    def _tokenise(self, name: str, max_length: int) -> data.Prepared:
+    def _foresee_lengths(self, name: str, max_length: int, limit: int = 0) -> list[int]:
+        """Return the tokens of a step's rows, before they exist. `limit`: of the answers that a later step writes."""
+        if step := self.spec.graph.get(name):
+            limit = limit or getattr(step.params, "max_tokens", 0)
+            return [length for source in step.upstream for length in self._foresee_lengths(source, max_length, limit)]
+        if (name, max_length, limit) not in self._lengths:
+            rows = self._tokenise(name, max_length, answered=not limit).rows
+            self._lengths[name, max_length, limit] = [min(max_length, row.tokens + limit) for row in rows]
+        return self._lengths[name, max_length, limit]
+
+    def _tokenise(self, name: str, max_length: int, *, answered: bool = True) -> data.Prepared:
         source = self.spec.all_sources[name]
         try:
             outcomes = read_source(source.model_copy(update={"limit": min(source.limit or SAMPLE, SAMPLE)}))
             examples = [outcome.example for outcome in outcomes if outcome.example]
-            return data.prepare(examples, self.shapes[0], max_length=max_length)
+            return data.prepare(examples, self.shapes[0], max_length=max_length, answered=answered)
         except UserError:  # such as prompts without answers: assume the longest row that is allowed
             half = [0] * (max_length // 2)
             return data.Prepared([data.Row("", half, half, [])], Counter(), {}, data.Ending("", "", 0))
@@ -196,13 +210,16 @@ def _evaluation(samples: Samples, machine: Machine) -> Iterator[Finding]:
     dtype, model = spec.evaluate.dtype, samples.shapes[1]
     narrow = machine.auto_is_bfloat16 if dtype == "auto" else dtype != "float32"
     tokens = min(2 * spec.evaluate.max_tokens, context_of(model.config) or 1 << 30)
-    needed = estimate_inference(model, 1, tokens, narrow=narrow)
+    needed = estimate_inference(model, 1, tokens, narrow=narrow, bits=spec.evaluate.bits)
     message = f"evaluation needs about {format_bytes(needed.total)} of memory"
     if needed.total <= machine.memory:
         yield Finding("ok", "memory", f"{message} and fits {machine}")
         return
     cannot = _is_certain(model, machine) and needed.weights > machine.memory
     cure = "take a smaller model, or leave this stage (`--stage evaluate`) to a larger GPU"
-    if not narrow and needed.total // 2 <= machine.memory:
+    better = choose_inference(model, tokens, machine)
+    if machine.device == "cuda" and better.batch_size:
+        cure = f"set `{format_settings(better.list_precision_keys() or {'dtype': 'bfloat16'})}` in evaluate"
+    elif not narrow and needed.total // 2 <= machine.memory:
         cure = "set `dtype: bfloat16` in evaluate"
     yield Finding("fail" if cannot else "warn", "memory", f"{message} and does not fit {machine}", cure)

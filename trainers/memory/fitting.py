@@ -11,12 +11,11 @@ from typing import Any
 import yaml
 from pydantic import ValidationError
 
-from refinery import old_names
 from refinery.models.local.devices import Machine, format_bytes
 from refinery.models.vllm import declared_share
 from refinery.params import varied
 from trainers.job import Course, TrainJob
-from trainers.memory_estimate import estimate_training
+from trainers.memory.estimate import estimate_training
 from trainers.params import TrainParams
 
 ROOM = 0.15
@@ -32,7 +31,7 @@ class Workload:
     job: TrainJob
     course: Course
     model: Any
-    """From trainers.memory_estimate.skeleton."""
+    """From trainers.memory.estimate.skeleton."""
 
     def changed(self, changes: dict[str, Any]) -> "Workload":
         """Raises ValidationError if the method does not allow these settings."""
@@ -151,6 +150,3 @@ def advise(workloads: Sequence[Workload], machine: Machine) -> str:
 def format_settings(values: dict[str, Any]) -> str:
     """Format values as in a spec, on one line."""
     return yaml.safe_dump(values, default_flow_style=True, sort_keys=False, width=1000).strip()[1:-1]
-
-
-old_names.keep(__name__)

@@ -1,0 +1,40 @@
+"""Whether a written spec generates and scores with vLLM."""
+
+from collections.abc import Callable, Sequence
+
+from refinery.models.settings import ModelSpec, program
+from refinery.models.tokens import context_of
+from refinery.models.vllm import find_start_error
+from refinery.recipe.sections import choose_max_length
+from refinery.recipe.settings import BaseShapes, Settings
+from refinery.spec.spec import Spec
+
+SUITE_TOKENS = 6144
+"""The suite's longest prompt and answer, where reasoning may take up to half the context."""
+KEYS = ("models.self.backend", "evaluate.backend")
+
+
+def choose_vllm_context(
+    spec: Spec, base: BaseShapes, settings: Settings, overrides: Sequence[str], log: Callable[[str], None]
+) -> int | None:
+    """Return the context to give vLLM, or None to run the model in this process: if vLLM is not installed or does not
+    start, if the user names a backend, and for quantised weights. The lab's model is done before vLLM has started."""
+    is_named = any(each.partition("=")[0].strip() in KEYS for each in overrides)
+    is_off_gpu = spec.device in ("cpu", "mps")  # an engine would take the GPU that the spec avoids
+    if is_named or is_off_gpu or settings.tier == "lab" or settings.inference.bits or not program("vllm"):
+        return None
+    needed = max(SUITE_TOKENS, choose_max_length(settings) + 2 * settings.rewrite_tokens)
+    context = min(needed, context_of(base.skeleton.config) or needed)
+    log("trying whether vLLM starts with this model")
+    entry = ModelSpec(
+        backend="vllm",
+        model=spec.model,
+        revision=spec.revision,
+        trust_remote_code=spec.trust_remote_code,
+        dtype=settings.inference.dtype,
+        max_context=context,
+    )
+    if error := find_start_error(entry):
+        log(f"note: going on without vLLM, which does not start: {error}")
+        return None
+    return context

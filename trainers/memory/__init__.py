@@ -1,0 +1,8 @@
+"""What a run needs of the machine, and what to do if it has less.
+
+use        what a method declares: the models that it keeps, and the tokens of a pass
+estimate   the bytes that follow from that and from the model's shapes
+fitting    settings with which a training run fits
+inference  the precision and batch size of generation and scoring
+check      findings on a whole spec, before its first stage
+"""
