@@ -163,7 +163,7 @@ class InProcess(HFLM):
 
     def _decodes(self, options: Sequence[Any]) -> bool:
         saved = {key for key in self.model.generation_config.to_diff_dict() if not key.endswith("token_id")} - UNUSED
-        greedy = all({**each, "until": [], "max_gen_toks": 0} == GREEDY for each in options)
+        greedy = all({**GREEDY, **each, "until": [], "max_gen_toks": 0} == GREEDY for each in options)
         fits = all(0 < each["max_gen_toks"] < self.max_length for each in options)
         plain = self._by_passes and greedy and fits and not saved
         return plain and any(fast_paths.allows(self.model, path) for path in ("kv_cache", "decoder"))
