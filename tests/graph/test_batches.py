@@ -167,10 +167,36 @@ def test_a_server_error_in_a_line_is_retried(tmp_path, service):
     assert [len(batch) for batch in service.submitted] == [11, 1] and not result.failed
 
 
-def test_a_full_queue_gives_smaller_batches(tmp_path, service):
-    service.max_enqueued = 4
+@pytest.mark.parametrize("at_creation", [False, True])
+def test_a_full_queue_gives_smaller_batches(tmp_path, service, at_creation):
+    service.max_enqueued, service.refuses_at_creation = 4, at_creation
     assert not refine(write_project(tmp_path, service), *BATCH)["rewritten"].failed
     assert len(service.billed) == ROWS - 1 and not repeated(service.billed)
+    assert service.deleted == service.files.keys()
+
+
+def test_batches_grow_again_once_the_queue_is_free(tmp_path, service):
+    def free_after_six(call: str) -> None:
+        service.max_enqueued = 100 if len(service.batches) > 6 else 0
+
+    service.before = free_after_six
+    assert not refine(write_project(tmp_path, service, rows=16), *BATCH)["rewritten"].failed
+    assert [len(each) for each in service.submitted] == [15, 7, 3, 1, 1, 1, 1, 2, 4, 8]
+
+
+@pytest.mark.parametrize("at_creation", [False, True])
+def test_a_queue_that_stays_full_ends_the_run(tmp_path, service, monkeypatch, at_creation):
+    monkeypatch.setattr(queue, "BLOCKED_SECONDS", 0.3)
+    service.max_enqueued, service.refuses_at_creation = 0, at_creation
+    with pytest.raises(UserError, match="queue has been full"):
+        refine(write_project(tmp_path, service), *BATCH)
+    assert not OpenBatches(tmp_path / "refinery.duckdb").read_records()
+
+
+def test_a_file_that_cannot_be_deleted_is_named_and_costs_no_answer(tmp_path, service, caplog):
+    service.before = once("DELETE", refusal(403, "Not allowed."))
+    assert not refine(write_project(tmp_path, service), *BATCH)["rewritten"].failed
+    assert "file-0 could not be deleted" in caplog.text and service.deleted == {"file-1"}
 
 
 def test_a_failed_batch_stops_the_run_with_its_reason(tmp_path, service):
@@ -238,6 +264,7 @@ def test_the_budget_is_reserved_at_submission(tmp_path, service):
 
 
 def test_credentials_of_the_environment_are_not_sent(tmp_path, service, monkeypatch):
+    monkeypatch.setenv("OPENAI_CUSTOM_HEADERS", "X-Key: of-another-service\nauthorization: Bearer of-another-service")
     for name in ("OPENAI_API_KEY", "OPENAI_ADMIN_KEY", "OPENAI_ORG_ID", "OPENAI_PROJECT_ID"):
         monkeypatch.setenv(name, "of-another-service")
     refine(write_project(tmp_path, service), *BATCH)

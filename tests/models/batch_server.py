@@ -33,6 +33,8 @@ class Service:
     max_bytes: int = 200_000_000
     max_enqueued: int = 10**9
     """Requests in all unfinished batches; OpenAI counts their tokens."""
+    refuses_at_creation: bool = False
+    """Whether a full queue is HTTP 400, as at Azure, and not a failed batch."""
     page: int = 2
     has_batches: bool = True
     endings: list[tuple[str, float]] = field(default_factory=list)
@@ -52,6 +54,7 @@ class Service:
     """The requests that batches have run."""
     headers: list[dict[str, str]] = field(default_factory=list)
     files: dict[str, bytes] = field(default_factory=dict)
+    deleted: set[str] = field(default_factory=set)
     batches: dict[str, dict[str, Any]] = field(default_factory=dict)
 
     def handle(self, method: str, target: str, content_type: str, content: bytes) -> Response:
@@ -65,8 +68,11 @@ class Service:
                 pass
             case "POST", ["files"]:
                 return self._upload(content_type, content)
-            case "GET", ["files", file_id, "content"] if file_id in self.files:
+            case "GET", ["files", file_id, "content"] if file_id in self.files.keys() - self.deleted:
                 return 200, self.files[file_id]
+            case "DELETE", ["files", file_id] if file_id in self.files.keys() - self.deleted:
+                self.deleted.add(file_id)
+                return 200, {"id": file_id, "object": "file", "deleted": True}
             case "POST", ["batches"]:
                 return self._create(json.loads(content))
             case "GET", ["batches"]:
@@ -104,6 +110,8 @@ class Service:
     def _create(self, asked: dict[str, Any]) -> Response:
         if asked["input_file_id"] not in self.files or asked["completion_window"] != "24h":
             return refusal(400, "Invalid 'input_file_id' or 'completion_window'.")
+        if self.refuses_at_creation and len(self._lines(asked)) > self.max_enqueued:
+            return refusal(400, "The queue is full.", "token_limit_exceeded")
         batch = {**asked, "id": f"batch_{len(self.batches)}", "object": "batch", "status": "validating"}
         batch |= {"created_at": int(time.time()), "request_counts": {"total": 0, "completed": 0, "failed": 0}}
         self.batches[batch["id"]] = batch
@@ -189,7 +197,7 @@ def batch_service(**options: Any) -> Iterator[Service]:
                 self.end_headers()
                 self.wfile.write(data)
 
-        do_GET = do_POST = respond
+        do_GET = do_POST = do_DELETE = respond
 
         def log_message(self, *_: object) -> None:
             pass

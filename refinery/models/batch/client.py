@@ -3,6 +3,7 @@
 Every call raises Failure if it may succeed later, and UserError if it will not.
 """
 
+import os
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from typing import TYPE_CHECKING, Any
@@ -24,6 +25,12 @@ ENDED = ("completed", "failed", "expired", "cancelled")
 NO_SUCH_ENDPOINT = (404, 405, 501)
 TRANSFER_TIMEOUT = 1800.0
 """Seconds for which a file's upload or download may stall."""
+QUEUE_FULL = "token_limit_exceeded"
+"""The error code of a batch that exceeds the account's limit on enqueued tokens."""
+
+
+class QueueFull(Exception):
+    """The service created no batch because its queue is full. Azure says so at once; OpenAI fails the batch."""
 
 
 class BatchClient:
@@ -36,13 +43,16 @@ class BatchClient:
         self._servers, self.address = servers, servers.servers[0].base
         base_url, _, query = self.address.partition("?")
         proxied = urlsplit(base_url).hostname not in LOOPBACK
-        # The SDK would fill in a key and an account from the environment, and send them to whatever service this is.
-        unsent: dict[str, Any] = dict.fromkeys(("OpenAI-Organization", "OpenAI-Project"), openai.Omit())
+        # The SDK would fill in a key, an account and headers from the environment, and send them to any service.
+        custom = [line.partition(":")[0].strip() for line in os.environ.get("OPENAI_CUSTOM_HEADERS", "").splitlines()]
+        names = [name for name in custom if name and name.lower() != "authorization"]
+        headers: dict[str, Any] = dict.fromkeys(("OpenAI-Organization", "OpenAI-Project", *names), openai.Omit())
+        headers["Authorization"] = f"Bearer {servers.key or 'EMPTY'}"
         self._sdk = openai.AsyncOpenAI(
             api_key=servers.key or "EMPTY",
             base_url=base_url,
             default_query=dict(parse_qsl(query)),
-            default_headers=unsent,
+            default_headers=headers,
             timeout=servers.settings.timeout,
             max_retries=servers.settings.retries,
             http_client=openai.DefaultAsyncHttpxClient(follow_redirects=False, trust_env=proxied),
@@ -62,7 +72,8 @@ class BatchClient:
             return await self._sdk.files.create(file=(name, content), purpose="batch", timeout=TRANSFER_TIMEOUT)
 
     async def create(self, file_id: str, endpoint: Any, label: str) -> "Batch":
-        """Sent once only: after a Failure the batch may exist, and creating it again would be billed again."""
+        """Sent once only: after a Failure the batch may exist, and creating it again would be billed again. Raises
+        QueueFull if it does not exist for that reason."""
         with self._translated(self._unsupported()):
             return await self._sdk.with_options(max_retries=0).batches.create(
                 input_file_id=file_id, endpoint=endpoint, completion_window="24h", metadata={"refinery": label}
@@ -87,6 +98,12 @@ class BatchClient:
         with self._translated(f"{self._servers.place}: {self.address} no longer has the results {file_id}; {cure}"):
             return (await self._sdk.files.content(file_id, timeout=TRANSFER_TIMEOUT)).content
 
+    async def delete(self, file_id: str) -> None:
+        import openai
+
+        with self._translated(self._unsupported()), suppress(openai.NotFoundError):
+            await self._sdk.files.delete(file_id)
+
     async def close(self) -> None:
         await self._sdk.close()
 
@@ -105,6 +122,8 @@ class BatchClient:
         except openai.APIStatusError as error:
             if error.status_code in NO_SUCH_ENDPOINT:
                 raise UserError(not_found) from None
+            if error.code == QUEUE_FULL and error.request.url.path.endswith("/batches"):
+                raise QueueFull from None
             refusal = heard(error.status_code, error.response.content, error.response.headers.get("retry-after"))
             meaning = self._servers.error_for(refusal, self.address)
             if isinstance(meaning, UserError) or (isinstance(meaning, Failure) and meaning.retry):

@@ -8,6 +8,7 @@ answered, or in a recorded batch, or not submitted.
 import asyncio
 import logging
 import sys
+import time
 import uuid
 from bisect import bisect_right
 from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Mapping, Sequence
@@ -17,7 +18,7 @@ from itertools import accumulate
 from typing import TYPE_CHECKING, Any, TypeVar, cast
 
 from refinery.errors import RowError, UserError
-from refinery.models.batch.client import ENDED, BatchClient
+from refinery.models.batch.client import ENDED, QUEUE_FULL, BatchClient, QueueFull
 from refinery.models.batch.lines import (
     InputLine,
     Result,
@@ -49,8 +50,9 @@ SETTLE_SECONDS = 60.0
 """How long the service may take to list a batch whose creation it did not confirm."""
 OF_ONE_ROW = ("prompt_too_long", "refused")
 """Failures that say nothing about the other requests."""
-QUEUE_FULL = "token_limit_exceeded"
-"""The error code of a batch that exceeds the account's limit on enqueued tokens."""
+LONGEST_PAUSE_SECONDS, BLOCKED_SECONDS = 600.0, 86_400.0
+"""Between two tries at a full queue, and until a queue that takes nothing ends the run. Other jobs' batches that hold
+it have ended by then."""
 
 log = logging.getLogger("refinery")
 
@@ -111,6 +113,9 @@ class BatchQueue:
         self._supported = self._rationed = False
         self._capacity = sys.maxsize
         """Requests that the service may accept in all open batches together."""
+        self._pause = self._paused_until = 0.0
+        self._blocked_since: float | None = None
+        """When the queue first refused a batch, if it has run none since."""
 
     def resume(self) -> None:
         """Start submitting, and take up the batches of earlier runs. Call before any request is looked up."""
@@ -203,7 +208,8 @@ class BatchQueue:
         while not self._error:
             before = len(self._pending)
             await asyncio.sleep(QUIET_SECONDS)
-            if 0 < len(self._pending) == before and not self._is_busy() and not self._error:
+            is_paused = time.monotonic() < self._paused_until
+            if 0 < len(self._pending) == before and not self._is_busy() and not self._error and not is_paused:
                 count = self._count_submittable()
                 lines, self._pending = self._pending[:count], self._pending[count:]
                 for batch in split_lines(lines):
@@ -245,9 +251,14 @@ class BatchQueue:
         self._batches.add(record, requests)
         try:
             batch = await self._client.create(file.id, lines[0].endpoint, name)
-        except UserError:
+        except (UserError, QueueFull) as error:
             self._batches.remove(record)
-            raise
+            await self._delete_files([file.id])
+            if isinstance(error, UserError):
+                raise
+            if stop := self._shrink(self._count_open_requests(), len(lines)):
+                raise stop from None
+            return self._resolve(dict.fromkeys(map(request_id, requests)))
         except Failure as failure:
             return self._follow(record, requests, failure)
         record.batch_id, record.status = batch.id, batch.status
@@ -274,11 +285,15 @@ class BatchQueue:
 
         async def follow() -> None:
             if record.batch_id or await self._find(record):
-                results = await self._collect(record, by_id)
+                results, files = await self._collect(record, by_id)
             else:
-                results = dict.fromkeys(by_id, unconfirmed)
+                results, files = dict.fromkeys(by_id, unconfirmed), []
             self._batches.add_failures({key: each for key, each in results.items() if isinstance(each, RowError)})
             self._batches.remove(record)
+            await self._delete_files([record.file_id, *files])  # only now: a recorded batch is downloaded again
+            if files:  # the batch ran, so whoever filled the queue may be gone
+                self._capacity = max(self._capacity, 2 * self._count_open_requests())
+                self._pause, self._paused_until, self._blocked_since = 0.0, 0.0, None
             del self._open[record.name]
             if error := next((each for each in results.values() if isinstance(each, UserError)), None):
                 raise error
@@ -296,16 +311,16 @@ class BatchQueue:
                 return True
         return False
 
-    async def _collect(self, record: BatchRecord, requests: Mapping[str, Request]) -> dict[str, Result]:
-        """Wait for the batch to end, store its answers, and return every request's result."""
+    async def _collect(
+        self, record: BatchRecord, requests: Mapping[str, Request]
+    ) -> tuple[dict[str, Result], list[str]]:
+        """Wait for the batch to end and store its answers. Return every request's result, and their files."""
         cure = f"correct `base_url` or `api_key`, or delete {self._batches.path_of(record)} to send its requests again"
         batch = await self._wait_for_end(record, cure)
+        files = [each for each in (batch.error_file_id, batch.output_file_id) if each]
 
         async def download() -> dict[str, Any]:
-            files = [
-                await self._client.download(each, cure) for each in (batch.error_file_id, batch.output_file_id) if each
-            ]
-            return parse_results(b"\n".join(files))
+            return parse_results(b"\n".join([await self._client.download(each, cure) for each in files]))
 
         lines = await self._until_reached(download)
         results = {key: read_result(self._model, each, lines[key]) for key, each in requests.items() if key in lines}
@@ -315,7 +330,15 @@ class BatchQueue:
         await asyncio.to_thread(self._cache.journal.flush)
         log.warning(f"{self._place}: {batch.id} {batch.status} with {len(replies):,} of {len(requests):,} answers")
         rest = None if any(results.values()) else self._explain_empty(record, batch)
-        return {key: results.get(key) or rest for key in requests}
+        return {key: results.get(key) or rest for key in requests}, files
+
+    async def _delete_files(self, files: Sequence[str]) -> None:
+        """They hold the user's rows, and a service allows only so many."""
+        for file_id in dict.fromkeys(files):
+            try:
+                await self._client.delete(file_id)
+            except (Failure, UserError):
+                log.warning(f"{self._place}: {file_id} could not be deleted at the service; delete it there")
 
     async def _wait_for_end(self, record: BatchRecord, cure: str) -> "Batch":
         wait = FIRST_POLL_SECONDS
@@ -336,13 +359,25 @@ class BatchQueue:
         if batch.status != "failed":
             return Failure("timeout", f"{batch.id} {batch.status} without an answer")
         errors = (batch.errors.data if batch.errors else None) or []
-        enqueued = self._count_open_requests()
-        if enqueued > 1 and any(error.code == QUEUE_FULL for error in errors):
-            self._capacity = min(self._capacity, max(enqueued - record.requests, enqueued // 2))
-            log.warning(f"{self._place}: the account's batch queue is full; trying {self._capacity:,} requests at once")
-            return None
+        if any(error.code == QUEUE_FULL for error in errors):
+            return self._shrink(self._count_open_requests() - record.requests, record.requests)
         reason = self._model.servers.clean(f"{errors[0].code}: {errors[0].message}") if errors else "no reason given"
         return UserError(f"{self._place}: {batch.id} failed ({reason}); correct that, or remove `batch: true`")
+
+    def _shrink(self, accepted: int, refused: int) -> UserError | None:
+        """After the queue refused requests beside `accepted` ones, send fewer, and later: the limit is shared with the
+        account's other jobs. Return the error that ends the run, if it has taken nothing for too long."""
+        now = time.monotonic()
+        self._blocked_since = now if self._blocked_since is None or accepted else self._blocked_since
+        if now - self._blocked_since > BLOCKED_SECONDS:
+            cure = "run the same command again when the account's other batches have ended, or remove `batch: true`"
+            return UserError(f"{self._place}: the account's batch queue has been full for a day; {cure}")
+        self._capacity = max(1, min(self._capacity, max(accepted, (accepted + refused) // 2)))
+        self._pause = min(2 * self._pause or FIRST_POLL_SECONDS, LONGEST_PAUSE_SECONDS)
+        self._paused_until = now + self._pause
+        again = f"trying {self._capacity:,} requests at once in {self._pause:.0f} s"
+        log.warning(f"{self._place}: the account's batch queue is full; {again}")
+        return None
 
     async def _until_reached(self, call: Callable[[], Awaitable[T]]) -> T:
         """Repeat a call about an open batch for as long as the service is away: the batch goes on without us."""
