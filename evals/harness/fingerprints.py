@@ -10,12 +10,15 @@ from collections.abc import Mapping
 from functools import lru_cache
 from typing import Any
 
+from jinja2 import TemplateError
+
 from evals.harness import results
 from evals.harness.models import Subject
 from refinery.errors import UserError
+from refinery.models.files.chat_template import DIALOGUES, renders_alike
 from refinery.models.replies import THOUGHTS
-from refinery.models.tokens import prompt_ids, skips_thoughts
-from refinery.records import digest
+from refinery.models.tokens import prompt_ids, render_prompt, skips_thoughts
+from refinery.records import Message, digest
 from refinery.spec.sections import EvaluateSpec
 
 LIMITS = ("max_gen_toks", "max_new_tokens", "max_tokens", "max_completion_tokens")
@@ -42,6 +45,8 @@ def describe(tasks: Mapping[str, Any], subject: Subject, settings: EvaluateSpec)
     first = next(iter(tasks.values()))
     primary = getattr(first, "primary", "") or next(iter(first._metric_fn_list))
     template = subject.chat_template if chats(tasks) else None
+    if template and _prompts_like_base(tasks, subject):
+        template = subject.base_template
     return {
         "harness": f"lm-eval {importlib.metadata.version('lm-eval')}",
         "task": digest([task_digest(task) for task in tasks.values()]),
@@ -58,6 +63,33 @@ def describe(tasks: Mapping[str, Any], subject: Subject, settings: EvaluateSpec)
         "primary_metric": results.label(primary, first._filters[0].name),
         **({} if getattr(subject, "fast_paths", True) else {"fast_paths": False}),
     }
+
+
+def _prompts_like_base(tasks: Mapping[str, Any], subject: Subject) -> bool:
+    """Whether the subject's chat template, in other words than the base's, makes the same prompt of every item."""
+    base, tokenizer = getattr(subject, "base_template", None), subject.tokenizer
+    if not base or tokenizer is None or base == subject.chat_template:
+        return False
+
+    def render_item(task: Any, doc: dict[str, Any], template: str | None) -> Any:
+        def render(chat: list[Message], add_generation_prompt: bool = True, **options: Any) -> str:
+            ending = {
+                "add_generation_prompt": add_generation_prompt,
+                "continue_final_message": not add_generation_prompt,
+            }
+            return render_prompt(tokenizer, chat, chat_template=template, **ending | options)
+
+        prefix = task.doc_to_prefix(doc)
+        return task.fewshot_context(doc, 0, apply_chat_template=True, chat_template=render, gen_prefix=prefix)
+
+    # Drawing shots here would change those of the evaluation, so a dialogue stands for them.
+    has_shots = any(task.get_config("num_fewshot") for task in tasks.values())
+    items = ((task, doc) for task in tasks.values() for doc in task.eval_docs)
+    try:
+        alike = all(render_item(task, doc, None) == render_item(task, doc, base) for task, doc in items)
+    except TemplateError:
+        return False
+    return alike and (not has_shots or renders_alike(tokenizer, base, DIALOGUES))
 
 
 def shaping(generation: Mapping[str, Any]) -> dict[str, Any]:

@@ -1,9 +1,8 @@
 """The evaluated model, with weights run in this process. (Weights behind a server: evals/harness/served_models.py.)"""
 
 import copy
-import json
 from collections.abc import Mapping
-from contextlib import closing
+from contextlib import ExitStack, closing
 from functools import cached_property
 from pathlib import Path
 from types import MappingProxyType
@@ -15,12 +14,21 @@ from refinery.models.files.chat_template import switched
 from refinery.models.files.gguf import stored_as
 from refinery.models.local.devices import release_memory
 from refinery.models.tokens import end_tokens
-from refinery.models.weights import resolve, shapes, why
+from refinery.models.weights import (
+    adapter_folder,
+    folder_here,
+    is_adapter,
+    resolve,
+    rewrites_base,
+    settings_in,
+    shapes,
+    why,
+)
 from refinery.spec.sections import EvaluateSpec
 from refinery.versions import needed_by
 
-PLAIN = ("modules_to_save", "trainable_token_indices", "layer_replication")
-"""Adapter configuration keys; an adapter that sets none of them leaves its base unmodified."""
+PLAIN = ("modules_to_save", "trainable_token_indices", "layer_replication", "target_parameters", "kasa_config")
+"""Adapter configuration keys; an adapter that sets one of them modifies its base."""
 
 
 class Subject(Protocol):
@@ -43,6 +51,8 @@ class Subject(Protocol):
     """The storage format of the GGUF file that the weights came from; "" if they are not from GGUF."""
     scores_text: bool
     """Whether it gives likelihoods."""
+    base_template: str | None
+    """The base model's chat template. Where its own renders the same prompts, the fingerprint names this one."""
 
     @property
     def context(self) -> int | None:
@@ -75,9 +85,12 @@ class Shelf:
         """Return (model, tokenizer), which callers must not modify. A different base replaces the cached one. `options`
         go to `load`."""
         if self._key != (key := (path, dtype, device, options)):
-            self._key, self._loaded = (), (None, None)
+            self.clear()
             self._loaded, self._key = loading.load(path, dtype=dtype, device=device, **options), key
         return self._loaded
+
+    def clear(self) -> None:
+        self._key, self._loaded = (), (None, None)
 
 
 class Weights:
@@ -89,6 +102,7 @@ class Weights:
 
     backend, scores_text = "hf", True
     batch_size: int | None
+    base_template: str | None = None
 
     def __init__(
         self,
@@ -108,8 +122,8 @@ class Weights:
         self.path, self.adapter, self.shelf = resolve(model_path), None, shelf
         self.trust_remote_code, self.fast_paths = trust_remote_code, fast_paths
         self.base = resolve(base) if base is not None else None
-        if self.base is not None and Path(self.path, "adapter_config.json").is_file():
-            self.path, self.adapter = self.base, self.path
+        if self.base is not None and (place := folder_here(self.path)) and is_adapter(place):
+            self.path, self.adapter = self.base, str(place)
         self.dtype, self.device, self.batch_size = found["dtype"], found["device"], settings.batch_size
         self.place, self.stored = f"model {model_path}", stored_as(Path(self.path))
         try:
@@ -121,7 +135,7 @@ class Weights:
             self.generation = GenerationConfig.from_pretrained(self.path).to_diff_dict()
         except OSError:
             self.generation = {}
-        self._put: Any = None
+        self._undo = ExitStack()
 
     @property
     def _options(self) -> dict[str, Any]:
@@ -143,10 +157,16 @@ class Weights:
 
         if self.shelf is not None and self.adapter is not None and beside(Path(self.adapter)):
             model, _ = self.shelf.base(self.path, self.dtype, self.device, **self._options)
-            self._put = loading.with_adapter(model, self.adapter, merged=False).eval()
-            model = self._put.base_model.model
+            try:
+                adapted = loading.with_adapter(model, self.adapter, merged=False, tokenizer=self.tokenizer).eval()
+            except BaseException:
+                self.shelf.clear()  # some of its layers may be in the base by now
+                raise
+            self._undo.callback(adapted.unload)
+            model = adapted.base_model.model
         else:
             model, _ = self.weights()
+        self._undo.callback(setattr, model.generation_config, "eos_token_id", model.generation_config.eos_token_id)
         model.generation_config.eos_token_id = sorted(end_tokens(model, self.tokenizer))
         return InProcess(pretrained=model, tokenizer=self.tokenizer, batch_size=self.batch_size)
 
@@ -159,9 +179,7 @@ class Weights:
         return longest(config, self.tokenizer)
 
     def close(self) -> None:
-        if self._put is not None:
-            self._put.unload()
-            self._put = None
+        self._undo.close()
         if self.__dict__.pop("lm", None) is not None and self.device != "cpu":
             release_memory()
 
@@ -182,9 +200,10 @@ def longest(config: Any, tokenizer: Any) -> int:
 
 def beside(adapter: Path) -> bool:
     """Whether an adapter is nothing but LoRA matrices, so that taking it off leaves the base as it was."""
-    config = json.loads((adapter / "adapter_config.json").read_text("utf-8"))
+    adapter = adapter_folder(str(adapter))
+    config, names = settings_in(adapter / "adapter_config.json"), shapes(adapter)
     plain = config.get("peft_type") == "LORA" and not any(config.get(key) for key in PLAIN)
-    return plain and all("lora_" in name for name in shapes(adapter))
+    return plain and not rewrites_base(adapter) and bool(names) and all("lora_" in name for name in names)
 
 
 def opened(subject: Subject) -> closing[Subject]:

@@ -2,6 +2,7 @@
 
 import re
 import warnings
+from collections import Counter
 from collections.abc import Iterable
 from typing import Any, Literal
 
@@ -172,10 +173,33 @@ def with_adapter(model: Any, adapter: str, merged: bool = True, tokenizer: Any =
             )
     except (ValueError, RuntimeError, OSError, KeyError) as error:
         raise UserError(f"adapter {adapter}: it does not fit the model ({one_line(error)})") from error
-    own = {name for name in told.missing_keys if "default" in name.split(".")}  # the others are the base's
+    own = {name for name in lost(put, told.missing_keys) if "default" in name.split(".")}  # the others are the base's
     own -= _outside_language_model(put, own)  # a new adapter is zero
     refuse(f"adapter {adapter}", own, {name for name in told.unexpected_keys if "modules_to_save" not in name})
-    return put.merge_and_unload() if merged else put
+    try:
+        return merge_adapter(put) if merged else put
+    except (ValueError, NotImplementedError, AttributeError) as error:
+        cure = "serve it, and compare the served model"
+        raise UserError(f"adapter {adapter}: peft cannot merge it ({one_line(error)}); {cure}") from error
+
+
+def merge_adapter(adapted: Any) -> Any:
+    """Return the plain model that computes what the peft model does. peft merges in place, so the update of a shared
+    weight (tied embeddings, replicated layers) would reach all its layers: each adapted one first gets its own."""
+    from peft.tuners.tuners_utils import BaseTunerLayer
+    from torch.nn import Parameter
+
+    modules, config = list(adapted.get_base_model().modules()), adapted.peft_config["default"]
+    users = Counter(weight.data_ptr() for each in modules for weight in each.parameters(recurse=False))
+    layers = [each.get_base_layer() for each in modules if isinstance(each, BaseTunerLayer)]
+    if getattr(config, "layer_replication", None):
+        layers, config.layer_replication = modules, None  # or peft refuses to merge
+    for layer in layers:
+        for name, weight in list(layer.named_parameters(recurse=False)):
+            if users[weight.data_ptr()] > 1:
+                users[weight.data_ptr()] -= 1
+                setattr(layer, name, Parameter(weight.detach().clone(), weight.requires_grad))
+    return adapted.merge_and_unload()
 
 
 def _outside_language_model(adapted: Any, names: set[str]) -> set[str]:
@@ -245,11 +269,20 @@ def _grow(model: Any, weights: dict[str, Any], tokenizer: Any, adapter: str) -> 
     """Add embeddings for tokens that were added before the adapter was trained."""
     rows = model.get_input_embeddings().weight.shape[0]
     embedding = next(name for name, module in model.named_modules() if module is model.get_input_embeddings())
-    saved = next((len(value) for name, value in weights.items() if name.endswith(f"{embedding}.weight")), rows)
+    names = f"{embedding}.weight", f"{embedding}.base_layer.weight"  # the latter if LoRA adapts the embeddings too
+    saved = next((len(value) for name, value in weights.items() if name.endswith(names)), rows)
     if saved != rows:
         model.resize_token_embeddings(saved, mean_resizing=False)
-    elif tokenizer is not None and len(tokenizer) > rows:
+    elif tokenizer is not None and len(tokenizer) > rows and _has_added_tokens(tokenizer, model):
         raise UserError(
             f"adapter {adapter}: {len(tokenizer) - rows} tokens were added before it was trained, and it does not hold "
             "their embeddings: train it with modules_to_save: [embed_tokens, lm_head]"
         )
+
+
+def _has_added_tokens(tokenizer: Any, model: Any) -> bool:
+    """A base's own tokenizer may have a token without an embedding, as that of the text-only Gemma 3 has for images."""
+    try:
+        return len(tokenizer) > len(tokenizer_of(model.name_or_path))
+    except (OSError, ValueError):
+        return True

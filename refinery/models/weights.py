@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import Any
 
 from refinery.errors import UserError, did_you_mean, one_line
-from refinery.models.files import gguf
+from refinery.models.files import gguf, mlx
 from refinery.models.files.digests import file_digests
 from refinery.models.quiet import late_bar
 from refinery.records import digest
@@ -51,6 +51,13 @@ HEADER = 8
 OTHER_TASK = re.compile(r"For(?=[A-Z])(?!CausalLM|ConditionalGeneration)")
 """Matches architectures for tasks other than generation: DistilBertForSequenceClassification."""
 DECODERS = "take a model that goes on from its prompt, as GPT, Llama and Qwen do"
+
+QUANTISED_RELEASE = re.compile(r"(.+?)(-unsloth)?(-bnb)?-[48]bit", re.IGNORECASE)
+"""How unsloth and mlx-community name them, and so the base of most adapters that were trained on a small machine."""
+UNMERGEABLE = ("num_virtual_tokens", "adapter_len", "alora_invocation_tokens", "arrow_config", "xlora_depth")
+"""Configuration keys of adapters that act on the prompt or depend on it, so that no weights are equal to them."""
+PLAIN_INITS = (True, False, "gaussian", "orthogonal", "eva")
+"""Values of `init_lora_weights` that leave the base alone. PiSSA, OLoRA, LoftQ and others subtract from its weights."""
 
 Shapes = dict[str, tuple[int, ...]]
 
@@ -198,12 +205,21 @@ def tokenizer_place(model: str, adapter: str | None) -> str:
     return str(adapter) if adapter and has_tokenizer(adapter_folder(adapter)) else resolve(model)
 
 
+def is_adapter(place: Path) -> bool:
+    return (place / "adapter_config.json").is_file()
+
+
+def rewrites_base(adapter: Path) -> bool:
+    """Whether peft changes the base's own weights when it puts this adapter on."""
+    return settings_in(adapter / "adapter_config.json").get("init_lora_weights", True) not in PLAIN_INITS
+
+
 def adapter_folder(adapter: str) -> Path:
-    """Return a LoRA adapter's folder. Raises UserError if it is not one."""
+    """Return a LoRA adapter's folder, in peft's format. Raises UserError if it is not one."""
     path = Path(adapter).expanduser()
-    if not (path / "adapter_config.json").is_file():
+    if not is_adapter(path):
         raise UserError(f"adapter {adapter}: no adapter_config.json there; an adapter is a folder that peft wrote")
-    return path
+    return mlx.convert_adapter(path, settings_in(path / mlx.CONFIG)) if mlx.is_mlx_adapter(path) else path
 
 
 SHAPING_ARGS = ("quantization", "dtype", "kv-cache-dtype", "hf-overrides", "chat-template", "tokenizer", "speculative")
@@ -251,7 +267,7 @@ def broken(place: Path, base: Path | None = None, called: str = "the base") -> s
     for file in files:
         if wrong := damage(file):
             return wrong
-    if (place / "adapter_config.json").is_file():
+    if is_adapter(place):
         return _adapter(place, base, called)
     for index in place.glob(f"*{files[0].suffix}.index.json"):
         if missing := sorted(set(settings_in(index).get("weight_map", {}).values()) - {file.name for file in files}):
@@ -286,6 +302,8 @@ def _other_kind(place: Path) -> str | None:
     """Return an error message if the model is not a causal language model."""
     config = settings_in(place / "config.json")
     named = str(next(iter(config.get("architectures") or ()), config.get("model_type")))
+    if isinstance(config.get("quantization"), dict) and "group_size" in config["quantization"]:
+        return "is quantised by MLX, which transformers cannot read: name the unquantised model"
     if config.get("is_encoder_decoder"):
         return f"has an encoder and a decoder ({named}): {DECODERS}"
     return f"writes no text ({named}): {DECODERS}" if OTHER_TASK.search(named) else None
@@ -316,13 +334,16 @@ def damage(file: Path) -> str | None:
 
 def trained_on(place: Path) -> str:
     """The base that an adapter's folder names; "" for full weights."""
-    return str(settings_in(place / "adapter_config.json").get("base_model_name_or_path") or "")
+    config = settings_in(place / "adapter_config.json")
+    return str(config.get("base_model_name_or_path") or config.get("model") or "")  # the latter is mlx-lm's
 
 
 def other_base(place: Path, model: str, revision: str | None = None) -> str:
-    """Return the base that an adapter names, or "" if it matches `model` by name, folder or content."""
+    """Return the base that an adapter names, or "" if it matches `model` by name, folder or content, or is named
+    like a quantised release of it."""
     named = trained_on(place)
-    if not named or named == model:
+    release = QUANTISED_RELEASE.fullmatch(Path(named).name)
+    if not named or named == model or (release and release[1].lower() == Path(model).name.lower()):
         return ""
     own, here = folder_here(named), folder_here(model, revision)
     if own is None or here is None:
@@ -343,6 +364,13 @@ def named_base(name: str, named: str, base: str) -> str:
 
 def _adapter(place: Path, base: Path | None, called: str) -> str | None:
     """Compare an adapter's matrices with the base's weights: their sizes must fit."""
+    try:
+        place = adapter_folder(str(place))
+    except UserError as error:
+        return str(error)
+    config = settings_in(place / "adapter_config.json")
+    if key := next((key for key in UNMERGEABLE if config.get(key)), None):
+        return f"an adapter that cannot be merged into weights ({key}); serve it, and compare the served model"
     if base is None or "quantization_config" in settings_in(base / "config.json"):
         return None
     below = shapes(base)

@@ -15,8 +15,9 @@ from evals.measures.movement import Movement
 from evals.skills import SKILLS, without_untestable
 from refinery.errors import UserError, one_line
 from refinery.models import identity
-from refinery.models.files.chat_template import template_in, unknown
+from refinery.models.files.chat_template import switched, template_in, unknown
 from refinery.models.files.gguf import stored_as
+from refinery.models.files.pair import check_pair
 from refinery.models.local.devices import describe_device, is_out_of_memory, release_memory
 from refinery.models.settings import ModelSpec
 from refinery.models.vllm import share_gpus
@@ -182,6 +183,12 @@ class Subjects:
         return entry is not None and entry.backend == "openai"
 
     def of(self, row: Row) -> Subject:
+        subject = self._open(row)
+        if self._base and (template := template_in(folder_here(self._base) or Path(self._base))):
+            subject.base_template = switched(template, self.spec.chat_template_kwargs)
+        return subject
+
+    def _open(self, row: Row) -> Subject:
         if not self.is_served(row):
             return self.weights(row)
         with needed_by("evaluation"):
@@ -295,6 +302,8 @@ def record_elsewhere(spec: Spec, run: RunContext, base: str) -> tuple[list[str],
     for name, paths in spec.checkpoints.items():
         for seed, path in enumerate(paths):
             try:
+                for warning in _check(spec, path):
+                    run.progress.note(f"warning: {name}: {warning}")
                 weights, where, params = _known(spec, path)
             except UserError as error:
                 failed.append(f"{name}={path}: {error}")
@@ -309,15 +318,19 @@ def record_elsewhere(spec: Spec, run: RunContext, base: str) -> tuple[list[str],
     return found, failed
 
 
+def _check(spec: Spec, path: str) -> list[str]:
+    """Return the warnings on one entry of `checkpoints`. Raises UserError if it cannot be scored."""
+    place = None if path.startswith(SERVED) else folder(path, fetch=True)
+    return check_pair(place, spec.model, spec.revision, "eval", trust=spec.trust_remote_code) if place else []
+
+
 def _known(spec: Spec, path: str) -> tuple[str, str, Row]:
-    """Return (identity, path, params) of one entry of `checkpoints`. Raises UserError if it cannot be loaded."""
+    """Return (identity, path, params) of one entry of `checkpoints`."""
     if path.startswith(SERVED):
         entry = spec.models[path.removeprefix(SERVED)]
         weights = identity(entry, fetch=True)
         return weights, "", {"model": entry.model, "weights": weights, "served": path.removeprefix(SERVED)}
     place = folder(path, fetch=True)
-    if place is not None and (wrong := broken(place, folder_here(spec.model, spec.revision), spec.model)):
-        raise UserError(wrong)
     weights = identity(ModelSpec(model=path), fetch=True)
     named = other_base(place, spec.model, spec.revision) if place is not None else ""
     where = resolve(path)

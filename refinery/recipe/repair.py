@@ -1,18 +1,19 @@
 """The spec that brings general skill back to weights that were fine-tuned elsewhere."""
 
 from collections.abc import Callable, Sequence
-from dataclasses import asdict
+from dataclasses import asdict, replace
 from pathlib import Path
 from typing import Any
 
 from refinery.errors import UserError
 from refinery.models import weights
+from refinery.models.files.pair import check_pair
 from refinery.models.local.cpu import limit_spinning
 from refinery.pipeline.progress import Progress, to_stderr
 from refinery.pipeline.run import run
 from refinery.recipe import cure, sections
 from refinery.recipe.describe import describe_long_rows, describe_rows
-from refinery.recipe.fit import fit_outline
+from refinery.recipe.fit import _read_premises, fit_outline
 from refinery.recipe.options import RowOptions
 from refinery.recipe.outline import Block, Entry, merge_blocks
 from refinery.recipe.rows import Rows, survey_rows
@@ -74,15 +75,21 @@ def write_repair_spec(
     if surveyed and surveyed.purpose == "documents":
         raise UserError(f"{path}: documents have no prompts for the tuned model to answer; repair without --rows")
     grader.check(surveyed)
-    teacher = _find_tuned(tuned, base, folder)
+    start = _read_premises(base, overrides, target)[0]
+    teacher = _find_tuned(tuned, start, folder, log)
     for line in describe_rows(surveyed, grader) if surveyed else ():
         log(line)
 
     def build(settings: Settings) -> Block:
+        lora = Block()
+        if "adapter" in teacher and start.train and "lora" not in start.train.defaults:
+            settings = replace(settings, lora=settings.lora or True)
+            lora["lora"] = Entry(settings.lora, "so that an adapter comes back; null trains all weights")
         return merge_blocks(
             Block(name=name_after(str(folder)), store=str(folder / "refinery.duckdb"), report={"baseline": "tuned"}),
             sections.outline_models(base, settings, grader, **({"tuned": teacher} if surveyed else {})),
             _outline_repair(tuned, surveyed, grader, settings),
+            Block(train=Block(defaults=lora)),
         )
 
     outline, settings = fit_outline(build, base, surveyed, overrides, target)
@@ -99,24 +106,24 @@ def _name_weights(tuned: str) -> str:
     return name_after(str(path.parent / "_" / ".." if generic else path.with_name(f"{path.name}_")))
 
 
-def _find_tuned(tuned: str, base: str, out: Path) -> dict[str, str]:
-    """Return the tuned weights as an entry of `models`. Raises UserError if they cannot be loaded."""
+def _find_tuned(tuned: str, start: Spec, out: Path, log: Callable[[str], None]) -> dict[str, str]:
+    """Return the tuned weights as an entry of `models`. Raises UserError if they cannot be repaired on the model of
+    `start`."""
     if wrong := weights.no_weights(tuned):
         raise UserError(wrong)
     place = weights.folder(tuned, fetch=True)
     assert place is not None
-    if wrong := weights.broken(place, weights.folder_here(base), base):
-        raise UserError(f"{tuned}: {wrong}")
     if place.resolve() == (out / "model").resolve():
         raise UserError(f"--out {out}: the repaired weights would replace {tuned}; name another folder")
-    if (place / "adapter_config.json").is_file():
+    weights.folder(start.model, start.revision, fetch=True)
+    try:
+        warnings = check_pair(place, start.model, start.revision, "repair", trust=start.trust_remote_code)
+    except UserError as error:
+        raise UserError(f"{tuned}: {error}") from error
+    for warning in warnings:
+        log(f"warning: {tuned}: {warning}")
+    if weights.is_adapter(place):
         return {"adapter": tuned if Path(tuned).expanduser().is_dir() else str(place)}
-    base_place = weights.folder(base, fetch=True, weights=False)
-    assert base_place is not None
-    ours, theirs = (weights.settings_in(each / "config.json") for each in (place, base_place))
-    for key in ("hidden_size", "num_hidden_layers"):
-        if key in ours and key in theirs and ours[key] != theirs[key]:
-            raise UserError(f"{tuned} was not trained from --base {base}: {key} is {ours[key]}, not {theirs[key]}")
     return {"model": tuned}
 
 

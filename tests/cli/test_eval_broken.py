@@ -26,7 +26,7 @@ def made(tmp_path_factory) -> Path:
     with (folder / "cut" / "model.safetensors").open("r+b") as file:
         file.truncate(100_000)
     template = folder / "retold" / "chat_template.jinja"
-    template.write_text("{# told otherwise #}" + template.read_text())
+    template.write_text("Told otherwise. " + template.read_text())
     adapted = get_peft_model(AutoModelForCausalLM.from_pretrained(BASE), LoraConfig(r=2, target_modules="all-linear"))
     adapted.peft_config["default"].base_model_name_or_path = "org/other-base"
     adapted.save_pretrained(folder / "lora", save_embedding_layers=False)  # else peft asks the hub for that base

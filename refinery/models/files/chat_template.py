@@ -5,12 +5,13 @@ for users of the weights trained with it, and a single call can still override i
 """
 
 import re
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from pathlib import Path
 from typing import Any
 
 from refinery.errors import did_you_mean
 from refinery.models.weights import settings_in
+from refinery.records import Message
 
 OF_EACH_CHAT = ("messages", "tools", "documents", "add_generation_prompt")
 """Variables that every call passes to the template."""
@@ -19,6 +20,28 @@ PLAIN = """\
 {% for message in messages %}{{ message['content'] }}\
 {{ eos_token if message['role'] == 'assistant' else '\\n' }}{% endfor %}"""
 """Training template for a model that has none: each turn verbatim, and the end token after each answer."""
+
+
+QUESTION: list[Message] = [{"role": "user", "content": "Which day is it?"}]
+DIALOGUES: tuple[list[Message], ...] = (
+    [{"role": "system", "content": "Be brief."}, *QUESTION],
+    [*QUESTION, {"role": "assistant", "content": "Monday."}, {"role": "user", "content": "And tomorrow?"}],
+)
+
+
+def renders_alike(tokenizer: Any, other: str, chats: Iterable[list[Message]]) -> bool:
+    """Whether the template `other` makes the same prompts of these chats as the tokenizer's, or refuses the same."""
+    from jinja2 import TemplateError
+
+    def render(chat: list[Message], template: str | None) -> str | None:
+        try:
+            return str(
+                tokenizer.apply_chat_template(chat, chat_template=template, tokenize=False, add_generation_prompt=True)
+            )
+        except TemplateError:
+            return None
+
+    return all(render(chat, None) == render(chat, other) for chat in chats)
 
 
 def template_in(place: Path) -> str:
@@ -42,6 +65,12 @@ def unknown(template: str, switches: Mapping[str, Any]) -> dict[str, str]:
         elif name not in words:
             found[name] = f"its chat template has no variable {name}{did_you_mean(name, sorted(words))}"
     return found
+
+
+def with_system(template: str, system: str) -> str:
+    """Return the template with a system prompt for chats that have none."""
+    turn, condition = {"role": "system", "content": system}, "messages[0]['role'] != 'system'"
+    return f"{{% if {condition} %}}{{% set messages = [{turn!r}] + messages %}}{{% endif %}}\n{template}"
 
 
 def switched(template: str, switches: Mapping[str, Any]) -> str:
