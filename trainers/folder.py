@@ -8,6 +8,7 @@ manifest.json        what was done, and with what; written last
 
 import json
 import shutil
+from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
@@ -64,3 +65,10 @@ def write_json(path: Path, value: dict[str, Any]) -> None:
     scratch = path.with_suffix(".tmp")
     scratch.write_text(json.dumps(value, indent=2, ensure_ascii=False), encoding="utf-8")
     scratch.replace(path)
+
+
+def open_to_readers(folder: Path) -> None:
+    """safetensors writes with mode 600 whatever the umask, which a server under another user cannot read."""
+    for file in folder.rglob("*.safetensors"):
+        with suppress(OSError):  # not every file system has modes
+            shutil.copymode(folder / "config.json", file)

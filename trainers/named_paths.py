@@ -14,7 +14,7 @@ from typing import Any
 from refinery.errors import UserError
 from refinery.models.files.asking import ASKING_FILE
 from refinery.models.files.modelfile import is_generated_modelfile, write_modelfile
-from trainers.folder import CONFIGURATION, MANIFEST, STATE, read_json
+from trainers.folder import CONFIGURATION, MANIFEST, STATE, open_to_readers, read_json
 
 LINKS, CHOSEN = "models", "model"
 
@@ -30,12 +30,12 @@ def link_checkpoints(run_folder: Path, checkpoints: Mapping[str, Path]) -> None:
         (folder / name).symlink_to(os.path.relpath(checkpoint, folder), target_is_directory=True)
 
 
-def deliver_checkpoint(checkpoint: Path, folder: Path) -> None:
+def deliver_checkpoint(checkpoint: Path, folder: Path, system: str = "") -> None:
     """Make `folder` a copy of the checkpoint, in which the weights are hard links where possible, and add a
-    Modelfile. Raises UserError if it holds something that was not delivered here."""
+    Modelfile with the system prompt `system`. Raises UserError if it holds something that was not delivered here."""
     earlier = read_delivered(folder)
     if earlier and earlier["fingerprint"] == checkpoint.name:
-        return write_modelfile(folder)
+        return write_modelfile(folder, system)
     if folder.exists() and not earlier:
         raise UserError(f"{folder}: the chosen weights go here, but it holds something else; move that away")
     partial, replaced = (folder.with_name(f".{folder.name}.{word}") for word in ("partial", "replaced"))
@@ -44,6 +44,7 @@ def deliver_checkpoint(checkpoint: Path, folder: Path) -> None:
     shutil.copytree(
         checkpoint, partial, ignore=shutil.ignore_patterns(STATE, CONFIGURATION), copy_function=_link_or_copy
     )
+    open_to_readers(partial)  # a checkpoint of an earlier version is not
     if earlier:
         for added in folder.iterdir():  # a converted file of the earlier weights would pass for one of these
             delivered = (checkpoint.with_name(earlier["fingerprint"]) / added.name).exists()
@@ -53,7 +54,7 @@ def deliver_checkpoint(checkpoint: Path, folder: Path) -> None:
         folder.rename(replaced)
     partial.rename(folder)
     shutil.rmtree(replaced, ignore_errors=True)
-    write_modelfile(folder)
+    write_modelfile(folder, system)
 
 
 def read_delivered(folder: Path) -> dict[str, Any] | None:

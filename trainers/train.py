@@ -65,7 +65,7 @@ from trainers.watch.trackers import tracked, tracking
 from trainers.weights.initial import initial_folder, starting_from_init
 from trainers.weights.lora import build_lora_config
 from trainers.weights.preflight import preflight
-from trainers.weights.saving import gather_and_save, save, saves_bfloat16, write_weights
+from trainers.weights.saving import find_origin, gather_and_save, save, saves_bfloat16, scale_adapter, write_weights
 
 __all__ = ["CONFIGURATION", "Progress", "TrainJob", "fingerprint", "save", "train"]
 
@@ -258,11 +258,13 @@ def _changed(job: TrainJob, folder: Path, tuned: Path) -> dict[str, Any]:
     change = catalog.method(job.method).change
     assert change is not None
     model, tokenizer = change(job, tuned)
+    scale_adapter(job, tuned, model, folder)
     if job.params.init:
         import torch
 
         bfloat16 = arithmetic(dtype=job.params.dtype)[1] == torch.bfloat16
-        saved = write_weights(model, tokenizer, folder, bfloat16=saves_bfloat16(job.params, bfloat16))
+        narrow = saves_bfloat16(job.params, bfloat16)
+        saved = write_weights(model, tokenizer, folder, bfloat16=narrow, origin=find_origin(job))
         untrained = {"rows_trained": 0, "rows_dropped": {}, "steps": 0, "answer_tokens": 0, "prompts": {}}
         return {**untrained, **saved, "bfloat16": bfloat16, "device": "cpu", "made_of": job.params.init}
     trained = read_json(tuned / MANIFEST) or {}

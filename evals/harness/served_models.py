@@ -51,6 +51,7 @@ class Served:
 
     batch_size: int | None = None
     backend: str
+    base_template: str | None = None
 
     def __init__(self, entry: ModelSpec, name: str = "", adapter: str | None = None):
         """`entry`: how to reach or start it; `name`: its name under `models:`, for messages. `adapter` (backend vllm):
@@ -327,11 +328,11 @@ def _tokenizer(entry: ModelSpec, place: str) -> Any:
 def _merge(entry: ModelSpec, adapter: str, folder: str) -> str:
     """Merge the adapter into the base and save the result for a server to load."""
     from refinery.models.transformers import load
+    from trainers.weights.checkpoint import write_checkpoint
 
     dtype = "bfloat16" if entry.dtype == "auto" else entry.dtype
     model, tokenizer = load(
         entry.model, dtype=dtype, device="cpu", trust_remote_code=entry.trust_remote_code, adapter=adapter
     )
-    model.save_pretrained(folder)
-    tokenizer.save_pretrained(folder)
+    write_checkpoint(model, tokenizer, Path(folder))
     return str(Path(folder))

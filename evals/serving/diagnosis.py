@@ -14,7 +14,17 @@ NEAR_TIE = 0.5
 FEWEST = 2
 """Answers that must show a symptom; one may be chance."""
 
-Cause = Literal["none", "template", "tokenizer", "stop_token", "early_stop", "quantisation"]
+Cause = Literal[
+    "none", "template", "thinking", "system_prompt", "tokenizer", "stop_token", "early_stop", "quantisation"
+]
+
+THINKING = {
+    "thinking": "the server turns it on, and the model is scored without, so start llama-server with --reasoning off, "
+    "or give Ollama the folder's Modelfile or think: false",
+    "no_thinking": "the server turns it off, and the model is scored with it, so start llama-server with --reasoning "
+    "on, or give Ollama think: true",
+}
+"""By the key of `Probe.other_prompts` that has the server's counts."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -101,6 +111,20 @@ def check_beginnings(probes: Sequence[Probe]) -> Check:
 def _explain_prompts(probes: Sequence[Probe]) -> tuple[Cause, str]:
     """A template adds the same tokens to every single question; a tokenizer differs on some texts only."""
     extra = {_extra_prompt_tokens(probe) for probe in probes if len(probe.messages) == 1}
+    for fault, words in THINKING.items():
+        if all(probe.other_prompts.get(fault) == probe.served.prompt_tokens for probe in probes):
+            return "thinking", f"Likely cause: thinking; {words}."
+    with_own_system = [probe for probe in probes if probe.messages[0]["role"] == "system"]
+    if len(extra) == 1 and 0 not in extra and with_own_system and not any(map(_extra_prompt_tokens, with_own_system)):
+        fault = "adds one of its own" if min(extra) > 0 else "leaves out the template's default, which training had"
+        cure = "so send one with every chat, or give Ollama the folder's Modelfile"
+        return "system_prompt", f"Likely cause: the system prompt; the server {fault}, {cure}."
+    singles = [probe for probe in probes if len(probe.messages) == 1]
+    if all(
+        0 <= probe.served.prompt_tokens - probe.other_prompts.get("no_template", -2) <= 1 for probe in singles
+    ):  # BOS
+        cure = "so give Ollama the folder's Modelfile, or start llama-server with --jinja"
+        return "template", f"Likely cause: the chat template; the server applies none, {cure}."
     if 0 in extra and len(extra) > 1:
         cure = "so convert the model again with its own tokenizer files"
         return "tokenizer", f"Likely cause: the tokenizer; the server splits some prompts differently, {cure}."

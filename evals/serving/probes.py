@@ -3,7 +3,8 @@
 import json
 import re
 from collections.abc import Callable, Collection, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
+from pathlib import Path
 from typing import Any
 
 from jinja2 import TemplateError
@@ -11,12 +12,14 @@ from jinja2 import TemplateError
 from evals.harness.models import Weights
 from refinery.errors import RowError, UserError
 from refinery.models import event_loop, identity
+from refinery.models.files.chat_template import with_system
+from refinery.models.files.modelfile import read_system
 from refinery.models.http import Failure
 from refinery.models.interface import Prompt, Reply, Sampling
 from refinery.models.openai import CUT, OpenAIModel
 from refinery.models.replies import THOUGHTS, read_reasoning
 from refinery.models.settings import ModelSpec
-from refinery.models.tokens import end_tokens, prompt_ids
+from refinery.models.tokens import end_tokens, plain_ids, prompt_ids
 from refinery.records import Message
 
 QUESTIONS = (
@@ -63,6 +66,8 @@ class Probe:
     gap: float | None
     """Where the beginnings first differ, how much less likely the local weights find the server's token than their own,
     in nats. None if the beginnings are equal."""
+    other_prompts: dict[str, int] = field(default_factory=dict)
+    """Token counts of the prompts that a server with a known fault would build, by fault."""
 
 
 def run_probes(weights: Weights, entry: ModelSpec, name: str) -> tuple[list[Probe], list[str]]:
@@ -74,6 +79,7 @@ def run_probes(weights: Weights, entry: ModelSpec, name: str) -> tuple[list[Prob
     chats += [chat for chat in DIALOGUES if _is_accepted(weights.tokenizer, chat)]
     max_tokens = min(MAX_TOKENS, weights.context // 2)
     served = event_loop.run(_generate_served(entry, name, chats, max_tokens + OVERRUN))
+    _follow_system_prompt(weights, chats, served)
     model, tokenizer = weights.weights()[0], weights.tokenizer
     ends = sorted(end_tokens(model, tokenizer))
 
@@ -87,8 +93,36 @@ def run_probes(weights: Weights, entry: ModelSpec, name: str) -> tuple[list[Prob
         ended = ids[-1] in ends
         text_ids = ids[:-1] if ended else ids
         local = Reply(decode(text_ids), "stop" if ended else "length", len(prompt), len(ids))
-        probes.append(Probe(chat, local, reply, measure_gap(text_ids, logits, reply, decode, ends)))
+        gap = measure_gap(text_ids, logits, reply, decode, ends)
+        probes.append(Probe(chat, local, reply, gap, _count_other_prompts(tokenizer, chat)))
     return probes, tokenizer.convert_ids_to_tokens(ends)
+
+
+def find_unsent_system(weights: Weights) -> str:
+    """After the probes: the Modelfile's system prompt, unless the server adds it by itself."""
+    system = read_system(Path(weights.adapter or weights.path))
+    return "" if (weights.chat_template or "").startswith(with_system("", system)) else system
+
+
+def _follow_system_prompt(weights: Weights, chats: Sequence[list[Message]], served: Sequence[Reply]) -> None:
+    """If the server adds the system prompt of the folder's Modelfile, as Ollama does, give the local weights it too."""
+    if not (system := read_system(Path(weights.adapter or weights.path))):
+        return
+    template = with_system(weights.tokenizer.get_chat_template(), system)
+    try:
+        without, within = (
+            len(prompt_ids(weights.tokenizer, chats[0], each)) for each in ({}, {"chat_template": template})
+        )
+    except RowError:  # its template takes no system turn
+        return
+    if abs(served[0].prompt_tokens - within) < abs(served[0].prompt_tokens - without):
+        weights.chat_template = weights.tokenizer.chat_template = template
+
+
+def _count_other_prompts(tokenizer: Any, chat: list[Message]) -> dict[str, int]:
+    switches = {"thinking": {"enable_thinking": True}, "no_thinking": {"enable_thinking": False}}
+    counts = {fault: len(prompt_ids(tokenizer, chat, options)) for fault, options in switches.items()}
+    return counts | {"no_template": sum(map(len, plain_ids(tokenizer, [turn["content"] for turn in chat])))}
 
 
 def measure_gap(

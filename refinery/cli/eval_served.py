@@ -11,7 +11,7 @@ from evals.compare.pairs import Line
 from evals.harness.models import Weights
 from evals.serving.benchmarks import LOCAL, SERVED, compare_benchmarks, match_entry
 from evals.serving.diagnosis import Check, diagnose
-from evals.serving.probes import run_probes
+from evals.serving.probes import find_unsent_system, run_probes
 from refinery.cli.printing import add, console, table
 from refinery.cli.progress import Display
 from refinery.errors import UserError
@@ -65,6 +65,10 @@ def check_served(spec: Spec) -> None:
         _print_differences(out, lines)
     notes = [f"{name} is left out: it needs prompt log-likelihoods, which a chat does not give" for name in left_out]
     notes += [f"{name} is left out: {why}" for name, why in compared.refused.items()] if compared else []
+    if find_unsent_system(weights):
+        notes.append(
+            "the server does not add the system prompt of training: send the Modelfile's SYSTEM with every chat"
+        )
     notes += [] if spec.evaluate else ["no benchmark was run; name some with --domain or --general"]
     for note in [*notes, f"both answers to every prompt are in {answers}"]:
         out.print(f"note: {note}", markup=False, soft_wrap=True)

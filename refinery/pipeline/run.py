@@ -15,7 +15,7 @@ from refinery.graph.row_totals import fates
 from refinery.graph.run import StepResult
 from refinery.graph.steps import Resolved
 from refinery.lab import MODELS
-from refinery.models.files.asking import write_asking
+from refinery.models.files.asking import find_shared_system, write_asking
 from refinery.models.local.cpu import limit_spinning
 from refinery.models.local.devices import release_memory, using_device
 from refinery.pipeline.context import RunContext
@@ -279,7 +279,8 @@ def export_chosen(spec: Spec, run: RunContext) -> list[str]:
             checkpoint = run.store.checkpoint(winner["checkpoint"])
             assert checkpoint is not None
             try:
-                deliver_checkpoint(Path(checkpoint["path"]), folder)
+                rows = run.examples(point.spec, SOURCE, "train") if point.spec.source else []
+                deliver_checkpoint(Path(checkpoint["path"]), folder, find_shared_system(rows))
                 write_asking(point.spec.source, folder)
             except UserError as error:
                 failed.append(f"{error}, and run again")

@@ -211,6 +211,8 @@ class Method(Addition):
     """`change(job, tuned)`: (model, tokenizer) derived from the weights in the folder `tuned`."""
     AFTER: str = "sft"
     """The method whose weights `change` gets. Default: sft."""
+    share_kept: Callable[[Any], float] | None = None
+    """`share_kept(params)`: if `change` multiplies the update by one number, that number; an adapter is scaled too."""
     prepare: Callable[[Any, Any], Any] | None = None
     """`prepare(job, tokenizer)`: the tokenised rows, if they are not the usual ones."""
     plan: Callable[[Any, Any, Any], tuple[Any, dict[str, Any]]] | None = None

@@ -15,6 +15,7 @@ import pytest
 from evals.serving.diagnosis import diagnose
 from evals.serving.probes import Probe, measure_gap
 from refinery.lab import BASE
+from refinery.models.files.chat_template import switched
 from refinery.models.interface import Reply
 from tests import gguf_file
 from tests.cli_tools import Done, call
@@ -69,6 +70,28 @@ def probe(served: Reply = SAME, gap: float | None = None, turns: int = 1) -> Pro
     ],
 )
 def test_diagnosis_names_the_cause(probes: list[Probe], cause: str, words: str):
+    diagnosis = diagnose(probes, ["<end>"])
+    assert diagnosis.cause == cause and words in diagnosis.sentence
+
+
+def counted(served: int, first_role: str = "user", **others: int) -> Probe:
+    """Locally the prompt has 10 tokens."""
+    turns = [{"role": first_role, "content": "?"}] * (1 + (first_role == "system"))
+    return Probe(turns, SAME, Reply("It is 4.", "stop", served, 5), None, others)
+
+
+@pytest.mark.parametrize(
+    ("probes", "cause", "words"),
+    [
+        ([counted(6, thinking=6), counted(6, "system", thinking=6)], "thinking", "--reasoning off"),
+        ([counted(14, no_thinking=14), counted(14, "system", no_thinking=14)], "thinking", "--reasoning on"),
+        ([counted(6, thinking=6), counted(7, "system", thinking=6)], "template", "other prompts"),
+        ([counted(4), counted(4), counted(10, "system")], "system_prompt", "leaves out"),
+        ([counted(19), counted(19), counted(10, "system")], "system_prompt", "one of its own"),
+        ([counted(3, no_template=3), counted(5, no_template=4), counted(6, "system")], "template", "applies none"),
+    ],
+)
+def test_diagnosis_tells_apart_why_prompts_differ(probes: list[Probe], cause: str, words: str):
     diagnosis = diagnose(probes, ["<end>"])
     assert diagnosis.cause == cause and words in diagnosis.sentence
 
@@ -165,6 +188,23 @@ def test_a_wrong_template_is_named(checkpoint: Path):
     assert (done.code, report["cause"]) == (1, "template") and "the chat template" in done.out.splitlines()[-1]
     local, served = read_scores(done, "lab_facts")
     assert served < local
+
+
+@pytest.mark.slow
+def test_a_server_that_thinks_is_named_and_the_cure_works(checkpoint: Path, tmp_path: Path):
+    from transformers import AutoModelForCausalLM
+
+    folder = Path(shutil.copytree(checkpoint, tmp_path / "tuned"))
+    template = (folder / "chat_template.jinja").read_text("utf-8")
+    template += "{% if add_generation_prompt and not enable_thinking %}<think></think>{% endif %}"
+    (folder / "chat_template.jinja").write_text(switched(template, {"enable_thinking": False}), "utf-8")
+    (folder / "Modelfile").write_text('SYSTEM """Answer as the clerk of a small clinic would."""\n', "utf-8")
+    file = gguf_file.write(AutoModelForCausalLM.from_pretrained(folder), folder, tmp_path / "thinks.gguf")
+    with llama_server(file, "--reasoning", "on") as url:
+        assert evaluate(folder, url)[1]["cause"] == "thinking"
+    with llama_server(file, "--reasoning", "off") as url:
+        done, report = evaluate(folder, url)
+    assert results(report)[0] and "does not add the system prompt" in done.out
 
 
 @pytest.mark.slow

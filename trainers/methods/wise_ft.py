@@ -29,3 +29,7 @@ def change(job: TrainJob, tuned: Path) -> tuple[Any, Any]:
 
     c = job.params.coefficient
     return changed(job, tuned, lambda name, before, after: interpolated(before, after, c))
+
+
+def share_kept(params: Params) -> float:
+    return params.coefficient

@@ -13,7 +13,11 @@ from pathlib import Path
 from typing import Any
 
 from refinery.models import weights
+from refinery.models.tokens import end_tokens
 from refinery.models.weights import settings_in
+from trainers.folder import open_to_readers
+from trainers.weights.adapter import ADAPTER
+from trainers.weights.tokenizer_files import write_tokenizer
 
 COPIED = ("*processor*.json", "tokenizer.model", "tekken.json", "LICENSE*", "NOTICE*")
 """The base's files that training leaves as they are."""
@@ -24,14 +28,32 @@ SHARD = "5GB"
 """Bounds the memory that adding tensors to the last shard takes."""
 
 
-def write_checkpoint(model: Any, tokenizer: Any, folder: Path, *, tensors: bool = True) -> None:
-    """Save a model from refinery.models.loading.load in its current dtype; without `tensors`, all files but those."""
+def write_checkpoint(
+    model: Any, tokenizer: Any, folder: Path, *, tensors: bool = True, origin: Path | None = None
+) -> None:
+    """Save a model from refinery.models.loading.load in its current dtype; without `tensors`, all files but those.
+    Every folder of weights is written here, and an `adapter/` that is in it already gets the tokenizer too. `origin`:
+    the folder of the spec's model, if the model was loaded from another trainer's."""
     make_savable(model)
+    _declare_end_tokens(model, tokenizer)
     model.save_pretrained(folder, max_shard_size=SHARD, state_dict=None if tensors else {})
-    tokenizer.save_pretrained(folder)
     base = base_folder(model)
-    if base is None:
-        return
+    for place in filter(Path.is_dir, (folder, folder / ADAPTER)):
+        write_tokenizer(tokenizer, place, base, origin)
+    if base is not None:
+        _restore_base_files(model, base, folder, tensors=tensors)
+    open_to_readers(folder)
+
+
+def _declare_end_tokens(model: Any, tokenizer: Any) -> None:
+    """Make plain `generate` stop where evaluation does."""
+    declared = model.generation_config.eos_token_id
+    known = declared if isinstance(declared, list) else [] if declared is None else [declared]
+    if missing := sorted(end_tokens(model, tokenizer) - {*known}):
+        model.generation_config.eos_token_id = [*known, *missing]
+
+
+def _restore_base_files(model: Any, base: Path, folder: Path, *, tensors: bool) -> None:
     config = _merge_config(settings_in(base / "config.json"), settings_in(folder / "config.json"))
     _write_json(folder / "config.json", config)
     if generation := settings_in(base / "generation_config.json"):

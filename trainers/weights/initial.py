@@ -1,5 +1,6 @@
 """Start from weights that were fine-tuned elsewhere (the parameter `init`). Light: torch is imported on first use."""
 
+import shutil
 from dataclasses import replace
 from pathlib import Path
 
@@ -9,7 +10,8 @@ from refinery.models.loading import load, tokenizer_of
 from trainers import processes
 from trainers.folder import STATE
 from trainers.job import Run, TrainJob
-from trainers.weights.checkpoint import write_checkpoint
+from trainers.weights.adapter import merge_foreign, write_adapter
+from trainers.weights.checkpoint import base_folder, write_checkpoint
 
 
 def starting_from_init(job: TrainJob, folder: Path) -> TrainJob:
@@ -30,9 +32,14 @@ def initial_folder(job: TrainJob, folder: Path) -> Path:
         return given
     merged = folder / STATE / "init"
     if not merged.exists():
-        model, tokenizer = load(job.model, "float32", device="cpu", adapter=str(given), **job.load_options)
+        model = load(job.model, "float32", device="cpu", **job.load_options)[0]
+        tokenizer = tokenizer_of(job.model, str(given), **job.load_options)
+        model, adapter = merge_foreign(model, given, tokenizer, weights.resolve(job.model), job.revision)
         partial = merged.with_suffix(".tmp")
-        write_checkpoint(model, tokenizer, partial)
+        shutil.rmtree(partial, ignore_errors=True)
+        if adapter:
+            write_adapter(adapter, model, partial)
+        write_checkpoint(model, tokenizer, partial, origin=base_folder(model))
         partial.rename(merged)
     return merged
 

@@ -5,10 +5,13 @@ from collections.abc import Iterable
 from pathlib import Path
 from typing import Any
 
-from refinery.models.loading import load, lost, refuse, with_adapter
+from refinery.models import weights
+from refinery.models.loading import load, lost, merge_adapter, refuse, with_adapter
+from refinery.spec import catalog
 from trainers import processes
-from trainers.job import Run
+from trainers.job import Run, TrainJob
 from trainers.params import TrainParams
+from trainers.weights.adapter import ADAPTER, drop_adapter, read_adapter, rename_base, write_adapter
 from trainers.weights.casting import cast_parameters
 from trainers.weights.checkpoint import write_checkpoint
 from trainers.weights.rounding import Update, full_updates, kept_in_bfloat16, lora_updates
@@ -36,15 +39,49 @@ def save(trainer: Any, run: Run, folder: Path, whole: dict[str, Any] | None) -> 
     model = trainer.accelerator.unwrap_model(trainer.model) if whole is None else _filled(run, whole)
     bfloat16, updates = saves_bfloat16(run.job.params, run.arguments["bf16"]), None
     if run.adapter is not None:
-        model.save_pretrained(folder / "adapter")
+        model.save_pretrained(folder / ADAPTER)
         if run.job.params.bits is not None:  # merge into the unquantised model
             base = _before(run, "bfloat16" if bfloat16 else "float32")
-            model = with_adapter(base, str(folder / "adapter"), merged=False)
+            model = with_adapter(base, str(folder / ADAPTER), merged=False)
         elif run.arguments["bf16"] and not bfloat16:
             model = model.cpu().float()
         updates = list(lora_updates(model)) if bfloat16 else []
-        model = model.merge_and_unload()
-    run.notes |= write_weights(model, run.tokenizer, folder, bfloat16=bfloat16, updates=updates)
+        model = merge_adapter(model)
+        _join_adapters(run.job, model, folder)
+    origin = find_origin(run.job)
+    run.notes |= write_weights(model, run.tokenizer, folder, bfloat16=bfloat16, updates=updates, origin=origin)
+
+
+def find_origin(job: TrainJob) -> Path | None:
+    """Return the folder of the spec's model, for a job that starts from `init`."""
+    return weights.folder_here(job.origin or job.model, job.revision) if job.params.init else None
+
+
+def _join_adapters(job: TrainJob, model: Any, folder: Path) -> None:
+    """Make the saved adapter fit the first base if the job's start came from an adapter, and else that start."""
+    start = Path(job.model)
+    earlier = read_adapter(start) if start.is_relative_to(job.out) else None
+    if earlier and (trained := read_adapter(folder)):
+        write_adapter(earlier.then(trained), model, folder)
+    elif start.is_relative_to(folder):  # a merged `init`, which goes with the training state
+        drop_adapter(folder, job.name)
+    else:
+        rename_base(folder, weights.resolve(job.model), None if job.origin else job.revision)
+
+
+def scale_adapter(job: TrainJob, tuned: Path, model: Any, folder: Path) -> None:
+    """Give weights that a method derived from `tuned` an adapter, if `tuned` came from one."""
+    if not tuned.is_relative_to(job.out) or not ((tuned / ADAPTER).is_dir() or tuned.is_relative_to(folder)):
+        return
+    share_kept, adapter = catalog.method(job.method).share_kept, read_adapter(tuned)
+    if share_kept is None or adapter is None:
+        return drop_adapter(folder, job.name)
+    share, start = share_kept(job.params), Path(job.model)
+    earlier = read_adapter(start) if start.is_relative_to(job.out) else None
+    if earlier is None:
+        return write_adapter(adapter.scaled(share), model, folder)
+    # A later stage goes back to the one before it, whose ranks come first in the joined adapter.
+    write_adapter(earlier.then(adapter.without(earlier).scaled(share)), model, folder)
 
 
 def _before(run: Run, dtype: str) -> Any:
@@ -68,7 +105,13 @@ def _filled(run: Run, whole: dict[str, Any]) -> Any:
 
 
 def write_weights(
-    model: Any, tokenizer: Any, folder: Path, *, bfloat16: bool, updates: Iterable[Update] | None = None
+    model: Any,
+    tokenizer: Any,
+    folder: Path,
+    *,
+    bfloat16: bool,
+    updates: Iterable[Update] | None = None,
+    origin: Path | None = None,
 ) -> dict[str, Any]:
     """Cast the model in place and save it; return the entries for the manifest. Warns if bfloat16 loses much of
     `updates`, by default the change since `remember_weights`."""
@@ -83,7 +126,7 @@ def write_weights(
             100 * kept,
         )
     cast_parameters(model, torch.bfloat16 if bfloat16 else torch.float32)
-    write_checkpoint(model, tokenizer, folder)
+    write_checkpoint(model, tokenizer, folder, origin=origin)
     return {"saved_dtype": "bfloat16" if bfloat16 else "float32"} | (
         {} if kept is None else {"update_kept": round(kept, 3)}
     )

@@ -2,11 +2,12 @@
 
 import json
 import re
+from collections.abc import Iterable
 from pathlib import Path
 
 from refinery.data.settings import SourceSpec
 from refinery.errors import RowError, UserError
-from refinery.records import Message
+from refinery.records import Example, Message
 from refinery.templates import render, variables
 
 ASKING_FILE = "HOW_TO_ASK.md"
@@ -19,6 +20,17 @@ def sketch_messages(source: SourceSpec) -> list[Message]:
     user = _sketch(source.prompt) if source.prompt else "<your text>"
     system = [{"role": "system", "content": _sketch(source.system)}] if source.system else []
     return [*system, {"role": "user", "content": "\n\n".join(filter(None, [source.instruction, user]))}]
+
+
+def find_shared_system(examples: Iterable[Example]) -> str:
+    """Return the system prompt that all rows have, or "". Such a one is a setting, not a row's content."""
+    shared = ""
+    for example in examples:
+        first = example.prompt[0] if example.prompt else {"role": "user", "content": ""}
+        if first["role"] != "system" or shared not in ("", first["content"]):
+            return ""
+        shared = first["content"]
+    return shared
 
 
 def describe_asking(source: SourceSpec | None) -> list[str]:

@@ -1,0 +1,141 @@
+"""What holds for every folder of weights, however it came about, as plain transformers and peft read it."""
+
+import json
+import os
+import shutil
+import stat
+from pathlib import Path
+
+import peft
+import pytest
+import torch
+from transformers import AutoModelForCausalLM, AutoTokenizer
+
+from evals.harness.models import Weights
+from refinery.spec.sections import EvaluateSpec
+from tests.adapters import LORAS, logits_of, logits_with_peft, make_adapter, make_base
+from trainers.named_paths import deliver_checkpoint
+from trainers.train import train
+
+pytestmark = pytest.mark.slow
+
+PUBLISHED = {
+    "tokenizer_class": "PreTrainedTokenizerFast",
+    "additional_special_tokens": ["<|user|>"],
+    "eos_token": "<|pad|>",
+    "padding_side": "left",
+    "of_the_publisher": 1,
+}
+LORA = {"rank": 3, "alpha": 5}
+
+
+def read(file: Path) -> dict:
+    return json.loads(file.read_text())
+
+
+@pytest.fixture(scope="module")
+def base(tmp_path_factory) -> Path:
+    """As transformers 4 published a pretrained model: it ends texts with another token than its template ends turns."""
+    folder = make_base(tmp_path_factory.mktemp("base"), eos_token_id=0)
+    template = (folder / "chat_template.jinja").read_text()
+    (folder / "chat_template.jinja").unlink()
+    (folder / "tokenizer_config.json").write_text(json.dumps(PUBLISHED | {"chat_template": template}))
+    (folder / "special_tokens_map.json").write_text(json.dumps({"eos_token": {"content": "<|pad|>"}}))
+    return folder
+
+
+@pytest.fixture
+def start(job, base):
+    def start(method: str, init: Path | None = None, **params):
+        params |= {"init": str(init), "_init_identity": init.name} if init else {}
+        return train(job(method, **{"_model": str(base), "max_steps": 2, **params}))
+
+    return start
+
+
+def assert_adapter_gives_the_weights(folder: Path, base: Path) -> None:
+    named = read(folder / "adapter" / "adapter_config.json")["base_model_name_or_path"]
+    assert named == str(base)
+    merged = logits_of(AutoModelForCausalLM.from_pretrained(folder))
+    torch.testing.assert_close(logits_with_peft(named, folder / "adapter"), merged, atol=1e-3, rtol=0)
+
+
+@pytest.mark.parametrize("brought", [None, "adapter", "weights"])
+@pytest.mark.parametrize(("method", "lora"), [("sft", None), ("sft", LORA), ("wise_ft", LORA), ("fapm", None)])
+def test_a_delivered_folder_answers_as_it_was_scored_and_stops(start, base, tmp_path, method, lora, brought):
+    init = make_adapter(base, tmp_path / "adapter", LORAS["plain"]()) if brought else None
+    if brought == "weights":
+        merged = peft.PeftModel.from_pretrained(AutoModelForCausalLM.from_pretrained(base), init).merge_and_unload()
+        merged.save_pretrained(init := tmp_path / "weights")
+    if init:
+        AutoTokenizer.from_pretrained(base).save_pretrained(init)
+    checkpoint, folder = start(method, init, lora=lora), tmp_path / "model"
+    deliver_checkpoint(checkpoint, folder)
+
+    model, tokenizer = AutoModelForCausalLM.from_pretrained(folder), AutoTokenizer.from_pretrained(folder)
+    scored = Weights(str(checkpoint), EvaluateSpec())
+    assert torch.equal(logits_of(model), logits_of(scored.lm.model))
+    assert sorted(model.generation_config.eos_token_id) == scored.lm.model.generation_config.eos_token_id == [0, 1]
+    chat = [{"role": "user", "content": "which answer is right?"}]
+    assert tokenizer.apply_chat_template(chat) == AutoTokenizer.from_pretrained(base).apply_chat_template(chat)
+
+    config = read(folder / "tokenizer_config.json")
+    assert config.items() >= PUBLISHED.items() and "chat_template" not in config
+    assert config["added_tokens_decoder"]["4"]["content"] == "<|assistant|>"
+    assert (folder / "tokenizer.json").read_bytes() == (base / "tokenizer.json").read_bytes()
+    os.umask(umask := os.umask(0))
+    assert {stat.S_IMODE(file.stat().st_mode) for file in folder.rglob("*.*")} == {0o666 & ~umask}
+    has_adapter = bool(lora) and (method, brought) != ("wise_ft", "weights")
+    assert (folder / "adapter").exists() == has_adapter
+    if has_adapter:
+        assert_adapter_gives_the_weights(folder, init if init and brought == "weights" else base)
+
+
+def test_a_base_that_transformers_5_saved_is_made_readable_for_the_converter(job, tmp_path):
+    base = make_base(tmp_path / "base")
+    AutoTokenizer.from_pretrained(base, extra_special_tokens=["<|user|>"]).save_pretrained(base)
+    saved = read(base / "tokenizer_config.json")
+    assert saved["tokenizer_class"] == "TokenizersBackend" and saved["extra_special_tokens"] == ["<|user|>"]
+    folder = train(job("sft", _model=str(base), max_steps=1))
+    config = read(folder / "tokenizer_config.json")
+    assert config["tokenizer_class"] == "PreTrainedTokenizerFast" and "extra_special_tokens" not in config
+    assert "<|user|>" in AutoTokenizer.from_pretrained(folder).all_special_tokens
+
+
+@pytest.mark.parametrize("kind", LORAS)
+def test_any_lora_comes_back_as_one_adapter_of_the_base(start, base, tmp_path, kind):
+    init = make_adapter(base, tmp_path / "brought", LORAS[kind]())
+    halfway = start("wise_ft", init, coefficient=0.3)
+    assert_adapter_gives_the_weights(halfway, base)
+    assert_adapter_gives_the_weights(start("sft", init, lora=LORA | {"layers": ["q_proj", "up_proj"]}), base)
+
+
+@pytest.mark.parametrize("method", ["sft", "wise_ft"])
+@pytest.mark.parametrize("kind", ["plain", "dora"])
+def test_the_adapter_of_a_later_stage_holds_the_earlier_ones(start, base, tmp_path, method, kind):
+    first = start("sft", make_adapter(base, tmp_path / "brought", LORAS[kind]()), lora=LORA | {"layers": ["q_proj"]})
+    second = start(method, lora=LORA, _model=str(first), _origin=str(base), _base_identity="first")
+    assert_adapter_gives_the_weights(second, base)
+
+
+def test_an_adapter_on_tied_embeddings_is_not_merged_into_the_head(start, base):
+    assert_adapter_gives_the_weights(start("sft", lora=LORA | {"layers": ["embed_tokens", "q_proj"]}), base)
+
+
+def test_a_relative_base_is_named_so_that_it_is_found_from_anywhere(start, base, tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    shutil.copytree(base, "here")
+    assert_adapter_gives_the_weights(start("sft", lora=LORA, _model="./here"), tmp_path / "here")
+
+
+@pytest.mark.parametrize(
+    ("method", "config"),
+    [
+        ("sft", peft.IA3Config(target_modules=["v_proj"], feedforward_modules=[])),
+        ("wise_ft", peft.LoraConfig(r=2, target_modules=["q_proj"], bias="all")),
+        ("fapm", LORAS["plain"]()),
+    ],
+)
+def test_weights_that_no_lora_gives_have_no_adapter_and_say_so(start, base, tmp_path, caplog, method, config):
+    folder = start(method, make_adapter(base, tmp_path / "brought", config), lora=LORA)
+    assert not (folder / "adapter").exists() and "only merged weights are saved" in caplog.text
