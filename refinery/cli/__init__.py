@@ -25,6 +25,8 @@ GROUPS = {
         "or a served model beside its weights.",
         "repair": "Restore the general skill of a tuned model. Takes full weights or an adapter from any trainer, and "
         "keeps what they learnt.",
+        "chat": "Ask the base and the tuned models side by side. Takes a run, or any folders of weights; each model "
+        "keeps its own history.",
         "init": "Write a spec for your rows, or copy a ready one. With --model, the spec fine-tunes that model on your "
         "file.",
         "status": "Show a run's progress, checkpoints and scores.",
