@@ -8,6 +8,8 @@ from typing import Any
 
 import pytest
 
+import refinery
+
 NOTEBOOK = json.loads((Path(__file__).parents[1] / "docs" / "tutorial.ipynb").read_text("utf-8"))
 CELLS = [cell for cell in NOTEBOOK["cells"] if cell["cell_type"] == "code"]
 
@@ -16,16 +18,38 @@ def test_no_output_is_stored() -> None:
     assert all(cell["outputs"] == [] and cell["execution_count"] is None for cell in CELLS)
 
 
-async def run_cells() -> list[Any]:
-    """Return what each cell shows. As in Jupyter, an event loop is running, and a last expression is shown."""
+async def run_cells(cells: list[dict[str, Any]] = CELLS, **given: Any) -> list[Any]:
+    """Return what each cell shows. As in Jupyter, an event loop is running, and a last expression is shown.
+    `given` replaces what the reader is to edit."""
     names: dict[str, Any] = {}
     shown = []
-    for cell in CELLS:
+    for cell in cells:
+        names |= given
         tree = ast.parse("".join(cell["source"]))
         last = tree.body.pop().value if isinstance(tree.body[-1], ast.Expr) else ast.parse("None", mode="eval").body
         exec(compile(tree, cell["id"], "exec"), names)
         shown.append(eval(compile(ast.Expression(last), cell["id"], "eval"), names))
     return shown
+
+
+def run_t4_notebook(**given: Any) -> dict[str, str]:
+    """Return the outcomes that it shows. Its first cell installs Refinery."""
+    cells = json.loads((Path(__file__).parents[1] / "docs" / "t4.ipynb").read_text("utf-8"))["cells"]
+    install, *others = (cell for cell in cells if cell["cell_type"] == "code")
+    assert f"-{refinery.__version__}-" in "".join(install["source"])
+    *_, outcomes, report = asyncio.run(run_cells(others, **given))
+    assert "Verdict" in report._repr_html_()
+    return outcomes
+
+
+@pytest.mark.slow
+def test_the_t4_notebook_on_a_cpu(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.chdir(tmp_path)
+    Path("rows.jsonl").write_text(
+        "".join(json.dumps({"text": f"{n}?", "label": "ab"[n % 2]}) + "\n" for n in range(40))
+    )
+    quick = ["train.defaults.max_steps=2", "sources.general.limit=8", "evaluate.general=[lab_sums]", "evaluate.limit=8"]
+    assert set(run_t4_notebook(MODEL="lab", OVERRIDES=quick)) == {"the task", "lab_sums"}
 
 
 @pytest.mark.slow

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any, Literal
 
 from refinery.errors import UserError
 from refinery.models.files.chat_template import PLAIN
-from refinery.models.loading import config_of
+from refinery.models.files.reference import ModelRef
 from refinery.models.settings import ModelSpec
 from refinery.models.tokens import context_of
 from refinery.params import marked
@@ -80,8 +80,14 @@ class TrainJob:
     """False forces the code of transformers and TRL."""
 
     @property
-    def load_options(self) -> dict[str, Any]:
-        return {"revision": self.revision, "trust_remote_code": self.trust_remote_code}
+    def start(self) -> ModelRef:
+        """The weights that training starts from: the spec's model, an earlier stage, or `init`."""
+        return ModelRef(self.model, self.revision, self.trust_remote_code, self.chat_template_kwargs, self.fast_paths)
+
+    @property
+    def base(self) -> ModelRef:
+        """The spec's model."""
+        return replace(self.start, name=self.origin or self.model)
 
 
 def rows_digest(examples: Sequence[Example]) -> str:
@@ -202,7 +208,7 @@ def _measure_other_steps(job: TrainJob, tokenizer: Any) -> dict[str, list[int]]:
 
 def base_config(job: TrainJob) -> Any:
     """The configuration of the model that is trained."""
-    return config_of(job.origin or job.model, job.revision, job.trust_remote_code)
+    return job.base.load_config()
 
 
 def learnt(job: TrainJob) -> Sequence[Example]:

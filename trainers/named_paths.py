@@ -14,9 +14,14 @@ from typing import Any
 from refinery.errors import UserError
 from refinery.models.files.asking import ASKING_FILE
 from refinery.models.files.modelfile import is_generated_modelfile, write_modelfile
-from trainers.folder import CONFIGURATION, MANIFEST, STATE, open_to_readers, read_json
+from refinery.models.files.reference import ModelRef
+from refinery.models.weights import is_adapter
+from trainers.folder import CONFIGURATION, MANIFEST, STATE, open_to_readers, read_json, write_json
+from trainers.weights.unmerged import merge_in_place
 
 LINKS, CHOSEN = "models", "model"
+FILES = "delivered_files"
+"""In the manifest of weights that were merged on delivery, and so have files that their checkpoint lacks."""
 
 
 def link_checkpoints(run_folder: Path, checkpoints: Mapping[str, Path]) -> None:
@@ -30,9 +35,10 @@ def link_checkpoints(run_folder: Path, checkpoints: Mapping[str, Path]) -> None:
         (folder / name).symlink_to(os.path.relpath(checkpoint, folder), target_is_directory=True)
 
 
-def deliver_checkpoint(checkpoint: Path, folder: Path, system: str = "") -> None:
+def deliver_checkpoint(checkpoint: Path, folder: Path, system: str = "", base: ModelRef | None = None) -> None:
     """Make `folder` a copy of the checkpoint, in which the weights are hard links where possible, and add a
-    Modelfile with the system prompt `system`. Raises UserError if it holds something that was not delivered here."""
+    Modelfile with the system prompt `system`. An adapter alone is merged into `base`. Raises UserError if the folder
+    holds something that was not delivered here."""
     earlier = read_delivered(folder)
     if earlier and earlier["fingerprint"] == checkpoint.name:
         return write_modelfile(folder, system)
@@ -44,10 +50,17 @@ def deliver_checkpoint(checkpoint: Path, folder: Path, system: str = "") -> None
     shutil.copytree(
         checkpoint, partial, ignore=shutil.ignore_patterns(STATE, CONFIGURATION), copy_function=_link_or_copy
     )
+    if base is not None and is_adapter(partial):
+        merge_in_place(partial, base)
+        write_json(
+            partial / MANIFEST,
+            {**(read_json(partial / MANIFEST) or {}), FILES: [each.name for each in partial.iterdir()]},
+        )
     open_to_readers(partial)  # a checkpoint of an earlier version is not
     if earlier:
         for added in folder.iterdir():  # a converted file of the earlier weights would pass for one of these
             delivered = (checkpoint.with_name(earlier["fingerprint"]) / added.name).exists()
+            delivered |= added.name in earlier.get(FILES, ())
             if not delivered and not is_generated_modelfile(added) and added.name != ASKING_FILE:
                 shutil.rmtree(partial)
                 raise UserError(f"{folder}: other weights are chosen now, but {added.name} was added; move it away")

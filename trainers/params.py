@@ -40,6 +40,9 @@ class LoraParams(BaseModel):
     bits: Annotated[Literal[4, 8] | None, Later] = None
     """QLoRA: hold the model's linear layers in 4 bits (nf4, double quantisation) or 8 while the adapters are trained.
     The adapters are merged into the unquantised weights. Needs bitsandbytes."""
+    merge: Annotated[bool, Later] = True
+    """false: a checkpoint is its adapter alone, a few megabytes, and is scored on the base. Only the weights that
+    `train.select.among` chooses are merged. An adapter that was trained on other full weights is always merged."""
 
 
 def smaller_divisors(number: int) -> list[int]:

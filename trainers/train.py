@@ -9,21 +9,16 @@ import traceback
 from collections.abc import Callable, Iterator
 from dataclasses import replace
 from datetime import UTC, datetime
-from functools import partial
 from importlib.util import find_spec
 from pathlib import Path
-from typing import Any, cast
+from typing import Any
 
 from refinery.errors import UserError
 from refinery.errors.secrets import mask_values
 from refinery.models.files.gguf import stored_as
-from refinery.models.loading import load, quiet
+from refinery.models.loading import quiet
 from refinery.models.local.devices import (
-    Machine,
     arithmetic,
-    find_machine,
-    format_bytes,
-    free_memory,
     is_out_of_memory,
     release_memory,
 )
@@ -37,7 +32,6 @@ from trainers.folder import (
     CONFIGURATION,
     MANIFEST,
     MARKER,
-    OUT_OF_MEMORY,
     STATE,
     claim,
     last_whole,
@@ -58,14 +52,14 @@ from trainers.job import (
     longer,
     parent,
 )
-from trainers.memory.estimate import load_shapes
-from trainers.memory.fitting import TEACHER_SHARE, Fitting, Workload, advise, choose_settings
+from trainers.memory.fitting import TEACHER_SHARE, Fitting, Workload
+from trainers.memory.retry import choose_attempt, find_training_machine, note_out_of_memory
 from trainers.watch.energy import Meter
 from trainers.watch.trackers import tracked, tracking
 from trainers.weights.initial import initial_folder, starting_from_init
 from trainers.weights.lora import build_lora_config
 from trainers.weights.preflight import preflight
-from trainers.weights.saving import find_origin, gather_and_save, save, saves_bfloat16, scale_adapter, write_weights
+from trainers.weights.saving import gather_and_save, save, saves_bfloat16, scale_adapter, write_result
 
 __all__ = ["CONFIGURATION", "Progress", "TrainJob", "fingerprint", "save", "train"]
 
@@ -135,18 +129,14 @@ def _patiently(write: Callable[[], None], say: Say) -> None:
             say(f"waiting for the store: {error}")
 
 
-class Restart(UserError):
-    """Several processes cannot go on together, but new ones can resume their work."""
-
-
 def _trained(job: TrainJob, folder: Path, progress: Progress | None, say: Say) -> dict[str, Any]:
     """Train and save; return the entries for the manifest. After running out of memory, resume from the last checkpoint
     with settings that need less. All memory is given back at the end."""
     tokenizer, workload = _workload(job)
     while True:
         release_memory()
-        machine = _machine()
-        chosen = _choose(workload, machine, folder)
+        machine = find_training_machine()
+        chosen = choose_attempt(workload, machine, folder, SPLIT or None)
         if chosen.changes or chosen.sharded:
             say(f"{job.name}: training with {chosen} to fit {machine}; results do not depend on it")
         try:
@@ -160,7 +150,7 @@ def _trained(job: TrainJob, folder: Path, progress: Progress | None, say: Say) -
                 raise
         finally:
             release_memory()
-        _note_out_of_memory(workload, machine, chosen, folder)
+        note_out_of_memory(workload, machine, chosen, folder, SPLIT or None)
         say(f"{job.name} seed {job.seed}: out of memory; going on with settings that need less")
 
 
@@ -169,44 +159,6 @@ def _clear_frames(error: BaseException | None) -> None:
     while error is not None:
         traceback.clear_frames(error.__traceback__)
         error = error.__context__
-
-
-def _machine() -> Machine:
-    """The devices of this training run; of a single GPU, the memory that other programs leave."""
-    machine = replace(find_machine(), count=processes.count())
-    free = free_memory(machine.device) if machine.count == 1 else None
-    return machine if free is None else replace(machine, memory=min(free, machine.memory))
-
-
-def _choose(workload: Workload, machine: Machine, folder: Path) -> Fitting:
-    """Choose settings once for all processes, below those that have run out of memory."""
-
-    def choose() -> Fitting:
-        failed = read_json(folder / STATE / OUT_OF_MEMORY) or {}
-        fit = partial(choose_settings, workload, machine, sharded=SPLIT or None)
-        return cast(Fitting, fit(below=failed.get("estimate")) or fit())
-
-    return processes.shared(choose)
-
-
-def _note_out_of_memory(workload: Workload, machine: Machine, chosen: Fitting, folder: Path) -> None:
-    """Keep the estimate that was too much, for the next attempt. Raises UserError if no settings with the same results
-    can help, and Restart if there are other processes, which wait for this one."""
-    job, note = workload.job, folder / STATE / OUT_OF_MEMORY
-    smaller = choose_settings(workload, machine, below=chosen.memory, sharded=SPLIT or None)
-    if smaller is None or smaller.resident > machine.memory:
-        note.unlink(missing_ok=True)
-        taken = find_machine().memory - machine.memory
-        others = (
-            f"other programs hold {format_bytes(taken)} of the GPU: end them, or " if taken > machine.memory / 5 else ""
-        )
-        advice = advise([workload], replace(machine, memory=min(machine.memory, chosen.memory)))
-        raise UserError(f"{job.name} seed {job.seed}: out of memory on {machine}; {others}{advice}")
-    with contextlib.suppress(FileNotFoundError):  # another process may be writing it too
-        note.parent.mkdir(exist_ok=True)
-        write_json(note, {"estimate": chosen.memory})
-    if machine.count > 1:
-        raise Restart(f"{job.name} seed {job.seed}: out of memory; the next start goes on with {smaller}")
 
 
 def _attempt(run: Run, folder: Path, progress: Progress | None, say: Say) -> dict[str, Any]:
@@ -264,11 +216,11 @@ def _changed(job: TrainJob, folder: Path, tuned: Path) -> dict[str, Any]:
 
         bfloat16 = arithmetic(dtype=job.params.dtype)[1] == torch.bfloat16
         narrow = saves_bfloat16(job.params, bfloat16)
-        saved = write_weights(model, tokenizer, folder, bfloat16=narrow, origin=find_origin(job))
+        saved = write_result(job, model, tokenizer, folder, bfloat16=narrow)
         untrained = {"rows_trained": 0, "rows_dropped": {}, "steps": 0, "answer_tokens": 0, "prompts": {}}
         return {**untrained, **saved, "bfloat16": bfloat16, "device": "cpu", "made_of": job.params.init}
     trained = read_json(tuned / MANIFEST) or {}
-    saved = write_weights(model, tokenizer, folder, bfloat16=saves_bfloat16(job.params, trained["bfloat16"]))
+    saved = write_result(job, model, tokenizer, folder, bfloat16=saves_bfloat16(job.params, trained["bfloat16"]))
     kept = ("rows_trained", "rows_dropped", "steps", "answer_tokens", "prompts", "end_token", "bfloat16", "device")
     return {**{key: trained[key] for key in kept}, **saved, "made_of": tuned.name}
 
@@ -319,7 +271,7 @@ def _failing(job: TrainJob, folder: Path) -> Iterator[None]:
 def _prepare(job: TrainJob, folder: Path) -> Run:
     """Load a job with the settings that fit this machine."""
     tokenizer, workload = _workload(job)
-    return _load(workload, tokenizer, _choose(workload, _machine(), folder), folder)
+    return _load(workload, tokenizer, choose_attempt(workload, find_training_machine(), folder, SPLIT or None), folder)
 
 
 def _workload(job: TrainJob) -> tuple[Any, Workload]:
@@ -331,7 +283,7 @@ def _workload(job: TrainJob) -> tuple[Any, Workload]:
     if job.teacher_server is not None:
         job = replace(job, teacher_server=with_share(job.teacher_server, TEACHER_SHARE))
     processes.load_whole_models()
-    tokenizer, shapes = load_shapes(job.model, job.revision, job.trust_remote_code, job.chat_template_kwargs)
+    tokenizer, shapes = job.start.load_shapes()
     return tokenizer, Workload(job, course(job, tokenizer), shapes)
 
 
@@ -345,7 +297,7 @@ def _load(workload: Workload, tokenizer: Any, chosen: Fitting, folder: Path) -> 
     dtype = "float32" if params.lora is None or params.dtype == "float32" else str(auto).removeprefix("torch.")
     # FSDP and DeepSpeed move each shard themselves; the whole model may not fit one GPU
     place = "cpu" if chosen.sharded and processes.count() > 1 and not params.bits else "auto"
-    model, _ = load(job.model, dtype, place, bits=params.bits, fast_paths=job.fast_paths, **job.load_options)
+    model, _ = job.start.load(dtype, place, bits=params.bits)
     planned = replace(workload.course, notes=dict(workload.course.notes), told=list(workload.course.told))
     planned.prepared.ending.teach(model)
     arguments = _arguments(job, folder, planned.steps, device)

@@ -61,6 +61,7 @@ def describe(tasks: Mapping[str, Any], subject: Subject, settings: EvaluateSpec)
         "limit": settings.limit,
         "generation": shaping(subject.generation),
         "primary_metric": results.label(primary, first._filters[0].name),
+        **({"bits": bits} if (bits := getattr(subject, "bits", None)) else {}),
         **({} if getattr(subject, "fast_paths", True) else {"fast_paths": False}),
     }
 

@@ -5,13 +5,13 @@ from collections.abc import Mapping
 from contextlib import ExitStack, closing
 from functools import cached_property
 from pathlib import Path
-from types import MappingProxyType
-from typing import Any, Protocol
+from typing import Any, Literal, Protocol
 
 from refinery.errors import UserError, one_line
 from refinery.models import loading
 from refinery.models.files.chat_template import switched
 from refinery.models.files.gguf import stored_as
+from refinery.models.files.reference import ModelRef
 from refinery.models.local.devices import release_memory
 from refinery.models.tokens import end_tokens
 from refinery.models.weights import (
@@ -81,12 +81,15 @@ class Shelf:
         self._key: tuple[Any, ...] = ()
         self._loaded: tuple[Any, Any] = (None, None)
 
-    def base(self, path: str, dtype: str, device: str, **options: Any) -> tuple[Any, Any]:
-        """Return (model, tokenizer), which callers must not modify. A different base replaces the cached one. `options`
-        go to `load`."""
-        if self._key != (key := (path, dtype, device, options)):
+    def base(self, path: str, dtype: str, device: str) -> tuple[Any, Any]:
+        """As `load`, for a model that needs no more than its path."""
+        return self.load(ModelRef(path), dtype, device)
+
+    def load(self, model: ModelRef, dtype: str, device: str, bits: Literal[4, 8] | None = None) -> tuple[Any, Any]:
+        """Return (model, tokenizer), which callers must not modify. A different base replaces the cached one."""
+        if self._key != (key := (model, dtype, device, bits)):
             self.clear()
-            self._loaded, self._key = loading.load(path, dtype=dtype, device=device, **options), key
+            self._loaded, self._key = model.load(dtype, device, bits=bits), key
         return self._loaded
 
     def clear(self) -> None:
@@ -105,48 +108,38 @@ class Weights:
     base_template: str | None = None
 
     def __init__(
-        self,
-        model_path: str,
-        settings: EvaluateSpec,
-        base: str | None = None,
-        shelf: Shelf | None = None,
-        switches: Mapping[str, Any] = MappingProxyType({}),
-        *,
-        trust_remote_code: bool = False,
-        fast_paths: bool = True,
+        self, model_path: str | ModelRef, settings: EvaluateSpec, base: str | None = None, shelf: Shelf | None = None
     ):
-        """`switches`: chat template options; an external checkpoint's template may support none of them."""
+        """`base`: what the weights go on if they are an adapter. Of the template's switches, an external checkpoint may
+        support none."""
+        given = model_path if isinstance(model_path, ModelRef) else ModelRef(model_path)
         found = arithmetic(settings)
         from transformers import GenerationConfig
 
-        self.path, self.adapter, self.shelf = resolve(model_path), None, shelf
-        self.trust_remote_code, self.fast_paths = trust_remote_code, fast_paths
+        self.path, self.adapter, self.shelf = resolve(given.name), None, shelf
         self.base = resolve(base) if base is not None else None
         if self.base is not None and (place := folder_here(self.path)) and is_adapter(place):
             self.path, self.adapter = self.base, str(place)
+        self.model, self.fast_paths, self.bits = given.at(self.path), given.fast_paths, settings.bits
         self.dtype, self.device, self.batch_size = found["dtype"], found["device"], settings.batch_size
-        self.place, self.stored = f"model {model_path}", stored_as(Path(self.path))
+        self.place, self.stored = f"model {given.name}", stored_as(Path(self.path))
         try:
-            self.tokenizer = loading.tokenizer_of(self.path, self.adapter, trust_remote_code=trust_remote_code)
+            self.tokenizer = self.model.load_tokenizer(self.adapter)
         except (OSError, ValueError) as error:
             raise UserError(f"{self.place}: {one_line(error)}") from error
-        self.chat_template = template_of(self.tokenizer, switches)
+        self.chat_template = template_of(self.tokenizer, given.chat_template_kwargs)
         try:
             self.generation = GenerationConfig.from_pretrained(self.path).to_diff_dict()
         except OSError:
             self.generation = {}
         self._undo = ExitStack()
 
-    @property
-    def _options(self) -> dict[str, Any]:
-        return {"trust_remote_code": self.trust_remote_code, "fast_paths": self.fast_paths}
-
     def weights(self) -> tuple[Any, Any]:
-        """Return (model in evaluation mode, tokenizer), with any adapter merged. Do not modify a model from the
-        shelf."""
-        if self.shelf is None or (self.adapter is None and self.path != self.base):
-            return loading.load(self.path, dtype=self.dtype, device=self.device, adapter=self.adapter, **self._options)
-        model, _ = self.shelf.base(self.path, self.dtype, self.device, **self._options)
+        """Return (model in evaluation mode, tokenizer), with any adapter merged unless the weights are quantised. Do
+        not modify a model from the shelf."""
+        if self.shelf is None or (self.bits if self.adapter else self.path != self.base):
+            return self.model.load(self.dtype, self.device, adapter=self.adapter, bits=self.bits)
+        model, _ = self.shelf.load(self.model, self.dtype, self.device, self.bits)
         if self.adapter is not None:
             model = loading.with_adapter(copy.deepcopy(model), self.adapter, tokenizer=self.tokenizer).eval()
         return model, self.tokenizer
@@ -156,7 +149,7 @@ class Weights:
         from evals.harness.inprocess import InProcess
 
         if self.shelf is not None and self.adapter is not None and beside(Path(self.adapter)):
-            model, _ = self.shelf.base(self.path, self.dtype, self.device, **self._options)
+            model, _ = self.shelf.load(self.model, self.dtype, self.device, self.bits)
             try:
                 adapted = loading.with_adapter(model, self.adapter, merged=False, tokenizer=self.tokenizer).eval()
             except BaseException:
@@ -173,7 +166,7 @@ class Weights:
     @cached_property
     def context(self) -> int:
         try:
-            config = loading.config_of(self.path, trust_remote_code=self.trust_remote_code)
+            config = self.model.load_config()
         except (OSError, ValueError) as error:
             raise UserError(f"{self.place}: {why(self.path, None, error)}") from error
         return longest(config, self.tokenizer)

@@ -14,6 +14,7 @@ from refinery.models.local.reasoning import decode_reply, split_reasoning
 from refinery.models.quiet import quiet
 from refinery.models.tokens import end_tokens, prompt_ids
 from refinery.records import Message
+from trainers.memory.estimate import count_weight_bytes
 
 RESIDENT_SHARE = 0.7
 """Of the device's memory, up to which all models stay loaded; the rest is for the cache and for loading."""
@@ -110,7 +111,7 @@ def _fit_together(models: Mapping[str, Weights]) -> bool:
     needed = 0
     for weights in models.values():
         with suppress(OSError, ValueError, KeyError, UserError), quiet():  # loading will say what is wrong
-            parameters = loading.skeleton(weights.path, None, weights.trust_remote_code).num_parameters()
-            needed += parameters * (4 if weights.dtype == "float32" else 2)
+            shapes = loading.skeleton(weights.path, None, weights.model.trust_remote_code)
+            needed += count_weight_bytes(shapes, 4 if weights.dtype == "float32" else 2, weights.bits)
     machine = find_machine()
     return needed <= RESIDENT_SHARE * (free_memory(machine.device) or machine.memory)

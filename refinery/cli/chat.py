@@ -5,7 +5,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import Annotated, Any
+from typing import Annotated
 
 import typer
 from rich.console import Console
@@ -19,6 +19,7 @@ from refinery.errors import UserError
 from refinery.models import weights
 from refinery.models.files.asking import describe_asking
 from refinery.models.files.modelfile import read_system
+from refinery.models.files.reference import ModelRef
 from refinery.models.local.devices import using_device
 from refinery.pipeline.stored_spec import spec_of
 from refinery.spec.sections import EvaluateSpec
@@ -41,8 +42,8 @@ class Lineup:
     base: str = ""
     system: str = ""
     notes: list[str] = field(default_factory=list)
-    switches: Mapping[str, Any] = field(default_factory=dict)
-    load_options: Mapping[str, Any] = field(default_factory=dict)
+    family: ModelRef = field(default_factory=lambda: ModelRef(""))
+    """How all of them are loaded."""
     settings: EvaluateSpec = field(default_factory=EvaluateSpec)
     device: str = "auto"
 
@@ -73,8 +74,8 @@ def chat(
         raise UserError(f"{models[0]} is a run, which knows its base; leave out --base")
     lineup = line_up_run(spec_of(Path(models[0]).expanduser())) if is_run else line_up_weights(models, base)
     with using_device(lineup.device):
-        options = {"base": lineup.base or None, "switches": lineup.switches, **lineup.load_options}
-        opened = {name: Weights(path, lineup.settings, **options) for name, path in lineup.paths.items()}
+        references = {name: lineup.family.at(path) for name, path in lineup.paths.items()}
+        opened = {name: Weights(model, lineup.settings, lineup.base or None) for name, model in references.items()}
         conversation = Conversation(opened, lineup.system if system is None else system, max_tokens)
         notes = [f"system prompt: {conversation.system}"] * bool(conversation.system) + lineup.notes
         notes += (
@@ -125,7 +126,7 @@ def line_up_run(spec: Spec) -> Lineup:
     written = (spec.source and spec.source.system) or ""
     system = read_system(delivered) or ("" if "{{" in written or "{%" in written else written)
     settings = spec.evaluate or EvaluateSpec()
-    return Lineup(paths, base, system, notes, spec.chat_template_kwargs, spec.load_options, settings, spec.device)
+    return Lineup(paths, base, system, notes, spec.model_ref, settings, spec.device)
 
 
 def _trains_on(spec: Spec, name: str) -> str:

@@ -38,6 +38,9 @@ from refinery.spec.spec import Spec
 from refinery.spec.yaml import parse, read_text
 from refinery.versions import needed_by
 
+ITEM_TOKENS = 1024
+"""Of a long item with its answer."""
+
 
 def evaluate(
     weights: Annotated[
@@ -115,8 +118,9 @@ def evaluate(
     for each in itertools.chain(*checkpoints.values()):
         if (served or not each.startswith(SERVED)) and (message := no_weights(each)):
             raise UserError(message)
+    if not served:
+        evaluation |= _fit_to_machine(base, has_suite=SUITE in evaluation["general"], is_here=backend == "transformers")
     if SUITE in evaluation["general"] and not served:
-        evaluation["skill_items"] = _size_suite(base)
         set_ = ["evaluate.movement=0", *set_]  # the verdict does not use it, and on a CPU it takes minutes
     spec = {"name": _name(folder.name), "model": base, "checkpoints": checkpoints}
     spec |= {"evaluate": {key: value for key, value in evaluation.items() if value}}
@@ -133,17 +137,24 @@ def evaluate(
     gates()
 
 
-def _size_suite(base: str) -> str:
-    """A base whose size cannot be read gets all items; the run says what is wrong with it."""
+def _fit_to_machine(base: str, *, has_suite: bool, is_here: bool) -> dict[str, Any]:
+    """Return keys of `evaluate`: the suite's size, and on a GPU whose memory the default precision exceeds, a smaller
+    one. A base whose size cannot be read gets the defaults; the run says what is wrong with it."""
     with needed_by("evaluation"):
         from refinery.models.loading import skeleton
         from refinery.models.local.devices import find_machine
+        from trainers.memory.estimate import count_weight_bytes
+        from trainers.memory.fitting import fits
+        from trainers.memory.inference import choose_inference
 
-        device, parameters = find_machine().device, math.inf
-    if device != "cpu":
+        machine, parameters, keys = find_machine(), math.inf, {}
+    if machine.device != "cpu":
         with suppress(OSError, ValueError, KeyError, UserError), quiet():
-            parameters = skeleton(resolve(base), None, False).num_parameters()
-    return choose_skill_items(parameters, device)
+            shapes = skeleton(resolve(base), None, False)
+            parameters = shapes.num_parameters()
+            if is_here and not fits(count_weight_bytes(shapes, 2 if machine.auto_is_bfloat16 else 4), machine.memory):
+                keys = choose_inference(shapes, ITEM_TOKENS, machine).list_precision_keys()
+    return keys | ({"skill_items": choose_skill_items(parameters, machine.device)} if has_suite else {})
 
 
 def _refuse_beside_served(weights: Sequence[str], backend: str, gates: Sequence[str]) -> None:

@@ -16,7 +16,7 @@ from refinery.cli.printing import add, console, table
 from refinery.cli.progress import Display
 from refinery.errors import UserError
 from refinery.errors.secrets import mask_secrets
-from refinery.models.weights import folder
+from refinery.models.weights import folder, is_adapter
 from refinery.pipeline.stored_spec import spec_text
 from refinery.records import digest
 from refinery.spec.sections import EvaluateSpec
@@ -33,16 +33,9 @@ def check_served(spec: Spec) -> None:
     """Compare `models.served` with the checkpoint `local`. Exits with code 1 if they differ."""
     (path,) = spec.checkpoints[LOCAL]
     local = folder(path, fetch=True)
-    if local and (local / "adapter_config.json").is_file() and spec.model == path:
+    if local and is_adapter(local) and spec.model == path:
         raise UserError(f"{path} is a LoRA adapter: name the model that it was trained from with --base")
-    weights = Weights(
-        path,
-        spec.evaluate or EvaluateSpec(),
-        spec.model,
-        switches=spec.chat_template_kwargs,
-        trust_remote_code=spec.trust_remote_code,
-        fast_paths=spec.fast_paths,
-    )
+    weights = Weights(spec.model_ref.at(path), spec.evaluate or EvaluateSpec(), spec.model)
     entry = match_entry(spec.models[SERVED], weights)
     store, display, out = Store(spec.store_path), Display(), console()
     if any(run["name"] != spec.name for run in store.runs()):

@@ -1,6 +1,5 @@
 """`refinery train --plan`: a spec's training runs, what each needs, and which are complete. Loads no weights."""
 
-import json
 import re
 from collections.abc import Iterator
 from dataclasses import dataclass, replace
@@ -15,6 +14,7 @@ from refinery.errors import UserError
 from refinery.graph.steps import is_complete
 from refinery.models import identity
 from refinery.models.files.gguf import is_gguf
+from refinery.models.files.reference import ModelRef
 from refinery.models.local.devices import Machine, format_bytes, using_device
 from refinery.models.settings import ModelSpec
 from refinery.models.weights import resolve, weight_files
@@ -28,7 +28,6 @@ from refinery.store.store import Store, looked_at
 from trainers.distill import teacher_check as gate
 from trainers.job import TrainJob, course, directory, fingerprint, parent
 from trainers.memory.check import Samples, sharing_processes, training_machine, variants
-from trainers.memory.estimate import load_shapes
 from trainers.memory.fitting import Workload, advise, choose_settings, fits, usable_memory
 
 STATES = {"stands": "complete"}
@@ -235,8 +234,7 @@ def measure_job(job: TrainJob, machine: Machine | None = None) -> dict[str, Any]
         return {"rows": 0, "steps": 0, "tokens": 0, "memory": None, "told": [], "advice": ""}
     if method.change:
         return measure_job(parent(job, method.AFTER), machine)
-    switches = json.dumps(dict(job.chat_template_kwargs))
-    tokenizer, model = _loaded(job.origin or job.model, job.revision, job.trust_remote_code, switches)
+    tokenizer, model = _load_shapes(job.base)
     planned = course(job, tokenizer)
     steps = job.params.last_step(planned.steps)
     size = {"rows": len(planned.prepared.rows), "steps": steps, "tokens": sum(planned.tokens()[:steps])}
@@ -263,10 +261,6 @@ def _memory(workload: Workload, machine: Machine | None) -> dict[str, Any]:
     return {"memory": chosen.memory, "advice": f"may not fit {machine}; {advise([workload], machine)}"}
 
 
-@lru_cache(maxsize=1)
-def _loaded(model: str, revision: str | None, trust_remote_code: bool, switches: str) -> tuple[Any, Any]:
-    """`switches`: chat template options as JSON."""
-    return load_shapes(model, revision, trust_remote_code, json.loads(switches))
-
+_load_shapes = lru_cache(maxsize=1)(ModelRef.load_shapes)
 
 old_names.keep(__name__)

@@ -31,7 +31,7 @@ def load(
     fast_paths: bool = True,
 ) -> tuple[Any, Any]:
     """Return (model in evaluation mode, tokenizer) for "lab", a folder or a hub id. A LoRA `adapter` is merged in;
-    `bits` quantises the model for training adapters on it. `fast_paths`: see refinery/models/local/fast_paths.py.
+    `bits` quantises the model, and leaves the adapter beside it. `fast_paths`: see refinery/models/local/fast_paths.py.
 
     Raises UserError if the model is not found, has no tokenizer or has missing or unexpected weights, or if torch and
     transformers are not installed.
@@ -61,7 +61,9 @@ def load(
     except (OSError, ValueError, RuntimeError, KeyError, SafetensorError) as error:
         raise UserError(f"model {model}: {why(model, revision, error)}") from error
     refuse(f"model {model}", missing, unexpected if missing else _inside(loaded, unexpected))
-    loaded = with_adapter(loaded, adapter, tokenizer=tokenizer) if adapter else loaded
+    if adapter:  # merging into a few bits would round the update away
+        loaded = with_adapter(loaded, adapter, merged=bits is None, tokenizer=tokenizer)
+        loaded = loaded if bits is None else loaded.get_base_model()
     if bits is not None:
         _keep_trainable(loaded)
     if where.type == "cpu" and loaded.num_parameters() > cpu.LARGE:

@@ -8,7 +8,7 @@ import json
 from collections import Counter
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
 from typing import Any, cast
@@ -228,7 +228,9 @@ def _costs(
         release_memory()
         progress.doing = f"reading the weights {where} training"
         exact = EvaluateSpec(dtype="float32")
-        model, tokenizer = Weights(row["path"], exact, base=base["path"], **spec.load_options).weights()
+        model, tokenizer = Weights(
+            replace(spec.model_ref, chat_template_kwargs={}).at(row["path"]), exact, base["path"]
+        ).weights()
         if where == "before":
             needed = format_bytes(BYTES_PER_WEIGHT * model.num_parameters())
             progress.note(f"gradients on {describe_device(dtype='float32')}; they need about {needed}")

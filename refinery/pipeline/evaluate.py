@@ -21,7 +21,7 @@ from refinery.models.files.pair import check_pair
 from refinery.models.local.devices import describe_device, is_out_of_memory, release_memory
 from refinery.models.settings import ModelSpec
 from refinery.models.vllm import share_gpus
-from refinery.models.weights import broken, folder, folder_here, named_base, other_base, resolve
+from refinery.models.weights import broken, folder, folder_here, is_adapter, named_base, other_base, resolve
 from refinery.pipeline.context import RunContext
 from refinery.pipeline.evaluate_apart import evaluate_apart
 from refinery.pipeline.progress import Progress
@@ -170,7 +170,7 @@ class Subjects:
             self._entry = pair.pop("")
             self.spec = self.spec.model_copy(update={"models": {**self.spec.models, **pair}})
         self._base = next((row["path"] for row in self.rows if row["fingerprint"] == self.base and row["path"]), "")
-        adapters = [row for row in self.rows if (Path(row["path"] or ".") / "adapter_config.json").is_file()]
+        adapters = [row for row in self.rows if is_adapter(Path(row["path"] or "."))]
         self._shelf = Shelf() if adapters else None
 
     def is_served(self, row: Row) -> bool:
@@ -202,17 +202,15 @@ class Subjects:
 
     def weights(self, row: Row) -> Weights:
         """Return the checkpoint's weights. An external adapter uses the spec's base: peft's path may not exist here."""
-        own = row["role"] == "base" or row["method"] == ELSEWHERE
-        base = (self._base or self.spec.model) if own else None
-        switches, shelf = self.spec.chat_template_kwargs, self._shelf_for(row)
-        return Weights(row["path"], self.settings, base, shelf, switches, **self.spec.load_options)
+        model, base = self.spec.model_ref.at(row["path"]), self._base or self.spec.model
+        return Weights(model, self.settings, base, self._shelf_for(row))
 
     def _shelf_for(self, row: Row) -> Shelf | None:
         """A GPU may hold one model only, so there the shared base goes before other weights are loaded."""
         if self._shelf is None or row["role"] == "base" or subjects.arithmetic(self.settings)["device"] == "cpu":
             return self._shelf
         place = Path(row["path"])
-        if (place / "adapter_config.json").is_file() and subjects.beside(place):
+        if is_adapter(place) and subjects.beside(place):
             return self._shelf
         self._shelf = Shelf()
         release_memory()

@@ -106,13 +106,14 @@ def _keeping_datasets(spec: Spec) -> AbstractContextManager[object]:
 
 
 def _check_before(spec: Spec, run: RunContext, stages: Sequence[str]) -> None:
-    """Raise UserError, before anything is paid for, if a stage cannot fit the GPU or a benchmark cannot be loaded."""
+    """Raise UserError, before anything is paid for, if a stage cannot run here or a benchmark cannot be loaded."""
     if not (spec.train or spec.rewriters or spec.evaluate) or count() > 1:
         return
     from trainers.memory.check import check_memory, pending_methods
+    from trainers.memory.host import check_host
 
     run.progress.doing = "estimating memory"
-    findings = list(check_memory(spec, run.store, stages, run.processes))
+    findings = [*check_memory(spec, run.store, stages, run.processes), *check_host(spec, run.store, stages)]
     lines = {"; ".join(filter(None, [each.message, each.cure])): each.level for each in findings}
     if refusals := [line for line, level in lines.items() if level == "fail"]:
         raise UserError("\n".join(refusals))
@@ -280,7 +281,7 @@ def export_chosen(spec: Spec, run: RunContext) -> list[str]:
             assert checkpoint is not None
             try:
                 rows = run.examples(point.spec, SOURCE, "train") if point.spec.source else []
-                deliver_checkpoint(Path(checkpoint["path"]), folder, find_shared_system(rows))
+                deliver_checkpoint(Path(checkpoint["path"]), folder, find_shared_system(rows), point.spec.model_ref)
                 write_asking(point.spec.source, folder)
             except UserError as error:
                 failed.append(f"{error}, and run again")

@@ -106,11 +106,11 @@ class Selection:
         return Tried(candidate.point, score, kept)
 
     def _scores(self, checkpoint: str, path: str, name: str, benchmarks: Sequence[str]) -> list[Score]:
-        progress = self.run.progress
+        progress, base = self.run.progress, self.spec.model_ref
         progress.doing = f"the answers of {name}"
         return harness.evaluate(
             checkpoint,
-            Weights(path, self.settings, switches=self.spec.chat_template_kwargs, **self.spec.load_options),
+            Weights(base.at(path), self.settings, str(base.find_folder() or base.name)),
             benchmarks,
             self.settings,
             store=self.run.store,

@@ -28,9 +28,10 @@ from trainers.distill import teacher_check as gate
 from trainers.distill.params import OtherModel
 from trainers.job import Role, TrainJob, directory
 from trainers.memory.fitting import colocated_vllm_share
+from trainers.memory.retry import Restart
 from trainers.named_paths import link_checkpoints
 from trainers.params import TrainParams
-from trainers.train import Restart, fingerprint, stands, train
+from trainers.train import fingerprint, stands, train
 
 STOP = "stop_after"
 

@@ -5,7 +5,7 @@ from collections.abc import Callable, Sequence
 from refinery.models.settings import ModelSpec, program
 from refinery.models.tokens import context_of
 from refinery.models.vllm import find_start_error
-from refinery.recipe.sections import choose_max_length
+from refinery.recipe.sections import choose_max_length, list_vllm_arguments
 from refinery.recipe.settings import BaseShapes, Settings
 from refinery.spec.spec import Spec
 
@@ -33,6 +33,7 @@ def choose_vllm_context(
         trust_remote_code=spec.trust_remote_code,
         dtype=settings.inference.dtype,
         max_context=context,
+        args=list_vllm_arguments(settings),
     )
     if error := find_start_error(entry):
         log(f"note: going on without vLLM, which does not start: {error}")

@@ -92,7 +92,7 @@ def write_repair_spec(
             Block(train=Block(defaults=lora)),
         )
 
-    outline, settings = fit_outline(build, base, surveyed, overrides, target)
+    outline, settings = fit_outline(build, base, surveyed, overrides, target, log=log)
     write_spec(target, command, outline, path or None)
     for line in [*describe_long_rows(settings), f"wrote {target}"]:
         log(line)

@@ -75,10 +75,16 @@ def choose_max_length(settings: Settings) -> int:
     return min(settings.context, round_up(max(settings.longest_row, count_anchor_tokens(settings)), 128))
 
 
+def list_vllm_arguments(settings: Settings) -> list[str]:
+    """On a CPU, compiling takes minutes at each of a run's starts, and the default share of memory is seldom free."""
+    return ["--enforce-eager", "--gpu-memory-utilization=0.4"] if settings.machine.device == "cpu" else []
+
+
 def outline_models(model: str, settings: Settings, judge: JudgeOptions, **others: dict[str, Any]) -> Block:
     precision = settings.inference.list_precision_keys()
     here = {"batch_size": settings.inference.batch_size, **precision}
     served = {"backend": "vllm", "max_context": settings.vllm_context, **precision}
+    served |= {"args": arguments} if (arguments := list_vllm_arguments(settings)) else {}
     own = Entry(here, f"prompts at a time, to fit {settings.machine}")
     models = Block({"self": Entry(served, "vLLM is installed here, and starts") if settings.vllm_context else own})
     # vLLM takes only some kinds of adapter
@@ -123,7 +129,10 @@ def outline_defaults(rows: Rows | None, settings: Settings) -> Block:
     if rows and rows.has_turns:
         defaults["turns"] = Entry("all", "every answer of a dialogue is learnt")
     if settings.lora:
-        defaults["lora"] = Entry(settings.lora, "all weights would not fit")
+        lora = {**(settings.lora if isinstance(settings.lora, dict) else {}), "merge": False}
+        defaults["lora"] = Entry(lora, "all weights would not fit; only the chosen adapter is merged")
+        if settings.machine.device == "cuda" and not settings.machine.native_bfloat16:
+            defaults["save_dtype"] = Entry("bfloat16", "half the disk and host memory of float32")
     return Block(train=Block(defaults=defaults))
 
 

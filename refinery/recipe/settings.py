@@ -17,7 +17,6 @@ from refinery.records import Example
 from refinery.spec.spec import Spec
 from refinery.templates import render
 from trainers import data
-from trainers.memory.estimate import load_shapes
 from trainers.memory.inference import Inference
 
 Tier = Literal["lab", "cpu", "gpu"]
@@ -118,7 +117,7 @@ def load_base(spec: Spec) -> BaseShapes:
     if wrong := weights.no_writer(spec.model):
         raise UserError(f"--model {wrong}")
     try:
-        tokenizer, skeleton = load_shapes(str(place), None, spec.trust_remote_code, spec.chat_template_kwargs)
+        tokenizer, skeleton = spec.model_ref.at(str(place)).load_shapes()
     except UserError as error:
         if "trust_remote_code" in str(error.__cause__):
             cure = "read it, and if you trust it add `--set trust_remote_code=true`"

@@ -108,6 +108,9 @@ def _train(draft: Draft, columns: Columns) -> None:
         names.append(called)
     if train.stages and train.tune:
         draft.add(("train", "tune"), "a grid and stages do not go together: tune on one stage first", key=True)
+    adapters = filter(None, (getattr(method.params, "lora", None) for method in train.methods.values()))
+    if train.stages and not all(lora.merge for lora in adapters):
+        draft.add(("train", "stages"), "a stage starts from merged weights: leave `merge: false` out of lora", key=True)
     for number, seed in enumerate(train.seeds):
         if seed in train.seeds[:number]:
             draft.add(("train", "seeds", number), f"the seed {seed} is listed twice")

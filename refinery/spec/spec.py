@@ -11,6 +11,7 @@ from pydantic import Field, PrivateAttr, model_validator
 
 from refinery.data.settings import SourceSpec, SplitSpec
 from refinery.errors.secrets import mask_values
+from refinery.models.files.reference import ModelRef
 from refinery.models.settings import ModelSpec
 from refinery.params import Name, Section, added_later, is_default, marked
 from refinery.records import SOURCE, digest
@@ -168,9 +169,8 @@ class Spec(Section):
         return shlex.join(["refinery", verb, str(self._file or "SPEC"), *options, *overrides, *plugins])
 
     @property
-    def load_options(self) -> dict[str, Any]:
-        """What every loader of this spec's checkpoints takes."""
-        return {"trust_remote_code": self.trust_remote_code, "fast_paths": self.fast_paths}
+    def model_ref(self) -> ModelRef:
+        return ModelRef(self.model, self.revision, self.trust_remote_code, self.chat_template_kwargs, self.fast_paths)
 
     @property
     def store_path(self) -> Path:

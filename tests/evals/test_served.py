@@ -312,6 +312,7 @@ def test_every_checkpoint_is_served_in_its_turn(tmp_path: Path) -> None:
             assert served.value == score.value and served.settings["backend"] == "vllm"
 
 
+@pytest.mark.vllm
 @pytest.mark.timeout(900)
 def test_vllm_serves_a_checkpoint_and_an_adapter(store: Store, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     if not shutil.which(VLLM):

@@ -20,6 +20,7 @@ from tests.cli_tools import Done, call
 from tests.gpu.launch import ROOT
 from tests.gpu.twins import GIB, SHAPES, write_twin
 from tests.models.server import serve
+from tests.test_notebook import run_t4_notebook
 from trainers.job import TrainJob
 from trainers.train import train
 
@@ -115,6 +116,19 @@ def test_the_one_command_on_24_gigabytes(twin: Twin) -> None:
     assert_finished_as_planned(done)
     assert "(models.self) runs on cuda (pretended" in done.err
     assert all(each["params"]["lora"] for each in manifests()) and Path("runs/rows/model/config.json").exists()
+
+
+@pytest.mark.parametrize(("model", "bits"), [("Qwen/Qwen3-4B", None), ("meta-llama/Llama-3.1-8B-Instruct", 4)])
+def test_the_notebook_on_a_t4(model: str, bits: int | None, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("PRETEND_T4", "1")
+    card.capacity = int(14.74 * GIB * write_twin(Path("twin"), kind=SHAPES[model][0]) / SHAPES[model][3])
+    overrides = [*SHORT_RECIPE, "sources.rehearsal.limit=4", "train.tune={}", "train.defaults.max_length=64"]
+    overrides += ["train.defaults.lora={rank: 1, bits: 4, merge: false}"]
+    outcomes = run_t4_notebook(ROWS="rows.jsonl", MODEL="./twin", OVERRIDES=overrides)
+    assert set(outcomes) == {"the task", "lab_choice"} and Path("runs/rows/model/config.json").exists()
+    scores = [each for each in Store(Path("runs/rows/refinery.duckdb")).scores() if each.benchmark == "lab_choice"]
+    assert {(each.settings["dtype"], each.settings.get("bits")) for each in scores} == {("float16", bits)}
+    assert len({each.checkpoint for each in scores}) == 3 and not list(Path().glob("runs/*/checkpoints/*/config.json"))
 
 
 def test_repair_on_24_gigabytes(twin: Twin) -> None:

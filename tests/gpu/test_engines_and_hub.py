@@ -25,7 +25,8 @@ def engine(model: str, **more: Any) -> ModelSpec:
     return ModelSpec(backend="vllm", model=model, **more)
 
 
-def test_engines_that_run_together_share_the_gpu_by_their_size() -> None:
+def test_engines_that_run_together_share_the_gpu_by_their_size(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("refinery.models.vllm.ENGINE_BYTES", 0)
     models = {
         "small": engine("lab-small"),
         "large": engine("lab"),
@@ -36,6 +37,13 @@ def test_engines_that_run_together_share_the_gpu_by_their_size() -> None:
     small, large, again, alone = map(declared_share, shared.values())
     assert small < large == again and 0.85 < small + large < 0.9 and alone is None
     assert identity(shared["large"]) == identity(models["large"])
+
+
+def test_a_small_judge_gets_more_than_its_weights(monkeypatch: pytest.MonkeyPatch) -> None:
+    sizes = {"lab": 15.3 * 2**30, "lab-small": 0.9 * 2**30}
+    monkeypatch.setattr("refinery.models.vllm._weight_bytes", lambda spec: sizes[spec.model])
+    shared = share_gpus({name: engine(name) for name in sizes}, [sizes])
+    assert all(24 * 2**30 * declared_share(shared[name]) > size + 2**31 for name, size in sizes.items())
 
 
 def test_a_declared_share_and_another_card_are_respected() -> None:

@@ -2,6 +2,7 @@
 
 import json
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 
 import datasets
@@ -12,8 +13,9 @@ from refinery.models.local.devices import Machine
 from refinery.spec.load import load_spec
 from refinery.store.store import Store
 from tests.cli_tools import call
-from tests.gpu.twins import GIB, write_shapes
+from tests.gpu.twins import GIB, SHAPES, write_shapes
 from trainers.memory import check as memory_check
+from trainers.memory import host as host_check
 
 TRAIN = {"defaults": {"max_steps": 1, "batch_size": 2}, "methods": {"sft": {"method": "sft"}}}
 
@@ -126,3 +128,30 @@ def test_a_teacher_that_is_not_there_is_left_to_its_training_run() -> None:
     spec = write_spec(train={"methods": {"gkd": {"method": "gkd", "teacher": {"model": "./empty"}}}})
     (finding,) = memory_check.check_memory(spec, None)
     assert finding.level == "warn" and "not estimated" in finding.message
+
+
+WEIGHTS = SHAPES["Qwen/Qwen2.5-7B-Instruct"][3]
+
+
+@pytest.mark.parametrize(
+    ("lora", "disk", "host", "missing", "expected"),
+    [
+        ({}, 4.5 * 2 * WEIGHTS, 32 * GIB, False, []),
+        ({}, 3.5 * 2 * WEIGHTS, 32 * GIB, False, [("fail", "disk")]),
+        ({"merge": False}, 1.5 * 2 * WEIGHTS, 32 * GIB, False, []),
+        (False, 4.5 * 2 * WEIGHTS, 32 * GIB, False, [("warn", "disk")]),
+        ({}, 1e12, 12 * GIB, False, [("warn", "memory")]),
+        ({"bits": 4}, 1e12, 32 * GIB, True, [("fail", "libraries")]),
+        ({}, 1e12, 32 * GIB, True, []),
+    ],
+)
+def test_disk_host_memory_and_bitsandbytes(monkeypatch, lora, disk, host, missing, expected) -> None:
+    """Two methods with two stops each are four checkpoints."""
+    monkeypatch.setattr(host_check, "training_machine", lambda: Machine("cuda", 80 * GIB))
+    monkeypatch.setattr(host_check, "find_host_memory", lambda: host)
+    monkeypatch.setattr(host_check, "find_spec", lambda name: not missing)
+    monkeypatch.setattr(host_check.shutil, "disk_usage", lambda _: SimpleNamespace(free=disk))
+    train = {"methods": {"a": {"method": "sft"}, "b": {"method": "dft"}}, "tune": {"stop_after": [1, 0.5]}}
+    train |= {"defaults": {"lora": lora}, "select": {"among": ["a", "b"]}}
+    spec = write_spec(model=write_shapes(Path("model"), "Qwen/Qwen2.5-7B-Instruct"), train=train)
+    assert [(each.level, each.what) for each in host_check.check_host(spec, None)] == expected

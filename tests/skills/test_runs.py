@@ -16,6 +16,7 @@ from evals.harness.models import Weights
 from evals.harness.tasks import tasks_of
 from evals.skills import SKILLS
 from refinery.data import Raw
+from refinery.models.files.reference import ModelRef
 from refinery.spec.sections import EvaluateSpec, SelectSpec
 from tests.cli_tools import call, working_in
 from tests.evals import benchmark_files
@@ -82,7 +83,7 @@ def test_eval_without_a_benchmark_runs_the_suite(tmp_path):
 def test_a_model_that_thinks_gets_tokens_for_it(tmp_path, family, switches, everyday, thinking):
     shutil.copytree(tiny_model(), tmp_path / "model")
     tokenizer_with(family).save_pretrained(tmp_path / "model")
-    subject, limits = Weights(str(tmp_path / "model"), EvaluateSpec(), switches=switches), []
+    subject, limits = Weights(ModelRef(str(tmp_path / "model"), chat_template_kwargs=switches), EvaluateSpec()), []
     subject.context = 32768
     for name in ("skills_everyday", "skills_thinking"):
         tasks = tasks_of(name, EvaluateSpec(), None, SelectSpec(), None)

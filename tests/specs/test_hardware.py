@@ -6,12 +6,13 @@ from pathlib import Path
 import pytest
 
 from refinery.cli.train_plan import plan_jobs
+from refinery.models.files.reference import ModelRef
 from refinery.models.local.devices import Machine
 from refinery.spec.load import load_spec
 from refinery.store.store import looked_at
 from tests.gpu.twins import GIB, SHAPES, write_shapes
 from tests.public_data import init_public_spec, is_public
-from trainers.memory.estimate import estimate_inference, load_shapes
+from trainers.memory.estimate import estimate_inference
 
 ROOT = Path(__file__).parents[2]
 SPECS = sorted((ROOT / "specs").glob("*.yaml"))
@@ -50,7 +51,7 @@ def test_a_ready_spec_fits_the_hardware_that_it_names(
     if model in SHAPES:
         given.append(f"model={write_shapes(tmp_path / 'model', model)}")
         (tmp_path / "model" / "model.safetensors").touch()  # steps are named by the digest of their model's files
-        shapes = load_shapes(str(tmp_path / "model"), None, False, {})[1]
+        shapes = ModelRef(str(tmp_path / "model")).load_shapes()[1]
         assert shapes.num_parameters() == SHAPES[model][3]
     if path.stem == "served_teacher":  # the lab's chat template stands in, and has no such switch
         given.append("chat_template_kwargs={}")

@@ -7,6 +7,7 @@ prompt alone.
 import os
 from typing import Any
 
+import trainers.memory.retry
 import trainers.train
 from refinery.models.local.devices import Machine
 from tests.trainers import two_processes
@@ -47,7 +48,7 @@ def split() -> None:
 def work(job: TrainJob, unasked: bool = False, **options: Any) -> None:
     """`unasked`: nobody says that weights are to be split; there is no room for them."""
     if unasked:
-        trainers.train.find_machine = lambda: Machine("cuda", 1000)
+        trainers.memory.retry.find_machine = lambda: Machine("cuda", 1000)
     else:
         os.environ.update(SETTINGS)
         trainers.train.SPLIT = True  # as it is found by a process that is started with these

@@ -9,12 +9,12 @@ import torch
 
 from refinery.cli.train_plan import machine_of, size_of
 from refinery.errors import UserError
+from refinery.models.files.reference import ModelRef
 from refinery.models.local.devices import Machine
 from tests.cli.test_train_verb import planned, refinery, write
 from tests.gpu.twins import GIB, SHAPES, write_shapes
 from tests.trainers.conftest import JobMaker, gap
 from trainers.job import course, fingerprint
-from trainers.memory.estimate import load_shapes
 from trainers.memory.fitting import Workload, advise, choose_settings, fits, propose
 from trainers.train import train
 from trainers.watch.loop import Loop
@@ -29,7 +29,7 @@ def card(gigabytes: float, count: int = 1) -> Machine:
 @pytest.fixture(scope="module")
 def shapes(tmp_path_factory: pytest.TempPathFactory) -> dict[str, tuple[Any, ...]]:
     folders = {name: write_shapes(tmp_path_factory.mktemp("shape"), name) for name in (SMALL, LARGE)}
-    return {name: (folder, *load_shapes(folder, None, False, {})) for name, folder in folders.items()}
+    return {name: (folder, *ModelRef(folder).load_shapes()) for name, folder in folders.items()}
 
 
 @pytest.fixture

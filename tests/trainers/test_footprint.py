@@ -1,5 +1,6 @@
 """The memory estimate against what is there: parameters and adapters of real models, bytes by hand."""
 
+from dataclasses import replace
 from typing import Any
 
 import pytest
@@ -13,6 +14,8 @@ from tests.tiny import CONTEXT, tiny_model
 from tests.trainers.conftest import JobMaker
 from trainers.job import course
 from trainers.memory.estimate import Footprint, footprint, skeleton
+from trainers.memory.use import MemoryUse
+from trainers.params import TrainParams
 
 GENERAL = [Example("g", [{"role": "user", "content": "say it"}], "it", "it")]
 
@@ -134,3 +137,23 @@ def test_course_counts(job: JobMaker) -> None:
     assert found.steps == len(found.tokens()) == 5
     assert [sum(rows[name] for name in found.batch(step)) for step in range(1, 6)] == found.tokens()
     assert {name for step in range(1, 6) for name in found.batch(step)} == set(rows)
+
+
+def test_stored_answers_count_at_their_length(job: JobMaker) -> None:
+    def activations(words: int) -> int:
+        rows = [Example("g", [{"role": "user", "content": "say it"}], "it", "it " * words)]
+        return estimate(job("lwf", prompts="g", answers="stored", _extra={"prompts": rows}), on_gpu=True).activations
+
+    plain = estimate(job("sft"), on_gpu=True).activations
+    assert plain < activations(2) and activations(42) - activations(22) == activations(22) - activations(2) > 0
+
+
+def test_a_method_declares_its_own_memory(job: JobMaker) -> None:
+    class Params(TrainParams):
+        def declare_memory(self, batch: Any) -> MemoryUse:
+            return MemoryUse(2 * super().declare_memory(batch).tokens, frozen="start", copies=3)
+
+    plain, weights = job("sft"), sizes()[0]
+    declared = estimate(replace(plain, params=Params(**plain.params.model_dump(exclude_unset=True))))
+    assert (declared.weights, declared.method) == (8 * weights, 12 * weights)
+    assert declared.activations == 2 * estimate(plain).activations

@@ -1,16 +1,20 @@
 """Learning without forgetting: the divergence of full distributions, along what the model said before training."""
 
+from dataclasses import replace
 from typing import Any
 
 import pytest
 import torch
 from transformers import AutoModelForCausalLM, AutoTokenizer
 
-from refinery.models.local.head import head_of
+from refinery.models.local.head import Head, head_of
 from refinery.models.local.packing import states
 from refinery.records import Example
 from tests.tiny import tiny_model
 from tests.trainers.conftest import JobMaker
+from trainers.losses.chunked import distillation
+from trainers.losses.divergences import Divergence
+from trainers.losses.trl_divergence import distil_with_trl
 from trainers.train import train
 from trainers.watch.base_model import both_kl, sample
 
@@ -77,3 +81,33 @@ def test_the_first_step_has_no_divergence_and_a_weight_holds_it_down(job: JobMak
     free, held = kl(0.0), kl(5.0)
     assert free[0] == pytest.approx(0, abs=1e-5) and len(free) == 8
     assert 0 < held[-1] < free[-1] / 2
+
+
+@pytest.mark.parametrize("how", [Divergence(), Divergence("reverse"), Divergence("jsd", beta=0.3, temperature=2)])
+def test_trls_divergence_is_ours(how: Divergence) -> None:
+    torch.manual_seed(0)
+    hidden, weight = torch.randn(9, 8, requires_grad=True), torch.randn(30, 8, requires_grad=True)
+    given = hidden, Head(weight, None, 0.5, 4.0), torch.randn(9, 6), Head(torch.randn(30, 6), torch.randn(30)), how
+    ours, theirs = distillation(*given).value, distil_with_trl(*given).value
+    torch.testing.assert_close(ours, theirs)
+    torch.testing.assert_close(*(torch.autograd.grad(each.sum(), (hidden, weight)) for each in (ours, theirs)))
+
+
+@pytest.mark.parametrize(
+    ("method", "params", "fast_paths", "by_trl"),
+    [
+        ("lwf", {"prompts": "g", "answers": "stored"}, False, True),
+        ("lwf", {"prompts": "g", "answers": "stored"}, True, False),
+        ("offline_distill", {"top_k": None}, False, True),
+        ("offline_distill", {"top_k": 8}, False, False),
+    ],
+)
+def test_without_fast_paths_trl_computes_the_divergences_that_it_has(
+    job, monkeypatch, method, params, fast_paths, by_trl
+):
+    from trl.kernels.chunked_divergence import ChunkedDivergenceFunction
+
+    apply, calls = ChunkedDivergenceFunction.apply, []
+    monkeypatch.setattr(ChunkedDivergenceFunction, "apply", lambda *given: calls.append(1) or apply(*given))
+    train(replace(job(method, max_steps=1, _extra={"prompts": GENERAL}, **params), fast_paths=fast_paths))
+    assert bool(calls) == by_trl

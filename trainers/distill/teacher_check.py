@@ -111,13 +111,12 @@ def measured(question: Question, store: Store) -> list[Row]:
 def measure(question: Question) -> list[Row]:
     """Measure the metrics listed above, each with its n and, if it has one, its 95% interval."""
     from refinery.models.local.head import check_head
-    from refinery.models.transformers import load
     from trainers.distill.build import prepare
     from trainers.teachers import other_model
     from trainers.watch.base_model import ended, sample
 
     job, params = question.job, question.params
-    model, tokenizer = load(job.model, "auto", fast_paths=job.fast_paths, **job.load_options)
+    model, tokenizer = job.start.load()
     switch(tokenizer, job.chat_template_kwargs, f"model {job.model}")
     prepared = prepare(job, tokenizer, question.sample())
     check_head(model, prepared.rows[0].prompt + prepared.rows[0].answer)

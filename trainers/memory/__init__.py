@@ -5,4 +5,6 @@ estimate   the bytes that follow from that and from the model's shapes
 fitting    settings with which a training run fits
 inference  the precision and batch size of generation and scoring
 check      findings on a whole spec, before its first stage
+host       the same for disk, host memory and bitsandbytes
+retry      what happens when a training run is out of memory all the same
 """

@@ -22,7 +22,7 @@ from refinery.store.store import Store
 from refinery.versions import needed_by
 from trainers import data
 from trainers.job import Course, TrainJob, parent
-from trainers.memory.estimate import estimate_inference, load_shapes
+from trainers.memory.estimate import estimate_inference
 from trainers.memory.fitting import Fitting, Workload, advise, choose_settings, fits, format_settings, usable_memory
 from trainers.memory.inference import choose_inference
 from trainers.params import TrainParams
@@ -53,8 +53,7 @@ class Samples:
     @cached_property
     def shapes(self) -> tuple[Any, Any]:
         """The model's tokenizer and skeleton. Raises UserError if they cannot be loaded."""
-        spec = self.spec
-        return load_shapes(spec.model, spec.revision, spec.trust_remote_code, spec.chat_template_kwargs)
+        return self.spec.model_ref.load_shapes()
 
     def workload(self, pending: Pending) -> Workload | None:
         """None if the method trains nothing."""

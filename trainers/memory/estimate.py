@@ -19,17 +19,14 @@ kernels' workspaces and fragmentation.
 """
 
 import math
-from collections.abc import Mapping
 from dataclasses import dataclass, replace
 from functools import lru_cache
 from typing import Any
 
-from refinery.errors import UserError
-from refinery.models.loading import skeleton, tokenizer_of
+from refinery.models.files.reference import ModelRef
+from refinery.models.loading import skeleton as skeleton
 from refinery.models.local.devices import Machine
-from refinery.models.quiet import quiet
-from refinery.models.tokens import context_of, switch
-from refinery.models.weights import why
+from refinery.models.tokens import context_of
 from refinery.spec import catalog
 from trainers.job import Course, TrainJob
 from trainers.memory.use import Frozen, MemoryUse, MicroBatch
@@ -94,20 +91,6 @@ class Dimensions:
             inner = active * ((largest("moe_intermediate_size") or inner) + hidden)
         key_value = (largest("head_dim") or hidden // heads) * (largest("num_key_value_heads") or heads)
         return cls(largest("num_hidden_layers") or 1, hidden, inner, key_value, vocabulary, context_of(model.config))
-
-
-def load_shapes(
-    model: str, revision: str | None, trust_remote_code: bool, switches: Mapping[str, Any]
-) -> tuple[Any, Any]:
-    """Return (tokenizer with the chat template's `switches`, skeleton). Raises UserError if either cannot be loaded."""
-    try:
-        with quiet():
-            tokenizer = tokenizer_of(model, revision=revision, trust_remote_code=trust_remote_code)
-            shapes = skeleton(model, revision, trust_remote_code)
-    except (OSError, ValueError, KeyError) as error:
-        raise UserError(f"model {model}: {why(model, revision, error)}") from error
-    switch(tokenizer, switches, f"model {model}")
-    return tokenizer, shapes
 
 
 def footprint(job: TrainJob, course: Course, model: Any, on_gpu: bool) -> Footprint:
@@ -228,7 +211,7 @@ def estimate_inference(model: Any, rows: int, tokens: int, *, narrow: bool, bits
 
 @lru_cache(maxsize=8)
 def _count_weights(teacher: str, revision: str | None) -> int:
-    return int(load_shapes(teacher, revision, False, {})[1].num_parameters())
+    return int(ModelRef(teacher, revision).load_shapes()[1].num_parameters())
 
 
 def _layer_bytes(sizes: Dimensions, *, narrow: bool) -> int:

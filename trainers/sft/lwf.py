@@ -7,7 +7,6 @@ import torch
 from torch import Tensor
 from trl.models.utils import _ForwardRedirection
 
-from refinery.models.loading import load
 from refinery.models.local import fast_paths, passes
 from refinery.models.local.head import check_head, head_of
 from refinery.models.local.packing import Pair, states
@@ -114,9 +113,7 @@ def lwf(run: Run) -> LwfTrainer:
 def _load_base(run: Run) -> Any:
     """The spec's model, frozen; quantised like the trained one, so that two of 7B fit a card of 24 GB."""
     dtype, first = "bfloat16" if run.arguments["bf16"] else "float32", run.prepared.rows[0]
-    base, _ = load(
-        run.job.origin, dtype, bits=run.job.params.bits, fast_paths=run.job.fast_paths, **run.job.load_options
-    )
+    base, _ = run.job.base.load(dtype, bits=run.job.params.bits)
     run.prepared.ending.teach(base)
     check_head(base, first.prompt + first.answer)
     return base.requires_grad_(False)

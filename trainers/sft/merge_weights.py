@@ -24,10 +24,8 @@ def changed(job: TrainJob, tuned: Path, change: Callable[[str, Tensor, Tensor], 
 
     Non-float weights keep their fine-tuned values. Raises UserError if the two models' weights do not match.
     """
-    from refinery.models.transformers import load
-
-    model, tokenizer = load(str(tuned), "float32", device="cpu", trust_remote_code=job.trust_remote_code)
-    before: Weights = load(job.model, "float32", device="cpu", **job.load_options)[0].state_dict()
+    model, tokenizer = job.start.load_checkpoint(tuned, "float32", "cpu")
+    before: Weights = job.start.load("float32", "cpu")[0].state_dict()
     remember_weights(model, before)
     done: set[int] = set()
     with torch.no_grad():

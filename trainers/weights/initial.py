@@ -6,7 +6,6 @@ from pathlib import Path
 
 from refinery.errors import UserError
 from refinery.models import weights
-from refinery.models.loading import load, tokenizer_of
 from trainers import processes
 from trainers.folder import STATE
 from trainers.job import Run, TrainJob
@@ -26,14 +25,14 @@ def initial_folder(job: TrainJob, folder: Path) -> Path:
     training state until the checkpoint in `folder` is complete."""
     given = weights.folder(job.params.init, fetch=True)
     assert given is not None
-    if wrong := weights.broken(given, weights.folder_here(job.model, job.revision), job.model):
+    if wrong := weights.broken(given, job.start.find_folder(), job.model):
         raise UserError(f"{job.name}: init {job.params.init}: {wrong}")
-    if not (given / "adapter_config.json").is_file():
+    if not weights.is_adapter(given):
         return given
     merged = folder / STATE / "init"
     if not merged.exists():
-        model = load(job.model, "float32", device="cpu", **job.load_options)[0]
-        tokenizer = tokenizer_of(job.model, str(given), **job.load_options)
+        model = job.start.load("float32", "cpu")[0]
+        tokenizer = job.start.load_tokenizer(str(given))
         model, adapter = merge_foreign(model, given, tokenizer, weights.resolve(job.model), job.revision)
         partial = merged.with_suffix(".tmp")
         shutil.rmtree(partial, ignore_errors=True)
@@ -46,7 +45,7 @@ def initial_folder(job: TrainJob, folder: Path) -> Path:
 
 def check_vocabulary(run: Run) -> None:
     """Raise UserError if the spec's model cannot be compared with `init` token by token."""
-    base = tokenizer_of(run.job.origin, **run.job.load_options).get_vocab()
+    base = run.job.base.load_tokenizer().get_vocab()
     if changed := len(run.tokenizer.get_vocab().items() - base.items()):
         raise UserError(
             f"{run.job.name}: the tokenizer of {run.job.params.init} has {changed:,} tokens that {run.job.origin} "

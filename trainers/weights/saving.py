@@ -6,7 +6,7 @@ from pathlib import Path
 from typing import Any
 
 from refinery.models import weights
-from refinery.models.loading import load, lost, merge_adapter, refuse, with_adapter
+from refinery.models.loading import lost, merge_adapter, refuse, with_adapter
 from refinery.spec import catalog
 from trainers import processes
 from trainers.job import Run, TrainJob
@@ -15,6 +15,7 @@ from trainers.weights.adapter import ADAPTER, drop_adapter, read_adapter, rename
 from trainers.weights.casting import cast_parameters
 from trainers.weights.checkpoint import write_checkpoint
 from trainers.weights.rounding import Update, full_updates, kept_in_bfloat16, lora_updates
+from trainers.weights.unmerged import stays_unmerged, write_unmerged
 
 ENOUGH = 0.9
 """Warn if bfloat16 keeps less than this share of the update."""
@@ -40,6 +41,11 @@ def save(trainer: Any, run: Run, folder: Path, whole: dict[str, Any] | None) -> 
     bfloat16, updates = saves_bfloat16(run.job.params, run.arguments["bf16"]), None
     if run.adapter is not None:
         model.save_pretrained(folder / ADAPTER)
+        if not run.job.origin:  # otherwise it is joined with an earlier adapter, which takes the merged model
+            rename_base(folder, weights.resolve(run.job.model), run.job.revision)
+            if stays_unmerged(run.job, folder):
+                run.notes |= write_unmerged(run.job, run.tokenizer, folder, bfloat16=bfloat16)
+                return
         if run.job.params.bits is not None:  # merge into the unquantised model
             base = _before(run, "bfloat16" if bfloat16 else "float32")
             model = with_adapter(base, str(folder / ADAPTER), merged=False)
@@ -48,13 +54,21 @@ def save(trainer: Any, run: Run, folder: Path, whole: dict[str, Any] | None) -> 
         updates = list(lora_updates(model)) if bfloat16 else []
         model = merge_adapter(model)
         _join_adapters(run.job, model, folder)
-    origin = find_origin(run.job)
-    run.notes |= write_weights(model, run.tokenizer, folder, bfloat16=bfloat16, updates=updates, origin=origin)
+    run.notes |= write_result(run.job, model, run.tokenizer, folder, bfloat16=bfloat16, updates=updates)
+
+
+def write_result(
+    job: TrainJob, model: Any, tokenizer: Any, folder: Path, *, bfloat16: bool, updates: Iterable[Update] | None = None
+) -> dict[str, Any]:
+    """Write the merged model, unless the adapter that is in `folder` will do; return the entries for the manifest."""
+    if stays_unmerged(job, folder):
+        return write_unmerged(job, tokenizer, folder, bfloat16=bfloat16)
+    return write_weights(model, tokenizer, folder, bfloat16=bfloat16, updates=updates, origin=find_origin(job))
 
 
 def find_origin(job: TrainJob) -> Path | None:
     """Return the folder of the spec's model, for a job that starts from `init`."""
-    return weights.folder_here(job.origin or job.model, job.revision) if job.params.init else None
+    return job.base.find_folder() if job.params.init else None
 
 
 def _join_adapters(job: TrainJob, model: Any, folder: Path) -> None:
@@ -86,7 +100,7 @@ def scale_adapter(job: TrainJob, tuned: Path, model: Any, folder: Path) -> None:
 
 def _before(run: Run, dtype: str) -> Any:
     """Load the model from before training on the CPU, with the current generation settings."""
-    model = load(run.job.model, dtype, device="cpu", **run.job.load_options)[0]
+    model = run.job.start.load(dtype, "cpu")[0]
     model.generation_config = run.model.generation_config
     return model
 

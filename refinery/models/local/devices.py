@@ -117,13 +117,18 @@ def find_machine() -> Machine:
     if device.type == "cuda":
         cards = map(torch.cuda.get_device_properties, range(torch.cuda.device_count()))
         return Machine("cuda", min(card.total_memory for card in cards), native_bfloat16=dtype == torch.bfloat16)
-    memory = os.sysconf("SC_PAGE_SIZE") * os.sysconf("SC_PHYS_PAGES")
-    with suppress(OSError, ValueError):  # no container, or one without a limit ("max")
-        memory = min(memory, int(Path("/sys/fs/cgroup/memory.max").read_text("ascii")))
+    memory = find_host_memory()
     if device.type == "mps":
         with suppress(AttributeError, RuntimeError):  # without Metal's own figure: it shares the CPU's memory
             memory = torch.mps.recommended_max_memory()
     return Machine(device.type, memory)
+
+
+def find_host_memory() -> int:
+    memory = os.sysconf("SC_PAGE_SIZE") * os.sysconf("SC_PHYS_PAGES")
+    with suppress(OSError, ValueError):  # no container, or one without a limit ("max")
+        return min(memory, int(Path("/sys/fs/cgroup/memory.max").read_text("ascii")))
+    return memory
 
 
 def free_memory(device: Any) -> int | None:

@@ -1,0 +1,36 @@
+"""`lora: {merge: false}`: a checkpoint is an adapter, and the delivered folder equals the merged checkpoint."""
+
+import pytest
+import torch
+from transformers import AutoModelForCausalLM
+
+from tests.trainers.conftest import JobMaker
+from trainers.named_paths import deliver_checkpoint
+from trainers.train import train
+
+IDS = torch.tensor([[5, 6, 7, 8]])
+
+
+def logits(folder):
+    return AutoModelForCausalLM.from_pretrained(folder)(IDS).logits
+
+
+@pytest.mark.parametrize("method", ["sft", "wise_ft"])
+def test_the_adapter_and_what_is_delivered_equal_the_merged_checkpoint(job: JobMaker, tmp_path, method):
+    merged, alone, other = (
+        job(method, max_steps=steps, learning_rate=1e-2, lora={"rank": 2, "merge": merge})
+        for merge, steps in ((True, 3), (False, 3), (False, 1))
+    )
+    expected, checkpoint = logits(train(merged)), train(alone)
+    assert not list(checkpoint.glob("model*.safetensors")) and not torch.allclose(expected, logits(alone.model))
+    torch.testing.assert_close(logits(checkpoint), expected, atol=1e-4, rtol=1e-4)
+    deliver_checkpoint(train(other), tmp_path / "model", base=alone.base)
+    deliver_checkpoint(checkpoint, tmp_path / "model", base=alone.base)
+    assert not (tmp_path / "model/adapter_config.json").exists() and (tmp_path / "model/adapter").is_dir()
+    torch.testing.assert_close(logits(tmp_path / "model"), expected, atol=1e-4, rtol=1e-4)
+
+
+def test_an_adapter_on_other_full_weights_is_merged(job: JobMaker):
+    tuned = train(job("sft", max_steps=1))
+    folder = train(job("sft", max_steps=1, init=str(tuned), lora={"merge": False}))
+    assert (folder / "model.safetensors").is_file() and not (folder / "adapter_config.json").exists()

@@ -1,0 +1,90 @@
+"""Check what a spec needs beside its device, before the first stage: bitsandbytes, host memory, and disk for the whole
+run. Loads no weights."""
+
+import math
+import shutil
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+from importlib.util import find_spec
+
+from refinery.errors import UserError
+from refinery.models.local.devices import Machine, find_host_memory, format_bytes, using_device
+from refinery.plan.doctor_models import Finding
+from refinery.spec.spec import Spec
+from refinery.store.store import Store
+from refinery.versions import install_command
+from trainers.memory.check import STAGES, Pending, pending_methods, training_machine
+from trainers.weights.lora import adapted_shapes
+
+STATE_BYTES = 12
+"""For each trained weight in a state to resume from: itself and AdamW's moments, in float32."""
+
+
+@dataclass(frozen=True)
+class HostNeeds:
+    """Bytes."""
+
+    checkpoints: int
+    states: int
+    """What a training run keeps on disk until it ends; the largest."""
+    memory: int
+    """Whole weights pass through host memory when they are loaded, merged or saved; the largest."""
+
+
+def check_host(spec: Spec, store: Store | None, stages: Sequence[str] = STAGES) -> Iterator[Finding]:
+    """Yield only what is wrong. Host memory is a warning, since weights may be mapped from their files or swapped."""
+    work = [(point.spec, pending_methods(point.spec, store, stages)) for point in spec.points]
+    if not find_spec("bitsandbytes") and any(_quantises(point, pending, stages) for point, pending in work):
+        yield Finding(
+            "fail", "libraries", "`bits` and 8-bit optimizers need bitsandbytes", install_command("quantization")
+        )
+    if not any(pending for _, pending in work):
+        return
+    with using_device(spec.device):
+        machine = training_machine()
+    try:
+        needs = [estimate_host(point, pending, machine) for point, pending in work if pending]
+    except UserError:  # the stage that needs the model reports it
+        return
+    memory = max(each.memory for each in needs)
+    if machine.device == "cuda" and memory > (host := find_host_memory()):
+        message = f"loading and saving whole weights needs about {format_bytes(memory)} of host memory"
+        cure = "take a machine with more, or a smaller model"
+        yield Finding("warn", "memory", f"{message}, and this machine has {format_bytes(host)}", cure)
+    folder = next(each for each in spec.store_path.absolute().parents if each.exists())
+    checkpoints, free = sum(each.checkpoints for each in needs), shutil.disk_usage(folder).free
+    if (peak := checkpoints + max(each.states for each in needs)) > free:
+        message = f"training writes about {format_bytes(peak)}, and {folder} has {format_bytes(free)} free"
+        cure = "free some space, move `store`, or keep adapters alone with `lora: {merge: false}`"
+        yield Finding("fail" if checkpoints > free else "warn", "disk", message, cure)
+
+
+def _quantises(spec: Spec, pending: Sequence[Pending], stages: Sequence[str]) -> bool:
+    generates = "refine" in stages and any(model.bits for model in spec.models.values())
+    scores = (
+        spec.evaluate is not None and spec.evaluate.bits is not None and not {"train", "evaluate"}.isdisjoint(stages)
+    )
+    return generates or scores or any(each.params.libraries for each in pending)
+
+
+def estimate_host(spec: Spec, pending: Sequence[Pending], machine: Machine) -> HostNeeds:
+    """Raises UserError if the model's shapes cannot be loaded."""
+    model = spec.model_ref.load_shapes()[1]
+    weights, train = model.num_parameters(), spec.train
+    checkpoints = states = memory = delivered = 0
+    counted: set[str] = set()
+    for each in pending:
+        params, lora = each.params, each.params.lora
+        narrow = params.dtype == "bfloat16" or (params.dtype == "auto" and machine.auto_is_bfloat16)
+        whole = weights * {"auto": 2 if narrow else 4, "bfloat16": 2, "float32": 4}[params.save_dtype]
+        trained = lora.rank * sum(map(sum, adapted_shapes(model, lora.layers))) if lora else weights
+        is_unmerged = lora is not None and not lora.merge
+        runs = 1 if each.is_rewriter or not train else (1 + (len(train.seeds) - 1) * (each.name not in counted))
+        counted.add(each.name)  # only the chosen point of a grid is trained with the other seeds
+        stages = max(1, len(train.stages)) if train and not each.is_rewriter else 1
+        checkpoints += runs * stages * (2 * 4 * trained if is_unmerged else whole)
+        delivered = max(delivered, whole if is_unmerged and train and train.select.among else 0)
+        kept = 2 if (params.max_steps or math.inf) >= params.save_every else int(params.stop_after < 1)
+        states = max(states, kept * STATE_BYTES * trained + (4 * weights if params.init else 0))
+        memory = max(memory, whole, 4 * weights if lora is None or params.init else 0)
+    return HostNeeds(checkpoints + delivered, states, memory)

@@ -1,0 +1,46 @@
+"""Checkpoints that are an adapter alone (`lora: {merge: false}`), of which only the chosen one is ever merged."""
+
+import shutil
+from pathlib import Path
+from typing import Any
+
+from refinery.models import weights
+from refinery.models.files.reference import ModelRef
+from trainers.folder import MANIFEST, open_to_readers, read_json
+from trainers.job import TrainJob
+from trainers.weights.adapter import ADAPTER, CONFIG, TENSORS, name_base
+from trainers.weights.casting import cast_parameters
+from trainers.weights.checkpoint import write_checkpoint
+from trainers.weights.tokenizer_files import write_tokenizer
+
+
+def stays_unmerged(job: TrainJob, folder: Path) -> bool:
+    """Whether the job asks for that, and the adapter in `folder` fits the spec's model. One that was trained on other
+    full weights does not."""
+    if job.params.lora is None or job.params.lora.merge or job.role == "rewriter":
+        return False
+    named = weights.settings_in(folder / ADAPTER / CONFIG).get("base_model_name_or_path")
+    return named is not None and name_base(named) == name_base(weights.resolve(job.base.name))
+
+
+def write_unmerged(job: TrainJob, tokenizer: Any, folder: Path, *, bfloat16: bool) -> dict[str, Any]:
+    """Make `folder` one that peft and transformers load as an adapter; return the entries for the manifest."""
+    base = job.base.find_folder()
+    for place in (folder, folder / ADAPTER):
+        write_tokenizer(tokenizer, place, base, base)
+    for name in (CONFIG, TENSORS):
+        shutil.copyfile(folder / ADAPTER / name, folder / name)
+    open_to_readers(folder)
+    return {"saved_dtype": "bfloat16" if bfloat16 else "float32", "merged": False}
+
+
+def merge_in_place(folder: Path, base: ModelRef) -> None:
+    """Turn a copy of such a checkpoint into whole weights, with the adapter in `adapter/`."""
+    import torch
+
+    dtype = (read_json(folder / MANIFEST) or {})["saved_dtype"]
+    for name in (CONFIG, TENSORS):
+        (folder / name).unlink()
+    model, tokenizer = base.load(dtype, "cpu", adapter=str(folder / ADAPTER))
+    cast_parameters(model, getattr(torch, dtype))
+    write_checkpoint(model, tokenizer, folder, origin=base.find_folder())
