@@ -1,6 +1,5 @@
 """Send a few chats to a server and to the local weights, and find where their greedy answers part."""
 
-import json
 import re
 from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass
@@ -11,7 +10,7 @@ from jinja2 import TemplateError
 from evals.harness.models import Weights
 from refinery.errors import RowError, UserError
 from refinery.models import event_loop, identity
-from refinery.models.http import Failure
+from refinery.models.http import Failure, load_json
 from refinery.models.interface import Prompt, Reply, Sampling
 from refinery.models.openai import CUT, OpenAIModel
 from refinery.models.replies import THOUGHTS, read_reasoning
@@ -176,7 +175,7 @@ class _VerbatimModel(OpenAIModel):
         self, prompt: Prompt | list[int], sampling: Sampling, content: bytes, batched: bool = False
     ) -> Reply:
         try:
-            data = json.loads(content)
+            data = load_json(content)
             choice, usage = data["choices"][0], data.get("usage") or {}
             reasoning, text = read_reasoning(choice["message"]), choice["message"].get("content") or ""
             text = _normalize(f"{reasoning}</think>{text}")

@@ -7,13 +7,15 @@ a log, a message or the store.
 
 import asyncio
 import email.utils
+import json
 import math
 import random
 import re
 import time
 from collections.abc import Sequence
+from contextlib import suppress
 from datetime import timedelta
-from typing import NamedTuple
+from typing import Any, NamedTuple
 from urllib.parse import urlsplit
 
 from pyreqwest.client import ClientBuilder
@@ -22,6 +24,10 @@ from pyreqwest.response import Response
 
 LONGEST_BODY = 1 << 26
 """Maximum response size in bytes."""
+DEEPEST_BODY = 64
+"""Maximum nesting of a response's JSON; a chat completion with log-probabilities has ten levels."""
+MOST_TOKENS = 1 << 30
+"""A count of tokens in one response's usage that cannot be true, and would overflow the store's sums."""
 IDLE = 4.0
 """Seconds for which a connection is kept for the next request; many servers close theirs after five."""
 CONNECT = 10.0
@@ -116,6 +122,24 @@ async def _whole(response: Response) -> bytes:
         if size > LONGEST_BODY:
             raise Failure("bad_response", f"an answer of more than {LONGEST_BODY} bytes")
     return b"".join(parts)
+
+
+def is_too_deep(value: Any) -> bool:
+    """Whether parsed JSON has more than `DEEPEST_BODY` levels; reading or printing it could overflow the stack."""
+    level = [value] if isinstance(value, dict | list) else []
+    for _ in range(DEEPEST_BODY):
+        items = (item for each in level for item in (each.values() if isinstance(each, dict) else each))
+        if not (level := [item for item in items if isinstance(item, dict | list)]):
+            return False
+    return True
+
+
+def load_json(content: str | bytes) -> Any:
+    """Parse what a server sent. Raises ValueError if it is not JSON, or is nested too deeply."""
+    with suppress(RecursionError):
+        if not is_too_deep(value := json.loads(content)):
+            return value
+    raise ValueError(f"JSON nested more than {DEEPEST_BODY} levels deep")
 
 
 # ---- how many at a time

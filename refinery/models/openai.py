@@ -15,7 +15,7 @@ from refinery.errors.secrets import mask_known
 from refinery.models import tokens
 from refinery.models.cache import canonical_messages, generation_digest
 from refinery.models.fields import Fields
-from refinery.models.http import Failure
+from refinery.models.http import DEEPEST_BODY, MOST_TOKENS, Failure, is_too_deep, load_json
 from refinery.models.interface import Likelihood, Prompt, Reply, Request, Sampling, check_text, continues, texts_of
 from refinery.models.refusals import NO_ENDPOINT, VERSIONED, heard
 from refinery.models.replies import read_reasoning, with_thinking
@@ -205,13 +205,17 @@ class OpenAIModel:
 
     def _parsed(self, content: bytes) -> Any:
         try:
-            return orjson.loads(COMMENTS.sub(b"", content, count=1) if content.lstrip()[:1] == b":" else content)
+            data = orjson.loads(COMMENTS.sub(b"", content, count=1) if content.lstrip()[:1] == b":" else content)
         except orjson.JSONDecodeError:
             try:
-                check_text(json.dumps(json.loads(content), ensure_ascii=False))  # half a surrogate pair?
+                check_text(json.dumps(load_json(content), ensure_ascii=False))  # half a surrogate pair?
             except ValueError:
                 pass
             raise Failure("bad_response", self.servers.clean(content.decode("utf-8", "replace"))) from None
+        # Counting brackets spares most responses the walk.
+        if content.count(b"[") + content.count(b"{") > DEEPEST_BODY and is_too_deep(data):
+            raise Failure("bad_response", f"JSON nested more than {DEEPEST_BODY} levels deep")
+        return data
 
     def _refused(self, data: Any, content: bytes) -> NoReturn:
         """Raise the error in an answer without a choice: some services send errors with HTTP 200."""
@@ -224,7 +228,7 @@ class OpenAIModel:
             and not VERSIONED.search(self.servers.addresses)
         ):
             code = "404"
-        told = heard(int(code) if code.isdigit() else 0, content)
+        told = heard(int(code) if re.fullmatch("[0-9]{3}", code) else 0, content)
         if 400 <= told.status < 600:
             raise self.servers.error_for(told) from None
         raise Failure("bad_response", self.servers.clean(told.words)) from None
@@ -238,6 +242,8 @@ class OpenAIModel:
                 int(usage.get(f"{name}_tokens") or 0) for name in ("prompt", "completion", "total")
             )
         except (TypeError, ValueError):
+            prompt = written = total = 0
+        if not all(0 <= count < MOST_TOKENS for count in (prompt, written, total)):
             prompt = written = total = 0
         spent = prompt, max(written, total - prompt)
         if self.spec.price:
@@ -269,7 +275,7 @@ class OpenAIModel:
         try:
             choice = data["choices"][0]
             found = read(choice, start, target)
-        except (KeyError, TypeError, IndexError, ValueError):
+        except (KeyError, TypeError, IndexError, ValueError, AttributeError):
             if isinstance(data, dict) and "choices" not in data:
                 self._refused(data, content)
             raise UserError(f"{self.place}: the server's answer holds no log-probabilities of the prompt") from None

@@ -5,12 +5,11 @@ Services differ in status, format and wording: an empty account is 402, 400, 403
 services echo with it.
 """
 
-import json
 import re
 from typing import Any, NamedTuple
 
 from refinery.errors import RowError, UserError
-from refinery.models.http import LONGEST_ASKED_WAIT, Failure, seconds_asked
+from refinery.models.http import LONGEST_ASKED_WAIT, Failure, load_json, seconds_asked
 
 LONGEST_REST = 120.0
 """Cap, in seconds, on the wait that an overloaded server may request; it often recovers sooner."""
@@ -44,6 +43,8 @@ MODERATED = re.compile(
 )
 PASSING = re.compile(r"json_validate_failed|temporar(y|ily)|please retry", re.IGNORECASE)
 """Matches a rejection that may not recur if the same request is sent again."""
+LONGEST_REFUSAL = 1 << 20
+"""Bytes of an error's body that are read."""
 
 
 class Refusal(NamedTuple):
@@ -59,9 +60,9 @@ class Refusal(NamedTuple):
 
 
 def heard(status: int, content: bytes, retry_after: str | None = None) -> Refusal:
-    text = content.decode("utf-8", "replace")
+    text = content[:LONGEST_REFUSAL].decode("utf-8", "replace")
     try:
-        found = json.loads(text)
+        found = load_json(text)
     except ValueError:
         return Refusal(status, text, text, seconds_asked(retry_after, text))
     words = _words(found) or text

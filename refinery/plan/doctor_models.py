@@ -4,7 +4,6 @@ API keys are only reported as present or missing. Each hint names the steps affe
 """
 
 import base64
-import json
 import os
 import re
 import time
@@ -26,6 +25,7 @@ from refinery.errors import UserError
 from refinery.lab import MODELS
 from refinery.models.files.chat_template import template_in
 from refinery.models.files.gguf import is_gguf
+from refinery.models.http import LONGEST_BODY, load_json
 from refinery.models.local.devices import default_device
 from refinery.models.refusals import VERSIONED
 from refinery.models.servers import address
@@ -152,7 +152,7 @@ def _listed(base_url: str, key: str) -> list[dict[str, Any]]:
     near = urlsplit(base_url).hostname in ("localhost", "127.0.0.1", "::1")
     opener = urllib.request.build_opener(*([urllib.request.ProxyHandler({})] if near else []))
     with opener.open(request, timeout=SECONDS) as response:
-        data = json.load(response)
+        data = load_json(response.read(LONGEST_BODY))
     if not isinstance(data, dict) or not isinstance(data.get("data"), list):
         raise ValueError("its answer is no list of models")
     return [each for each in data["data"] if isinstance(each, dict)]

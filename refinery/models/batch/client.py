@@ -52,7 +52,7 @@ class BatchClient:
         """Raise UserError if the service has no Batch API. Some answer any path with HTTP 200."""
         with self._translated(self._unsupported()):
             response = await self._sdk.batches.with_raw_response.list(limit=1)
-        with suppress(ValueError, KeyError, TypeError):
+        with suppress(ValueError, KeyError, TypeError, RecursionError):
             if isinstance(response.http_response.json()["data"], list):
                 return
         raise UserError(self._unsupported())

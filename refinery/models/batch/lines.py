@@ -7,7 +7,7 @@ from typing import Any
 
 from refinery.errors import RowError, UserError
 from refinery.models.batch import client
-from refinery.models.http import Failure
+from refinery.models.http import Failure, load_json
 from refinery.models.interface import Reply, Request, Sampling
 from refinery.models.openai import OpenAIModel
 from refinery.models.refusals import heard
@@ -68,7 +68,7 @@ def parse_results(content: bytes) -> dict[str, Any]:
     orjson would refuse the whole file for half a surrogate pair in one answer.
     """
     try:
-        return {line["custom_id"]: line for line in map(json.loads, filter(bytes.strip, content.split(b"\n")))}
+        return {line["custom_id"]: line for line in map(load_json, filter(bytes.strip, content.split(b"\n")))}
     except (ValueError, KeyError, TypeError):
         raise Failure("bad_response", "the results are not JSON lines with a custom_id") from None
 
