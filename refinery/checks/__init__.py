@@ -27,7 +27,7 @@ KINDS: tuple[str, ...] = get_args(Rule)
 LIBRARIES = {"math": "math_verify", "regex": "regex"}
 """Rule to the optional library that it needs."""
 
-READINGS = {"contains": 2, "choice": 2, "tool_call": 2, "number": 3, "numbers": 3, "boxed": 3, "math": 3, "judge": 3}
+READINGS = {"contains": 2, "choice": 2, "tool_call": 2, "number": 3, "numbers": 3, "boxed": 3, "math": 4, "judge": 4}
 """Each rule's version, 1 if it is not listed. Scores from different versions are not comparable."""
 
 WITH_OPTIONS = ("regex", "json_schema")

@@ -10,6 +10,7 @@ from importlib import import_module
 from importlib.util import find_spec
 from typing import Any
 
+from refinery.checks import bare_math
 from refinery.checks.formats import strict_json
 from refinery.checks.numbers import ungroup_digits
 from refinery.checks.texts import last_box
@@ -19,6 +20,9 @@ MEMORY = 4 << 30
 
 _DELIMITED = re.compile(r"\$|\\\(|\\\[|\\begin")
 _FUNCTION = re.compile(r"(?<![\\A-Za-z])(sin|cos|tan|cot|sec|csc|arcsin|arccos|arctan|sinh|cosh|tanh|log|ln|exp)(?=\W)")
+_FORMULAS = re.compile(r"\$\$[^$]+\$\$|\$[^$\n]+\$|\\\(.+?\\\)|\\\[[^]]+\\\]")
+_PI = re.compile(r"(?<![\\A-Za-z])pi\b")
+_ROOT = re.compile(r"(?<![\\A-Za-z])sqrt\(([^()]*)\)")
 _WORDS = re.compile(r"(?<![\\A-Za-z])[A-Za-z]{3,}|\s[A-Za-z]{2,}")
 """Matches natural-language words or units, as opposed to products of symbols."""
 _PLAIN = re.compile(r"[A-Za-z][A-Za-z .,'-]{2,}")
@@ -58,6 +62,10 @@ def same(candidate: str, reference: str) -> bool:
     """Pass `reference` first, as the library requires: it reads x = 5 in a candidate as 5 if the reference is 5."""
     from math_verify import verify
 
+    candidate_answer, reference_answer = _answer_text(candidate), _answer_text(reference)
+    if bare_math.is_quantities(reference_answer):
+        amounts = bare_math.read_amounts(reference_answer)
+        return bare_math.read_amounts(candidate_answer)[-len(amounts) :] == amounts
     found, wanted = _expressions(candidate), _expressions(reference)
     return bool(found and wanted and verify(wanted, found, timeout_seconds=None))
 
@@ -67,11 +75,15 @@ def read(text: str) -> str | None:
     return str(found[0]) if found else None
 
 
+def _answer_text(text: str) -> str:
+    return ungroup_digits((last_box(text) or "") if "\\boxed" in text else text.rpartition("####")[2]).strip()
+
+
 def _expressions(text: str) -> list[Any]:
     """Parse the last box, else the text after the last "####", else the whole text, with math-verify.
 
     math-verify looks for delimiters, so a bare expression (as in answer columns) is wrapped in them, unless it contains
-    words, which would be read as products of their letters.
+    words, which would be read as products of their letters. In prose, the formula or list around its find is.
     """
     from math_verify import parse
 
@@ -80,14 +92,39 @@ def _expressions(text: str) -> list[Any]:
         content = last_box(text)
         if content is None:
             return []
-        text = f"$\\text{{{content}}}$" if _PLAIN.fullmatch(content) and _WORDS.search(content) else f"${content}$"
-    text = text.rpartition("####")[2].strip()  # GSM8K's mark before the answer
-    bare = _FUNCTION.sub(r"\\\1", text)
-    if bare and not _DELIMITED.search(bare) and not _WORDS.search(bare) and "\n" not in bare:
-        found = parse(f"${bare}$", parsing_timeout=None)
-        if found:
+        if _PLAIN.fullmatch(content) and _WORDS.search(content):
+            return parse(f"$\\text{{{content}}}$", parsing_timeout=None)
+        if found := _parse_bare(content):
             return found
-    return parse(text, parsing_timeout=None)
+        text = f"${content}$"
+    text = text.rpartition("####")[2].strip()  # GSM8K's mark before the answer
+    if found := _parse_bare(text):
+        return found
+    found = parse(text, parsing_timeout=None)
+    part = found[-1].rstrip(".,;:!?)]* ") if found and isinstance(found[-1], str) else ""
+    whole = bare_math.find_whole(_FORMULAS.sub(" ", text), part) if part and not _is_delimited(part, text) else None
+    return (whole and _parse_bare(whole)) or found
+
+
+def _is_delimited(part: str, text: str) -> bool:
+    """Whether math-verify took `part` from between delimiters: no undelimited digits follow the last that hold it."""
+    holding = [match for match in _FORMULAS.finditer(text) if part in match[0]]
+    return bool(holding) and part not in _FORMULAS.sub(" ", text[holding[-1].end() :])
+
+
+def _parse_bare(text: str) -> list[Any]:
+    """Parse a text that is nothing but an expression, or several; [] for any other."""
+    from math_verify import parse, verify
+
+    listed = bare_math.join_with_commas(text)
+    bare = _ROOT.sub(r"\\sqrt{\1}", _FUNCTION.sub(r"\\\1", _PI.sub(r"\\pi", listed)))
+    if not bare or _DELIMITED.search(bare) or _WORDS.search(bare) or "\n" in bare:
+        return []
+    if listed != text:
+        first, *others = (parse(f"${part}$", parsing_timeout=None) for part in bare.split(", "))
+        if first and all(verify(first, other, timeout_seconds=None) for other in others):
+            return first  # "1/2 or 0.5" is one value
+    return parse(f"${bare}$", parsing_timeout=None)
 
 
 # --- JSON

@@ -52,20 +52,34 @@ def parse(text: str) -> float | None:
 
 _VERDICT = re.compile(
     r"^[^\w\n]*(?:_+[^\w\n]*)?(?:(?:final\s+)?(?:answer|verdict)[\W_]*)?(?<![^\W_])(yes|no)"
-    r"(?![ \t]*[^\W_]|[ \t,(:*]*(?:but|however|if|unless)\b|[.)][ \t]*[0-9]|\**\?|-\w|[ \t]*=)",
+    r"(?![ \t]*[^\W_]|[ \t,(:*]*(?:but|however|if|unless)\b|[.)][ \t]*[0-9]|\**\?|-\w|[ \t]*="
+    r"|[\"'”’*_`]+[ \t]+(?-i:[a-z]))",
     re.IGNORECASE | re.MULTILINE,
 )
 _OPTIONS = re.compile(
     r"\b(?:yes|no)[\"'*`]{0,2} ?(?:(?:[/|]|or\b) ?[\"'*`]{0,2}(?:yes|no)\b|[,;.] ?(?:yes|no)\b(?! *\w))", re.IGNORECASE
 )
 """The two options side by side, as a judge repeats them from its prompt."""
+_SIDE = r"(?:reference|other|candidate|expected|given|gold|first|second)(?: answer)?|answer [12ab]"
+_QUOTED_SIDE = re.compile(rf"^[^\w\n]*(?:{_SIDE})[*_ ]*:[*_ \n]*[^\n.]*|^[ \t]*>.*", re.IGNORECASE | re.MULTILINE)
+_QUOTED_ANSWER = re.compile(r"^[^\w\n]*answer[*_ ]*:[*_ \n]*[^\n.]*", re.IGNORECASE | re.MULTILINE)
+"""Beside "Reference: ...", this label quotes the other answer."""
+_CONCLUSION = re.compile(
+    r"(?:\b(?:so|thus|hence|therefore|overall|actually|verdict(?: is)?|answer is|I say)\b|[:→—]|->)[ ,:*_\"'`]*+"
+    r"(yes|no)[*_\"'`]*+(?=[ \t]*(?:[.!,;]|$))|\b((?-i:YES|NO))\b(?![\"'”’]|[*_`]*[ \t]+\w)",
+    re.IGNORECASE | re.MULTILINE,
+)
+"""A verdict further on in a line: too uncertain to count, but enough to put another in doubt."""
 
 
 def parse_verdict(text: str) -> bool | None:
     """Return True for YES or False for NO at the start of a line, with or without a label ("Verdict: YES"). Return None
-    if neither or both occur. "YES/NO" and "YES if ..." are options, not verdicts."""
-    found = {word.lower() for word in _VERDICT.findall(_OPTIONS.sub("", without_thinking(text)))}
-    return found.pop() == "yes" if len(found) == 1 else None
+    if neither or both occur. "YES/NO" and "YES if ..." are options, and quoted answers are not verdicts."""
+    said, quotes = _QUOTED_SIDE.subn("", _OPTIONS.sub("", without_thinking(text)))
+    said = _QUOTED_ANSWER.sub("", said, count=1) if quotes == 1 else said
+    found = {word.lower() for word in _VERDICT.findall(said)}
+    concluded = {"".join(words).lower() for words in _CONCLUSION.findall(said)}
+    return found.pop() == "yes" if len(found) == 1 and concluded <= found else None
 
 
 def _plain(name: str) -> str:

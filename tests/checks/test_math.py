@@ -62,3 +62,54 @@ def test_words_are_no_products_of_letters():
     assert maths.read("half") is None
     assert maths.read("12 apples") == "12"
     assert maths.read("2xy") == "2*x*y"
+
+
+@pytest.mark.parametrize(
+    ("reference", "whole", "part"),
+    [
+        ("14 and 91", "\\boxed{91, 14}", "\\boxed{91}"),
+        ("14 and 91", "They are 91 and 14.", "They are 15 and 91."),
+        ("3, 8, and 11", "The values are 11, 8, 3", "The values are 8 and 11."),
+        ("t = -4 or t = 9", "\\boxed{9, -4}", "t = 9"),
+        ("t = -4 or t = 9", "Hence t = 9 or t = -4.", "Hence t = 4 or t = 9."),
+        ("t = 4 \\lor t = 9", "$t=4$ or $t=9$", "9"),
+        ("4 \\text{ and } 9", "\\boxed{4} and \\boxed{9}", "9"),
+        ("4 \\quad 9", "4, 9", "13"),
+        ("4 和 9", "9; 4", "9"),
+        ("The roots are 4 and 9.", "\\boxed{4, 9}", "\\boxed{9}"),
+        ("u < 2 or u > 6", "\\boxed{u < 2 \\text{ or } u > 6}", "u > 6"),
+        ("(1, 6)", "They meet at (1, 6).", "They meet at (2, 6)."),
+        ("The point is (1, 6).", "(1, 6)", "6"),
+        ("The line is 3u + v - 4 = 0.", "3u + v - 4 = 0", "The line is u - v = 0."),
+        ("The answer is u^2 + 6", "We get 6 + u^2.", "We get u^3 + 6."),
+        ("It is 5 + sqrt(3).", "\\boxed{5 + \\sqrt{3}}", "5"),
+        ("The area is 9 pi.", "9\\pi", "9"),
+        ("2 hours and 45 minutes", "It takes 2 hours 45 minutes.", "It takes 45 minutes."),
+        ("between 4 and 9", "from 4 to 9", "from 5 to 9"),
+        ("9", "It is 9.", "It is 4 or 9."),
+    ],
+)
+def test_part_of_an_answer_is_not_the_answer(reference: str, whole: str, part: str) -> None:
+    assert (agrees("math", whole, reference), agrees("math", part, reference)) == (True, False)
+
+
+@pytest.mark.parametrize(
+    "prose",
+    [
+        "On day 4, 12 are left.",
+        "She sells 4 and 12 remain.",
+        "She has 4 and 8, so 4 + 8 = 12.",
+        "That makes 3 x 4 = 12 boxes.",
+        "Since u = 4, v = 12.",
+        "It is 12 - a dozen.",
+        "It is 12, I think.",
+        "The answer is 12. Check it with 5 and 7.",
+        "It is 24/2 or 12.",
+        "With 2 + 12 gone, we have $12$.",
+        "It costs $4 a piece and $12 in all.",
+        "5 plus 7 is 12",
+        "All of them (that is 12)",
+    ],
+)
+def test_numbers_beside_an_answer_are_not_parts_of_it(prose: str) -> None:
+    assert agrees("math", prose, "12") and agrees("math", "12", prose)

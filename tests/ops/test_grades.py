@@ -193,3 +193,27 @@ def test_a_scale_from_0_to_1_is_no_grade():
 )
 def test_options_are_no_verdict(text, verdict):
     assert parse_verdict(text) is verdict
+
+
+@pytest.mark.parametrize(
+    ("text", "verdict"),
+    [
+        ("Answer: Yes\nReference: Never\nThese conflict.", None),
+        ("Answer: Yes\nReference: Never\nVerdict: NO", False),
+        ("**Reference answer:**\nNo\n**Other answer:**\nNo\n\nYES", True),
+        ("Reference: open\nOther answer: open\nAnswer: YES", True),
+        ("> Yes, on Sundays.\nThe reference denies that.", None),
+        ("> Yes, on Sundays.\nNO", False),
+        ("'Yes' was the reply, wrongly.", None),
+        ("**Yes** appears in one of them only.", None),
+        ("**YES** Both name Sunday.", True),
+        ("Yes, both name a day. The days differ, therefore no.", None),
+        ("Yes.\nOn a closer look it must be NO", None),
+        ("No, the words differ. My verdict is yes.", None),
+        ("YES. Both say no.", True),
+        ("YES, there is NO difference.", True),
+        ("No. They differ, so no.", False),
+    ],
+)
+def test_quoted_and_contradicted_words_are_no_verdict(text: str, verdict: bool | None) -> None:
+    assert parse_verdict(text) is verdict
