@@ -29,7 +29,15 @@ OTHERS = {
     "sft": "lora qlora full supervised finetune instruction_tuning",
     "cpt": "pretrain pretraining continued_pretraining pt",
     "deduplicate": "dedup dedupe unique near_dedup",
-    "rewrite": "paraphrase rephrase self_distill",
+    "rewrite": "paraphrase rephrase self_distill distill self_distillation refine",
+    "semantic_filter": "similarity similarity_filter cosine cosine_filter embedding_filter threshold",
+    "fuse": "fusion merge combine",
+    "check_answer": "verify validate answer_check correctness",
+    "judge": "grade score rate llm_judge",
+    "select": "best_of best_of_n choose pick rank",
+    "mix": "concat concatenate union interleave blend",
+    "export": "save write dump",
+    "sql": "query map filter",
     "generate": "complete answer infer",
     "length_filter": "filter_length truncate",
     # how methods train
@@ -90,7 +98,14 @@ def meant(word: object, known: Iterable[object]) -> str:
     for ours, others in OTHERS.items():
         if plain in others.split() and ours.split(".")[0] in names and plain not in names:
             return ours
-    return closest(str(word), names)
+    return _sharing_a_word(plain, names) or closest(str(word), names)
+
+
+def _sharing_a_word(plain: str, names: list[str]) -> str:
+    """Return the only name of which `plain` is one word, or that has its words in another order."""
+    words = set(plain.split("_"))
+    sharing = [name for name in names if words <= set(name.split("_"))]
+    return sharing[0] if len(sharing) == 1 else ""
 
 
 def key_hint(key: object, known: Iterable[object]) -> str:
@@ -116,5 +131,5 @@ def hint_addition(name: str, known: Collection[str]) -> str:
     return hint(name, known) + ("" if meant(name, known) else "; add your own with `--plugin FILE`")
 
 
-SHOWN = 20
+SHOWN = 40
 """How many names are listed if none matches."""

@@ -63,3 +63,26 @@ def test_defaults_and_grids_know_them_too(tmp_path: Path) -> None:
         (tmp_path / "a.yaml").write_text(text.format(part))
         with pytest.raises(SpecErrors, match='did you mean "learning_rate"'):
             load_spec(tmp_path / "a.yaml")
+
+
+@pytest.mark.parametrize(
+    ("word", "ours"),
+    [
+        ("Fusion", "fuse"),
+        ("cosine", "semantic_filter"),
+        ("semantic", "semantic_filter"),
+        ("filter_language", "language_filter"),
+        ("check", "check_answer"),
+        ("rewriting", "rewrite"),
+        ("concat", "mix"),
+        ("deduplication", "deduplicate"),
+    ],
+)
+def test_guessed_names_of_operations(word: str, ours: str) -> None:
+    assert meant(word, catalog.names(catalog.OPS)) == ours
+
+
+@pytest.mark.parametrize("package", [catalog.OPS, catalog.METHODS])
+def test_a_name_like_no_other_gets_the_whole_list(package: str) -> None:
+    names = list(catalog.names(package))
+    assert hint("qqq", names) == f" (there are: {', '.join(names)})"
