@@ -2,15 +2,19 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
-from contextlib import contextmanager
+import io
+import re
+import sys
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import ExitStack, contextmanager, redirect_stderr
 from pathlib import Path
 from statistics import fmean
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, TextIO, cast
 
-from rich.console import Console, RenderableType
+from rich.console import Console, Group, RenderableType
 from rich.live import Live
 from rich.progress_bar import ProgressBar
+from rich.spinner import Spinner
 from rich.table import Table
 from rich.text import Text
 
@@ -27,6 +31,85 @@ if TYPE_CHECKING:
     from reports.verdict import Closing
 
 
+_ESCAPES = re.compile(r"\x1b\[[0-9;?]*[A-Za-z]")
+
+
+class _LibraryOutput(io.TextIOBase):
+    """Stands in for stderr under a live display. Finished lines are printed above it. A line that a library redraws,
+    as tqdm does its bar, is kept in `bar` for the display to draw."""
+
+    def __init__(self, console: Console, stream: TextIO):
+        self.rich_proxied_file = stream
+        """By this name, rich's consoles write to the real stream."""
+        self._console, self._line, self._redrawn = console, "", False
+
+    @property
+    def bar(self) -> str:
+        return self._line.strip() if self._redrawn else ""
+
+    def write(self, text: str) -> int:
+        for part in re.split(r"(\r?\n|\r)", _ESCAPES.sub("", text)):
+            if part == "\r":
+                self._line, self._redrawn = "", True
+            elif part.endswith("\n"):
+                self.end_line()
+            else:
+                self._line += part
+        return len(text)
+
+    def end_line(self) -> None:
+        line, is_bar = self._line, self._redrawn and "%|" in self._line
+        self._line, self._redrawn = "", False
+        if line.strip() and not is_bar:  # nested bars move between their rows by line ends
+            _print_prose(self._console, line)
+
+    def isatty(self) -> bool:
+        return True
+
+    def fileno(self) -> int:
+        return self.rich_proxied_file.fileno()
+
+    @property
+    def encoding(self) -> str:  # type: ignore[override]
+        return self.rich_proxied_file.encoding
+
+
+@contextmanager
+def _live(console: Console, draw: Callable[[], RenderableType], per_second: int) -> Iterator[None]:
+    """Keep `draw()` at the foot of a terminal for the block, and leave nothing of it."""
+    if not console.is_terminal:
+        yield
+        return
+    libraries = _LibraryOutput(console, sys.stderr)
+
+    def draw_all() -> RenderableType:
+        bar = [Text(libraries.bar, style="dim", overflow="ellipsis", no_wrap=True)] if libraries.bar else []
+        return Group(draw(), *bar)
+
+    with (
+        Live(
+            console=console,
+            get_renderable=draw_all,
+            refresh_per_second=per_second,
+            transient=True,
+            redirect_stderr=False,
+        ),
+        redirect_stderr(cast(TextIO, libraries)),
+    ):
+        try:
+            yield
+        finally:
+            libraries.end_line()
+
+
+@contextmanager
+def spinner(activity: str) -> Iterator[None]:
+    """Show `activity` in a terminal. Print results after the block: they would share the spinner's line."""
+    turning = Spinner("dots", Text(activity))
+    with _live(TextConsole(stderr=True), lambda: turning, per_second=12):
+        yield
+
+
 class Display(progress.Progress):
     """Progress on stderr. If that is not a terminal, prints plain lines, or nothing if `lines` is false."""
 
@@ -34,14 +117,12 @@ class Display(progress.Progress):
         self.console: Console = TextConsole(stderr=True)
         super().__init__(lambda line: _print_prose(self.console, line))
         self.lines = lines and not self.console.is_terminal
-        self._live: Live | None = None
+        self._shown = ExitStack()
 
     @contextmanager
     def during(self, stage: str) -> Iterator[None]:
         with super().during(stage):
-            if self.console.is_terminal:
-                self._live = Live(console=self.console, get_renderable=self._draw, refresh_per_second=4, transient=True)
-                self._live.start()
+            self._shown.enter_context(_live(self.console, self._draw, per_second=4))
             try:
                 yield
             finally:
@@ -49,8 +130,7 @@ class Display(progress.Progress):
 
     def end(self) -> None:
         """Stop the live display, which would garble output on stdout."""
-        if self._live:
-            self._live.stop()
+        self._shown.close()
 
     def report(self, spec: Spec, data: Sequence[ReportData], files: Sequence[tuple[str, Path]]) -> None:
         self.end()
@@ -66,7 +146,7 @@ class Display(progress.Progress):
         with self.lock:
             for task in list(self.tasks.values())[-12:]:
                 bar = ProgressBar(total=max(task.total, 1), completed=task.done, width=16)
-                grid.add_row(Text(task.name), bar, Text(f"{task.done:,}/{task.total:,}"), Text(task.pace()))
+                grid.add_row(Text(task.name), bar, Text(task.count()), Text(task.pace()))
                 if task.ended is None:
                     below = [Text(f"  {note}", style="dim", overflow="ellipsis", no_wrap=True) for note in task.notes]
             if not below and self.doing:

@@ -4,13 +4,12 @@ from pathlib import Path
 from typing import Annotated
 
 import typer
-from rich.console import Console
 
 from refinery import old_names
 from refinery.cli import options
 from refinery.cli.interrupt import interruptible
 from refinery.cli.options import FailIf, FailUnless, Json, Overrides, Processes, SpecPath, gates_after
-from refinery.cli.progress import Display
+from refinery.cli.progress import Display, spinner
 from refinery.pipeline import retry as retrying
 from refinery.pipeline.progress import to_stderr
 from refinery.pipeline.run import run as run_pipeline
@@ -99,7 +98,7 @@ def repair(
 def train_command(
     spec: SpecPath,
     plan: Annotated[
-        bool, typer.Option("--plan", help="Only list the training runs with their estimated time and memory.")
+        bool, typer.Option("--plan", help="Only list the training runs with their steps, tokens and memory.")
     ] = False,
     set_: Overrides = [],  # noqa: B006
     json: Json = False,
@@ -114,10 +113,10 @@ def train_command(
 ) -> None:
     loaded = load_spec(spec, set_)
     if plan:
-        with Console(stderr=True).status("reading rows and models"):  # torch alone takes seconds
+        with spinner("loading libraries"):  # torch alone takes seconds
             from refinery.cli.train_plan import show_train_plan
 
-            return show_train_plan(loaded, json, memory)
+        return show_train_plan(loaded, json, memory)
     with interruptible(loaded):
         run_pipeline(loaded, ["train"], Display(), processes=processes)
 

@@ -10,6 +10,7 @@ from typing import Any
 
 from refinery import old_names
 from refinery.cli.printing import add, console, number, print_json, table
+from refinery.cli.progress import spinner
 from refinery.data.sources import read_source
 from refinery.errors import UserError
 from refinery.graph.steps import is_complete
@@ -110,7 +111,7 @@ def show_train_plan(spec: Spec, as_json: bool = False, memory: str | None = None
         raise UserError("there is no train: in the spec, nothing to train")
     with using_device(spec.device):
         machine = machine_of(memory) if memory else training_machine()
-    with looked_at(spec.store_path) as store:
+    with spinner("reading rows and models"), looked_at(spec.store_path) as store:
         jobs, gates = plan_jobs(spec, store, machine)
     unknown = (
         "these are the tuning runs; the final ones get the settings that validation chooses" if spec.train.tune else ""

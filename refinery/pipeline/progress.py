@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 import shutil
 import sys
 import threading
@@ -13,6 +14,8 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
 from refinery.errors.terminal import printable, wrap_prose
+from refinery.models.local import meter
+from refinery.models.quiet import watching_downloads
 from refinery.records import SOURCE
 
 if TYPE_CHECKING:
@@ -22,14 +25,17 @@ if TYPE_CHECKING:
     from refinery.spec.spec import Spec
     from reports.data import ReportData
 
-LINE_SECONDS = 5.0
-"""Seconds between two progress lines."""
+LINE_SECONDS = 30.0
+"""Minimum seconds between any line and the next one about running work."""
 SILENT_SECONDS = 30.0
 """After this long without a line, log what is running; the wait doubles for each further line."""
 WINDOW_SECONDS = 20.0
 """Rates are averaged over this many recent seconds."""
 SILENCE = 4.0
 """Report no rate once the elapsed time exceeds this multiple of the time span in which progress arrived."""
+ENDED_SHARE = 0.25
+"""Share of the generated tokens that must be in finished answers before their length is estimated."""
+MEGABYTES = "MB"
 
 
 def seconds(value: float) -> str:
@@ -53,6 +59,35 @@ def tokens(value: float | None) -> str:
 
 
 @dataclass(slots=True)
+class Generation:
+    """What a model in this process has generated for a task."""
+
+    started: float
+    """When the first tokens came."""
+    done_before: int
+    """The task's count at that time."""
+    tokens: int = 0
+    ended: int = 0
+    """Finished answers."""
+    ended_tokens: int = 0
+
+    def rate(self) -> float:
+        """Tokens per second; 0 in the first second."""
+        return self.tokens / passed if (passed := time.monotonic() - self.started) >= 1 else 0.0
+
+    def seconds_left(self, done: int, total: int, in_flight: int) -> float:
+        """Estimate from tokens, since a batch's answers advance together and end in a burst; 0 if unknown."""
+        if not self.ended or self.ended_tokens < ENDED_SHARE * self.tokens or not (rate := self.rate()):
+            return 0.0
+        # Short answers end first: their mean is too low, and all tokens over the finished answers too high.
+        length = math.sqrt(self.ended_tokens * self.tokens) / self.ended
+        running = min(in_flight, total - done)
+        answers_per_row = (self.ended + in_flight) / max(done - self.done_before + running, 1)
+        answers = self.ended + in_flight + (total - done - running) * answers_per_row
+        return max(answers * length - self.tokens, 0.0) / rate
+
+
+@dataclass(slots=True)
 class Task:
     """One running task. Rates cover the last WINDOW_SECONDS, or the entire task if it is younger."""
 
@@ -64,11 +99,13 @@ class Task:
     started: float = field(default_factory=time.monotonic)
     ended: float | None = None
     samples: deque[tuple[float, int, int]] = field(default_factory=deque)
+    generation: Generation | None = None
+    in_flight: int = 0
 
     def note(self, done: int, total: int, spent: int = 0) -> None:
         now = time.monotonic()
         if done < self.done:  # a new task under the same name, such as the next benchmark
-            self.started, self.ended = now, None
+            self.started, self.ended, self.generation = now, None, None
             self.samples.clear()
         self.done, self.total = done, total
         self.ended = (self.ended or now) if done >= total else None
@@ -90,9 +127,15 @@ class Task:
         return ((now[0] - rows) / passed, (now[1] - spent) / passed) if passed > 0 else (0.0, 0.0)
 
     def pace(self) -> str:
-        """ "38 rows/s, 1 min 40 s left"."""
+        """ "38 rows/s, 1 min 40 s left"; while this process generates, "4,200 tokens, 85 tokens/s, 50 s left"."""
         rows, _ = self.rates()
-        words = [f"{_rate(rows)} {self.unit}/s"] if rows and self.unit else []
+        generated = [f"{self.generation.tokens:,} tokens"] if self.generation and self.ended is None else []
+        if self.generation and generated and self.unit:
+            rate, left = self.generation.rate(), self.generation.seconds_left(self.done, self.total, self.in_flight)
+            return ", ".join(
+                filter(None, [*generated, rate and f"{tokens(rate)} tokens/s", left and f"{seconds(left)} left"])
+            )
+        words = [f"{_rate(rows)} {self.unit}/s"] if rows and self.unit else generated
         if self.ended is not None:
             words.append(f"took {seconds(self.ended - self.started)}")
         elif rows and (left := self._seconds_left(rows)) > 0:
@@ -106,9 +149,13 @@ class Task:
         (start, before, _), (last, done, _) = self.samples[0], self.samples[-1]
         return (self.total - self.done) * (last - start) / (done - before) - (time.monotonic() - last)
 
+    def count(self) -> str:
+        """ "60/100", or "60/100 MB" for a download."""
+        return f"{self.done:,}/{self.total:,}" + (f" {MEGABYTES}" if self.unit == MEGABYTES else "")
+
     def words(self) -> str:
         """ "rewritten 60/100, 38 rows/s, 1 s left, 120 requests"."""
-        count = f"{self.done:,}/{self.total:,}" if self.total else f"no {self.unit}" if self.unit else "nothing to do"
+        count = self.count() if self.total else f"no {self.unit}" if self.unit else "nothing to do"
         return ", ".join([f"{self.name} {count}", *filter(None, [self.pace()]), *self.notes])
 
 
@@ -127,7 +174,7 @@ def to_stderr(line: str) -> None:
 
 class Progress:
     """Receives progress updates at any rate and logs them: one line per finished task, and one on running work every
-    few seconds. `say` takes a line."""
+    half minute. `say` takes a line."""
 
     lines = True
     """False if running tasks are shown in another way, or not at all."""
@@ -141,15 +188,18 @@ class Progress:
         self.lock = threading.Lock()
         self._heard = self._last_line = time.monotonic()
         self._said = ""
+        self._current: Task | None = None
+        """The task that reported last, downloads aside: generated tokens count for it."""
 
     @contextmanager
     def during(self, stage: str) -> Iterator[None]:
         """Attribute all progress within the block to this stage."""
         self.stage, self.doing, self.tasks, self._heard = stage, "", {}, time.monotonic()
-        over = threading.Event()
+        self._current, over = None, threading.Event()
         threading.Thread(target=self._break_silence, args=[over], name="progress", daemon=True).start()
         try:
-            yield
+            with meter.listening(self._count_tokens), watching_downloads(self._download):
+                yield
         finally:
             over.set()
 
@@ -157,11 +207,16 @@ class Progress:
         """`name` has finished `done` of `total`."""
         self._note(name, done, total, [note] if note else [])
 
+    def requests(self, name: str, done: int, total: int, note: str = "") -> None:
+        """`update` for a task that counts requests to a model."""
+        self._note(name, done, total, [note] if note else [], unit="requests")
+
     def step(self, step: StepProgress) -> None:
         """Report the progress of a graph step; the callback for run_graph."""
         usage = step.usage
         spent = usage.prompt_tokens + usage.completion_tokens
-        self._note(step.name, step.done, step.total, [_fates(step.counts), _usage(step)], spent, unit="rows")
+        notes = [_fates(step.counts), _usage(step)]
+        self._note(step.name, step.done, step.total, notes, spent, unit="rows", in_flight=usage.in_flight)
 
     def note(self, text: str) -> None:
         """Log a permanent line."""
@@ -177,16 +232,36 @@ class Progress:
         for closing in filter(None, map(close_on_chosen, data)):
             self.note(str(closing))
 
-    def _note(self, name: str, done: int, total: int, notes: list[str], spent: int = 0, unit: str = "") -> None:
+    def _download(self, name: str, done: int, total: int) -> None:
+        whole = math.ceil(total / 1e6)
+        self._note(f"downloading {name}", whole if done >= total else int(done / 1e6), whole, [], unit=MEGABYTES)
+
+    def _count_tokens(self, count: int, ended_lengths: Sequence[int]) -> None:
+        with self.lock:
+            if (task := self._current) is None or task.ended is not None:
+                return
+            generation = task.generation = task.generation or Generation(time.monotonic(), task.done)
+            generation.tokens += count
+            generation.ended += len(ended_lengths)
+            generation.ended_tokens += sum(ended_lengths)
+        self._log(task)
+
+    def _note(
+        self, name: str, done: int, total: int, notes: list[str], spent: int = 0, unit: str = "", in_flight: int = 0
+    ) -> None:
         with self.lock:
             task = self.tasks.setdefault(name, Task(name, unit=unit))
             was_done = task.ended is not None
             task.note(done, total, spent)
-            task.notes = [note for note in notes if note]
-            if spent and task.notes and (speed := task.rates()[1]):
+            task.notes, task.in_flight = [note for note in notes if note], in_flight
+            self._current = self._current if unit == MEGABYTES else task
+            if spent and task.notes and not task.generation and (speed := task.rates()[1]):
                 task.notes[-1] += f", {tokens(speed)} tokens/s"
+        self._log(task, just_ended=done >= total and not was_done)
+
+    def _log(self, task: Task, just_ended: bool = False) -> None:
         now = time.monotonic()
-        if self.lines and ((done >= total and not was_done) or now - self._last_line > LINE_SECONDS):
+        if self.lines and (just_ended or now - max(self._last_line, self._heard) >= LINE_SECONDS):
             self._last_line = now
             if (words := f"{self.stage}: {task.words()}") != self._said:
                 self.note(words)
@@ -203,6 +278,7 @@ class Progress:
                     patience *= 2
                 with self.lock:
                     under_way = [task.words() for task in self.tasks.values() if task.ended is None]
+                self._last_line = time.monotonic()
                 self.say(f"{self.stage}: still at {'; '.join(under_way) or self.doing or 'work'} ({seconds(silent)})")
 
 

@@ -117,5 +117,5 @@ class Selection:
             heldout=self.validation_rows(),
             select=self.select,
             judge=self.judge,
-            progress=lambda benchmark, done, total: progress.update(f"validate {name}", done, total, benchmark),
+            progress=lambda benchmark, done, total: progress.requests(f"validate {name}", done, total, benchmark),
         )

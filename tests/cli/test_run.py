@@ -163,7 +163,7 @@ def test_rates_are_of_the_last_seconds_and_what_is_left_follows(watched):
         state.counts = Counter({("changed", "ok"): state.done})
         state.usage = Counts(sent=state.done, prompt_tokens=30 * state.done, completion_tokens=20 * state.done)
         progress.step(state)
-    assert len(lines) == 10
+    assert len(lines) == 2
     said = "refine: rewritten 500/1,000, 10 rows/s, 50 s left, 500 changed, 500 requests, 500 tokens/s"
     assert lines[-1] == said
 

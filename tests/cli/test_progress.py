@@ -1,0 +1,153 @@
+"""What a run shows while it works: tokens, time left, downloads, and the bars of libraries."""
+
+import heapq
+import io
+import random
+import re
+import sys
+from pathlib import Path
+from types import SimpleNamespace
+from unittest import mock
+
+import pytest
+from rich.console import Console
+from tqdm import tqdm
+
+from refinery.cli.printing import TextConsole
+from refinery.cli.progress import Display
+from refinery.graph.run import StepProgress
+from refinery.models.cache import Counts
+from refinery.models.local import meter
+from refinery.models.quiet import late_bar
+from refinery.pipeline.progress import Progress
+from tests.tiny import tiny_model
+
+
+@pytest.fixture
+def clock(monkeypatch: pytest.MonkeyPatch) -> list[float]:
+    now = [100.0]
+    for module in ("refinery.pipeline.progress", "refinery.models.quiet"):
+        monkeypatch.setattr(f"{module}.time", SimpleNamespace(monotonic=lambda: now[0]))
+    return now
+
+
+@pytest.fixture
+def screen(monkeypatch: pytest.MonkeyPatch) -> io.StringIO:
+    """What is written to a terminal on stderr."""
+    written = io.StringIO()
+
+    def open_console(**_: object) -> Console:
+        console = TextConsole(100)
+        console.file, console._force_terminal = written, True
+        return console
+
+    monkeypatch.setenv("TERM", "xterm")
+    monkeypatch.setattr("refinery.cli.progress.TextConsole", open_console)
+    return written
+
+
+@pytest.mark.parametrize(("rows", "shortest"), [(30, 2), (60, 2), (60, 150), (400, 20)])
+def test_time_left_is_near_the_truth_while_a_batch_is_generated(clock: list[float], rows: int, shortest: int) -> None:
+    """A decoder of 32 slots at 50 tokens a second, simulated; one answer may end long before the rest."""
+    lengths = [shortest, *random.Random(1).choices(range(max(shortest, 60), 200), k=rows - 1)]
+    end = clock[0] + sum(lengths) / 50
+    progress, state = Progress(lambda line: None), StepProgress("rewritten", "rewrite", rows)
+    waiting, running, errors, step = list(lengths), list[tuple[int, int]](), [], 0
+    with progress.during("refine"):
+        while waiting or running:
+            state.usage = Counts(in_flight=min(rows - state.done, 128))
+            progress.step(state)
+            while waiting and len(running) < 32:
+                heapq.heappush(running, (step + waiting[0], waiting.pop(0)))
+            step, clock[0], width = step + 1, clock[0] + len(running) / 50, len(running)
+            if said := re.search(r"(?:(\d+) min )?([\d.]+) s left", progress.tasks["rewritten"].pace()):
+                errors.append(abs(clock[0] + 60 * int(said[1] or 0) + float(said[2]) - end))
+            ended = [heapq.heappop(running)[1] for _ in range(sum(last <= step for last, _ in running))]
+            meter.report_tokens(width, ended)
+            state.done += len(ended)
+    assert len(errors) > 10 and max(errors) < 1.2 * (end - 100)
+
+
+def test_a_log_counts_tokens_and_has_a_line_every_half_minute_at_most(clock: list[float]) -> None:
+    lines: list[tuple[float, str]] = []
+    progress = Progress(lambda line: lines.append((clock[0] - 100, line)))
+    with progress.during("evaluate"):
+        progress.update("checkpoints", 0, 2, "base: essays 0/9")
+        for second in range(1, 100):
+            clock[0] = 100.0 + second
+            meter.report_tokens(9)
+            if second == 45:
+                progress.note("a warning")
+    meter.report_tokens(9)
+    assert lines == [
+        (30, "evaluate: checkpoints 0/2, 270 tokens, base: essays 0/9"),
+        (45, "a warning"),
+        (75, "evaluate: checkpoints 0/2, 675 tokens, base: essays 0/9"),
+    ]
+    assert progress.tasks["checkpoints"].pace() == "891 tokens"
+
+
+@pytest.mark.parametrize("options", [{}, {"repetition_penalty": 1.3}], ids=["our decoder", "lm-eval's"])
+def test_scoring_reports_before_its_batch_ends(tmp_path: Path, options: dict[str, float]) -> None:
+    from transformers import AutoModelForCausalLM, AutoTokenizer, GenerationConfig
+
+    from evals.harness.inprocess import InProcess
+    from evals.harness.resume import Memory
+
+    model, tokenizer = AutoModelForCausalLM.from_pretrained(tiny_model()), AutoTokenizer.from_pretrained(tiny_model())
+    model.generation_config = GenerationConfig(eos_token_id=tokenizer.eos_token_id)
+    settings = {"until": [], "max_gen_toks": 6, "do_sample": False, "temperature": 0.0, **options}
+    requests = [SimpleNamespace(args=(prompt, settings)) for prompt in ("a red", "the blue one", "green")]
+    tokens: list[int] = []
+    ticks: list[tuple[int, int]] = []
+    saved = tmp_path / "answers.jsonl"
+    lm = InProcess(pretrained=model, tokenizer=tokenizer, batch_size=4)
+    with (
+        meter.listening(lambda count, _: tokens.append(count)),
+        Memory(lm, saved, lambda done, _: ticks.append((done, len(saved.read_text().splitlines())))) as memory,
+    ):
+        memory.generate_until(requests)
+    assert tokens == [3] * 6
+    assert ticks == ([(0, 0), (1, 1), (2, 2), (3, 3)] if options else [(0, 0), (3, 0), (3, 1), (3, 2), (3, 3)])
+
+
+@pytest.mark.parametrize(("seconds", "files", "last"), [(31, 1, "40/40 MB"), (31, 0, "30/40 MB"), (0.1, 1, None)])
+def test_a_download_is_a_task_unless_it_is_over_at_once(
+    clock: list[float], capsys: pytest.CaptureFixture[str], seconds: float, files: int, last: str | None
+) -> None:
+    """With the three bars that the hub makes; no finished file stands for a download that failed."""
+    lines: list[str] = []
+    with Progress(lines.append).during("refine"):
+        bar = late_bar("team/encoder")
+        received, written, fetched = bar(unit="B", total=0), bar(unit="B", total=0), bar(total=1)
+        received.total = written.total = 40_000_000
+        for _ in range(3):
+            clock[0] += seconds
+            received.update(10_000_000)
+            written.update(10_000_000)
+        fetched.update(files)
+        fetched.close()
+    assert [line.split(",")[0] for line in lines[-1:]] == ([f"refine: downloading team/encoder {last}"] if last else [])
+    assert capsys.readouterr().err == ""
+
+
+def test_bars_of_libraries_are_drawn_in_the_display_and_their_lines_above_it(screen: io.StringIO) -> None:
+    with Display().during("refine"):
+        with tqdm(total=8, desc="outer", mininterval=0), tqdm(total=4, desc="shards", mininterval=0) as inner:
+            inner.update(2)
+            assert "2/4" in sys.stderr.bar  # type: ignore[union-attr]
+        sys.stderr.write("a library's warning\nand a bell\a")
+    shown = screen.getvalue()
+    assert "a library's warning\n" in shown and "and a bell␇\n" in shown
+    assert "␍" not in shown and "␛" not in shown
+
+
+def test_the_spinner_is_gone_before_the_plan_is_printed(screen: io.StringIO, tmp_path: Path) -> None:
+    from refinery.cli import train_plan
+    from refinery.spec.load import load_spec
+
+    (tmp_path / "a.yaml").write_text("source: {lab: clinic}\ntrain: {methods: {plain: {method: sft}}}\n")
+    with mock.patch.multiple(train_plan, plan_jobs=lambda *_: ([], []), console=lambda: Console(file=screen)):
+        train_plan.show_train_plan(load_spec(tmp_path / "a.yaml", [f"store={tmp_path}/a.duckdb"]))
+    before = screen.getvalue().partition("training")[0]
+    assert "reading rows" in before and "reading rows" not in before.rpartition("\x1b[2K")[2]
