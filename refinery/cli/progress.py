@@ -93,9 +93,10 @@ def _live(console: Console, draw: Callable[[], RenderableType], per_second: int)
             refresh_per_second=per_second,
             transient=True,
             redirect_stderr=False,
-        ),
+        ) as live,
         redirect_stderr(cast(TextIO, libraries)),
     ):
+        live.refresh()
         try:
             yield
         finally:
@@ -138,10 +139,11 @@ class Display(progress.Progress):
 
     def _draw(self) -> RenderableType:
         """Draw one line per task, plus details of the running one."""
-        grid = Table.grid(padding=(0, 2, 0, 0))
-        for _ in range(3):
-            grid.add_column(no_wrap=True)
-        grid.add_column(overflow="ellipsis", no_wrap=True)
+        grid = Table.grid(padding=(0, 2, 0, 0), expand=True)
+        grid.add_column(overflow="ellipsis", no_wrap=True, max_width=self.console.width * 2 // 5)
+        grid.add_column(no_wrap=True)
+        grid.add_column(no_wrap=True)
+        grid.add_column(overflow="ellipsis", no_wrap=True, ratio=1)
         below: list[Text] = []
         with self.lock:
             for task in list(self.tasks.values())[-12:]:
@@ -151,7 +153,7 @@ class Display(progress.Progress):
                     below = [Text(f"  {note}", style="dim", overflow="ellipsis", no_wrap=True) for note in task.notes]
             if not below and self.doing:
                 below = [Text(self.doing, style="dim")]
-        whole = Table.grid()
+        whole = Table.grid(expand=True)
         whole.add_row(grid)
         for line in below:
             whole.add_row(line)

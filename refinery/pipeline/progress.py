@@ -233,8 +233,11 @@ class Progress:
             self.note(str(closing))
 
     def _download(self, name: str, done: int, total: int) -> None:
-        whole = math.ceil(total / 1e6)
-        self._note(f"downloading {name}", whole if done >= total else int(done / 1e6), whole, [], unit=MEGABYTES)
+        name, whole = f"downloading {name.rpartition('/')[2]}", math.ceil(total / 1e6)
+        self._note(name, whole if done >= total else int(done / 1e6), whole, [], unit=MEGABYTES)
+        if done >= total:  # its long name would crowd the other tasks' lines
+            with self.lock:
+                self.tasks.pop(name, None)
 
     def _count_tokens(self, count: int, ended_lengths: Sequence[int]) -> None:
         with self.lock:

@@ -127,7 +127,7 @@ def test_a_download_is_a_task_unless_it_is_over_at_once(
             written.update(10_000_000)
         fetched.update(files)
         fetched.close()
-    assert [line.split(",")[0] for line in lines[-1:]] == ([f"refine: downloading team/encoder {last}"] if last else [])
+    assert [line.split(",")[0] for line in lines[-1:]] == ([f"refine: downloading encoder {last}"] if last else [])
     assert capsys.readouterr().err == ""
 
 
