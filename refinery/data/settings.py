@@ -73,15 +73,19 @@ class HubSource(Section):
     """A dataset on the Hugging Face hub; without `revision`, the latest version is read and pinned by its content."""
 
     id: str
+    """The dataset's name on the hub, as owner/name."""
     revision: str | None = None
     config: str | None = None
+    """The configuration (subset), for a dataset that has several."""
     split: str = "train"
+    """The dataset's split to read; the source's own `split` then divides these rows."""
 
 
 class SqlSource(Section):
     """A DuckDB query over files, each loaded as a table; the query itself cannot access files or the network."""
 
     query: str
+    """One SELECT over the names in `tables`; its result is the rows."""
     tables: dict[Name, str]
     """Table name to a file of rows, in any form that `path` accepts."""
 
@@ -116,7 +120,9 @@ class SourceSpec(StoredSection):
     """A file of rows: JSON lines, a JSON array, CSV, TSV, Parquet, a workbook, a YAML list, compressed or not. Or a
     folder or pattern (parts/*.jsonl) of such files, or a folder written by datasets' save_to_disk."""
     hub: Annotated[HubSource, BeforeValidator(_hub_id)] | None = None
+    """Read the rows from a dataset on the Hugging Face hub: its id, or a mapping."""
     sql: SqlSource | None = None
+    """Read the rows from a query over files."""
     shipped: Annotated[Literal["general_prompts", "rehearsal_prompts", "lab_prompts"] | None, Later] = None
     """general_prompts: 400 model-written prompts without answers, of 26 kinds of task in 17 languages, for a `generate`
     step to answer. They are shuffled, so `limit` takes a fair mix, and none is an item of a benchmark.
@@ -140,6 +146,7 @@ class SourceSpec(StoredSection):
     on_bad_row: Literal["refuse", "drop"] = "refuse"
     """refuse stops and lists the bad rows; drop leaves them out, each counted with its reason."""
     split: SplitSpec = Field(default_factory=SplitSpec)
+    """How the rows are divided into train, validation and test."""
     limit: PositiveInt | None = None
     """Read only the first N rows."""
 

@@ -35,7 +35,7 @@ class RowParams(OpParams):
 
 
 class WriterParams(RowParams):
-    """Parameters of the row operations that prompt a model for text that may become supervision."""
+    """Parameters of the row operations that prompt a model for text that may become a row's response."""
 
     model: ModelName = "self"
     prompt: Template
@@ -44,7 +44,7 @@ class WriterParams(RowParams):
     temperature: float = Field(0.7, ge=0)
     top_p: float = Field(0.9, gt=0, le=1)
     top_k: int = Field(0, ge=0)
-    """0 is no limit."""
+    """Samples among the k most probable tokens; 0 is no limit."""
     max_tokens: int = Field(1024, ge=1)
     """A text truncated at this length is refused as cut_off: a model trained on it would learn to stop midway."""
     banned: tuple[str, ...]
@@ -55,7 +55,7 @@ class WriterParams(RowParams):
     prefill: Annotated[Template | None, Later] = None
     """The start of the model's turn. The model continues from it, and the text includes it."""
     thinking: Annotated[Thinking, Later] = "drop"
-    """What to do with a reasoning model's leading `<think>` block: keep makes it part of the supervision. Reasoning
+    """What to do with a reasoning model's leading `<think>` block: keep makes it part of the response. Reasoning
     that a server sends separately (`reasoning_content`) is put into such a block, except with a prefill or a JSON
     Schema."""
 

@@ -2,7 +2,7 @@
 
 Use it if only final answers are known, or the references are in another style. An answer that the model generated and
 that passed a check is a demonstration in the model's own words. On-policy self-distillation shows such answers to its
-teacher (SDFT, arXiv:2601.19897, section 4), and self-generated supervision trains on them. With `show_answer` the model
+teacher (SDFT, arXiv:2601.19897, section 4), and plain SFT can train on them too. With `show_answer` the model
 sees the reference while it answers, which makes hard rows answerable but reveals less about the model.
 """
 

@@ -1,7 +1,7 @@
 """A model answers a custom prompt: the question alone, or any template over the row's fields.
 
 Unlike rewrite, it shows no reference unless the template does. With the default prompt it gives the model's unaided
-answer: self-generated supervision, or a column to compare with. `into: meta.NAME` stores the text in the column NAME,
+answer: a response to train on, or a column to compare with. `into: meta.NAME` stores the text in the column NAME,
 which later steps' templates can use, and leaves the response unchanged. The column is null in rows that fell back, for
 which no request is sent, and in rows that fail.
 """

@@ -26,7 +26,7 @@ from refinery.templates import render
 VERSION = 2
 CHANGES = {2: JUDGE_CHANGES}
 VARIABLES: tuple[str, ...] = ("candidate",)
-"""`candidate`, in a judge's prompt: the text to judge."""
+"""In a judge's prompt: the text to judge."""
 
 By = Literal["similarity", "likelihood", "judge", "diversity", "length"]
 BELONGS = {

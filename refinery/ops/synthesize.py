@@ -36,7 +36,7 @@ from refinery.templates import render
 VERSION = 2
 CHANGES = {2: "example rows are shown and compared with their whole conversation"}
 VARIABLES = ("demonstrations",)
-"""`demonstrations`: rows as templates see them, each with question, answer, response and its columns."""
+"""They are rows as templates see them, each with question, answer, response and its columns."""
 THRESHOLDS = {"min_cosine": "questions that were refused are only counted"}
 
 PROMPT = """\
@@ -89,7 +89,7 @@ class Params(TableParams):
     max_tokens: int = Field(1024, ge=1)
     """Maximum tokens in an answer; a truncated one is refused."""
     thinking: Annotated[Thinking, Later] = "drop"
-    """What to do with a reasoning model's `<think>` block before an answer: keep makes it part of the supervision."""
+    """What to do with a reasoning model's `<think>` block before an answer: keep makes it part of the response."""
     keep_rows: bool = False
     """Pass the input rows on along with the generated ones."""
 

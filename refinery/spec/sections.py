@@ -22,7 +22,9 @@ class StepSpec(Section):
     """One node of the graph. In YAML the parameters go next to `op` and `from`, not under `params`."""
 
     op: str
+    """The name of an operation, such as rewrite."""
     from_: str | list[str] = Field(alias="from", min_length=1)
+    """The steps whose rows it reads: earlier steps, "source", or names under `sources`."""
     params: SerializeAsAny[BaseModel] = Field(default_factory=OpParams)
 
     @property
@@ -105,6 +107,7 @@ class MethodSpec(Section):
     """
 
     method: str
+    """The name of a training method, such as sft."""
     data: str = ""
     """A step's name, or "source". Default: `train.data`, or "source" under `rewriters`."""
     params: SerializeAsAny[BaseModel] = Field(default_factory=OpParams)
@@ -132,6 +135,7 @@ class TrainSpec(Section):
     tune: dict[str, list[Any]] = {}
     """A grid that every method is tuned over on the first seed. The best validation score wins, or as `select` says."""
     select: SelectSpec = Field(default_factory=SelectSpec)
+    """How validation scores the tuned settings and chooses among them."""
     gate: Annotated[GateSpec | None, BeforeValidator(_gate)] = Field(
         default_factory=GateSpec, json_schema_extra=_or_off
     )
@@ -226,6 +230,7 @@ class EvaluateSpec(ItemsSpec):
     """Lets benchmarks run the programs that the model writes, in a sandbox (evals/sandbox). unsandboxed runs them with
     all your permissions if no sandbox is available."""
     dtype: str = "auto"
+    """The dtype that weights are scored in. auto is bfloat16 on a GPU that supports it, else float32."""
     data: str | dict[str, str] | None = None
     """Local files instead of the hub's: a folder with one subfolder per data set (hellaswag, mmlu, ...), or a mapping
     from data set to its folder or file. The benchmarks' descriptions name the files."""

@@ -98,14 +98,19 @@ class Spec(Section):
     """Additional data sets, by the names that steps read them under: general data to mix in, test items to keep out.
     All their rows are train rows unless they set a split."""
     graph: dict[Name, StepSpec] = Field(default_factory=dict)
+    """The steps that refine the rows, by name."""
     train: TrainSpec | None = None
+    """What is trained, and on which rows. Without it, nothing is."""
     checkpoints: dict[Name, list[str]] = Field(default_factory=dict)
     """Weights trained elsewhere from `model`, evaluated and compared like a method of `train`. Each name lists one
     folder (or hub id, or GGUF file) per seed, with full weights or a LoRA adapter; models.NAME refers to a served model
     under `models`."""
     evaluate: EvaluateSpec | None = None
+    """The benchmarks that the base and every checkpoint are scored on. Without it, nothing is scored."""
     report: ReportSpec = Field(default_factory=ReportSpec)
+    """The report's sections and its baseline."""
     limits: LimitsSpec = Field(default_factory=LimitsSpec)
+    """When failed rows stop a run."""
     matrix: dict[str, list[Any]] = Field(default_factory=dict)
     """Maps spec keys (model, source, graph.close.min_cosine, methods.raft.temperature, ...) to lists of values. Every
     combination is refined, trained and evaluated on the same store, and shared work is done once."""

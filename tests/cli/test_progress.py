@@ -38,7 +38,7 @@ def screen(monkeypatch: pytest.MonkeyPatch) -> io.StringIO:
 
     def open_console(**_: object) -> Console:
         console = TextConsole(100)
-        console.file, console._force_terminal = written, True
+        console.file, console._force_terminal, console.is_interactive = written, True, True
         return console
 
     monkeypatch.setenv("TERM", "xterm")

@@ -53,12 +53,14 @@ def test_every_parameter_is_there_with_its_default(package: str) -> None:
                 assert float(plain) == float(info.default), f"{name}.{field}"
 
 
-def test_op_parameters_have_a_meaning() -> None:
-    for name in catalog.names(catalog.OPS):
-        for line in section(f"### {name}").splitlines():
-            if line.startswith("| `"):
-                *_, meaning, _ = re.split(r"(?<!\\)\|", line)
-                assert meaning.strip(), f"{name}: {line}"
+def test_every_key_and_option_has_a_meaning_in_words() -> None:
+    rows = [line for line in TEXT.replace(section("### Suites"), "").splitlines() if line.startswith("| `")]
+    assert len(rows) > 1000
+    assert not [row for row in rows if len(re.split(r"(?<!\\)\|", row)[-2].split()) < 2]
+
+
+def test_a_term_keeps_the_alignment_of_its_further_lines() -> None:
+    assert reference.prose("Kinds.\n\nfast  one\n      two\nEnd.") == "Kinds.\n\n    fast  one\n          two\nEnd."
 
 
 def test_every_top_key_and_measure_is_there() -> None:

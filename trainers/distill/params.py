@@ -118,6 +118,7 @@ class DistillParams(TrainParams):
     """Rollouts per prompt and step."""
     rollout_temperature: float = Field(1.0, gt=0)
     rollout_top_p: Annotated[float, Later] = Field(1.0, gt=0, le=1)
+    """Nucleus sampling of the rollouts; 1 keeps all tokens."""
     rollout_top_k: Annotated[int, Later] = Field(0, ge=0)
     """Top-k sampling of the rollouts; 0 keeps all tokens."""
     max_completion_length: int = Field(512, ge=1)
@@ -132,6 +133,7 @@ class DistillParams(TrainParams):
     is started by `VLLM_SERVER_DEV_MODE=1 vllm serve MODEL --weight-transfer-config '{"backend": "nccl"}'
     --logprobs-mode processed_logprobs --max-logprobs -1`."""
     vllm: Annotated[VllmParams, Later] = VllmParams.model_validate({})
+    """Settings of the engine, with `rollout_engine` vllm or vllm_server."""
 
     @model_validator(mode="after")
     def _consistent(self) -> "DistillParams":
@@ -193,9 +195,10 @@ class BalancedParams(DistillParams):
     balance_decay: float = Field(0.9, ge=0, lt=1)
     """β of those averages. For the average of the weights, see teacher_ema."""
     lambda_min: float = Field(0.0, ge=0)
+    """Lower bound on an averaged λ."""
     lambda_max: float | None = Field(None, gt=0)
-    """Bounds on an averaged λ. RAFT's paper has none, so λ grows without limit as the divergence vanishes. A large
-    model may have more rounding noise in bfloat16: set a bound there if the teacher sees the student's prompt."""
+    """Upper bound on an averaged λ. RAFT's paper has none, so λ grows without limit as the divergence vanishes. A
+    large model may have more rounding noise in bfloat16: set a bound there if the teacher sees the student's prompt."""
     gradients_every: Annotated[int | None, Later] = Field(None, ge=1)
     """Optimiser steps between comparisons of the two losses' gradients over all trained weights (norms, ratio and
     cosine). Each repeats a step's passes and needs memory for two gradients. None turns it off."""

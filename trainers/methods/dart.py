@@ -50,7 +50,7 @@ class Params(RewriterParams):
     epsilon_high: float | None = Field(0.28, gt=0)
     beta: float = Field(0.001, ge=0)
     alignment_weight: float = Field(1.0, ge=0)
-    """w_A."""
+    """w_A: the reward's weight of alignment with the target model."""
     learnability_weight: float = Field(0.0, ge=0)
     """w_L. Like leak_cost, it applies only if `check` finds a short answer in the rewrite and the reference."""
     leak_cost: float = Field(1.0, ge=0)
@@ -60,8 +60,9 @@ class Params(RewriterParams):
     (rows_without_short_answer). If no row has a short answer, training is refused unless this and learnability_weight
     are 0."""
     leak_share: float = Field(0.2, ge=0, lt=1)
+    """The opening share of the text in which the final answer counts as leaked."""
     min_reasoning: int = Field(16, ge=0)
-    """Tokens."""
+    """Tokens that must come before the final answer, or it counts as leaked."""
     length_cost: float = Field(0.5, ge=0)
     """Penalty for a length outside 0.4 to 1.6 times the original's; the full cost applies at 0.2 and 2.5 times."""
     repetition_cost: float = Field(0.5, ge=0)

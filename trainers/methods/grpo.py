@@ -36,7 +36,7 @@ class Params(RlParams):
     of: Template = "{{ answer }}"
     """The reference: a column that holds the bare answer, or the whole reference text."""
     answer_weight: float = 1.0
-    """w_answer."""
+    """w_answer: the reward for giving the row's answer."""
     format: str | None = None
     """A regular expression that a rollout must match somewhere for w_format; begin with \\A and end with \\Z for all of
     it."""
@@ -46,7 +46,7 @@ class Params(RlParams):
     """DAPO's length penalty (arXiv:2503.14476, Eq 13) rises from 0 to 1 over this many tokens before
     `max_completion_length`. Default: no penalty."""
     overlong_weight: float = Field(1.0, ge=0)
-    """w_overlong."""
+    """w_overlong: the weight of the penalty for an overlong rollout."""
 
     @field_validator("format")
     @classmethod

@@ -34,10 +34,11 @@ class Params(TrainParams):
     interval: float = Field(10, ge=1)
     """d_1: the step of the first replay."""
     growth: float = Field(1.5, ge=1)
+    """The factor by which each interval between replays exceeds the one before."""
     strength: float = Field(20, gt=0)
     """S_i before the first replay, in steps."""
     gain: float = Field(0.5, ge=0)
-    """g"""
+    """g: how much a replay strengthens a row whose loss has fallen."""
 
     def shared_by(self, processes: int) -> bool:
         """Only one process, which holds the replay memory."""

@@ -33,6 +33,7 @@ class Params(DistillParams):
     second_learning_rate: float = Field(5e-5, gt=0)
     """The default is for full fine-tuning; with LoRA the authors use 1e-4."""
     second_epochs: float = Field(1, gt=0)
+    """Epochs of phase 2, the distillation."""
     second_max_steps: Annotated[int | None, Field(ge=1)] = 100
     """Maximum optimiser steps of phase 2; the authors' model recovered in about 100."""
     divergence: Kind = "reverse"

@@ -76,9 +76,9 @@ class Params(RewriterParams):
     lora: LoraParams | None = Field(LoraParams(rank=64, alpha=32, dropout=0.0), json_schema_extra=or_switch)
     """As released; false trains every weight."""
     alignment_weight: float = Field(0.35, ge=0)
-    """λ_dist."""
+    """λ_dist: the reward's weight of alignment with the target model."""
     diversity_weight: float = Field(0.5, ge=0)
-    """λ_div."""
+    """λ_div: the reward's weight of diversity among a row's rewrites."""
     gate: Literal["hard", "soft", "none"] = "hard"
     """hard: only rewrites that keep the answer get a reward."""
     answer_share: float = Field(0.5, ge=0)

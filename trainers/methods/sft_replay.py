@@ -24,6 +24,7 @@ class Params(TrainParams):
     ratio: float = Field(0.1, gt=0, lt=1)
     """Their share of all rows, or of all trained tokens."""
     by: Literal["row", "token"] = "row"
+    """Whether `ratio` is a share of rows or of trained tokens."""
 
 
 def plan(job: TrainJob, prepared: data.Prepared, tokenizer: Any) -> tuple[data.Plan, dict[str, Any]]:

@@ -20,7 +20,7 @@ AFTER = "sft"
 
 class Params(TrainParams):
     coefficient: float = Field(0.5, ge=0, le=1)
-    """c"""
+    """c: the share of the update that is kept; 0 is the base, 1 the fine-tuned model."""
 
 
 def change(job: TrainJob, tuned: Path) -> tuple[Any, Any]:

@@ -24,12 +24,17 @@ class VllmRollouts(BaseModel):
     mode: Literal["colocate", "server"] = "colocate"
     """Run in the training processes, or use a running vLLM server, which gets the weights at each step."""
     server_base_url: str | None = None
+    """server: the address of the vLLM server."""
     server_timeout: float = Field(240.0, gt=0)
+    """server: seconds to wait for it to be up."""
     group_port: int = 51216
+    """server: the port over which weights are sent."""
     gpu_memory_utilization: float = Field(0.3, gt=0, le=1)
     """colocate: share of a GPU's memory that vLLM takes."""
     tensor_parallel_size: int = Field(1, ge=1)
+    """colocate: the GPUs that one engine is spread over."""
     max_model_length: int | None = Field(None, ge=1)
+    """colocate: the engine's context in tokens. Default: the model's."""
     enable_sleep_mode: bool = False
     """colocate: free the memory while the weights are updated."""
     importance_sampling_correction: bool = True
@@ -37,7 +42,9 @@ class VllmRollouts(BaseModel):
     importance_sampling_mode: Literal["token_truncate", "token_mask", "sequence_truncate", "sequence_mask"] = (
         "sequence_mask"
     )
+    """Whether that ratio is per token or per rollout, and whether one past the cap is cut to it or set to 0."""
     importance_sampling_clip_max: float | None = 3.0
+    """The cap on that ratio."""
 
 
 PLACEMENT = {
@@ -84,12 +91,15 @@ class RlParams(TrainParams):
     top_k: int = Field(0, ge=0)
     """0 keeps all tokens."""
     min_p: float | None = Field(None, ge=0, le=1)
+    """Samples among the tokens that are at least this share as probable as the top one."""
     repetition_penalty: float = Field(1.0, gt=0)
+    """Above 1, makes tokens of the prompt and of the rollout so far less probable."""
     max_completion_length: int = Field(512, ge=1)
     """Maximum tokens of a rollout, capped by the context left after the longest prompt."""
     mask_truncated_completions: bool = False
     """Exclude rollouts truncated at that length from the loss."""
     vllm: VllmRollouts | None = None
+    """Generate the rollouts with vLLM, with these settings. Default: with transformers."""
 
     # loss
     loss_type: Literal["dapo", "grpo", "bnpo", "dr_grpo", "cispo", "sapo", "luspo", "vespo"] = "dapo"

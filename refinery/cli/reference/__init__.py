@@ -52,8 +52,8 @@ PARTS: tuple[tuple[str, type[BaseModel]], ...] = (
 
 INTRODUCTION = """\
 Every key of a spec, every command, and the public Python API. [Writing specs](specs.md) explains how the parts fit
-together. A spec is one YAML file: `refinery init` writes one, `refinery validate` checks it, and editors complete it
-from [the JSON Schema](../specs/refinery.schema.json).
+together, and [the glossary](glossary.md) the words. A spec is one YAML file: `refinery init` writes one,
+`refinery validate` checks it, and editors complete it from [the JSON Schema](../specs/refinery.schema.json).
 
 A graph's steps read the rows of `source`, of a name under `sources`, or of earlier steps. Each row has a prompt,
 `answer` (the reference, which no step of the graph changes), `response` (what would be trained on, at first the
@@ -231,9 +231,11 @@ def _report_sections() -> list[str]:
 def _diagnostics() -> list[str]:
     known = ", ".join(f"`{name}`" for name in AFTER_REFINE)
     lines = [
-        f"A run measures {known} for every step. `refinery diagnose` measures everything for two steps of your choice: "
+        f"If a spec refines its rows, the report stage measures {known} between the references, the first step that "
+        "changed a response and the last step. `refinery diagnose` measures everything for two steps of your choice: "
         "with `--model` also what needs a model, and after `refinery label` also your preferences. Each measure is "
-        "computed over all rows, and over those that did not fall back.",
+        "computed over all rows, and over those that did not fall back. Of the two sides, raw is the earlier, by "
+        "default the references, and refined the later step's responses.",
         "",
     ]
     for name in catalog.names(PACKAGE):
@@ -358,7 +360,10 @@ def anchor(title: str) -> str:
 def prose(doc: str | None) -> str:
     """Convert a docstring to Markdown; indented lines and aligned term-definition lines stay verbatim."""
     lines = inspect.cleandoc(doc or "").splitlines()
-    lines = [f"    {line}" if re.match(r"\w+ {2,}\S", line) else line for line in lines]
+    in_terms = False
+    for number, line in enumerate(lines):
+        in_terms = bool(re.match(r"\w+ {2,}\S", line)) or (in_terms and line.startswith(" "))
+        lines[number] = f"    {line}" if in_terms else line
     return "\n".join(line if line.startswith("    ") else safe(line) for line in lines)
 
 
