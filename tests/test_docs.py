@@ -67,7 +67,7 @@ def test_readmes_spec_is_valid(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) 
     (tmp_path / "data.jsonl").write_text('{"question": "2 + 2?", "answer": "4"}\n')
     (shown,) = re.findall(r"```yaml\n(.*?)```", README, re.DOTALL)
     (tmp_path / "spec.yaml").write_text(shown)
-    assert list(load_spec(tmp_path / "spec.yaml").graph) == ["rewritten", "close"]
+    assert list(load_spec(tmp_path / "spec.yaml").graph) == ["rewritten", "close", "fused"]
 
 
 def test_the_real_models_tables_and_answers_are_those_of_the_stored_scores() -> None:
