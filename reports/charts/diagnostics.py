@@ -58,7 +58,7 @@ def _lengths(rows: Rows, whose: str) -> Iterator[Figure]:
     )
     sides = {"Raw": found["raw"], "Refined": found["refined"]}
     more = " The last bin includes all longer answers."
-    axis = f"length of the supervision, {unit}"
+    axis = f"length of the response, {unit}"
     yield _histogram(title, words, sides, unit.capitalize(), axis, more)
 
 

@@ -17,13 +17,13 @@ def render(data: ReportData) -> list[Block]:
         return [*blocks, Paragraph("There are no refined rows to show.")]
     blocks.append(Paragraph("These are picked by a hash of their ids, not by hand.", "note"))
     if data.rows:
-        blocks += [Heading("Rows, from raw answer to supervision", 3), *(b for row in data.rows for b in _row(row))]
+        blocks += [Heading("Rows, from reference to response", 3), *(b for row in data.rows for b in _row(row))]
     return [*blocks, *(_forgotten(data.items) if data.items else [])]
 
 
 def _row(row: RowShown) -> list[Block]:
-    texts = {"Question": row.question, "Raw answer": row.answer}
-    texts |= {label: text for label, text in (("Refused", row.rejected), ("Supervision", row.response)) if text}
+    texts = {"Question": row.question, "Reference": row.answer}
+    texts |= {label: text for label, text in (("Refused", row.rejected), ("Response", row.response)) if text}
     blocks: list[Block] = [Paragraph([Mono(row.id[:12]), " ", row.what]), _side(texts)]
     if row.scores:
         text = "\n".join(f"{step}: {json.dumps(scores, ensure_ascii=False)}" for step, scores in row.scores.items())
