@@ -7,7 +7,9 @@ from refinery.checks.numbers import NUMBER, Number, last_number
 _JOINING_WORD = r"(?:\b(?:and|or)\b|\\text\{\s*(?:and|or)\s*\}|\\(?:lor|land|vee|wedge)\b|[和或∨∧]|(?<=\s)&(?=\s))"
 _JOIN = rf",?(?: |\\q?quad|\\[, ])*+{_JOINING_WORD}(?: |\\q?quad|\\[, ])*+|,? ?\\q?quad ?(?=[-\w])"
 _LETTER = r"(?<![A-Za-z'’])(?![aAI] [a-z]{2})[A-Za-z](?![A-Za-z'’])"
-_TERM = rf"-?(?:[0-9]++(?:\.[0-9]++)?|\\[A-Za-z]++|(?<![A-Za-z])(?:sqrt|pi)\b|{_LETTER}|[(){{}}\[\]π√%])++"
+_THOUSANDS = r",[0-9]{3}(?![0-9])"
+_DIGITS = rf"[0-9]++(?:{_THOUSANDS})*+(?:\.[0-9]++)?"
+_TERM = rf"-?(?:{_DIGITS}|\\[A-Za-z]++|(?<![A-Za-z])(?:sqrt|pi)\b|{_LETTER}|[(){{}}\[\]π√%])++"
 _FORMULA = re.compile(rf"{_TERM}(?:(?: ?(?:[<>]=|[-+*/^=<>≤≥×÷·±]) ?| (?=(?:pi|sqrt)\b|π)){_TERM})*+")
 _LIST = re.compile(rf"{_FORMULA.pattern}(?:(?: ?(?:{_JOIN})|[,;] ?){_FORMULA.pattern})*+")
 _ANNOUNCED = re.compile(r"(?:\b(?:is|are)|:)[ *]*$")
@@ -34,7 +36,7 @@ def find_whole(text: str, part: str) -> str | None:
     whole = run[0]
     if not _is_one_answer(run):
         whole = [formula for formula in _FORMULA.findall(whole) if part in formula or formula in part][-1]
-    if not re.search("[A-Za-z,;]", join_with_commas(whole)):
+    if not re.search("[A-Za-z,;]", re.sub(_THOUSANDS, "", join_with_commas(whole))):
         whole = whole.rpartition("=")[2].strip()  # a calculation's result
     return whole if whole != part and _is_balanced(whole) else None
 

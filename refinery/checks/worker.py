@@ -20,7 +20,6 @@ MEMORY = 4 << 30
 
 _DELIMITED = re.compile(r"\$|\\\(|\\\[|\\begin")
 _FUNCTION = re.compile(r"(?<![\\A-Za-z])(sin|cos|tan|cot|sec|csc|arcsin|arccos|arctan|sinh|cosh|tanh|log|ln|exp)(?=\W)")
-_FORMULAS = re.compile(r"\$\$[^$]+\$\$|\$[^$\n]+\$|\\\(.+?\\\)|\\\[[^]]+\\\]")
 _PI = re.compile(r"(?<![\\A-Za-z])pi\b")
 _ROOT = re.compile(r"(?<![\\A-Za-z])sqrt\(([^()]*)\)")
 _WORDS = re.compile(r"(?<![\\A-Za-z])[A-Za-z]{3,}|\s[A-Za-z]{2,}")
@@ -102,14 +101,9 @@ def _expressions(text: str) -> list[Any]:
         return found
     found = parse(text, parsing_timeout=None)
     part = found[-1].rstrip(".,;:!?)]* ") if found and isinstance(found[-1], str) else ""
-    whole = bare_math.find_whole(_FORMULAS.sub(" ", text), part) if part and not _is_delimited(part, text) else None
+    sentence = next((each for each in reversed(re.split(r"\n|\. ", text)) if part in each), "$")
+    whole = None if not part or _DELIMITED.search(sentence) else bare_math.find_whole(text, part)
     return (whole and _parse_bare(whole)) or found
-
-
-def _is_delimited(part: str, text: str) -> bool:
-    """Whether math-verify took `part` from between delimiters: no undelimited digits follow the last that hold it."""
-    holding = [match for match in _FORMULAS.finditer(text) if part in match[0]]
-    return bool(holding) and part not in _FORMULAS.sub(" ", text[holding[-1].end() :])
 
 
 def _parse_bare(text: str) -> list[Any]:

@@ -132,9 +132,8 @@ class Task:
         generated = [f"{self.generation.tokens:,} tokens"] if self.generation and self.ended is None else []
         if self.generation and generated and self.unit:
             rate, left = self.generation.rate(), self.generation.seconds_left(self.done, self.total, self.in_flight)
-            return ", ".join(
-                filter(None, [*generated, rate and f"{tokens(rate)} tokens/s", left and f"{seconds(left)} left"])
-            )
+            generated += [f"{tokens(rate)} tokens/s"] if rate else []
+            return ", ".join(generated + ([f"{seconds(left)} left"] if left else []))
         words = [f"{_rate(rows)} {self.unit}/s"] if rows and self.unit else generated
         if self.ended is not None:
             words.append(f"took {seconds(self.ended - self.started)}")

@@ -107,6 +107,8 @@ def test_part_of_an_answer_is_not_the_answer(reference: str, whole: str, part: s
         "It is 24/2 or 12.",
         "With 2 + 12 gone, we have $12$.",
         "It costs $4 a piece and $12 in all.",
+        "She keeps $20-$5-$3 = $12.",
+        "Each gets 1,200/100 = 12.",
         "5 plus 7 is 12",
         "All of them (that is 12)",
     ],
