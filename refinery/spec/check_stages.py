@@ -289,6 +289,8 @@ def through(spec: Spec) -> ModelSpec | None:
 def _servers(spec: Spec) -> Iterator[tuple[KeyPath, str]]:
     """Yield (key, message) for names that are not servers, weights that a server cannot run, and benchmarks that need
     likelihoods from a server not configured to return them."""
+    if spec.evaluate and spec.evaluate.bits and spec.evaluate.backend != "transformers":
+        yield ("evaluate", "bits"), "only backend transformers quantises weights as it loads them; leave `bits` out"
     listed = [(name, number, path) for name, paths in spec.checkpoints.items() for number, path in enumerate(paths)]
     asked = []
     for name, number, path in listed:
