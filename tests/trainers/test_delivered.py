@@ -139,3 +139,8 @@ def test_a_relative_base_is_named_so_that_it_is_found_from_anywhere(start, base,
 def test_weights_that_no_lora_gives_have_no_adapter_and_say_so(start, base, tmp_path, caplog, method, config):
     folder = start(method, make_adapter(base, tmp_path / "brought", config), lora=LORA)
     assert not (folder / "adapter").exists() and "only merged weights are saved" in caplog.text
+
+
+def test_an_adapter_of_other_weights_is_not_scaled_towards_the_base(start):
+    on_tuned = start("sft", start("sft"), lora=LORA)
+    assert (on_tuned / "adapter").exists() and not (start("wise_ft", on_tuned) / "adapter").exists()

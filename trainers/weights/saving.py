@@ -11,7 +11,7 @@ from refinery.spec import catalog
 from trainers import processes
 from trainers.job import Run, TrainJob
 from trainers.params import TrainParams
-from trainers.weights.adapter import ADAPTER, drop_adapter, read_adapter, rename_base, write_adapter
+from trainers.weights.adapter import ADAPTER, Adapter, drop_adapter, name_base, read_adapter, rename_base, write_adapter
 from trainers.weights.casting import cast_parameters
 from trainers.weights.checkpoint import write_checkpoint
 from trainers.weights.rounding import Update, full_updates, kept_in_bfloat16, lora_updates
@@ -57,13 +57,16 @@ def find_origin(job: TrainJob) -> Path | None:
     return weights.folder_here(job.origin or job.model, job.revision) if job.params.init else None
 
 
+def _read_start(job: TrainJob) -> Adapter | None:
+    """The adapter of the weights that the job starts from, if we wrote them."""
+    return read_adapter(Path(job.model)) if Path(job.model).is_relative_to(job.out) else None
+
+
 def _join_adapters(job: TrainJob, model: Any, folder: Path) -> None:
     """Make the saved adapter fit the first base if the job's start came from an adapter, and else that start."""
-    start = Path(job.model)
-    earlier = read_adapter(start) if start.is_relative_to(job.out) else None
-    if earlier and (trained := read_adapter(folder)):
+    if (earlier := _read_start(job)) and (trained := read_adapter(folder)):
         write_adapter(earlier.then(trained), model, folder)
-    elif start.is_relative_to(folder):  # a merged `init`, which goes with the training state
+    elif Path(job.model).is_relative_to(folder):  # a merged `init`, which goes with the training state
         drop_adapter(folder, job.name)
     else:
         rename_base(folder, weights.resolve(job.model), None if job.origin else job.revision)
@@ -74,10 +77,11 @@ def scale_adapter(job: TrainJob, tuned: Path, model: Any, folder: Path) -> None:
     if not tuned.is_relative_to(job.out) or not ((tuned / ADAPTER).is_dir() or tuned.is_relative_to(folder)):
         return
     share_kept, adapter = catalog.method(job.method).share_kept, read_adapter(tuned)
-    if share_kept is None or adapter is None:
+    earlier = _read_start(job)
+    base = earlier.base if earlier else weights.resolve(job.model)
+    if share_kept is None or adapter is None or name_base(adapter.base) != name_base(base):
         return drop_adapter(folder, job.name)
-    share, start = share_kept(job.params), Path(job.model)
-    earlier = read_adapter(start) if start.is_relative_to(job.out) else None
+    share = share_kept(job.params)
     if earlier is None:
         return write_adapter(adapter.scaled(share), model, folder)
     # A later stage goes back to the one before it, whose ranks come first in the joined adapter.
