@@ -16,6 +16,7 @@ from typing import Any, cast
 
 from refinery.errors import UserError
 from refinery.errors.secrets import mask_values
+from refinery.models.files.chat_template import switched
 from refinery.models.files.gguf import stored_as
 from refinery.models.loading import load, quiet
 from refinery.models.local.devices import (
@@ -258,6 +259,8 @@ def _changed(job: TrainJob, folder: Path, tuned: Path) -> dict[str, Any]:
     change = catalog.method(job.method).change
     assert change is not None
     model, tokenizer = change(job, tuned)
+    if tokenizer.chat_template and job.chat_template_kwargs:  # `init` has not had them, and it is scored with them
+        tokenizer.chat_template = switched(tokenizer.get_chat_template(), job.chat_template_kwargs)
     scale_adapter(job, tuned, model, folder)
     if job.params.init:
         import torch

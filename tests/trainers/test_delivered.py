@@ -144,3 +144,17 @@ def test_weights_that_no_lora_gives_have_no_adapter_and_say_so(start, base, tmp_
 def test_an_adapter_of_other_weights_is_not_scaled_towards_the_base(start):
     on_tuned = start("sft", start("sft"), lora=LORA)
     assert (on_tuned / "adapter").exists() and not (start("wise_ft", on_tuned) / "adapter").exists()
+
+
+@pytest.mark.parametrize("method", ["sft", "wise_ft"])
+def test_weights_from_init_keep_the_switches_that_they_are_scored_with(start, tmp_path, method):
+    base = make_base(tmp_path / "base")
+    template = base / "chat_template.jinja"
+    template.write_text("{% if terse %}Be brief. {% endif %}" + template.read_text())
+    init = make_adapter(base, tmp_path / "brought", LORAS["plain"]())
+    folder = start(method, init, lora=LORA, _model=str(base), _chat_template_kwargs={"terse": True})
+    for place in (folder, folder / "adapter"):
+        prompt = AutoTokenizer.from_pretrained(place).apply_chat_template(
+            [{"role": "user", "content": "?"}], tokenize=False
+        )
+        assert prompt == "Be brief. <|user|>?<|end|>"
