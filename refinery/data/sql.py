@@ -87,11 +87,9 @@ def query(sql: str, tables: Mapping[str, Table]) -> list[dict[str, Any]]:
         for lock in LOCKS:
             connection.execute(lock)
         try:
-            statements = connection.extract_statements(sql)
-            if len(statements) != 1 or statements[0].type != duckdb.StatementType.SELECT:
-                raise UserError("sql: the query must be a single SELECT")
+            statement = _parse_select(connection, sql)
             with _interrupted_after(connection, seconds):
-                connection.execute(statements[0])
+                connection.execute(statement)
                 limits.check_columns(len(connection.description or ()), "sql")
                 return list(_bounded_result(rows_of(connection), memory // 2))
         except duckdb.InterruptException:
@@ -100,6 +98,27 @@ def query(sql: str, tables: Mapping[str, Table]) -> list[dict[str, Any]]:
             raise _over_limit(f"the query needs more memory than its limit of {memory // 10**6:,} MB") from None
         except duckdb.Error as error:
             raise UserError(f"sql: {plainly(error)}") from None
+
+
+def check_syntax(sql: str) -> str:
+    """Return why the text is not a single SELECT, or "". Runs nothing."""
+    with connected() as connection:
+        for lock in LOCKS:
+            connection.execute(lock)
+        try:
+            _parse_select(connection, sql)
+        except UserError as error:
+            return str(error).removeprefix("sql: ")
+        except duckdb.Error as error:
+            return plainly(error)
+    return ""
+
+
+def _parse_select(connection: duckdb.DuckDBPyConnection, sql: str) -> Any:
+    statements = connection.extract_statements(sql)
+    if len(statements) != 1 or statements[0].type != duckdb.StatementType.SELECT:
+        raise UserError("sql: the query must be a single SELECT")
+    return statements[0]
 
 
 def source_rows(source: SourceSpec) -> Iterator[Raw]:

@@ -27,6 +27,7 @@ from refinery.params import marked
 from refinery.records import Example, handed_digest
 from refinery.spec import catalog
 from refinery.spec.additions import Operation
+from refinery.spec.check_rows import find_mistakes
 from refinery.spec.spec import Spec, fingerprints, model_identity, order, rewriter_identity
 from refinery.store.store import Store
 
@@ -128,7 +129,7 @@ def resolve(spec: Spec, source: Mapping[str, str], *, fetch: bool = False) -> li
 
     A hub model that is not on this machine is identified by its name. `fetch` downloads it, so that it is identified by
     its weights, as it will be from then on. Raises UserError if a step has the wrong number of inputs for its op, or
-    needs likelihoods from a server that does not provide them.
+    does not fit its inputs and models.
     """
     identity = functools.partial(models.identity, fetch=fetch)
     known = fingerprints(spec, identity, source)
@@ -139,21 +140,11 @@ def resolve(spec: Spec, source: Mapping[str, str], *, fetch: bool = False) -> li
         if message := catalog.wrong_reads(operation.module, step.op, len(step.upstream)):
             raise UserError(f"step {name}: {message}")
         named = {model: model_identity(spec, model, identity, known) for _, model in marked(step.params, "model")}
-        _check_scoring(name, operation, step.params, spec)
+        for _, message in find_mistakes(spec, step):  # a spec that was built in Python has not been checked
+            raise UserError(f"step {name}: {message}")
         reads = [known[upstream] for upstream in step.upstream]
         steps.append(Step(name, step.op, operation.module, step.params, known[name], list(step.upstream), reads, named))
     return steps
-
-
-def _check_scoring(name: str, operation: Operation, params: BaseModel, spec: Spec) -> None:
-    """Raise UserError if the step needs likelihoods that its model cannot give, before hours of rewriting are spent."""
-    for model in operation.scored_by(params):
-        if not spec.models[model].scores_text:
-            raise UserError(
-                f"step {name}: judging by likelihood needs a model that scores text, and models.{model} is a server; "
-                "name one with backend: transformers or vllm as judge_model, say how the server scores text "
-                "(likelihood: prompt_logprobs), or let models judge: judges: [{model: ...}]"
-            )
 
 
 # --- rewriters: trained by refinery/pipeline/rewriters.py, used by steps

@@ -15,7 +15,7 @@ themselves are dropped too.
 
 import re
 import unicodedata
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Annotated, Any, Literal
 
@@ -134,15 +134,19 @@ def libraries(params: Params) -> list[str]:
     return [] if params.min_cosine is None else ["faiss"]
 
 
+def mistakes(params: Params, reads: Sequence[str], models: Mapping[str, Any]) -> Iterator[tuple[str, str]]:
+    if params.against is not None and params.against not in reads:
+        hint = did_you_mean(params.against, reads)
+        yield "against", f'`against` names "{params.against}"{hint}; it reads {", ".join(reads)}'
+    elif list(reads) == [params.against]:
+        yield "against", f"it reads only {params.against}; add the step to deduplicate to `from`"
+
+
 def _apart(tables: Sequence[Table], params: Params) -> tuple[list[Table], list[Table]]:
     """(items of the reference set, rows to compare)."""
-    names = [table.name for table in tables]
-    if params.against is not None and params.against not in names:
-        hint = did_you_mean(params.against, names)
-        raise UserError(f'deduplicate: `against` names "{params.against}"{hint}; it reads {", ".join(names)}')
+    for _, message in mistakes(params, [table.name for table in tables], {}):
+        raise UserError(f"deduplicate: {message}")
     rest = [table for table in tables if table.name != params.against]
-    if not rest:
-        raise UserError(f"deduplicate: it reads only {params.against}; add the step to deduplicate to `from`")
     return [table for table in tables if table.name == params.against], rest
 
 

@@ -41,6 +41,12 @@ class Params(TableParams):
     """Further columns of the row, each by a template: {first_try: "{{ branches.close.response }}"}."""
 
 
+def mistakes(params: Params, reads: Sequence[str], models: Mapping[str, Any]) -> Iterator[tuple[str, str]]:
+    for key, name in [("take", params.take), *(("candidates", each) for each in params.candidates or ())]:
+        if name and name not in reads:
+            yield key, f'there is no branch "{name}"{did_you_mean(name, reads)}; it reads {", ".join(reads)}'
+
+
 async def apply_all(tables: Sequence[Table], params: Params, ctx: Context) -> Iterable[Outcome]:
     """Rows keep the order of the first branch, followed by the rows that only other branches have.
 
@@ -48,11 +54,8 @@ async def apply_all(tables: Sequence[Table], params: Params, ctx: Context) -> It
     texts counted once), `fell_back_in`. Reasons: ok, missing_branch (dropped by an inner join), template_error.
     """
     names = [table.name for table in tables]
-    for name in [*([params.take] if params.take else []), *(params.candidates or ())]:
-        if name not in names:
-            raise UserError(
-                f'join: there is no branch "{name}"{did_you_mean(name, names)}; it reads {", ".join(names)}'
-            )
+    for _, message in mistakes(params, names, {}):
+        raise UserError(f"join: {message}")
     first = params.take or names[0]
     order = [first, *(name for name in names if name != first)]
     givers = [name for name in order if params.candidates is None or name in params.candidates]

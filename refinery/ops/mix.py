@@ -65,7 +65,8 @@ async def apply_all(tables: Sequence[Table], params: Params, ctx: Context) -> It
     `reached` (shares of the result). Reasons: ok, repeated (a copy or a second version), not_taken; with `by` also
     not_a_number and template_error.
     """
-    _check(tables, params)
+    for _, message in mistakes(params, [table.name for table in tables], {}):
+        raise UserError(f"mix: {message}")
     sizes = [await _sizes(table, params, ctx) for table in tables]
     failures: dict[str, RowError] = {}
     ranks = [_ranks(table, params, ctx.seed, failures) for table in tables[1:]]
@@ -101,11 +102,11 @@ async def apply_all(tables: Sequence[Table], params: Params, ctx: Context) -> It
     return outcomes()
 
 
-def _check(tables: Sequence[Table], params: Params) -> None:
-    names = [table.name for table in tables[1:]]
+def mistakes(params: Params, reads: Sequence[str], models: Mapping[str, Any]) -> Iterable[tuple[str, str]]:
+    names = reads[1:]
     for name in params.share if isinstance(params.share, dict) else ():
         if name not in names:
-            raise UserError(f'mix: `share` names "{name}"{did_you_mean(name, names)}; it draws from {", ".join(names)}')
+            yield "share", f'`share` names "{name}"{did_you_mean(name, names)}; it draws from {", ".join(names)}'
 
 
 def _wanted(name: str, params: Params) -> float | None:

@@ -14,7 +14,7 @@ hold removed text, or that a SELECT of question and answer leaves out, stay for 
 import asyncio
 import json
 from collections import Counter
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from typing import Any
 
@@ -51,6 +51,16 @@ class Params(TableParams):
     has a dash or is an SQL keyword."""
 
 
+def mistakes(params: Params, reads: Sequence[str], models: Mapping[str, Any]) -> Iterable[tuple[str, str]]:
+    if message := sql.check_syntax(params.query):
+        yield "query", message + _hint_keyword(message, reads)
+
+
+def _hint_keyword(message: str, names: Iterable[str]) -> str:
+    near = next((name for name in names if f'near "{name}"' in message), None)
+    return f" ({near} is also an SQL keyword: write it in double quotes, or rename the step)" if near else ""
+
+
 async def apply_all(tables: Sequence[Table], params: Params, ctx: Context) -> Iterable[Outcome]:
     """The result's rows in the query's order, then the dropped ones.
 
@@ -68,8 +78,7 @@ async def apply_all(tables: Sequence[Table], params: Params, ctx: Context) -> It
     try:
         result = await asyncio.to_thread(sql.query, params.query, rows)
     except UserError as error:
-        near = next((name for name in rows if f'near "{name}"' in str(error)), None)
-        hint = f" ({near} is also an SQL keyword: write it in double quotes, or rename the step)" if near else ""
+        hint = _hint_keyword(str(error), rows)
         raise UserError(f"sql: step {ctx.step}: {str(error).removeprefix('sql: ')}{hint}") from None
     as_json = {name for each in types.values() for name, kind in each.items() if kind == "JSON"} - OWN.keys()
     return list(_outcomes(result, found, as_json))

@@ -175,6 +175,12 @@ class _Question:
     """Cosine to the nearest earlier question or input row."""
 
 
+def mistakes(params: Params, reads: Sequence[str], models: Mapping[str, Any]) -> Iterable[tuple[str, str]]:
+    model = models[params.model]
+    if params.kind == "magpie" and model.backend == "openai" and not model.tokenizer:
+        yield "model", f"magpie needs the server's chat template: set `tokenizer` under models.{params.model}"
+
+
 def most_rows(params: Params, rows: int) -> int:
     return params.n + rows * params.keep_rows
 

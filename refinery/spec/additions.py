@@ -170,6 +170,9 @@ class Operation(Addition):
     """`judgements(params)`: a function from a row's scores to a score for each candidate, for a `pairs` step."""
     unfit: Callable[[str, BaseModel], str | None] = _none
     """`unfit(op, params)`: why it cannot read a step of that operation, or None."""
+    mistakes: Callable[[Any, Sequence[str], Mapping[str, Any]], Iterable[tuple[str, str]]] = _no_items
+    """`mistakes(params, reads, models)`: (key, message) for each parameter that does not fit the names under `from` or
+    the entries of `models`. `refinery validate` reports them."""
     raw_defaults: Callable[[Any], Mapping[str, Any]] | None = None
     """`raw_defaults(params)`: other defaults for a step whose rows nothing has rewritten."""
     missing: Callable[[Any, Sequence[str]], list[str]] | None = None

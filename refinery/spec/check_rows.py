@@ -23,7 +23,7 @@ from refinery.params import EARLIER, ENV_KEY, OpParams, is_default, marked
 from refinery.records import SOURCE
 from refinery.spec import catalog
 from refinery.spec.draft import Draft
-from refinery.spec.spec import StepSpec, needs
+from refinery.spec.spec import Spec, StepSpec, needs
 from refinery.spec.words import hint
 from refinery.spec.yaml import KeyPath
 
@@ -59,7 +59,34 @@ def check(draft: Draft) -> Columns:
             check_params(draft, ("graph", name), f"op {step.op}", step.params, known, operation.VARIABLES)
             if isinstance(step.params, operation.Params):
                 columns[name] = _together([known, operation.columns(step.params)])
+                _report_mistakes(draft, name, step)
     return columns
+
+
+def _report_mistakes(draft: Draft, name: str, step: StepSpec) -> None:
+    """Report `find_mistakes`, unless they may only follow from a mistake in the step or in one of its models."""
+    parts = {("graph", name), *(("models", model) for _, model in marked(step.params, "model"))}
+    if not any(path[:2] in parts or path == ("models",) for path in draft.broken):
+        for key, message in find_mistakes(draft.spec, step):
+            draft.add(("graph", name, key), f"op {step.op}: {message}")
+
+
+def find_mistakes(spec: Spec, step: StepSpec) -> Iterator[tuple[str, str]]:
+    """Yield (key, message) for all that a step asks of its inputs and models, and that they cannot give."""
+    operation = catalog.operation(step.op)
+    for name in operation.scored_by(step.params):
+        if not (model := spec.models[name]).scores_text:
+            what, cure = _NO_LIKELIHOODS[model.backend]
+            problem = f"judging by likelihood needs a model that scores text, and models.{name} is {what}"
+            other = "`judges: [answer_agreement]` or `judges: [{model: NAME}]`, " * hasattr(step.params, "judges")
+            yield "op", f"{problem}; use {other}a model with `backend: transformers`, or {cure}"
+    yield from operation.mistakes(step.params, step.upstream, spec.models)
+
+
+_NO_LIKELIHOODS = {
+    "openai": ("a server", "`likelihood: prompt_logprobs` if the server is vLLM"),
+    "vllm": ("vLLM with an adapter", "merged weights"),
+}
 
 
 def _together(parts: Iterable[list[str] | None]) -> list[str] | None:
