@@ -19,7 +19,7 @@ from refinery.diagnostics._numbers import (
 )
 from refinery.diagnostics._pairs import Pair, Pairs
 
-VERSION = 2
+VERSION = 3
 NEEDS, USES, LIBRARIES = ("encoder",), ("own",), ()
 
 MEANINGS: Meanings = {
@@ -54,12 +54,22 @@ def measure(pairs: Pairs, *, encoder: Any, own: Any = None, seed: int = 0) -> li
     mean vectors; mmd2, the unbiased squared maximum mean discrepancy; frechet, the Fréchet distance of two Gaussians;
     map, the share of variance on the first two principal axes, with the pairs' coordinates in its detail. With the base
     model's `own` answers (example id -> text): mmd2 and cosine of each side with them (own_*).
+    A pair of identical texts is not encoded: its cosine is 1, and the measures of the two sets (centroid_shift to map)
+    are over the pairs that differ, as their n says. If none differs, those distances are 0.
     A pair with an empty text has no cosine: it is left out of every measure and counted in `detail["empty"]`.
     `encoder` is a refinery.models.encoder.Encoder, or anything whose encode(texts) gives one unit vector per text.
     """
     chosen = pairs.sample(LIMIT, seed)
-    x, y, empty = _vectors([p.raw for p in chosen], [p.refined for p in chosen], encode=encoder.encode)
-    rows = [*_cosines(x, y, empty), _centroid_shift(x, y, seed), _mmd2(x, y, seed), _frechet(x, y, seed), _map(x, y)]
+    differing = [pair for pair in chosen if pair.raw != pair.refined]
+    same = sum(pair.raw == pair.refined and bool(pair.raw.strip()) for pair in chosen)
+    x, y, _ = _vectors([p.raw for p in differing], [p.refined for p in differing], encode=encoder.encode)
+    rows = _cosines(np.concatenate([np.sum(x * y, axis=1), np.ones(same)]), empty=len(chosen) - len(x) - same)
+    if differing or not same:
+        rows += [_centroid_shift(x, y, seed), _mmd2(x, y, seed), _frechet(x, y, seed), _map(x, y)]
+    else:
+        note = "every answer is identical on both sides"
+        rows += [row("embedding", name, 0.0, same, p=1.0, note=note) for name in ("centroid_shift", "mmd2")]
+        rows += [row("embedding", "frechet", 0.0, same, note=note), row("embedding", "map", None, 0, note=note)]
     return rows if own is None else [*rows, *_own(chosen, own, encoder, seed)]
 
 
@@ -102,8 +112,7 @@ def _vectors(*sides: list[str], encode: Callable[[Sequence[str]], np.ndarray]) -
     return *(v[full] for v in found), int((~full).sum())
 
 
-def _cosines(x: np.ndarray, y: np.ndarray, empty: int) -> list[Row]:
-    cosine = np.sum(x * y, axis=1)
+def _cosines(cosine: np.ndarray, empty: int) -> list[Row]:
     spread = quantiles(cosine)
     low = max(-1.0, math.floor(10 * cosine.min() - 0.5) / 10) if len(cosine) else 0.0
     detail = {"quantiles": spread, "histogram": histogram(cosine, low, 1.0), "empty": empty}

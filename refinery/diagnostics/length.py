@@ -11,7 +11,7 @@ from refinery.diagnostics._numbers import Interval, Meanings, Row, histogram, me
 from refinery.diagnostics._pairs import Pairs
 from refinery.models.tokens import plain_ids
 
-VERSION = 2
+VERSION = 3
 NEEDS, USES, LIBRARIES = (), ("tokenizer",), ()
 CHUNK = 2000
 """Pairs whose texts are tokenized at a time."""
@@ -43,8 +43,8 @@ def measure(pairs: Pairs, *, tokenizer: Any = None) -> list[Row]:
     <unit>_raw_mean (t interval), _raw_median, _raw_p95, the same for refined, <unit>_ratio (mean refined over mean
     raw), <unit>_ks (Kolmogorov and Smirnov's D, p in its detail) and <unit>_wasserstein (the mean distance of the two
     lengths at equal rank). Units: words (refinery/checks/words.py), characters (code points), sentence (words per
-    sentence; a line break ends one too) and tokens (without special tokens; `tokenizer` is a transformers tokenizer).
-    Both histograms, over the same bins, are in the detail of _ratio.
+    sentence; a line break ends one too) and tokens (without special tokens; `tokenizer` is a transformers tokenizer,
+    named in the detail). Both histograms, over the same bins, are in the detail of _ratio.
     """
     units = {"words": count_words, "characters": len, "sentence": _words_a_sentence}
     counts: dict[str, list[list[float]]] = {unit: [[], []] for unit in units}
@@ -61,7 +61,11 @@ def measure(pairs: Pairs, *, tokenizer: Any = None) -> list[Row]:
                 values += map(len, plain_ids(tokenizer, [texts[side] for texts in waiting]))
             waiting = []
     sides = {unit: [np.array(side, dtype=np.float64) for side in both] for unit, both in counts.items()}
-    return [r for unit, (x, y) in sides.items() for r in _unit_rows(unit, x, y)]
+    rows = [r for unit, (x, y) in sides.items() for r in _unit_rows(unit, x, y)]
+    for each in rows:
+        if each["name"].startswith("tokens_"):
+            each["detail"]["tokenizer"] = getattr(tokenizer, "name_or_path", "")
+    return rows
 
 
 def _words_a_sentence(text: str) -> float:

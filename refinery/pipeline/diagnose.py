@@ -9,8 +9,9 @@ from typing import TYPE_CHECKING, Any
 
 from refinery.errors import UserError, check_known, did_you_mean
 from refinery.models.local.devices import is_out_of_memory
+from refinery.models.settings import ModelSpec
 from refinery.records import SOURCE
-from refinery.spec.spec import Spec
+from refinery.spec.spec import Spec, asking
 from refinery.store.store import Row, Store
 from refinery.versions import needed_by
 from reports.data import RAW, Swept
@@ -36,6 +37,17 @@ def diagnose_steps(spec: Spec, run: RunContext) -> None:
                 raise
             run.progress.note(f"note: diagnostics of {raw} and {refined} were left out: out of memory")
     run.progress.update("diagnostics", len(pairs), len(pairs))
+
+
+def _find_counting_model(spec: Spec) -> ModelSpec | None:
+    """Return the model whose tokens measure lengths: the base model if the spec names or trains one, else `self` if
+    its tokenizer is known. The default of `model` is the shipped model, whose tokens say nothing about other texts."""
+    if "model" in spec.model_fields_set or spec.train or spec.evaluate or spec.rewriters:
+        return ModelSpec(model=spec.model, revision=spec.revision, trust_remote_code=spec.trust_remote_code)
+    own = spec.models["self"]
+    if own.backend == "openai":
+        return own.model_copy(update={"model": own.tokenizer}) if own.tokenizer else None
+    return own if own.model != spec.model or "self" in asking(spec, "model") else None
 
 
 @dataclass(frozen=True)
@@ -135,6 +147,8 @@ class Diagnosis:
         families = diagnostics.all_families()
         found = diagnostics.run(self.store, step, against=against, families=families, pairs=pairs, **tools)
         notes += diagnostics.missing_libraries()
+        if counted_by := next((row["detail"].get("tokenizer") for row in found if row["name"] == "tokens_ratio"), None):
+            notes.append(f"tokens are those of {counted_by}")
         if not model and not any(row["family"] == "likelihood" for row in found):
             notes.append("no model was given: --model self adds distances to its own answers, and likelihoods")
         apart = pairs.fell_back, pairs.left_out, pairs.mixed_in
@@ -172,11 +186,16 @@ class Diagnosis:
 
         if self.spec is None:
             raise UserError("a store alone names no model")
-        if (path := folder(self.spec.model, self.spec.revision)) is None:
-            raise UserError("the base model is not on this machine")
+        model = _find_counting_model(self.spec)
+        if model is None:
+            raise UserError("the spec names no base model; set `model`, or `tokenizer` under models.self")
+        if (path := folder(model.model, model.revision)) is None:
+            raise UserError(f"{model.model} is not on this machine")
         with needed_by("a tokenizer"):
             from transformers import AutoTokenizer
-        return AutoTokenizer.from_pretrained(path, trust_remote_code=self.spec.trust_remote_code)
+        tokenizer = AutoTokenizer.from_pretrained(path, trust_remote_code=model.trust_remote_code)
+        tokenizer.name_or_path = "@".join(filter(None, [model.model, model.revision]))  # stored with the lengths
+        return tokenizer
 
     def _behind(self, step: str) -> list[Row]:
         """The step and everything that it depends on."""

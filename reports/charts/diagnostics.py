@@ -46,8 +46,10 @@ def _cosines(rows: Rows, whose: str) -> Iterator[Figure]:
 
 
 def _lengths(rows: Rows, whose: str) -> Iterator[Figure]:
-    """Length histogram, in tokens if available, else in words, else in characters."""
-    unit = next((u for u in ("tokens", "words", "characters") if f"{u}_ratio" in rows), None)
+    """Length histogram, in tokens if it is known whose they are, else in words, else in characters."""
+    model = rows["tokens_ratio"]["detail"].get("tokenizer") if "tokens_ratio" in rows else None
+    units = ("tokens",) if model else ("words", "characters")
+    unit = next((u for u in units if f"{u}_ratio" in rows), None)
     if unit is None or not rows[f"{unit}_ratio"]["n"]:
         return
     row = rows[f"{unit}_ratio"]
@@ -57,7 +59,7 @@ def _lengths(rows: Rows, whose: str) -> Iterator[Figure]:
         f"A refined answer has {_interval(row)} times the {unit} of its raw answer ({numbers.count(row['n'])} {whose})."
     )
     sides = {"Raw": found["raw"], "Refined": found["refined"]}
-    more = " The last bin includes all longer answers."
+    more = " The last bin includes all longer answers." + (f" Tokens are those of {model}." if model else "")
     axis = f"length of the supervision, {unit}"
     yield _histogram(title, words, sides, unit.capitalize(), axis, more)
 
