@@ -36,6 +36,7 @@ from refinery.ops._context import Context
 from refinery.records import Outcome
 from refinery.spec.spec import Spec
 from refinery.store.journal import Journal
+from refinery.store.outcomes import counted_as
 from refinery.store.store import Store
 
 WINDOW = 256
@@ -211,7 +212,7 @@ class Runner:
 
     def _note(self, position: int, outcome: Outcome) -> None:
         self.journal.outcome(self.step.fingerprint, position, outcome, new=self.fresh)
-        self._count({(outcome.action, outcome.reason): 1})
+        self._count({counted_as(outcome): 1})
 
     def _count(self, counts: Mapping[tuple[str, str], int]) -> None:
         """Record finished rows, by action and reason."""

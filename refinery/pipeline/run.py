@@ -28,6 +28,7 @@ from refinery.records import SOURCE, digest
 from refinery.spec import catalog
 from refinery.spec.notes import spec_notes
 from refinery.spec.spec import Spec, asked
+from refinery.store.outcomes import EARLIER
 from refinery.store.store import Store
 from refinery.versions import versions
 from trainers.named_paths import CHOSEN, deliver_checkpoint
@@ -196,7 +197,7 @@ def _edited(results: Iterable[StepResult], store: Store) -> Iterator[str]:
 def _advice(results: Iterable[StepResult], spec: Spec, store: Store) -> Iterator[str]:
     """Notes of operations that can tell from a step's first outcomes why its rows fell back."""
     for result in results:
-        if result.name in spec.graph and any(action == "fell_back" for action, _ in result.counts):
+        if result.name in spec.graph and any(key[0] == "fell_back" and key[1] != EARLIER for key in result.counts):
             advise = catalog.operation(result.op).advice
             outcomes = (outcome for _, outcome in islice(store.stream(result.fingerprint), 1000))
             if note := advise(spec.graph[result.name].params, outcomes):
@@ -223,7 +224,7 @@ def losses(results: Iterable[StepResult], spec: Spec) -> list[str]:
         waiting += result.transient
         lost = Counter(result.failed if _chooses(result.op) else {})
         for (action, reason), n in result.counts.items():
-            if action in ("fell_back", "dropped") and not _chooses(result.op):
+            if action in ("fell_back", "dropped") and reason != EARLIER and not _chooses(result.op):
                 lost[reason] += n
         if lost and (len(spec.graph) != 1 or result.failed):  # a lone step's own line has said it
             share, why = lost.total() / result.rows, ", ".join(f"{reason} {n:,}" for reason, n in lost.most_common())

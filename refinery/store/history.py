@@ -9,7 +9,7 @@ from typing import Any
 
 from refinery.errors import UserError, check_known
 from refinery.records import Action, Example
-from refinery.store.outcomes import outcome
+from refinery.store.outcomes import ACTION, EARLIER, REASON, counted_as, outcome
 from refinery.store.store import Row, Store
 
 ACTIONS: tuple[Action, ...] = ("kept", "changed", "fell_back", "dropped", "created")
@@ -58,8 +58,8 @@ def latest(store: Store, names: Iterable[str] = ()) -> list[Row]:
 
 def funnel(store: Store, steps: Sequence[Row]) -> list[Funnel]:
     """Count the outcomes of `steps`, as returned by `latest`."""
-    sql = """SELECT step, action, reason, transient, count(*) AS rows FROM outcomes
-             WHERE list_contains(?::VARCHAR[], step) GROUP BY ALL ORDER BY rows DESC, action, reason"""
+    sql = f"""SELECT step, {ACTION} AS action, {REASON} AS reason, transient, count(*) AS rows FROM outcomes o
+              WHERE list_contains(?::VARCHAR[], step) GROUP BY ALL ORDER BY 5 DESC, 2, 3"""
     parts = store.query(sql, [[step["fingerprint"] for step in steps]])
     found = []
     for step in steps:
@@ -96,6 +96,11 @@ class Shown:
     candidates: list[str]
     parents: list[str]
 
+    @property
+    def is_rejected(self) -> bool:
+        """Whether this step rejected the text `before`."""
+        return self.action in ("fell_back", "dropped") and self.reason != EARLIER
+
 
 @dataclass(frozen=True, slots=True)
 class Wanted:
@@ -109,15 +114,21 @@ class Wanted:
 
 def rows(store: Store, steps: Sequence[Row], name: str, wanted: Wanted, limit: int) -> tuple[int, list[Shown]]:
     """Return (number of matching rows, the first `limit` of them) for the named step, in its order."""
+    return _rows(store, steps, name, wanted, limit, "true")
+
+
+def _rows(
+    store: Store, steps: Sequence[Row], name: str, wanted: Wanted, limit: int, also: str
+) -> tuple[int, list[Shown]]:
     step = named(steps, name, f" in {store.path.name}")
-    where, params = ["o.step = ?"], [step["fingerprint"]]
+    where, params = ["o.step = ?", also], [step["fingerprint"]]
     if wanted.action:
         check_known("action", wanted.action, ACTIONS)
-        where.append("o.action = ?")
+        where.append(f"{ACTION} = ?")
         params.append(wanted.action)
     if wanted.reason:
         _check_reason(store, [step], wanted.reason)
-        where.append("o.reason = ?")
+        where.append(f"{REASON} = ?")
         params.append(wanted.reason)
     if wanted.search:
         where.append("list_contains(?::VARCHAR[], o.example_id)")
@@ -135,7 +146,8 @@ def fates(store: Store, steps: Sequence[Row], wanted: Wanted, limit: int) -> tup
     if wanted.action or wanted.reason:
         with_it = [f.name for f in funnel(store, steps) if any(p["reason"] == wanted.reason for p in f.reasons)]
         names = with_it if wanted.reason else [step["name"] for step in steps]
-        found = [rows(store, steps, name, wanted, limit) for name in names]
+        also = "true" if wanted.reason else f"{REASON} <> '{EARLIER}'"  # a row is listed where it fell back
+        found = [_rows(store, steps, name, wanted, limit, also) for name in names]
         return sum(n for n, _ in found), [row for _, some in found for row in some][:limit]
     order = [step["fingerprint"] for step in steps]
     ids = _matching(store, steps, wanted.search)
@@ -228,12 +240,13 @@ def _view(step: Row, row: Row, earlier: dict[tuple[str, str], Example]) -> Shown
     result = outcome(row)
     came = next((earlier[up, row["example_id"]] for up in step["upstream"] if (up, row["example_id"]) in earlier), None)
     example = result.example or came
+    action, reason = counted_as(result)
     return Shown(
         step=step["name"],
         op=step["op"],
         id=result.example_id,
-        action=result.action,
-        reason=result.reason,
+        action=action,
+        reason=reason,
         transient=result.transient,
         detail=result.detail,
         scores=result.scores,
@@ -292,7 +305,7 @@ def _row_shown(store: Store, steps: Sequence[Row], example_id: str, what: str) -
     if known is None:
         return None
     answer = known.reference or ""
-    given_up = [each.before for each in seen if each.action in ("fell_back", "dropped")]
+    given_up = [each.before for each in seen if each.is_rejected]
     rejected = next((text for text in reversed(given_up) if text and text != answer), "")
     scores = {each.step: each.scores for each in seen if each.scores}
     return RowShown(example_id, known.question or "", answer, rejected, seen[-1].response or "", what, scores)

@@ -22,7 +22,21 @@ FIRST_PAGE = 250
 SPANS = 50
 """Pages whose texts are located by one query."""
 
+EARLIER = "fell_back_earlier"
+"""The reason of a row that had fallen back before it reached the step."""
+ACTION = "CASE WHEN o.action = 'kept' AND o.fell_back THEN 'fell_back' ELSE o.action END"
+REASON = f"CASE WHEN o.action = 'kept' AND o.fell_back THEN '{EARLIER}' ELSE o.reason END"
+"""`counted_as` in SQL, for a row `o` of `outcomes`."""
+
 Item = TypeVar("Item", Example, Outcome)
+
+
+def counted_as(result: Outcome) -> tuple[str, str]:
+    """Return the (action, reason) under which an outcome is counted and shown. A step stores "kept" for a row that it
+    only passed on, but a row that holds its reference again is "fell_back" to a reader, at every later step."""
+    if result.action == "kept" and result.example is not None and result.example.fell_back:
+        return "fell_back", EARLIER
+    return result.action, result.reason
 
 
 class StoredRows(Database):
@@ -197,8 +211,9 @@ class StoredRows(Database):
         return sorted(pairs, key=lambda pair: list(steps).index(pair[0]["fingerprint"]))
 
     def funnel(self, fingerprint: str) -> list[Row]:
-        """Return a step's outcome counts, as rows of action, reason, transient, n."""
-        sql = "SELECT action, reason, transient, count(*) AS n FROM outcomes WHERE step = ? GROUP BY ALL ORDER BY ALL"
+        """Return a step's outcome counts, as rows of action, reason (see `counted_as`), transient, n."""
+        sql = f"""SELECT {ACTION} AS action, {REASON} AS reason, transient, count(*) AS n
+                  FROM outcomes o WHERE step = ? GROUP BY ALL ORDER BY ALL"""
         return self.scan(sql, [fingerprint])
 
 

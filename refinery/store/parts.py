@@ -23,6 +23,7 @@ from refinery.records import Outcome, json_bytes
 from refinery.store.database import quoted
 from refinery.store.journal import KEYS, Journal, lines, noted_parts, replay
 from refinery.store.other_stores import Beside
+from refinery.store.outcomes import ACTION, REASON
 from refinery.store.store import Store
 
 TABLES = {"examples": ("body",), **KEYS, "embeddings": ("encoder", "text")}
@@ -138,7 +139,8 @@ def take(store: Store, place: Path, *, new: bool = False) -> Counter[tuple[str, 
         for table, keys in TABLES.items():
             if (file := place / f"{table}.parquet").exists():
                 store.add_file(file, table, () if new and table == "outcomes" else keys)
-        sql = f"SELECT action, reason, count(*) FROM read_parquet({quoted(place / 'outcomes.parquet')}) GROUP BY ALL"
+        rows = f"read_parquet({quoted(place / 'outcomes.parquet')})"
+        sql = f"SELECT {ACTION}, {REASON}, count(*) FROM {rows} o GROUP BY ALL"
         counts = Counter({(action, reason): n for action, reason, n in connection.execute(sql).fetchall()})
     taken = place.rename(place.with_name(place.name + UNDONE))  # so a half-deleted folder never looks like a part
     shutil.rmtree(taken)

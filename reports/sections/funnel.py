@@ -2,14 +2,13 @@
 
 from refinery.graph.row_totals import final_steps
 from refinery.records import SOURCE
+from refinery.store.outcomes import EARLIER
 from reports import numbers
 from reports.blocks import Block, Cells, Figure, Heading, Mono, Paragraph, Span, Strong, Table
 from reports.charts import rows as plots
 from reports.charts.rows import WORDS
 from reports.charts.svg import KINDS
 from reports.data import ReportData, Step
-
-EARLIER = "fell_back_earlier"
 
 
 def render(data: ReportData) -> list[Block]:
@@ -82,8 +81,8 @@ def _figure(steps: list[Step]) -> Figure:
     description = "A stacked bar for each step: rows kept, changed, fallen back to the reference answer and dropped."
     chart = plots.funnel([plots.Bar(step.name, _parts(step)) for step in steps])
     caption = (
-        "Changed: the step wrote another text. Kept: it left the text unchanged, or the row had fallen back before "
-        f"({EARLIER}). Fell back: the reference answer was put back. Dropped: the row was taken out."
+        "Changed: the step wrote another text. Kept: it left the text unchanged. Fell back: the reference answer was "
+        f"put back, by this step or one before it ({EARLIER}). Dropped: the row was taken out."
     )
     return Figure("What each step did with its rows", description, chart, _table(steps), caption)
 

@@ -10,6 +10,7 @@ from typing import Any
 from refinery.errors import UserError
 from refinery.store import costs, history
 from refinery.store.history import Shown, named
+from refinery.store.outcomes import ACTION, REASON
 from refinery.store.store import Row, Store
 from reports.blocks import clean, shorten
 
@@ -67,7 +68,7 @@ class _Scores:
     """A SQL expression for the list of scores."""
     given: list[str]
     """The query parameters of `texts` or of `rows`, which follows it in the query."""
-    rows: str = "outcomes"
+    rows: str = "outcomes o"
     """The table expression that `texts` is selected from."""
 
     @property
@@ -79,7 +80,7 @@ class _Scores:
         column, _, checkpoint = path.partition(" ")
         if column in COSTS:
             known = f"SELECT example_id, max({column}) AS known FROM costs WHERE checkpoint = ? GROUP BY example_id"
-            return cls("[known]", [checkpoint], f"outcomes LEFT JOIN ({known}) USING (example_id)")
+            return cls("[known]", [checkpoint], f"outcomes o LEFT JOIN ({known}) USING (example_id)")
         if not _PATH.fullmatch(path):
             raise UserError(f"no score has the path {path}")
         return cls("json_extract_string(scores, ?)" if "[*]" in path else "[json_extract_string(scores, ?)]", [path])
@@ -123,7 +124,8 @@ def page(store: Store, steps: Sequence[Row], wanted: Wanted) -> dict[str, Any]:
               ORDER BY value {"DESC" if wanted.down else "ASC"} NULLS LAST, position LIMIT {PAGE} OFFSET ?"""
     places = store.query(sql, [*scores.given, *params, wanted.first])
     if not places:
-        total = store.query(f"SELECT count(*) AS n FROM outcomes WHERE {where}", params)[0]["n"] if wanted.first else 0
+        sql = f"SELECT count(*) AS n FROM outcomes o WHERE {where}"
+        total = store.query(sql, params)[0]["n"] if wanted.first else 0
         return {"total": total, "first": wanted.first, "rows": []}
     at = {row["position"]: row["value"] for row in places}
     sql = """SELECT * FROM outcomes WHERE step = ? AND position BETWEEN ? AND ?
@@ -138,8 +140,8 @@ def page(store: Store, steps: Sequence[Row], wanted: Wanted) -> dict[str, Any]:
 
 def _where(step: Row, wanted: Wanted) -> tuple[str, list[Any]]:
     conditions, params = ["step = ?"], [step["fingerprint"]]
-    for column in ("action", "reason"):
-        if value := getattr(wanted, column):
+    for column, value in ((ACTION, wanted.action), (REASON, wanted.reason)):
+        if value:
             conditions.append(f"{column} = ?")
             params.append(value)
     for bound in wanted.bounds:
@@ -264,7 +266,7 @@ def row(store: Store, steps: Sequence[Row], example_id: str, at: str = "") -> di
     last = ways[-1].id
     own = [one for one in ways if one.id == last]
     here = next((one for one in own if one.step == at), own[-1])
-    given_up = here.action in ("fell_back", "dropped")
+    given_up = here.is_rejected
     refined = here.before if given_up else here.response
     made = history.made_from(store, steps, last)
     return {
@@ -287,7 +289,7 @@ def _readable(cost: Row) -> Row:
 def _plain(one: Shown) -> dict[str, Any]:
     found = asdict(one)
     texts = {name: None if found[name] is None else whole(found[name]) for name in TEXTS}
-    return {**found, **texts, "candidates": [whole(text) for text in one.candidates]}
+    return {**found, **texts, "is_rejected": one.is_rejected, "candidates": [whole(text) for text in one.candidates]}
 
 
 TEXTS = ("question", "reference", "before", "response", "detail")

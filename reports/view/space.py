@@ -13,6 +13,7 @@ from refinery.models.encoder import text_key
 from refinery.ops._vectors import cluster
 from refinery.store import costs
 from refinery.store.history import named
+from refinery.store.outcomes import ACTION, REASON
 from refinery.store.store import Row, Store
 from reports.blocks import clean, shorten
 from reports.view.rows import GLIMPSE
@@ -77,7 +78,7 @@ def _costs(store: Store, step: str) -> tuple[str, dict[str, Row]]:
 
 _WITH_VECTORS = f"""
     WITH seen AS (
-        SELECT o.example_id, o.action, o.reason, coalesce(o.body, came.body) AS body,
+        SELECT o.example_id, {ACTION} AS action, {REASON} AS reason, coalesce(o.body, came.body) AS body,
                CASE WHEN o.action IN ('fell_back', 'dropped') THEN came.response ELSE o.response END AS response
         FROM outcomes o LEFT JOIN outcomes came ON came.step = $3 AND came.example_id = o.example_id
         WHERE o.step = $1

@@ -272,7 +272,7 @@ function showRow(row) {
   const way = row.ways.map((one, place) => {
     const other = one.id !== row.ways[place - 1]?.id && one.id !== row.id;
     const changed = one.response !== null && one.response !== one.before;
-    const given = one.action === "fell_back" || one.action === "dropped" ? one.before : null;
+    const given = one.is_rejected ? one.before : null;
     const button = make("button", { type: "button", onclick: () => go({ step: one.step, action: "", reason: "", bounds: "", order: "", down: "" }) }, dot(one.action), make("b", {}, one.step), ` ${plain(one.action)}${one.reason === "ok" ? "" : `: ${plain(one.reason)}`}`);
     button.toggleAttribute("aria-current", one === here);
     return make("li", {},

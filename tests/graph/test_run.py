@@ -140,8 +140,8 @@ def test_every_row_gets_one_outcome_in_every_step(project):
     assert {name: result.rows for name, result in results.items()} == dict.fromkeys(results, 20)
     assert results["rewritten"].counts == {("changed", "ok"): 20}
     assert results["close"].counts == {("kept", "ok"): 16, ("fell_back", "below_threshold"): 4}
-    assert results["agrees"].counts == {("kept", "ok"): 16, ("kept", "fell_back_earlier"): 4}
-    assert results["fused"].counts == {("changed", "ok"): 16, ("kept", "fell_back_earlier"): 4}
+    assert results["agrees"].counts == {("kept", "ok"): 16, ("fell_back", "fell_back_earlier"): 4}
+    assert results["fused"].counts == {("changed", "ok"): 16, ("fell_back", "fell_back_earlier"): 4}
     assert results["fused"].count("changed") == 16 and results["fused"].ran == 20
     assert kinds(asked) == {"rewrite": 20, "fuse": 32}, "a row that fell back is not fused"
     assert results["rewritten"].usage.sent == 20 and results["rewritten"].usage.completion_tokens == 60

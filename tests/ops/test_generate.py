@@ -154,7 +154,7 @@ graph:
         results = run_graph(spec, store)
     assert results["topics"].counts == {
         ("kept", "ok"): 1,
-        ("kept", "fell_back_earlier"): 1,
+        ("fell_back", "fell_back_earlier"): 1,
         ("fell_back", "cut_off"): 1,
     }
     assert results["part"].counts == {("kept", "ok"): 3}
