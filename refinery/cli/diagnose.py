@@ -13,20 +13,22 @@ from rich.padding import Padding
 from rich.text import Text
 
 from refinery import old_names
-from refinery.cli.diagnose_headline import headline_pair, show_headline
+from refinery.cli.diagnose_headline import headline_pair, show_headline, show_points
 from refinery.cli.interrupt import interruptible
-from refinery.cli.options import Json, Overrides, SpecOrStore
-from refinery.cli.printing import add, console, fields, print_json, step_names
+from refinery.cli.options import Json, Overrides, Point, SpecOrStore
+from refinery.cli.printing import add, console, fields, print_json
 from refinery.cli.printing import table as columns
 from refinery.cli.progress import Display
 from refinery.diagnostics import REFINED_ONLY, TITLES, all_families, meaning, to_read
+from refinery.diagnostics._rows import RowMeasures
 from refinery.errors import UserError
+from refinery.graph.points import PointSteps, choose_point, have_same_rows, read_points
 from refinery.pipeline import stored_spec
 from refinery.pipeline.diagnose import Diagnosis, Measured
-from refinery.store import history as looking
 from refinery.store.store import Store
 from reports import numbers as table
 from reports.data import Swept
+from reports.versions import StepVersion, compare_points, find_last_step, measure_versions
 
 if TYPE_CHECKING:  # needs scipy
     from refinery.pipeline.attribute import Attribution
@@ -56,8 +58,16 @@ def diagnose(
     full: Annotated[bool, typer.Option("--full", help="Show every measure, of every pair of steps.")] = False,
     set_: Overrides = [],  # noqa: B006
     json: Json = False,
+    point: Point = "",
 ) -> None:
-    work = diagnosis(spec, set_)
+    store, loaded = stored_spec.opened(spec, set_)
+    points = read_points(store, loaded, point)
+    if not (steps or sweep or model or full or have_same_rows(points)):
+        return _compare_points(store, points, json)
+    chosen = choose_point(points)
+    if chosen.title and len(points) == 1 and not json:
+        console().print(chosen.title, style="bold", soft_wrap=True)
+    work = _diagnosis_at(store, chosen)
     if sweep:
         swept, notes = work.sweep(sweep, steps)
         return print_json([each.plain() for each in swept]) if json else show_sweep(swept, notes)
@@ -70,11 +80,26 @@ def diagnose(
     return print_json([each.plain() for each in found]) if json else show(found)
 
 
-def diagnosis(path: Path, overrides: Sequence[str] = ()) -> Diagnosis:
+def _compare_points(store: Store, points: Sequence[PointSteps], json: bool) -> None:
+    name, notes = find_last_step(points), []
+
+    def measure(versions: list[StepVersion]) -> list[RowMeasures]:
+        measured, missing = measure_versions(versions)
+        notes.extend(missing)
+        return measured
+
+    compared = compare_points(store, points, name, measure)
+    return print_json(compared) if json else show_points(name, compared, notes)
+
+
+def diagnosis(path: Path, overrides: Sequence[str] = (), point: str = "") -> Diagnosis:
     """Open a diagnosis, which saves its measures in the store. Raises UserError if there is no store yet."""
     reader, spec = stored_spec.opened(path, overrides)
-    steps = {row["name"]: row for row in looking.latest(reader, step_names(spec))}
-    return Diagnosis(Store(reader.path), spec, steps)
+    return _diagnosis_at(reader, choose_point(read_points(reader, spec, point)))
+
+
+def _diagnosis_at(reader: Store, point: PointSteps) -> Diagnosis:
+    return Diagnosis(Store(reader.path), point.spec, {row["name"]: row for row in point.steps})
 
 
 def show(found: Sequence[Measured]) -> None:

@@ -1,4 +1,5 @@
-"""The default output of `refinery diagnose`: the most important measures, bad ones first.
+"""The default output of `refinery diagnose`: the most important measures, bad ones first; for a matrix, a table of its
+points.
 
 A measure is bad if its whole 95% interval lies on the wrong side of a bound, good if it lies on the right side, and
 otherwise open. The bounds are conventions, loose enough that a bad measure is worth reading rows for.
@@ -13,11 +14,12 @@ from rich.console import Console
 from rich.text import Text
 
 from refinery import old_names
-from refinery.cli.printing import console
+from refinery.cli.printing import console, print_wide_table
 from refinery.diagnostics import REFINED_ONLY, meaning
 from refinery.pipeline.diagnose import RAW, Measured
 from refinery.store.store import Row
 from reports import numbers as table
+from reports.versions import MEASURED, PointMeasures, tabulate_points
 
 WIDTH = 80
 VALUE, COUNT = 24, 8
@@ -145,6 +147,26 @@ def show_headline(found: Measured, others: Sequence[tuple[str, str]]) -> None:
     if not seen:
         out.print("no rows to measure" if not found.pairs else "nothing could be measured")
     _foot(out, found, others)
+
+
+def show_points(step: str, points: Sequence[PointMeasures], notes: Sequence[str] = ()) -> None:
+    """Print the table that compares the points of a matrix."""
+    out = console()
+    out.print(Text(f"{step} at {len(points)} points of the matrix", style="bold"))
+    print_measures(out, tabulate_points(points), labels=2)
+    for line in (MEASURED, *(f"note: {note}" for note in notes), "--point N shows one point."):
+        out.print(Text(line, style="dim"))
+
+
+def print_measures(out: Console, lines: Sequence[Sequence[str]], labels: int) -> None:
+    """Print titles and lines, in which each value after the labels is followed by its n. The two stay together when a
+    narrow terminal splits the table."""
+    joined = [list(line[:labels]) for line in lines]
+    for column in range(labels, len(lines[0]), 2):
+        width = max(len(line[column + 1]) for line in lines)
+        for cells, line in zip(joined, lines, strict=True):
+            cells.append(f"{line[column]}  {line[column + 1]:>{width}}")
+    print_wide_table(out, joined[0], joined[1:], labels)
 
 
 def _seen(found: Measured) -> Iterator[tuple[Bounds, Row, State]]:

@@ -8,18 +8,18 @@ from typing import Annotated
 import typer
 
 from refinery import old_names
-from refinery.cli.options import Overrides, SpecOrStore
-from refinery.cli.printing import step_names
+from refinery.cli.options import Overrides, Point, SpecOrStore
+from refinery.cli.printing import echo, step_names
 from refinery.data import export as exporting
 from refinery.data.export import SPLITS
 from refinery.errors import UserError, check_known, did_you_mean
+from refinery.graph.points import PointSteps, choose_point, read_points
 from refinery.ops.pairs import noting, pairs_of
 from refinery.params import added_later
 from refinery.pipeline.stored_spec import opened
 from refinery.spec.additions import OPS
 from refinery.spec.plugins import find_plugins
 from refinery.spec.spec import Spec
-from refinery.store import history as looking
 from refinery.store.store import Row, Store
 
 
@@ -49,6 +49,7 @@ def export_command(
     columns: Annotated[
         str, typer.Option("--columns", help="Write only these comma-separated columns, such as: messages.")
     ] = "",
+    point: Point = "",
 ) -> None:
     kind = _format(format_, to)
     splits = _splits(split or ("all" if kind == "hf" else "train"))
@@ -57,8 +58,10 @@ def export_command(
     if min_difference and not pairs:
         raise UserError("export: --min-difference needs --pairs")
     store, loaded = opened(spec, set_)
-    row = _step(store, loaded, step)
-    called = {each["fingerprint"]: each["name"] for each in looking.latest(store, step_names(loaded))}
+    points = read_points(store, loaded, point)
+    chosen = choose_point(points, step)
+    row = _step(store, chosen, step)
+    called = {each["fingerprint"]: each["name"] for each in chosen.steps}
     info = exporting.about(store, row["fingerprint"], {**called, row["fingerprint"]: step})
     without: dict[str, str] = {}
     if pairs:
@@ -67,8 +70,8 @@ def export_command(
         rows = (outcome for _, outcome in store.stream(row["fingerprint"]))
     info, names = replace(info, license=license_ or None), columns.replace(",", " ").split()
     counts = exporting.export(rows, to, kind, info, splits, pairs=pairs, columns=names)
-    what = "pairs" if pairs else "rows"
-    typer.echo(f"wrote {', '.join(f'{n:,} {name}' for name, n in counts.items())} {what} to {to}")
+    what, at = "pairs" if pairs else "rows", f" ({chosen.title})" if chosen.title and len(points) == 1 else ""
+    echo(f"wrote {', '.join(f'{n:,} {name}' for name, n in counts.items())} {what} to {to}{at}")
     ops = {each.op for each in loaded.graph.values()} if loaded else set()
     from_plugins = any(plugin.name in ops for plugin in find_plugins(OPS))
     if from_plugins and not (names or pairs):  # what our own steps mask is removed from these columns too
@@ -100,9 +103,9 @@ def _splits(given: str) -> tuple[str, ...]:
     return SPLITS if given == "all" else (given,)
 
 
-def _step(store: Store, spec: Spec | None, name: str) -> Row:
+def _step(store: Store, point: PointSteps, name: str) -> Row:
     """Return the newest step of that name. Raises UserError if it is unfinished or out of date with the spec."""
-    steps = {row["name"]: row for row in looking.latest(store, step_names(spec))}
+    spec, steps = point.spec, {row["name"]: row for row in point.steps}
     if spec is not None and name not in step_names(spec):
         raise UserError(f'export: the spec has no step "{name}"{did_you_mean(name, step_names(spec))}')
     if name not in steps:

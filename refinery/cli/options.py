@@ -20,6 +20,9 @@ SpecPath = Annotated[Path, typer.Argument(help="The YAML spec.", show_default=Fa
 SpecOrStore = Annotated[Path, typer.Argument(help="The YAML spec, or a .duckdb store.", show_default=False)]
 Overrides = Annotated[list[str], typer.Option("--set", help="Override one key: --set train.seeds=[0,1]. Repeatable.")]
 OverridesOfAll = Annotated[list[str], typer.Option("--set", help="Override one key of every spec. Repeatable.")]
+Point = Annotated[
+    str, typer.Option("--point", help="A point of the spec's matrix: its number, or values such as min_cosine=0.8.")
+]
 Processes = Annotated[
     int | None,
     typer.Option("--processes", min=1, help="Number of training processes. Default: one per GPU."),

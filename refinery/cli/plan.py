@@ -5,7 +5,7 @@ from collections import Counter
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import asdict, replace
 from pathlib import Path
-from typing import Annotated, Any
+from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 from rich.console import Console
@@ -14,15 +14,17 @@ from rich.table import Table
 from rich.text import Text
 
 from refinery import old_names
-from refinery.cli.options import Json, Overrides, SpecPath
-from refinery.cli.printing import add, console, echo, number, print_json, table
-from refinery.errors import UserError
+from refinery.cli.options import Json, Overrides, Point, SpecPath
+from refinery.cli.printing import add, console, echo, fields, number, print_json, table
+from refinery.errors import UserError, check_known
+from refinery.graph.points import match_points, points_of
+from refinery.graph.row_totals import final_steps
 from refinery.graph.steps import source_fingerprints, stands
 from refinery.models.local.devices import default_device, describe_device, format_bytes
 from refinery.pipeline.progress import tokens
 from refinery.pipeline.stored_spec import stored_spec
 from refinery.plan.batch_rounds import count_rounds, describe_rounds
-from refinery.plan.changes import Change, Difference, Effect, difference, rows_of
+from refinery.plan.changes import Change, Difference, Effect, difference, list_changes, rows_of
 from refinery.plan.cost import Estimate, estimate
 from refinery.plan.doctor import Finding, checkup
 from refinery.plan.doctor_devices import find_unusable_gpu
@@ -35,8 +37,12 @@ from refinery.spec.problems import SpecErrors
 from refinery.spec.spec import Spec, trainings
 from refinery.store import history as looking
 from refinery.store.batches import OpenBatches
+from refinery.store.graphs import list_versions
 from refinery.store.store import Row, Store, looked_at
 from refinery.versions import needed_by, versions
+
+if TYPE_CHECKING:  # loads the measures, which a plan does not need
+    from reports.versions import RowsCompared, StepVersion
 
 STATES = {"stands": "up to date"}
 """Words for people; JSON keeps the released values."""
@@ -165,26 +171,103 @@ def diff(
         list[str], typer.Option("--set", help="Override one key of the new spec (of the only one). May be given again.")
     ] = [],  # noqa: B006
     json: Json = False,
+    step: Annotated[str, typer.Option("--step", help="The step whose rows are compared. Default: the last.")] = "",
+    rows: Annotated[int, typer.Option("--rows", "-n", min=0, help="How many rows that differ are shown.")] = 3,
+    against: Annotated[
+        int | None, typer.Option("--against", help="Compare the rows with this version. Default: the one before.")
+    ] = None,
+    point: Point = "",
 ) -> None:
     """Reads any source that is not in the store yet."""
-    after = load_spec(new or old, set_)
-    if new is None:
-        before, rows = _last_run(after)
-        unfinished = [name for name, row in rows.items() if row["status"] != "complete"]
-        title = f"{old} against the last run"
-    else:
-        before, unfinished = load_spec(old), []
-        with looked_at(before.store_path) as store:
-            rows = rows_of(before, source_fingerprints(before, store))
-        title = f"{old} -> {new}"
+    whole = load_spec(new or old, set_)
+    former = load_spec(old) if new else _last_spec(whole)
+    chosen = match_points(points_of(whole), point, set_)[0]
+    after = whole.points[chosen.number - 1].spec
+    before = next((each for each in former.points if each.id == chosen.id), former.points[0]).spec
+    with looked_at(former.store_path if new else whole.store_path) as store:
+        known = rows_of(before, source_fingerprints(before, store)) if new else _last_steps(store, before)
+    unfinished = [] if new else [name for name, row in known.items() if row["status"] != "complete"]
     with looked_at(after.store_path) as store:
         sources = source_fingerprints(after, store)
-        found = difference(before, after, rows, sources)
-        made = [n for n, row in rows_of(after, sources).items() if new is None and stands(store, row["fingerprint"])]
-    found = replace(found, steps=[_as_stored(each, made, unfinished) for each in found.steps])
+        found = difference(before, after, known, sources)
+        coming = rows_of(after, sources)
+        made = [name for name, row in coming.items() if new is None and stands(store, row["fingerprint"])]
+    effects = [_as_stored(each, made, unfinished) for each in found.steps]
+    found = replace(found, changes=list_changes(former.public(), whole.public()), steps=effects)
+    title = f"{old} -> {new}" if new else f"{old} against the last run"
+    title += f", at point {chosen.number} of {len(whole.points)}: {chosen.label}" if chosen.id else ""
+    check_known("step", step or SOURCE, [SOURCE, *coming])
+    name = step or next(reversed(final_steps(after) or list(coming)), SOURCE)
+    now = _find_version("new", after.store_path, coming, name)
+    then = _find_version("old", (before if new else after).store_path, known, name)
+    versions = _pair_versions(then, now, chosen.id, against, is_alone=new is None)
     if json:
-        return print_json(found)
+        return print_json(asdict(found) | ({"rows": asdict(_compare_rows(*versions, rows))} if versions else {}))
     _print_diff(found, title)
+    if versions:
+        _print_rows(_compare_rows(*versions, rows), with_edits=not found.changes or against is not None)
+    elif then and not now:
+        console().print(f"Once {name} has run, this command also compares its old and new rows.", style="dim")
+
+
+def _find_version(label: str, path: Path, steps: Mapping[str, Row], name: str) -> "StepVersion | None":
+    """Return the named one of these steps, if the store has it complete."""
+    from reports.versions import StepVersion
+
+    if not path.exists():
+        return None
+    store = Store(path, read_only=True)
+    stored = [{**row, "name": each} for each, step in steps.items() if (row := store.step(step["fingerprint"]))]
+    is_complete = any(row["name"] == name and row["status"] == "complete" for row in stored)
+    return StepVersion(label, store, stored, name) if is_complete else None
+
+
+def _pair_versions(
+    then: "StepVersion | None", now: "StepVersion | None", point: str, against: int | None, *, is_alone: bool
+) -> "tuple[StepVersion, StepVersion] | None":
+    """Choose the rows to compare: those of the two sides if they differ; for one spec that has not changed since its
+    last run, those before and after its last edit."""
+    from reports.versions import find_step_version, list_step_versions
+
+    if now is None:
+        if against is not None:
+            raise UserError(f"--against {against}: the spec's own rows are not made yet; `refinery run` makes them")
+        return None
+    stored = list_step_versions(now.store, point, now.name) if is_alone or against is not None else []
+    fingerprint = now.step["fingerprint"]
+    now = next((replace(now, label=each.label) for each in stored if each.step["fingerprint"] == fingerprint), now)
+    if against is not None:
+        return find_step_version(now.store, point, now.name, against), now
+    sides = stored if is_alone and stored else [then] if then else []
+    return next(((each, now) for each in sides if each.step["fingerprint"] != fingerprint), None)
+
+
+def _compare_rows(old: "StepVersion", new: "StepVersion", rows: int) -> "RowsCompared":
+    from reports.versions import compare_rows
+
+    return compare_rows(old, new, rows)
+
+
+def _print_rows(found: "RowsCompared", *, with_edits: bool) -> None:
+    from refinery.cli.diagnose_headline import print_measures
+    from reports import versions
+
+    out = console()
+    out.print(Text(f"\nrows of {found.step}: {found.old} -> {found.new}", style="bold"))
+    for change in found.edits if with_edits else ():
+        _print_change(out.print, change)
+    out.print()
+    print_measures(out, versions.tabulate_change(found.measures, [found.old, found.new]), labels=1)
+    for line in (f"{versions.MEASURED} {versions.PAIRED}", *(f"note: {note}" for note in found.notes)):
+        out.print(line, style="dim")
+    out.print(f"\n{versions.word_kinds(found.counts)}")
+    for row in found.shown:
+        texts: list[tuple[str, str | None]] = [("question", row.question), ("reference", row.reference)]
+        for label, side in ((found.old, row.old), (found.new, row.new)):
+            texts.append((label, versions.word_result(side)))
+            texts.append(("  rejected", side.rejected if side else None))
+        out.print(Text(f"\n{row.id}", style="bold"))
+        out.print(fields(texts))
 
 
 def _as_stored(effect: Effect, made: Collection[str], unfinished: Collection[str]) -> Effect:
@@ -197,15 +280,21 @@ def _as_stored(effect: Effect, made: Collection[str], unfinished: Collection[str
     return effect
 
 
-def _last_run(spec: Spec) -> tuple[Spec, dict[str, Row]]:
-    """The spec of the newest run, and its steps by name as the store has them."""
+def _last_spec(spec: Spec) -> Spec:
+    """The spec of the newest run."""
     store = Store(spec.store_path, read_only=True)
     run = next(
         iter(store.query("SELECT name, spec FROM runs WHERE name = ? ORDER BY started_at DESC", [spec.name])), None
     )
     if run is None:
         raise UserError(f"{store.path} holds no run of {spec.name} yet")
-    return stored_spec(run), {step["name"]: step for step in looking.latest(store)}
+    return stored_spec(run)
+
+
+def _last_steps(store: Store, spec: Spec) -> dict[str, Row]:
+    """The steps of the spec's point by name, as they last ran."""
+    versions = list_versions(store, spec.point.id) if spec.point.id else []
+    return {step["name"]: step for step in (versions[0].steps if versions else looking.latest(store))}
 
 
 def _print_diff(found: Difference, title: str) -> None:

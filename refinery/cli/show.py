@@ -13,10 +13,11 @@ from rich.text import Text
 
 from refinery import old_names
 from refinery.cli.interrupt import ending_with, prompt_exit
-from refinery.cli.options import Json, Overrides, OverridesOfAll, SpecOrStore, SpecPath
-from refinery.cli.printing import add, console, fields, funnel_table, number, print_json, score_words, step_names, table
+from refinery.cli.options import Json, Overrides, OverridesOfAll, Point, SpecOrStore, SpecPath
+from refinery.cli.printing import add, console, fields, funnel_table, number, print_json, score_words, table
 from refinery.cli.progress import Display
 from refinery.errors import UserError
+from refinery.graph.points import PointSteps, choose_point, have_same_rows, read_points
 from refinery.graph.row_totals import fates
 from refinery.pipeline.progress import tokens
 from refinery.pipeline.stored_spec import opened
@@ -25,7 +26,7 @@ from refinery.spec.load import load_spec
 from refinery.store import costs, items
 from refinery.store import history as looking
 from refinery.store.history import Funnel, Shown, Wanted
-from refinery.store.store import Row
+from refinery.store.store import Row, Store
 
 
 def show_command(
@@ -43,13 +44,14 @@ def show_command(
     row: Annotated[str, typer.Option("--row", help="One row's whole history, by id (a prefix will do).")] = "",
     set_: Overrides = [],  # noqa: B006
     json: Json = False,
+    point: Point = "",
 ) -> None:
     if dropped and action not in ("", "dropped"):
         raise UserError(f"--dropped and --action {action} select different rows")
     wanted = Wanted("dropped" if dropped else action, reason, search)
     store, loaded = opened(spec, set_)
-    steps = looking.latest(store, step_names(loaded))
-    if step and all(step != each["name"] for each in steps) and items.has_items(store, step):
+    points = read_points(store, loaded, point)
+    if step and not any(each.fingerprints(step) for each in points) and items.has_items(store, step):
         from refinery.pipeline.compare import Place  # loads the statistics, which rows do not need
 
         if row or wanted != Wanted(search=search):
@@ -59,8 +61,14 @@ def show_command(
         if json:
             return print_json({"benchmark": step, "total": total, "items": [asdict(each) for each in answered]})
         return _print_items(answered, total)
+    if not (step or row or wanted != Wanted() or have_same_rows(points)):
+        return _show_points(store, points, json)
+    chosen = choose_point(points, "" if row else step)
+    steps, loaded = chosen.steps, chosen.spec
     if not steps:
         raise UserError(f"{store.path} holds no step yet: `refinery run` makes them")
+    if chosen.title and len(points) == 1 and not json:
+        console().print(chosen.title, style="bold", soft_wrap=True)
     if row:
         ways = looking.history(store, steps, row)
         made = looking.made_from(store, steps, ways[-1].id)
@@ -84,6 +92,18 @@ def show_command(
     print_funnel(out, funnel)
     for each in fates(store, loaded, steps) if loaded else []:
         out.print(f"\n{each.step}: {each.words()}", markup=False)
+
+
+def _show_points(store: Store, points: Sequence[PointSteps], json: bool) -> None:
+    if json:
+        funnels = [(each.point, step) for each in points for step in looking.funnel(store, each.steps)]
+        steps = [{**asdict(step), "rows": step.rows, "point": point.number} for point, step in funnels]
+        return print_json({"store": str(store.path), "points": [each.point for each in points], "steps": steps})
+    from refinery.cli.diagnose_headline import show_points  # loads the measures, which rows do not need
+    from reports.versions import compare_points, find_last_step
+
+    name = find_last_step(points)
+    show_points(name, compare_points(store, points, name, lambda versions: [each.measure(None) for each in versions]))
 
 
 def print_funnel(out: Console, funnel: list[Funnel]) -> None:
@@ -188,11 +208,12 @@ def view(
     port: Annotated[int, typer.Option("--port", min=0, max=65535, help="Port to listen on; 0 picks a free one.")] = 0,
     browser: Annotated[bool, typer.Option("--browser/--no-browser", help="Open the page.")] = True,
     set_: OverridesOfAll = [],  # noqa: B006
+    point: Point = "",
 ) -> None:
     from refinery.pipeline.view import seen  # item comparison and maps, which printing does not need
     from reports.view.server import Views
 
-    views = Views([seen(path, set_) for path in specs], port)
+    views = Views([seen(path, set_, point) for path in specs], port)
     typer.echo(f"{views.address}\nreachable from this machine only; Ctrl-C ends")
     views.serve(browser=browser)
     typer.echo()

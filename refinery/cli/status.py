@@ -10,13 +10,14 @@ import typer
 from rich.console import Console
 
 from refinery import old_names
-from refinery.cli.options import Json, Overrides, SpecOrStore
+from refinery.cli.options import Json, Overrides, Point, SpecOrStore
 from refinery.cli.printing import add, console, funnel_table, moment, print_json, since, step_names, table
 from refinery.errors import UserError
+from refinery.graph.points import have_same_rows, read_points
 from refinery.graph.row_totals import fates
 from refinery.pipeline.stored_spec import opened
 from refinery.store.batches import BatchRecord, OpenBatches
-from refinery.store.history import latest
+from refinery.store.history import Funnel, funnel
 from refinery.store.runs import Status, runs_of, status_of, stores
 from refinery.store.store import Row, Store
 
@@ -24,16 +25,27 @@ COLUMNS = 4
 """Checkpoints side by side, so that a table of scores fits 80 columns."""
 
 
-def status_command(spec: SpecOrStore, set_: Overrides = [], json: Json = False) -> None:  # noqa: B006
+def status_command(spec: SpecOrStore, set_: Overrides = [], json: Json = False, point: Point = "") -> None:  # noqa: B006
     store, loaded = opened(spec, set_)
-    names = step_names(loaded)
-    found = status_of(store, names)
-    data = fates(store, loaded, latest(store, names)) if loaded else []
+    points = read_points(store, loaded, point)
+    is_labelled = bool(point) or not have_same_rows(points)
+    parts = [
+        (each, funnel(store, each.steps), fates(store, each.spec, each.steps) if each.spec else [])
+        for each in (points if is_labelled else points[:1])
+    ]
+    found = status_of(store, step_names(loaded))
     batches = OpenBatches(store.path).read_records()
     if json:
         steps = [
             {"name": s.name, "op": s.op, "status": s.status, "rows": s.rows, **s.actions, "to_retry": s.retry}
-            for s in found.steps
+            | ({"point": each.point.number} if is_labelled else {})
+            for each, counted, _ in parts
+            for s in counted
+        ]
+        data = [
+            asdict(fate) | ({"point": each.point.number} if is_labelled else {})
+            for each, _, totals in parts
+            for fate in totals
         ]
         about = {"store": found.store, "bytes": found.bytes, "run": found.run, "running": found.running}
         about |= {"batches": [asdict(record) for record in batches]} if batches else {}
@@ -42,17 +54,18 @@ def status_command(spec: SpecOrStore, set_: Overrides = [], json: Json = False) 
         )
     out = console()
     _head(out, found)
-    _steps(out, found)
+    for each, counted, totals in parts:
+        _steps(out, counted, each.title if is_labelled else "", is_running=bool(found.running))
+        for fate in totals:
+            out.print(f"{fate.step}: {fate.words()}", markup=False)
     _batches(out, batches)
-    for each in data:
-        out.print(f"{each.step}: {each.words()}", markup=False)
     _models(out, found, {*{(each.checkpoint, each.benchmark): each.fingerprint for each in store.scores()}.values()})
     if found.running:
         return
     command = loaded.command if loaded else "refinery {} SPEC".format
     if found.run and found.run["status"] in ("killed", "interrupted", "failed"):
         out.print(f"\n`{command('run')}` goes on where it stopped", markup=False)
-    elif waiting := sum(step.retry for step in found.steps):
+    elif waiting := sum({step.fingerprint: step.retry for _, counted, _ in parts for step in counted}.values()):
         again = f"`{command('retry')}` retries them"
         out.print(f"\n{waiting:,} rows failed for a reason that may pass: {again}", markup=False)
 
@@ -69,12 +82,15 @@ def _head(out: Console, found: Status) -> None:
     out.print(f"store {_near(Path(found.store))} ({found.bytes / 1e6:.1f} MB)", soft_wrap=True)
 
 
-def _steps(out: Console, found: Status) -> None:
-    if not found.steps:
+def _steps(out: Console, steps: list[Funnel], title: str, *, is_running: bool) -> None:
+    if title:
+        out.print(f"\n{title}{'' if steps else ' has not run'}", style="bold", soft_wrap=True)
+    if not steps:
         return
-    states = [each.status if each.status == "complete" or found.running else "unfinished" for each in found.steps]
-    out.print()
-    out.print(funnel_table(found.steps, states))
+    states = [each.status if each.status == "complete" or is_running else "unfinished" for each in steps]
+    if not title:
+        out.print()
+    out.print(funnel_table(steps, states))
 
 
 def _batches(out: Console, batches: list[BatchRecord]) -> None:

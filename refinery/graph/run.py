@@ -27,6 +27,7 @@ from refinery.models.vllm import share_gpus
 from refinery.ops._context import Provider
 from refinery.records import SOURCE, digest
 from refinery.spec.spec import Spec
+from refinery.store.graphs import record_graph
 from refinery.store.journal import Journal
 from refinery.store.parts import take_left
 from refinery.store.store import Store
@@ -51,6 +52,7 @@ def run_graph(
     writes: bool = True,
     known: Resolved | None = None,
     cluster: Cluster | None = None,
+    point: str | None = None,
 ) -> dict[str, StepResult]:
     """Bring every step of the graph up to date; return the results by step name, sources first. Each result has its
     fingerprint, so callers need not resolve the spec again.
@@ -58,7 +60,8 @@ def run_graph(
     `known`: what this run has already resolved; its sources are not read again. With `run_id`, the caller holds the
     store's lock and finishes the run; without it, the graph is recorded as its own run. `provider` replaces the spec's
     models and encoders (models/services.py) and is not closed. Without `writes` (a preview), steps that write files
-    only pass their rows through, and all sources are stored first. `cluster` runs the row steps.
+    only pass their rows through, and all sources are stored first. `cluster` runs the row steps. With `point`, the id
+    of a point of the matrix, the graph is recorded as its newest version; a part of a graph is run without.
 
     Rows with a transient failure (an overloaded server) are retried, and later steps redo them. Raises UserError if the
     run cannot continue (no server at the address, too many failed rows). The answers so far are kept, also after
@@ -78,6 +81,8 @@ def run_graph(
                 cluster.check({name: spec.models[name] for step in there for name in step.models})
             models = located(spec, found)
             models = models if cluster else share_gpus(models, [step.models for step in steps])
+            if point is not None:
+                record_graph(store, point, found)
             async with _services(models, store, journal, identities, provider) as services:
                 for index, step in enumerate(steps):
                     if isinstance(services, Services) and not provider and not cluster:

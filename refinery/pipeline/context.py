@@ -62,8 +62,9 @@ class RunContext:
         found = (outcome.example for _, outcome in self.store.stream(fingerprint, split=split))
         return [example for example in found if example is not None]
 
-    def run_graph(self, spec: Spec) -> dict[str, StepResult]:
-        """Run the spec's graph, and name the device of each model that answers in this process."""
+    def run_graph(self, spec: Spec, *, is_whole: bool = False) -> dict[str, StepResult]:
+        """Run the spec's graph, and name the device of each model that answers in this process. `is_whole`: it is not
+        a part of the user's graph, and becomes the current version of its point."""
         named: set[str] = set()
 
         def report(step: StepProgress) -> None:
@@ -73,8 +74,10 @@ class RunContext:
             self.progress.step(step)
 
         try:
-            known = self.known.get(spec.point.id)
-            return run_graph(spec, self.store, run_id=self.id, progress=report, known=known, cluster=self.cluster)
+            known, point = self.known.get(spec.point.id), spec.point.id if is_whole else None
+            return run_graph(
+                spec, self.store, run_id=self.id, progress=report, known=known, cluster=self.cluster, point=point
+            )
         except Exception as error:
             if not is_out_of_memory(error):
                 raise

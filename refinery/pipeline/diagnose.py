@@ -176,10 +176,10 @@ class Diagnosis:
         return found, missing
 
     def _encoder(self) -> Any:
-        from refinery.models.encoder import DEFAULT, Encoder, StoredEncoder
+        from refinery.models.encoder import Encoder, StoredEncoder
+        from reports.versions import name_encoder
 
-        named = (step["params"]["encoder"] for step in self.steps.values() if "encoder" in step["params"])
-        return StoredEncoder(Encoder(next(named, DEFAULT)), self.store)
+        return StoredEncoder(Encoder(name_encoder(list(self.steps.values()))), self.store)
 
     def _tokenizer(self) -> Any:
         from refinery.models import folder

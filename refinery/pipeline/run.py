@@ -11,6 +11,7 @@ from refinery.data.notes import named_in, unused
 from refinery.errors import UserError, check_known, together
 from refinery.graph import output
 from refinery.graph.cluster import connected
+from refinery.graph.points import record_points
 from refinery.graph.row_totals import fates
 from refinery.graph.run import StepResult
 from refinery.graph.steps import Resolved
@@ -149,11 +150,12 @@ def refine(spec: Spec, run: RunContext) -> list[str]:
     for note in spec_notes(spec):
         run.progress.note(f"note: {note}")
     run.progress.doing = "reading the sources"
+    record_points(run.store, spec)
     for point in spec.points:
         with run.apart(point, "refine", failed):
             bucket = output.opened(point.spec.output, run.store) if point.spec.output else None
             train_rewriters(point.spec, run)
-            results = run.run_graph(point.spec)
+            results = run.run_graph(point.spec, is_whole=True)
             run.known[point.id] = Resolved({name: each.fingerprint for name, each in results.items()}, [])
             lines = [_told(result, point.spec) for result in results.values()]
             lines += [*_edited(results.values(), run.store), *_unused(results.values(), point.spec, run)]

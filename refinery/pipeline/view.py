@@ -11,7 +11,7 @@ from refinery.store.store import Store
 from reports.view.server import Run, Views
 
 
-def seen(what: Store | Spec | Path | str, overrides: Sequence[str] = ()) -> Run:
+def seen(what: Store | Spec | Path | str, overrides: Sequence[str] = (), point: str = "") -> Run:
     """Open a store, a spec, or a path as `refinery show` takes it. Raises UserError if there is no store yet."""
     if isinstance(what, Store):
         store, spec = what, None
@@ -21,7 +21,9 @@ def seen(what: Store | Spec | Path | str, overrides: Sequence[str] = ()) -> Run:
         store, spec = opened(Path(what), overrides)
     path = store.path
     name = spec.name if spec else path.parent.name if path.stem == "refinery" else path.stem
-    return Run(name, Store(path, read_only=True), spec)
+    run = Run(name, Store(path, read_only=True), spec, point)
+    run.read_points()  # refuses a wrong `point` now
+    return run
 
 
 class Page:

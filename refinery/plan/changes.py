@@ -57,13 +57,17 @@ class Difference:
     methods: list[Effect]
 
 
+def list_changes(old: Mapping[str, Any], new: Mapping[str, Any]) -> list[Change]:
+    return [
+        Change(key, "added" if then is None else "removed" if now is None else "changed", then, now)
+        for key, then, now in differences(old, new)
+    ]
+
+
 def difference(old: Spec, new: Spec, before: Mapping[str, Row], sources: Mapping[str, str]) -> Difference:
     """Compare two specs. `before`: the old spec's steps and sources by name, from the store or `rows_of`. `sources`:
     the fingerprints of the new spec's sources. An added or removed step, model or method is a single change."""
-    changes = [
-        Change(key, "added" if then is None else "removed" if now is None else "changed", then, now)
-        for key, then, now in differences(old.public(), new.public())
-    ]
+    changes = list_changes(old.public(), new.public())
     steps = resolve(new, sources)
     after = {**sources, **{step.name: step.fingerprint for step in steps}}
     called: dict[str, list[str]] = {}

@@ -43,9 +43,15 @@ class Funnel:
 
 
 def latest(store: Store, names: Iterable[str] = ()) -> list[Row]:
-    """Return the last run's step for each name, in dependency order; only those in `names`, if given."""
+    """Return the last run's step for each name, in dependency order; only those in `names`, if given. Of a matrix that
+    is its last point: refinery/graph/points.py tells them apart."""
     wanted = set(names)
-    waiting = [row for row in store.last_steps() if not wanted or row["name"] in wanted]
+    return in_order(row for row in store.last_steps() if not wanted or row["name"] in wanted)
+
+
+def in_order(steps: Iterable[Row]) -> list[Row]:
+    """Sort steps so that each comes after those that it reads, and otherwise as given."""
+    waiting = list(steps)
     there = {row["fingerprint"] for row in waiting}
     done: list[Row] = []
     while waiting:

@@ -109,8 +109,8 @@ class StoredRows(Database):
     def outcomes(self, fingerprint: str) -> list[Outcome]:
         """Return a step's outcomes in order, dropped rows included. Accepts a fingerprint or the step's name in the
         last run."""
-        named = self.last_step(fingerprint)
-        return [found for _, found in self.stream(named["fingerprint"] if named else fingerprint)]
+        named = self.called(fingerprint) if self.last_step(fingerprint) else fingerprint
+        return [found for _, found in self.stream(named)]
 
     def examples(self, fingerprint: str) -> list[Example]:
         """Return a step's output examples, in order. Accepts a fingerprint or the step's name in the last run."""
@@ -122,8 +122,13 @@ class StoredRows(Database):
         return super().df(what, params) if " " in what.strip() else super().df(_ROWS, [self.called(what)])
 
     def called(self, step: str) -> str:
-        """The fingerprint of a step, by the name that it had in the last run; a fingerprint is returned unchanged."""
+        """The fingerprint of a step, by the name that it had in the last run; a fingerprint is returned unchanged.
+        Raises UserError for a name whose rows differ between the points of a matrix."""
         names = {row["name"]: str(row["fingerprint"]) for row in self.last_steps()}
+        sql = "SELECT DISTINCT fingerprint FROM current_steps WHERE step = ?"
+        if step in names and len(self.query(sql, [step])) > 1:
+            cure = "query the view current_rows, or give a fingerprint from current_steps"
+            raise UserError(f"{self.path.name}: the rows of {step} differ between the points of the matrix; {cure}")
         if step in names or not names or self.step(step):
             return names.get(step, step)
         there = did_you_mean(step, names) or f"; there are: {', '.join(names)}"

@@ -2,11 +2,11 @@
 
 from collections.abc import Mapping, Sequence
 
-from refinery import models
 from refinery.errors import UserError
+from refinery.graph.points import find_fingerprints
 from refinery.models.weights import named_base
 from refinery.records import SOURCE
-from refinery.spec.spec import Spec, fingerprints, order
+from refinery.spec.spec import Spec
 from refinery.store.history import funnel
 from refinery.store.store import Row, Store
 from reports.data import RAW, Compared, Gate, ReportData, Step
@@ -58,7 +58,7 @@ def _other_bases(spec: Spec, checkpoints: Mapping[str, Sequence[Row]]) -> list[s
 
 def _steps(store: Store, spec: Spec, notes: list[str]) -> list[Step]:
     """Return the sources and steps under their current fingerprints. Adds a note for each step that has not run."""
-    wanted = _fingerprints(store, spec, notes)
+    wanted = find_fingerprints(store, spec, notes)
     rows = {name: store.step(fingerprint) for name, fingerprint in wanted.items()}
     notes += [f"The step {name} has not run as the spec now describes it." for name, row in rows.items() if not row]
     there = {name: row for name, row in rows.items() if row}
@@ -73,32 +73,6 @@ def _steps(store: Store, spec: Spec, notes: list[str]) -> list[Step]:
         reads = spec.graph[name].upstream if name in spec.graph else []
         found.append(Step(name, row["op"], row["fingerprint"], reads, row, ordered, each.retry))
     return found
-
-
-def _fingerprints(store: Store, spec: Spec, notes: list[str]) -> dict[str, str]:
-    """Map step name to fingerprint, sources first. Sources are not re-read: each uses the latest stored read with the
-    spec's settings, or else the latest with its name."""
-    source: dict[str, str] = {}
-    stored = store.query("SELECT * FROM steps WHERE op = ? ORDER BY started_at DESC", [SOURCE])
-    for name, described in spec.all_sources.items():
-        settings = described.model_dump(mode="json")
-        rows = [row for row in [store.last_step(name)] if row] + stored
-        same = [row for row in rows if row["params"] == settings]
-        read = [row for row in rows if row["name"] == name] or same
-        if not read:
-            return {}
-        if not same:
-            which = "source" if name == SOURCE else f"source {name}"
-            notes.append(
-                f"The {which} has not been read as the spec now describes it: what is shown is from the last run."
-            )
-        source[name] = (same or read)[0]["fingerprint"]
-    try:
-        return fingerprints(spec, models.identity, source)
-    except UserError as error:
-        notes.append(f"Steps are shown as they last ran, since their models cannot be identified now: {error}")
-        last = {name: store.last_step(name) for name in order(spec)}
-        return {**source, **{name: row["fingerprint"] for name, row in last.items() if row}}
 
 
 def _final(spec: Spec, steps: Sequence[Step]) -> Step | None:

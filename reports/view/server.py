@@ -1,7 +1,7 @@
 """The server of `refinery view`: one page, and a JSON API over the stores that it shows."""
 
 from collections.abc import Mapping, Sequence
-from dataclasses import asdict, dataclass
+from dataclasses import asdict, dataclass, replace
 from functools import cache
 from importlib.resources import files
 from typing import Any
@@ -9,16 +9,18 @@ from urllib.parse import parse_qsl, urlsplit
 
 from refinery.errors import UserError
 from refinery.errors.secrets import mask_spec
+from refinery.graph.points import PointSteps, have_same_rows, read_points
 from refinery.records import json_bytes
 from refinery.spec.spec import Spec
 from refinery.spec.yaml import read_text
 from refinery.store import costs
 from refinery.store.database import Held
-from refinery.store.history import latest, named
+from refinery.store.history import funnel, named
 from refinery.store.runs import holder, spec_and_overrides, status_of
 from refinery.store.store import Row, Store
 from reports.formats.html import colours
-from reports.view import items, rows, space, thresholds
+from reports.versions import StepVersion, find_last_step, list_step_versions
+from reports.view import items, measures, rows, space, thresholds
 from reports.view.loopback import Handler, Loopback
 
 POLICY = (
@@ -34,10 +36,21 @@ class Run:
     name: str
     store: Store
     spec: Spec | None = None
+    point: str = ""
+    """Shows only the points of the matrix that fit this `--point`."""
+
+    def read_points(self) -> list[PointSteps]:
+        points = read_points(self.store, self.spec, self.point)
+        return points[:1] if have_same_rows(points) and len(points) > 1 else points
+
+    def read_point(self, number: str = "") -> PointSteps:
+        """Return the point with this number, or else the first."""
+        points = self.read_points()
+        return next((each for each in points if str(each.point.number) == number), points[0])
 
     @property
     def steps(self) -> list[Row]:
-        return latest(self.store, [*self.spec.all_sources, *self.spec.graph] if self.spec else [])
+        return self.read_point().steps
 
     @property
     def stamp(self) -> str:
@@ -49,11 +62,16 @@ class Run:
         return f"{seen.st_mtime_ns}-{seen.st_size}-{(holder(self.store) or {}).get('pid', '')}"
 
     def state(self) -> dict[str, Any]:
-        """Return the data of `refinery status`, the checkpoints that have items, and the number of known costs."""
+        """Return the data of `refinery status`, the checkpoints that have items, and the number of known costs.
+        `points` has the steps of each point of a matrix, and `steps` those of the first."""
+        points = [
+            {"number": each.point.number, "title": each.title, "last": find_last_step([each])}
+            | {"steps": [{"rows": step.rows, **asdict(step)} for step in funnel(self.store, each.steps)]}
+            for each in self.read_points()
+        ]
         status = status_of(self.store, [step["name"] for step in self.steps])
-        steps = [{"rows": step.rows, **asdict(step)} for step in status.steps]
         known = {"evaluated": items.checkpoints(self.store), "costs": costs.count(self.store)}
-        return {**asdict(status), "name": self.name, "steps": steps, **known}
+        return {**asdict(status), "name": self.name, "steps": points[0]["steps"], "points": points, **known}
 
     def written(self) -> tuple[str, str]:
         """Return the spec's (text, file): from disk if the file exists, else from the store's last run."""
@@ -64,6 +82,7 @@ class Run:
 
 
 Asked = Mapping[str, str]
+MEASURING = ("diagnostics", "versions_compared", "points")
 
 
 class Views(Loopback):
@@ -71,6 +90,7 @@ class Views(Loopback):
 
     def __init__(self, runs: Sequence[Run], port: int = 0, *, framed: bool = False):
         self.runs, self.framed = list(runs), framed
+        self.measurer = measures.Measurer()
         super().__init__(Viewing, port)
 
     def answer(self, what: str, asked: Asked) -> Any:
@@ -79,8 +99,10 @@ class Views(Loopback):
         if stamp and stamp == asked.get("stamp"):
             return None
         run, name, param = self._run(asked.get("run", "")), asked.get("step", ""), asked.get("param", "")
+        if what in MEASURING:  # may take a minute, for which a run must not wait
+            return self._measure(what, run, asked)
         with run.store.held():  # open the file once for all reads
-            store, steps = run.store, run.steps
+            store, steps = run.store, run.read_point(asked.get("point", "")).steps
             match what:
                 case "runs":
                     return {"stamp": stamp, "runs": [each.state() for each in self.runs]}
@@ -102,6 +124,12 @@ class Views(Loopback):
                     return {**thresholds.beside(store, steps, name, param, at), "line": line}
                 case "space":
                     return space.space(store, steps, name)
+                case "versions":
+                    return [[key, version.label] for key, version in self._list_versions(name).items()]
+                case "row_versions":
+                    return measures.read_versions(*self._find_versions(asked), asked.get("id", ""))
+                case "pair":
+                    return measures.read_pair(store, steps, asked.get("against", ""), name, asked.get("id", ""))
                 case "changes":
                     return items.changes(self._checkpoint(asked, "a"), self._checkpoint(asked, "b"))
                 case "items":
@@ -111,6 +139,33 @@ class Views(Loopback):
                     item = asked.get("benchmark", ""), asked.get("item", "")
                     return rows.behind(trained.store, its.steps, trained.fingerprint, *item)
         raise UserError(f'nothing is called "{what}"')
+
+    def _measure(self, what: str, run: Run, asked: Asked) -> Any:
+        name, embed = asked.get("step", ""), "embed" in asked
+        if what == "points":
+            return self.measurer.compare_points(run.store, run.read_points(), embed=embed)
+        if what == "versions_compared":
+            return self.measurer.compare_versions(*self._find_versions(asked), asked, embed=embed)
+        version = StepVersion("", run.store, run.read_point(asked.get("point", "")).steps, name)
+        return self.measurer.describe_steps(version, asked, embed=embed)
+
+    def _list_versions(self, name: str) -> dict[str, StepVersion]:
+        """Return the step's versions in every run and at every point, newest first, by "run point fingerprint"."""
+        versions = {}
+        for number, run in enumerate(self.runs):
+            points = run.read_points()
+            for point in points:
+                where = [run.name] * (len(self.runs) > 1) + [point.title] * (len(points) > 1)
+                for each in list_step_versions(run.store, point.point.id, name):
+                    key = f"{number} {point.point.number} {each.step['fingerprint']}"
+                    versions[key] = replace(each, label=", ".join([*where, each.label]))
+        return versions
+
+    def _find_versions(self, asked: Asked) -> tuple[StepVersion, StepVersion]:
+        versions = self._list_versions(asked.get("step", ""))
+        if not {asked.get("old"), asked.get("new")} <= versions.keys():
+            raise UserError("no such version of this step")
+        return versions[asked["old"]], versions[asked["new"]]
 
     def _run(self, number: str) -> Run:
         if not (number or "0").isdecimal() or int(number or 0) >= len(self.runs):

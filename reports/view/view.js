@@ -74,7 +74,7 @@ function said(value) {
 
 // ---- where the reader is: in the address, so that a reload and the back button know it
 
-const FRESH = { action: "", reason: "", search: "", bounds: "", order: "", down: "", first: "", id: "", benchmark: "", change: "" };
+const FRESH = { action: "", reason: "", search: "", bounds: "", order: "", down: "", first: "", id: "", benchmark: "", change: "", measure: "", bar: "", kind: "" };
 let at = {};
 let later = 0;
 
@@ -103,7 +103,7 @@ async function ask(what, asked = {}, name = what) {
   asking[name]?.abort();
   const { signal } = (asking[name] = new AbortController());
   for (;;) {
-    const reply = await fetch(`${what}?${new URLSearchParams(Object.entries(asked).filter(([, value]) => value))}`, { signal });
+    const reply = await fetch(`${what}?${new URLSearchParams(Object.entries({ point: at.point, ...asked }).filter(([, value]) => value))}`, { signal });
     if (reply.ok) {
       const found = reply.status === 204 ? null : await reply.json();
       if (signal.aborted) throw new DOMException("", "AbortError");
@@ -142,7 +142,7 @@ function listing(main, noun, line, choose) {
     if (n === place && focus) { button.focus({ preventScroll: true }); button.scrollIntoView({ block: "nearest" }); }
   });
   const open = (row) => {
-    const key = JSON.stringify([at.run, at.step, at.a, at.b, run().costs, row]);
+    const key = JSON.stringify([at.run, at.point, at.step, at.a, at.b, at.against, at.old, at.new, compared, run().costs, row]);
     if (key !== drawn) choose(row); // else it stands there, with what was unfolded in it
     drawn = key;
   };
@@ -215,7 +215,13 @@ const dot = (action) => make("i", { className: `dot ${action}` });
 // ---- the steps of a run
 
 let runs = [];
-const run = () => runs[at.run] ?? runs[0];
+let compared = ""; // the two versions that the view Changes shows
+
+/** The chosen run, with the steps of the chosen point of its matrix. */
+function run() {
+  const chosen = runs[at.run] ?? runs[0], point = chosen.points.find((each) => String(each.number) === at.point) ?? chosen.points[0];
+  return { ...chosen, steps: point.steps, point };
+}
 const handed = (step) => step.rows - step.actions.dropped;
 const chosenStep = () => run().steps.find((step) => step.name === at.step) ?? run().steps.at(-1);
 
@@ -309,7 +315,7 @@ const kept = new Map();
 
 /** The answer to a question about a step, asked once for as many rows as it has. */
 async function once(what, step, more = {}) {
-  const key = JSON.stringify([what, at.run, step.fingerprint, step.rows, run().costs, more]);
+  const key = JSON.stringify([what, at.run, at.point, step.fingerprint, step.rows, run().costs, more]);
   if (!kept.has(key)) kept.set(key, await ask(what, { run: at.run, step: step.name, ...more }, key));
   return kept.get(key);
 }
@@ -619,11 +625,14 @@ new ResizeObserver(() => requestAnimationFrame(fit)).observe($("#map canvas"));
 
 // ---- runs side by side
 
-function showRuns() {
+const grid = ([heads, ...lines]) => make("div", { className: "table" }, make("table", {},
+  make("thead", {}, make("tr", {}, ...heads.map((head) => make("th", {}, head)))),
+  make("tbody", {}, ...lines.map(([head, ...cells]) => make("tr", {}, make("th", {}, head), ...cells.map((cell) => make("td", {}, cell)))))));
+
+async function showRuns() {
   const names = runs.map((each) => each.name);
-  const table = (title, heads, lines) => [make("h2", {}, title), make("div", { className: "table" }, make("table", {},
-    make("thead", {}, make("tr", {}, ...heads.map((head) => make("th", {}, head)))),
-    make("tbody", {}, ...lines.map(([head, ...cells]) => make("tr", {}, make("th", {}, head), ...cells.map((cell) => make("td", {}, cell)))))))];
+  const table = (title, heads, lines) => [make("h2", {}, title), grid([heads, ...lines])];
+  const points = runs.flatMap((each) => each.points.map((point) => ({ ...point, name: each.points.length > 1 ? `${each.name}, point ${point.number}` : each.name })));
   const fact = (each) => each.run ?? {};
   const facts = [
     ["state", ...runs.map((each) => (each.running ? "running" : fact(each).status ?? "not yet run"))],
@@ -632,7 +641,7 @@ function showRuns() {
     ["store", ...runs.map((each) => `${(each.bytes / 1e6).toFixed(1)} MB`)],
   ];
   const union = (lists) => [...new Set(lists.flat())];
-  const rows = union(runs.map((each) => each.steps.map((step) => step.name))).map((name) => [name, ...runs.map((each) => {
+  const rows = union(points.map((each) => each.steps.map((step) => step.name))).map((name) => [name, ...points.map((each) => {
     const step = each.steps.find((one) => one.name === name);
     if (!step) return "";
     const { changed, fell_back: fell, dropped } = step.actions;
@@ -645,16 +654,136 @@ function showRuns() {
     const own = runs[number].scores.filter((score) => score.name === name && `${score.benchmark}\n${score.metric}` === key);
     return own.length ? (own.reduce((sum, score) => sum + score.value, 0) / own.length).toFixed(3) : "";
   })]);
-  refill($("#runs .tables"), [
+  refill($("#runs .all"), [
     ...table("Runs", ["", ...names], facts),
-    ...table("Rows handed on", ["step", ...names], rows),
+    ...table("Rows handed on", ["step", ...points.map((each) => each.name)], rows),
     ...(scores.length ? table("Scores, means over seeds", ["benchmark", ...models.map(({ name, number }) => (runs.length > 1 ? `${names[number]}: ${name}` : name))], scores) : []),
   ]);
+  $("#runs .points").hidden = run().points.length < 2;
+  if (run().points.length > 1) await measuring("points", { run: at.run }, (found, notes) => refill($("#runs .points"), [
+    make("h2", {}, `${found.step} at each point of the matrix`), grid(found.table), make("p", { className: "note" }, notes)]));
 }
+
+// ---- diagnostics of two steps
+
+let encoded = "";
+
+/** Fills a view at once without cosines, and again when the texts are encoded. `more` does not change what is measured. */
+async function measuring(what, asked, fill, more = {}) {
+  const key = JSON.stringify([what, asked, at.point, run().steps.map((step) => step.fingerprint)]);
+  if (key !== encoded) {
+    const quick = await ask(what, { ...asked, ...more });
+    fill(quick, [...quick.notes, "Encoding the texts for their cosines…"].join("\n"));
+  }
+  const found = await ask(what, { ...asked, ...more, embed: "1" });
+  encoded = key;
+  fill(found, found.notes.join("\n"));
+}
+
+const measuredStep = () => run().steps.find((step) => step.name === at.step) ?? run().steps.find((step) => step.name === run().point.last) ?? run().steps.at(-1);
+const stepNames = () => run().steps.map((step) => [step.name, step.name]);
+const pathOf = (id) => make("button", { type: "button", className: "link", onclick: () => go({ ...FRESH, view: "rows", step: measuredStep().name, search: id, id }) }, "Its path through the graph");
+
+const pairList = listing($("#diagnostics"), "row", (row) => [
+  dot("changed"),
+  make("bdi", { className: "first" }, row.question || row.id),
+  make("span", { className: "number" }, row.value === null ? "" : short(row.value)),
+  make("bdi", { className: "second" }, row.text || "(nothing)"),
+], (row) => trying(async () => {
+  const step = measuredStep().name, against = $("#diagnostics [name=against]").value;
+  const found = await ask("pair", { run: at.run, step, against, id: row.id });
+  refill($("#diagnostics .detail"), [
+    closing(pairList), text(found.question),
+    column(against || "reference", text(found.beside.raw, "del")), column(step, text(found.beside.refined, "ins")), pathOf(row.id)]);
+}));
+
+function barRange({ measure, edges }, bar) {
+  const [low, high] = [edges[bar], edges[bar + 1] - (measure.endsWith("words") ? 1 : 0)];
+  return low === high ? short(low) : `${short(low)} to ${short(high)}`;
+}
+
+function histogram(chart) {
+  const highest = Math.max(...chart.counts);
+  const bars = chart.counts.map((rows, bar) => {
+    const on = at.measure === chart.measure && at.bar === String(bar), words = `${barRange(chart, bar)}: ${counted(rows, "row")}`, fill = make("i");
+    fill.style.height = rows ? `max(2px, ${(100 * rows) / highest}%)` : 0;
+    const pick = () => go({ measure: on ? "" : chart.measure, bar: on ? "" : String(bar), first: "", id: "" });
+    return make("button", { type: "button", disabled: !rows, title: words, "aria-label": words, "aria-pressed": on, onclick: pick }, fill);
+  });
+  return make("section", { "data-measure": chart.measure },
+    make("h3", {}, chart.title, make("span", { className: "number" }, chart.mean)),
+    make("div", { className: "histogram" }, ...bars),
+    make("p", { className: "ends" }, make("span", {}, short(chart.edges[0])), make("span", {}, short(chart.edges.at(-1)))));
+}
+
+async function showDiagnostics() {
+  const main = $("#diagnostics"), step = measuredStep().name;
+  options($("[name=against]", main), [["", "reference"], ...stepNames()], at.against ?? "");
+  options($("[name=step]", main), stepNames(), step);
+  const { measure, bar, first } = at;
+  await measuring("diagnostics", { run: at.run, step, against: $("[name=against]", main).value }, (found, notes) => {
+    refill($(".charts", main), found.charts.map(histogram));
+    $(".note", main).textContent = notes;
+    const chart = found.charts.find((each) => each.measure === measure);
+    refill($(".chosen", main), [chart
+      ? make("button", { type: "button", "aria-pressed": true, onclick: () => go({ measure: "", bar: "", first: "", id: "" }) }, `${chart.title}, ${barRange(chart, +bar)} ×`)
+      : make("span", { className: "quiet" }, "Click a bar for its rows.")]);
+    pairList.fill(found);
+  }, { measure, bar, first });
+}
+
+for (const name of ["against", "step"])
+  $(`#diagnostics [name=${name}]`).addEventListener("change", (event) => go({ ...FRESH, [name]: event.target.value }));
+
+// ---- two versions of a step
+
+const KIND_COLOURS = { fell_back_now: "fell_back", refined_now: "created", reworded: "changed", added: "created", removed: "dropped", same: "kept" };
+const versionsAsked = () => ({ step: measuredStep().name, old: $("#changes [name=old]").value, new: $("#changes [name=new]").value });
+
+const changeList = listing($("#changes"), "row", (row) => [
+  dot(KIND_COLOURS[row.kind]),
+  make("bdi", { className: "first" }, row.question || row.id),
+  make("span", { className: "number" }, row.words),
+  make("bdi", { className: "second" }, row.text || "(nothing)"),
+], (row) => trying(async () => {
+  const found = await ask("row_versions", { ...versionsAsked(), id: row.id });
+  const side = (one, place) => make("section", {},
+    make("h3", {}, `${["Old", "New"][place]}: ${one.what}`), text(one.text, ["del", "ins"][place]),
+    one.rejected === null ? null : make("h3", { className: "below" }, "The rejected text"), one.rejected === null ? null : text(one.rejected));
+  refill($("#changes .detail"), [closing(changeList), text(found.question), column("Reference", text(found.reference)), make("div", { className: "pair" }, ...found.sides.map(side))]);
+}));
+
+async function showChanges() {
+  const main = $("#changes"), step = measuredStep().name, note = $(".note", main);
+  options($("[name=step]", main), stepNames(), step);
+  const known = await ask("versions", { step }), keys = known.map(([key]) => key);
+  const own = keys.filter((key) => key.startsWith(`${at.run} ${run().point.number} `)), newest = own[0] ?? keys[0];
+  options($("[name=new]", main), known, keys.includes(at.new) ? at.new : newest);
+  options($("[name=old]", main), known, keys.includes(at.old) ? at.old : own[1] ?? keys.find((key) => key !== newest));
+  if (known.length < 2) {
+    note.textContent = `Two versions of ${step} are needed for this: edit the spec and run it again.`;
+    for (const part of all(".edits, .measures, .kinds", main)) refill(part, []);
+    return changeList.fill({ total: 0, first: 0, rows: [] });
+  }
+  compared = JSON.stringify(versionsAsked());
+  await measuring("versions_compared", versionsAsked(), (found, notes) => {
+    refill($(".edits", main), found.edits.flatMap((edit) => [make("h3", {}, edit.key), make("div", { className: "pair" }, text(edit.raw, "del"), text(edit.refined, "ins"))]));
+    refill($(".measures", main), [grid(found.table)]);
+    note.textContent = notes;
+    refill($(".kinds", main), found.kinds.map(([kind, words, rows]) => make("button", {
+      type: "button", "aria-pressed": at.kind === kind, onclick: () => go({ kind: at.kind === kind ? "" : kind, first: "", id: "" }),
+    }, dot(KIND_COLOURS[kind]), ` ${words} ${count(rows)}`)));
+    changeList.fill(found);
+  }, { kind: at.kind, first: at.first });
+}
+
+$("#changes [name=step]").addEventListener("change", (event) => go({ ...FRESH, step: event.target.value, old: "", new: "" }));
+for (const name of ["old", "new"])
+  $(`#changes [name=${name}]`).addEventListener("change", (event) => go({ ...FRESH, [name]: event.target.value }));
 
 // ---- the whole page
 
-const VIEWS = { rows: showRows, thresholds: showThresholds, items: showItems, map: showMap, runs: showRuns };
+const VIEWS = { rows: showRows, thresholds: showThresholds, items: showItems, map: showMap, runs: showRuns, diagnostics: showDiagnostics, changes: showChanges };
 
 function show() {
   if (!runs.length) return;
@@ -664,7 +793,9 @@ function show() {
   if (search && search !== document.activeElement) search.value = at.search ?? "";
   for (const each of all("#views a")) each.toggleAttribute("aria-current", each.hash === `#view=${at.view}`);
   options($("#run"), runs.map((each, number) => [String(number), each.name]), at.run);
-  $("#run").hidden = runs.length < 2 || ["items", "runs"].includes(at.view);
+  $("#run").hidden = runs.length < 2 || at.view === "items";
+  options($("#point"), run().points.map((each) => [String(each.number), each.title]), at.point);
+  $("#point").hidden = run().points.length < 2 || ["items", "runs"].includes(at.view);
   const { run: last, running } = run();
   $("#state").textContent = running ? `running for ${lasted(seconds(last.started_at))}` : last?.status ?? "not yet run";
   $("#state").classList.toggle("live", Boolean(running));
@@ -695,7 +826,8 @@ for (const [number, each] of all("#views a").entries()) {
     go({ ...FRESH, view: each.hash.slice(6) });
   });
 }
-$("#run").addEventListener("change", (event) => go({ ...FRESH, run: event.target.value }));
+$("#run").addEventListener("change", (event) => go({ ...FRESH, run: event.target.value, point: "", old: "", new: "" }));
+$("#point").addEventListener("change", (event) => go({ ...FRESH, point: event.target.value, old: "", new: "" }));
 
 /** What arrow keys move in a view. */
 const enter = () => $(`#${at.view} .found [aria-current], #${at.view} canvas, #${at.view} [type=range]`)?.focus();
@@ -714,7 +846,7 @@ addEventListener("keydown", (event) => {
   } else if (event.key === "/" && search) {
     event.preventDefault();
     search.select();
-  } else if (event.key >= "1" && event.key <= "5") {
+  } else if (event.key >= "1" && event.key <= "7") {
     all("#views a")[event.key - 1].click();
     enter();
   } else if (event.target === document.body && event.key.startsWith("Arrow")) enter();

@@ -1,0 +1,71 @@
+"""Which steps the names of a spec stood for: at each point of its matrix, and in each version of its graph."""
+
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass
+from datetime import datetime
+from typing import Any
+
+from refinery.store.history import in_order
+from refinery.store.migrations import now
+from refinery.store.store import Row, Store
+
+
+@dataclass(frozen=True)
+class StoredPoint:
+    """A row of the table `points`. A spec without a matrix has one, whose id, label and keys are empty."""
+
+    id: str
+    number: int
+    label: str
+    keys: dict[str, Any]
+
+
+@dataclass(frozen=True)
+class GraphVersion:
+    """The graph of one point as one or several consecutive runs had it."""
+
+    number: int
+    started_at: datetime
+    steps: list[Row]
+    """Rows of the table `steps` under this version's names, in dependency order; only those that have begun."""
+
+    def find_complete(self, name: str) -> Row | None:
+        return next((step for step in self.steps if step["name"] == name and step["status"] == "complete"), None)
+
+
+def set_points(store: Store, points: Sequence[StoredPoint]) -> None:
+    if list_points(store) == list(points):
+        return
+    rows = [{"point": each.id, "number": each.number, "label": each.label, "keys": each.keys} for each in points]
+    with store.together():
+        store.execute("DELETE FROM points")
+        store.replace("points", rows, ())
+
+
+def list_points(store: Store) -> list[StoredPoint]:
+    """Return the points of the last refine stage in the matrix's order; none before the first."""
+    rows = store.query("SELECT * FROM points ORDER BY number")
+    return [StoredPoint(row["point"], row["number"], row["label"], row["keys"]) for row in rows]
+
+
+def record_graph(store: Store, point: str, fingerprints: Mapping[str, str]) -> None:
+    """Add a version to the point, unless its newest has just these names and fingerprints."""
+    sql = "SELECT * FROM graphs WHERE point = ? QUALIFY version = max(version) OVER ()"
+    newest = store.query(sql, [point])
+    if {row["name"]: row["step"] for row in newest} != dict(fingerprints):
+        shared = {"point": point, "version": newest[0]["version"] + 1 if newest else 1, "started_at": now()}
+        store.replace("graphs", [{**shared, "name": name, "step": step} for name, step in fingerprints.items()], ())
+
+
+def list_versions(store: Store, point: str, names: Iterable[str] = ()) -> list[GraphVersion]:
+    """Return the point's versions, newest first; with `names`, only those of their steps."""
+    sql = """SELECT g.version AS graph, g.started_at AS graph_at, s.* REPLACE (g.name AS name)
+             FROM graphs g LEFT JOIN steps s ON s.fingerprint = g.step WHERE g.point = ?
+             ORDER BY g.version DESC, g.rowid"""
+    wanted = set(names)
+    versions: dict[tuple[int, datetime], list[Row]] = {}
+    for row in store.query(sql, [point]):
+        steps = versions.setdefault((row.pop("graph"), row.pop("graph_at")), [])
+        if row["fingerprint"] and (not wanted or row["name"] in wanted):
+            steps.append(row)
+    return [GraphVersion(*key, in_order(steps)) for key, steps in versions.items()]

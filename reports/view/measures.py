@@ -1,0 +1,215 @@
+"""The viewer's measures: histograms of two steps with the rows behind each bar, and versions of a step side by side.
+
+Each is requested twice: at once without cosines, and then with `embed`, which may have to encode texts.
+"""
+
+import threading
+from collections.abc import Mapping, Sequence
+from dataclasses import asdict
+from functools import lru_cache
+from pathlib import Path
+from typing import Any
+
+import numpy as np
+
+from refinery.diagnostics import embedding
+from refinery.diagnostics._pairs import RAW, read_pairs
+from refinery.diagnostics._rows import KINDS, RowMeasures, measure_rows
+from refinery.errors import UserError
+from refinery.graph.points import PointSteps
+from refinery.models.encoder import Encoder, StoredEncoder
+from refinery.store import history
+from refinery.store.store import Row, Store
+from reports import numbers, versions
+from reports.blocks import clean, shorten
+from reports.versions import StepVersion
+from reports.view import rows
+
+BINS = 20
+CACHED = 16
+"""Measured pairs of steps that stay in memory."""
+CHARTS = {
+    "raw_words": "Length in words: {a}",
+    "words": "Length in words: {b}",
+    "cosine": "Cosine of the two embeddings",
+    "rouge_l": "ROUGE-L",
+    "overlap_2": "Shared 2-grams (F1)",
+}
+DIVERGENCES = {"mmd2": "MMD²", "centroid_shift": "cosine distance of the mean vectors"}
+
+
+class _VectorsInMemory(Store):
+    """A read-only store that keeps new embeddings in this process."""
+
+    def __init__(self, path: Path):
+        super().__init__(path, read_only=True)
+        self._vectors: dict[tuple[str, str], np.ndarray] = {}
+
+    def add_embeddings(self, encoder: str, texts: Sequence[str], vectors: np.ndarray) -> None:
+        self._vectors |= {(encoder, text): vector for text, vector in zip(texts, vectors, strict=True)}
+
+    def embeddings(self, encoder: str, texts: Sequence[str]) -> dict[str, np.ndarray]:
+        added = {text: self._vectors[encoder, text] for text in texts if (encoder, text) in self._vectors}
+        return added | super().embeddings(encoder, [text for text in texts if text not in added])
+
+
+class Measurer:
+    """Measures pairs of steps on request, and remembers the last few."""
+
+    def __init__(self) -> None:
+        self._encoders = lru_cache(None)(Encoder)
+        self._vectors = lru_cache(None)(_VectorsInMemory)
+        self._measured = lru_cache(CACHED)(self._measure_anew)
+        self._encoding = threading.Lock()
+
+    def _measure_anew(
+        self, store: Store, step: str, against: str, encoder: str, state: str
+    ) -> tuple[RowMeasures, list[Row]]:
+        """`state` only keys the cache: the rows of a step change while it runs and when some are retried."""
+        pairs = read_pairs(store, step, against)
+        if not encoder:
+            return measure_rows(pairs), []
+        stored = StoredEncoder(self._encoders(encoder), self._vectors(store.path))
+        return measure_rows(pairs, stored), embedding.measure(pairs.refined_only(), encoder=stored)
+
+    def _measure(self, version: StepVersion, against: str, encoder: str) -> tuple[RowMeasures, list[Row], list[str]]:
+        """Return the rows' measures, those of the two sets of embeddings, and a note if `encoder` cannot be used."""
+        store, step = version.store, version.step["fingerprint"]
+        state = str([(store.funnel(each), (store.step(each) or {}).get("finished_at")) for each in (step, against)])
+        if encoder:
+            try:
+                with self._encoding:  # a repeated request waits for the first one's result
+                    return *self._measured(store, step, against, encoder, state), []
+            except UserError as error:
+                return *self._measured(store, step, against, "", state), [f"Without cosines: {error}"]
+        return *self._measured(store, step, against, "", state), []
+
+    def describe_steps(self, version: StepVersion, asked: Mapping[str, str], *, embed: bool) -> dict[str, Any]:
+        """Return the histograms of a step against another (`against`; default: the references), and a page of the rows
+        in one `bar` of a `measure`, or of all measured rows."""
+        name = asked.get("against", "")
+        against = history.named(version.steps, name)["fingerprint"] if name else RAW
+        measured, sets, notes = self._measure(version, against, versions.name_encoder(version.steps) * embed)
+        charts, members = [], {}
+        for measure in (each for each in CHARTS if measured.values.get(each)):
+            edges, members[measure] = bin_rows(measured, measure)
+            summary = measured.summarize(measure)
+            title = CHARTS[measure].format(a=name or "reference", b=version.name)
+            chart = {"measure": measure, "title": title, "edges": edges, "counts": list(map(len, members[measure]))}
+            charts.append(chart | {"mean": f"mean {versions.word_measure(summary)}, n {summary['n']:,}"})
+        measure, bar = asked.get("measure", ""), _index(asked, "bar")
+        if measure in members and bar < len(members[measure]):
+            values = measured.values[measure]
+            ids = sorted(members[measure][bar], key=values.__getitem__)
+        else:
+            values, ids = {}, [] if measure else list(measured.values["words"])
+        fell_back, total = int(sum(measured.values["fell_back"].values())), len(measured.texts)
+        counts = f"{numbers.counted(total, 'row')} in both; {fell_back:,} fell back and are left out."
+        page = _list_rows(version, ids, _index(asked, "first"))
+        page["rows"] = [{**row, "value": values.get(row["id"])} for row in page["rows"]]
+        return {"charts": charts, "notes": [counts, *_word_divergences(sets), *notes], **page}
+
+    def compare_versions(
+        self, old: StepVersion, new: StepVersion, asked: Mapping[str, str], *, embed: bool
+    ) -> dict[str, Any]:
+        """Return the edits, the table of measures, the rows' counts by kind of difference, and a page of the rows of
+        one `kind`, or of all that differ."""
+        encoder = versions.name_encoder(new.steps) * embed
+        (before, _, notes), (after, _, _) = (self._measure(side, RAW, encoder) for side in (old, new))
+        found = versions.compare_versions(before, after)
+        kinds = [asked["kind"]] if asked.get("kind") in KINDS else [kind for kind in KINDS if kind != "same"]
+        kind_of = {row_id: kind for kind in kinds for row_id in found.rows[kind]}
+        first = _index(asked, "first")
+        page = _list_rows(new, list(kind_of), first, old)
+        page["rows"] = [{**row, "kind": kind_of[row["id"]], "words": KINDS[kind_of[row["id"]]]} for row in page["rows"]]
+        return {
+            "edits": [_word_edit(each.key, each.old, each.new) for each in versions.find_edits(old, new)],
+            "table": versions.tabulate_change(found.measures, ["old", "new"]),
+            "kinds": [[kind, KINDS[kind], len(ids)] for kind, ids in found.rows.items() if ids],
+            "notes": [f"{versions.MEASURED} {versions.PAIRED}", *notes],
+            **page,
+        }
+
+    def compare_points(self, store: Store, points: Sequence[PointSteps], *, embed: bool) -> dict[str, Any]:
+        name, notes = versions.find_last_step(points), [versions.MEASURED]
+
+        def measure(steps: list[StepVersion]) -> list[RowMeasures]:
+            found = [self._measure(each, RAW, versions.name_encoder(steps[-1].steps) * embed) for each in steps]
+            notes.extend(dict.fromkeys(note for *_, missing in found for note in missing))
+            return [measured for measured, *_ in found]
+
+        table = versions.tabulate_points(versions.compare_points(store, points, name, measure))
+        return {"step": name, "table": table, "notes": notes}
+
+
+def bin_rows(measured: RowMeasures, measure: str) -> tuple[list[float], list[list[str]]]:
+    """Return the edges of the bars, and the ids in each. A bar includes its lower edge, and the last its upper too.
+    Both lengths have the same bars, of whole words."""
+    values = measured.values[measure]
+    if measure.endswith("words"):
+        longest = max(max(measured.values[side].values()) for side in ("raw_words", "words"))
+        width = longest // BINS + 1
+        edges = [bar * width for bar in range(int(longest // width) + 2)]
+    else:
+        low = min(0.9, np.floor(10 * min(values.values())) / 10) if measure == "cosine" else 0.0
+        edges = np.round(np.linspace(low, 1, BINS + 1), 6).tolist()
+    members: list[list[str]] = [[] for _ in edges[1:]]
+    for row_id, bar in zip(values, np.digitize(list(values.values()), edges[1:-1]), strict=True):
+        members[bar].append(row_id)
+    return edges, members
+
+
+def _word_divergences(sets: Sequence[Row]) -> list[str]:
+    return [
+        f"Embedding divergence, {DIVERGENCES[row['name']]}: {numbers.decimal(row['value'])} "
+        f"({numbers.p_said(row['detail']['p'])}, n {row['n']:,})."
+        for row in sets
+        if row["name"] in DIVERGENCES and row["value"] is not None
+    ]
+
+
+def _word_edit(key: str, old: Any, new: Any) -> dict[str, Any]:
+    texts = [rows.whole("(none)" if value is None else str(value)) for value in (old, new)]
+    return {"key": clean(key), **asdict(rows.marked(*texts))}
+
+
+def _index(asked: Mapping[str, str], name: str) -> int:
+    if not (text := asked.get(name) or "0").isdecimal():
+        raise UserError(f'"{text}" is not a number')
+    return int(text)
+
+
+def _list_rows(version: StepVersion, ids: Sequence[str], first: int, other: StepVersion | None = None) -> Row:
+    """Return {total, first, rows}: a page of the rows, with the texts of `other` for those that `version` lacks."""
+    page, texts = ids[first : first + rows.PAGE], {}
+    for side in filter(None, (other, version)):
+        found = side.store.picked(
+            "outcomes", "example_id", page, "step = ? AND body IS NOT NULL", side.step["fingerprint"]
+        )
+        for row in history.shown(side.store, [side.step], found):
+            short = (clean(shorten(text or "", rows.GLIMPSE)[0]) for text in (row.question, row.response))
+            texts[row.id] = dict(zip(("question", "text"), short, strict=True))
+    return {"total": len(ids), "first": first, "rows": [{"id": each, **texts.get(each, {})} for each in page]}
+
+
+def read_pair(store: Store, steps: Sequence[Row], against: str, name: str, row_id: str) -> dict[str, Any]:
+    """Return a row's question, and its texts at two steps with their differences marked."""
+    both = [history.named(steps, each) for each in (against, name) if each]
+    at = {each.step: each for step in both for each in history.way(store, [step], row_id)}
+    if name not in at or (against and against not in at):
+        raise UserError(f"no row {row_id} in these steps")
+    before = at[against].response if against else at[name].reference
+    beside = rows.marked(rows.whole(before), rows.whole(at[name].response))
+    return {"id": row_id, "question": rows.whole(at[name].question), "beside": beside}
+
+
+def read_versions(old: StepVersion, new: StepVersion, row_id: str) -> dict[str, Any]:
+    """Return a row's question and reference, and what each version made of it."""
+    row = versions.read_row_versions(old, new, row_id)
+    beside = rows.marked(*(rows.whole(side.response if side else None) for side in (row.old, row.new)))
+    sides = [
+        {"what": side.what if side else "not in this version", "text": text}
+        | {"rejected": rows.whole(side.rejected) if side and side.rejected else None}
+        for side, text in ((row.old, beside.raw), (row.new, beside.refined))
+    ]
+    return {"id": row_id, "question": rows.whole(row.question), "reference": rows.whole(row.reference), "sides": sides}
