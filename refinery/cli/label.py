@@ -14,7 +14,7 @@ from typing import Annotated
 import typer
 
 from refinery.cli.diagnose import diagnosis
-from refinery.cli.options import Overrides, SpecOrStore
+from refinery.cli.options import Overrides, Point, SpecOrStore
 from refinery.cli.printing import echo
 from refinery.data.content import text_of
 from refinery.diagnostics._asked import prompts_of
@@ -53,8 +53,9 @@ def label(
     seed: Annotated[int, typer.Option("--seed", help="Seed for the choice and order of rows.")] = 0,
     browser: Annotated[bool, typer.Option("--browser/--no-browser", help="Open the page.")] = True,
     set_: Overrides = [],  # noqa: B006
+    point: Point = "",
 ) -> None:
-    work = diagnosis(spec, set_)
+    work = diagnosis(spec, set_, point)
     sheet, questions = _sheet(work, step, against, rows, seed)
     asked = items(list(sheet.pairs.values()), questions, seed, both=not once)
     if judge:

@@ -22,7 +22,7 @@ SIMILAR = 0.8
 """Least similarity, by difflib, of a name that is taken for a misspelt hook."""
 
 
-def _no_items(*_: Any) -> list[str]:
+def _no_items(*_: Any) -> list[Any]:
     return []
 
 
