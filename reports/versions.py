@@ -265,7 +265,7 @@ def tabulate_points(points: Sequence[PointMeasures]) -> list[list[str]]:
     names = list(dict.fromkeys(measure["name"] for each in points for measure in each.measures))
     lines = [["point", "", *(title for name in names for title in (LABELS[name], "n"))]]
     for each in points:
-        label = " ".join(each.point.label.split()) + ("" if each.is_complete else " (not complete)")
+        label = each.point.line + ("" if each.is_complete else " (not complete)")
         cells = [cell for measure in each.measures for cell in (word_measure(measure), f"{measure['n']:,}")]
         lines.append([str(each.point.number), label, *(cells or [""] * 2 * len(names))])
     return lines

@@ -14,7 +14,7 @@ from rich.console import Console
 from rich.text import Text
 
 from refinery import old_names
-from refinery.cli.printing import console, print_wide_table
+from refinery.cli.printing import console, fields, print_wide_table
 from refinery.diagnostics import REFINED_ONLY, meaning
 from refinery.pipeline.diagnose import RAW, Measured
 from refinery.store.store import Row
@@ -25,6 +25,8 @@ WIDTH = 80
 VALUE, COUNT = 24, 8
 MOST = 13
 """Measures shown; each takes two lines."""
+LABEL = 30
+"""Longer labels of points are listed above their table."""
 
 State = Literal["bad", "open", "good"]
 
@@ -153,7 +155,12 @@ def show_points(step: str, points: Sequence[PointMeasures], notes: Sequence[str]
     """Print the table that compares the points of a matrix."""
     out = console()
     out.print(Text(f"{step} at {len(points)} points of the matrix", style="bold"))
-    print_measures(out, tabulate_points(points), labels=2)
+    lines = tabulate_points(points)
+    if max(len(line[1]) for line in lines) > LABEL:
+        out.print(fields([(number, label) for number, label, *_ in lines[1:]], indent=0), "")
+        print_measures(out, [[number, *cells] for number, _, *cells in lines], labels=1)
+    else:
+        print_measures(out, lines, labels=2)
     for line in (MEASURED, *(f"note: {note}" for note in notes), "--point N shows one point."):
         out.print(Text(line, style="dim"))
 

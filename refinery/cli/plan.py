@@ -195,7 +195,7 @@ def diff(
     effects = [_as_stored(each, made, unfinished) for each in found.steps]
     found = replace(found, changes=list_changes(former.public(), whole.public()), steps=effects)
     title = f"{old} -> {new}" if new else f"{old} against the last run"
-    title += f", at point {chosen.number} of {len(whole.points)}: {chosen.label}" if chosen.id else ""
+    title += f", at point {chosen.number} of {len(whole.points)}: {chosen.line}" if chosen.id else ""
     check_known("step", step or SOURCE, [SOURCE, *coming])
     name = step or next(reversed(final_steps(after) or list(coming)), SOURCE)
     now = _find_version("new", after.store_path, coming, name)

@@ -29,7 +29,7 @@ class PointSteps:
     @property
     def title(self) -> str:
         """ "point 2: graph.close.min_cosine=0.8"; empty without a matrix."""
-        return f"point {self.point.number}: {self.point.label}" if self.point.id else ""
+        return f"point {self.point.number}: {self.point.line}" if self.point.id else ""
 
     def fingerprints(self, name: str = "") -> dict[str, str]:
         """Name to fingerprint, of the one step or of all."""
@@ -149,4 +149,4 @@ def _plain_key(key: str) -> str:
 
 def _list(points: Sequence[StoredPoint]) -> str:
     more = f"; and {len(points) - LISTED} more" if len(points) > LISTED else ""
-    return "; ".join(f"{each.number} ({' '.join(each.label.split())})" for each in points[:LISTED]) + more
+    return "; ".join(f"{each.number} ({each.line})" for each in points[:LISTED]) + more

@@ -19,6 +19,11 @@ class StoredPoint:
     label: str
     keys: dict[str, Any]
 
+    @property
+    def line(self) -> str:
+        """The label on one line: a matrix may vary prompts."""
+        return " ".join(self.label.split())
+
 
 @dataclass(frozen=True)
 class GraphVersion:

@@ -233,7 +233,7 @@ def test_what_is_not_named_is_not_done(spec_of: Callable[..., Spec]) -> None:
 def test_self_is_the_base_model_unless_it_is_given(spec_of: Callable[..., Spec]) -> None:
     spec = spec_of("model: org/name\nrevision: abc\n" + SMALL)
     assert spec.models["self"] == ModelSpec(model="org/name", revision="abc")
-    spec = spec_of(SMALL + '  self: {backend: openai, base_url: "http://localhost:8001/v1"}\n')
+    spec = spec_of(SMALL + '  self: {backend: openai, base_url: "http://localhost:8001/v1", likelihood: echo}\n')
     assert (spec.models["self"].backend, spec.models["self"].model) == ("openai", "lab")
 
 

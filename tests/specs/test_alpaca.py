@@ -134,7 +134,7 @@ def test_funnel(refined):
     for a, b, leaked, c in rows:
         rewritten[("fell_back", "banned_phrase") if leaked else ("kept" if a == b else "changed", "ok")] += 1
         passed = ("kept", "ok") if c >= 0.8 else ("fell_back", "below_threshold")
-        close[("kept", "fell_back_earlier") if leaked else passed] += 1
+        close[("fell_back", "fell_back_earlier") if leaked else passed] += 1
     assert results["rewritten"].counts == rewritten
     assert results["close"].counts == close
     assert recorded.answered == LIMIT

@@ -34,10 +34,12 @@ diagnostics: step family name value n low high detail against
 embeddings: encoder text vector
 examples: body prompt answer split parents meta
 generations: digest model request max_tokens text finish_reason prompt_tokens completion_tokens created_at
+graphs: point version name step started_at
 likelihoods: digest model request logprobs created_at
 migrations: name applied_at
 names: name step
 outcomes: step position example_id action reason detail transient scores body response candidates fell_back split as_given
+points: point number label keys
 preferences: step against example_id rater kind first choice texts model created_at
 readings: key fingerprint
 runs: id name spec spec_digest versions status started_at finished_at
@@ -88,7 +90,8 @@ def described(path: Path) -> tuple[dict[str, list[str]], list[str]]:
     with duckdb.connect(str(path), read_only=True) as connection:
         tables = connection.execute("SELECT table_name, comment FROM duckdb_tables()").fetchall()
         columns = connection.execute(
-            "SELECT table_name, column_name, comment FROM duckdb_columns() WHERE NOT internal ORDER BY column_index"
+            "SELECT table_name, column_name, comment FROM duckdb_columns() "
+            "WHERE table_oid IN (SELECT table_oid FROM duckdb_tables()) ORDER BY column_index"
         ).fetchall()
         indexes = connection.execute("SELECT count(*) FROM duckdb_indexes()").fetchone()
     assert indexes == (0,)
@@ -120,7 +123,7 @@ def test_a_store_of_the_first_layout_is_brought_up_to_date(tmp_path: Path, monke
     assert upgraded.runs()[0]["machine"] is None
     names = [row["name"] for row in upgraded.query("SELECT name FROM migrations ORDER BY applied_at")]
     assert names == [
-        *"initial readings preferences embeddings cells names passed costs cost_inputs choices later".split()
+        *"initial readings preferences embeddings cells names passed costs cost_inputs choices graphs later".split()
     ]
     assert described(path)[1] == []
 
