@@ -199,7 +199,8 @@ def test_outcomes_come_back_equal_and_in_order(store: Store) -> None:
     assert store.examples("f") == [outcome.example for outcome in given if outcome.example]
     assert store.funnel("f") == [
         {"action": "dropped", "reason": "below_threshold", "transient": True, "n": 1},
-        {"action": "kept", "reason": "ok", "transient": False, "n": 3},
+        {"action": "fell_back", "reason": "fell_back_earlier", "transient": False, "n": 1},
+        {"action": "kept", "reason": "ok", "transient": False, "n": 2},
     ]
 
 
