@@ -62,7 +62,8 @@ def test_the_funnel_adds_up(store):
     steps = call("show", "spec.yaml", "--json").json["steps"]
     assert [step["name"] for step in steps] == ["source", "rewritten", "agrees", "fused", "few"]
     counted = store.query(
-        "SELECT s.name, o.action, count(*) AS n FROM outcomes o JOIN steps s ON s.fingerprint = o.step GROUP BY ALL"
+        "SELECT s.name, if(o.fell_back, 'fell_back', o.action) AS action, count(*) AS n "
+        "FROM outcomes o JOIN steps s ON s.fingerprint = o.step GROUP BY ALL"
     )
     for step in steps:
         assert {a: n for a, n in step["actions"].items() if n} == {

@@ -101,10 +101,12 @@ def test_the_viewer_shows_the_change_and_the_rows_of_a_bar(followed: Any, tmp_pa
         served.close()
 
 
-def test_one_line_puts_a_chat_server_in(followed: Any) -> None:
-    with serve(answer="echo") as server:
+def test_one_line_puts_a_chat_server_in(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.chdir(tmp_path)
+    assert call("init", "quickstart").code == 0
+    with serve(answer="hash") as server:
         line = SERVER.replace("http://localhost:8000/v1", server.url).replace("my-model", "writer")
-        Path("served.yaml").write_text(SPEC.replace("model: lab\n", line))
+        Path("served.yaml").write_text(re.sub(r" +prompt: .*\n", "", SPEC).replace("model: lab\n", line))
         done = call("run", "served.yaml", "--stage", "refine")
     assert done.code == 0, done.err
-    assert call("show", "served.yaml", "rewritten", "--json").json["rows"][0]["response"].endswith("own words.")
+    assert call("show", "served.yaml", "rewritten", "--json").json["rows"][0]["response"].startswith("answer ")

@@ -58,7 +58,7 @@ def cosine(outcome: Any) -> float:
 FILTERS = {
     "all": (Wanted("close"), lambda o: True),
     "reason": (Wanted("close", reason="below_threshold"), lambda o: o.reason == "below_threshold"),
-    "action": (Wanted("close", action="kept"), lambda o: o.action == "kept"),
+    "action": (Wanted("close", action="kept"), lambda o: o.action == "kept" and not o.example.fell_back),
     "score": (Wanted("close", bounds=[Bound(COSINE, 0.7, 0.9)]), lambda o: 0.7 <= cosine(o) <= 0.9),
     "any candidate": (Wanted("close", bounds=[Bound(COSINES, high=0.5)]), lambda o: 0.5 in o.scores.get("cosines", [])),
     "text": (Wanted("close", search="THING 17 made"), lambda o: o.example and "thing 17 " in o.example.question),
