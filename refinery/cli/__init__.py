@@ -41,10 +41,11 @@ GROUPS = {
         "doctor": "Check servers, keys, libraries and disk space. Also chat templates, context lengths and encoders. "
         "Exits with code 2 if a run would fail.",
         "selftest": "Check that training on this GPU agrees with the CPU. Also measures its speed and memory.",
-        "diff": "Show how two specs differ, and what would run again. Calls no model.",
+        "diff": "Show how two specs differ, and what would run again. Once both have run, compares their rows; "
+        "for one spec, before and after its last edit. Sends no request.",
     },
     "Commands to look closer": {
-        "view": "Browse rows, thresholds and items in a browser. Read-only, and live during a run.",
+        "view": "Browse rows, their measures and their changes in a browser. Read-only, and live during a run.",
         "attribute": "Find the training rows that caused forgetting. Shows the most harmful, and writes every row's "
         "influence score to a file.",
         "diagnose": "Measure how the answers of two steps differ. Covers meaning, wording, style, likelihood and "
