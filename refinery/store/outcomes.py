@@ -22,7 +22,21 @@ FIRST_PAGE = 250
 SPANS = 50
 """Pages whose texts are located by one query."""
 
+EARLIER = "fell_back_earlier"
+"""The reason of a row that had fallen back before it reached the step."""
+ACTION = "CASE WHEN o.action = 'kept' AND o.fell_back THEN 'fell_back' ELSE o.action END"
+REASON = f"CASE WHEN o.action = 'kept' AND o.fell_back THEN '{EARLIER}' ELSE o.reason END"
+"""`counted_as` in SQL, for a row `o` of `outcomes`."""
+
 Item = TypeVar("Item", Example, Outcome)
+
+
+def counted_as(result: Outcome) -> tuple[str, str]:
+    """Return the (action, reason) under which an outcome is counted and shown. A step stores "kept" for a row that it
+    only passed on, but a row that holds its reference again is "fell_back" to a reader, at every later step."""
+    if result.action == "kept" and result.example is not None and result.example.fell_back:
+        return "fell_back", EARLIER
+    return result.action, result.reason
 
 
 class StoredRows(Database):
@@ -95,8 +109,8 @@ class StoredRows(Database):
     def outcomes(self, fingerprint: str) -> list[Outcome]:
         """Return a step's outcomes in order, dropped rows included. Accepts a fingerprint or the step's name in the
         last run."""
-        named = self.last_step(fingerprint)
-        return [found for _, found in self.stream(named["fingerprint"] if named else fingerprint)]
+        named = self.called(fingerprint) if self.last_step(fingerprint) else fingerprint
+        return [found for _, found in self.stream(named)]
 
     def examples(self, fingerprint: str) -> list[Example]:
         """Return a step's output examples, in order. Accepts a fingerprint or the step's name in the last run."""
@@ -108,8 +122,13 @@ class StoredRows(Database):
         return super().df(what, params) if " " in what.strip() else super().df(_ROWS, [self.called(what)])
 
     def called(self, step: str) -> str:
-        """The fingerprint of a step, by the name that it had in the last run; a fingerprint is returned unchanged."""
+        """The fingerprint of a step, by the name that it had in the last run; a fingerprint is returned unchanged.
+        Raises UserError for a name whose rows differ between the points of a matrix."""
         names = {row["name"]: str(row["fingerprint"]) for row in self.last_steps()}
+        sql = "SELECT DISTINCT fingerprint FROM current_steps WHERE step = ?"
+        if step in names and len(self.query(sql, [step])) > 1:
+            cure = "query the view current_rows, or give a fingerprint from current_steps"
+            raise UserError(f"{self.path.name}: the rows of {step} differ between the points of the matrix; {cure}")
         if step in names or not names or self.step(step):
             return names.get(step, step)
         there = did_you_mean(step, names) or f"; there are: {', '.join(names)}"
@@ -197,8 +216,9 @@ class StoredRows(Database):
         return sorted(pairs, key=lambda pair: list(steps).index(pair[0]["fingerprint"]))
 
     def funnel(self, fingerprint: str) -> list[Row]:
-        """Return a step's outcome counts, as rows of action, reason, transient, n."""
-        sql = "SELECT action, reason, transient, count(*) AS n FROM outcomes WHERE step = ? GROUP BY ALL ORDER BY ALL"
+        """Return a step's outcome counts, as rows of action, reason (see `counted_as`), transient, n."""
+        sql = f"""SELECT {ACTION} AS action, {REASON} AS reason, transient, count(*) AS n
+                  FROM outcomes o WHERE step = ? GROUP BY ALL ORDER BY ALL"""
         return self.scan(sql, [fingerprint])
 
 

@@ -140,8 +140,8 @@ def test_every_row_gets_one_outcome_in_every_step(project):
     assert {name: result.rows for name, result in results.items()} == dict.fromkeys(results, 20)
     assert results["rewritten"].counts == {("changed", "ok"): 20}
     assert results["close"].counts == {("kept", "ok"): 16, ("fell_back", "below_threshold"): 4}
-    assert results["agrees"].counts == {("kept", "ok"): 16, ("kept", "fell_back_earlier"): 4}
-    assert results["fused"].counts == {("changed", "ok"): 16, ("kept", "fell_back_earlier"): 4}
+    assert results["agrees"].counts == {("kept", "ok"): 16, ("fell_back", "fell_back_earlier"): 4}
+    assert results["fused"].counts == {("changed", "ok"): 16, ("fell_back", "fell_back_earlier"): 4}
     assert results["fused"].count("changed") == 16 and results["fused"].ran == 20
     assert kinds(asked) == {"rewrite": 20, "fuse": 32}, "a row that fell back is not fused"
     assert results["rewritten"].usage.sent == 20 and results["rewritten"].usage.completion_tokens == 60
@@ -345,7 +345,9 @@ def test_an_operation_that_is_not_async_is_told_how_to_be(project, monkeypatch):
 
 
 def test_a_server_cannot_judge_by_likelihood_and_this_is_said_first(project):
-    with pytest.raises(UserError, match=r"step fused: judging by likelihood .* models.judge is a server"):
+    with pytest.raises(
+        UserError, match=r"demo.yaml:\d+:\d+: op fuse: judging by likelihood .* models.judge is a server"
+    ):
         project.run("graph.fused.judges=[likelihood]", "graph.fused.judge_model=judge")
     assert project.fakes.asked == {}
 
