@@ -78,23 +78,23 @@ LOOKS = (
         "Few of those rejected were right.",
         above=0.3,
     ),
-    Bounds("fell_back", "Many rows fell back to the raw answer.", "Few rows fell back.", above=0.3),
+    Bounds("fell_back", "Many rows fell back to the reference.", "Few rows fell back.", above=0.3),
     Bounds("numbers_kept", "Numbers were dropped or changed.", "Nearly all numbers are kept.", below=0.9),
-    Bounds("numbers_made_up", "Many numbers are not in the raw answer.", "Few numbers are made up.", above=0.2),
-    Bounds("names_made_up", "Many names are not in the raw answer.", "Few names are made up.", above=0.2),
+    Bounds("numbers_made_up", "Many numbers are not in the reference.", "Few numbers are made up.", above=0.2),
+    Bounds("names_made_up", "Many names are not in the reference.", "Few names are made up.", above=0.2),
     Bounds("cosine_mean", "The meaning moved far.", "The meaning stays near.", below=0.7),
     Bounds("identical", "Most answers are as they were.", "Most answers were rewritten.", above=0.5),
     Bounds(
         "words_ratio",
-        "Refined answers differ in length.",
-        "Refined answers have about the same length.",
+        "Responses differ in length.",
+        "Responses have about the same length.",
         below=0.6,
         above=1.6,
     ),
     Bounds(
         "openings_refined",
         "Answers begin alike: a template.",
-        "Answers begin no more alike than raw ones.",
+        "Answers begin no more alike than references.",
         above=0.1,
         than="openings_raw",
     ),
@@ -110,8 +110,8 @@ LOOKS = (
     Bounds("courtesy_change", "More answers open with a courtesy.", "No more answers open with a courtesy.", above=0),
     Bounds(
         "nll_change",
-        "Refined answers are further from what the model would say.",
-        "Refined answers are more natural to the model.",
+        "Responses are further from what the model would say.",
+        "Responses are more natural to the model.",
         above=0,
     ),
     Bounds(
@@ -120,13 +120,13 @@ LOOKS = (
         "Refining moved towards the model's own answers.",
         below=0,
     ),
-    Bounds("human_wins", "People prefer the raw answers.", "People prefer the refined.", below=0.5),
-    Bounds("model_wins", "Judges prefer the raw answers.", "Judges prefer the refined.", below=0.5),
+    Bounds("human_wins", "People prefer the references.", "People prefer the responses.", below=0.5),
+    Bounds("model_wins", "Judges prefer the references.", "Judges prefer the responses.", below=0.5),
 )
 
 
 def headline_pair(pairs: Sequence[tuple[str, str]]) -> tuple[str, str]:
-    """Pick the default comparison of the raw answers with the training data."""
+    """Pick the default comparison of the references with the training data."""
     return next((pair for pair in reversed(pairs) if pair[0] == RAW), pairs[-1])
 
 

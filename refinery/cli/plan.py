@@ -350,9 +350,10 @@ def doctor(spec: SpecPath, set_: Overrides = [], json: Json = False) -> None:  #
         findings = list(checkup(loaded, spec))
         if (loaded.train or loaded.rewriters or loaded.evaluate) and not any(each.level == "fail" for each in findings):
             from trainers.memory.check import check_memory
+            from trainers.memory.host import check_host
 
             with looked_at(loaded.store_path) as store:
-                findings += check_memory(loaded, store)
+                findings += [*check_memory(loaded, store), *check_host(loaded, store)]
     counts = Counter(finding.level for finding in findings)
     if json:
         print_json({"ok": not counts["fail"], "findings": findings})

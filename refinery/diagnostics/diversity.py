@@ -20,16 +20,16 @@ EDGE = 3
 """Length of an opening or an ending in words."""
 
 MEANINGS: Meanings = {
-    "openings_raw": ("raw answers with the commonest first three words", "High: answers open alike."),
-    "openings_refined": ("refined answers with the commonest opening", "Far above raw's: collapse into a template."),
-    "endings_raw": ("raw answers with the commonest last three words", "High: answers end alike."),
-    "endings_refined": ("refined answers with the commonest ending", "Far above raw's: collapse into a template."),
-    "compression_raw": ("compression ratio of the raw answers", "Higher: more repetition across answers."),
-    "compression_refined": ("compression ratio of the refined answers", "Higher than raw's: more alike."),
-    "compression_change": ("compression ratio, change", "Above 0: refined answers repeat each other more."),
-    "self_bleu_raw": ("self-BLEU of the raw answers", "0 to 100: how well the others predict an answer's phrases."),
-    "self_bleu_refined": ("self-BLEU of the refined answers", "Higher than raw's: less variety."),
-    "self_bleu_change": ("self-BLEU, change", "Above 0: refined answers are more alike than raw ones."),
+    "openings_raw": ("references with the commonest first three words", "High: answers open alike."),
+    "openings_refined": ("responses with the commonest opening", "Far above raw's: collapse into a template."),
+    "endings_raw": ("references with the commonest last three words", "High: answers end alike."),
+    "endings_refined": ("responses with the commonest ending", "Far above raw's: collapse into a template."),
+    "compression_raw": ("compression ratio of the references", "Higher: more repetition across answers."),
+    "compression_refined": ("compression ratio of the responses", "Higher than the references': more alike."),
+    "compression_change": ("compression ratio, change", "Above 0: responses repeat each other more."),
+    "self_bleu_raw": ("self-BLEU of the references", "0 to 100: how well the others predict an answer's phrases."),
+    "self_bleu_refined": ("self-BLEU of the responses", "Higher than the references': less variety."),
+    "self_bleu_change": ("self-BLEU, change", "Above 0: responses are more alike than references."),
 }
 
 

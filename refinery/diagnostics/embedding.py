@@ -1,4 +1,4 @@
-"""How far the refined answers lie from the raw ones in the space of a sentence encoder."""
+"""How far the responses lie from the references in the space of a sentence encoder."""
 
 import math
 from collections.abc import Callable, Sequence
@@ -23,7 +23,7 @@ VERSION = 3
 NEEDS, USES, LIBRARIES = ("encoder",), ("own",), ()
 
 MEANINGS: Meanings = {
-    "cosine_mean": ("cosine of raw and refined answer, mean", "1 same meaning; blind to a flipped number or negation."),
+    "cosine_mean": ("cosine of reference and response, mean", "1 same meaning; blind to a flipped number or negation."),
     "cosine_p05": ("cosine, 5th percentile", "The rows to read first: one in twenty lies below."),
     "cosine_median": ("cosine, median", "Half of the rows lie above."),
     "cosine_p95": ("cosine, 95th percentile", "Near 1: the step left these answers almost alone."),
@@ -31,10 +31,10 @@ MEANINGS: Meanings = {
     "mmd2": ("squared maximum mean discrepancy (MMD²)", "0 same distribution; p says if more than chance."),
     "frechet": ("Fréchet distance of the embeddings", "No p; --json has its chance level (`exchanged`)."),
     "map": ("the two sets on their first two axes, share shown", "Of all spread, what the map of the two sets shows."),
-    "own_mmd2_raw": ("MMD² of raw answers and the model's own", "How far raw answers are from the model's own."),
-    "own_mmd2_refined": ("MMD² of refined answers and the model's own", "Smaller than raw's: closer to its style."),
-    "own_cosine_raw": ("cosine of raw answer and the model's own", "How near the model is to the raw answer unaided."),
-    "own_cosine_refined": ("cosine of refined answer and its own", "Above raw's: nearer to what the model would say."),
+    "own_mmd2_raw": ("MMD² of references and the model's own", "How far references are from the model's own."),
+    "own_mmd2_refined": ("MMD² of responses and the model's own", "Smaller than the references': closer to its style."),
+    "own_cosine_raw": ("cosine of reference and the model's own", "How near the model is to the reference unaided."),
+    "own_cosine_refined": ("cosine of response and its own", "Above raw's: nearer to what the model would say."),
     "own_cosine_change": ("cosine to the model's own answer, change", "Above 0: refining moved towards the model."),
 }
 

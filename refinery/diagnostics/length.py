@@ -17,10 +17,13 @@ CHUNK = 2000
 """Pairs whose texts are tokenized at a time."""
 
 MEANINGS: Meanings = {
-    "words_ratio": ("words, refined over raw", "1 is equal length; an interval that spans 1 shows no change."),
-    "tokens_ratio": ("tokens, refined over raw", "1 is equal length; an interval that spans 1 shows no change."),
-    "characters_ratio": ("characters, refined over raw", "1 is equal length; spaces and marks count."),
-    "sentence_ratio": ("words per sentence, refined over raw", "Above 1: longer sentences than the raw answers'."),
+    "words_ratio": ("words, response over reference", "1 is equal length; an interval that spans 1 shows no change."),
+    "tokens_ratio": ("tokens, response over reference", "1 is equal length; an interval that spans 1 shows no change."),
+    "characters_ratio": ("characters, response over reference", "1 is equal length; spaces and marks count."),
+    "sentence_ratio": (
+        "words per sentence, response over reference",
+        "Above 1: longer sentences than the references'.",
+    ),
     "words_ks": ("Kolmogorov–Smirnov distance of the lengths in words", "0 same spread of lengths, 1 no overlap."),
     "tokens_ks": ("Kolmogorov–Smirnov distance of the lengths in tokens", "0 same spread of lengths, 1 no overlap."),
     "sentence_ks": ("Kolmogorov–Smirnov distance of the words per sentence", "0 same spread of lengths, 1 no overlap."),
@@ -30,8 +33,8 @@ MEANINGS: Meanings = {
         "Wasserstein distance of the words per sentence",
         "Words by which sentences changed, mean.",
     ),
-    "words_raw_mean": ("words of a raw answer, mean", "The size of what the model would have learnt from."),
-    "words_refined_mean": ("words of a refined answer, mean", "The size of what the model learns from now."),
+    "words_raw_mean": ("words of a reference, mean", "The size of what the model would have learnt from."),
+    "words_refined_mean": ("words of a response, mean", "The size of what the model learns from now."),
 }
 
 _SENTENCE = re.compile(r"[.!?…]+(?=\s|$)|\n+|[。！？]+")
@@ -85,7 +88,7 @@ def _unit_rows(unit: str, x: np.ndarray, y: np.ndarray) -> list[Row]:
     ratio = float(y.mean() / x.mean()) if len(x) and x.mean() > 0 else None
     rows.append(row("length", f"{unit}_ratio", ratio, len(x), ratio_interval(x, y), histogram=bins))
     d, p = kolmogorov_smirnov(x, y)
-    note = "p takes the two sides as independent, which is cautious where long raw answers stay long"
+    note = "p takes the two sides as independent, which is cautious where long references stay long"
     rows.append(row("length", f"{unit}_ks", d, len(x), p=p, note=note))
     moved = float(np.abs(np.sort(x) - np.sort(y)).mean()) if len(x) else None
     rows.append(row("length", f"{unit}_wasserstein", moved, len(x), p=p, note="p is that of the same unit's ks"))

@@ -15,13 +15,13 @@ RARE = 0.01
 
 MEANINGS: Meanings = {
     "nll_raw": (
-        "NLL per token of the raw answers",
+        "NLL per token of the references",
         "In nats, under the base model; higher is harder to learn.",
     ),
-    "nll_refined": ("NLL per token of the refined answers", "Below raw's: closer to what the model would say."),
+    "nll_refined": ("NLL per token of the responses", "Below raw's: closer to what the model would say."),
     "nll_change": ("NLL per token, change", "Below 0: refining made the answers more natural to the model."),
-    "rare_raw": ("tokens of the raw answers below 1%", "Tokens the model would hardly ever say."),
-    "rare_refined": ("tokens of the refined answers below 1%", "Below raw's: fewer tokens with large gradients."),
+    "rare_raw": ("tokens of the references below 1%", "Tokens the model would hardly ever say."),
+    "rare_refined": ("tokens of the responses below 1%", "Below raw's: fewer tokens with large gradients."),
     "rare_change": ("tokens below 1%, change", "Below 0: fewer unlikely tokens."),
     "nll_p95_raw": ("nats of the 95th percentile token, raw", "The tail of the NLL, where gradients are largest."),
     "nll_p95_refined": ("nats of the 95th percentile token, refined", "Below raw's: a shorter tail."),

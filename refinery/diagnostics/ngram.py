@@ -1,4 +1,4 @@
-"""How much of the raw answers' wording the refined ones keep, and how varied each side's wording is."""
+"""How much of the references' wording the responses keep, and how varied each side's wording is."""
 
 from collections import Counter
 from collections.abc import Iterable, Sequence
@@ -15,15 +15,15 @@ NEEDS, USES, LIBRARIES = (), (), ()
 
 MEANINGS: Meanings = {
     "identical": ("share of answers left as they were", "Rows the step did not touch, those that fell back included."),
-    "rouge_l": ("ROUGE-L of raw and refined answer", "1 same words in the same order, 0 none in common."),
+    "rouge_l": ("ROUGE-L of reference and response", "1 same words in the same order, 0 none in common."),
     "overlap_1": ("shared words (F1)", "High with a low ROUGE-L: the same words in another order."),
     "overlap_2": ("shared 2-grams (F1)", "Short phrases that both answers contain."),
     "overlap_3": ("shared 3-grams (F1)", "Phrases that both answers contain."),
     "overlap_4": ("shared 4-grams (F1)", "Long phrases that both answers contain."),
-    "copied_4": ("refined 4-grams copied from the raw answer", "High: copied rather than put in own words."),
+    "copied_4": ("4-grams of the response copied from the reference", "High: copied rather than put in own words."),
     "distinct_1_change": ("different words over all, change", "Below 0: the refined vocabulary is narrower."),
-    "distinct_2_change": ("different 2-grams over all, change", "Below 0: refined answers repeat phrases more."),
-    "distinct_4_change": ("different 4-grams over all, change", "Below 0: refined answers repeat phrases more."),
+    "distinct_2_change": ("different 2-grams over all, change", "Below 0: responses repeat phrases more."),
+    "distinct_4_change": ("different 4-grams over all, change", "Below 0: responses repeat phrases more."),
     "unigram_js": ("Jensen–Shannon divergence of the words, bits", "0 same word use, 1 no word in common."),
 }
 

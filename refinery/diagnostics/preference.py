@@ -1,4 +1,4 @@
-"""Blind preferences between raw and refined answers: the order is hidden and swapped, and ties are allowed.
+"""Blind preferences between references and responses: the order is hidden and swapped, and ties are allowed.
 
 Human and model judgements are never pooled.
 """

@@ -1,4 +1,4 @@
-"""Are the refined answers still right? Checks answers, numbers and names against the reference, and the filters'
+"""Are the responses still right? Checks answers, numbers and names against the reference, and the filters'
 decisions."""
 
 from typing import Any
@@ -18,14 +18,17 @@ SLOW_LIMIT = 2000
 """The same limit for slow rules (refinery/checks)."""
 
 MEANINGS: Meanings = {
-    "fell_back": ("rows that fell back to the raw answer", "Many: the filters are too strict for the writer."),
-    "answer_raw": ("raw answers that agree with the reference", "Below 1 only where the reference is a bare answer."),
-    "answer_refined": ("refined answers that agree with the reference", "What is missing is taught as wrong answers."),
+    "fell_back": ("rows that fell back to the reference", "Many: the filters are too strict for the writer."),
+    "answer_raw": ("references that pass the check", "Below 1 only where the reference is a bare answer."),
+    "answer_refined": ("responses that agree with the reference", "What is missing is taught as wrong answers."),
     "answer_change": ("agreement with the reference, change", "Below 0: refining broke right answers."),
-    "numbers_kept": ("raw numbers that are kept", "Below 1, some were dropped or changed."),
-    "numbers_made_up": ("refined numbers that the raw answer lacks", "Worked steps add some; else they are made up."),
-    "names_kept": ("raw names and quotes that are kept", "Below 1, some were dropped or changed."),
-    "names_made_up": ("refined names that the raw answer lacks", "High: details that nobody gave."),
+    "numbers_kept": ("numbers of the reference that are kept", "Below 1, some were dropped or changed."),
+    "numbers_made_up": (
+        "numbers of the response that the reference lacks",
+        "Worked steps add some; else they are made up.",
+    ),
+    "names_kept": ("names and quotes of the reference that are kept", "Below 1, some were dropped or changed."),
+    "names_made_up": ("names of the response that the reference lacks", "High: details that nobody gave."),
     "false_accepts": ("of candidates let through, wrong", "Raise the threshold where this is high."),
     "false_rejects": ("of candidates rejected, right", "Lower the threshold where this is high."),
 }

@@ -21,9 +21,12 @@ LEAST = 20
 """Minimum number of pairs for training the classifier."""
 
 MEANINGS: Meanings = {
-    "raw_refined": ("AUC, raw against refined", "0.5 cannot tell them apart, 1 always can."),
-    "own_raw": ("AUC, raw against the model's own", "0.5: raw answers read like the model's own."),
-    "own_refined": ("AUC, refined against the model's own", "Nearer to 0.5 than raw's: closer to its own style."),
+    "raw_refined": ("AUC, references against responses", "0.5 cannot tell them apart, 1 always can."),
+    "own_raw": ("AUC, references against the model's own", "0.5: references read like the model's own."),
+    "own_refined": (
+        "AUC, responses against the model's own",
+        "Nearer to 0.5 than the references': closer to its own style.",
+    ),
 }
 
 

@@ -49,7 +49,7 @@ MEANINGS: Meanings = {
 
 
 def measure(pairs: Pairs, *, seed: int = 0) -> list[Row]:
-    """Rows of the family "style": for each of MARKERS the share of raw and of refined answers that hold it
+    """Rows of the family "style": for each of MARKERS the share of references and of responses that hold it
     (<name>_raw, <name>_refined, Wilson intervals) and the mean paired difference (<name>_change, t interval)."""
     chosen = pairs.sample(LIMIT, seed)
     rows: list[Row] = []

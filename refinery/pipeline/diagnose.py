@@ -91,7 +91,7 @@ class Diagnosis:
 
     @property
     def refined_steps(self) -> list[str]:
-        """The steps whose rows have raw answers. Those made from shipped prompts alone have none."""
+        """The steps whose rows have references. Those made from shipped prompts alone have none."""
         shipped: set[str] = set()
         for step in self.steps.values():
             from_shipped = step["upstream"] and shipped.issuperset(step["upstream"])
@@ -102,11 +102,11 @@ class Diagnosis:
         ]
 
     def pairs(self, asked: Sequence[str] | None = None) -> list[tuple[str, str]]:
-        """Which steps to compare, as (raw, refined). The two in `asked`, if given. Otherwise the raw answers, the first
+        """Which steps to compare, as (raw, refined). The two in `asked`, if given. Otherwise the references, the first
         step that changed answers and the last step, each with those before it."""
         if asked:
             if [self.fingerprint(name) for name in asked][1] == "":
-                raise UserError(f"--steps {asked[0]} {asked[1]}: the raw answers come first: --steps raw {asked[0]}")
+                raise UserError(f"--steps {asked[0]} {asked[1]}: the references come first: --steps raw {asked[0]}")
             return [(asked[0], asked[1])]
         graph = self.refined_steps
         if not graph and any(step["op"] != SOURCE for step in self.steps.values()):
@@ -118,7 +118,7 @@ class Diagnosis:
         return [(RAW, last)] if first == last else [(RAW, first), (RAW, last), (first, last)]
 
     def fingerprint(self, name: str) -> str:
-        """Fingerprint of a step; "" for the raw answers."""
+        """Fingerprint of a step; "" for the references."""
         if name == SOURCE or (name == RAW and name not in self.steps):
             return ""
         check_known("step", name, [RAW, *self.steps], f" in {self.store.path.name}")

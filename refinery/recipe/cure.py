@@ -63,7 +63,7 @@ def outline_finetuning(settings: Settings, data: str) -> Block:
         "sdft": {"method": "sdft", "skip_tokens": 0, **rollout},
     }
     methods = Block(
-        sft=Entry({"method": "sft"}, "the control: plain fine-tuning"),
+        sft=Entry({"method": "sft"}, "the baseline: plain fine-tuning"),
         anchored=Entry(anchored | anchored_with, reason),
         **{name: Entry(method, enabled=False) for name, method in others.items()},
     )

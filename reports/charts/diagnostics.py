@@ -20,6 +20,7 @@ REFINED = KIND_COLOR["changed"]
 
 Rows = Mapping[str, Mapping[str, Any]]
 """Maps a measure's name to its row in the table `diagnostics`."""
+SIDES = {"raw": "References", "refined": "Responses"}
 
 
 def figures(rows: Rows, fell_back: bool) -> list[Figure]:
@@ -39,10 +40,10 @@ def _cosines(rows: Rows, whose: str) -> Iterator[Figure]:
     row = rows.get("cosine_mean")
     if row is None or "histogram" not in row["detail"] or not row["n"]:
         return
-    title = "How close each refined answer stays to its raw answer"
+    title = "How close each response stays to its reference"
     words = f"Cosines of {numbers.count(row['n'])} pairs of {whose}; their mean is {_interval(row)}."
     sides = {"Rows": row["detail"]["histogram"]}
-    yield _histogram(title, words, sides, "Cosine", "cosine of raw and refined answer")
+    yield _histogram(title, words, sides, "Cosine", "cosine of reference and response")
 
 
 def _lengths(rows: Rows, whose: str) -> Iterator[Figure]:
@@ -54,11 +55,9 @@ def _lengths(rows: Rows, whose: str) -> Iterator[Figure]:
         return
     row = rows[f"{unit}_ratio"]
     found = row["detail"]["histogram"]
-    title = "Length of raw and refined answers"
-    words = (
-        f"A refined answer has {_interval(row)} times the {unit} of its raw answer ({numbers.count(row['n'])} {whose})."
-    )
-    sides = {"Raw": found["raw"], "Refined": found["refined"]}
+    title = "Length of references and responses"
+    words = f"A response has {_interval(row)} times the {unit} of its reference ({numbers.count(row['n'])} {whose})."
+    sides = {title: found[side] for side, title in SIDES.items()}
     more = " The last bin includes all longer answers." + (f" Tokens are those of {model}." if model else "")
     axis = f"length of the response, {unit}"
     yield _histogram(title, words, sides, unit.capitalize(), axis, more)
@@ -73,7 +72,7 @@ def _likelihood(rows: Rows, whose: str) -> Iterator[Figure]:
         f"Mean NLL per token, in nats, over {numbers.count(change['n'])} {whose}; it changed by {_interval(change)}. "
         "Lower is closer to the model's own distribution."
     )
-    sides = {side.capitalize(): rows[f"nll_{side}"]["detail"]["histogram"] for side in ("raw", "refined")}
+    sides = {title: rows[f"nll_{side}"]["detail"]["histogram"] for side, title in SIDES.items()}
     yield _histogram(title, words, sides, "Nats", "NLL of the answer, nats per token")
 
 
@@ -188,7 +187,7 @@ def _dot(axes: Any, dot: Dot, place: float, raw: bool) -> None:
 
 def _wording(rows: Rows, whose: str) -> Iterator[Figure]:
     names = ["identical", "rouge_l", "overlap_1", "overlap_2", "overlap_3", "overlap_4", "copied_4"]
-    words = f"How much of the raw wording the refined answers keep, over {whose}: 0 nothing, 1 all of it."
+    words = f"How much of the references' wording the responses keep, over {whose}: 0 nothing, 1 all of it."
     yield from _dots("Wording that was kept", words, _lines(rows, "ngram", names), "share")
 
 
@@ -204,7 +203,7 @@ def _variety(rows: Rows, whose: str) -> Iterator[Figure]:
         if (row := rows.get(name)) and row["detail"].get("top")
     ]
     words = f"Answers that begin or end with the commonest three words of their side, over {whose}."
-    words += f" The commonest of the refined answers: {' and '.join(tops)}." if tops else ""
+    words += f" The commonest of the responses: {' and '.join(tops)}." if tops else ""
     yield from _dots("Openings and endings that repeat", words, lines, "share of answers")
 
 
@@ -225,7 +224,7 @@ def _separability(rows: Rows, whose: str) -> Iterator[Figure]:
     words = f"How well a classifier tells two sets of answers apart by their words, over {whose}: 0.5 is chance."
     if names and (telling := rows[names[0]]["detail"].get("words")):
         raw, refined = (", ".join(f"“{w}”" for w in side[:5]) for side in telling)
-        words += f" It relies on {raw} for raw answers and by {refined} for refined ones." if raw and refined else ""
+        words += f" It relies on {raw} for references and on {refined} for responses." if raw and refined else ""
     lines = _lines(rows, "separability", names)
     yield from _dots("Can they be told apart?", words, lines, "area under the curve", 0.5)
 
@@ -255,7 +254,7 @@ def _preference(rows: Rows, whose: str) -> Iterator[Figure]:
 def _dots(title: str, words: str, lines: Sequence[Line], axis: str, reference: float | None = None) -> Iterator[Figure]:
     if not lines:
         return
-    sides = {side: side.capitalize() for side in ("raw", "refined") if any(getattr(line, side) for line in lines)}
+    sides = {side: title for side, title in SIDES.items() if any(getattr(line, side) for line in lines)}
     body: list[Cells] = [{"Measure": line.label} for line in lines]
     for cells, line in zip(body, lines, strict=True):
         for side, column in sides.items():
@@ -279,7 +278,10 @@ def _map(rows: Rows, whose: str) -> Iterator[Figure]:
         "moved the whole set; lines join the two answers to one question."
     )
 
-    columns = [Column("Pair"), *(Column(t, "right") for t in ("Raw, first", "second", "Refined, first", "second"))]
+    columns = [
+        Column("Pair"),
+        *(Column(t, "right") for t in ("References, first", "second", "Responses, first", "second")),
+    ]
     body = [[str(i), *map(numbers.decimal, place)] for i, place in enumerate(places[:10], 1)]
     note = f"The first 10 of {len(places)} pairs; the store has all." if len(places) > 10 else ""
     yield Figure(title, words, plane(places), Table(columns, body, note=note), words)
@@ -349,7 +351,7 @@ def _legend(figure: Any, histogram: bool = False) -> None:
         raw: dict[str, Any] = {"markerfacecolor": "none", "markeredgecolor": INK, "markersize": 6.5}
         handles = [Line2D([], [], marker="D", linestyle="none", **raw),
                    Line2D([], [], marker="o", linestyle="none", markersize=8, color=REFINED)]  # fmt: skip
-    figure.legend(handles, ["raw", "refined"], loc="outside upper left", ncols=2, handletextpad=0.4)
+    figure.legend(handles, ["references", "responses"], loc="outside upper left", ncols=2, handletextpad=0.4)
 
 
 def _known(rows: Rows, *names: str) -> bool:

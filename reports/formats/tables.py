@@ -44,6 +44,13 @@ EXPORTED_TITLES = {
     "Cosines at the filter": "Cosines at the gate",
     "Continual learning by method": "Continual learning in one line a method",
     "Drift from the base model": "How far they moved",
+    "How close each response stays to its reference": "How close each refined answer stays to its raw answer",
+    "Length of references and responses": "Length of raw and refined answers",
+    "References against responses": "Raw against refined",
+    "References, first": "Raw, first",
+    "Responses, first": "Refined, first",
+    "References": "Raw",
+    "Responses": "Refined",
 }
 """Maps the title of a column, table or section, or its first words, to its name in CSV and JSON. Programs read those
 names, so they stay when the page is reworded."""

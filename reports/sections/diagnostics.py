@@ -1,4 +1,4 @@
-"""How the refined answers differ from the raw ones: meaning, wording, length, style, naturalness, truth."""
+"""How the responses differ from the references: meaning, wording, length, style, naturalness, truth."""
 
 from collections.abc import Mapping
 from typing import Any
@@ -17,7 +17,7 @@ from reports.data import RAW, Compared, Gate, ReportData, Swept
 def render(data: ReportData) -> list[Block]:
     if data.spec.source is None:
         return []
-    blocks: list[Block] = [Heading("Raw against refined")]
+    blocks: list[Block] = [Heading("References against responses")]
     blocks += [_cosines(gate) for gate in data.gates]
     for swept in data.sweeps:
         blocks += _sweep(swept)
@@ -26,7 +26,7 @@ def render(data: ReportData) -> list[Block]:
     if main is None:
         blocks.append(Paragraph("No diagnostics have been computed for the step that the methods learn from."))
     else:
-        opening: Text = ["Measures of ", Mono(final), " against the raw answers."]
+        opening: Text = ["Measures of ", Mono(final), " against the references."]
         blocks += [Paragraph(opening), *_compared(main)]
     for other in data.compared:
         if other is not main and any(row["family"] == "style" for row in other.rows):
@@ -36,7 +36,7 @@ def render(data: ReportData) -> list[Block]:
 
 
 _APART = (
-    "Rows that fell back equal their raw answer by construction and hide what rewriting did, so each measure is also "
+    "Rows that fell back equal their reference by construction and hide what rewriting did, so each measure is also "
     "taken without them, and the pictures leave them out."
 )
 

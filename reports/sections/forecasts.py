@@ -18,10 +18,10 @@ WORDS = {
     "forward_kl_sequence": "forward KL, per answer",
     "reverse_kl_sequence": "reverse KL, per answer",
     "nll": "NLL of the data under the base",
-    "nll_change": "change of NLL against the raw answers",
+    "nll_change": "change of NLL against the references",
     "length_shift": "change of length",
     "embedding_to_own": "distance to the base’s own answers",
-    "embedding_moved": "distance to the raw answers",
+    "embedding_moved": "distance to the references",
     "all of the model": "all measures of the model",
     "all of the data": "all measures of the data",
 }

@@ -17,7 +17,7 @@ def render(data: ReportData) -> list[Block]:
     steps = [step for step in data.steps if step.op != "source"]
     blocks: list[Block] = [Heading("Refinement funnel")]
     if not steps:
-        return [*blocks, Paragraph("The spec has no refinement steps: the methods learn from the raw answers.")]
+        return [*blocks, Paragraph("The spec has no refinement steps: the methods learn from the references.")]
     if data.final is not None:
         blocks.append(outcome(data, data.final))
     blocks.append(_figure(steps))

@@ -122,7 +122,7 @@ def test_a_store_alone_is_enough(lab):
     "args, said",
     [
         (["--steps", "raw", "agree"], 'no step "agree" in lab.duckdb (did you mean "agrees"?)'),
-        (["--steps", "agrees", "raw"], "--steps agrees raw: the raw answers come first: --steps raw agrees"),
+        (["--steps", "agrees", "raw"], "--steps agrees raw: the references come first: --steps raw agrees"),
         (["--sweep", "min_cosin"], 'no threshold "min_cosin" in lab.duckdb (did you mean "min_cosine"?)'),
         (["--model", "slef"], 'no model "slef" in the spec (did you mean "self"?)'),
     ],

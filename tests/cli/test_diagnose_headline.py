@@ -34,11 +34,13 @@ def test_what_looks_bad_comes_first_and_only_where_the_interval_clears_the_bound
     text = "\n".join(lines)
     first, rest = lines.index("Look at these first"), lines.index("The rest")
     flagged = [line[2:].split("  ")[0] for line in lines[first:rest] if line.startswith("! ")]
-    assert flagged == ["of candidates let through, wrong: close", "cosine of raw and refined answer, mean"]
+    assert flagged == ["of candidates let through, wrong: close", "cosine of reference and response, mean"]
     assert "0.50 [0.45, 0.55]    n 50" in text and "The meaning moved far." in text
     after = "\n".join(lines[rest:])
     assert meaning("quality", "numbers_kept")[1] in after  # how to read it, where it is open
-    assert after.index("raw numbers that are kept") < after.index("refined answers that agree")  # open before good
+    assert after.index("numbers of the reference that are kept") < after.index(
+        "responses that agree"
+    )  # open before good
     assert "What is taught is right." in after and "! " not in after
 
 

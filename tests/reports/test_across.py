@@ -97,7 +97,7 @@ def test_of_many_specs_only_the_main_sections_are_shown(two: list[Any]) -> None:
     many = [replace(two[0], spec=two[0].spec.model_copy(update={"name": f"s{i}"})) for i in range(across.FEW + 1)]
     blocks = across.render(many, report.render, report.default_sections())
     shown = [block.text for block in blocks if isinstance(block, Heading) and block.level == 3]
-    assert "Summary" in shown and "Provenance" in shown and "Raw against refined" not in shown
+    assert "Summary" in shown and "Provenance" in shown and "References against responses" not in shown
 
 
 def test_without_a_common_method_there_is_no_mean(two: list[Any]) -> None:

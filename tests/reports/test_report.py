@@ -159,7 +159,7 @@ def test_single_seeds_are_what_the_samples_say(text: str, toy: SimpleNamespace) 
 
 
 def test_the_funnel_adds_up_to_the_rows(text: str, toy: SimpleNamespace) -> None:
-    part = text[text.index("## Refinement funnel") : text.index("## Raw against refined")]
+    part = text[text.index("## Refinement funnel") : text.index("## References against responses")]
     steps = {s["name"]: s["fingerprint"] for s in toy.store.query("SELECT name, fingerprint FROM steps")}
     rows = [row.split(" | ") for row in re.findall(r"^\| (.*) \|$", part, re.MULTILINE)[1:]]
     seen, name = {}, ""
@@ -304,7 +304,14 @@ def test_a_run_without_training_has_a_report(refined_only: SimpleNamespace, tmp_
     paths = report.build(refined_only.store, refined_only.spec, tmp_path, ["markdown"])
     text = paths["markdown"].read_text("utf-8")
     headings = re.findall(r"^## (.*)$", text, re.MULTILINE)
-    assert headings == ["Summary", "Refinement funnel", "Raw against refined", "Examples", "Cost", "Provenance"]
+    assert headings == [
+        "Summary",
+        "Refinement funnel",
+        "References against responses",
+        "Examples",
+        "Cost",
+        "Provenance",
+    ]
     assert "There is no comparison of models: nothing was trained." in text
     assert gather(refined_only.store, refined_only.spec).comparison is None
 

@@ -76,7 +76,7 @@ def _sheet(work: Diagnosis, step: str, against: str, rows: int, seed: int) -> tu
     """The rows to judge, and their questions by id."""
     refined, raw = work.fingerprint(step), work.fingerprint(against)
     if not refined:
-        raise UserError("name a refined step: the raw answers are what it is compared with")
+        raise UserError("name a refined step: the references are what it is compared with")
     found = differing(read_pairs(work.store, refined, raw), rows, seed)
     if not found:
         raise UserError(f"no row of {step} differs from {against}: there is nothing to prefer")
