@@ -157,6 +157,6 @@ graph:
         ("fell_back", "fell_back_earlier"): 1,
         ("fell_back", "cut_off"): 1,
     }
-    assert results["part"].counts == {("kept", "ok"): 3}
+    assert results["part"].counts == {("kept", "ok"): 1, ("fell_back", "fell_back_earlier"): 2}
     found = store.examples(results["part"].fingerprint)
     assert [example.meta["topic"] for example in found] == ["one two", None, None]

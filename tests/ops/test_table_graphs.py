@@ -20,7 +20,7 @@ from refinery.store.store import Store
 HEAD = """
 name: tables
 models:
-  self: {{backend: openai, model: writer, base_url: "http://nowhere/v1"}}
+  self: {{backend: openai, model: writer, base_url: "http://nowhere/v1", tokenizer: lab}}
 store: {folder}/store.duckdb
 source: {{path: {folder}/raw.jsonl, split: {{train: 1.0, validation: 0, test: 0}}}}
 sources:

@@ -37,6 +37,7 @@ def back(made, tmp_path, monkeypatch):
     """The same in a folder of the test's own."""
     shutil.copytree(made.folder, tmp_path, dirs_exist_ok=True)
     monkeypatch.chdir(tmp_path)
+    monkeypatch.setattr("reports.versions.Encoder", lambda name: None)  # `diff` would load one
     return replace(made, folder=tmp_path)
 
 
@@ -69,7 +70,7 @@ def test_every_view_speaks_of_it(back):
     status = call("status", "spec.yaml", "--json").json["steps"]
     assert {step["name"]: {action: step[action] for action in counts["few"]} for step in status} == counts
     few = call("show", "spec.yaml", "few", "--action", "kept", "-n", "50", "--json").json
-    assert few["total"] == len(back.wrote[0])
+    assert few["total"] + counts["few"]["fell_back"] == len(back.wrote[0])
     done = call("export", "spec.yaml", "few", "--to", "again.jsonl")
     assert done.code == 0, done.err
     assert len((back.folder / "again.jsonl").read_text().splitlines()) == len(back.wrote[0])
