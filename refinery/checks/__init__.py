@@ -29,6 +29,8 @@ LIBRARIES = {"math": "math_verify", "regex": "regex"}
 
 READINGS = {"contains": 2, "choice": 2, "tool_call": 2, "number": 3, "numbers": 3, "boxed": 3, "math": 4, "judge": 4}
 """Each rule's version, 1 if it is not listed. Scores from different versions are not comparable."""
+LAST_CHANGES = {"math": "every part of an answer counts", "judge": "a quoted word is no verdict"}
+"""What the last version changed, for rules that changed after the operations that use them."""
 
 WITH_OPTIONS = ("regex", "json_schema")
 """The rules that also need a pattern or a schema."""

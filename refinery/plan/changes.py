@@ -8,6 +8,7 @@ from typing import Any, Literal
 
 from pydantic import BaseModel
 
+from refinery.checks import LAST_CHANGES
 from refinery.data.sources import CHANGES as SOURCE_CHANGES
 from refinery.graph.steps import Step, lost, recorded, resolve, tally
 from refinery.params import added_later, marked
@@ -195,7 +196,9 @@ def _version(op: str, params: BaseModel, then: int) -> list[str]:
     """Describe the op's version change, if any, with the matching entries of its CHANGES."""
     operation = catalog.operation(op)
     now, own = catalog.version(op, params), operation.VERSION
-    why = "; ".join(what for version, what in operation.CHANGES.items() if own - (now - then) < version <= own)
+    of_check = [what for check, what in LAST_CHANGES.items() if check == catalog.find_check(op, params)]
+    since = own - (now - then) + len(of_check)
+    why = "; ".join([*(what for version, what in operation.CHANGES.items() if since < version <= own), *of_check])
     return [f"{op} version {then} -> {now}" + (f" ({why})" if why else "")] if then != now else []
 
 

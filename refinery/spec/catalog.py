@@ -99,12 +99,17 @@ def version(op: str, params: object) -> int:
     own = hooks.version(params) if hooks.version else hooks.VERSION
     if added_columns(op, params):
         own += 1  # rows that fell back get the columns too
-    check = getattr(params, "kind" if op == "check_answer" else "check", None)
-    if not isinstance(check, str):
+    if (check := find_check(op, params)) is None:
         return own
     from refinery.checks import READINGS
 
     return own + READINGS.get(check, 1) - 1
+
+
+def find_check(op: str, params: object) -> str | None:
+    """Return the answer check that an op's parameters name."""
+    check = getattr(params, "kind" if op == "check_answer" else "check", None)
+    return check if isinstance(check, str) else None
 
 
 def wrong_reads(module: ModuleType, op: str, given: int) -> str | None:

@@ -259,3 +259,14 @@ graph: {close: {op: semantic_filter, from: source, encoder: enc}}
     assert why_step(step, None, store.last_step("close"), store, []) == ["seed or encoder enc changed"]
     found = difference(spec, spec, stored, {"source": "s"})
     assert [each.why for each in found.steps if each.what == "runs"] == [["encoder enc changed"]]
+
+
+def test_a_new_version_of_a_check_is_explained_by_its_own_change() -> None:
+    from refinery.ops.check_answer import Params
+    from refinery.plan.changes import _version
+    from refinery.spec import catalog
+
+    params = Params(kind="math")
+    now = catalog.version("check_answer", params)
+    assert _version("check_answer", params, now - 1)[0].endswith("(every part of an answer counts)")
+    assert "without their reasoning" in _version("check_answer", params, now - 2)[0]
