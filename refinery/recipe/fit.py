@@ -44,7 +44,7 @@ def fit_outline(
     """Return the outline that `build` makes for the first of full fine-tuning, LoRA and (on CUDA) LoRA over 4-bit
     weights that fits. Micro-batch and gradient checkpointing are chosen when training begins, so the spec suits other
     cards too. `path` names the spec in messages. Raises UserError if nothing fits."""
-    start, premises = _read_premises(model, overrides, path)
+    start, premises = read_premises(model, overrides, path)
     assert start.train is not None
     defaults = start.train.defaults
     with using_device(start.device), needed_by("choosing settings"):
@@ -70,7 +70,7 @@ def _load_outline(outline: Block, overrides: Sequence[str], path: Path) -> Spec:
     return checked(parse(render_yaml(outline), str(path), overrides), path, overrides)
 
 
-def _read_premises(model: str, overrides: Sequence[str], path: Path) -> tuple[Spec, Block]:
+def read_premises(model: str, overrides: Sequence[str], path: Path) -> tuple[Spec, Block]:
     """Return the smallest spec with the overrides of PREMISES, and these as a part of an outline."""
     given = {each: path_of(each.partition("=")[0]) for each in overrides}
     kept = {each: key for each, named in given.items() for key in PREMISES if named[: len(key)] == key}

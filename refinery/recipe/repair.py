@@ -13,7 +13,7 @@ from refinery.pipeline.progress import Progress, to_stderr
 from refinery.pipeline.run import run
 from refinery.recipe import cure, sections
 from refinery.recipe.describe import describe_long_rows, describe_rows
-from refinery.recipe.fit import _read_premises, fit_outline
+from refinery.recipe.fit import fit_outline, read_premises
 from refinery.recipe.options import RowOptions
 from refinery.recipe.outline import Block, Entry, merge_blocks
 from refinery.recipe.rows import Rows, survey_rows
@@ -75,7 +75,7 @@ def write_repair_spec(
     if surveyed and surveyed.purpose == "documents":
         raise UserError(f"{path}: documents have no prompts for the tuned model to answer; repair without --rows")
     grader.check(surveyed)
-    start = _read_premises(base, overrides, target)[0]
+    start = read_premises(base, overrides, target)[0]
     teacher = _find_tuned(tuned, start, folder, log)
     for line in describe_rows(surveyed, grader) if surveyed else ():
         log(line)
@@ -84,7 +84,7 @@ def write_repair_spec(
         lora = Block()
         if "adapter" in teacher and start.train and "lora" not in start.train.defaults:
             settings = replace(settings, lora=settings.lora or True)
-            lora["lora"] = Entry(settings.lora, "so that an adapter comes back; null trains all weights")
+            lora["lora"] = sections.outline_lora(settings, "so that an adapter comes back (null trains all weights)")
         return merge_blocks(
             Block(name=name_after(str(folder)), store=str(folder / "refinery.duckdb"), report={"baseline": "tuned"}),
             sections.outline_models(base, settings, grader, **({"tuned": teacher} if surveyed else {})),

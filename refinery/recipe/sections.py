@@ -129,11 +129,15 @@ def outline_defaults(rows: Rows | None, settings: Settings) -> Block:
     if rows and rows.has_turns:
         defaults["turns"] = Entry("all", "every answer of a dialogue is learnt")
     if settings.lora:
-        lora = {**(settings.lora if isinstance(settings.lora, dict) else {}), "merge": False}
-        defaults["lora"] = Entry(lora, "all weights would not fit; only the chosen adapter is merged")
+        defaults["lora"] = outline_lora(settings, "all weights would not fit")
         if settings.machine.device == "cuda" and not settings.machine.native_bfloat16:
             defaults["save_dtype"] = Entry("bfloat16", "half the disk and host memory of float32")
     return Block(train=Block(defaults=defaults))
+
+
+def outline_lora(settings: Settings, reason: str) -> Entry:
+    lora = {**(settings.lora if isinstance(settings.lora, dict) else {}), "merge": False}
+    return Entry(lora, f"{reason}; only the chosen adapter is merged")
 
 
 def get_validation_rule(rows: Rows) -> str | None:
