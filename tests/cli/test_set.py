@@ -40,7 +40,7 @@ def ran(tmp_path_factory):
 
 def test_every_verb_that_reads_a_spec_has_it():
     without = {name for name in COMMANDS if not any("--set" in p.opts for p in command(name).params)}
-    assert without == {"schema", "mcp", "selftest"}
+    assert without == {"schema", "mcp", "selftest", "chat"}
 
 
 @pytest.mark.parametrize("verb", VERBS)
