@@ -15,7 +15,7 @@ from refinery.cli.options import Json, Overrides, SpecPath
 from refinery.cli.printing import echo, print_json
 from refinery.data.public.samples import draw_for_spec
 from refinery.errors import UserError, did_you_mean
-from refinery.spec.load import load_spec
+from refinery.spec.load import load_spec, refuse_misfits
 from refinery.spec.notes import spec_notes
 from refinery.spec.problems import SpecErrors
 from refinery.spec.spec import step_notes
@@ -166,7 +166,7 @@ def _read_description(spec: Path) -> str:
 
 def validate(spec: SpecPath, set_: Overrides = [], json: Json = False) -> None:  # noqa: B006
     try:
-        loaded = load_spec(spec, set_)
+        refuse_misfits(loaded := load_spec(spec, set_))
     except SpecErrors as error:
         if not json:
             raise

@@ -23,6 +23,7 @@ from refinery.params import EARLIER, ENV_KEY, OpParams, is_default, marked
 from refinery.records import SOURCE
 from refinery.spec import catalog
 from refinery.spec.draft import Draft
+from refinery.spec.problems import Problem
 from refinery.spec.spec import Spec, StepSpec, needs
 from refinery.spec.words import hint
 from refinery.spec.yaml import KeyPath
@@ -64,11 +65,11 @@ def check(draft: Draft) -> Columns:
 
 
 def _report_mistakes(draft: Draft, name: str, step: StepSpec) -> None:
-    """Report `find_mistakes`, unless they may only follow from a mistake in the step or in one of its models."""
+    """Note `find_mistakes`, unless they may only follow from a mistake in the step or in one of its models."""
     parts = {("graph", name), *(("models", model) for _, model in marked(step.params, "model"))}
     if not any(path[:2] in parts or path == ("models",) for path in draft.broken):
         for key, message in find_mistakes(draft.spec, step):
-            draft.add(("graph", name, key), f"op {step.op}: {message}")
+            draft.spec._misfits.append(Problem(draft.document.place(("graph", name, key)), f"op {step.op}: {message}"))
 
 
 def find_mistakes(spec: Spec, step: StepSpec) -> Iterator[tuple[str, str]]:

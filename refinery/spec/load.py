@@ -64,8 +64,18 @@ def checked(document: Document, path: Path, overrides: Sequence[str] = (), files
         draft.spec._file, draft.spec._overrides = path, tuple(overrides)
         found.append(Point(keys, draft.spec))
     if document.problems:
-        raise SpecErrors(document.problems)
+        raise SpecErrors([*document.problems, *_list_misfits(found)])
     return found[0].spec if whole else _varied(document.data[matrix.KEY], found)
+
+
+def refuse_misfits(spec: Spec) -> None:
+    """Raise SpecErrors for the steps that `run` would refuse, although the spec loads."""
+    if misfits := _list_misfits(spec.points):
+        raise SpecErrors(misfits)
+
+
+def _list_misfits(points: Sequence[Point]) -> list[Problem]:
+    return [problem for point in points for problem in point.spec._misfits]
 
 
 def _varied(keys: dict[str, list[Any]], points: list[Point]) -> Spec:

@@ -345,9 +345,7 @@ def test_an_operation_that_is_not_async_is_told_how_to_be(project, monkeypatch):
 
 
 def test_a_server_cannot_judge_by_likelihood_and_this_is_said_first(project):
-    with pytest.raises(
-        UserError, match=r"demo.yaml:\d+:\d+: op fuse: judging by likelihood .* models.judge is a server"
-    ):
+    with pytest.raises(UserError, match=r"step fused: judging by likelihood .* models.judge is a server"):
         project.run("graph.fused.judges=[likelihood]", "graph.fused.judge_model=judge")
     assert project.fakes.asked == {}
 
