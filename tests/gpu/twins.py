@@ -33,14 +33,18 @@ def write_shapes(folder: Path, name: str) -> str:
 
 
 def write_twin(folder: Path, seed: int = 0, kind: str = "qwen2") -> int:
-    """Write a random model whose layers have the proportions of Qwen2.5-7B; return its number of weights."""
+    """Write a random model whose layers have the proportions of Qwen2.5-7B; return its number of weights. A `seed`
+    moves it a little, as fine-tuning would."""
     tokenizer = AutoTokenizer.from_pretrained(resolve("lab"))
     values = dict(zip(KEYS, (256, 1344, 4, 8, 1, len(tokenizer) + 8), strict=True))
     ends = {"eos_token_id": tokenizer.eos_token_id, "pad_token_id": tokenizer.pad_token_id, "bos_token_id": None}
-    torch.manual_seed(seed)
+    torch.manual_seed(0)
     values |= {"head_dim": 32} if kind != "qwen2" else {}
     config = AutoConfig.for_model(kind, **values, **ends, tie_word_embeddings=False, max_position_embeddings=256)
     model = AutoModelForCausalLM.from_config(config)
+    torch.manual_seed(seed)
+    for weight in model.parameters() if seed else ():
+        weight.data += 0.01 * torch.randn_like(weight)
     model.to(torch.bfloat16).save_pretrained(folder)
     tokenizer.save_pretrained(folder)
     return model.num_parameters()

@@ -187,12 +187,11 @@ def test_settings_follow_the_model_and_the_card(tmp_path, monkeypatch):
         spec = write_repair_spec(model, model, rows=rows) if repairs else refinery.init(rows, model)
         return spec.train.defaults.get("lora"), spec.train.defaults["learning_rate"]
 
-    assert (choose(small, 24), choose(large, 24)) == ((None, 5e-5), (True, 1e-4))
-    assert choose(large, 17)[0] == choose(large, 24, repairs=True)[0] == {"bits": 4}
+    assert (choose(small, 24), choose(large, 24)) == ((None, 5e-5), ({"merge": False}, 1e-4))
+    assert choose(large, 17)[0] == choose(large, 24, repairs=True)[0] == {"bits": 4, "merge": False}
     with pytest.raises(UserError, match=r"training needs .* take a smaller model"):
         choose(large, 4)
-    with pytest.raises(UserError, match="generation and evaluation need about 14 GiB"):  # they take whole weights
-        choose(large, 12)
+    assert choose(large, 12)[0]["bits"] == refinery.load_spec("rows.yaml").evaluate.bits == 4
 
 
 def test_settings_are_chosen_with_overrides_and_only_their_premises_are_kept():
