@@ -77,7 +77,10 @@ def measure_change(old: RowMeasures, new: RowMeasures, name: str) -> Row:
     """Return the mean of new minus old over the rows that have the measure in both, with its paired t interval."""
     before, after = old.values.get(name, {}), new.values.get(name, {})
     changes = [value - before[row_id] for row_id, value in after.items() if row_id in before]
-    return mean_row(FAMILY, name, np.array(changes, dtype=np.float64))
+    change = mean_row(FAMILY, name, np.array(changes, dtype=np.float64))
+    if name in FRACTIONS and change["low"] is not None:  # a share cannot change by more than all of it
+        return change | {"low": max(-1.0, change["low"]), "high": min(1.0, change["high"])}
+    return change
 
 
 KINDS = {

@@ -212,7 +212,7 @@ class Progress:
 
     def step(self, step: StepProgress) -> None:
         """Report the progress of a graph step; the callback for run_graph."""
-        usage = step.usage
+        usage, self.doing = step.usage, ""  # the sources have been read
         spent = usage.prompt_tokens + usage.completion_tokens
         notes = [_fates(step.counts), _usage(step)]
         self._note(step.name, step.done, step.total, notes, spent, unit="rows", in_flight=usage.in_flight)

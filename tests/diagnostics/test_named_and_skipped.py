@@ -68,3 +68,13 @@ def test_rows_that_were_only_filtered_need_no_encoder() -> None:
     rows = {row["name"]: (row["value"], row["n"]) for row in embedding.measure(paired(texts, texts), encoder=encoder)}
     assert encoder.encoded == []
     assert (rows["cosine_mean"], rows["mmd2"], rows["centroid_shift"]) == ((1, 50), (0, 50), (0, 50))
+
+
+def test_the_change_of_a_share_has_no_interval_beyond_all_rows() -> None:
+    from types import SimpleNamespace
+
+    from refinery.diagnostics._rows import measure_change
+
+    old, new = (SimpleNamespace(values={"fell_back": {n: float(n < fell) for n in range(40)}}) for fell in (39, 0))
+    change = measure_change(old, new, "fell_back")
+    assert change["low"] == -1 < change["value"] == -39 / 40 < change["high"] < -0.9
