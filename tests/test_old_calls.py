@@ -151,7 +151,7 @@ def test_parts_of_a_report() -> None:
     row = {"n": 3, "value": 0.5, "low": 0.25, "high": 0.75, "detail": {"histogram": {"raw": bins, "refined": bins}}}
     (figure,) = old("reports.diagnostic_figures.figures")("own", {"words_ratio": row}, False)
     (same,) = old("reports.diagnostic_figures.lengths")("own", {"words_ratio": row}, "rows")
-    assert figure.title == same.title == "Length of raw and refined answers"
+    assert figure.title == same.title == "Length of references and responses"
     gate = old("refinery.diagnostics._gates.Gate")(
         "close", "op", "", "", "min_cosine", "", 0.5, [(0.2, "a"), (0.8, "b")]
     )
