@@ -4,7 +4,7 @@
     python -m tests.bench.one_command prose FOLDER dolly_train.json  # its first 200 rows
     python -m tests.bench.one_command repair FOLDER intents.csv      # of the plain SFT that `short` left in FOLDER
     python -m tests.bench.one_command generation FOLDER              # needs llama-server on the PATH
-    python -m tests.bench.one_command table                          # as in docs/benchmarks.md
+    python -m tests.bench.one_command table                          # what has been measured
 
 Run one at a time on idle cores. Each command starts without any cached answers; the model is downloaded already.
 """
@@ -125,7 +125,9 @@ def format_tables():
         for name, title in TITLES.items()
         if (run := results.get(name))
     ]
-    ways = [[way, f"{each['seconds']:.0f}", f"{each['tokens']:,}"] for way, each in results["generation"].items()]
+    ways = [
+        [way, f"{each['seconds']:.0f}", f"{each['tokens']:,}"] for way, each in results.get("generation", {}).items()
+    ]
     return markdown(["minutes", "in all", *STAGES], runs), markdown(["", "seconds", "tokens generated"], ways)
 
 
