@@ -60,9 +60,9 @@ from trainers.watch.trackers import tracked, tracking
 from trainers.weights.initial import initial_folder, starting_from_init
 from trainers.weights.lora import build_lora_config
 from trainers.weights.preflight import preflight
-from trainers.weights.saving import gather_and_save, save, saves_bfloat16, scale_adapter, write_result
+from trainers.weights.saving import gather_and_save, save, saves_bfloat16, scale_adapter, write_result, write_weights
 
-__all__ = ["CONFIGURATION", "Progress", "TrainJob", "fingerprint", "save", "train"]
+__all__ = ["CONFIGURATION", "Progress", "TrainJob", "fingerprint", "save", "train", "write_weights"]
 
 
 SPLIT = any(os.environ.get(f"ACCELERATE_USE_{way}") for way in ("FSDP", "DEEPSPEED"))

@@ -108,11 +108,18 @@ class Weights:
     base_template: str | None = None
 
     def __init__(
-        self, model_path: str | ModelRef, settings: EvaluateSpec, base: str | None = None, shelf: Shelf | None = None
+        self,
+        model_path: str | ModelRef,
+        settings: EvaluateSpec,
+        base: str | None = None,
+        shelf: Shelf | None = None,
+        switches: Mapping[str, Any] | None = None,
     ):
-        """`base`: what the weights go on if they are an adapter. Of the template's switches, an external checkpoint may
-        support none."""
-        given = model_path if isinstance(model_path, ModelRef) else ModelRef(model_path)
+        """`base`: what the weights go on if they are an adapter. `switches`: of the chat template, for a plain path. An
+        external checkpoint's template may support none of them."""
+        given = model_path
+        if not isinstance(given, ModelRef):
+            given = ModelRef(given, chat_template_kwargs=switches or {})
         found = arithmetic(settings)
         from transformers import GenerationConfig
 

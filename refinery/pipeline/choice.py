@@ -73,6 +73,10 @@ def general_scores(scores: Sequence[Score]) -> dict[str, float]:
     return {whole(score.benchmark): score.value for score in primary}
 
 
+def general_mean(scores: Sequence[Score]) -> float:
+    return fmean(general_scores(scores).values())
+
+
 def general_change(scores: Mapping[str, float], base: Mapping[str, float], *, with_gains: bool) -> float:
     """Return the mean change on the benchmarks of `base`; 0 if it has none."""
     changes = [scores[name] - before for name, before in base.items()]

@@ -132,8 +132,12 @@ def few(comparison: Comparison) -> list[str]:
 
 def refusing(comparison: Comparison) -> list[Block]:
     """Report methods whose refusals differ from the base's: a benchmark mean hides this, and it may be unintended."""
-    changed = {name: refuses for name, each in comparison.verdicts.items() if (refuses := describe_refusals(each))}
+    changed = {name: refuses for name, method in comparison.methods.items() if (refuses := refuses_otherwise(method))}
     return [Paragraph(["Refusals changed: ", *said_of(changed), "."], "warning")] if changed else []
+
+
+def refuses_otherwise(method: MethodResult) -> str:
+    return describe_refusals(method.verdict) if method.verdict else ""
 
 
 def _writing(comparison: Comparison) -> list[Block]:
