@@ -126,9 +126,9 @@ class Spec(Section):
     _file: Path | None = PrivateAttr(None)
     """The file that it was read from."""
     _overrides: Sequence[str] = PrivateAttr(())
+    """The overrides applied to it, as `key.path=value`."""
     _misfits: list[Any] = PrivateAttr(default_factory=list)
     """The Problems that stop its graph from running. It loads all the same, since its other parts can be used."""
-    """The overrides applied to it, as `key.path=value`."""
     _home: Path | None = PrivateAttr(None)
     """In a preview, whose store is temporary: the real store's folder, which holds the checkpoints."""
     _points: list[Point] = PrivateAttr(default_factory=list)
