@@ -34,7 +34,7 @@ COMMANDS = {
 }
 TITLES = {"short": "240 short rows", "prose": "200 rows of prose", "repair": "`repair`"}
 STAGES = ("refine", "train", "evaluate")
-BATCH = 80
+BATCH = 160
 
 
 def time_command(name, folder, rows):

@@ -8,7 +8,7 @@ import pytest
 import torch
 from transformers import AutoModelForCausalLM
 
-from refinery.models.local import decoding, packing, passes
+from refinery.models.local import decoding, kv_cache, packing, passes
 from tests.tiny import tiny_model
 from tests.trainers.conftest import JobMaker
 from tests.trainers.test_distill import build
@@ -64,6 +64,24 @@ def test_decoding_goes_on_from_prompts_as_if_each_were_alone(monkeypatch: pytest
     batch.step([20, 21, 22, 23], range(4))
     for row, prompt in enumerate(prompts):
         alone = model(torch.tensor([[*prompt, 20 + row]])).logits[0, -2:]
+        torch.testing.assert_close(torch.stack([first[row], batch.logits[row]]), alone, atol=1e-4, rtol=1e-4)
+
+
+@pytest.mark.parametrize("seed", range(3))
+@torch.inference_mode()
+def test_decoding_goes_on_from_branching_prompts_of_uneven_length(monkeypatch: pytest.MonkeyPatch, seed: int) -> None:
+    monkeypatch.setattr(passes, "WORK", 1.0)
+    monkeypatch.setattr(kv_cache, "SPAN_COST", 4)
+    model, draw = AutoModelForCausalLM.from_pretrained(tiny_model(), dtype=torch.float32), random.Random(seed)
+    assert model.config.num_key_value_heads < model.config.num_attention_heads
+    prompts = [[5, *draw.choices([6, 7], k=draw.choice([1, 2, 3, 14, 15]))] for _ in range(24)]
+    batch = decoding.Batch(model, prompts, 0, grouped=True)
+    spans = kv_cache.mask_one_token(batch.mask).spans
+    assert len(passes._plant_trees(model, prompts, [()] * 24)) > 1 and 1 < len(spans) < 24
+    first = batch.logits
+    batch.step([20] * 24, range(24))
+    for row, prompt in enumerate(prompts):
+        alone = model(torch.tensor([[*prompt, 20]])).logits[0, -2:]
         torch.testing.assert_close(torch.stack([first[row], batch.logits[row]]), alone, atol=1e-4, rtol=1e-4)
 
 

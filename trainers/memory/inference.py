@@ -9,7 +9,7 @@ from trainers.memory.fitting import ROOM
 
 NO_FLOAT16 = ("gemma2", "gemma3", "glm4")
 """Beginnings of the model types whose activations overflow in float16; vLLM refuses it for them too."""
-MAX_BATCH = {"cuda": 256, "mps": 80, "cpu": 80}
+MAX_BATCH = {"cuda": 256, "mps": 80, "cpu": 160}
 FEW_ROWS = 4
 """Whole weights that leave room for fewer rows than this take hours longer than quantised ones."""
 

@@ -11,7 +11,7 @@ from typing import Any
 import torch
 from transformers import DynamicCache
 
-from refinery.models.local.kv_cache import TURNED, can_join, one_token, roomy, takes_masks
+from refinery.models.local.kv_cache import TURNED, can_join, mask_one_token, one_token, roomy, takes_masks
 from refinery.models.local.passes import prefill
 
 
@@ -74,7 +74,7 @@ class Batch:
         with one_token(self.model, turn=len(ids) in TURNED) if alone else nullcontext():
             out = self.model(
                 input_ids=ids,
-                attention_mask=self.mask[:, None, None] if alone else self.mask.long(),
+                attention_mask=mask_one_token(self.mask) if alone else self.mask.long(),
                 position_ids=positions,
                 past_key_values=self.cache,
                 use_cache=True,

@@ -136,10 +136,33 @@ def _folded(
     shared = getattr(module, "num_key_value_groups", 1)
     if length > 1 or shared == 1 or attention_mask is None or options.get("position_bias") is not None:
         return sdpa_attention_forward(module, query, key, value, attention_mask, **options)  # type: ignore[no-any-return]
-    found = torch.nn.functional.scaled_dot_product_attention(
-        query.view(rows, heads // shared, shared, size), key, value, attention_mask, scale=options.get("scaling")
-    )
-    return found.reshape(rows, 1, heads, -1), None
+    query, attend = query.view(rows, heads // shared, shared, size), torch.nn.functional.scaled_dot_product_attention
+    found = [
+        attend(query[part], key[part, :, start:], value[part, :, start:], mask, scale=options.get("scaling"))
+        for part, start, mask in getattr(attention_mask, "spans", [(slice(None), 0, attention_mask)])
+    ]
+    return torch.cat(found).reshape(rows, 1, heads, -1), None
+
+
+SPAN_COST = 64
+"""A further call of attention costs as much on a CPU as reading this many cached tokens."""
+
+
+def mask_one_token(seen: torch.Tensor) -> torch.Tensor:
+    """Return the attention mask for one new token a row, of `seen` (rows, columns). On a CPU it carries `spans`:
+    neighbouring rows, and the first column that is not padding in all of them. `_folded` reads no earlier one."""
+    mask = seen[:, None, None]
+    if seen.device.type != "cpu":
+        return mask
+    groups: list[list[int]] = []  # first row, last row, first column
+    for row, start in enumerate(seen.int().argmax(-1).tolist()):
+        first, _, least = groups[-1] if groups else (0, 0, 0)
+        if groups and max(start - least, (least - start) * (row - first)) < SPAN_COST:
+            groups[-1] = [first, row, min(least, start)]
+        else:
+            groups.append([row, row, start])
+    vars(mask)["spans"] = [(slice(a, b + 1), start, mask[a : b + 1, ..., start:]) for a, b, start in groups]
+    return mask
 
 
 FOLDED = "sdpa_folded"

@@ -121,7 +121,10 @@ def prefill(model: Any, prompts: Sequence[Tokens], pad: int, least: float | None
     """Return the prompts' left-padded KV cache and their next-token logits (rows, vocabulary)."""
     inner = causal_model(model)
     width, device = max(map(len, prompts)), next(inner.parameters()).device
-    common = _common(inner, prompts, least) if width <= rope_switch(inner) else 0
+    shares = width <= rope_switch(inner)
+    if shares and least is None and (trees := _plant_trees(inner, prompts, [()] * len(prompts))):
+        return _prefill_trees(model, trees, len(prompts), width)
+    common = _common(inner, prompts, least) if shares else 0
     start = read_once(backbone(inner), prompts[0][:common]) if common else None
     cache: Any = roomy(model)
     logits: dict[int, Tensor] = {}
@@ -145,6 +148,21 @@ def prefill(model: Any, prompts: Sequence[Tokens], pad: int, least: float | None
             for layer, made in zip(cache.layers, own.layers, strict=True):
                 layer.put(text, made.keys[row][:, seen[row]], made.values[row][:, seen[row]], len(prompts), width)
     return cache, torch.stack([logits[text] for text in range(len(prompts))])
+
+
+def _prefill_trees(model: Any, trees: list[PrefixTree], rows: int, width: int) -> tuple[DynamicCache, Tensor]:
+    """As `prefill`. Most prompts share the template's system turn, although one with its own ends the common prefix."""
+    cache: Any = roomy(model)
+    logits: dict[int, Tensor] = {}
+    for tree in trees:
+        own: Any = DynamicCache()
+        last = torch.tensor([columns[-1] for columns in tree.columns.values()], device=model.device)
+        out = model(**tree.inputs(model.device), past_key_values=own, use_cache=True, logits_to_keep=last)
+        for index, (text, columns) in enumerate(tree.columns.items()):
+            logits[text], taken = out.logits[0, index].float(), torch.tensor(columns, device=model.device)
+            for layer, made in zip(cache.layers, own.layers, strict=True):
+                layer.put(text, made.keys[0][:, taken], made.values[0][:, taken], rows, width)
+    return cache, torch.stack([logits[text] for text in range(rows)])
 
 
 def _common(inner: Any, prompts: Sequence[Tokens], least: float | None = None) -> int:
