@@ -70,5 +70,6 @@ def write_json(path: Path, value: dict[str, Any]) -> None:
 def open_to_readers(folder: Path) -> None:
     """safetensors writes with mode 600 whatever the umask, which a server under another user cannot read."""
     for file in folder.rglob("*.safetensors"):
-        with suppress(OSError):  # not every file system has modes
-            shutil.copymode(folder / "config.json", file)
+        if settings := next(file.parent.glob("*config.json"), None):
+            with suppress(OSError):  # not every file system has modes
+                shutil.copymode(settings, file)

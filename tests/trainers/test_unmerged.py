@@ -24,6 +24,7 @@ def test_the_adapter_and_what_is_delivered_equal_the_merged_checkpoint(job: JobM
     expected, checkpoint = logits(train(merged)), train(alone)
     assert not list(checkpoint.glob("model*.safetensors")) and not torch.allclose(expected, logits(alone.model))
     torch.testing.assert_close(logits(checkpoint), expected, atol=1e-4, rtol=1e-4)
+    assert len({file.stat().st_mode for file in checkpoint.rglob("*.*")}) == 1
     deliver_checkpoint(train(other), tmp_path / "model", base=alone.base)
     deliver_checkpoint(checkpoint, tmp_path / "model", base=alone.base)
     assert not (tmp_path / "model/adapter_config.json").exists() and (tmp_path / "model/adapter").is_dir()

@@ -22,7 +22,6 @@ ENOUGH = 0.9
 
 
 def saves_bfloat16(params: TrainParams, computes_bfloat16: bool) -> bool:
-
     return computes_bfloat16 if params.save_dtype == "auto" else params.save_dtype == "bfloat16"
 
 
