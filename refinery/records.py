@@ -28,8 +28,15 @@ UNFINISHED = "response_unfinished"
 TOOL_RESULT = "<tool_response>"
 """Prefix of a user turn that holds a tool's result (refinery/data/formats/chats.py)."""
 
+TOOLS = "Tools that you can call:"
+"""Precedes a row's list of tools, at the end of its system turn."""
+
 NOT_LEARNT = "refinery_not_learnt"
 """A row's column that numbers the assistant turns of its prompt, from 0, that are marked as not to be trained on."""
+
+TEMPLATE_KWARGS = "refinery_template_kwargs"
+"""A row's column with variables for the chat template, as JSON: `tools`, `enable_thinking`. On the way to the template
+it is a key of the prompt's last turn."""
 
 WITHHELD = "refinery_withheld"
 """A row's column that lists those of its columns that exports leave out, because a step removed text that they hold."""
@@ -222,6 +229,11 @@ class Example:
         numbers = self.meta.get(NOT_LEARNT) or ()
         answers = (index for index, turn in enumerate(self.prompt) if turn["role"] == "assistant")
         return {index for number, index in enumerate(answers) if number in numbers}
+
+    def with_template_kwargs(self, turns: list[Message]) -> list[Message]:
+        """Return a chat about this row, carrying the row's variables for the chat template if it has any."""
+        kwargs = self.meta.get(TEMPLATE_KWARGS)
+        return [*turns[:-1], turns[-1] | {TEMPLATE_KWARGS: kwargs}] if kwargs else turns
 
     def fields(self) -> dict[str, Any]:
         """Return the template variables: the source columns, overridden by question, answer, response, candidates and

@@ -138,9 +138,9 @@ def prepare(
         except RowError as error:
             dropped[error.reason] += 1
             continue
-        prompt, answer = chat.turn(example.prompt, example.response) if answered else (chat.prompt(example.prompt), "")
-        if answered and example.id in unfinished:  # a template would close its reasoning
-            prompt, answer = chat.prompt(example.prompt), example.response
+        messages = example.with_template_kwargs(example.prompt)
+        render_turn = chat.unfinished_turn if example.id in unfinished else chat.turn
+        prompt, answer = render_turn(messages, example.response) if answered else (chat.prompt(messages), "")
         thinking += answered and chat.ends_thoughts and not _CLOSED.search(prompt)
         lead = chat.empty_block(answer, example.response)
         texts.append((example.id, prompt, answer.removeprefix(lead), chat.prompt(teacher) if teacher else "", lead))
@@ -191,7 +191,7 @@ def prompt_ids(examples: Sequence[Example], tokenizer: Any, *, max_length: int) 
     """Tokenise each chat up to and including the assistant header. Drops prompts that leave no token for an answer
     within `max_length`. Raises UserError if none is left."""
     chat = Chat(tokenizer)
-    found = _ids(tokenizer, [chat.prompt(example.prompt) for example in examples])
+    found = _ids(tokenizer, [chat.prompt(example.with_template_kwargs(example.prompt)) for example in examples])
     if not (short := [ids for ids in found if len(ids) < max_length]):
         raise UserError(f"no prompts to train with: of {len(found)} none is shorter than max_length {max_length}")
     return short
@@ -262,6 +262,15 @@ class Chat:
         if "</think>" in said:
             return prompt, said.removeprefix(opened[1])
         return prompt, f"{opened[1]}</think>\n\n{response}"
+
+    def unfinished_turn(self, messages: list[Message], response: str) -> tuple[str, str]:
+        """As `turn`, for a response that was cut off, whose reasoning a template would close."""
+        prompt, markers = self.prompt(messages), self._markers
+        if markers is None or markers.visible or not response.startswith("<think>"):
+            return prompt, response
+        if block := _BLOCK.match(response):
+            return prompt, self._block(prompt, block[1]) + response[block.end() :]
+        return prompt, self._block(prompt, response.removeprefix("<think>").lstrip()).removesuffix(markers.closing)
 
     def empty_block(self, answer: str, response: str) -> str:
         """Return the empty think block that `turn` put before the response, giving `answer`; "" if there is none."""

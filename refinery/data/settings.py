@@ -127,7 +127,8 @@ class SourceSpec(StoredSection):
     """general_prompts: 400 model-written prompts without answers, of 26 kinds of task in 17 languages, for a `generate`
     step to answer. They are shuffled, so `limit` takes a fair mix, and none is an item of a benchmark.
     rehearsal_prompts: 480 more: short messages, dialogues, system prompts, tools, constraints, requests to decline and
-    questions that cannot be answered. lab_prompts: the same for the lab's models, from their general skills."""
+    questions that cannot be answered; a quarter with `enable_thinking` on. lab_prompts: the same for the lab's models,
+    from their general skills."""
     layout: Annotated[Layout, Later] = "auto"
     """For a file whose content does not show it. headerless: a table whose first line is a row; its columns are
     column1, column2, ... text: each paragraph, or each line if there are no blank ones, is a row with the column

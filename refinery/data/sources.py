@@ -7,6 +7,7 @@ and splits depend on (earlier identical rows, all groups) takes about 50 bytes p
 import datetime
 import decimal
 import hashlib
+import json
 from array import array
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import ExitStack, suppress
@@ -28,7 +29,7 @@ from refinery.data.settings import SourceSpec, SplitSpec
 from refinery.data.splits import Conversations, read_split_mark, without_held_out
 from refinery.data.turns import convert_row, laid_open, open_nested
 from refinery.errors import RowError, UserError, did_you_mean
-from refinery.records import NOT_LEARNT, Example, Outcome, Spool, canonical, digest, file_digest
+from refinery.records import NOT_LEARNT, TEMPLATE_KWARGS, Example, Outcome, Spool, canonical, digest, file_digest
 from refinery.templates import same
 
 LAB_COLUMNS = ("question", "answer", "key", "case", "domain")
@@ -320,7 +321,9 @@ def _converted(
         values = {name: value if type(value) is str else plain(value) for name, value in raw.values.items()}
         if source.shipped:  # prompts alone; the answer stays empty until a step writes one
             unanswered = source.model_copy(update={"answer": "?"})
-            return convert_row(unanswered, columns, values).prompt, "", values
+            prompt = convert_row(unanswered, columns, values).prompt
+            kwargs = {name: values[name] for name in ("tools", "enable_thinking") if name in values}
+            return prompt, "", values | ({TEMPLATE_KWARGS: json.dumps(kwargs)} if kwargs else {})
         by = source.split.by
         if by is not None and values.get(by) is None:
             raise RowError("missing_column", by)

@@ -12,13 +12,13 @@ from typing import Any
 from refinery.data import Raw
 from refinery.data.columns import Shape, shape, tells
 from refinery.data.formats.chats import ROLES as ROLES
-from refinery.data.formats.chats import TOOLS, LeftOut, Turn, as_written, holds_turns, is_empty, read_text, read_turns
+from refinery.data.formats.chats import LeftOut, Turn, as_written, holds_turns, is_empty, read_text, read_turns
 from refinery.data.formats.chats import as_text as as_text
 from refinery.data.formats.chats import parsed as parsed
 from refinery.data.formats.requests import unpack_request
 from refinery.data.settings import SourceSpec
 from refinery.errors import RowError
-from refinery.records import Message, json_bytes
+from refinery.records import TOOLS, Message, json_bytes
 from refinery.templates import missing, render, same, variable
 
 NOTHING = ("nan", "none", "null", "n/a", "<noinput>")

@@ -79,9 +79,16 @@ class OpenAIModel:
 
     async def _as_sent(self, prompt: Prompt) -> Prompt | list[int]:
         """Raw text goes as ids if there is a tokenizer, so that no server adds special tokens of its own."""
-        if isinstance(prompt, str) and self.spec.tokenizer:
-            return tokens.prompt_ids(self._tokenizer or await asyncio.to_thread(self._tokens), prompt, {})
-        return prompt
+        if isinstance(prompt, str):
+            return await self._tokenize(prompt, {}) if self.spec.tokenizer else prompt
+        if not tokens.has_template_kwargs(prompt):
+            return prompt
+        if self.spec.backend == "vllm":  # its chat endpoint takes tools only with a parser for the family
+            return await self._tokenize(prompt, self.spec.template_options)
+        return tokens.without_template_kwargs(prompt)
+
+    async def _tokenize(self, prompt: Prompt, options: dict[str, Any]) -> list[int]:
+        return tokens.prompt_ids(self._tokenizer or await asyncio.to_thread(self._tokens), prompt, options)
 
     async def _write(self, prompt: Prompt | list[int], sampling: Sampling, name: str) -> Reply:
         path, prompt_json = _encode_prompt(prompt)

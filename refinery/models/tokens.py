@@ -13,7 +13,7 @@ from refinery.models.interface import Prompt, continues
 from refinery.models.replies import ENDED, OPENED
 from refinery.models.settings import ModelSpec
 from refinery.models.weights import folder
-from refinery.records import Message
+from refinery.records import TEMPLATE_KWARGS, TOOLS, Message
 from refinery.versions import needed_by
 
 
@@ -67,6 +67,9 @@ If none fits, say so in words."""
 def render_chat(tokenizer: Any, messages: list[Message], **options: Any) -> Any:
     """Render the messages with the tokenizer's chat template. If it accepts no system turn (Gemma's), the system text
     is prepended to the first user turn."""
+    if has_template_kwargs(messages):
+        messages, kwargs = _lift_template_kwargs(tokenizer, messages)
+        options |= kwargs
     try:
         return tokenizer.apply_chat_template(messages, **options)
     except TemplateError:
@@ -75,6 +78,31 @@ def render_chat(tokenizer: Any, messages: list[Message], **options: Any) -> Any:
             raise
         told = {"role": "user", "content": f"{first['content']}\n\n{others[0]['content']}"}
         return tokenizer.apply_chat_template([told, *others[1:]], **options)
+
+
+def has_template_kwargs(prompt: Prompt) -> bool:
+    return not isinstance(prompt, str) and any(TEMPLATE_KWARGS in turn for turn in prompt)
+
+
+def without_template_kwargs(messages: list[Message]) -> list[Message]:
+    return [{key: text for key, text in turn.items() if key != TEMPLATE_KWARGS} for turn in messages]
+
+
+def _lift_template_kwargs(tokenizer: Any, messages: list[Message]) -> tuple[list[Message], dict[str, Any]]:
+    """A row lists its tools in the system turn. That list gives way to the template's own, if it writes one."""
+    kwargs = json.loads(next(turn[TEMPLATE_KWARGS] for turn in messages if TEMPLATE_KWARGS in turn))
+    tools, messages = kwargs.pop("tools", None), without_template_kwargs(messages)
+    if not tools or not renders_tools(tokenizer, tools):
+        return messages, kwargs
+    first, *others = messages
+    text = first["content"].partition(TOOLS)[0].strip() if first["role"] == "system" else first["content"]
+    return [first | {"content": text}, *others] if text else others, kwargs | {"tools": tools}
+
+
+def renders_tools(tokenizer: Any, tools: Sequence[Any]) -> bool:
+    """Whether the chat template puts these tools into a prompt."""
+    prompt = render_chat(tokenizer, [{"role": "user", "content": MARK}], tokenize=False, tools=list(tools))
+    return all(tool["function"]["name"] in prompt for tool in tools)
 
 
 def opens_thoughts(tokenizer: Any) -> bool:
@@ -92,10 +120,8 @@ def skips_thoughts(tokenizer: Any) -> bool:
 
 def render_prompt(tokenizer: Any, messages: list[Message], tools: Sequence[Any] = (), **options: Any) -> str:
     """Render a chat as text. `tools` go through the template, or into a system turn if the template ignores them."""
-    if tools:
-        prompt = str(render_chat(tokenizer, messages, tokenize=False, tools=list(tools), **options))
-        if all(tool["function"]["name"] in prompt for tool in tools):
-            return prompt
+    if tools and renders_tools(tokenizer, tools):
+        return str(render_chat(tokenizer, messages, tokenize=False, tools=list(tools), **options))
     return str(render_chat(tokenizer, with_tools(messages, tools), tokenize=False, **options))
 
 

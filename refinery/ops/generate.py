@@ -78,7 +78,7 @@ async def apply(example: Example, params: Params, ctx: Context) -> Outcome:
     fails with the first sample's reason: bad_json, schema_mismatch, or one that any text can have. A transient failure
     of any sample fails the row too.
     """
-    messages = conversation(example, params.prompt, params.system, example.fields())
+    messages = example.with_template_kwargs(conversation(example, params.prompt, params.system, example.fields()))
     if params.cut_off != "refuse":
         return await _answer_within_limit(example, messages, params, ctx)
     samples = await write_all(example, params, ctx, messages, range(params.samples), schema=params.json_schema)

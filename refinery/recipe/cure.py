@@ -129,10 +129,10 @@ def _outline_anchors(settings: Settings, *, is_source: bool = False) -> Block:
         return outline
     rehearsal = {"shipped": "rehearsal_prompts", "limit": anchors.short_prompts}
     opening = (
-        "Whether a model answers, declines, calls a tool or gives your task's form is decided in its first tokens."
+        "Whether a model answers, thinks, declines, calls a tool or gives your task's form is decided at the start."
     )
     graph = Block(
-        own_openings=Entry(answer("rehearsal", anchors.short_tokens), opening),
+        own_openings=Entry(answer("rehearsal", anchors.short_tokens) | {"thinking": "keep"}, opening),
         anchors={"op": "mix", "from": ["own_answers", "own_openings"]},
     )
     kinds = "short messages, dialogues, system prompts, tools and more"

@@ -15,7 +15,7 @@ from typing import Any, Literal
 from refinery.data.columns import ANSWERS, PROMPTS
 from refinery.errors import RowError
 from refinery.models.replies import with_thinking
-from refinery.records import TOOL_RESULT, Message
+from refinery.records import TOOL_RESULT, TOOLS, Message
 from refinery.templates import same, variable
 
 ROLES = {
@@ -60,7 +60,6 @@ _PART_NAMES: dict[Kind, str] = {
 PARTS = {name: kind for kind, names in _PART_NAMES.items() for name in names.split()}
 """A part's `type`, or the key of a part without one, normalized by `same`."""
 MEDIA = ("image", "audio", "video", "file", "document", "inlinedata", "blob", "uri")
-TOOLS = "Tools that you can call:"
 
 
 @dataclass(slots=True)
