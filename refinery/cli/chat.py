@@ -11,10 +11,12 @@ import typer
 from rich.console import Console
 from rich.text import Text
 
+from evals.compare.items import BASE
 from evals.harness.models import Weights
 from evals.serving.conversation import Answer, Conversation
 from refinery.cli.eval import named
 from refinery.cli.printing import console, echo, table
+from refinery.cli.progress import spinner
 from refinery.errors import UserError
 from refinery.models import weights
 from refinery.models.files.asking import describe_asking
@@ -28,7 +30,6 @@ from refinery.store.runs import RUNS
 from refinery.store.store import ELSEWHERE, Store
 from trainers.named_paths import CHOSEN, read_delivered
 
-BASE = "base"
 NARROWEST = 24
 """Columns of the terminal that an answer needs beside the others; with fewer, answers follow each other."""
 
@@ -168,7 +169,7 @@ def _converse(conversation: Conversation, messages: Sequence[str]) -> None:
             conversation.clear()
         elif message:
             try:
-                with Console(stderr=True).status("answering"):
+                with spinner("answering"):
                     answers = conversation.ask(message)
             except KeyboardInterrupt:
                 if not is_typed:
