@@ -136,7 +136,7 @@ def score_words(scores: dict[str, Any], wide: int = 400) -> str | None:
     """Scores on one line, long ones cut: "cosine 0.83, winner 0"."""
     words = []
     for name, value in scores.items():
-        if value in ({}, []):
+        if value in ({}, []) or (name == "winner" and value is None):  # the action says that none passed
             continue
         if isinstance(value, float):
             value = f"{value:.4g}"

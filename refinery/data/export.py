@@ -24,6 +24,7 @@ from refinery.data.parquet import read_parquet
 from refinery.errors import UserError, check_known, one_line
 from refinery.records import SOURCE, WITHHELD, Example, Outcome, as_json
 from refinery.store.history import funnel
+from refinery.store.outcomes import counted_as
 from refinery.store.store import Row, Store
 from refinery.templates import same, variables
 from refinery.versions import needed_by
@@ -95,6 +96,7 @@ def record(outcome: Outcome, info: About, *, pairs: bool = False) -> dict[str, A
     assert example is not None
     prompt = [{"role": turn["role"], "content": turn["content"]} for turn in example.prompt]
     completion = [{"role": "assistant", "content": example.response}]
+    action, reason = counted_as(outcome)
     if pairs:
         texts = {"prompt": prompt, "chosen": completion}
         texts |= {"rejected": [{"role": "assistant", "content": rejected(example)}]}
@@ -106,8 +108,8 @@ def record(outcome: Outcome, info: About, *, pairs: bool = False) -> dict[str, A
         "refinery_step": info.step,
         "refinery_fingerprint": info.fingerprint,
         "refinery_split": example.split,
-        "refinery_action": outcome.action,
-        "refinery_reason": outcome.reason,
+        "refinery_action": action,
+        "refinery_reason": reason,
         "refinery_fell_back": example.fell_back,
         "refinery_answer": example.answer,
         "refinery_candidates": list(example.candidates),

@@ -21,9 +21,9 @@ EDGE = 3
 
 MEANINGS: Meanings = {
     "openings_raw": ("references with the commonest first three words", "High: answers open alike."),
-    "openings_refined": ("responses with the commonest opening", "Far above raw's: collapse into a template."),
+    "openings_refined": ("responses with the commonest opening", "Far above the references': a template."),
     "endings_raw": ("references with the commonest last three words", "High: answers end alike."),
-    "endings_refined": ("responses with the commonest ending", "Far above raw's: collapse into a template."),
+    "endings_refined": ("responses with the commonest ending", "Far above the references': a template."),
     "compression_raw": ("compression ratio of the references", "Higher: more repetition across answers."),
     "compression_refined": ("compression ratio of the responses", "Higher than the references': more alike."),
     "compression_change": ("compression ratio, change", "Above 0: responses repeat each other more."),

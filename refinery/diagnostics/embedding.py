@@ -34,7 +34,7 @@ MEANINGS: Meanings = {
     "own_mmd2_raw": ("MMD² of references and the model's own", "How far references are from the model's own."),
     "own_mmd2_refined": ("MMD² of responses and the model's own", "Smaller than the references': closer to its style."),
     "own_cosine_raw": ("cosine of reference and the model's own", "How near the model is to the reference unaided."),
-    "own_cosine_refined": ("cosine of response and its own", "Above raw's: nearer to what the model would say."),
+    "own_cosine_refined": ("cosine of response and its own", "Above the references': nearer to its words."),
     "own_cosine_change": ("cosine to the model's own answer, change", "Above 0: refining moved towards the model."),
 }
 

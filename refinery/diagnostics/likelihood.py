@@ -18,13 +18,16 @@ MEANINGS: Meanings = {
         "NLL per token of the references",
         "In nats, under the base model; higher is harder to learn.",
     ),
-    "nll_refined": ("NLL per token of the responses", "Below raw's: closer to what the model would say."),
+    "nll_refined": ("NLL per token of the responses", "Below the references': closer to the model's words."),
     "nll_change": ("NLL per token, change", "Below 0: refining made the answers more natural to the model."),
     "rare_raw": ("tokens of the references below 1%", "Tokens the model would hardly ever say."),
-    "rare_refined": ("tokens of the responses below 1%", "Below raw's: fewer tokens with large gradients."),
+    "rare_refined": ("tokens of the responses below 1%", "Below the references': fewer tokens with large gradients."),
     "rare_change": ("tokens below 1%, change", "Below 0: fewer unlikely tokens."),
-    "nll_p95_raw": ("nats of the 95th percentile token, raw", "The tail of the NLL, where gradients are largest."),
-    "nll_p95_refined": ("nats of the 95th percentile token, refined", "Below raw's: a shorter tail."),
+    "nll_p95_raw": (
+        "nats of the references' 95th percentile token",
+        "The tail of the NLL, where gradients are largest.",
+    ),
+    "nll_p95_refined": ("nats of the responses' 95th percentile token", "Below the references': a shorter tail."),
 }
 
 

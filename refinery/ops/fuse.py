@@ -330,7 +330,7 @@ def notes(params: Params) -> list[str]:
     found = same_texts(params, params.rounds, "rounds")
     models = {judge.model for judge in params.judges if isinstance(judge, ModelJudge)}
     if not models:
-        return [*found, "judged by programs alone; the paper's fusion has several model judges"]
+        return [*found, "no model judges its rounds, only rules; the paper's fusion has several model judges"]
     if len(models) == 1:
         return [*found, f"one model judge ({models.pop()}); the paper's fusion has several"]
     return found

@@ -12,6 +12,8 @@ from refinery.records import Action, Example
 from refinery.store.outcomes import ACTION, EARLIER, REASON, counted_as, outcome
 from refinery.store.store import Row, Store
 
+WRITERS = ("rewrite", "generate", "fuse")
+"""Where these give a row up, their own text failed, and not the one that came in."""
 ACTIONS: tuple[Action, ...] = ("kept", "changed", "fell_back", "dropped", "created")
 ANCESTORS = 50
 """Maximum number of ancestors whose histories are shown with a created row's."""
@@ -105,7 +107,7 @@ class Shown:
     @property
     def is_rejected(self) -> bool:
         """Whether this step rejected the text `before`."""
-        return self.action in ("fell_back", "dropped") and self.reason != EARLIER
+        return self.action in ("fell_back", "dropped") and self.reason != EARLIER and self.op not in WRITERS
 
 
 @dataclass(frozen=True, slots=True)

@@ -239,11 +239,11 @@ _WITH_TEXTS = "SELECT count(body) AS n FROM outcomes WHERE step = ? AND position
 _PAGE = _OUTCOMES.replace("JOIN examples e", "JOIN (SELECT * FROM examples WHERE rowid BETWEEN ? AND ?) e")
 """A page's texts are adjacent in `examples`, which is written in row order. The rowid range keeps DuckDB from reading
 the whole table."""
-_ROWS = """
+_ROWS = f"""
     SELECT o.example_id AS id,
-           [turn.content FOR turn IN from_json(e.prompt, '[{"role": "VARCHAR", "content": "VARCHAR"}]')
+           [turn.content FOR turn IN from_json(e.prompt, '[{{"role": "VARCHAR", "content": "VARCHAR"}}]')
             IF turn.role = 'user'][-1] AS question,
-           e.answer, o.response, o.split, o.action, o.reason, o.detail, o.scores, e.prompt, e.meta
+           e.answer, o.response, o.split, {ACTION} AS action, {REASON} AS reason, o.detail, o.scores, e.prompt, e.meta
     FROM outcomes o LEFT JOIN examples e USING (body) WHERE o.step = ? ORDER BY o.position
 """
 """For `Store.df`. A dropped row has an action and a reason, but no text."""

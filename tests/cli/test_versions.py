@@ -97,6 +97,15 @@ def test_a_row_that_fell_back_is_never_counted_as_kept(made: Path) -> None:
     assert [row["step"] for row in across] == ["close"] * 4
 
 
+def test_nor_in_an_export_or_a_data_frame(copy: None) -> None:
+    assert call("export", "bus.yaml", "fused", "--to", "fused.jsonl").code == 0
+    rows = [json.loads(line) for line in Path("fused.jsonl").read_text().splitlines()]
+    actions = [row["refinery_action"] for row in rows]
+    assert actions == ["fell_back" if row["refinery_fell_back"] else "changed" for row in rows]
+    assert actions.count("fell_back") == 4
+    assert list(Store(refinery.load_spec("bus.yaml").store_path, read_only=True).df("fused")["action"]) == actions
+
+
 def test_nor_after_a_table_step(copy: None) -> None:
     Path("bus.yaml").write_text(Path("bus.yaml").read_text() + "  all: {op: sql, from: fused, query: FROM fused}\n")
     assert call("run", "bus.yaml", "--stage", "refine").code == 0

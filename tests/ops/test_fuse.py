@@ -139,7 +139,7 @@ def test_requests_and_notes():
     assert fuse.requests(fuse.Params(judges=["answer_agreement"], rounds=2)) == 2
     assert fuse.requests(fuse.Params(judges=["likelihood", {"model": "a"}])) == 9
     assert fuse.notes(fuse.Params(judges=[{"model": "a"}, {"model": "b"}])) == []
-    assert "programs alone" in fuse.notes(fuse.Params())[0]
+    assert "only rules" in fuse.notes(fuse.Params())[0]
     assert "one model judge (a)" in fuse.notes(fuse.Params(judges=[{"model": "a"}, {"model": "a"}]))[0]
 
 
