@@ -26,6 +26,7 @@ from evals.harness.models import longest, template_of
 from refinery.errors import RowError, UserError
 from refinery.models import open_model
 from refinery.models.files.gguf import stored_as
+from refinery.models.files.reference import ModelRef
 from refinery.models.interface import Reply, Sampling
 from refinery.models.local.reasoning import decode_reply, hides_markers
 from refinery.models.replies import BEGUN
@@ -327,12 +328,9 @@ def _tokenizer(entry: ModelSpec, place: str) -> Any:
 
 def _merge(entry: ModelSpec, adapter: str, folder: str) -> str:
     """Merge the adapter into the base and save the result for a server to load."""
-    from refinery.models.transformers import load
     from trainers.weights.checkpoint import write_checkpoint
 
     dtype = "bfloat16" if entry.dtype == "auto" else entry.dtype
-    model, tokenizer = load(
-        entry.model, dtype=dtype, device="cpu", trust_remote_code=entry.trust_remote_code, adapter=adapter
-    )
+    model, tokenizer = ModelRef.of(entry).load(dtype, "cpu", adapter=adapter)
     write_checkpoint(model, tokenizer, Path(folder))
     return str(Path(folder))

@@ -7,7 +7,6 @@ from typing import Any
 
 from evals.harness.models import Weights
 from refinery.errors import RowError, UserError
-from refinery.models import loading
 from refinery.models.files.chat_template import PLAIN
 from refinery.models.local.devices import find_machine, free_memory, is_out_of_memory, release_memory
 from refinery.models.local.reasoning import decode_reply, split_reasoning
@@ -111,7 +110,7 @@ def _fit_together(models: Mapping[str, Weights]) -> bool:
     needed = 0
     for weights in models.values():
         with suppress(OSError, ValueError, KeyError, UserError), quiet():  # loading will say what is wrong
-            shapes = loading.skeleton(weights.path, None, weights.model.trust_remote_code)
+            shapes = weights.model.at(weights.path).load_skeleton()
             needed += count_weight_bytes(shapes, 4 if weights.dtype == "float32" else 2, weights.bits)
     machine = find_machine()
     return needed <= RESIDENT_SHARE * (free_memory(machine.device) or machine.memory)

@@ -29,6 +29,8 @@ RULES: dict[str, Callable[[Item, str], bool]] = {
 
 
 def is_decided(skill: str, item: Item, text: str) -> bool:
+    if skill not in RULES:
+        return False
     said = without_echo(re.sub(r"\w+$", "", text), item["question"])
     may_be_echo = item["question"][:ECHO].casefold() in said.casefold()  # which would be left out once it is whole
-    return skill in RULES and bool(said) and not may_be_echo and RULES[skill](item, said)
+    return bool(said) and not may_be_echo and RULES[skill](item, said)

@@ -8,6 +8,7 @@ from typing import Any, Literal
 from refinery.errors import UserError
 from refinery.models import loading, weights
 from refinery.models.quiet import quiet
+from refinery.models.settings import ModelSpec
 from refinery.models.tokens import switch
 
 
@@ -19,6 +20,11 @@ class ModelRef:
     trust_remote_code: bool = False
     chat_template_kwargs: Mapping[str, Any] = field(default_factory=dict, hash=False)
     fast_paths: bool = True
+
+    @classmethod
+    def of(cls, entry: ModelSpec) -> "ModelRef":
+        """Return the model of an entry under `models:`."""
+        return cls(entry.model, entry.revision, entry.trust_remote_code, entry.chat_template_kwargs, entry.fast_paths)
 
     def at(self, name: Path | str) -> "ModelRef":
         """Return other weights of the same family, such as a checkpoint."""
@@ -50,6 +56,9 @@ class ModelRef:
     def load_config(self) -> Any:
         return loading.config_of(self.name, self.revision, self.trust_remote_code)
 
+    def load_skeleton(self) -> Any:
+        return loading.skeleton(self.name, self.revision, self.trust_remote_code)
+
     def load_tokenizer(self, adapter: str | None = None) -> Any:
         return loading.tokenizer_of(
             self.name, adapter, revision=self.revision, trust_remote_code=self.trust_remote_code
@@ -60,7 +69,7 @@ class ModelRef:
         try:
             with quiet():
                 tokenizer = self.load_tokenizer()
-                shapes = loading.skeleton(self.name, self.revision, self.trust_remote_code)
+                shapes = self.load_skeleton()
         except (OSError, ValueError, KeyError) as error:
             raise UserError(f"model {self.name}: {weights.why(self.name, self.revision, error)}") from error
         switch(tokenizer, self.chat_template_kwargs, f"model {self.name}")
