@@ -72,7 +72,7 @@ GROUPS = {
 COMMANDS = {name: text for group in GROUPS.values() for name, text in group.items()}
 """Name to help."""
 MODULES = {"validate": "init", "schema": "init", "train": "run", "retry": "run", "preview": "show", "view": "show"} | {
-    "diff": "changes", "doctor": "plan", "runs": "status", "import": "compare", "card": "report",
+    "diff": "plan", "doctor": "plan", "runs": "status", "import": "compare", "card": "report",
     "attribute": "diagnose", "repair": "run", "selftest": "plan",
 }  # fmt: skip
 """Modules of the commands that share one; any other module is named after its command."""

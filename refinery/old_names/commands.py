@@ -10,7 +10,7 @@ from typing import Any, Self
 import typer
 from rich.console import Console
 
-from refinery.cli import changes, plan
+from refinery.cli import plan
 from refinery.cli.diagnose import diagnosis
 from refinery.cli.export import export_command
 from refinery.cli.options import gates_after
@@ -132,7 +132,7 @@ def show_checkup(path: Path, overrides: Sequence[str], as_json: bool) -> bool:
 
 
 def show_diff(old_path: Path, new_path: Path | None, as_json: bool, overrides: Sequence[str] = ()) -> None:
-    changes.diff(old_path, new_path, [*overrides], as_json)
+    plan.diff(old_path, new_path, [*overrides], as_json)
 
 
 def _file_of(spec: Spec, successor: str) -> Path:
