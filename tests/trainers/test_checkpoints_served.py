@@ -36,7 +36,7 @@ def test_vllm_serves_what_was_trained(
     job: JobMaker, tmp_path: Path, small_vllm: None, method: str, params: dict[str, Any]
 ) -> None:
     more = {"max_steps": 2, "learning_rate": 1e-3, "_extra": {"replay": GENERAL, "prompts": GENERAL}}
-    one = job(method, _model="lab", _base_identity="lab", _examples=rows(), **{**more, **params})
+    one = job(method, _model="lab", _base_identity="lab", **{"_examples": rows(), **more, **params})
     assert train(one) == directory(one)
     folder = str(directory(one))
     here = ModelSpec(model=folder, device="cpu", dtype="float32")
