@@ -10,7 +10,7 @@ import pytest
 from refinery import cli
 from refinery.checks import agrees
 from refinery.spec import load_spec
-from tests.bench import forgetting_tables, skills
+from tests.bench import forgetting_tables, one_command, skills
 
 ROOT = Path(__file__).parent.parent
 README = (ROOT / "README.md").read_text("utf-8")
@@ -77,6 +77,10 @@ def test_the_real_models_tables_and_answers_are_those_of_the_stored_scores() -> 
     answers, shown = skills.load_results()["instruction"]["answers"], " ".join(README.split())
     for method in ("sft", "anchored"):
         assert f"`{' '.join(answers[method].split())[:60]}" in shown
+
+
+def test_the_one_commands_times_are_those_that_were_stored() -> None:
+    assert one_command.format_tables()[0] in (ROOT / "docs" / "benchmarks.md").read_text("utf-8")
 
 
 def test_make_targets_exist() -> None:
