@@ -30,6 +30,7 @@ from refinery.records import as_json, from_json
 from refinery.store.digest_set import Names
 from refinery.store.lock import exclusive
 from refinery.store.migrations import migrate, pending
+from refinery.store.torn_blocks import has_write_ahead_log, mend_torn_blocks
 from refinery.versions import needed_by
 
 Result = TypeVar("Result")
@@ -402,6 +403,9 @@ def _attach(engine: Any, path: Path, write: bool, patience: float) -> None:
     how += "" if not is_new else f", STORAGE_VERSION '{STORAGE}'"
     while True:
         try:
+            if not is_new and has_write_ahead_log(path):
+                with suppress(OSError):  # a writer came first, or the file is read-only: DuckDB says which
+                    mend_torn_blocks(path, lambda: _list_metadata_blocks(engine, path))
             engine.execute(f"ATTACH {place} AS store ({how})")
             return
         except duckdb.Error as error:
@@ -419,6 +423,14 @@ def _attach(engine: Any, path: Path, write: bool, patience: float) -> None:
                 logging.getLogger("refinery").warning(f"{path}: waiting for {holder}, which holds the store")
                 told = True
             time.sleep(random.uniform(0.005, 0.03))
+
+
+def _list_metadata_blocks(engine: Any, path: Path) -> list[int]:
+    engine.execute(f"ATTACH {quoted(path)} AS store (READ_ONLY)")
+    try:
+        return [block for (block,) in engine.execute("SELECT block_id FROM pragma_metadata_info('store')").fetchall()]
+    finally:
+        engine.execute("DETACH store")
 
 
 def _cure(path: Path, error: Exception) -> str:
