@@ -29,6 +29,9 @@ LORAS = {
     "both tied": lora(target_modules=["q_proj", "embed_tokens", "lm_head"], ensure_weight_tying=True),
     "saved head": lora(modules_to_save=["lm_head", "model.norm"]),
     "saved tied": lora(modules_to_save=["embed_tokens"], ensure_weight_tying=True),
+    "biases": lora(bias="all"),
+    "adapted biases": lora(bias="lora_only", modules_to_save=["o_proj"]),
+    "lora bias": lora(lora_bias=True),
     "tokens": lora(trainable_token_indices=[3, 7]),
 }
 

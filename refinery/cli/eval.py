@@ -141,7 +141,7 @@ def _fit_to_machine(base: str, *, has_suite: bool, is_here: bool) -> dict[str, A
     """Return keys of `evaluate`: the suite's size, and on a GPU whose memory the default precision exceeds, a smaller
     one. A base whose size cannot be read gets the defaults; the run says what is wrong with it."""
     with needed_by("evaluation"):
-        from refinery.models.loading import skeleton
+        from refinery.models.files.reference import ModelRef
         from refinery.models.local.devices import find_machine
         from trainers.memory.estimate import count_weight_bytes
         from trainers.memory.fitting import fits
@@ -150,7 +150,7 @@ def _fit_to_machine(base: str, *, has_suite: bool, is_here: bool) -> dict[str, A
         machine, parameters, keys = find_machine(), math.inf, {}
     if machine.device != "cpu":
         with suppress(OSError, ValueError, KeyError, UserError), quiet():
-            shapes = skeleton(resolve(base), None, False)
+            shapes = ModelRef(resolve(base)).load_skeleton()
             parameters = shapes.num_parameters()
             if is_here and not fits(count_weight_bytes(shapes, 2 if machine.auto_is_bfloat16 else 4), machine.memory):
                 keys = choose_inference(shapes, ITEM_TOKENS, machine).list_precision_keys()

@@ -17,6 +17,7 @@ from refinery.batching import Batcher, Call, Feed
 from refinery.errors import RowError, UserError
 from refinery.models import tokens
 from refinery.models.cache import generation_digest
+from refinery.models.files.reference import ModelRef
 from refinery.models.interface import Counts, Likelihood, Prompt, Reply, Sampling, check_text, continues, texts_of
 from refinery.models.loading import load, with_adapter
 from refinery.models.local.devices import arithmetic, device_lock, is_out_of_memory
@@ -90,11 +91,10 @@ class TransformersModel:
         with self._load:
             if self._loaded is None:
                 spec = self.spec
-                options = spec.dtype, spec.device, spec.revision, spec.trust_remote_code, spec.adapter
                 with needed_by("backend transformers"):
                     device, _ = arithmetic(spec.device)
                 with device_lock(device):
-                    loaded = load(spec.model, *options, bits=spec.bits, fast_paths=spec.fast_paths)
+                    loaded = ModelRef.of(spec).load(spec.dtype, spec.device, adapter=spec.adapter, bits=spec.bits)
                 if not loaded[1].chat_template:
                     raise UserError(f"{self.place}: {spec.model} has no chat template; use a chat model or add one")
                 tokens.switch(loaded[1], spec.chat_template_kwargs, self.place)

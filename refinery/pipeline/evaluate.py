@@ -319,7 +319,7 @@ def record_elsewhere(spec: Spec, run: RunContext, base: str) -> tuple[list[str],
 def _check(spec: Spec, path: str) -> list[str]:
     """Return the warnings on one entry of `checkpoints`. Raises UserError if it cannot be scored."""
     place = None if path.startswith(SERVED) else folder(path, fetch=True)
-    return check_pair(place, spec.model, spec.revision, "eval", trust=spec.trust_remote_code) if place else []
+    return check_pair(place, spec.model_ref, "eval") if place else []
 
 
 def _known(spec: Spec, path: str) -> tuple[str, str, Row]:

@@ -117,7 +117,7 @@ def _find_tuned(tuned: str, start: Spec, out: Path, log: Callable[[str], None]) 
         raise UserError(f"--out {out}: the repaired weights would replace {tuned}; name another folder")
     weights.folder(start.model, start.revision, fetch=True)
     try:
-        warnings = check_pair(place, start.model, start.revision, "repair", trust=start.trust_remote_code)
+        warnings = check_pair(place, start.model_ref, "repair")
     except UserError as error:
         raise UserError(f"{tuned}: {error}") from error
     for warning in warnings:

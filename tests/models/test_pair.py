@@ -14,6 +14,7 @@ from transformers import AutoModelForCausalLM, AutoTokenizer
 
 from refinery.errors import UserError
 from refinery.models.files.pair import EFFECTS, check_pair, find_mismatches
+from refinery.models.files.reference import ModelRef
 from refinery.store.store import Store
 from tests.adapters import LORAS, make_adapter, make_base
 from tests.cli_tools import call
@@ -109,7 +110,7 @@ def pair(tmp_path) -> tuple[Path, Path]:
 def test_each_fault_is_found_with_its_cure(pair, case):
     change, faults, words = CASES[case]
     change(*pair)
-    found = list(find_mismatches(pair[0], str(pair[1])))
+    found = list(find_mismatches(pair[0], ModelRef(str(pair[1]))))
     assert [each.fault for each in found] == faults
     assert all("\n" not in each.message for each in found) and (not found or words in found[0].message)
 
@@ -120,9 +121,9 @@ def test_every_fault_has_a_case():
 
 def test_unrelated_weights_are_evaluated_with_a_warning_and_not_repaired(pair):
     CASES["unrelated"][0](*pair)
-    (warning,) = check_pair(pair[0], str(pair[1]), None, "eval")
+    (warning,) = check_pair(pair[0], ModelRef(str(pair[1])), "eval")
     with pytest.raises(UserError) as refusal:
-        check_pair(pair[0], str(pair[1]), None, "repair")
+        check_pair(pair[0], ModelRef(str(pair[1])), "repair")
     assert str(refusal.value) == warning
 
 
@@ -130,7 +131,7 @@ def test_a_base_that_is_resized_as_the_cure_says_is_accepted(pair):
     tuned, base = pair
     grow(tuned, base)
     grow(base, base)
-    assert check_pair(tuned, str(base), None, "repair") == []
+    assert check_pair(tuned, ModelRef(str(base)), "repair") == []
 
 
 @pytest.mark.parametrize("command", ["eval", "repair"])

@@ -9,11 +9,12 @@ from pathlib import Path
 import peft
 import pytest
 import torch
-from transformers import AutoModelForCausalLM, AutoTokenizer
+from transformers import AutoConfig, AutoModelForCausalLM, AutoTokenizer
 
 from evals.harness.models import Weights
 from refinery.spec.sections import EvaluateSpec
 from tests.adapters import LORAS, logits_of, logits_with_peft, make_adapter, make_base
+from tests.tiny import tiny_model
 from trainers.named_paths import deliver_checkpoint
 from trainers.train import train
 
@@ -122,6 +123,48 @@ def test_an_adapter_on_tied_embeddings_is_not_merged_into_the_head(start, base):
     assert_adapter_gives_the_weights(start("sft", lora=LORA | {"layers": ["embed_tokens", "q_proj"]}), base)
 
 
+def test_an_adapter_trained_on_embeddings_is_joined_with_the_one_that_was_brought(start, base, tmp_path):
+    init = make_adapter(base, tmp_path / "brought", LORAS["plain"]())
+    assert_adapter_gives_the_weights(start("sft", init, lora=LORA | {"layers": ["embed_tokens", "q_proj"]}), base)
+
+
+MOE = {"num_experts": 3, "num_experts_per_tok": 2, "moe_intermediate_size": 12}
+MIXTURES = {
+    "qwen3_moe": MOE | {"mlp_only_layers": [0]},  # a dense MLP, whose layers have the experts' names
+    "gpt_oss": {"num_local_experts": 3, "num_experts_per_tok": 2},  # transposed matrices, with biases
+}
+
+
+def make_mixture(folder: Path, family: str) -> Path:
+    tokenizer = AutoTokenizer.from_pretrained(tiny_model())
+    sizes = {"hidden_size": 16, "intermediate_size": 24, "num_hidden_layers": 2, "head_dim": 8}
+    heads = {"num_attention_heads": 2, "num_key_value_heads": 1}
+    config = AutoConfig.for_model(family, vocab_size=len(tokenizer), **sizes, **heads, **MIXTURES[family])
+    torch.manual_seed(0)
+    AutoModelForCausalLM.from_config(config).save_pretrained(folder)
+    tokenizer.save_pretrained(folder)
+    return folder
+
+
+@pytest.mark.parametrize("family", MIXTURES)
+def test_an_adapter_of_experts_comes_back_as_one_adapter_of_the_base(start, tmp_path, family):
+    base = make_mixture(tmp_path / "base", family)
+    experts, bias = ["experts.gate_up_proj", "experts.down_proj"], "all" if family == "gpt_oss" else "none"
+    config = peft.LoraConfig(r=2, lora_alpha=6, target_modules=["q_proj"], target_parameters=experts, bias=bias)
+    init, lora = make_adapter(base, tmp_path / "brought", config), LORA | {"dropout": 0.0}
+    for method, first in [("wise_ft", init), ("sft", init), ("wise_ft", None)]:
+        folder = start(method, first, lora=lora, _model=str(base))
+        assert read(folder / "adapter" / "adapter_config.json")["target_parameters"]
+        assert_adapter_gives_the_weights(folder, base)
+
+
+def test_dora_is_not_joined_with_an_adapter_of_experts(start, tmp_path, caplog):
+    base = make_mixture(tmp_path / "base", "qwen3_moe")
+    init = make_adapter(base, tmp_path / "brought", LORAS["dora"]())
+    folder = start("sft", init, lora=LORA | {"dropout": 0.0}, _model=str(base))
+    assert not (folder / "adapter").exists() and "only merged weights are saved" in caplog.text
+
+
 def test_a_relative_base_is_named_so_that_it_is_found_from_anywhere(start, base, tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     shutil.copytree(base, "here")
@@ -132,7 +175,6 @@ def test_a_relative_base_is_named_so_that_it_is_found_from_anywhere(start, base,
     ("method", "config"),
     [
         ("sft", peft.IA3Config(target_modules=["v_proj"], feedforward_modules=[])),
-        ("wise_ft", peft.LoraConfig(r=2, target_modules=["q_proj"], bias="all")),
         ("fapm", LORAS["plain"]()),
     ],
 )

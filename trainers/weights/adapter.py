@@ -5,11 +5,13 @@ from an adapter too, the two are joined without approximation. Each layer is kep
 
     W' = diag(d) W + B A
 
-with d = 1 except for DoRA. Two in a row stack their ranks, and an interpolation scales B.
+with d = 1 except for DoRA. Two in a row stack their ranks, and an interpolation scales B. Stacked
+experts have a B and an A each.
 """
 
 import logging
 import shutil
+from collections import Counter
 from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any
@@ -17,6 +19,7 @@ from typing import Any
 from refinery.models.loading import merge_adapter, with_adapter
 from refinery.models.weights import rewrites_base, settings_in
 from trainers.folder import write_json
+from trainers.weights.experts import Wrapper, find_wrappers, join_experts, list_wrappers, set_targets, split_experts
 
 ADAPTER, CONFIG, TENSORS = "adapter", "adapter_config.json", "adapter_model.safetensors"
 ROW_SCALES = "row_scales.pt"
@@ -27,17 +30,21 @@ PREFIX = "base_model.model."
 @dataclass(frozen=True)
 class LowRank:
     up: Any
-    """B: (outputs, rank), with peft's scaling in it."""
+    """B: ([experts,] outputs, rank), with peft's scaling in it."""
     down: Any
-    """A: (rank, inputs)."""
+    """A: ([experts,] rank, inputs)."""
     row_scale: Any = None
     """d: (outputs,), or None for 1."""
+
+    @property
+    def rank(self) -> int:
+        return int(self.up.shape[-1])
 
     def then(self, later: "LowRank") -> "LowRank":
         """`later` has no row scale."""
         import torch
 
-        return LowRank(torch.cat([self.up, later.up], 1), torch.cat([self.down, later.down]), self.row_scale)
+        return LowRank(torch.cat([self.up, later.up], -1), torch.cat([self.down, later.down], -2), self.row_scale)
 
     def scaled(self, share: float) -> "LowRank":
         return LowRank(share * self.up, self.down, None if self.row_scale is None else 1 + share * (self.row_scale - 1))
@@ -50,6 +57,12 @@ class Adapter:
     layers: dict[str, LowRank]
     whole: frozenset[str] = frozenset()
     """Modules that are saved whole, such as embeddings."""
+    has_biases: bool = False
+    """Whether the model's biases are saved too."""
+
+    @property
+    def is_dora(self) -> bool:
+        return any(layer.row_scale is not None for layer in self.layers.values())
 
     def then(self, later: "Adapter") -> "Adapter":
         joined = {name: layer.then(later.layers[name]) for name, layer in self.layers.items() if name in later.layers}
@@ -57,10 +70,10 @@ class Adapter:
 
     def without(self, earlier: "Adapter") -> "Adapter":
         """Undo `earlier.then`."""
-        ranks = {name: len(layer.down) for name, layer in earlier.layers.items()}
+        ranks = {name: layer.rank for name, layer in earlier.layers.items()}
         rest = {name: (layer, ranks.get(name, 0)) for name, layer in self.layers.items()}
         return replace(
-            self, layers={name: LowRank(of.up[:, rank:], of.down[rank:]) for name, (of, rank) in rest.items()}
+            self, layers={name: LowRank(of.up[..., rank:], of.down[..., rank:, :]) for name, (of, rank) in rest.items()}
         )
 
     def scaled(self, share: float) -> "Adapter":
@@ -77,7 +90,7 @@ def merge_foreign(
 ) -> tuple[Any, Adapter | None]:
     """Merge any trainer's adapter into the float32 model, and return the result with that adapter in our form; None
     if it has no such form."""
-    from peft.tuners.lora import Linear
+    from peft.tuners.lora import Linear, ParamWrapper
     from peft.tuners.tuners_utils import BaseTunerLayer
     from peft.utils import AuxiliaryTrainingWrapper
 
@@ -87,7 +100,8 @@ def merge_foreign(
     outer = {name for name, module in model.named_modules() if module in embeddings}
     adapted = with_adapter(model, str(folder), merged=False, tokenizer=tokenizer)
     config, layers, whole = adapted.peft_config["default"], {}, set[str]()
-    is_plain = getattr(config, "bias", "none") == "none" and not getattr(config, "lora_bias", False)
+    has_biases = getattr(config, "bias", "none") != "none" or getattr(config, "lora_bias", False)
+    wrappers, is_plain = find_wrappers(adapted), True
     for name, module in adapted.get_base_model().named_modules():
         if not isinstance(module, BaseTunerLayer | AuxiliaryTrainingWrapper) or _is_inside(name, whole):
             continue
@@ -95,9 +109,12 @@ def merge_foreign(
             whole.add(name)
         elif type(module) is Linear and (layer := _read_layer(module, before.get(f"{name}.weight"))):
             layers[name] = layer
+        elif isinstance(module, ParamWrapper):
+            factors = (part["default"].weight.detach() for part in (module.lora_B, module.lora_A))
+            layers[wrappers[module].target] = _read_factors(wrappers[module], *factors)
         else:
             is_plain = False
-    adapter = Adapter(name_base(base), revision, layers, frozenset(whole)) if is_plain and layers else None
+    adapter = Adapter(name_base(base), revision, layers, frozenset(whole), has_biases) if is_plain and layers else None
     return merge_adapter(adapted), adapter
 
 
@@ -127,70 +144,85 @@ def _read_layer(layer: Any, original: Any) -> LowRank | None:
     return LowRank(scale[:, None] * found.up, found.down, scale)
 
 
-def read_adapter(checkpoint: Path) -> Adapter | None:
-    """Read the adapter of one of our own checkpoints. None if it has none, or one of experts or embeddings."""
+def _read_factors(wrapper: Wrapper, lora_b: Any, lora_a: Any, row_scale: Any = None) -> LowRank:
+    up, down = split_experts(wrapper.scaling * lora_b.float(), lora_a.float(), wrapper.experts)
+    return LowRank(up if row_scale is None else row_scale[:, None] * up, down, row_scale)
+
+
+def read_adapter(checkpoint: Path, model: Any) -> Adapter | None:
+    """Read the adapter of one of our own checkpoints, or None if it has none. `model`: any weights of its shapes."""
     import torch
+    from peft import LoraConfig
     from safetensors.torch import load_file
 
     folder = checkpoint / ADAPTER
     if not (folder / TENSORS).is_file():
         return None
-    config, tensors = settings_in(folder / CONFIG), load_file(folder / TENSORS)
-    if config.get("target_parameters") or any("lora_embedding" in name for name in tensors):
-        return None
-    scales = torch.load(folder / ROW_SCALES, weights_only=True) if config.get("use_dora") else {}
-    layers = {}
-    for key in (key.removesuffix(".lora_A.weight") for key in tensors if key.endswith(".lora_A.weight")):
-        name, up = (
-            key.removeprefix(PREFIX),
-            config["lora_alpha"] / config["r"] * tensors[f"{key}.lora_B.weight"].float(),
-        )
-        scale = scales.get(name)
-        layers[name] = LowRank(
-            up if scale is None else scale[:, None] * up, tensors[f"{key}.lora_A.weight"].float(), scale
-        )
-    whole = frozenset(config.get("modules_to_save") or ())
-    return Adapter(config["base_model_name_or_path"], config.get("revision"), layers, whole)
+    config: Any = LoraConfig.from_pretrained(str(folder))
+    tensors = {name.removeprefix(PREFIX): tensor for name, tensor in load_file(folder / TENSORS).items()}
+    scales = torch.load(folder / ROW_SCALES, weights_only=True) if config.use_dora else {}
+    layers, whole = {}, set(config.modules_to_save or ())
+    for wrapper in list_wrappers(model, config):
+        if f"{wrapper.key}.lora_A.weight" in tensors:
+            factors = (tensors[f"{wrapper.key}.lora_{part}.weight"] for part in "BA")
+            layers[wrapper.target] = _read_factors(wrapper, *factors, row_scale=scales.get(wrapper.target))
+        elif f"{wrapper.key}.lora_embedding_A" in tensors:
+            whole.add(wrapper.target)
+    adapter = Adapter(config.base_model_name_or_path, config.revision, layers, frozenset(whole), config.bias != "none")
+    return adapter if layers else None
 
 
-def write_adapter(adapter: Adapter, model: Any, checkpoint: Path) -> None:
-    """`model`: the merged weights. All layers get one rank, padded with zeros, and a scaling of 1: vLLM and llama.cpp
-    read no rank_pattern."""
+def write_adapter(adapter: Adapter, model: Any, checkpoint: Path) -> bool:
+    """Return False if peft has no form for it: DoRA beside LoRA on parameters. `model`: the merged weights. All layers
+    get one rank, padded with zeros, and a scaling of 1: vLLM and llama.cpp read no rank_pattern."""
     import torch
     from peft import LoraConfig
     from safetensors.torch import save_file
-    from torch.nn.functional import pad
 
     layers = {name: layer for name, layer in adapter.layers.items() if not _is_inside(name, adapter.whole)}
-    rank = max(len(layer.down) for layer in layers.values())
-    is_dora = any(layer.row_scale is not None for layer in layers.values())
-    tensors, scales = {}, {}
+    rank = max(layer.rank for layer in layers.values())
+    config = LoraConfig(r=rank, lora_alpha=rank, task_type="CAUSAL_LM", inference_mode=True)
+    keys = set_targets(config, model, set(layers))
+    if adapter.is_dora and config.target_parameters:
+        return False
+    config.use_dora, config.bias = adapter.is_dora, "all" if adapter.has_biases else "none"
+    config.modules_to_save = sorted(adapter.whole) or None
+    config.base_model_name_or_path, config.revision = adapter.base, adapter.revision
+    tensors, scales = _copy_saved_weights(adapter, model, keys), {}
     for name, layer in layers.items():
-        up, missing = layer.up, rank - len(layer.down)
-        if is_dora:  # diag(d) W + B A = m V / |V|, with V = W + diag(1/d) B A and m = sign(d) |W'|, row by row
+        if adapter.is_dora:  # diag(d) W + B A = m V / |V|, with V = W + diag(1/d) B A and m = sign(d) |W'|, row by row
             module = model.get_submodule(name)
-            scale = scales[name] = torch.ones(len(up)) if layer.row_scale is None else layer.row_scale
+            scale = scales[name] = torch.ones(len(layer.up)) if layer.row_scale is None else layer.row_scale
             norms = module.weight.detach().cpu().float().norm(dim=1 if isinstance(module, torch.nn.Linear) else 0)
-            tensors[f"{name}.lora_magnitude_vector"], up = (
-                scale.sign() * norms,
-                (up / scale[:, None]).nan_to_num(0, 0, 0),
-            )
-        tensors[f"{name}.lora_A.weight"] = pad(layer.down, (0, 0, 0, missing))
-        tensors[f"{name}.lora_B.weight"] = pad(up, (0, missing))
-    for name in adapter.whole:
-        tensors |= {
-            f"{name}.{key}": value.cpu().clone() for key, value in model.get_submodule(name).state_dict().items()
-        }
+            tensors[f"{name}.lora_magnitude_vector"] = scale.sign() * norms
+            layer = replace(layer, up=(layer.up / scale[:, None]).nan_to_num(0, 0, 0))
+        up, down = _pad_to_rank(layer, rank)
+        tensors[f"{keys[name]}.lora_B.weight"], tensors[f"{keys[name]}.lora_A.weight"] = join_experts(up, down)
     folder = checkpoint / ADAPTER
     shutil.rmtree(folder, ignore_errors=True)
-    config = LoraConfig(r=rank, lora_alpha=rank, target_modules=sorted(layers), use_dora=is_dora, task_type="CAUSAL_LM")
-    config.modules_to_save, config.inference_mode = sorted(adapter.whole) or None, True
-    config.base_model_name_or_path, config.revision = adapter.base, adapter.revision
     config.save_pretrained(str(folder))
     named = {PREFIX + name: tensor.contiguous() for name, tensor in tensors.items()}
     save_file(named, folder / TENSORS, metadata={"format": "pt"})
-    if is_dora:
+    if adapter.is_dora:
         torch.save(scales, folder / ROW_SCALES)
+    return True
+
+
+def _pad_to_rank(layer: LowRank, rank: int) -> tuple[Any, Any]:
+    from torch.nn.functional import pad
+
+    return pad(layer.up, (0, rank - layer.rank)), pad(layer.down, (0, 0, 0, rank - layer.rank))
+
+
+def _copy_saved_weights(adapter: Adapter, model: Any, keys: dict[str, str]) -> dict[str, Any]:
+    """Return the tensors that are saved as they are, by peft's names: a wrapped module is its `base_layer`."""
+    wrapped = Counter(key.replace(".base_layer", "") for key in keys.values())
+    tensors = {}
+    for name, tensor in model.state_dict().items():
+        module, _, leaf = name.rpartition(".")
+        if _is_inside(name, adapter.whole) or (adapter.has_biases and name.endswith("bias")):
+            tensors[f"{module}{'.base_layer' * wrapped[module]}.{leaf}"] = tensor.cpu().clone()
+    return tensors
 
 
 def rename_base(checkpoint: Path, base: str, revision: str | None) -> None:
@@ -202,7 +234,7 @@ def drop_adapter(checkpoint: Path, name: str) -> None:
     """For weights that came from an adapter, and that no adapter of the base gives."""
     shutil.rmtree(checkpoint / ADAPTER, ignore_errors=True)
     logging.getLogger("refinery").warning(
-        f"{name}: only merged weights are saved: its change cannot be written as LoRA on linear layers of the base"
+        f"{name}: only merged weights are saved: its change cannot be written as LoRA or DoRA on the base"
     )
 
 

@@ -25,7 +25,7 @@ def build_lora_config(job: TrainJob, model: Any = None) -> Any:
     )
     if model is None:
         return config
-    empty = _without_weights(model)
+    empty = copy_without_weights(model)
     modules, experts = _targets(empty, lora.layers)
     if not modules and not experts:
         names = ", ".join(sorted({name.rpartition(".")[2] for name in _targets(empty, None)[0]}))
@@ -43,7 +43,7 @@ def build_lora_config(job: TrainJob, model: Any = None) -> Any:
 def lora_coverage(job: TrainJob, model: Any, config: Any) -> tuple[float, str]:
     """Return the share of the language model's matrices (by size, without embeddings and head) that get an adapter,
     and a line that says so."""
-    empty = _without_weights(model)
+    empty = copy_without_weights(model)
     adapted, experts = _adapted(job, empty, config), _targets(empty, None)[1]
     matrices = {name: weight for name, weight in _language_weights(empty).items() if weight.dim() > 1}
     share = sum(weight.numel() for name, weight in matrices.items() if name in adapted)
@@ -62,7 +62,7 @@ def adapted_shapes(model: Any, layers: Sequence[str] | None = None) -> list[tupl
     return shapes + [tuple(stack.shape[1:]) for stack in experts.values() for _ in range(len(stack))]
 
 
-def _without_weights(model: Any) -> Any:
+def copy_without_weights(model: Any) -> Any:
     import torch
 
     with torch.device("meta"):

@@ -70,16 +70,17 @@ def find_origin(job: TrainJob) -> Path | None:
     return job.base.find_folder() if job.params.init else None
 
 
-def _read_start(job: TrainJob) -> Adapter | None:
+def _read_start(job: TrainJob, model: Any) -> Adapter | None:
     """The adapter of the weights that the job starts from, if we wrote them."""
-    return read_adapter(Path(job.model)) if Path(job.model).is_relative_to(job.out) else None
+    return read_adapter(Path(job.model), model) if Path(job.model).is_relative_to(job.out) else None
 
 
 def _join_adapters(job: TrainJob, model: Any, folder: Path) -> None:
     """Make the saved adapter fit the first base if the job's start came from an adapter, and else that start."""
-    if (earlier := _read_start(job)) and (trained := read_adapter(folder)):
-        write_adapter(earlier.then(trained), model, folder)
-    elif Path(job.model).is_relative_to(folder):  # a merged `init`, which goes with the training state
+    trained = (earlier := _read_start(job, model)) and read_adapter(folder, model)
+    if earlier and trained and write_adapter(earlier.then(trained), model, folder):
+        return
+    if Path(job.model).is_relative_to(folder):  # a merged `init`, which goes with the training state
         drop_adapter(folder, job.name)
     else:
         rename_base(folder, weights.resolve(job.model), None if job.origin else job.revision)
@@ -89,16 +90,15 @@ def scale_adapter(job: TrainJob, tuned: Path, model: Any, folder: Path) -> None:
     """Give weights that a method derived from `tuned` an adapter, if `tuned` came from one."""
     if not tuned.is_relative_to(job.out) or not ((tuned / ADAPTER).is_dir() or tuned.is_relative_to(folder)):
         return
-    share_kept, adapter = catalog.method(job.method).share_kept, read_adapter(tuned)
-    earlier = _read_start(job)
+    share_kept, adapter = catalog.method(job.method).share_kept, read_adapter(tuned, model)
+    earlier = _read_start(job, model)
     base = earlier.base if earlier else weights.resolve(job.model)
     if share_kept is None or adapter is None or name_base(adapter.base) != name_base(base):
         return drop_adapter(folder, job.name)
     share = share_kept(job.params)
-    if earlier is None:
-        return write_adapter(adapter.scaled(share), model, folder)
     # A later stage goes back to the one before it, whose ranks come first in the joined adapter.
-    write_adapter(earlier.then(adapter.without(earlier).scaled(share)), model, folder)
+    scaled = earlier.then(adapter.without(earlier).scaled(share)) if earlier else adapter.scaled(share)
+    write_adapter(scaled, model, folder)
 
 
 def _before(run: Run, dtype: str) -> Any:

@@ -10,6 +10,7 @@ from typing import Any, Literal
 from refinery.errors import UserError, one_line
 from refinery.models import weights
 from refinery.models.files.chat_template import DIALOGUES, QUESTION, renders_alike
+from refinery.models.files.reference import ModelRef
 from refinery.models.loading import tokenizer_of
 from refinery.models.quiet import quiet
 from refinery.models.weights import settings_in
@@ -49,30 +50,31 @@ class Mismatch:
     """Cause and cure, without the name of the weights."""
 
 
-def check_pair(place: Path, base: str, revision: str | None, purpose: Purpose, *, trust: bool = False) -> list[str]:
+def check_pair(place: Path, base: ModelRef, purpose: Purpose) -> list[str]:
     """Return the warnings for this purpose. Raises UserError, without the name of the weights, at the first refusal."""
     warnings = []
-    for mismatch in find_mismatches(place, base, revision, trust=trust):
+    for mismatch in find_mismatches(place, base):
         if (effect := EFFECTS[mismatch.fault][purpose]) == "refuse":
             raise UserError(mismatch.message)
         warnings += [mismatch.message] * (effect == "warn")
     return warnings
 
 
-def find_mismatches(place: Path, base: str, revision: str | None = None, *, trust: bool = False) -> Iterator[Mismatch]:
-    """Yield what is wrong, worst first. A base that is not on this machine is not compared. `trust`: remote code."""
-    below = weights.folder_here(base, revision)
-    if wrong := weights.broken(place, below, base):
+def find_mismatches(place: Path, base: ModelRef) -> Iterator[Mismatch]:
+    """Yield what is wrong, worst first. A base that is not on this machine is not compared."""
+    below = base.find_folder()
+    if wrong := weights.broken(place, below, base.name):
         yield Mismatch("unloadable", wrong)
         return
     if name := _find_non_finite(place):
         cure = "take an earlier checkpoint, or train again in bfloat16 or at a lower learning rate"
         yield Mismatch("not_finite", f"its weights hold NaN or infinity ({name}), as after an overflow; {cure}")
     if below is not None:
-        yield from _compare_weights(place, below, base)
-        if named := weights.other_base(place, base, revision):
-            yield Mismatch("other_name", f"it was trained on {named}; unless {base} has the same weights, name that")
-        yield from _compare_tokenizers(place, below, base, trust)
+        yield from _compare_weights(place, below, base.name)
+        if named := weights.other_base(place, base.name, base.revision):
+            cure = f"unless {base.name} has the same weights, name that"
+            yield Mismatch("other_name", f"it was trained on {named}; {cure}")
+        yield from _compare_tokenizers(place, below, base.name, base.trust_remote_code)
 
 
 def _find_non_finite(place: Path) -> str:
