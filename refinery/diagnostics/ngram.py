@@ -21,7 +21,7 @@ MEANINGS: Meanings = {
     "overlap_3": ("shared 3-grams (F1)", "Phrases that both answers contain."),
     "overlap_4": ("shared 4-grams (F1)", "Long phrases that both answers contain."),
     "copied_4": ("4-grams of the response copied from the reference", "High: copied rather than put in own words."),
-    "distinct_1_change": ("different words over all, change", "Below 0: the responses use fewer words."),
+    "distinct_1_change": ("different words over all, change", "Below 0: the responses use fewer different words."),
     "distinct_2_change": ("different 2-grams over all, change", "Below 0: responses repeat phrases more."),
     "distinct_4_change": ("different 4-grams over all, change", "Below 0: responses repeat phrases more."),
     "unigram_js": ("Jensen–Shannon divergence of the words, bits", "0 same word use, 1 no word in common."),

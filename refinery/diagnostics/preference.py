@@ -23,7 +23,7 @@ MEANINGS: Meanings = {
     f"{kind}_{name}": (f"{what} ({words})", read)
     for kind, words in (("human", "people"), ("model", "judge models"))
     for name, what, read in (
-        ("wins", "refined preferred, of rows decided", "0.5 no preference; the interval must clear it."),
+        ("wins", "response preferred, of rows decided", "0.5 no preference; the interval must clear it."),
         ("ties", "rows judged a tie", "Undecided rows, those judged differently when swapped included."),
         ("consistency", "judgements unchanged when swapped", "Low: the order decides, not the answers."),
         ("kappa", "agreement of raters beyond chance", "1 full, 0 chance; below 0.4 preferences are shaky."),

@@ -245,10 +245,11 @@ def _preference(rows: Rows, whose: str) -> Iterator[Figure]:
         for line in _lines(rows, "preference", [name]):
             detail = rows[name]["detail"]
             words = (
-                f"Judged blind by {', '.join(detail['raters'])}: {detail['refined']} for refined, {detail['raw']} for "
-                f"raw, {detail['tie']} ties. This is what {who.removeprefix('judge ')} preferred."
+                f"Judged blind by {', '.join(detail['raters'])}: {detail['refined']} for the response, "
+                f"{detail['raw']} for the reference, {detail['tie']} ties. "
+                f"This is what {who.removeprefix('judge ')} preferred."
             )
-            yield from _dots(f"Preference of {who}", words, [line], "share preferring refined", 0.5)
+            yield from _dots(f"Preference of {who}", words, [line], "share preferring the response", 0.5)
 
 
 def _dots(title: str, words: str, lines: Sequence[Line], axis: str, reference: float | None = None) -> Iterator[Figure]:

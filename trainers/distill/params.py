@@ -82,8 +82,8 @@ class DistillParams(TrainParams):
     """With teacher: ema, keep the average in CPU memory and copy it to the GPU for the teacher's pass. Saves 4 bytes of
     GPU memory per trained weight; results do not depend on it."""
     teacher_prompt: Template | None = None
-    """Template for the teacher's last user turn, over an example's fields (`answer` is the raw reference, `response`
-    the refined one, and every column is available by name). None: the teacher sees the student's prompt."""
+    """Template for the teacher's last user turn, over an example's fields (`response`, `answer` for the reference,
+    and every column by its name). None: the teacher sees the student's prompt."""
     teacher_shuffle: Annotated[bool, Later] = False
     """Placebo: all fields of `teacher_prompt` except question and id come from another row, drawn by the seed."""
 

@@ -37,4 +37,4 @@ class Params(BalancedParams):
     temperature: float = Field(1.5, gt=0)
     """T of both distributions in the divergence, applied before the top K are chosen. Does not affect rollouts."""
     teacher_prompt: Template | None = TEACHER_PROMPT
-    """The teacher's user turn, over an example's fields: `response` is the refined answer, `answer` the raw one."""
+    """The teacher's user turn, over an example's fields: `response`, and `answer` for the reference."""
