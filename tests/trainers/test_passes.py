@@ -8,7 +8,7 @@ import pytest
 import torch
 from transformers import AutoModelForCausalLM
 
-from refinery.models.local import decoding, kv_cache, packing, passes
+from refinery.models.local import decoding, kv_cache, linears, packing, passes
 from tests.tiny import tiny_model
 from tests.trainers.conftest import JobMaker
 from tests.trainers.test_distill import build
@@ -127,3 +127,20 @@ def test_rows_without_padding_are_computed_in_the_dtype_that_was_asked_for(
     trainer.model.model.layers[0].mlp.down_proj.register_forward_hook(listen)
     trainer.train()
     assert learnt_in == {getattr(torch, dtype)}
+
+
+@pytest.mark.skipif(not linears._has_onednn(), reason="needs an x86 CPU")
+def test_onednn_gives_the_logits_of_the_plain_model_and_leaves_it_trainable(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(linears, "LARGE", 1)
+    model = AutoModelForCausalLM.from_pretrained(tiny_model(), dtype=torch.float32, attention_bias=True)
+    torch.nn.init.normal_(model.model.layers[0].self_attn.v_proj.bias)
+    with torch.inference_mode(), torch.profiler.profile() as profile:
+        batch = decoding.Batch(model, PROMPTS, 0, grouped=True)
+        batch.step([20, 21, 22], [0, 1, 2])
+    operators = {event.key for event in profile.key_averages()}
+    assert "mkldnn::_linear_pointwise" in operators and "aten::linear" not in operators
+    for logits, prompt, token in zip(batch.logits, PROMPTS, [20, 21, 22], strict=True):
+        torch.testing.assert_close(logits, model(torch.tensor([[*prompt, token]])).logits[0, -1], atol=1e-4, rtol=0)
+    with linears.with_onednn(model):
+        model(torch.tensor(PROMPTS[:1])).logits.sum().backward()
+    assert model.lm_head.weight.grad.any() and "forward" not in vars(model.lm_head)

@@ -12,6 +12,7 @@ import torch
 from transformers import DynamicCache
 
 from refinery.models.local.kv_cache import TURNED, can_join, mask_one_token, one_token, roomy, takes_masks
+from refinery.models.local.linears import with_onednn
 from refinery.models.local.passes import prefill
 
 
@@ -31,7 +32,8 @@ class Batch:
         self._sdpa = self._plain and takes_masks(model)
         """Whether the model accepts a ready-made mask, so that it need not be rebuilt for every token."""
         if self._sdpa and len(places) > 1 and grouped:
-            self.cache, self.logits = prefill(model, list(places), pad)
+            with with_onednn(model):
+                self.cache, self.logits = prefill(model, list(places), pad)
         else:
             self.logits = self._forward(ids, positions(mask))
         if len(places) < len(prompts):
@@ -71,7 +73,8 @@ class Batch:
     def _forward(self, ids: torch.Tensor, positions: torch.Tensor) -> torch.Tensor:
         """Logits (rows, vocabulary) float32 after the last of `ids` (rows, length)."""
         alone = self._sdpa and ids.shape[1] == 1
-        with one_token(self.model, turn=len(ids) in TURNED) if alone else nullcontext():
+        linears = with_onednn(self.model) if self._plain else nullcontext()
+        with linears, one_token(self.model, turn=len(ids) in TURNED) if alone else nullcontext():
             out = self.model(
                 input_ids=ids,
                 attention_mask=mask_one_token(self.mask) if alone else self.mask.long(),
