@@ -110,7 +110,7 @@ def merge_foreign(
         elif type(module) is Linear and (layer := _read_layer(module, before.get(f"{name}.weight"))):
             layers[name] = layer
         elif isinstance(module, ParamWrapper):
-            factors = (part["default"].weight.detach() for part in (module.lora_B, module.lora_A))
+            factors = (part.get_parameter("default.weight").detach() for part in (module.lora_B, module.lora_A))
             layers[wrappers[module].target] = _read_factors(wrappers[module], *factors)
         else:
             is_plain = False
@@ -164,8 +164,8 @@ def read_adapter(checkpoint: Path, model: Any) -> Adapter | None:
     layers, whole = {}, set(config.modules_to_save or ())
     for wrapper in list_wrappers(model, config):
         if f"{wrapper.key}.lora_A.weight" in tensors:
-            factors = (tensors[f"{wrapper.key}.lora_{part}.weight"] for part in "BA")
-            layers[wrapper.target] = _read_factors(wrapper, *factors, row_scale=scales.get(wrapper.target))
+            lora_b, lora_a = (tensors[f"{wrapper.key}.lora_{part}.weight"] for part in "BA")
+            layers[wrapper.target] = _read_factors(wrapper, lora_b, lora_a, scales.get(wrapper.target))
         elif f"{wrapper.key}.lora_embedding_A" in tensors:
             whole.add(wrapper.target)
     adapter = Adapter(config.base_model_name_or_path, config.revision, layers, frozenset(whole), config.bias != "none")
