@@ -144,3 +144,22 @@ def test_onednn_gives_the_logits_of_the_plain_model_and_leaves_it_trainable(monk
     with linears.with_onednn(model):
         model(torch.tensor(PROMPTS[:1])).logits.sum().backward()
     assert model.lm_head.weight.grad.any() and "forward" not in vars(model.lm_head)
+
+
+@pytest.mark.skipif(not linears._has_onednn(), reason="needs an x86 CPU")
+def test_packed_weights_keep_to_their_memory_and_end_with_their_batch(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(linears, "LARGE", 1)
+    model = AutoModelForCausalLM.from_pretrained(tiny_model(), dtype=torch.float32, attention_bias=True)
+    room = sum(weight.nbytes for weight in model.model.layers[0].parameters())
+    monkeypatch.setattr(linears, "find_host_memory", lambda: room / linears.PACKED_SHARE)
+    for _ in range(2):  # as between the rollouts of two training steps
+        for weight in model.model.layers[0].self_attn.v_proj.parameters():
+            torch.nn.init.normal_(weight)
+        with torch.inference_mode():
+            batch = decoding.Batch(model, PROMPTS, 0)
+            for token in range(20, 26):
+                batch.step([token] * 3, [0, 1, 2])
+        assert 0 < sum(linear.weight.nbytes for linear in batch._packed) <= room
+        for logits, prompt in zip(batch.logits, PROMPTS, strict=True):
+            expected = model(torch.tensor([[*prompt, *range(20, 26)]])).logits[0, -1]
+            torch.testing.assert_close(logits, expected, atol=1e-4, rtol=0)

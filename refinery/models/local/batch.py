@@ -12,8 +12,11 @@ import torch
 from transformers import DynamicCache
 
 from refinery.models.local.kv_cache import TURNED, can_join, mask_one_token, one_token, roomy, takes_masks
-from refinery.models.local.linears import with_onednn
+from refinery.models.local.linears import pack_weights, with_onednn
 from refinery.models.local.passes import prefill
+
+PACK_AT = 4
+"""The step at which a batch packs the weights; a label or a probe has ended by then."""
 
 
 class Batch:
@@ -31,6 +34,7 @@ class Batch:
         self.cache: Any = roomy(model) if self._plain else DynamicCache(config=model.config)
         self._sdpa = self._plain and takes_masks(model)
         """Whether the model accepts a ready-made mask, so that it need not be rebuilt for every token."""
+        self._steps, self._packed = 0, dict[torch.nn.Linear, torch.Tensor]()
         if self._sdpa and len(places) > 1 and grouped:
             with with_onednn(model):
                 self.cache, self.logits = prefill(model, list(places), pad)
@@ -59,6 +63,9 @@ class Batch:
                 self.mask = self.mask[:, spare:]
                 for layer in self.cache.layers:
                     layer.forget(spare)
+        self._steps += 1
+        if self._plain and self._steps == PACK_AT:
+            self._packed = pack_weights(self.model)  # valid as long as the cache is
         position = self.mask.sum(-1, keepdim=True)  # (rows, 1)
         self.mask = torch.cat([self.mask, self.mask.new_ones(len(keep), 1)], dim=-1)
         self.logits = self._forward(torch.tensor(tokens, device=self.mask.device)[:, None], position)
@@ -73,7 +80,7 @@ class Batch:
     def _forward(self, ids: torch.Tensor, positions: torch.Tensor) -> torch.Tensor:
         """Logits (rows, vocabulary) float32 after the last of `ids` (rows, length)."""
         alone = self._sdpa and ids.shape[1] == 1
-        linears = with_onednn(self.model) if self._plain else nullcontext()
+        linears = with_onednn(self.model, self._packed) if self._plain else nullcontext()
         with linears, one_token(self.model, turn=len(ids) in TURNED) if alone else nullcontext():
             out = self.model(
                 input_ids=ids,

@@ -1,9 +1,9 @@
-"""Linear layers through oneDNN, for generation in float32 on an x86 CPU.
+"""Linear layers through oneDNN, in float32 on an x86 CPU.
 
 torch multiplies float32 with MKL, which on an AMD processor takes up to twice as long for a few rows.
 """
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from functools import cache, partial
 from typing import Any
@@ -12,17 +12,22 @@ import torch
 from torch import Tensor
 from torch.nn import Linear
 
+from refinery.models.local.devices import find_host_memory
+
 LARGE = 100_000
 """Weights from which the product takes longer than the call."""
+PACKED_SHARE = 1 / 16
+"""Of the host's memory: the packed copies must fit into what the memory estimates leave spare."""
+PACKED_FOR_ROWS = 64
 
 
 @contextmanager
-def with_onednn(model: Any) -> Iterator[None]:
-    """Another thread that runs the model meanwhile gets the same results, up to rounding."""
-    applies = model.device.type == "cpu" and _has_onednn()
-    linears = [each for each in model.modules() if _is_large_and_plain(each)] if applies else []
+def with_onednn(model: Any, packed: Mapping[Linear, Tensor] | None = None) -> Iterator[None]:
+    """`packed`: from `pack_weights`. Another thread that runs the model meanwhile gets the same results, up to
+    rounding."""
+    linears = _find_linears(model)
     for linear in linears:
-        vars(linear)["forward"] = partial(_multiply, linear)
+        vars(linear)["forward"] = partial(_forward, linear, (packed or {}).get(linear))
     try:
         yield
     finally:
@@ -30,9 +35,26 @@ def with_onednn(model: Any) -> Iterator[None]:
             vars(linear).pop("forward", None)
 
 
+def pack_weights(model: Any) -> dict[Linear, Tensor]:
+    """Return copies of as many weights as there is room for, in the layout that oneDNN would otherwise make anew for
+    each token. They do not follow an update."""
+    room, packed = PACKED_SHARE * find_host_memory(), {}
+    for linear in _find_linears(model):
+        room -= linear.weight.nbytes
+        if room >= 0:
+            packed[linear] = torch.ops.mkldnn._reorder_linear_weight(linear.weight.detach(), PACKED_FOR_ROWS)
+    return packed
+
+
 @cache
 def _has_onednn() -> bool:
-    return torch.backends.cpu.get_cpu_capability().startswith("AVX") and hasattr(torch.ops.mkldnn, "_linear_pointwise")
+    has_operators = all(hasattr(torch.ops.mkldnn, name) for name in ("_linear_pointwise", "_reorder_linear_weight"))
+    return has_operators and torch.backends.cpu.get_cpu_capability().startswith("AVX")
+
+
+def _find_linears(model: Any) -> list[Linear]:
+    applies = model.device.type == "cpu" and _has_onednn()
+    return [each for each in model.modules() if _is_large_and_plain(each)] if applies else []
 
 
 def _is_large_and_plain(module: Any) -> bool:
@@ -40,8 +62,9 @@ def _is_large_and_plain(module: Any) -> bool:
     return is_plain and module.weight.dtype == torch.float32 and module.weight.numel() >= LARGE
 
 
-def _multiply(linear: Linear, states: Tensor) -> Tensor:
+def _forward(linear: Linear, packed: Tensor | None, states: Tensor) -> Tensor:
     if torch.is_grad_enabled() or torch.is_autocast_enabled("cpu"):  # the operator knows neither
         return Linear.forward(linear, states)
-    product: Tensor = torch.ops.mkldnn._linear_pointwise(states, linear.weight, linear.bias, "none", [], "")
+    weight = linear.weight if packed is None else packed
+    product: Tensor = torch.ops.mkldnn._linear_pointwise(states, weight, linear.bias, "none", [], "")
     return product
