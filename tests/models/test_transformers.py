@@ -181,6 +181,7 @@ def test_warping_equals_that_of_transformers_row_by_row() -> None:
     ours = warp(logits, [Sampling(t, p, k) for t, p, k in choices])
     for row, values, (t, p, k) in zip(ours, logits, choices, strict=True):
         torch.testing.assert_close(row, _warped(values, t, p, k), rtol=0, atol=0)
+        assert torch.equal(row, warp(values[None], [Sampling(t, p, k)])[0])  # alone, its unlikely tokens stay unsorted
 
 
 def test_noise_is_fixed_for_good_uniform_and_does_not_depend_on_the_length() -> None:

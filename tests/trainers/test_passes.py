@@ -130,7 +130,7 @@ def test_rows_without_padding_are_computed_in_the_dtype_that_was_asked_for(
 
 
 @pytest.mark.skipif(not linears._has_onednn(), reason="needs an x86 CPU")
-def test_onednn_gives_the_logits_of_the_plain_model_and_leaves_it_trainable(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_onednn_gives_the_logits_of_the_plain_model(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(linears, "LARGE", 1)
     model = AutoModelForCausalLM.from_pretrained(tiny_model(), dtype=torch.float32, attention_bias=True)
     torch.nn.init.normal_(model.model.layers[0].self_attn.v_proj.bias)
@@ -141,9 +141,24 @@ def test_onednn_gives_the_logits_of_the_plain_model_and_leaves_it_trainable(monk
     assert "mkldnn::_linear_pointwise" in operators and "aten::linear" not in operators
     for logits, prompt, token in zip(batch.logits, PROMPTS, [20, 21, 22], strict=True):
         torch.testing.assert_close(logits, model(torch.tensor([[*prompt, token]])).logits[0, -1], atol=1e-4, rtol=0)
-    with linears.with_onednn(model):
-        model(torch.tensor(PROMPTS[:1])).logits.sum().backward()
-    assert model.lm_head.weight.grad.any() and "forward" not in vars(model.lm_head)
+    assert "forward" not in vars(model.lm_head)
+
+
+@pytest.mark.skipif(not linears._has_onednn(), reason="needs an x86 CPU")
+@pytest.mark.parametrize("checkpointing", [False, True])
+def test_onednn_gives_the_gradients_of_the_plain_model(monkeypatch: pytest.MonkeyPatch, checkpointing: bool) -> None:
+    monkeypatch.setattr(linears, "LARGE", 1)
+    model = AutoModelForCausalLM.from_pretrained(tiny_model(), dtype=torch.float32, attention_bias=True).train()
+    model.model.layers[0].mlp.requires_grad_(False)  # as under LoRA
+    trained = [weight for weight in model.model.parameters() if weight.requires_grad]
+    plain = model.model(torch.tensor([[*PROMPTS[0], 20]])).last_hidden_state[0, -2:]
+    if checkpointing:
+        model.gradient_checkpointing_enable()
+    with torch.profiler.profile() as profile:
+        ours = passes.states(model, PROMPTS[:1], [[20, 21]], [0], 0)
+    assert ("_Product" in {event.key for event in profile.key_averages()}) != checkpointing
+    gradients = [torch.autograd.grad(states.sin().mean(), trained) for states in (ours, plain)]
+    torch.testing.assert_close(*gradients, atol=1e-5, rtol=1e-3)
 
 
 @pytest.mark.skipif(not linears._has_onednn(), reason="needs an x86 CPU")

@@ -6,11 +6,17 @@ Light: nothing here imports torch.
 import ctypes
 import os
 import platform
+import time
+from contextlib import suppress
 from functools import cache
+from pathlib import Path
 
 SPINS = "2000"
 """Iterations that an OpenMP thread busy-waits for the others. GNU's default is 300,000: if another program holds one of
 the cores, every small operation then waits for a whole time slice of the scheduler."""
+IDLE_SPINS = "20000"
+"""Where nothing else runs. These outlast the Python between two operations, so a thread need not be woken for each."""
+LOAD = Path("/proc/loadavg")
 
 LARGE = 20_000_000
 """Parameters from which a model's gradients and activations are too large for malloc to reuse by default."""
@@ -21,8 +27,18 @@ M_TRIM_THRESHOLD, M_MMAP_MAX = -1, -4
 
 def limit_spinning() -> None:
     """Takes effect only before torch is imported. The user's own OpenMP settings win."""
-    if "OMP_WAIT_POLICY" not in os.environ:
-        os.environ.setdefault("GOMP_SPINCOUNT", SPINS)
+    if os.environ.keys().isdisjoint(["OMP_WAIT_POLICY", "GOMP_SPINCOUNT"]):
+        os.environ["GOMP_SPINCOUNT"] = IDLE_SPINS if _runs_alone() else SPINS
+
+
+def _runs_alone() -> bool:
+    """Whether at one of a few moments no other thread wants a core. A load average would count the last command too."""
+    with suppress(OSError, IndexError):
+        for _ in range(5):
+            if LOAD.read_text("ascii").split()[3].startswith("1/"):
+                return True
+            time.sleep(0.01)
+    return False
 
 
 @cache

@@ -280,7 +280,7 @@ def warp(logits: torch.Tensor, samplings: list[Sampling]) -> torch.Tensor:
         least = _ascending(logits).gather(-1, size - counts)
         logits = logits.masked_fill(logits < least, -torch.inf)
     if any(sampling.top_p < 1 for sampling in samplings):
-        values = _ascending(logits)
+        values = _sort_nucleus(logits, max(sampling.top_p for sampling in samplings))
         below = values.softmax(-1).cumsum(-1) <= column([1 - sampling.top_p for sampling in samplings])
         counts = below[:, :-1].sum(-1, keepdim=True) * column([sampling.top_p < 1 for sampling in samplings])
         least = values.gather(-1, counts)
@@ -290,6 +290,15 @@ def warp(logits: torch.Tensor, samplings: list[Sampling]) -> torch.Tensor:
             cut[tied] = first.scatter(-1, logits[tied].sort(-1).indices, first)
         logits = logits.masked_fill(cut, -torch.inf)
     return logits
+
+
+def _sort_nucleus(logits: torch.Tensor, top_p: float) -> torch.Tensor:
+    """As `_ascending`, but the tokens that are too unlikely to be within `top_p` come first in any order."""
+    if logits.device.type != "cpu" or logits.dtype != torch.float32:
+        return _ascending(logits)
+    unlikely = (logits.softmax(-1) < (1 - top_p) / logits.shape[-1] / 2).numpy()  # together half of what is cut
+    rows = zip(logits.detach().numpy(), unlikely, strict=True)
+    return torch.from_numpy(np.stack([np.concatenate([row[low], np.sort(row[~low])]) for row, low in rows]))
 
 
 def _ascending(logits: torch.Tensor) -> torch.Tensor:

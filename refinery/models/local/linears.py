@@ -10,7 +10,7 @@ from typing import Any
 
 import torch
 from torch import Tensor
-from torch.nn import Linear
+from torch.nn import Linear, Parameter
 
 from refinery.models.local.devices import find_host_memory
 
@@ -58,13 +58,34 @@ def _find_linears(model: Any) -> list[Linear]:
 
 
 def _is_large_and_plain(module: Any) -> bool:
-    is_plain = type(module) is Linear and "forward" not in vars(module)
+    is_plain = type(module) is Linear and "forward" not in vars(module) and type(module.weight) is Parameter
     return is_plain and module.weight.dtype == torch.float32 and module.weight.numel() >= LARGE
 
 
 def _forward(linear: Linear, packed: Tensor | None, states: Tensor) -> Tensor:
-    if torch.is_grad_enabled() or torch.is_autocast_enabled("cpu"):  # the operator knows neither
+    if torch.is_autocast_enabled("cpu"):  # the operator does not know it
         return Linear.forward(linear, states)
-    weight = linear.weight if packed is None else packed
-    product: Tensor = torch.ops.mkldnn._linear_pointwise(states, weight, linear.bias, "none", [], "")
+    if not torch.is_grad_enabled():
+        return _multiply(states, linear.weight if packed is None else packed, linear.bias)
+    product: Tensor = _Product.apply(states, linear.weight)  # type: ignore[no-untyped-call]
+    return product if linear.bias is None else product + linear.bias
+
+
+def _multiply(states: Tensor, weight: Tensor, bias: Tensor | None = None) -> Tensor:
+    product: Tensor = torch.ops.mkldnn._linear_pointwise(states, weight, bias, "none", [], "")
     return product
+
+
+class _Product(torch.autograd.Function):
+    """The operator has no gradient of its own."""
+
+    @staticmethod
+    def forward(ctx: Any, states: Tensor, weight: Tensor) -> Tensor:
+        ctx.save_for_backward(states if weight.requires_grad else None, weight)
+        return _multiply(states, weight)
+
+    @staticmethod
+    def backward(ctx: Any, *gradients: Tensor) -> tuple[Tensor, Tensor | None]:
+        (states, weight), (gradient,) = ctx.saved_tensors, gradients
+        of_weight = None if states is None else gradient.flatten(0, -2).T @ states.flatten(0, -2)
+        return _multiply(gradient, weight.T), of_weight

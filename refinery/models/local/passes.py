@@ -6,6 +6,7 @@ States and gradients equal those of a padded batch, up to rounding.
 
 import math
 from collections.abc import Sequence
+from contextlib import nullcontext
 from dataclasses import dataclass, field
 from functools import partial
 from typing import Any
@@ -16,6 +17,7 @@ from transformers import DynamicCache
 
 from refinery.models.local.head import backbone, causal_model
 from refinery.models.local.kv_cache import beginning, can_join, for_each, read_once, roomy, rope_switch
+from refinery.models.local.linears import with_onednn
 from refinery.models.local.packing import Tokens, by_rope_side, cost, lay_rows
 from refinery.models.local.prefix_tree import PrefixTree, lay_trees
 
@@ -47,7 +49,9 @@ def states(
     need the fast path shared_prefixes. `least`: the tokens that justify a pass, by default `enough`."""
     inner = causal_model(model)
     compute = partial(_states, inner, pad=pad, together=together, share_prefix=share_prefix, least=least)
-    return by_rope_side(inner, compute, prompts, continuations, skips)
+    recomputes = inner.is_gradient_checkpointing and inner.training  # later, and it must save the same tensors then
+    with with_onednn(inner) if share_prefix and not recomputes else nullcontext():
+        return by_rope_side(inner, compute, prompts, continuations, skips)
 
 
 def _states(
