@@ -121,7 +121,7 @@ def test_init_overwrites_an_edited_sample_only_by_force(expected: dict[str, byte
 
 def test_rows_in_a_clone_are_drawn_with_their_test_file(expected: dict[str, bytes], clone: Path) -> None:
     spec = refinery.init("specs/bank/train.jsonl", "lab")
-    assert spec.evaluate.domain == ["test"]
+    assert spec.evaluate.domain == ["test"] and spec.name == "train"
     assert read_samples(clone) == {name: rows for name, rows in expected.items() if name.startswith("bank/")}
 
 

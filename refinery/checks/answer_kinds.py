@@ -37,6 +37,13 @@ FACT_PROMPT_WORDS = 40
 _DIGIT = re.compile(r"\d")
 _FORMULA = re.compile(r"\$[^$]*[\\^=][^$]*\$|\\[a-z]{3,}|\d ?[+*×÷^=] ?[\d(a-z]")
 _QUESTION = re.compile(r"[?？]\s*$|^\W*(?:who|what|when|where|which|how|in wh|name)\b", re.IGNORECASE)
+_ASKING = re.compile(
+    r"[?？؟]|___|\[MASK\]|\b(?:is|was|are|were|in|of|by|at|from)[\s:.…]*\Z|什么|哪|谁"
+    r"|^\W*(?:please )?(?:who|what|when|where|which|how|in wh|name|tell me|state|find)\b",
+    re.IGNORECASE,
+)
+_OWN_MATTER = re.compile(r"\b(?:I|[Mm]y)\b")
+_SENTENCE_END = re.compile(r"[.!?。！？।؟]\W*\Z")
 _PERSONAL = re.compile(r"\b(?:I|[Mm]y|me|[Ww]e|[Oo]ur)\b")
 _CLASSIFYING = re.compile(r"\b(?:classif\w+|categor\w+|label|sentiment|intent|topic)\b", re.IGNORECASE)
 _COURTESIES = re.compile(
@@ -102,6 +109,16 @@ class Answers:
     @cached_property
     def are_questions(self) -> bool:
         return self.share_of(map(_QUESTION.search, self.prompts)) >= MOST
+
+    @cached_property
+    def ask_for_facts(self) -> bool:
+        """Whether the prompts are questions or gaps. A short answer to any other text, such as its title or its date in
+        another form, is made from that text."""
+        return (
+            self.share_of(map(_ASKING.search, self.prompts))
+            >= 0.5
+            > self.share_of(map(_OWN_MATTER.search, self.prompts))
+        )
 
     @cached_property
     def state_the_task(self) -> bool:
@@ -187,10 +204,18 @@ def _find_translations(answers: Answers) -> str | None:
         return None
     if answers.share_of(map(asks_translation, answers.prompts)) >= MOST:
         return "the prompts ask for them"
+    if answers.share_of(map(_is_laid_out_alike, answers.prompts, answers.texts)) < MOST:
+        return None
     asked, said = (median(map(estimate_words, each)) for each in (answers.prompts, answers.texts))
     are_sentences = said > SHORT_WORDS and 0.5 <= asked / said <= 2 and not answers.are_computed
     differ = are_sentences and answers.share("prose") > 0.5 and is_english(answers.prompts) != is_english(answers.texts)
     return "they are as long as their prompts, in another language" if differ and not answers.are_questions else None
+
+
+def _is_laid_out_alike(text: str, translation: str) -> bool:
+    """Keywords and settings have no English function words either."""
+    ends_alike = bool(_SENTENCE_END.search(text[-20:])) == bool(_SENTENCE_END.search(translation[-20:]))
+    return ends_alike and translation.count("\n") <= text.count("\n")
 
 
 def _find_labels(answers: Answers) -> str | None:

@@ -75,7 +75,10 @@ def convert_row(
     last: Turn | None = None
     if source.prompt is None or source.answer is None:
         _refuse(found, row)
-        several = not found.chat and _is_dialogue(row.get(found.answer or ""))
+        answers_given = row.get(found.answer or "")
+        several = not found.chat and _is_dialogue(answers_given)
+        if several and source.answer is not None and isinstance(answers_given, list):
+            several = not all(isinstance(parsed(each), str) for each in answers_given)  # the template takes one
         if chat := found.answer if several else found.chat:  # a chosen answer may include the earlier turns
             turns, last = _chat(source, found, chat, row, left_out)
         if several and turns is not None and source.prompt is None:

@@ -1,7 +1,9 @@
 """Specs that Refinery writes itself. They are ordinary specs: nothing here runs a step or trains.
 
 options.py    what the user says about a file of rows
-columns.py    which columns make the prompt and the answer; column_templates.py writes them as templates
+head.py       the first rows of a file
+columns.py    which columns make the prompt and the answer; column_templates.py writes them as templates, and
+              column_guess.py suggests options where their names do not tell
 rows.py       what the file holds: how many rows, which kind of answers, where its test rows are
 describe.py   what the user is told about that
 rewriting.py  whether the answers are rewritten, and how that is verified

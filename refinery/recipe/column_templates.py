@@ -37,9 +37,9 @@ def write_text(expression: str, values: Values) -> str:
         sizes = {key: sum(len(str(each.get(key, ""))) for each in values) for key in values[0]}
         key = max(sizes, key=lambda name: sizes[name], default="")
         inner = [each.get(key) for each in values]
-        if key and sizes[key] > 0.6 * sum(sizes.values()) and all(map(_is_texts, inner)):
+        if key and sizes[key] > 0.6 * sum(sizes.values()) and all(map(is_texts, inner)):
             return write_text(refer_to_key(expression, key), inner)
-    joined = ' | join("\\n")' if values and all(map(_is_texts, values)) else ""
+    joined = ' | join("\\n")' if values and all(map(is_texts, values)) else ""
     return f"{{{{ {expression}{joined} }}}}"
 
 
@@ -50,9 +50,15 @@ def write_optional(expression: str, values: Values, *, leads: bool) -> str:
     return f"{{% if {expression} is defined and {expression} %}}{paragraph}{{% endif %}}"
 
 
+def write_line(column: str, values: Values, *, is_optional: bool) -> str:
+    """Return a column under its name. `is_optional`: a row may lack it, as a mail its subject."""
+    expression = refer_to(column) + " | default('', true)" * is_optional
+    return f"{quote_text(column.capitalize())}: {write_text(expression, values)}"
+
+
 def are_lettered(listed: Values) -> bool:
     """Whether the choices in these lists bring their own letters."""
-    texts = [text for each in listed if _is_texts(each) for text in each]
+    texts = [text for each in listed if is_texts(each) for text in each]
     return bool(texts) and all(map(_LETTERED.match, texts))
 
 
@@ -105,17 +111,21 @@ def write_answer(column: str, expression: str, values: Values, *, are_labels: bo
         return f"{{{{ {expression} | lower if {expression} is not none }}}}", None
     if values and all(isinstance(each, float) and each.is_integer() for each in values):
         return f"{{{{ {expression} | int if {expression} == {expression} | int else {expression} }}}}", None
-    if values and all(isinstance(each, Mapping) and _is_texts(each.get("text")) for each in values):  # SQuAD
+    if values and all(isinstance(each, Mapping) and is_texts(each.get("text")) for each in values):  # SQuAD
         return f"{{{{ {expression}.text | first }}}}", f"{{{{ {expression}.text }}}}"
+    if values and all(
+        isinstance(each, Mapping) and "value" in each and is_texts(each.get("aliases")) for each in values
+    ):
+        return f"{{{{ {expression}.value }}}}", f"{{{{ [{expression}.value] + {expression}.aliases }}}}"  # TriviaQA
     spans = [span for each in values if isinstance(each, list) for span in each]
     if spans and all(isinstance(span, Mapping) and {"text", "answer_start"} <= set(span) for span in spans):
         return f"{{{{ {expression}[0].text }}}}", f"{{{{ {expression} | map(attribute='text') | list }}}}"
-    if spans and all(map(_is_texts, values)) and not are_labels and _are_references(column, values):
+    if spans and all(map(is_texts, values)) and not are_labels and _are_references(column, values):
         return f"{{{{ {expression} | first }}}}", f"{{{{ {expression} }}}}"
     return f"{{{{ {expression} }}}}", None
 
 
-def _is_texts(value: Any) -> bool:
+def is_texts(value: Any) -> bool:
     return isinstance(value, list) and all(isinstance(each, str) for each in value)
 
 
@@ -123,5 +133,8 @@ def _are_references(column: str, lists: Values) -> bool:
     """Whether a list holds wordings of one answer, and not the parts of one: by its name, or since they are alike."""
     if re.search(r"answers|references|refs|aliases|corrections|targets|summaries|captions", same(column)):
         return True
+    texts = [text for each in lists for text in each]
+    if same(column) == "answer" and all(lists) and len(texts) < 2 * len(lists) and len(set(texts)) > len(texts) / 2:
+        return True  # mostly one, and of no closed set
     pairs = [(set(each[0].lower().split()), set(each[1].lower().split())) for each in lists if len(each) > 1]
     return sum(len(one & other) >= max(2, len(one | other) / 2) for one, other in pairs) >= len(pairs) / 2

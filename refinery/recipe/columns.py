@@ -1,38 +1,37 @@
 """Decide from a file's first rows which columns make the prompt and the answer, and write that as keys of a source."""
 
 import re
-import shlex
-import textwrap
 from collections import Counter
-from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
-from itertools import chain, islice
-from pathlib import Path
-from typing import Any
 
 from refinery import templates
 from refinery.checks.answer_kinds import AnswerKind
-from refinery.checks.words import estimate_words
-from refinery.data import columns, files
+from refinery.data import columns
 from refinery.data.formats.chats import holds_turns, is_empty, parsed
-from refinery.data.settings import Layout
-from refinery.data.sources import plain
-from refinery.data.turns import laid_open
-from refinery.errors import UserError, did_you_mean
+from refinery.errors import UserError
 from refinery.models.files.asking import CONTINUE
 from refinery.recipe import column_templates as write
+from refinery.recipe.column_guess import ANSWER_LIKE, METADATA, refuse_columns
+from refinery.recipe.head import Head, find_layout
 from refinery.recipe.options import RowOptions
 from refinery.templates import same
 
-HEAD = 1000
-"""Rows that the choice is made from."""
-TEXTS = (*columns.TEXTS, "dialogue", "dialog", "conversation", "source", "src")
+TEXTS = (*columns.TEXTS, "dialogue", "dialog", "conversation", "source", "src", "body")
 ANSWERS = (
     *("target", "correct", "gold", "answers", "answerkey", "summary", "highlights", "tgt", "references"),
     *("query", "sql", "code", "canonicalsolution", "command", "cmd"),
 )
 """Names that are taken for the answer if a file has exactly one of them, and no label."""
-PAIRS = (("premise", "hypothesis"), ("sentence1", "sentence2"), ("question1", "question2"), ("text1", "text2"))
+PAIRS = (
+    ("premise", "hypothesis"),
+    ("claim", "evidence"),
+    *((stem + a, stem + b) for stem in ("sentence", "sent", "question", "text") for a, b in ("12", "ab")),
+)
+LABELLED_WITH = ("title", "headline", "subject", "sentence", "document", "abstract", "aspect", "entity", "target")
+"""Further parts of what a label is given to. An unknown column stays out, as it may give the label away."""
+MATERIAL = ("premise", "text", "document", "abstract", "dialogue", "table", "code")
+"""What a question is about, if the column stands before it; after it, code may be the solution."""
+LABEL_NAMES = ("labeltext", "labelname")
 LEADING, FOLLOWING = (
     ("body", "story"),
     ("context", "contexts", "passage", "paragraph", "article", "schema", "sqlcontext"),
@@ -44,11 +43,12 @@ DOCUMENTS = ("text", "content", "document", "article", "body")
 LANGUAGES = (
     "en de fr es it pt nl ru zh ja ko ar hi tr pl cs ro sv english german french spanish italian chinese japanese"
 ).split()
-_INDEX = re.compile(r"|unnamed\W*\d+|index|idx|(?:.*[\W_])?(?:id|uuid|uid)", re.IGNORECASE)
-_METADATA = re.compile(r"title|url|source|timestamp|date|meta|metadata|author|lang|language|file|filename|path")
-_ANSWER_LIKE = re.compile(r"answer|response|reply|decision|output", re.IGNORECASE)
-_NUMBERED_CHOICE = re.compile(r"(choice|option|op|ending|answer)(\d|[a-h])")
-_ANSWER_MARKS = ("\nA:", "\nAnswer:", "\nAssistant:", "\nResponse:", "\nOutput:", "\nSQL:", "\nSummary:")
+_NUMBERED_CHOICE = re.compile(r"(choice|option|op|ending|answer|sol)(\d|[a-h])")
+_ANSWER_MARKS = [
+    f"\n{heading}{word}:"
+    for word in ("A", "Answer", "Assistant", "AI", "Bot", "<bot>", "Response", "Output", "SQL", "Summary")
+    for heading in ("", "### ")
+]
 """Where the answer begins in a text that holds the prompt too."""
 
 
@@ -70,112 +70,15 @@ class ColumnChoice:
     notes: list[str] = field(default_factory=list)
 
 
-class Head:
-    """The first rows of a file. A nested key is a column too, named outer.inner."""
-
-    def __init__(self, path: str, layout: Layout):
-        self.path, self.layout = path, layout
-        raws = list(map(laid_open, islice(files.read_path(Path(path), layout), HEAD)))
-        self.rows: list[dict[str, Any]] = [plain(raw.values) for raw in raws if raw.values]
-        if not self.rows:
-            first = f" ({raws[0].reason} at {raws[0].place}: {raws[0].cause or raws[0].detail})" if raws else ""
-            raise UserError(f"{path}: there are no rows{first}; each needs a prompt and an answer")
-        self.all_names = list(dict.fromkeys(name for row in self.rows for name in row))
-        opened = {name for raw in raws for name in raw.opened}
-        self.names = [name for name in self.all_names if not _INDEX.fullmatch(name) and name not in opened]
-        if layout == "headerless":  # a separator at the end of each line adds an empty column
-            self.names = [name for name in self.names if self.values(name)]
-        self.nested = {
-            f"{name}.{key}": (name, key)
-            for name in self.names
-            for value in (self.values(name)[:1])
-            for key in (value if isinstance(value, Mapping) else ())
-            if all(key in each for each in self.values(name)[:10] if isinstance(each, Mapping))
-        }
-
-    def values(self, name: str) -> list[Any]:
-        if name in self.all_names:
-            return [row[name] for row in self.rows if row.get(name) not in (None, "")]
-        outer, key = self.nested[name]
-        return [each[key] for each in self.values(outer) if isinstance(each, Mapping) and each.get(key) is not None]
-
-    def refer_to(self, name: str) -> str:
-        if name in self.all_names:
-            return write.refer_to(name)
-        return write.refer_to_key(write.refer_to(self.nested[name][0]), self.nested[name][1])
-
-    def find(self, known: Iterable[str]) -> list[str]:
-        """Return the columns with these names, in the order of `known`."""
-        return [name for each in known for name in self.names if same(name) == each]
-
-    def resolve(self, given: str, option: str) -> str:
-        """Return the column that an option names, by its name or its number from 1."""
-        known = [*self.all_names, *self.nested]
-        if name := next((name for name in known if name and same(name) == same(given)), None):
-            return name
-        if given.isdecimal() and 1 <= int(given) <= len(self.all_names):
-            return self.all_names[int(given) - 1]
-        there = did_you_mean(given, known) or f"; there are: {_list_names(known)}"
-        raise UserError(f'{self.path}: {option}: no column "{given}"{there}')
-
-    def is_closed(self, name: str) -> bool:
-        """Whether a column's values are short and recur, as labels do."""
-        texts = [str(each) for each in self.values(name)]
-        return 0 < len(set(texts)) <= len(texts) / 4 and max(map(estimate_words, texts)) <= 12
-
-    def measure(self, name: str) -> int:
-        return sum(len(each) for each in self.values(name) if isinstance(each, str))
-
-
 def choose_columns(path: str, options: RowOptions) -> ColumnChoice:
     """Raises UserError, with options that would do, if the file does not show its prompts and answers."""
-    head = Head(path, _find_layout(path, options))
+    head = Head(path, find_layout(path, options))
     choice = _split_single_text(head, options) or _join_columns(head, options)
     keys: dict[str, str] = {"layout": head.layout} if head.layout != "auto" else {}
     keys |= {"instruction": options.instruction} if options.instruction else {}
     keys |= {"system": write.quote_text(options.system)} if options.system else {}
     notes = ["The first line is read as a row, since it names no columns."] * (head.layout == "headerless")
     return replace(choice, keys=keys | choice.keys, names=head.names, notes=notes + choice.notes)
-
-
-# ---- the layout
-
-
-def _find_layout(path: str, options: RowOptions) -> Layout:
-    is_text = re.search(r"\.(?:txt|md|text)(?:\.\w{2,3})?$", path, re.IGNORECASE) is not None
-    if wrong := files.unreadable(Path(path)):
-        if is_text and not files.unreadable(Path(path), layout="text"):
-            return "text"
-        raise UserError(wrong)
-    if files.kind(Path(path)) != "table":
-        return "auto"
-    try:
-        names = files.columns(Path(path))
-    except UserError:  # such as a name that is there twice, which a row may well have
-        names = []
-    named = {same(each) for each in (options.prompt_column, options.answer_column) if each and not each.isdecimal()}
-    if columns.is_header(names) or not named.isdisjoint(map(same, names)):
-        return "auto"
-    try:
-        head = Head(path, "headerless")
-    except UserError:
-        return "auto"
-    has_labels = any(head.is_closed(name) and not head.values(name)[0].startswith(" ") for name in head.names)
-    is_spaced = sum(each.startswith(" ") for name in head.names[1:2] for each in head.values(name)) > len(head.rows) / 2
-    if is_text and (is_spaced or not has_labels) and not options.names_columns:
-        return "text"  # prose has commas too
-    return "headerless" if _begins_with_a_row(head) else "auto"
-
-
-def _begins_with_a_row(head: Head) -> bool:
-    """Names are short, are no numbers, and do not come again below."""
-    first = head.rows[0]
-    if list(first.values()) == [str(number) for number in range(len(first))]:  # as pandas names columns
-        return False
-    return any(
-        head.values(name).count(cell) > 2 or estimate_words(cell) > 6 or re.fullmatch(r"-?[\d.]+|.* .* .*[.!?]", cell)
-        for name, cell in first.items()
-    )
 
 
 # ---- one column of text
@@ -188,7 +91,7 @@ def _split_single_text(head: Head, options: RowOptions) -> ColumnChoice | None:
         given = options.answer_column or options.prompt_column
         texts = [head.resolve(given, "--answer-column")] if given else texts or [max(head.names, key=head.measure)]
     elif options.names_columns or any(
-        not _METADATA.fullmatch(same(name)) for name in head.names if name not in texts[:1]
+        not METADATA.fullmatch(same(name)) for name in head.names if name not in texts[:1]
     ):
         return None
     if not texts:
@@ -214,13 +117,17 @@ def _join_columns(head: Head, options: RowOptions) -> ColumnChoice:
     written["answer"] = _read_template(head, options.answer, "--answer")
     prompt, answer = _find_prompt_and_answer(head, shape, options, is_chat=is_chat)
     if not is_chat and not ((prompt or written["prompt"]) and (answer or written["answer"])):
-        raise _refuse(head, prompt or written["prompt"], answer or written["answer"])
+        raise refuse_columns(head, prompt or written["prompt"], answer or written["answer"])
     choices = _find_choices(head, answer)
     # a source takes any `dialogue` for turns, and a false `label` for the mark of a bad answer
     must_write = bool(shape.chat and not is_chat) or (answer is not None and answer == shape.judged)
     references = None
     if prompt and not options.prompt:
-        written["prompt"] = _write_prompt(head, shape, prompt, answer, choices, must_write=must_write)
+        pair = _find_pair(head, prompt, answer)
+        parts = pair if pair or options.prompt_column or choices else _find_labelled_parts(head, shape, prompt, answer)
+        needed = pair or [prompt]
+        lines = "\n".join(write.write_line(name, head.values(name), is_optional=name not in needed) for name in parts)
+        written["prompt"] = lines or _write_prompt(head, shape, prompt, answer, choices, must_write=must_write)
     if answer:
         listed = () if options.prompt else choices
         written["answer"], references = _write_answer(head, shape, prompt, answer, listed, must_write=must_write)
@@ -236,7 +143,7 @@ def _join_columns(head: Head, options: RowOptions) -> ColumnChoice:
 
 
 def _is_label(name: str | None) -> bool:
-    return same((name or "").rpartition(".")[2]) in columns.LABELS
+    return same((name or "").rpartition(".")[2]) in (*columns.LABELS, *LABEL_NAMES)
 
 
 def _write_answer(
@@ -251,7 +158,8 @@ def _write_answer(
         thought = head.refer_to(reasoning[0])
         template = f"{{% if {thought} %}}<think>\n{{{{ {thought} }}}}\n</think>\n\n{{% endif %}}{template}"
     is_plain = template == f"{{{{ {expression} }}}}" and all(isinstance(each, str) for each in values)
-    is_read = answer == shape.answer and not must_write and (is_plain or _holds_chats(head, answer))
+    is_turns = not all(map(write.is_texts, values)) and _holds_chats(head, answer)
+    is_read = answer == shape.answer and not must_write and (is_plain or is_turns)
     return None if is_read else template, references
 
 
@@ -289,8 +197,9 @@ def _find_prompt_and_answer(
     pairs = [pair[0] for names in PAIRS if len(pair := head.find(names)) == 2]
     prompt = prompt or next((name for name in (shape.prompt, *pairs, *texts) if name and name != answer), None)
     if not answer and not options.answer:
-        labels, others = ([name for name in head.find(known) if name != prompt] for known in (columns.LABELS, ANSWERS))
-        rivals = [name for name in head.names if _ANSWER_LIKE.search(name) and name not in (prompt, *others)]
+        known_labels = (*LABEL_NAMES, *columns.LABELS)  # a name means something to the model, and its number nothing
+        labels, others = ([name for name in head.find(known) if name != prompt] for known in (known_labels, ANSWERS))
+        rivals = [name for name in head.names if ANSWER_LIKE.search(name) and name not in (prompt, *others)]
         if rivals and not _find_choices(head, None):  # beside "Best answer", a category is not what is asked for
             labels, others = [], []
         if others:  # nor is a topic beside a summary
@@ -323,16 +232,41 @@ def _find_choices(head: Head, answer: str | None) -> tuple[str, ...]:
     return columns.choices(names) or tuple(numbered)
 
 
+def _find_pair(head: Head, prompt: str, answer: str | None) -> list[str]:
+    return next(
+        (pair for pair in map(head.find, PAIRS) if len(pair) == 2 and prompt in pair and answer not in pair), []
+    )
+
+
+def _find_labelled_parts(head: Head, shape: columns.Shape, prompt: str, answer: str | None) -> list[str]:
+    """Return the columns that a label is given to together, in the file's order; [] if the prompt's is the only one."""
+    has_context = shape.after or shape.history or set(head.find([*LEADING, *FOLLOWING])) - {prompt}
+    if has_context or not (answer and head.is_closed(answer) and head.is_text(prompt)):
+        return []
+    others = [
+        name
+        for name in head.find(LABELLED_WITH)
+        if name != answer and head.is_text(name) and not (head.quotes(name, prompt) or _decides(head, name, answer))
+    ]
+    return [name for name in head.names if name == prompt or name in others] if others else []
+
+
+def _decides(head: Head, name: str, label: str) -> bool:
+    """Whether a column is the label in other words, or a finer one."""
+    pairs = {(str(row.get(name)), str(row.get(label))) for row in head.rows}
+    return head.is_closed(name) and len(pairs) == len(dict(pairs))
+
+
 def _write_prompt(
     head: Head, shape: columns.Shape, prompt: str, answer: str | None, choices: tuple[str, ...], *, must_write: bool
 ) -> str | None:
     """Return the template of the prompt with all that belongs to it; None if a source reads the same without one."""
-    for pair in map(head.find, PAIRS):
-        if len(pair) == 2 and prompt in pair and answer not in pair:
-            return "\n".join(f"{write.quote_text(name.capitalize())}: {{{{ {head.refer_to(name)} }}}}" for name in pair)
+    earlier = head.names[: head.names.index(prompt)] if prompt == shape.prompt and prompt in head.names else []
+    material = [name for name in head.find(MATERIAL) if name in earlier and not head.quotes(name, prompt)]
+    before = [*head.find(LEADING), *(name for name in material if not head.is_closed(name))]
     leading, following = (
         [name for name in known if name not in (prompt, answer) and not all(map(is_empty, head.values(name)))]
-        for known in (head.find(LEADING), list(dict.fromkeys([*shape.after, *head.find(FOLLOWING)])))
+        for known in (before, list(dict.fromkeys([*shape.after, *head.find(FOLLOWING)])))
     )
     first = head.values(choices[0]) if choices else []
     are_usual = not leading and set(following) <= set(shape.after) and choices == shape.choices
@@ -347,30 +281,3 @@ def _write_prompt(
     parts += [write.write_optional(head.refer_to(name), head.values(name), leads=False) for name in following]
     listed = f"\n\n{{{{ {head.refer_to(choices[0])} }}}}" if listed is None else listed
     return "".join(parts) + ("\n" * (bool(following) and bool(listed))) + listed
-
-
-def _refuse(head: Head, prompt: str | None, answer: str | None) -> UserError:
-    """The example takes the longest text for the prompt, and for the answer a likely name, a label or the last."""
-    outer = {name for name, _ in head.nested.values()}
-    names = [name for name in (*head.names, *head.nested) if name not in outer]
-    if len(names) < 2:
-        only = f"the rows have no answers, only the column {_list_names(names or head.all_names)}"
-        return UserError(f"{head.path}: {only}; add a column `answer`, or train on the texts with --answers documents")
-    likely = prompt if prompt in names else max((name for name in names if name != answer), key=head.measure)
-    if not prompt and not answer and all(same(name.rpartition(".")[2]) in LANGUAGES for name in names):
-        likely = names[0]
-    others = [name for name in names if name != likely]
-    labels = (name for name in others if head.is_closed(name) and len(set(map(str, head.values(name)))) > 1)
-    example = {} if prompt else {"prompt": likely}
-    example |= {} if answer else {"answer": next(chain(filter(_ANSWER_LIKE.search, others), labels), others[-1])}
-    cure = " ".join(f"--{key}-column {shlex.quote(name)}" for key, name in example.items())
-    lack = (
-        "the file has no header" if head.layout == "headerless" else f"no column is known as the {' or '.join(example)}"
-    )
-    joined = f"{{{{ {head.refer_to(names[0])} }}}} {{{{ {head.refer_to(names[1])} }}}}"
-    several = f", or join several in a template: --prompt '{joined}'" if len(names) > 2 and not prompt else ""
-    return UserError(f"{head.path}: {lack} ({_list_names(names)}); name them, as in `{cure}`{several}")
-
-
-def _list_names(names: Sequence[str]) -> str:
-    return textwrap.shorten(", ".join(name[:40] for name in names if name), 300, placeholder=" …")

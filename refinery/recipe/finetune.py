@@ -5,6 +5,7 @@ from dataclasses import asdict
 from functools import partial
 from pathlib import Path
 
+from refinery.data.public.samples import draw_if_missing
 from refinery.errors import UserError
 from refinery.models.local.cpu import limit_spinning
 from refinery.models.weights import no_weights
@@ -56,6 +57,7 @@ def init(
     before anything is downloaded, and if another file has that name.
     """
     limit_spinning()
+    draw_if_missing(Path(rows))  # only a file loses its ending in the name
     path, name, grader = str(Path(rows)), name_after(str(rows)), JudgeOptions(judge, judge_url)
     test = str(test) if test else None
     options = RowOptions(test, answers, prompt_column, answer_column, prompt, answer, instruction, system)

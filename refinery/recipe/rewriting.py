@@ -55,6 +55,8 @@ def _find_doubt(rows: Rows, judge: JudgeOptions) -> str | None:
         "no rule or judge can verify that a rewrite means the same": not rows.answers.rule and not judge.model,
         "a rule can verify the decision, but not its reason": rows.kind == "decisions",
         "quoting the prompt is the task": rows.kind == "facts" and rows.evidence.are_extracted,
+        "the prompts ask for no facts, so the short form may be the task": rows.kind == "facts"
+        and not (rows.options.answers or rows.evidence.ask_for_facts or rows.evidence.are_computed),
         "the rewriting prompt and its filters are made for English": not is_english(rows.evidence.prompts)
         and not all(map(str.isascii, rows.evidence.prompts)),
     }

@@ -132,6 +132,9 @@ def survey_rows(path: str, options: RowOptions, *, is_trained_on: bool = False) 
     in_train = sum(hash(normalise_prompt(row.prompt)) in scan.prompts for row in tested)
     is_free = not (test or is_trained_on) and set(scan.splits) == {"train"}
     recall_only = is_free and detected.kind == "facts" and (not detected.rule or not can_hold_out_facts(evidence))
+    if recall_only and not (options.answers or evidence.ask_for_facts):
+        recall_only = False
+        notes.append("Rows are held out, as the prompts ask for no facts; if each must be known, give --answers facts.")
     reasons = sum(text != row.answer.strip() for text, row in zip(said, sample, strict=True)) > len(sample) / 2
     return _split_rows(
         Rows(

@@ -397,6 +397,91 @@ SHAPES = {
     "a category beside the best answer": Shape(
         lambda n: {"Category": MOODS[n % 2], "Question": ask(n), "Best Answer": advice(n)}, "prose", refused=True
     ),
+    "unknown names, the longer text last": Shape(
+        lambda n: {"Gardener": ask(n), "Clerk": advice(n), "language": MOODS[n % 2], "licence": "free"},
+        "prose",
+        refused=True,
+        prompt=ask(0),
+        answer=advice(0),
+    ),
+    "telling names, the answer first": Shape(
+        lambda n: {"target_type": n % 2, "targets": advice(n), "inputs": ask(n), "why": advice(n) * 2},
+        "prose",
+        refused=True,
+        prompt=ask(0),
+        answer=advice(0),
+    ),
+    "an explanation after the query": Shape(
+        lambda n: {"wish": ask(n), "sql": query(n), "why": advice(n)}, "code code", refused=True, prompt=ask(0)
+    ),
+    "a question and a sentence": Shape(
+        lambda n: {"question": ask(n), "sentence": advice(n), "label": n % 2, "why": remark(n)},
+        LABELS,
+        prompt="0?\nSentence: Dry",
+        says="the columns why;",
+    ),
+    "mails, some without a subject": Shape(
+        lambda n: {"subject": None if n % 9 == 8 else ask(n), "body": remark(n), "category": MOODS[n % 3]},
+        LABELS,
+        prompt="0?\nBody: The rake",
+    ),
+    "a subject that gives the label away": Shape(
+        lambda n: {"text": remark(n), "subject": thing(n), "label": n % 2}, LABELS, says="the columns subject;"
+    ),
+    "a stance towards a target": Shape(
+        lambda n: {"Tweet": remark(n), "Target": THINGS[n % 3], "Stance": MOODS[n % 2]},
+        LABELS,
+        refused=True,
+        prompt="Target: rake",
+        answer="calm",
+    ),
+    "lettered sentences": Shape(
+        lambda n: {"sentence_A": remark(n), "sentence_B": advice(n), "label": n % 3}, LABELS, prompt="_b: Dry"
+    ),
+    "a label's number and its name": Shape(
+        lambda n: {"text": remark(n), "label": n % 3, "label_text": MOODS[n % 3]}, LABELS, answer="calm"
+    ),
+    "code before the question": Shape(
+        lambda n: {"code": program(n)} | qa(advice)(n), "prose", prompt="return total\n\nHow"
+    ),
+    "code after the question": Shape(lambda n: qa(advice)(n) | {"code": program(n)}, "prose", says="the columns code;"),
+    "the whole row as a text before it": Shape(
+        lambda n: {"text": f"{ask(n)} {advice(n)}"} | qa(advice)(n), "prose", says="the columns text;"
+    ),
+    "an answer under a heading": Shape(
+        lambda n: {"text": f"### Question: {ask(n)}\n### Answer: {advice(n)}"}, "prose", answer=advice(0)
+    ),
+    "a value with aliases": Shape(
+        qa(lambda n: {"value": f"Maker{n}", "aliases": ["Smith"]}, lambda n: f"Who built tower{n}?"),
+        "facts contains",
+        rewrites=True,
+        recalls=True,
+        answer="Maker0",
+    ),
+    "mostly one answer in a list": Shape(
+        qa(lambda n: [f"Maker{n}", f"Smith{n}"][: 1 + (n % 4 == 0)], lambda n: f"Who built tower{n}?"),
+        "facts contains",
+        rewrites=True,
+        recalls=True,
+        answer="Maker0",
+    ),
+    "facts as gaps": Shape(
+        qa(lambda n: f"Maker{n}", lambda n: f"Tower{n} was built by"), "facts contains", rewrites=True, recalls=True
+    ),
+    "dates in another form": Shape(
+        qa(lambda n: f"{1900 + n}-05-01", lambda n: f"May Day {1900 + n}"), "facts contains", says="--answers facts"
+    ),
+    "titles for messages": Shape(qa(lambda n: f"Upkeep{n}"), "facts contains", says="--answers facts"),
+    "a table to be known": Shape(
+        qa(lambda n: f"Maker{n}", lambda n: f"tower{n}"),
+        "facts contains",
+        options={"answers": "facts"},
+        rewrites=True,
+        recalls=True,
+    ),
+    "settings are no translation": Shape(
+        qa(lambda n: f"tool{n}: {thing(n)}\nshed: {n}\nstate: wet", remark), "prose", multilingual=True
+    ),
 }
 
 
