@@ -34,11 +34,12 @@ MAX_DECISIONS = 12
 FACT_PROMPT_WORDS = 40
 """A longer prompt holds what the answer is worked out from."""
 
-_DIGIT = re.compile(r"\d")
+_DIGIT = re.compile(r"(?<![A-Za-z])\d")
+"""Not that of a name, such as Sentence1."""
 _FORMULA = re.compile(r"\$[^$]*[\\^=][^$]*\$|\\[a-z]{3,}|\d ?[+*×÷^=] ?[\d(a-z]")
 _QUESTION = re.compile(r"[?？]\s*$|^\W*(?:who|what|when|where|which|how|in wh|name)\b", re.IGNORECASE)
 _ASKING = re.compile(
-    r"[?？؟]|___|\[MASK\]|\b(?:is|was|are|were|in|of|by|at|from)[\s:.…]*\Z|什么|哪|谁"
+    r"[?？؟]|___|\[MASK\]|\b(?:is|was|are|were|in|of|by|at|from)[\s:.…]*\Z|\A.{,60}:\s*\Z|什么|哪|谁"
     r"|^\W*(?:please )?(?:who|what|when|where|which|how|in wh|name|tell me|state|find)\b",
     re.IGNORECASE,
 )

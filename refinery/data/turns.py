@@ -76,9 +76,8 @@ def convert_row(
     if source.prompt is None or source.answer is None:
         _refuse(found, row)
         answers_given = row.get(found.answer or "")
-        several = not found.chat and _is_dialogue(answers_given)
-        if several and source.answer is not None and isinstance(answers_given, list):
-            several = not all(isinstance(parsed(each), str) for each in answers_given)  # the template takes one
+        takes_one = source.answer is not None and _is_texts(answers_given)
+        several = not (found.chat or takes_one) and _is_dialogue(answers_given)
         if chat := found.answer if several else found.chat:  # a chosen answer may include the earlier turns
             turns, last = _chat(source, found, chat, row, left_out)
         if several and turns is not None and source.prompt is None:
@@ -122,6 +121,11 @@ def convert_row(
     return Converted(prompt, answer, left_out, [number for number, turn in enumerate(answers) if not turn.learnt])
 
 
+def _is_texts(value: Any) -> bool:
+    """Whether it lists plain texts, and no turns written as JSON."""
+    return isinstance(value, list) and all(isinstance(parsed(each), str) for each in value)
+
+
 def _is_dialogue(answer: Any) -> bool:
     """Whether an answer column holds several turns."""
     answer = parsed(answer) if isinstance(answer, str) and holds_turns(answer) else answer
@@ -150,7 +154,10 @@ def _chat(
     source: SourceSpec, found: Shape, column: str, row: Mapping[str, Any], left_out: LeftOut
 ) -> tuple[list[Turn], Turn | None]:
     """Return (turns before the answer, answer), or (all turns, None) if another column has the answer."""
-    turns = read_turns(_get(row, column), column, left_out)
+    value = _get(row, column)
+    if column == "conversations" and _is_texts(value) and not len(value) % 2:  # LIMA names no roles
+        value = list(zip(value[::2], value[1::2], strict=True))
+    turns = read_turns(value, column, left_out)
     other = row.get(found.answer) if found.answer and found.answer != column else None
     answers = [index for index, turn in enumerate(turns) if turn.role == "assistant"]
     if (source.answer is not None or other) and answers[-1:] != [len(turns) - 1]:

@@ -465,6 +465,29 @@ SHAPES = {
         recalls=True,
         answer="Maker0",
     ),
+    "turns without roles": Shape(
+        lambda n: {"conversations": [remark(n), advice(n + 1), ask(n), advice(n)]},
+        "prose",
+        answer=advice(0),
+        says="All 120",
+    ),
+    "turns without roles or a known name": Shape(
+        lambda n: {"data": [ask(n), advice(n)]}, "refused", says="`conversations`"
+    ),
+    "stars after another closed column": Shape(
+        lambda n: {"aisle": MOODS[n % 2], "said": remark(n), "stars": 1 + n % 5}, LABELS, refused=True, answer="1"
+    ),
+    "a label beside two texts": Shape(
+        lambda n: {"channel": MOODS[n % 2], "gardener": ask(n), "clerk": advice(n)},
+        "refused",
+        says="channel` or `--prompt-column gardener --answer-column clerk`",
+    ),
+    "facts after a colon": Shape(
+        qa(lambda n: f"Maker{n}", lambda n: f"Builder of tower{n}:"), "facts contains", rewrites=True, recalls=True
+    ),
+    "ratings under another name": Shape(
+        lambda n: {"sentence1": thing(n), "sentence2": MOODS[n % 5], "score": n % 13 / 4}, "labels rating", refused=True
+    ),
     "facts as gaps": Shape(
         qa(lambda n: f"Maker{n}", lambda n: f"Tower{n} was built by"), "facts contains", rewrites=True, recalls=True
     ),
