@@ -72,7 +72,8 @@ def test_readmes_spec_is_valid(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) 
 
 def test_the_real_models_tables_and_answers_are_those_of_the_stored_scores() -> None:
     page = forgetting_tables.PAGE.read_text("utf-8")
-    assert forgetting_tables.format_tables() in page, "python -m tests.bench.forgetting --tables"
+    assert forgetting_tables.MARKED.search(page)
+    assert forgetting_tables.fill_tables(page) == page, "python -m tests.bench.forgetting --tables"
     assert skills.format_tables() in page, "python -m tests.bench.skills --tables"
     answers, shown = skills.load_results()["instruction"]["answers"], " ".join(README.split())
     for method in ("sft", "anchored"):

@@ -1,147 +1,133 @@
 """What SmolLM2 learns and forgets under the spec that `refinery init ROWS --model MODEL` writes, and under its rivals.
 
-    python -m tests.bench.forgetting bank:anchored:0 facts:raft:2    # pieces: DOMAIN:METHOD:SEED
-    python -m tests.bench.forgetting --all --minutes 60              # begins missing pieces for an hour
-    python -m tests.bench.forgetting --tables                        # the page, from stored results
+    python -m tests.bench.forgetting --missing                 # the pieces still to run, as DOMAIN:ARM:SEED
+    python -m tests.bench.forgetting 'bank:*' --minutes 60     # begins missing pieces that match, for an hour
+    python -m tests.bench.forgetting --tables                  # the page, from stored results
 
-A piece resumes after any stop. Its per-item scores go into results/forgetting/; pieces of different domains or seeds
-can run side by side. Run it from a folder that may hold `runs`.
+A piece resumes after any stop. Its per-item scores go into results/forgetting/. The pieces that are run from one folder
+share the store in its `runs`, and so the base's scores; for two at a time, use two folders and OMP_NUM_THREADS=1.
+Dolly and the public benchmarks are read from the folder in REFINERY_DATA.
 """
 
 import argparse
 import json
+import os
+import random
 import time
+from fnmatch import fnmatch
 from pathlib import Path
 
 import refinery
-from refinery.recipe.outline import format_value
+from evals.compare import items
+from evals.compare.items import BASE
+from refinery.data.public.publishers import read_published
 from refinery.recipe.repair import write_repair_spec
 from refinery.records import digest
-from reports.data import is_primary
+from reports.gather.rows import gather
+from tests.bench.forgetting_pieces import DOMAINS, PIECES, Piece, list_overrides
 
 SPECS = (Path(__file__).parents[2] / "specs").resolve()
 RESULTS = Path(__file__).parent / "results" / "forgetting"
-
-DOMAINS = {
-    "bank": ("bank/train.jsonl", "smollm2"),
-    "facts": ("facts/train.jsonl", "smollm2"),
-    "calls": ("smollm2/function_calls.jsonl", "smollm2"),
-    "bank360": ("bank/train.jsonl", "HuggingFaceTB/SmolLM2-360M-Instruct"),
-}
-SHOWN = ["Make a checklist of what to do before leaving for a long journey."]
-"""Prompts whose answers are kept, for README."""
-THREE, ONE = (0, 1, 2), (0,)
-PIECES = {
-    "bank": {
-        "sft": THREE,
-        "anchored": THREE,
-        "raft": THREE,
-        "replay": ONE,
-        "low_rate": ONE,
-        "sdft": ONE,
-        "repair": ONE,
-    },
-    "facts": {"sft": THREE, "anchored": THREE, "raft": THREE, "sft_refined": THREE, "replay": ONE, "low_rate": ONE}
-    | {"sdft": ONE, "repair": ONE},
-    "calls": {"sft": ONE, "anchored": ONE},
-    "bank360": {"sft": ONE, "anchored": ONE},
-}
-GENERAL = [
-    "evaluate.general=[free_writing, ifeval, arc_easy]",
-    "evaluate.lengths={ifeval: 128}",
-    f"evaluate.data={format_value(str(SPECS / 'smollm2'))}",
-]
-"""IFEval and ARC test what the general prompts do not rehearse."""
+STORE = Path("runs", "refinery.duckdb")
+STAGES = ["refine", "train", "evaluate"]
+DOLLY_ROWS, DOLLY_CHARACTERS = 200, 400
 
 
-def overrides_of(spec, method):
-    """The method as the written spec has it, active or commented, with the steps that it may choose from."""
-    line = next(
-        (line for line in spec._file.read_text().splitlines() if line.lstrip("# ").startswith(f"{method}:")), ""
-    )
-    written = line.partition(":")[2].partition(" # ")[0]
-    shared = spec.train.methods["sft"].params
-    more = []
-    if method == "low_rate":
-        written = format_value({"method": "sft", "learning_rate": shared.learning_rate / 5})
-    if method in ("raft", "sdft"):  # they learn more slowly, so validation may take up to twice the steps
-        more = [
-            f"train.defaults.epochs={2 * shared.epochs}",
-            "train.tune={stop_after: [1, 0.75, 0.5]}",
-            "train.gate=off",
-        ]
-    return [f"train.methods={{{method}: {written}}}", f"train.select.among=[{method}]", *more]
+def write_dolly(file):
+    """Rows that are short enough for a CPU, in sentences."""
+    rows = read_published("dolly/dolly_train.json")
+    short = [row for row in rows if len(row["instruction"] + row["input"] + row["output"]) <= DOLLY_CHARACTERS]
+    prose = [row for row in short if len(row["output"].split()) >= 10]
+    file.parent.mkdir(parents=True, exist_ok=True)
+    file.write_text(json.dumps(random.Random(0).sample(prose, DOLLY_ROWS)), "utf-8")
+    return file
 
 
-def run_piece(domain, method, seed):
-    rows, model = SPECS / DOMAINS[domain][0], DOMAINS[domain][1]
-    name = f"{domain}-seed{seed}"
-    if method == "repair":
-        return run_repair(domain, seed, rows, model)
-    written = refinery.init(rows, model, to=Path("runs", name))
-    overrides = [f"name={name}", f"train.seeds=[{seed}]", *GENERAL, *overrides_of(written, method)]
-    store = refinery.run(refinery.load_spec(written._file, overrides), ["refine", "train", "evaluate"])
-    for row in store.checkpoints():
-        if row["role"] == "base" or (row["role"] == "final" and row["name"] == method):
-            save_scores(store, row, domain, row["name"], 0 if row["role"] == "base" else seed)
+def find_rows(domain):
+    return write_dolly(Path("runs", "dolly.json")) if domain.rows == "dolly" else SPECS / domain.rows / "train.jsonl"
 
 
-def run_repair(domain, seed, rows, model):
-    """`refinery repair` on plain SFT's weights, as a user runs it; then the chosen weights on the whole benchmarks."""
-    run_piece(domain, "sft", seed)
-    out = Path("runs", f"{domain}-repair{seed}")
-    tuned = Path("runs", f"{domain}-seed{seed}", "models", f"sft-seed{seed}").resolve()
-    refinery.run(spec := write_repair_spec(tuned, model, rows=rows, out=out))
-    chosen = json.loads((out / "model" / "manifest.json").read_text())
-    whole = ["train=null", f"checkpoints={{repair: [{out / 'model'}]}}", "report={}", f"store={out / 'whole.duckdb'}"]
-    store = refinery.run(refinery.load_spec(spec._file, [*whole, *GENERAL]), ["evaluate"])
-    (row,) = [row for row in store.checkpoints() if row["role"] == "final"]
-    save_scores(store, {**row, "manifest": chosen}, domain, "repair", seed)
+def load_piece(piece, more=()):
+    """`more`: further overrides."""
+    domain, rewrite = DOMAINS[piece.domain], True if piece.arm == "anchored_refined" else None
+    folder = Path("runs", piece.domain + "-refined" * bool(rewrite))
+    written = refinery.init(find_rows(domain), domain.model, to=folder, rewrite=rewrite, overrides=domain.overrides)
+    shared = [f"name={piece.domain}-{piece.arm}-{piece.seed}", f"store={STORE}"]
+    shared += [f"evaluate.data={data}" for data in [os.environ.get("REFINERY_DATA")] if data]
+    return refinery.load_spec(written._file, [*shared, *list_overrides(piece, written), *more])
 
 
-def save_scores(store, checkpoint, domain, method, seed):
-    scores, answers = {}, {}
-    for score in filter(is_primary, store.scores(checkpoint["fingerprint"])):
-        if score.benchmark in ("test", "heldout", "free_writing", "ifeval", "arc_easy"):
-            stored = store.samples(checkpoint["fingerprint"], score.benchmark)
-            samples = [each for each in stored if (each.metric, each.fingerprint) == (score.metric, score.fingerprint)]
-            samples.sort(key=lambda sample: sample.item)
-            benchmark = "domain" if score.benchmark in ("test", "heldout") else score.benchmark
-            scores[benchmark] = {"items": digest([each.item for each in samples], 12)}
-            scores[benchmark]["right"] = "".join(str(int(each.value)) for each in samples)
-            if benchmark == "domain" and domain == "facts":  # the questions on one fact are a cluster
-                targets = sorted({each.target for each in samples})  # numbered: references are public data
-                scores[benchmark]["clusters"] = [f"{targets.index(each.target):02}" for each in samples]
-            answers |= {prompt: each.response for each in samples for prompt in SHOWN if prompt in each.prompt}
-    manifest = checkpoint["manifest"]
-    result = {key: manifest.get(key) for key in ("name", "steps", "params", "versions")}
-    RESULTS.mkdir(parents=True, exist_ok=True)
-    path_of(domain, method, seed).write_text(json.dumps({**result, "scores": scores, "answers": answers}) + "\n")
+def run_piece(piece, more=()):
+    """Return the piece's spec and the checkpoint that was scored."""
+    if piece.arm == "repair":
+        domain, (_, tuned) = DOMAINS[piece.domain], run_piece(piece._replace(arm="sft"), more)
+        out = Path("runs", f"{piece.domain}-repair-{piece.seed}")
+        spec = write_repair_spec(tuned["path"], domain.model, rows=find_rows(domain), out=out, overrides=more)
+    else:
+        spec = load_piece(piece, more)
+    store = refinery.run(spec, STAGES)
+    data = gather(store, spec)
+    (chosen,) = [row["method"] for row in store.choices(spec.point.id) if row["chosen"]]
+    checkpoint = data.checkpoints[chosen][0]
+    arms = [items.arm(store, BASE, [data.base]), items.arm(store, chosen, [checkpoint])]
+    kinds = {name: "domain" for name in spec.evaluate.domain} | {each.benchmark: each.kind for each in data.panels}
+    panels, manifest = items.read(arms, kinds).found, checkpoint["manifest"]
+    result = {key: manifest.get(key) for key in ("name", "steps", "params", "versions")} | describe_rows(data, piece)
+    save_result(Piece(piece.domain, BASE, 0), {"scores": format_scores(panels, BASE)})
+    save_result(piece, result | {"scores": format_scores(panels, chosen)})
+    return spec, checkpoint
 
 
-def path_of(domain, method, seed):
-    return RESULTS / f"{domain}.{method}.{seed}.json"
+def format_scores(panels, arm):
+    """The items are named by a digest, and their clusters by numbers: both may hold public data."""
+    scores = {}
+    for panel in panels:
+        name = panel.benchmark if panel.kind != "domain" else "domain" if panel.higher_is_better else "domain_loss"
+        (values,), stored = panel.values[arm], {"items": digest(panel.items, 12)}
+        if set(values) <= {0, 1}:
+            stored["right"] = "".join(str(int(value)) for value in values)
+        else:
+            stored["values"] = [round(float(value), 4) for value in values]
+        if panel.kind == "domain" and 10 < len(set(panel.targets)) <= len(values) / 2:  # the questions on one fact
+            stored["clusters"] = [f"{sorted(set(panel.targets)).index(target):02}" for target in panel.targets]
+        scores[name] = stored
+    return scores
 
 
-def missing_pieces():
-    wanted = [
-        (domain, method, seed) for domain, own in PIECES.items() for method, seeds in own.items() for seed in seeds
-    ]
-    return [piece for piece in wanted if not path_of(*piece).exists()]
+def describe_rows(data, piece):
+    """Return what became of the rows at each step, and a trained writer's reward by step."""
+    result = {"funnel": {step.name: step.counts for step in data.steps}}
+    for _, metrics in data.rewriters.values():
+        result["reward"] = [round(value, 3) for _, value in sorted(metrics["reward"].items())]
+    return result
+
+
+def path_of(piece):
+    return RESULTS / f"{piece.domain}.{piece.arm}.{piece.seed}.json"
+
+
+def save_result(piece, result):
+    path_of(piece).write_text(json.dumps(result) + "\n", "utf-8")
+
+
+def list_missing():
+    return [piece for piece in PIECES if not path_of(piece).exists()]
 
 
 def main():
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("pieces", nargs="*")
-    parser.add_argument("--all", action="store_true")
+    parser.add_argument("patterns", nargs="*")
+    parser.add_argument("--missing", action="store_true")
     parser.add_argument("--minutes", type=float, default=float("inf"))
     parser.add_argument("--tables", action="store_true")
     options = parser.parse_args()
-    named = [(domain, method, int(seed)) for domain, method, seed in (each.split(":") for each in options.pieces)]
     end = time.monotonic() + 60 * options.minutes
-    for piece in missing_pieces() if options.all else named:
-        if time.monotonic() < end:
-            run_piece(*piece)
+    for pattern in options.patterns:
+        for piece in PIECES:
+            if fnmatch(str(piece), pattern) and piece in list_missing() and time.monotonic() < end:
+                run_piece(piece)
+    for piece in list_missing() if options.missing else ():
+        print(piece)
     if options.tables:
         from tests.bench.forgetting_tables import write_tables
 

@@ -1,7 +1,7 @@
 """How long the one command takes from a file to its verdict, with SmolLM2-135M, and its generation beside llama-server.
 
     python -m tests.bench.one_command short FOLDER intents.csv       # 240 messages, with --instruction
-    python -m tests.bench.one_command prose FOLDER dolly_train.json  # its first 200 rows
+    python -m tests.bench.one_command prose FOLDER                   # 200 rows of Dolly, of 400 characters at most
     python -m tests.bench.one_command repair FOLDER intents.csv      # of the plain SFT that `short` left in FOLDER
     python -m tests.bench.one_command generation FOLDER              # needs llama-server on the PATH
     python -m tests.bench.one_command table                          # what has been measured
@@ -22,15 +22,17 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from types import SimpleNamespace
 
+from tests.bench.forgetting import write_dolly
 from tests.bench.forgetting_tables import markdown
 
 RESULTS = Path(__file__).parent / "results" / "one_command.json"
 MODEL = "HuggingFaceTB/SmolLM2-135M-Instruct"
 INSTRUCTION = ["--instruction", "Name the intent of this message:"]
+TUNED = "../short/runs/short/models/sft-seed0"
 COMMANDS = {
     "short": ["run", "short.csv", "--model", MODEL, *INSTRUCTION],
     "prose": ["run", "prose.json", "--model", MODEL],
-    "repair": ["repair", "runs/short/models/sft-seed0", "--base", MODEL, "--rows", "short.csv", *INSTRUCTION],
+    "repair": ["repair", TUNED, "--base", MODEL, "--rows", "short.csv", *INSTRUCTION],
 }
 TITLES = {"short": "240 short rows", "prose": "200 rows of prose", "repair": "`repair`"}
 STAGES = ("refine", "train", "evaluate")
@@ -38,14 +40,16 @@ BATCH = 160
 
 
 def time_command(name, folder, rows):
+    folder /= name  # runs that lie side by side share their answers
+    folder.mkdir()  # and one that resumes would be timed too short
     if name == "prose":
-        (folder / "prose.json").write_text(json.dumps(json.loads(rows.read_text("utf-8"))[:200]), "utf-8")
+        write_dolly(folder / "prose.json")
     else:
         shutil.copyfile(rows, folder / "short.csv")
     hub = os.environ.get("HF_HOME", str(Path(os.environ.get("XDG_CACHE_HOME", Path.home() / ".cache"), "huggingface")))
     environment = os.environ | {"XDG_CACHE_HOME": str(folder / f"{name}-cache"), "HF_HOME": hub}
     log, start = folder / f"{name}.log", time.monotonic()
-    with log.open("x") as output:  # a run that resumes would be timed too short
+    with log.open("w") as output:
         command = [sys.executable, "-m", "refinery", *COMMANDS[name]]
         subprocess.run(command, cwd=folder, env=environment, stdout=output, stderr=output, check=True)
     seconds, usage = time.monotonic() - start, resource.getrusage(resource.RUSAGE_CHILDREN)

@@ -1,0 +1,142 @@
+"""The pieces of tests/bench/forgetting.py: each arm as changes to the spec that `refinery init ROWS` writes."""
+
+import re
+from dataclasses import dataclass, field
+from typing import NamedTuple
+
+from refinery.recipe.outline import format_value
+from refinery.recipe.rewriting import LAST_STEP, SENTENCE
+
+SMALL, MIDDLE, LARGE = (f"HuggingFaceTB/SmolLM2-{size}-Instruct" for size in ("135M", "360M", "1.7B"))
+LORA_RATE = 2e-4
+"""That of TRL's and unsloth's guides."""
+ROLLOUT_TOKENS = 64
+"""At most: a CPU takes a pass of the model for each token of each step."""
+
+
+class Piece(NamedTuple):
+    domain: str
+    arm: str
+    seed: int
+
+    def __str__(self):
+        return f"{self.domain}:{self.arm}:{self.seed}"
+
+
+@dataclass(frozen=True)
+class Domain:
+    title: str
+    rows: str
+    model: str
+    seeds: dict
+    """How many each arm gets."""
+    overrides: list = field(default_factory=list)
+
+
+MAIN, CONTROLS = {"sft": 3, "anchored": 3, "raft": 3}, {"lora": 1, "low_rate": 1, "sdft": 1, "repair": 1}
+REWRITES = dict.fromkeys(["sft_rewritten", "sft_fused", "sft_dart", "sft_agent"], 1)
+DOMAINS = {
+    "bank": Domain("Banking77 topics", "bank", SMALL, MAIN | CONTROLS | {"no_dialogues": 1}),
+    "facts": Domain("ParaRel facts", "facts", SMALL, MAIN | CONTROLS | REWRITES),
+    "dolly": Domain("Dolly", "dolly", SMALL, dict.fromkeys(["sft", "anchored", "anchored_refined", "raft"], 1)),
+    "bank360": Domain("Banking77 topics, 360M", "bank", MIDDLE, dict.fromkeys(["sft", "lora", "anchored", "raft"], 1)),
+    "bank1700": Domain(
+        "Banking77 topics, 1.7B with LoRA",
+        "bank",
+        LARGE,
+        {"sft": 1, "anchored": 1},
+        ["train.defaults.lora={merge: false}", "evaluate.general=[skills, public_skills]"],
+    ),
+}
+PIECES = [
+    Piece(name, arm, seed) for name, domain in DOMAINS.items() for arm, n in domain.seeds.items() for seed in range(n)
+]
+
+
+def read_method(spec, name):
+    """Return a method as the written spec has it, active or as a comment."""
+    import yaml
+
+    return yaml.safe_load(re.search(rf"(?m)^ +(?:# )?{name}: (\{{method: .*\}})", spec._file.read_text("utf-8"))[1])
+
+
+def change_method(spec, rows, **keys):
+    return {"method": {"method": "sft", **keys}}
+
+
+def change_rate(spec, rows):
+    """The lowest rate whose validation score is within 3 points of the best: a tie goes to the first."""
+    rate = spec.train.methods["sft"].params.learning_rate
+    rates = [rate / 10, rate / 5, rate / 2, rate]
+    return {"method": {"method": "sft"}, "train.tune": {"learning_rate": rates}, "train.select.within": 0.03}
+
+
+def change_anchors(spec, rows):
+    query = "SELECT * FROM rehearsal WHERE task <> 'dialogue'"
+    steps = {"graph.alone": {"op": "sql", "from": "rehearsal", "query": query}, "graph.own_openings.from": "alone"}
+    return {"method": read_method(spec, "anchored"), **steps}
+
+
+def fuse_rows(spec, rows):
+    """RAFT's first stage. A short reference gets the recipe's prompt, as the paper's is not public."""
+    rewrite = {"op": "rewrite", "from": "source", "max_tokens": 48 if rows == "facts" else 192}
+    rewrite |= {"prompt": SENTENCE} if rows == "facts" else {}
+    fuse = {"op": "fuse", "from": "close", "max_tokens": rewrite["max_tokens"]}
+    fuse |= {"check": "contains"} if rows == "facts" else {"judges": ["likelihood"]}
+    close = {"op": "semantic_filter", "from": "drafted", "min_cosine": 0.8, "short_references": "with_question"}
+    return {"graph.drafted": rewrite, "graph.close": close, "graph.fused": fuse, "limits.failed": 1.0}
+
+
+def distil(spec, rows, name):
+    """It learns more slowly, so validation may take up to twice the steps."""
+    method, fuses = read_method(spec, name), name == "raft" and rows != "bank"
+    method["max_completion_length"] = min(method["max_completion_length"], ROLLOUT_TOKENS)
+    changes = {"method": method | {"data": "fused" if fuses else "source"}, "train.gate": "off"}
+    changes |= {"train.defaults.epochs": 2 * spec.train.methods["sft"].params.epochs}
+    return changes | {"train.tune": {"stop_after": [0.5, 0.75, 1]}} | (fuse_rows(spec, rows) if fuses else {})
+
+
+WRITERS = {
+    "dart": {"method": "dart", "min_reasoning": 4, "learning_rate": 1e-5, "length_cost": 0},
+    "agent": {"method": "rewriting_agent", "judge": False, "learning_rate": 1e-4},
+}
+"""The papers' rates and batches are for thousands of steps. A reference of one word sets no length to keep."""
+
+
+def train_writer(spec, rows, name):
+    """The writer gets the prompt of the untrained one, so that the two differ in training alone."""
+    writer = {"data": "source", "check": "contains", "prompt": SENTENCE, "batch_size": 4, "num_generations": 6}
+    writer |= {"max_steps": 40, "epochs": 2, "max_length": 256, "max_completion_length": 32, **WRITERS[name]}
+    rewrite = {"op": "rewrite", "from": "source", "model": "writer", "preset": name, "prompt": SENTENCE}
+    return {
+        "method": {"method": "sft", "data": "likeliest"},
+        "rewriters.writer": writer,
+        "graph.written": rewrite | {"max_tokens": 32},
+        "graph.right": {"op": "check_answer", "from": "written", "kind": "contains"},
+        "graph.likeliest": {"op": "select", "from": "right", "by": "likelihood", "model": "self"},
+        "limits.failed": 1.0,
+    }
+
+
+ARMS = {
+    "sft": change_method,
+    "anchored": lambda spec, rows: {"method": read_method(spec, "anchored")},
+    "anchored_refined": lambda spec, rows: {"method": read_method(spec, "anchored")},
+    "no_dialogues": change_anchors,
+    "lora": lambda spec, rows: change_method(spec, rows, lora=True, learning_rate=LORA_RATE),
+    "low_rate": change_rate,
+    "raft": lambda spec, rows: distil(spec, rows, "raft"),
+    "sdft": lambda spec, rows: distil(spec, rows, "sdft"),
+    "sft_rewritten": lambda spec, rows: change_method(spec, rows, data=LAST_STEP),
+    "sft_fused": lambda spec, rows: change_method(spec, rows, data="fused") | fuse_rows(spec, rows),
+    "sft_dart": lambda spec, rows: train_writer(spec, rows, "dart"),
+    "sft_agent": lambda spec, rows: train_writer(spec, rows, "agent"),
+}
+"""Each returns its method and other keys of the spec. `repair` is a command of its own."""
+
+
+def list_overrides(piece, written):
+    changes = ARMS[piece.arm](written, DOMAINS[piece.domain].rows)
+    method = changes.pop("method")
+    changes |= {"train.methods": {piece.arm: method}, "train.select.among": [piece.arm], "train.seeds": [piece.seed]}
+    return [*DOMAINS[piece.domain].overrides, *(f"{key}={format_value(value)}" for key, value in changes.items())]
