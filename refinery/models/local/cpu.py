@@ -21,7 +21,7 @@ LOAD = Path("/proc/loadavg")
 LARGE = 20_000_000
 """Parameters from which a model's gradients and activations are too large for malloc to reuse by default."""
 
-M_TRIM_THRESHOLD, M_MMAP_MAX = -1, -4
+M_TRIM_THRESHOLD, M_TOP_PAD, M_MMAP_MAX = -1, -2, -4
 """Parameters of mallopt(3)."""
 
 
@@ -50,3 +50,4 @@ def reuse_freed_memory() -> None:
         mallopt = ctypes.CDLL(None).mallopt
         mallopt(M_MMAP_MAX, 0)
         mallopt(M_TRIM_THRESHOLD, -1)  # never
+        mallopt(M_TOP_PAD, 64 << 20)  # the size of a thread's heaps, which are otherwise unmapped once empty
