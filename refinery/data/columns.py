@@ -31,7 +31,7 @@ LETTERS = re.compile("(option|choice|)([a-z])")
 UNSEEN = ("image", "images", "video", "videos", "audio", "audios")
 JUDGED = ("kto_tag", "label")
 """Boolean columns that mark an answer as desirable or not."""
-TEXTS = ("text", "sentence", "message", "utterance", "review", "tweet", "comment", "content", "document", "article")
+TEXTS = tuple("text sentence message utterance review tweet comment content document article body".split())
 LABELS = ("label", "labels", "category", "intent", "class", "topic", "sentiment", "emotion", "tags", "rating")
 """Names in a classification file. A spec names them in templates, which `refinery init` writes."""
 
@@ -98,8 +98,11 @@ def tells(names: Sequence[str]) -> bool:
 
 def is_header(cells: Sequence[str]) -> bool:
     """Whether a table's line has known column names, those of a classification file included."""
-    names = {same(cell.strip()) for cell in cells}
-    return tells(cells) or not (names.isdisjoint(TEXTS) or names.isdisjoint(LABELS))
+    return tells(cells) or (names_label(cells) and any(same(cell.strip()) in TEXTS for cell in cells))
+
+
+def names_label(cells: Sequence[str]) -> bool:
+    return any(same(cell.strip()) in LABELS for cell in cells)
 
 
 def choices(columns: Sequence[str]) -> tuple[str, ...]:

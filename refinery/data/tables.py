@@ -16,7 +16,7 @@ from pathlib import Path
 from typing import Any
 
 from refinery.data import Raw, limits
-from refinery.data.columns import is_header, tells
+from refinery.data.columns import is_header, names_label, tells
 from refinery.data.content import HEAD, Content
 from refinery.errors import UserError, one_line
 
@@ -171,7 +171,10 @@ def _header(rows: Sequence[Sequence[str]]) -> int:
     first = next((at for at, count in enumerate(filled) if count), 0)
     if not rows or tells(rows[first]):
         return first
-    return next((at for at, count in enumerate(filled) if count > filled[first] and is_header(rows[at])), first)
+    fuller = [at for at, count in enumerate(filled) if count > filled[first]]
+    below_title = fuller[:1] if filled[first] == 1 else []  # a lone cell is no header of three columns
+    labelled = (at for at in below_title if filled[at] > 2 and names_label(rows[at]))
+    return next(chain((at for at in fuller if is_header(rows[at])), labelled), first)
 
 
 def _rows(records: Iterable[Record], above: int, where: str) -> Iterator[Raw]:

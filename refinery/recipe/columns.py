@@ -16,7 +16,7 @@ from refinery.recipe.head import Head, find_layout
 from refinery.recipe.options import RowOptions
 from refinery.templates import same
 
-TEXTS = (*columns.TEXTS, "dialogue", "dialog", "conversation", "source", "src", "body")
+TEXTS = (*columns.TEXTS, "dialogue", "dialog", "conversation", "source", "src")
 ANSWERS = (
     *("target", "correct", "gold", "answers", "answerkey", "summary", "highlights", "tgt", "references"),
     *("query", "sql", "code", "canonicalsolution", "command", "cmd"),

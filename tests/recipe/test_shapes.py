@@ -488,6 +488,12 @@ SHAPES = {
     "ratings under another name": Shape(
         lambda n: {"sentence1": thing(n), "sentence2": MOODS[n % 5], "score": n % 13 / 4}, "labels rating", refused=True
     ),
+    "a title above a pair's header": Shape(
+        lambda n: {0: ["Shed notes", "", ""], 1: ["claim", "evidence", "label"]}.get(n, [remark(n), advice(n), n % 2]),
+        LABELS,
+        "rows.csv",
+        prompt=f"Claim: {remark(2)}",
+    ),
     "facts as gaps": Shape(
         qa(lambda n: f"Maker{n}", lambda n: f"Tower{n} was built by"), "facts contains", rewrites=True, recalls=True
     ),
