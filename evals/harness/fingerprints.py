@@ -32,7 +32,10 @@ SHAPING = ("repetition_penalty", "no_repeat_ngram_size", "num_beams", "length_pe
 DECLARED = ("args", "max_context")
 """Keys of a server's entry under `models:` that count as generation settings."""
 
-REASONING_TOKENS = 2048
+REASONING_TOKENS = 4096
+"""SmolLM3 can take half of that to double a number."""
+UNKNOWN_CONTEXT = 4096
+"""Assumed of a server, which refuses a limit beyond its context."""
 
 ELSEWHERE = ("config_source", "data_files", "data_dir")
 """Paths in a task's configuration."""
@@ -169,7 +172,7 @@ def _tokens_for_reasoning(task: Any, subject: Subject) -> int:
             return 0
         if task.reasoning != "scored" and skips_thoughts(subject.tokenizer):
             return 0
-    return max(0, min(REASONING_TOKENS, (subject.context or 2 * REASONING_TOKENS) // 2 - task.own_limit))
+    return max(0, min(REASONING_TOKENS, (subject.context or UNKNOWN_CONTEXT) // 2 - task.own_limit))
 
 
 def shortened(tasks: Mapping[str, Any]) -> int | None:

@@ -9,7 +9,7 @@ from refinery.recipe.sections import choose_max_length, list_vllm_arguments
 from refinery.recipe.settings import BaseShapes, Settings
 from refinery.spec.spec import Spec
 
-SUITE_TOKENS = 6144
+SUITE_TOKENS = 9216
 """The suite's longest prompt and answer, where reasoning may take up to half the context."""
 KEYS = ("models.self.backend", "evaluate.backend")
 

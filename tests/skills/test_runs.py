@@ -78,7 +78,7 @@ def test_eval_without_a_benchmark_runs_the_suite(tmp_path):
 
 @pytest.mark.parametrize(
     ("family", "switches", "everyday", "thinking"),
-    [("phi3", {}, 128, 64), ("qwen3", {}, 2176, 2112), ("qwen3", {"enable_thinking": False}, 128, 2112)],
+    [("phi3", {}, 128, 64), ("qwen3", {}, 4224, 4160), ("qwen3", {"enable_thinking": False}, 128, 4160)],
 )
 def test_a_model_that_thinks_gets_tokens_for_it(tmp_path, family, switches, everyday, thinking):
     shutil.copytree(tiny_model(), tmp_path / "model")
