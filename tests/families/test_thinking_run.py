@@ -16,7 +16,7 @@ fast_paths: {fast_paths}
 source: {{path: rows.jsonl, split: {{train: 1.0}}}}
 train:
   methods:
-    sft: {{method: sft, learning_rate: 1e-3, epochs: 20, batch_size: 2}}
+    sft: {{method: sft, learning_rate: 3e-4, epochs: 20, batch_size: 2}}
 evaluate:
   own: {{quiz: {{path: quiz.jsonl, check: exact}}}}
   domain: [quiz]
@@ -34,6 +34,7 @@ def make_thinking_model(pairs: list[tuple[str, str]]) -> None:
         tokenizer_with("qwen3", "<|im_start|> <|im_end|> <think> </think>"),
         make_family("Qwen3", Path("model")),
     )
+    torch.manual_seed(0)  # the new embeddings are drawn
     model.resize_token_embeddings(len(tokenizer), mean_resizing=False)
     chats = [
         [{"role": "user", "content": q}, {"role": "assistant", "content": a, "reasoning_content": f"it is {a}"}]
