@@ -40,6 +40,8 @@ PROMPT_TOKENS = 384
 """Room for the longest general prompt."""
 REPAIR_RATE = 0.5
 """Share of fine-tuning's learning rate. At the full rate the divergence rises again."""
+REPAIR_PER_ROW: dict[Tier, float] = {"lab": 0.5, "cpu": 2 / 3, "gpu": 1}
+"""As `Anchors.per_row`. A CPU saves its time here, since fewer steps bring back less."""
 
 
 def count_anchor_tokens(settings: Settings) -> int:
@@ -78,7 +80,7 @@ def outline_finetuning(settings: Settings, data: str) -> Block:
 def outline_repair(settings: Settings, data: str | None, checked_rows: int) -> Block:
     """`data`: the step with the tuned model's answers; None without rows. `checked_rows`: validation rows that a rule
     or a judge marks."""
-    prompts, kl_rows = _anchor_step(settings), int(settings.batch_size * max(0.5, ANCHORS[settings.tier].per_row))
+    prompts, kl_rows = _anchor_step(settings), int(settings.batch_size * REPAIR_PER_ROW[settings.tier])
     repaired: dict[str, Any] = {"method": "lwf", "data": data or prompts, "prompts": prompts, "answers": "stored"}
     repaired |= {"kl_rows" if data else "batch_size": max(1, kl_rows), "mu": 3}
     reason = "KL divergence from the base along its own answers, and cross-entropy on "

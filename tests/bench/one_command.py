@@ -70,7 +70,6 @@ def time_generation(folder):
     from evals.harness.models import Weights
     from evals.skills import SKILLS
     from evals.skills.decided import is_decided
-    from refinery.models import weights
     from refinery.spec.sections import EvaluateSpec
     from tests import gguf_file
     from tests.evals.test_serving import llama_server
@@ -112,11 +111,12 @@ def time_generation(folder):
         same = sum(text == other for text, other in zip(answers, first, strict=True))
         figures[way] = {"seconds": round(seconds, 1), "requests": len(answers), "tokens": tokens, "same": same}
 
+    lm.tokenizer.save_pretrained(folder / "tokenizer")  # with its template as a file
+    file = gguf_file.write(lm.model, folder / "tokenizer", folder / "base.gguf")
     stopping = [request for skill in list_requests(stops=True) for request in skill]
     measure("skill by skill", lambda: [text for skill in by_skill for text in lm.generate_until(skill)])
     measure("all skills together", lambda: lm.generate_until(together))
     measure("and stopped once decided: Refinery", lambda: lm.generate_until(stopping))
-    file = gguf_file.write(lm.model, weights.folder(MODEL), folder / "base.gguf")
     with llama_server(file, "-t", str(os.cpu_count()), "-np", "32", "-c", str(32 * 512)) as url:
         measure("llama-server, 32 slots", lambda: serve(url))
     return figures
