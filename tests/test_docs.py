@@ -81,7 +81,8 @@ def test_the_real_models_tables_and_answers_are_those_of_the_stored_scores() -> 
 
 
 def test_the_one_commands_times_are_those_that_were_stored() -> None:
-    assert one_command.format_tables()[0] in (ROOT / "docs" / "benchmarks.md").read_text("utf-8")
+    page = (ROOT / "docs" / "benchmarks.md").read_text("utf-8")
+    assert all(table in page for table in one_command.format_tables())
 
 
 def test_make_targets_exist() -> None:
