@@ -23,6 +23,7 @@ from lm_eval.models.utils import normalize_gen_kwargs, postprocess_generated_tex
 
 from evals.compare.comparable import UNKNOWN
 from evals.harness.models import longest, template_of
+from evals.harness.served_tools import ServedTools
 from refinery.errors import RowError, UserError
 from refinery.models import open_model
 from refinery.models.files.gguf import stored_as
@@ -31,7 +32,7 @@ from refinery.models.interface import Reply, Sampling
 from refinery.models.local.reasoning import decode_reply, hides_markers
 from refinery.models.replies import BEGUN
 from refinery.models.settings import ModelSpec
-from refinery.models.tokens import render_prompt, with_tools
+from refinery.models.tokens import render_prompt
 from refinery.models.weights import resolve, shaping
 from refinery.records import Message, digest
 
@@ -116,7 +117,9 @@ class ServedLM(TemplateLM):
         self._about: tuple[bool, int | None] = False, None
         self._thinks = False
         """The model was seen to reason before answering, so a stop string could cut its reasoning short."""
-        self._chats: dict[str, list[Message]] = {}
+        self._chats: dict[str, tuple[list[Message], Sequence[Any]]] = {}
+        """The turns and tools behind each text that stands for a chat."""
+        self._tools = ServedTools(model)
         self._with_reasoning: set[str] = set()
         """The chats whose reasoning is scored, so it is kept where the server sends it apart."""
         self._loop = asyncio.new_event_loop()
@@ -148,9 +151,10 @@ class ServedLM(TemplateLM):
         self, chat_history: list[Message], add_generation_prompt: bool = True, **options: Any
     ) -> str:
         if self.tokenizer is None:
-            chat = with_tools(list(chat_history), options.get("tools", ()))
-            text = "".join(f"{turn['role']}: {turn['content']}\n" for turn in chat)
-            self._chats[text] = chat
+            tools = options.get("tools") or ()
+            text = f"tools: {json.dumps(tools, ensure_ascii=False)}\n" if tools else ""
+            text += "".join(f"{turn['role']}: {turn['content']}\n" for turn in chat_history)
+            self._chats[text] = list(chat_history), tools
             self._with_reasoning |= {text} if options.get("enable_thinking") else set()
             return text
         ending = {"add_generation_prompt": add_generation_prompt, "continue_final_message": not add_generation_prompt}
@@ -232,7 +236,10 @@ class ServedLM(TemplateLM):
         try:
             if prompt in self._chats:
                 sampling = replace(sampling, reasoning=prompt in self._with_reasoning)
-                return await self.model.generate(self._chats[prompt], sampling, sample)
+                chat, tools = self._chats[prompt]
+                if tools:
+                    return await self._tools.generate(chat, tools, sampling, sample)
+                return await self.model.generate(chat, sampling, sample)
             if self.tokenizer is None:
                 return await self.model.generate(prompt, sampling, sample)
             ids = self.tok_encode(prompt)

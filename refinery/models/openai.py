@@ -4,7 +4,8 @@ import asyncio
 import json
 import re
 import threading
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
+from contextlib import suppress
 from functools import partial
 from typing import Any, NoReturn, TypeVar, cast
 
@@ -26,6 +27,7 @@ from refinery.records import Message
 Found = TypeVar("Found")
 
 WHOLE = ("stop", "eos", "eos_token", "stop_sequence", "end_turn", "complete", "completed")
+CALLED = ("tool_calls", "tool_use")
 CUT = ("length", "max_tokens", "max_output_tokens", "model_length")
 FILTERED = ("content_filter", "safety", "refusal", "recitation", "prohibited_content", "blocklist", "sensitive")
 """Finish reasons that services use. Any other value, or none, may mean an incomplete answer."""
@@ -68,6 +70,21 @@ class OpenAIModel:
         """Like `generate`, for a request whose texts are already checked and whose digest is known."""
         return await self._write(await self._as_sent(prompt), sampling, name)
 
+    async def generate_with(self, chat: list[Message], fields: dict[str, Any], sampling: Sampling) -> Reply:
+        """`fields`: more of the request's body, such as `tools`. Calls are returned in the text."""
+        return await self._send(chat, fields, sampling, "", partial(self.read_reply, chat, sampling))
+
+    async def count_prompt_tokens(self, chat: list[Message], fields: dict[str, Any]) -> int:
+        """Return what the server counts for such a request, or 0 if it does not say. It costs a short answer."""
+
+        def read(content: bytes) -> int:
+            data = self._parsed(content)
+            if not isinstance(data, dict) or "choices" not in data:
+                self._refused(data, content)
+            return self._spent(data.get("usage"))[0]
+
+        return await self._send(chat, fields, Sampling(temperature=0.0, max_tokens=16), "", read)
+
     async def complete_ids(self, ids: list[int], sampling: Sampling, name: str = "") -> Reply:
         """Complete these tokens. `name` is the request's digest, which seeds sampling."""
         return await self._write(ids, sampling, name)
@@ -91,10 +108,20 @@ class OpenAIModel:
         return tokens.prompt_ids(self._tokenizer or await asyncio.to_thread(self._tokens), prompt, options)
 
     async def _write(self, prompt: Prompt | list[int], sampling: Sampling, name: str) -> Reply:
+        return await self._send(prompt, {}, sampling, name, partial(self.read_reply, prompt, sampling))
+
+    def _send(
+        self,
+        prompt: Prompt | list[int],
+        fields: dict[str, Any],
+        sampling: Sampling,
+        name: str,
+        read: Callable[[bytes], Found],
+    ) -> Awaitable[Found]:
         path, prompt_json = _encode_prompt(prompt)
+        prompt_json += f",{json.dumps(fields)[1:-1]}" if fields else ""
         body = partial(self._body, path, prompt_json, sampling, name)
-        refused = partial(self.fields.refused, sampling=sampling)
-        return await self._ask(path, body, partial(self.read_reply, prompt, sampling), refused)
+        return self._ask(path, body, read, partial(self.fields.refused, sampling=sampling))
 
     def _body(self, path: str, prompt_json: str, sampling: Sampling, name: str) -> bytes:
         seed = int(name[:8], 16) >> 1 if name and sampling.temperature > 0 else None
@@ -184,7 +211,9 @@ class OpenAIModel:
                 raise RowError("empty_response", f"no choice, though {written} tokens are to be paid")
             choice = data["choices"][0]
             message = choice.get("message") or {"content": choice["text"]}
-            text, reason = _text(message["content"]), str(choice.get("finish_reason") or "").lower()
+            reason, calls = str(choice.get("finish_reason") or "").lower(), message.get("tool_calls")
+            text = _with_calls(_text(message.get("content")), calls) if calls else _text(message["content"])
+            reason = "stop" if calls and reason in CALLED else reason
         except (KeyError, TypeError, IndexError, AttributeError):
             self._refused(data, content)
         self.fields.accepted()
@@ -305,6 +334,18 @@ def _text(content: Any) -> Any:
     if not isinstance(content, list):
         return content
     return "".join(str(block.get("text") or "") for block in content if block.get("type") == "text")
+
+
+def _with_calls(text: str | None, calls: list[Any]) -> str:
+    """Write the calls that a server has parsed after the text, as rows have them."""
+    lines = [text] if text else []
+    for call in calls:
+        arguments = call["function"].get("arguments") or {}
+        with suppress(ValueError):  # the model's own text, which need not be JSON
+            arguments = orjson.loads(arguments)
+        written = json.dumps({"name": call["function"]["name"], "arguments": arguments}, ensure_ascii=False)
+        lines.append(f"<tool_call>\n{written}\n</tool_call>")
+    return "\n".join(lines)
 
 
 def _holds_secret(prompt: Prompt | list[int]) -> bool:
