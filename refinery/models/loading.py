@@ -176,6 +176,8 @@ def with_adapter(model: Any, adapter: str, merged: bool = True, tokenizer: Any =
     except (ValueError, RuntimeError, OSError, KeyError) as error:
         raise UserError(f"adapter {adapter}: it does not fit the model ({one_line(error)})") from error
     own = {name for name in lost(put, told.missing_keys) if "default" in name.split(".")}  # the others are the base's
+    # peft saves neither AdaLoRA's counters nor each layer's alias of VeRA's shared buffers.
+    own &= {name for name, _ in put.named_parameters(remove_duplicate=False) if ".ranknum." not in name}
     own -= _outside_language_model(put, own)  # a new adapter is zero
     refuse(f"adapter {adapter}", own, {name for name in told.unexpected_keys if "modules_to_save" not in name})
     try:

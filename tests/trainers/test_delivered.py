@@ -86,7 +86,7 @@ def test_a_delivered_folder_answers_as_it_was_scored_and_stops(start, base, tmp_
     assert (folder / "tokenizer.json").read_bytes() == (base / "tokenizer.json").read_bytes()
     os.umask(umask := os.umask(0))
     assert {stat.S_IMODE(file.stat().st_mode) for file in folder.rglob("*.*")} == {0o666 & ~umask}
-    has_adapter = bool(lora) and (method, brought) != ("wise_ft", "weights")
+    has_adapter = (method, brought) != ("wise_ft", "weights") if lora else (method, brought) == ("fapm", "adapter")
     assert (folder / "adapter").exists() == has_adapter
     if has_adapter:
         assert_adapter_gives_the_weights(folder, init if init and brought == "weights" else base)
@@ -158,11 +158,12 @@ def test_an_adapter_of_experts_comes_back_as_one_adapter_of_the_base(start, tmp_
         assert_adapter_gives_the_weights(folder, base)
 
 
-def test_dora_is_not_joined_with_an_adapter_of_experts(start, tmp_path, caplog):
+def test_dora_and_pruning_work_with_an_adapter_of_experts(start, tmp_path):
     base = make_mixture(tmp_path / "base", "qwen3_moe")
     init = make_adapter(base, tmp_path / "brought", LORAS["dora"]())
     folder = start("sft", init, lora=LORA | {"dropout": 0.0}, _model=str(base))
-    assert not (folder / "adapter").exists() and "only merged weights are saved" in caplog.text
+    assert_adapter_gives_the_weights(folder, base)
+    assert_adapter_gives_the_weights(start("fapm", lora=LORA | {"dropout": 0.0}, _model=str(base)), base)
 
 
 def test_a_relative_base_is_named_so_that_it_is_found_from_anywhere(start, base, tmp_path, monkeypatch):
@@ -171,16 +172,33 @@ def test_a_relative_base_is_named_so_that_it_is_found_from_anywhere(start, base,
     assert_adapter_gives_the_weights(start("sft", lora=LORA, _model="./here"), tmp_path / "here")
 
 
-@pytest.mark.parametrize(
-    ("method", "config"),
-    [
-        ("sft", peft.IA3Config(target_modules=["v_proj"], feedforward_modules=[])),
-        ("fapm", LORAS["plain"]()),
-    ],
-)
-def test_weights_that_no_lora_gives_have_no_adapter_and_say_so(start, base, tmp_path, caplog, method, config):
-    folder = start(method, make_adapter(base, tmp_path / "brought", config), lora=LORA)
-    assert not (folder / "adapter").exists() and "only merged weights are saved" in caplog.text
+TARGETS = {"target_modules": ["v_proj", "down_proj"]}
+OTHER_KINDS = {
+    "ia3": lambda: peft.IA3Config(**TARGETS, feedforward_modules=["down_proj"]),
+    "loha": lambda: peft.LoHaConfig(**TARGETS, r=2),
+    "lokr": lambda: peft.LoKrConfig(**TARGETS, r=2),
+    "adalora": lambda: peft.AdaLoraConfig(**TARGETS, init_r=3, target_r=2, total_step=10),
+    "vera": lambda: peft.VeraConfig(**TARGETS, r=4),
+    "oft": lambda: peft.OFTConfig(**TARGETS, oft_block_size=4),
+}
+
+
+@pytest.mark.parametrize("kind", OTHER_KINDS)
+def test_an_adapter_of_another_kind_comes_back_with_its_layers_whole(start, base, tmp_path, caplog, kind):
+    init = make_adapter(base, tmp_path / "brought", OTHER_KINDS[kind]())
+    unchanged = start("wise_ft", init, coefficient=1.0) / "adapter"
+    torch.testing.assert_close(logits_with_peft(base, unchanged), logits_with_peft(base, init), atol=1e-3, rtol=0)
+    for method in ("sft", "wise_ft"):
+        caplog.clear()
+        assert_adapter_gives_the_weights(start(method, init, lora=LORA | {"merge": False}), base)
+        assert "holds 4 layers whole" in caplog.text
+
+
+@pytest.mark.parametrize("kind", ["plain", "head", "both tied", "biases"])
+def test_a_pruned_adapter_comes_back_with_the_layers_that_changed(start, base, tmp_path, kind):
+    folder = start("fapm", make_adapter(base, tmp_path / "brought", LORAS[kind]()))
+    assert_adapter_gives_the_weights(folder, base)
+    assert not any("mlp" in name for name in read(folder / "adapter" / "adapter_config.json")["modules_to_save"])
 
 
 def test_an_adapter_of_other_weights_is_not_scaled_towards_the_base(start):

@@ -6,10 +6,10 @@ from an adapter too, the two are joined without approximation. Each layer is kep
     W' = diag(d) W + B A
 
 with d = 1 except for DoRA. Two in a row stack their ranks, and an interpolation scales B. Stacked
-experts have a B and an A each.
+experts have a B and an A each. A layer whose change has no such form is saved whole, in peft's `modules_to_save`.
 """
 
-import logging
+import re
 import shutil
 from collections import Counter
 from dataclasses import dataclass, replace
@@ -85,11 +85,8 @@ def name_base(model: str) -> str:
     return str(Path(model).absolute()) if Path(model).is_dir() else model
 
 
-def merge_foreign(
-    model: Any, folder: Path, tokenizer: Any, base: str, revision: str | None
-) -> tuple[Any, Adapter | None]:
-    """Merge any trainer's adapter into the float32 model, and return the result with that adapter in our form; None
-    if it has no such form."""
+def merge_foreign(model: Any, folder: Path, tokenizer: Any, base: str, revision: str | None) -> tuple[Any, Adapter]:
+    """Merge any trainer's adapter into the float32 model, and return the result with that adapter in our form."""
     from peft.tuners.lora import Linear, ParamWrapper
     from peft.tuners.tuners_utils import BaseTunerLayer
     from peft.utils import AuxiliaryTrainingWrapper
@@ -101,7 +98,7 @@ def merge_foreign(
     adapted = with_adapter(model, str(folder), merged=False, tokenizer=tokenizer)
     config, layers, whole = adapted.peft_config["default"], {}, set[str]()
     has_biases = getattr(config, "bias", "none") != "none" or getattr(config, "lora_bias", False)
-    wrappers, is_plain = find_wrappers(adapted), True
+    wrappers = find_wrappers(adapted)
     for name, module in adapted.get_base_model().named_modules():
         if not isinstance(module, BaseTunerLayer | AuxiliaryTrainingWrapper) or _is_inside(name, whole):
             continue
@@ -113,9 +110,14 @@ def merge_foreign(
             factors = (part.get_parameter("default.weight").detach() for part in (module.lora_B, module.lora_A))
             layers[wrappers[module].target] = _read_factors(wrappers[module], *factors)
         else:
-            is_plain = False
-    adapter = Adapter(name_base(base), revision, layers, frozenset(whole), has_biases) if is_plain and layers else None
-    return merge_adapter(adapted), adapter
+            whole.add(name)
+    return merge_adapter(adapted), Adapter(name_base(base), revision, layers, frozenset(whole), has_biases)
+
+
+def find_changed_modules(model: Any, base: Any) -> frozenset[str]:
+    before = base.state_dict()
+    weights = model.named_parameters(remove_duplicate=False)
+    return frozenset(name.rpartition(".")[0] for name, weight in weights if not weight.float().equal(before[name]))
 
 
 def _read_layer(layer: Any, original: Any) -> LowRank | None:
@@ -169,22 +171,25 @@ def read_adapter(checkpoint: Path, model: Any) -> Adapter | None:
         elif f"{wrapper.key}.lora_embedding_A" in tensors:
             whole.add(wrapper.target)
     adapter = Adapter(config.base_model_name_or_path, config.revision, layers, frozenset(whole), config.bias != "none")
-    return adapter if layers else None
+    return adapter if layers or whole else None
 
 
-def write_adapter(adapter: Adapter, model: Any, checkpoint: Path) -> bool:
-    """Return False if peft has no form for it: DoRA beside LoRA on parameters. `model`: the merged weights. All layers
-    get one rank, padded with zeros, and a scaling of 1: vLLM and llama.cpp read no rank_pattern."""
+def write_adapter(adapter: Adapter, model: Any, checkpoint: Path) -> None:
+    """`model`: the merged weights. All layers get one rank, padded with zeros, and a scaling of 1: vLLM and llama.cpp
+    read no rank_pattern."""
     import torch
     from peft import LoraConfig
+    from peft.utils.constants import DUMMY_TARGET_MODULES
     from safetensors.torch import save_file
 
     layers = {name: layer for name, layer in adapter.layers.items() if not _is_inside(name, adapter.whole)}
-    rank = max(layer.rank for layer in layers.values())
+    adapter, rank = replace(adapter, layers=layers), max((layer.rank for layer in layers.values()), default=1)
     config = LoraConfig(r=rank, lora_alpha=rank, task_type="CAUSAL_LM", inference_mode=True)
-    keys = set_targets(config, model, set(layers))
-    if adapter.is_dora and config.target_parameters:
-        return False
+    config.target_modules = DUMMY_TARGET_MODULES  # peft's name for none
+    keys = set_targets(config, model, set(layers)) if layers else {}
+    if adapter.is_dora and config.target_parameters:  # peft has no DoRA beside LoRA on parameters
+        with_dora = {name for name, layer in layers.items() if layer.row_scale is not None}
+        return write_adapter(replace(adapter, whole=adapter.whole | with_dora), model, checkpoint)
     config.use_dora, config.bias = adapter.is_dora, "all" if adapter.has_biases else "none"
     config.modules_to_save = sorted(adapter.whole) or None
     config.base_model_name_or_path, config.revision = adapter.base, adapter.revision
@@ -205,7 +210,6 @@ def write_adapter(adapter: Adapter, model: Any, checkpoint: Path) -> bool:
     save_file(named, folder / TENSORS, metadata={"format": "pt"})
     if adapter.is_dora:
         torch.save(scales, folder / ROW_SCALES)
-    return True
 
 
 def _pad_to_rank(layer: LowRank, rank: int) -> tuple[Any, Any]:
@@ -230,12 +234,10 @@ def rename_base(checkpoint: Path, base: str, revision: str | None) -> None:
     write_json(file, settings_in(file) | {"base_model_name_or_path": name_base(base), "revision": revision})
 
 
-def drop_adapter(checkpoint: Path, name: str) -> None:
-    """For weights that came from an adapter, and that no adapter of the base gives."""
-    shutil.rmtree(checkpoint / ADAPTER, ignore_errors=True)
-    logging.getLogger("refinery").warning(
-        f"{name}: only merged weights are saved: its change cannot be written as LoRA or DoRA on the base"
-    )
+def count_whole_layers(checkpoint: Path) -> int:
+    """Count what the checkpoint's adapter saves whole of the numbered blocks, other than norms."""
+    saved = settings_in(checkpoint / ADAPTER / CONFIG).get("modules_to_save") or ()
+    return sum(bool(re.search(r"\.\d+\.(?!.*norm)", name)) for name in saved)
 
 
 def _is_inside(name: str, modules: frozenset[str] | set[str]) -> bool:

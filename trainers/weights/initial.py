@@ -36,8 +36,7 @@ def initial_folder(job: TrainJob, folder: Path) -> Path:
         model, adapter = merge_foreign(model, given, tokenizer, weights.resolve(job.model), job.revision)
         partial = merged.with_suffix(".tmp")
         shutil.rmtree(partial, ignore_errors=True)
-        if adapter:
-            write_adapter(adapter, model, partial)
+        write_adapter(adapter, model, partial)
         write_checkpoint(model, tokenizer, partial, origin=base_folder(model))
         partial.rename(merged)
     return merged

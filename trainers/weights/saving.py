@@ -11,7 +11,16 @@ from refinery.spec import catalog
 from trainers import processes
 from trainers.job import Run, TrainJob
 from trainers.params import TrainParams
-from trainers.weights.adapter import ADAPTER, Adapter, drop_adapter, name_base, read_adapter, rename_base, write_adapter
+from trainers.weights.adapter import (
+    ADAPTER,
+    Adapter,
+    count_whole_layers,
+    find_changed_modules,
+    name_base,
+    read_adapter,
+    rename_base,
+    write_adapter,
+)
 from trainers.weights.casting import cast_parameters
 from trainers.weights.checkpoint import write_checkpoint
 from trainers.weights.rounding import Update, full_updates, kept_in_bfloat16, lora_updates
@@ -60,6 +69,11 @@ def write_result(
     job: TrainJob, model: Any, tokenizer: Any, folder: Path, *, bfloat16: bool, updates: Iterable[Update] | None = None
 ) -> dict[str, Any]:
     """Write the merged model, unless the adapter that is in `folder` will do; return the entries for the manifest."""
+    if layers := count_whole_layers(folder):
+        logging.getLogger("refinery").warning(
+            f"{job.name}: its adapter holds {layers:,} layers whole, since their change is not of low rank; peft loads "
+            "it, and a server needs the merged weights"
+        )
     if stays_unmerged(job, folder):
         return write_unmerged(job, tokenizer, folder, bfloat16=bfloat16)
     return write_weights(model, tokenizer, folder, bfloat16=bfloat16, updates=updates, origin=find_origin(job))
@@ -78,23 +92,25 @@ def _read_start(job: TrainJob, model: Any) -> Adapter | None:
 def _join_adapters(job: TrainJob, model: Any, folder: Path) -> None:
     """Make the saved adapter fit the first base if the job's start came from an adapter, and else that start."""
     trained = (earlier := _read_start(job, model)) and read_adapter(folder, model)
-    if earlier and trained and write_adapter(earlier.then(trained), model, folder):
-        return
-    if Path(job.model).is_relative_to(folder):  # a merged `init`, which goes with the training state
-        drop_adapter(folder, job.name)
+    if earlier and trained:
+        write_adapter(earlier.then(trained), model, folder)
     else:
         rename_base(folder, weights.resolve(job.model), None if job.origin else job.revision)
 
 
 def scale_adapter(job: TrainJob, tuned: Path, model: Any, folder: Path) -> None:
     """Give weights that a method derived from `tuned` an adapter, if `tuned` came from one."""
-    if not tuned.is_relative_to(job.out) or not ((tuned / ADAPTER).is_dir() or tuned.is_relative_to(folder)):
+    if not tuned.is_relative_to(job.out) or not (tuned / ADAPTER).is_dir():
         return
     share_kept, adapter = catalog.method(job.method).share_kept, read_adapter(tuned, model)
     earlier = _read_start(job, model)
     base = earlier.base if earlier else weights.resolve(job.model)
-    if share_kept is None or adapter is None or name_base(adapter.base) != name_base(base):
-        return drop_adapter(folder, job.name)
+    if adapter is None or name_base(adapter.base) != name_base(base):
+        logging.getLogger("refinery").warning(f"{job.name}: only merged weights are saved: all of them have changed")
+        return
+    if share_kept is None:
+        changed = find_changed_modules(model, job.base.at(base).load("float32", "cpu")[0])
+        return write_adapter(Adapter(adapter.base, adapter.revision, {}, changed), model, folder)
     share = share_kept(job.params)
     # A later stage goes back to the one before it, whose ranks come first in the joined adapter.
     scaled = earlier.then(adapter.without(earlier).scaled(share)) if earlier else adapter.scaled(share)

@@ -8,7 +8,7 @@ from refinery.models import weights
 from refinery.models.files.reference import ModelRef
 from trainers.folder import MANIFEST, open_to_readers, read_json
 from trainers.job import TrainJob
-from trainers.weights.adapter import ADAPTER, CONFIG, TENSORS, name_base
+from trainers.weights.adapter import ADAPTER, CONFIG, TENSORS, count_whole_layers, name_base
 from trainers.weights.casting import cast_parameters
 from trainers.weights.checkpoint import write_checkpoint
 from trainers.weights.tokenizer_files import write_tokenizer
@@ -16,8 +16,8 @@ from trainers.weights.tokenizer_files import write_tokenizer
 
 def stays_unmerged(job: TrainJob, folder: Path) -> bool:
     """Whether the job asks for that, and the adapter in `folder` fits the spec's model. One that was trained on other
-    full weights does not."""
-    if job.params.lora is None or job.params.lora.merge or job.role == "rewriter":
+    full weights does not, and whole layers do not fit a base in 4 bits."""
+    if job.params.lora is None or job.params.lora.merge or job.role == "rewriter" or count_whole_layers(folder):
         return False
     named = weights.settings_in(folder / ADAPTER / CONFIG).get("base_model_name_or_path")
     return named is not None and name_base(named) == name_base(weights.resolve(job.base.name))
