@@ -66,6 +66,16 @@ def adapt(*more: Change, config: Any = None, **settings: Any) -> Change:
     return change
 
 
+def move(share: float) -> Change:
+    def change(tuned: Path, base: Path) -> None:
+        torch.manual_seed(0)
+        tensors = load_file(base / "model.safetensors")
+        moved = {name: each + share * each.std() * torch.randn_like(each) for name, each in tensors.items()}
+        save_file(moved, tuned / "model.safetensors")
+
+    return change
+
+
 QUANTISED = {"quantization_config": {"quant_method": "bitsandbytes"}}
 CASES: dict[str, tuple[Change, list[str], str]] = {
     "tuned": (spoil(3.0), [], ""),
@@ -87,6 +97,8 @@ CASES: dict[str, tuple[Change, list[str], str]] = {
         "layer_replication",
     ),
     "unrelated": (lambda tuned, _: make_base(tuned, seed=5), ["other_weights"], "its own base"),
+    "moved by a fiftieth": (move(0.02), [], ""),
+    "of a sibling": (move(0.1), ["distant_weights"], "cosine 0.99"),
     "another name": (adapt(base_model_name_or_path="org/other-4bit"), ["other_name"], "org/other"),
     "added token": (grow, ["other_vocabulary"], "resize_token_embeddings("),
     "pretrained": (lambda _, base: (base / "chat_template.jinja").unlink(), ["pretrained_base"], "wise_ft"),

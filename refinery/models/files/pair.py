@@ -18,7 +18,7 @@ from refinery.versions import needed_by
 
 Fault = Literal[
     "unloadable", "not_finite", "quantised_base", "quantised", "other_shapes", "other_weights", "other_name",
-    "other_vocabulary", "pretrained_base", "other_template", "other_dialogues",
+    "other_vocabulary", "pretrained_base", "other_template", "other_dialogues", "distant_weights",
 ]  # fmt: skip
 Effect = Literal["refuse", "warn", "ignore"]
 Purpose = Literal["eval", "repair"]
@@ -30,6 +30,7 @@ EFFECTS: dict[Fault, dict[Purpose, Effect]] = {
     "quantised": {"eval": "ignore", "repair": "refuse"},
     "other_shapes": {"eval": "ignore", "repair": "refuse"},
     "other_weights": {"eval": "warn", "repair": "refuse"},
+    "distant_weights": {"eval": "warn", "repair": "warn"},
     "other_name": {"eval": "ignore", "repair": "warn"},  # eval stores it with the checkpoint, and warns from there
     "other_vocabulary": {"eval": "ignore", "repair": "refuse"},
     "pretrained_base": {"eval": "ignore", "repair": "refuse"},
@@ -39,6 +40,8 @@ EFFECTS: dict[Fault, dict[Purpose, Effect]] = {
 """Evaluation compares any two models. A repair mixes their weights and their distributions, token by token."""
 RELATED = 0.5
 """Cosine of a matrix with its base's. Fine-tuning leaves it near 1, and separate pretraining gives about 0."""
+NEAR = 0.999
+"""A fine-tuning of SmolLM2-135M-Instruct has 0.999995 with it, and 0.997 with the pretrained release."""
 MATRICES, ROWS = 9, 64
 """How many matrices are compared, and how many rows of each."""
 
@@ -123,6 +126,9 @@ def _compare_weights(place: Path, below: Path, base: str) -> Iterator[Mismatch]:
     elif (cosine := _measure_kinship(place, below)) is not None and cosine < RELATED:
         unrelated = f"their weights are unrelated (cosine {cosine:.2f})"
         yield Mismatch("other_weights", f"it was not trained from --base {base}: {unrelated}; name its own base")
+    elif cosine is not None and cosine < NEAR:
+        far = f"its weights are further from those of {base} than a short fine-tuning moves them (cosine {cosine:.4f})"
+        yield Mismatch("distant_weights", f"{far}; if it was trained from another release of that model, name that one")
 
 
 def _find_other_size(ours: dict[str, Any], theirs: dict[str, Any]) -> str:
