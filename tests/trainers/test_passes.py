@@ -8,7 +8,7 @@ import pytest
 import torch
 from transformers import AutoModelForCausalLM
 
-from refinery.models.local import decoding, kv_cache, linears, packing, passes
+from refinery.models.local import attention, decoding, linears, packing, passes
 from tests.tiny import tiny_model
 from tests.trainers.conftest import JobMaker
 from tests.trainers.test_distill import build
@@ -17,6 +17,11 @@ from trainers.job import directory
 BEGINNING = [5, 9, 11, 4, 7, 8, 12, 3]
 PROMPTS = [[*BEGINNING, 6], [*BEGINNING, 2, 13, 14, 15, 16], [*BEGINNING, 10, 1]]
 ANSWERS = [[20, 21, 22, 23], [24], [25, 26, 27, 28, 29, 30, 31]]
+
+
+@pytest.fixture(autouse=True)
+def several_blocks_a_row(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(attention, "BLOCK", 5)
 
 
 def gradients(model: Any, states: torch.Tensor) -> dict[str, torch.Tensor]:
@@ -71,12 +76,12 @@ def test_decoding_goes_on_from_prompts_as_if_each_were_alone(monkeypatch: pytest
 @torch.inference_mode()
 def test_decoding_goes_on_from_branching_prompts_of_uneven_length(monkeypatch: pytest.MonkeyPatch, seed: int) -> None:
     monkeypatch.setattr(passes, "WORK", 1.0)
-    monkeypatch.setattr(kv_cache, "SPAN_COST", 4)
+    monkeypatch.setattr(attention, "SPAN_COST", 4)
     model, draw = AutoModelForCausalLM.from_pretrained(tiny_model(), dtype=torch.float32), random.Random(seed)
     assert model.config.num_key_value_heads < model.config.num_attention_heads
     prompts = [[5, *draw.choices([6, 7], k=draw.choice([1, 2, 3, 14, 15]))] for _ in range(24)]
     batch = decoding.Batch(model, prompts, 0, grouped=True)
-    spans = kv_cache.mask_one_token(batch.mask).spans
+    spans = attention.mask_one_token(batch.mask).spans
     assert len(passes._plant_trees(model, prompts, [()] * 24)) > 1 and 1 < len(spans) < 24
     first = batch.logits
     batch.step([20] * 24, range(24))

@@ -11,7 +11,8 @@ from typing import Any
 import torch
 from transformers import DynamicCache
 
-from refinery.models.local.kv_cache import TURNED, can_join, mask_one_token, one_token, roomy, takes_masks
+from refinery.models.local.attention import TURNED, mask_one_token, one_token
+from refinery.models.local.kv_cache import can_join, roomy, takes_masks
 from refinery.models.local.linears import pack_weights, with_onednn
 from refinery.models.local.passes import prefill
 

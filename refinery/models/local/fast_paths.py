@@ -22,6 +22,7 @@ from refinery.models.local.batch import Batch, padded_logits
 from refinery.models.local.devices import is_out_of_memory
 from refinery.models.local.head import backbone, causal_model, fit_head, head_of
 from refinery.models.local.kv_cache import can_join, keeps_state, takes_masks
+from refinery.models.local.prefix_tree import lay_trees
 from refinery.models.quiet import quiet
 
 Path = Literal["kv_cache", "decoder", "left_padding", "shared_prefixes", "packing", "chunked_logits"]
@@ -85,7 +86,9 @@ def _check_shared_prefixes(probe: Probe) -> bool:
     model, rows = probe.model, [0, 1, 2, 1]
     prompts, answers = [probe.prompts[row] for row in rows], [probe.answers[row] for row in rows]
     states = passes.states(model, prompts, answers, [0] * len(rows), 0, together=True, least=2 * PREFIX)
-    if not probe.agrees(states, probe.states[rows].flatten(0, 1)):
+    trees = lay_trees([probe.rows[row] for row in rows], sum(map(len, probe.rows)))
+    in_trees = passes.states_in_trees(model, prompts, answers, [0] * len(rows), trees)
+    if not all(probe.agrees(each, probe.states[rows].flatten(0, 1)) for each in (states, in_trees)):
         return False
     if allows(model, "kv_cache", warn=False):
         _, logits = passes.prefill(model, probe.prompts, 0, least=2 * PREFIX)

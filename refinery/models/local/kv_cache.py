@@ -1,17 +1,15 @@
 """The KV cache: preallocated space for new tokens, rows that join and leave, and shared prefixes computed once."""
 
 import math
-from collections.abc import Iterator, Sequence
-from contextlib import contextmanager
-from functools import partial
+from collections.abc import Sequence
 from itertools import takewhile
 from typing import Any
 
 import torch
-from transformers import AttentionInterface, AttentionMaskInterface, DynamicCache
+from transformers import DynamicCache
 from transformers.cache_utils import DynamicLayer, LinearAttentionCacheLayerMixin
-from transformers.integrations.sdpa_attention import sdpa_attention_forward
-from transformers.masking_utils import sdpa_mask
+
+from refinery.models.local.attention import FOLDED
 
 ROOM = 64
 """Spare columns in the buffer: this many tokens fit before the cache is copied to a larger tensor."""
@@ -122,80 +120,6 @@ def roomy(model: Any) -> DynamicCache:
     cache = DynamicCache(config=model.config)
     cache.layers = [Layer() for _ in cache.layers]
     return cache
-
-
-# ---- forward passes of one token per row
-
-
-def _folded(
-    module: Any, query: torch.Tensor, key: torch.Tensor, value: torch.Tensor, attention_mask: Any, **options: Any
-) -> tuple[torch.Tensor, None]:
-    """Attention for one new token per row. transformers repeats keys and values for every query head that shares them;
-    here those heads are laid out as if they were tokens."""
-    rows, heads, length, size = query.shape
-    shared = getattr(module, "num_key_value_groups", 1)
-    if length > 1 or shared == 1 or attention_mask is None or options.get("position_bias") is not None:
-        return sdpa_attention_forward(module, query, key, value, attention_mask, **options)  # type: ignore[no-any-return]
-    query, attend = query.view(rows, heads // shared, shared, size), torch.nn.functional.scaled_dot_product_attention
-    found = [
-        attend(query[part], key[part, :, start:], value[part, :, start:], mask, scale=options.get("scaling"))
-        for part, start, mask in getattr(attention_mask, "spans", [(slice(None), 0, attention_mask)])
-    ]
-    return torch.cat(found).reshape(rows, 1, heads, -1), None
-
-
-SPAN_COST = 64
-"""A further call of attention costs as much on a CPU as reading this many cached tokens."""
-
-
-def mask_one_token(seen: torch.Tensor) -> torch.Tensor:
-    """Return the attention mask for one new token a row, of `seen` (rows, columns). On a CPU it carries `spans`:
-    neighbouring rows, and the first column that is not padding in all of them. `_folded` reads no earlier one."""
-    mask = seen[:, None, None]
-    if seen.device.type != "cpu":
-        return mask
-    groups: list[list[int]] = []  # first row, last row, first column
-    for row, start in enumerate(seen.int().argmax(-1).tolist()):
-        first, _, least = groups[-1] if groups else (0, 0, 0)
-        if groups and max(start - least, (least - start) * (row - first)) < SPAN_COST:
-            groups[-1] = [first, row, min(least, start)]
-        else:
-            groups.append([row, row, start])
-    vars(mask)["spans"] = [(slice(a, b + 1), start, mask[a : b + 1, ..., start:]) for a, b, start in groups]
-    return mask
-
-
-FOLDED = "sdpa_folded"
-AttentionInterface.register(FOLDED, _folded)
-AttentionMaskInterface.register(FOLDED, sdpa_mask)
-
-
-TURNED = range(4, 49)
-"""Row counts for which `_turned` is faster."""
-
-
-def _turned(linear: torch.nn.Linear, states: torch.Tensor) -> torch.Tensor:
-    """Multiply a few rows by a large matrix: on a CPU, W xᵀ takes as little as half the time of x Wᵀ."""
-    product = torch.mm(linear.weight, states.reshape(-1, states.shape[-1]).t()).t().contiguous()
-    return (product if linear.bias is None else product + linear.bias).view(*states.shape[:-1], -1)
-
-
-@contextmanager
-def one_token(model: Any, turn: bool = True) -> Iterator[None]:
-    """Speed up single-token passes of a model with "sdpa" attention. Another thread that runs the model meanwhile gets
-    the same results."""
-    config, turned = model.config.get_text_config(), []
-    if turn and model.device.type == "cpu" and model.dtype == torch.float32:
-        turned = [each for each in model.modules() if type(each) is torch.nn.Linear and "forward" not in vars(each)]
-    config._attn_implementation = FOLDED
-    for linear in turned:
-        vars(linear)["forward"] = partial(_turned, linear)
-    try:
-        yield
-    finally:
-        config._attn_implementation = "sdpa"
-        for linear in turned:
-            vars(linear).pop("forward", None)
 
 
 # ---- shared prefixes

@@ -6,7 +6,7 @@ States and gradients equal those of a padded batch, up to rounding.
 
 import math
 from collections.abc import Sequence
-from contextlib import nullcontext
+from contextlib import AbstractContextManager, nullcontext
 from dataclasses import dataclass, field
 from functools import partial
 from typing import Any
@@ -15,8 +15,9 @@ import torch
 from torch import Tensor
 from transformers import DynamicCache
 
+from refinery.models.local.attention import with_own_attention
 from refinery.models.local.head import backbone, causal_model
-from refinery.models.local.kv_cache import beginning, can_join, for_each, read_once, roomy, rope_switch
+from refinery.models.local.kv_cache import beginning, can_join, for_each, read_once, roomy, rope_switch, takes_masks
 from refinery.models.local.linears import with_onednn
 from refinery.models.local.packing import Tokens, by_rope_side, cost, lay_rows
 from refinery.models.local.prefix_tree import PrefixTree, lay_trees
@@ -49,9 +50,18 @@ def states(
     need the fast path shared_prefixes. `least`: the tokens that justify a pass, by default `enough`."""
     inner = causal_model(model)
     compute = partial(_states, inner, pad=pad, together=together, share_prefix=share_prefix, least=least)
-    recomputes = inner.is_gradient_checkpointing and inner.training  # later, and it must save the same tensors then
-    with with_onednn(inner) if share_prefix and not recomputes else nullcontext():
+    with with_onednn(inner) if share_prefix and not _recomputes(inner) else nullcontext():
         return by_rope_side(inner, compute, prompts, continuations, skips)
+
+
+def _recomputes(inner: Any) -> bool:
+    """Whether the backward pass runs the layers again: without a KV cache, and outside our context managers."""
+    return bool(inner.is_gradient_checkpointing and inner.training)
+
+
+def _attending_in_blocks(inner: Any) -> AbstractContextManager[None]:
+    applies = inner.is_backend_compatible() and takes_masks(inner) and not _recomputes(inner)
+    return with_own_attention(inner) if applies else nullcontext()
 
 
 def _states(
@@ -68,7 +78,7 @@ def _states(
     share_prefix &= len(prompts[0]) + len(continuations[0][:-1]) <= rope_switch(inner)  # a prefix alone may be below it
     in_trees = share_prefix and (torch.is_grad_enabled() or not together)
     if in_trees and (trees := _plant_trees(inner, prompts, continuations)):
-        return _states_in_trees(inner, prompts, continuations, skips, trees)
+        return states_in_trees(inner, prompts, continuations, skips, trees)
     common = _common(inner, prompts, least) if share_prefix else 0
     start = read_once(backbone(inner), prompts[0][:common]) if common else None
     found: list[Tensor] = [torch.empty(0)] * len(prompts)
@@ -94,7 +104,7 @@ def _plant_trees(inner: Any, prompts: Sequence[Tokens], continuations: Sequence[
     """Lay the texts into lines in which equal beginnings stand once; [] if that does not pay.
 
     Every backward pass writes a gradient of all weights, which costs as much as some dozens of tokens. A line takes
-    one pass and has no padding; attention over H tokens adds a sixth to its cost.
+    one pass and has no padding.
     """
     texts = [[*prompt, *text[:-1]] for prompt, text in zip(prompts, continuations, strict=True)]
     prefix, longest = beginning(prompts), inner.config.get_text_config().hidden_size
@@ -104,7 +114,7 @@ def _plant_trees(inner: Any, prompts: Sequence[Tokens], continuations: Sequence[
     return [] if len(trees) > 1 and prefix > longest / 4 else trees  # each line repeats the prefix
 
 
-def _states_in_trees(
+def states_in_trees(
     inner: Any,
     prompts: Sequence[Tokens],
     continuations: Sequence[Tokens],
@@ -114,7 +124,8 @@ def _states_in_trees(
     """As `states`."""
     device, parts = next(inner.parameters()).device, dict[int, Tensor]()
     for tree in trees:
-        hidden = backbone(inner)(**tree.inputs(device), use_cache=False).last_hidden_state[0]
+        with _attending_in_blocks(inner):
+            hidden = backbone(inner)(**tree.inputs(device), use_cache=False).last_hidden_state[0]
         for text, columns in tree.columns.items():
             first = len(prompts[text]) - 1
             parts[text] = hidden[columns[first + skips[text] : first + len(continuations[text])]]
@@ -161,7 +172,8 @@ def _prefill_trees(model: Any, trees: list[PrefixTree], rows: int, width: int) -
     for tree in trees:
         own: Any = DynamicCache()
         last = torch.tensor([columns[-1] for columns in tree.columns.values()], device=model.device)
-        out = model(**tree.inputs(model.device), past_key_values=own, use_cache=True, logits_to_keep=last)
+        with _attending_in_blocks(causal_model(model)):
+            out = model(**tree.inputs(model.device), past_key_values=own, use_cache=True, logits_to_keep=last)
         for index, (text, columns) in enumerate(tree.columns.items()):
             logits[text], taken = out.logits[0, index].float(), torch.tensor(columns, device=model.device)
             for layer, made in zip(cache.layers, own.layers, strict=True):
@@ -173,9 +185,8 @@ def _common(inner: Any, prompts: Sequence[Tokens], least: float | None = None) -
     """Length of the prompts' shared prefix, or 0 if caching it is impossible or would not save time. Each prompt keeps
     its last token, whose state predicts the answer's first token."""
     size = beginning(prompts)
-    checkpointing = inner.is_gradient_checkpointing and inner.training  # keeps no KV cache
     saved = size * (len(prompts) - 1)
-    return size if saved >= (least or enough(inner)) and not checkpointing and can_join(inner) else 0
+    return size if saved >= (least or enough(inner)) and not _recomputes(inner) and can_join(inner) else 0
 
 
 @dataclass(slots=True)

@@ -11,6 +11,7 @@ from typing import Any
 import torch
 from torch import Tensor
 
+from refinery.models.local.attention import mask_in_blocks
 from refinery.models.local.packing import Tokens
 
 
@@ -46,7 +47,7 @@ class PrefixTree:
             torch.tensor([each], device=device) for each in (self.tokens, self.positions, self.ends)
         )
         seen = torch.arange(len(self.tokens), device=device)[:, None] < ends  # (from, to)
-        return {"input_ids": ids, "attention_mask": seen.tril()[None, None], "position_ids": positions}
+        return {"input_ids": ids, "attention_mask": mask_in_blocks(seen.tril()), "position_ids": positions}
 
 
 def lay_trees(texts: Sequence[Tokens], width: int) -> list[PrefixTree]:

@@ -1,0 +1,118 @@
+"""Attention that skips what its mask hides: for one new token a row, and for several texts in one row."""
+
+from collections.abc import Iterator
+from contextlib import contextmanager
+from functools import partial
+from typing import Any
+
+import torch
+from transformers import AttentionInterface, AttentionMaskInterface
+from transformers.integrations.sdpa_attention import sdpa_attention_forward
+from transformers.masking_utils import sdpa_mask
+
+
+def _folded(
+    module: Any, query: torch.Tensor, key: torch.Tensor, value: torch.Tensor, attention_mask: Any, **options: Any
+) -> tuple[torch.Tensor, None]:
+    """Attention for one new token per row. transformers repeats keys and values for every query head that shares them;
+    here those heads are laid out as if they were tokens."""
+    rows, heads, length, size = query.shape
+    shared = getattr(module, "num_key_value_groups", 1)
+    if hasattr(attention_mask, "blocks") and options.get("position_bias") is None:
+        return _attend_in_blocks(query, key, value, attention_mask.blocks, options), None
+    if length > 1 or shared == 1 or attention_mask is None or options.get("position_bias") is not None:
+        return sdpa_attention_forward(module, query, key, value, attention_mask, **options)  # type: ignore[no-any-return]
+    query, attend = query.view(rows, heads // shared, shared, size), torch.nn.functional.scaled_dot_product_attention
+    found = [
+        attend(query[part], key[part, :, start:], value[part, :, start:], mask, scale=options.get("scaling"))
+        for part, start, mask in getattr(attention_mask, "spans", [(slice(None), 0, attention_mask)])
+    ]
+    return torch.cat(found).reshape(rows, 1, heads, -1), None
+
+
+def _attend_in_blocks(
+    query: torch.Tensor, key: torch.Tensor, value: torch.Tensor, blocks: list[Any], options: dict[str, Any]
+) -> torch.Tensor:
+    settings = {"dropout_p": options.get("dropout", 0.0), "scale": options.get("scaling"), "enable_gqa": True}
+    attend = partial(torch.nn.functional.scaled_dot_product_attention, **settings)
+    parts = [
+        attend(part, key.index_select(2, columns), value.index_select(2, columns), mask).transpose(1, 2)
+        for part, (columns, mask) in zip(query.split(BLOCK, dim=2), blocks, strict=True)
+    ]
+    return torch.cat(parts, dim=1)
+
+
+BLOCK = 64
+
+
+def mask_in_blocks(seen: torch.Tensor) -> torch.Tensor:
+    """Return the attention mask of one row that holds several texts, of `seen` (from, to). It carries `blocks`: for
+    every BLOCK tokens, the columns that any of them sees, and their mask. A CPU computes masked products too."""
+    mask, parts = seen[None, None], seen.split(BLOCK)
+    visible = [part.any(0).nonzero()[:, 0] for part in parts]
+    vars(mask)["blocks"] = [(columns, part[:, columns]) for part, columns in zip(parts, visible, strict=True)]
+    return mask
+
+
+SPAN_COST = 64
+"""A further call of attention costs as much on a CPU as reading this many cached tokens."""
+
+
+def mask_one_token(seen: torch.Tensor) -> torch.Tensor:
+    """Return the attention mask for one new token a row, of `seen` (rows, columns). On a CPU it carries `spans`:
+    neighbouring rows, and the first column that is not padding in all of them. `_folded` reads no earlier one."""
+    mask = seen[:, None, None]
+    if seen.device.type != "cpu":
+        return mask
+    groups: list[list[int]] = []  # first row, last row, first column
+    for row, start in enumerate(seen.int().argmax(-1).tolist()):
+        first, _, least = groups[-1] if groups else (0, 0, 0)
+        if groups and max(start - least, (least - start) * (row - first)) < SPAN_COST:
+            groups[-1] = [first, row, min(least, start)]
+        else:
+            groups.append([row, row, start])
+    vars(mask)["spans"] = [(slice(a, b + 1), start, mask[a : b + 1, ..., start:]) for a, b, start in groups]
+    return mask
+
+
+FOLDED = "sdpa_folded"
+AttentionInterface.register(FOLDED, _folded)
+AttentionMaskInterface.register(FOLDED, sdpa_mask)
+
+
+@contextmanager
+def with_own_attention(model: Any) -> Iterator[None]:
+    """For a model with "sdpa" attention. Another thread that runs the model meanwhile gets the same results."""
+    config = model.config.get_text_config()
+    config._attn_implementation = FOLDED
+    try:
+        yield
+    finally:
+        config._attn_implementation = "sdpa"
+
+
+TURNED = range(4, 49)
+"""Row counts for which `_turned` is faster."""
+
+
+def _turned(linear: torch.nn.Linear, states: torch.Tensor) -> torch.Tensor:
+    """Multiply a few rows by a large matrix: on a CPU, W xᵀ takes as little as half the time of x Wᵀ."""
+    product = torch.mm(linear.weight, states.reshape(-1, states.shape[-1]).t()).t().contiguous()
+    return (product if linear.bias is None else product + linear.bias).view(*states.shape[:-1], -1)
+
+
+@contextmanager
+def one_token(model: Any, turn: bool = True) -> Iterator[None]:
+    """Speed up single-token passes of a model with "sdpa" attention. Another thread that runs the model meanwhile gets
+    the same results."""
+    turned = []
+    if turn and model.device.type == "cpu" and model.dtype == torch.float32:
+        turned = [each for each in model.modules() if type(each) is torch.nn.Linear and "forward" not in vars(each)]
+    for linear in turned:
+        vars(linear)["forward"] = partial(_turned, linear)
+    try:
+        with with_own_attention(model):
+            yield
+    finally:
+        for linear in turned:
+            vars(linear).pop("forward", None)
