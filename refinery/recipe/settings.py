@@ -27,6 +27,8 @@ REFERENCE_SIZE, REFERENCE_RATE, REFERENCE_STEPS = 135e6, 1e-4, 45
 the usual 1e-5 to 2e-5 at 7B, and the lab's 1e-3 at 1M."""
 LORA_FACTOR, MAX_RATE = 10, 1e-3
 """Adapters take about ten times the rate of full fine-tuning."""
+MOST_EPOCHS = {"prose": 2, "numbers": 3, "translations": 3, "decisions": 3}
+"""On 150 rows of Dolly the validation loss is no lower after 2.5 epochs than after half of them."""
 MAX_LENGTH = 8192
 DOCUMENT_TOKENS = 1024
 """Longer documents continue in further rows."""
@@ -106,7 +108,7 @@ def choose_epochs(rows: Rows, count: int, parameters: int, batch_size: int) -> f
     format, and prose is soon learnt by heart. `count`: samples in one epoch."""
     slowness = max(1.0, (REFERENCE_SIZE / parameters) ** (1 / 3))
     least = 10 if rows.recall_only else 5 if rows.kind == "facts" else 2 if count < 10_000 else 1
-    most = slowness * (3 if rows.kind in ("prose", "numbers", "translations", "decisions") else 10)
+    most = slowness * MOST_EPOCHS.get(rows.kind, 10)
     for_steps = min(most, REFERENCE_STEPS * slowness * batch_size / count)
     return max(least, round(2 * for_steps) / 2)
 
