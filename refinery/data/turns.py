@@ -76,7 +76,7 @@ def convert_row(
     if source.prompt is None or source.answer is None:
         _refuse(found, row)
         answers_given = row.get(found.answer or "")
-        takes_one = source.answer is not None and _is_texts(answers_given)
+        takes_one = source.answer is not None and is_plain_texts(answers_given)
         several = not (found.chat or takes_one) and _is_dialogue(answers_given)
         if chat := found.answer if several else found.chat:  # a chosen answer may include the earlier turns
             turns, last = _chat(source, found, chat, row, left_out)
@@ -121,7 +121,7 @@ def convert_row(
     return Converted(prompt, answer, left_out, [number for number, turn in enumerate(answers) if not turn.learnt])
 
 
-def _is_texts(value: Any) -> bool:
+def is_plain_texts(value: Any) -> bool:
     """Whether it lists plain texts, and no turns written as JSON."""
     return isinstance(value, list) and all(isinstance(parsed(each), str) for each in value)
 
@@ -155,7 +155,7 @@ def _chat(
 ) -> tuple[list[Turn], Turn | None]:
     """Return (turns before the answer, answer), or (all turns, None) if another column has the answer."""
     value = _get(row, column)
-    if column == "conversations" and _is_texts(value) and not len(value) % 2:  # LIMA names no roles
+    if column == "conversations" and is_plain_texts(value) and not len(value) % 2:  # LIMA names no roles
         value = list(zip(value[::2], value[1::2], strict=True))
     turns = read_turns(value, column, left_out)
     other = row.get(found.answer) if found.answer and found.answer != column else None

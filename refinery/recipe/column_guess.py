@@ -23,19 +23,20 @@ def refuse_columns(head: Head, prompt: str | None, answer: str | None) -> UserEr
     names = [name for name in (*head.names, *head.nested) if name not in outer]
     if len(names) < 2:
         return _refuse_single_column(head, names)
-    asking = prompt or _find_by_name(_LIKELY_PROMPT, [name for name in _list_texts(head, names) if name != answer])
+    all_texts = _list_texts(head, names)
+    asking = prompt or _find_by_name(_LIKELY_PROMPT, [name for name in all_texts if name != answer])
     answering = answer or _guess_answer(head, [name for name in names if name != asking])
     example = {} if prompt else {"prompt": asking or _guess_prompt(head, names, answering)}
     example |= {} if answer else {"answer": answering}
     cure = _format_options(**example)
-    last_texts = _list_texts(head, names)[-2:]
+    last_texts = all_texts[-2:]
     is_open = not prompt and answering in names and not _find_by_name(_LIKELY_ANSWER, [answering])
     if is_open and len(last_texts) == 2 and answering != last_texts[1]:  # a label beside two texts may be no task
         cure += f" or {_format_options(prompt=last_texts[0], answer=last_texts[1])}"
     lack = (
         "the file has no header" if head.layout == "headerless" else f"no column is known as the {' or '.join(example)}"
     )
-    texts = [name for name in _list_texts(head, names) if name != answering]
+    texts = [name for name in all_texts if name != answering]
     joined = " ".join(f"{{{{ {head.refer_to(name)} }}}}" for name in texts[:2])
     several = f", or join several in a template: --prompt '{joined}'" if len(texts) > 1 and not prompt else ""
     return UserError(f"{head.path}: {lack} ({list_names(names)}); name them, as in {cure}{several}")

@@ -8,6 +8,7 @@ from refinery import templates
 from refinery.checks.answer_kinds import AnswerKind
 from refinery.data import columns
 from refinery.data.formats.chats import holds_turns, is_empty, parsed
+from refinery.data.turns import is_plain_texts
 from refinery.errors import UserError
 from refinery.models.files.asking import CONTINUE
 from refinery.recipe import column_templates as write
@@ -158,7 +159,7 @@ def _write_answer(
         thought = head.refer_to(reasoning[0])
         template = f"{{% if {thought} %}}<think>\n{{{{ {thought} }}}}\n</think>\n\n{{% endif %}}{template}"
     is_plain = template == f"{{{{ {expression} }}}}" and all(isinstance(each, str) for each in values)
-    is_turns = not all(map(write.is_texts, values)) and _holds_chats(head, answer)
+    is_turns = not all(map(is_plain_texts, values)) and _holds_chats(head, answer)
     is_read = answer == shape.answer and not must_write and (is_plain or is_turns)
     return None if is_read else template, references
 

@@ -27,12 +27,44 @@ class Anchors:
     """Prompts in a step, for each of its training rows."""
     mu: float
     repair_steps: int
+    repair_per_row: float
+    """A CPU saves its time here, since fewer steps bring back less."""
 
 
 ANCHORS: dict[Tier, Anchors] = {
-    "lab": Anchors("lab_prompts", 400, 96, short_prompts=0, short_tokens=0, per_row=0.25, mu=1, repair_steps=200),
-    "cpu": Anchors("general_prompts", 64, 96, short_prompts=288, short_tokens=16, per_row=1, mu=3, repair_steps=60),
-    "gpu": Anchors("general_prompts", 120, 160, short_prompts=480, short_tokens=24, per_row=1, mu=3, repair_steps=200),
+    "lab": Anchors(
+        "lab_prompts",
+        400,
+        96,
+        short_prompts=0,
+        short_tokens=0,
+        per_row=0.25,
+        mu=1,
+        repair_steps=200,
+        repair_per_row=0.5,
+    ),
+    "cpu": Anchors(
+        "general_prompts",
+        64,
+        96,
+        short_prompts=288,
+        short_tokens=16,
+        per_row=1,
+        mu=3,
+        repair_steps=60,
+        repair_per_row=2 / 3,
+    ),
+    "gpu": Anchors(
+        "general_prompts",
+        120,
+        160,
+        short_prompts=480,
+        short_tokens=24,
+        per_row=1,
+        mu=3,
+        repair_steps=200,
+        repair_per_row=1,
+    ),
 }
 WEIGH = 0.5
 """Two points of general skill are worth one of the task."""
@@ -40,8 +72,6 @@ PROMPT_TOKENS = 384
 """Room for the longest general prompt."""
 REPAIR_RATE = 0.5
 """Share of fine-tuning's learning rate. At the full rate the divergence rises again."""
-REPAIR_PER_ROW: dict[Tier, float] = {"lab": 0.5, "cpu": 2 / 3, "gpu": 1}
-"""As `Anchors.per_row`. A CPU saves its time here, since fewer steps bring back less."""
 
 
 def count_anchor_tokens(settings: Settings) -> int:
@@ -80,7 +110,7 @@ def outline_finetuning(settings: Settings, data: str) -> Block:
 def outline_repair(settings: Settings, data: str | None, checked_rows: int) -> Block:
     """`data`: the step with the tuned model's answers; None without rows. `checked_rows`: validation rows that a rule
     or a judge marks."""
-    prompts, kl_rows = _anchor_step(settings), int(settings.batch_size * REPAIR_PER_ROW[settings.tier])
+    prompts, kl_rows = _anchor_step(settings), int(settings.batch_size * ANCHORS[settings.tier].repair_per_row)
     repaired: dict[str, Any] = {"method": "lwf", "data": data or prompts, "prompts": prompts, "answers": "stored"}
     repaired |= {"kl_rows" if data else "batch_size": max(1, kl_rows), "mu": 3}
     reason = "KL divergence from the base along its own answers, and cross-entropy on "

@@ -508,6 +508,9 @@ SHAPES = {
         rewrites=True,
         recalls=True,
     ),
+    "an answer's turn written as JSON": Shape(
+        qa(lambda n: [json.dumps({"role": "assistant", "content": ("yes", "no")[n % 2]})]), "labels exact", answer="yes"
+    ),
     "settings are no translation": Shape(
         qa(lambda n: f"tool{n}: {thing(n)}\nshed: {n}\nstate: wet", remark), "prose", multilingual=True
     ),
