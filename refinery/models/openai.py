@@ -340,7 +340,7 @@ def _with_calls(text: str | None, calls: list[Any]) -> str:
     """Write the calls that a server has parsed after the text, as rows have them."""
     lines = [text] if text else []
     for call in calls:
-        arguments = call["function"].get("arguments") or {}
+        arguments = call["function"].get("arguments") or "{}"
         with suppress(ValueError):  # the model's own text, which need not be JSON
             arguments = orjson.loads(arguments)
         written = json.dumps({"name": call["function"]["name"], "arguments": arguments}, ensure_ascii=False)

@@ -33,10 +33,10 @@ def _folded(
 def _attend_in_blocks(
     query: torch.Tensor, key: torch.Tensor, value: torch.Tensor, blocks: list[Any], options: dict[str, Any]
 ) -> torch.Tensor:
-    settings = {"dropout_p": options.get("dropout", 0.0), "scale": options.get("scaling"), "enable_gqa": True}
-    attend = partial(torch.nn.functional.scaled_dot_product_attention, **settings)
+    dropout, scale = options.get("dropout", 0.0), options.get("scaling")
+    attend = partial(torch.nn.functional.scaled_dot_product_attention, dropout_p=dropout, scale=scale, enable_gqa=True)
     parts = [
-        attend(part, key.index_select(2, columns), value.index_select(2, columns), mask).transpose(1, 2)
+        attend(part, key.index_select(2, columns), value.index_select(2, columns), attn_mask=mask).transpose(1, 2)
         for part, (columns, mask) in zip(query.split(BLOCK, dim=2), blocks, strict=True)
     ]
     return torch.cat(parts, dim=1)
