@@ -89,30 +89,3 @@ def with_own_attention(model: Any) -> Iterator[None]:
         yield
     finally:
         config._attn_implementation = "sdpa"
-
-
-TURNED = range(4, 49)
-"""Row counts for which `_turned` is faster."""
-
-
-def _turned(linear: torch.nn.Linear, states: torch.Tensor) -> torch.Tensor:
-    """Multiply a few rows by a large matrix: on a CPU, W xᵀ takes as little as half the time of x Wᵀ."""
-    product = torch.mm(linear.weight, states.reshape(-1, states.shape[-1]).t()).t().contiguous()
-    return (product if linear.bias is None else product + linear.bias).view(*states.shape[:-1], -1)
-
-
-@contextmanager
-def one_token(model: Any, turn: bool = True) -> Iterator[None]:
-    """Speed up single-token passes of a model with "sdpa" attention. Another thread that runs the model meanwhile gets
-    the same results."""
-    turned = []
-    if turn and model.device.type == "cpu" and model.dtype == torch.float32:
-        turned = [each for each in model.modules() if type(each) is torch.nn.Linear and "forward" not in vars(each)]
-    for linear in turned:
-        vars(linear)["forward"] = partial(_turned, linear)
-    try:
-        with with_own_attention(model):
-            yield
-    finally:
-        for linear in turned:
-            vars(linear).pop("forward", None)

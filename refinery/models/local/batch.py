@@ -11,9 +11,9 @@ from typing import Any
 import torch
 from transformers import DynamicCache
 
-from refinery.models.local.attention import TURNED, mask_one_token, one_token
+from refinery.models.local.attention import mask_one_token, with_own_attention
 from refinery.models.local.kv_cache import can_join, roomy, takes_masks
-from refinery.models.local.linears import pack_weights, with_onednn
+from refinery.models.local.linears import pack_weights, with_onednn, with_turned_products
 from refinery.models.local.passes import prefill
 
 PACK_AT = 4
@@ -81,8 +81,11 @@ class Batch:
     def _forward(self, ids: torch.Tensor, positions: torch.Tensor) -> torch.Tensor:
         """Logits (rows, vocabulary) float32 after the last of `ids` (rows, length)."""
         alone = self._sdpa and ids.shape[1] == 1
-        linears = with_onednn(self.model, self._packed) if self._plain else nullcontext()
-        with linears, one_token(self.model, turn=len(ids) in TURNED) if alone else nullcontext():
+        with (
+            with_onednn(self.model, self._packed) if self._plain else nullcontext(),
+            with_turned_products(self.model, len(ids)) if alone else nullcontext(),
+            with_own_attention(self.model) if alone else nullcontext(),
+        ):
             out = self.model(
                 input_ids=ids,
                 attention_mask=mask_one_token(self.mask) if alone else self.mask.long(),

@@ -1,10 +1,10 @@
-"""Linear layers through oneDNN, in float32 on an x86 CPU.
+"""Faster linear layers in float32 on a CPU: through oneDNN on x86, or with the product turned.
 
 torch multiplies float32 with MKL, which on an AMD processor takes up to twice as long for a few rows.
 """
 
-from collections.abc import Iterator, Mapping
-from contextlib import contextmanager
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import AbstractContextManager, contextmanager
 from functools import cache, partial
 from typing import Any
 
@@ -19,19 +19,31 @@ LARGE = 100_000
 PACKED_SHARE = 1 / 16
 """Of the host's memory: the packed copies must fit into what the memory estimates leave spare."""
 PACKED_FOR_ROWS = 64
+TURNED = range(4, 49)
+"""Row counts for which `_turned` is faster."""
+
+
+def with_onednn(model: Any, packed: Mapping[Linear, Tensor] | None = None) -> AbstractContextManager[None]:
+    """`packed`: from `pack_weights`. Another thread that runs the model meanwhile gets the same results, up to
+    rounding."""
+    return _with_forwards({each: partial(_forward, each, (packed or {}).get(each)) for each in _find_linears(model)})
+
+
+def with_turned_products(model: Any, rows: int) -> AbstractContextManager[None]:
+    """For a pass of one token a row, in the layers that `with_onednn` has not taken."""
+    applies = rows in TURNED and model.device.type == "cpu" and model.dtype == torch.float32
+    linears = filter(_is_plain, model.modules()) if applies else ()
+    return _with_forwards({each: partial(_turned, each) for each in linears})
 
 
 @contextmanager
-def with_onednn(model: Any, packed: Mapping[Linear, Tensor] | None = None) -> Iterator[None]:
-    """`packed`: from `pack_weights`. Another thread that runs the model meanwhile gets the same results, up to
-    rounding."""
-    linears = _find_linears(model)
-    for linear in linears:
-        vars(linear)["forward"] = partial(_forward, linear, (packed or {}).get(linear))
+def _with_forwards(forwards: Mapping[Linear, Callable[[Tensor], Tensor]]) -> Iterator[None]:
+    for linear, forward in forwards.items():
+        vars(linear)["forward"] = forward
     try:
         yield
     finally:
-        for linear in linears:
+        for linear in forwards:
             vars(linear).pop("forward", None)
 
 
@@ -57,8 +69,12 @@ def _find_linears(model: Any) -> list[Linear]:
     return [each for each in model.modules() if _is_large_and_plain(each)] if applies else []
 
 
+def _is_plain(module: Any) -> bool:
+    return type(module) is Linear and "forward" not in vars(module)
+
+
 def _is_large_and_plain(module: Any) -> bool:
-    is_plain = type(module) is Linear and "forward" not in vars(module) and type(module.weight) is Parameter
+    is_plain = _is_plain(module) and type(module.weight) is Parameter
     return is_plain and module.weight.dtype == torch.float32 and module.weight.numel() >= LARGE
 
 
@@ -69,6 +85,12 @@ def _forward(linear: Linear, packed: Tensor | None, states: Tensor) -> Tensor:
         return _multiply(states, linear.weight if packed is None else packed, linear.bias)
     product: Tensor = _Product.apply(states, linear.weight)  # type: ignore[no-untyped-call]
     return product if linear.bias is None else product + linear.bias
+
+
+def _turned(linear: Linear, states: Tensor) -> Tensor:
+    """Multiply a few rows by a large matrix: on a CPU, W xᵀ takes as little as half the time of x Wᵀ."""
+    product = torch.mm(linear.weight, states.reshape(-1, states.shape[-1]).t()).t().contiguous()
+    return (product if linear.bias is None else product + linear.bias).view(*states.shape[:-1], -1)
 
 
 def _multiply(states: Tensor, weight: Tensor, bias: Tensor | None = None) -> Tensor:
