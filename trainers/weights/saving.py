@@ -2,6 +2,7 @@
 
 import logging
 from collections.abc import Iterable
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
@@ -109,7 +110,8 @@ def scale_adapter(job: TrainJob, tuned: Path, model: Any, folder: Path) -> None:
         logging.getLogger("refinery").warning(f"{job.name}: only merged weights are saved: all of them have changed")
         return
     if share_kept is None:
-        changed = find_changed_modules(model, job.base.at(base).load("float32", "cpu")[0])
+        before, _ = replace(job.base, name=adapter.base, revision=adapter.revision).load("float32", "cpu")
+        changed = find_changed_modules(model, before)
         return write_adapter(Adapter(adapter.base, adapter.revision, {}, changed), model, folder)
     share = share_kept(job.params)
     # A later stage goes back to the one before it, whose ranks come first in the joined adapter.
