@@ -4,6 +4,7 @@ import warnings
 from pathlib import Path
 from typing import Any
 
+import peft
 import torch
 from peft import LoraConfig, PeftModel, get_peft_model
 from transformers import AutoConfig, AutoModelForCausalLM, AutoTokenizer
@@ -33,6 +34,17 @@ LORAS = {
     "adapted biases": lora(bias="lora_only", modules_to_save=["o_proj"]),
     "lora bias": lora(lora_bias=True),
     "tokens": lora(trainable_token_indices=[3, 7]),
+}
+
+
+TARGETS = {"target_modules": ["v_proj", "down_proj"]}
+OTHER_KINDS = {
+    "ia3": lambda: peft.IA3Config(**TARGETS, feedforward_modules=["down_proj"]),
+    "loha": lambda: peft.LoHaConfig(**TARGETS, r=2),
+    "lokr": lambda: peft.LoKrConfig(**TARGETS, r=2),
+    "adalora": lambda: peft.AdaLoraConfig(**TARGETS, init_r=3, target_r=2, total_step=10),
+    "vera": lambda: peft.VeraConfig(**TARGETS, r=4),
+    "oft": lambda: peft.OFTConfig(**TARGETS, oft_block_size=4),
 }
 
 

@@ -21,8 +21,8 @@ CALLS = {item["question"]: item["reference"] for item in ITEMS}
 FALLBACK = "functions are listed in a system turn"
 
 
-def ask(url, model="m"):
-    served = Served(ModelSpec(backend="openai", model=model, base_url=url, retries=0), "m")
+def ask(url):
+    served = Served(ModelSpec(backend="openai", model="m", base_url=url, retries=0), "m")
     try:
         chats = [([{"role": "user", "content": item["question"]}], item["tools"]) for item in ITEMS]
         prompts = [served.lm.apply_chat_template(chat, tools=tools) for chat, tools in chats]

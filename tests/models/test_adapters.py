@@ -16,15 +16,14 @@ from refinery.errors import UserError
 from refinery.models import weights
 from refinery.models.loading import load
 from refinery.spec.sections import EvaluateSpec
-from tests.adapters import IDS, LORAS, logits_of, logits_with_peft, make_adapter, make_base
+from tests.adapters import IDS, LORAS, OTHER_KINDS, logits_of, logits_with_peft, make_adapter, make_base
 
 OTHERS = {
     "replicated": lambda: peft.LoraConfig(r=2, target_modules=["q_proj"], layer_replication=[(0, 2), (1, 2)]),
     "parameters": lambda: peft.LoraConfig(r=2, target_modules=[], target_parameters=["mlp.up_proj.weight"]),
     "biases": lambda: peft.LoraConfig(r=2, target_modules=["q_proj"], bias="all"),
     "lora bias": lambda: peft.LoraConfig(r=2, target_modules=["q_proj"], lora_bias=True),
-    "ia3": lambda: peft.IA3Config(target_modules=["v_proj", "down_proj"], feedforward_modules=["down_proj"]),
-    "loha": lambda: peft.LoHaConfig(r=2, target_modules=["q_proj"]),
+    **OTHER_KINDS,
 }
 
 

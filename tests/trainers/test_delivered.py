@@ -13,7 +13,7 @@ from transformers import AutoConfig, AutoModelForCausalLM, AutoTokenizer
 
 from evals.harness.models import Weights
 from refinery.spec.sections import EvaluateSpec
-from tests.adapters import LORAS, logits_of, logits_with_peft, make_adapter, make_base
+from tests.adapters import LORAS, OTHER_KINDS, logits_of, logits_with_peft, make_adapter, make_base
 from tests.tiny import tiny_model
 from trainers.named_paths import deliver_checkpoint
 from trainers.train import train
@@ -170,17 +170,6 @@ def test_a_relative_base_is_named_so_that_it_is_found_from_anywhere(start, base,
     monkeypatch.chdir(tmp_path)
     shutil.copytree(base, "here")
     assert_adapter_gives_the_weights(start("sft", lora=LORA, _model="./here"), tmp_path / "here")
-
-
-TARGETS = {"target_modules": ["v_proj", "down_proj"]}
-OTHER_KINDS = {
-    "ia3": lambda: peft.IA3Config(**TARGETS, feedforward_modules=["down_proj"]),
-    "loha": lambda: peft.LoHaConfig(**TARGETS, r=2),
-    "lokr": lambda: peft.LoKrConfig(**TARGETS, r=2),
-    "adalora": lambda: peft.AdaLoraConfig(**TARGETS, init_r=3, target_r=2, total_step=10),
-    "vera": lambda: peft.VeraConfig(**TARGETS, r=4),
-    "oft": lambda: peft.OFTConfig(**TARGETS, oft_block_size=4),
-}
 
 
 @pytest.mark.parametrize("kind", OTHER_KINDS)
