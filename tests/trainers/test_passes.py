@@ -90,6 +90,18 @@ def test_decoding_goes_on_from_branching_prompts_of_uneven_length(monkeypatch: p
         torch.testing.assert_close(torch.stack([first[row], batch.logits[row]]), alone, atol=1e-4, rtol=1e-4)
 
 
+@pytest.mark.parametrize(("dtype", "tolerance"), [(torch.float32, 1e-5), (torch.bfloat16, 2e-2)])
+def test_heads_with_their_own_keys_skip_the_padding_too(dtype, tolerance) -> None:
+    torch.manual_seed(0)
+    query, key, value = (torch.randn(2, 3, length, 8).to(dtype) for length in (1, 100, 100))
+    seen = torch.arange(100) >= torch.tensor([[0], [90]])
+    scores = (query.double() @ key.double().mT / 8**0.5).masked_fill(~seen[:, None, None], -torch.inf)
+    expected = (scores.softmax(-1) @ value.double()).transpose(1, 2)
+    value[1, :, :90] = torch.nan
+    actual, _ = attention._folded(None, query, key, value, attention.mask_one_token(seen))
+    torch.testing.assert_close(actual.double(), expected, atol=tolerance, rtol=0)
+
+
 @pytest.mark.parametrize("method", ["sft", "cpt", "raft"])
 def test_a_training_ends_with_the_same_weights(job: JobMaker, monkeypatch: pytest.MonkeyPatch, method: str) -> None:
     """Against the padded batches of TRL's trainer."""

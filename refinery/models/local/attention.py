@@ -20,14 +20,17 @@ def _folded(
     shared = getattr(module, "num_key_value_groups", 1)
     if hasattr(attention_mask, "blocks") and options.get("position_bias") is None:
         return _attend_in_blocks(query, key, value, attention_mask.blocks, options), None
-    if length > 1 or shared == 1 or attention_mask is None or options.get("position_bias") is not None:
+    saves_work = shared > 1 or hasattr(attention_mask, "spans")
+    if length > 1 or not saves_work or attention_mask is None or options.get("position_bias") is not None:
         return sdpa_attention_forward(module, query, key, value, attention_mask, **options)  # type: ignore[no-any-return]
     query, attend = query.view(rows, heads // shared, shared, size), torch.nn.functional.scaled_dot_product_attention
+    if shared == 1 and query.dtype == torch.bfloat16:  # on a CPU, torch takes twice as long for one query as for two
+        query = query.repeat(1, 1, 2, 1)
     found = [
         attend(query[part], key[part, :, start:], value[part, :, start:], mask, scale=options.get("scaling"))
         for part, start, mask in getattr(attention_mask, "spans", [(slice(None), 0, attention_mask)])
     ]
-    return torch.cat(found).reshape(rows, 1, heads, -1), None
+    return torch.cat(found)[:, :, :shared].reshape(rows, 1, heads, -1), None
 
 
 def _attend_in_blocks(
