@@ -296,8 +296,8 @@ def _load(workload: Workload, tokenizer: Any, chosen: Fitting, folder: Path) -> 
     processes.load_whole_models()
     if not SPLIT:
         os.environ.pop("ACCELERATE_USE_FSDP", None)  # accelerate leaves it set after a sharded run
-    device, auto = arithmetic()
-    dtype = "float32" if params.lora is None or params.dtype == "float32" else str(auto).removeprefix("torch.")
+    device, compute_dtype = arithmetic(dtype=params.dtype)
+    dtype = "float32" if params.lora is None else str(compute_dtype).removeprefix("torch.")
     # FSDP and DeepSpeed move each shard themselves; the whole model may not fit one GPU
     place = "cpu" if chosen.sharded and processes.count() > 1 and not params.bits else "auto"
     model, _ = job.start.load(dtype, place, bits=params.bits)

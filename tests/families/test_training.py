@@ -121,6 +121,17 @@ def test_update_lost_to_bfloat16_is_measured_and_warned_of(
     assert "update_kept" not in manifest(exact) and caplog.text.count("`save_dtype: float32`") == 1
 
 
+def test_lora_in_bfloat16_trains_on_a_rounded_base_and_merges_into_the_exact_one(
+    job: JobMaker, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    base, loaded = make_tiny_model(tmp_path / "base"), []
+    monkeypatch.setitem(train.__globals__, "preflight", lambda run, _: loaded.append(run.model.dtype))
+    after = weights(train(job("sft", _model=str(base), lora=True, dtype="bfloat16", save_dtype="float32")))
+    before = load_file(base / "model.safetensors")
+    assert loaded == [torch.bfloat16]
+    assert {name for name in before if not before[name].equal(after[name])} == {n for n in before if "_proj.w" in n}
+
+
 @pytest.mark.parametrize("source", ["student", "stored"])
 def test_distillation_samples_before_the_empty_think_block_and_learns_after_it(
     job: JobMaker, tmp_path: Path, source: str

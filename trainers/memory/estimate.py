@@ -121,7 +121,7 @@ class _Student:
         weights, head = model.num_parameters(), model.get_output_embeddings().weight.numel()
         if params.lora is None:
             return cls(weights, weights, weights, head, 4, 4 * weights, narrow, shards)
-        adapted, width = adapted_shapes(model, params.lora.layers), 2 if narrow and machine.auto_is_bfloat16 else 4
+        adapted, width = adapted_shapes(model, params.lora.layers), 2 if narrow else 4
         trained, changed = params.lora.rank * sum(map(sum, adapted)), sum(map(math.prod, adapted))
         return cls(
             weights, trained, changed, head, width, count_weight_bytes(model, width, params.bits), narrow, shards

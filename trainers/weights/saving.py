@@ -55,11 +55,9 @@ def save(trainer: Any, run: Run, folder: Path, whole: dict[str, Any] | None) -> 
             if stays_unmerged(run.job, folder):
                 run.notes |= write_unmerged(run.job, run.tokenizer, folder, bfloat16=bfloat16)
                 return
-        if run.job.params.bits is not None:  # merge into the unquantised model
+        if run.job.params.bits is not None or (run.arguments["bf16"] and not bfloat16):  # its base was rounded
             base = _before(run, "bfloat16" if bfloat16 else "float32")
             model = with_adapter(base, str(folder / ADAPTER), merged=False)
-        elif run.arguments["bf16"] and not bfloat16:
-            model = model.cpu().float()
         updates = list(lora_updates(model)) if bfloat16 else []
         model = merge_adapter(model)
         _join_adapters(run.job, model, folder)
