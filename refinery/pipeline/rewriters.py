@@ -62,6 +62,7 @@ def _train(spec: Spec, run: RunContext, name: str) -> None:
         run.progress.update(label, done, total, f"loss {loss:.3f}")
 
     run.note_once(f"training on {describe_device(dtype=job.params.dtype)}")
+    run.progress.doing = f"the first step of {name}"
     folder = train(job, show, run.progress.note)
     remember(spec, rewriter_identity(spec, name, partial(identity, fetch=True), run.steps(spec)), folder)
     run.progress.note(f"{name}: trained ({rewriter.method} on {rewriter.data}), {folder}")
