@@ -19,7 +19,8 @@ from tqdm import tqdm
 from evals.harness.greedy import decode_stream
 from refinery.models.interface import Sampling
 from refinery.models.local import decoding, fast_paths
-from refinery.models.local.devices import is_out_of_memory, release_memory
+from refinery.models.local.devices import find_host_memory, is_out_of_memory, release_memory
+from refinery.models.local.dimensions import Dimensions
 from refinery.models.local.head import Room, head_of
 from refinery.models.local.kv_cache import rope_switch
 from refinery.models.local.meter import report_tokens
@@ -36,6 +37,8 @@ BATCH_LOGITS = 1 << 30
 """Logits of one of lm-eval's batches, which holds them for every position, twice: 4 GiB in bfloat16."""
 BATCH_TOKENS = {"loglikelihood": 1 << 14, "generate": 1 << 16}
 """Padded tokens of a batch on a GPU; for generation, with answers of full length."""
+CACHE_SHARE = 0.25
+"""Of the host's memory, for a batch's KV cache on a CPU. There the kernel ends a process that runs out."""
 GREEDY = {"do_sample": False, "temperature": 0.0, "until": [], "max_gen_toks": 0}
 """A request's options, with its stop strings and limit blanked."""
 UNUSED = {"temperature", "top_p", "top_k", "do_sample", "max_length", "max_new_tokens", "transformers_version",
@@ -57,19 +60,24 @@ class InProcess(HFLM):
 
     @cached_property
     def _by_passes(self) -> bool:
-        """Whether to try Refinery's fast paths: they save time on a CPU, and equal lm-eval's results in float32."""
-        return bool(self.device.type == "cpu" and self.model.dtype == torch.float32 and self.backend == "causal")
+        """Whether to try Refinery's fast paths, which save time on a CPU."""
+        return bool(self.device.type == "cpu" and self.backend == "causal")
 
     @cached_property
     def _budgets(self) -> dict[str, int]:
         """The padded tokens that a batch may have, by kind of request."""
-        budgets = dict.fromkeys(BATCH_TOKENS, 1 << 30) if self.device.type == "cpu" else dict(BATCH_TOKENS)
+        budgets = BATCH_TOKENS
+        if self.device.type == "cpu":
+            sizes = Dimensions.of(self.model)
+            token_bytes = 2 * sizes.layers * sizes.key_value * self.model.dtype.itemsize
+            budgets = dict.fromkeys(budgets, int(CACHE_SHARE * find_host_memory() / token_bytes))
         by_logits = BATCH_LOGITS // self.model.config.get_text_config().vocab_size
         return budgets | {"loglikelihood": min(budgets["loglikelihood"], by_logits)}
 
     def _loglikelihood_tokens(self, requests: list[Choice], disable_tqdm: bool = False, **options: Any) -> Any:
         fits = all(context and len(context) + len(text) <= self.max_length for _, context, text in requests)
-        if not requests or not fits or not self._by_passes or not fast_paths.allows(self.model, "chunked_logits"):
+        is_exact = self._by_passes and self.model.dtype == torch.float32
+        if not requests or not fits or not is_exact or not fast_paths.allows(self.model, "chunked_logits"):
             return self._padded_likelihoods(requests, **options)
         found: dict[int, tuple[float, bool]] = {}
         order = sorted(range(len(requests)), key=lambda place: requests[place][1])  # a question's choices side by side
@@ -103,6 +111,10 @@ class InProcess(HFLM):
         results = {index: result for batch in batches for index, result in batch.items()}
         return [results[index] for index in range(len(requests))]
 
+    def _fit_batch(self, kind: str, width: int) -> int:
+        """Return how many rows of `width` tokens keep to the budget."""
+        return max(1, min(int(self.batch_size), self._budgets[kind] // width))
+
     def _in_batches(
         self, kind: str, widths: Sequence[int], groups: Sequence[Hashable], run: Callable[[list[int]], Result]
     ) -> Iterator[Result]:
@@ -112,7 +124,7 @@ class InProcess(HFLM):
             left = [index for index, each in enumerate(groups) if each == group]
             while left:
                 width = widths[left[0]]
-                batch = left[: max(1, min(self.batch_size, self._budgets[kind] // width))]
+                batch = left[: self._fit_batch(kind, width)]
                 try:
                     result = run(batch)
                 except RuntimeError as error:
@@ -155,7 +167,8 @@ class InProcess(HFLM):
             for index, request in enumerate(requests)
         ]
         answers, checks = [""] * len(rows), [getattr(request, "is_decided", None) for request in requests]
-        for row in decode_stream(self.model, self.tokenizer, rows, self.batch_size, checks):
+        batch_size = self._fit_batch("generate", max((row.length + row.limit for row in rows), default=1))
+        for row in decode_stream(self.model, self.tokenizer, rows, batch_size, checks):
             self._room = row.limit
             answers[row.index] = postprocess_generated_text(self.tok_decode(row.tokens), stops[row.index], None)
             self.cache_hook.add_partial("generate_until", requests[row.index].args, answers[row.index])

@@ -9,8 +9,9 @@ import torch
 from lm_eval.models.huggingface import HFLM
 from transformers import AutoModelForCausalLM, AutoTokenizer
 
+from evals.harness import inprocess
 from evals.harness.inprocess import InProcess
-from refinery.models.local import passes
+from refinery.models.local import kv_cache, passes
 from tests.tiny import tiny_model
 
 
@@ -56,3 +57,26 @@ def test_answers() -> None:
     assert ours._by_passes
     found = ours.generate_until(asked, disable_tqdm=True)
     assert found == theirs.generate_until(asked, disable_tqdm=True) and len(set(found)) > 5
+
+
+@pytest.mark.parametrize("dtype", [torch.float32, torch.bfloat16])
+def test_the_cache_keeps_to_its_share_of_a_small_host(monkeypatch: pytest.MonkeyPatch, dtype: torch.dtype) -> None:
+    settings = {"until": [], "max_gen_toks": 4, "do_sample": False}
+    asked = [SimpleNamespace(args=(f"{number} " + "river town " * 20, settings)) for number in range(8)]
+    view, sizes = kv_cache.Layer._view, []
+
+    def record(layer: Any, end: int) -> None:
+        view(layer, end)
+        sizes.append(layer.keys.nbytes + layer.values.nbytes)
+
+    def measure_cache() -> int:
+        ours, _ = both(batch=8)
+        ours.model.to(dtype)
+        sizes.clear()
+        assert len(ours.generate_until(asked)) == len(asked)
+        return max(sizes) * ours.model.config.num_hidden_layers
+
+    monkeypatch.setattr(kv_cache.Layer, "_view", record)
+    whole = measure_cache()
+    monkeypatch.setattr(inprocess, "find_host_memory", lambda: whole / 2 / inprocess.CACHE_SHARE)
+    assert whole / 4 < measure_cache() <= whole / 2
