@@ -70,6 +70,8 @@ def _checkpoints(point: Point, run: RunContext, base: str) -> tuple[list[Row], l
     for line in failed:
         run.progress.note(f"failed: {line}")
     rows = [row for row in store.checkpoints() if row["role"] in ("base", "final", "stage")]
+    bases = {base, *(row["base"] for row in rows if row["role"] != "base")}  # the store keeps an earlier `model` too
+    rows = [row for row in rows if row["role"] != "base" or row["fingerprint"] in bases]
     if point.keys:
         own = _own(point, rows, store) | {base, *elsewhere}
         rows = [row for row in rows if row["fingerprint"] in own]

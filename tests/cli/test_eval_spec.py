@@ -9,6 +9,7 @@ import yaml
 
 from refinery.cli.eval import overridden
 from refinery.lab import BASE, items
+from refinery.store.store import Store
 from tests.cli_tools import call
 
 LIKE_BASE = ("--general", "lab_facts", "--limit", "4", "--set", "evaluate.movement=0")
@@ -148,3 +149,17 @@ def test_without_a_benchmark_the_labs_model_is_tested_on_its_own_skills(tmp_path
 def test_rows_are_not_blamed_for_nothing(done_once, words, said):
     done = call("attribute", str(done_once[1] / "eval.yaml"), *words)
     assert done.code == 2 and said in done.err
+
+
+def test_a_base_that_the_spec_no_longer_names_is_not_scored(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    (tmp_path / "rows.jsonl").write_text('{"question": "2 + 2?", "answer": "4"}\n')
+    for model, limit in (("lab", 2), ("lab-small", 3)):
+        evaluate = {"domain": [], "general": ["lab_facts"], "limit": limit, "movement": 0}
+        spec = {"model": model, "source": {"path": "rows.jsonl"}, "store": f"{tmp_path}/s.duckdb", "evaluate": evaluate}
+        (tmp_path / "spec.yaml").write_text(yaml.safe_dump(spec))
+        done = call("run", f"{tmp_path}/spec.yaml", "--stage", "refine", "--stage", "evaluate")
+        assert done.code == 0, done.err
+    store = Store(tmp_path / "s.duckdb", read_only=True)
+    scored = store.query("SELECT DISTINCT checkpoint, n FROM scores WHERE benchmark = 'lab_facts' ORDER BY n")
+    assert [row["n"] for row in scored] == [2, 3]
