@@ -36,7 +36,7 @@ from refinery.spec.sections import EvaluateSpec
 
 DATA = "skills"
 RANKED = ("public_mmlu",)
-VERSION = 1
+VERSION = 2
 SIZE = 100
 HUB = {
     "gsm8k": ("openai/gsm8k", ("main",), "test"),
@@ -79,14 +79,17 @@ def _is_allowed_call(doc: Row, text: str) -> bool:
 
 
 def _ends_with_value(doc: Row, text: str) -> bool:
-    """The value may stand in a fence, in backticks or after `==`."""
+    """The value may stand in a fence, in backticks, or after `==` or "returns"."""
     line = next((each for each in reversed(text.splitlines()) if each.strip("`* ")), "")
-    for candidate in (line, line.rpartition("==")[2], *re.findall(r"`([^`]+)`", line)[-1:], line.partition(": ")[2]):
+    line = re.sub(r",? as a Python literal(?: on a line of its own)?\.?$", "", line)
+    endings = [line.rpartition(mark)[2] for mark in ("==", " returns ")]
+    for candidate in (line, *endings, *re.findall(r"`([^`]+)`", line)[-1:], line.partition(": ")[2]):
         with (
             suppress(ValueError, SyntaxError, TypeError, RecursionError, MemoryError),
             warnings.catch_warnings(action="ignore"),
         ):
-            return repr(ast.literal_eval(candidate.strip("`*. "))) == repr(ast.literal_eval(doc["reference"]))
+            value, expected = ast.literal_eval(candidate.strip("`*. ")), ast.literal_eval(doc["reference"])
+            return type(value) is type(expected) and bool(value == expected)
     return False
 
 

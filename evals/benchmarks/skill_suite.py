@@ -18,7 +18,7 @@ from evals.harness.parts import whole
 from evals.skills import SKILLS, THINKING, WRITING, arithmetic, decided, instructions, programs, questions, tools
 from refinery.spec.sections import EvaluateSpec
 
-VERSION = 1
+VERSION = 2
 """Raise it when a rule changes: a fingerprint covers the items, but not the rules' source."""
 RESERVED = 5
 """One item in this many is kept for choosing among candidates."""

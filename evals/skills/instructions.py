@@ -14,6 +14,8 @@ SUBJECTS = (
     "deserts", "castles", "mushrooms", "tractors", "dolphins", "pyramids", "balloons", "spiders", "waterfalls", "owls",
     "telescopes", "bridges", "cactuses", "squirrels", "drums",
 )  # fmt: skip
+STEMS = {"cactuses": "cact"}
+"""Where the first five letters miss a form: "cacti"."""
 ASKS = ("Say something about {}.", "Describe {} briefly.", "Give me a short note on {}.", "What are {} like? Be brief.")
 WORDS = ("amazing", "ancient", "quiet", "famous", "strong", "gentle", "curious", "unusual")
 OPENINGS = ("Actually", "Indeed", "Honestly", "Well")
@@ -85,7 +87,7 @@ def make_items(size: int) -> list[dict[str, Any]]:
 
 
 def is_followed(item: Mapping[str, Any], text: str) -> bool:
-    said, stem = without_echo(text, item["question"]), item["subject"][:-1][:5]
+    said, stem = without_echo(text, item["question"]), STEMS.get(item["subject"], item["subject"][:-1][:5])
     if isinstance(text, StockReply) or count(said) < MIN_WORDS or loops(said) or not mentions(said, f"{stem}*"):
         return False
     return all(CONSTRAINTS[name].is_met(said, value) for name, value in item["constraints"].items())
