@@ -53,6 +53,12 @@ PROBLEMS: tuple[Problem, ...] = (
 MIN_REASONING = 8
 """Words; an empty think block is no reasoning."""
 
+_ONES = ("one", "two", "three", "four", "five", "six", "seven", "eight", "nine")
+_TEENS = ("ten", "eleven", "twelve", "thirteen", "fourteen", "fifteen", "sixteen", "seventeen", "eighteen", "nineteen")
+_TENS = ("twenty", "thirty", "forty", "fifty", "sixty", "seventy", "eighty", "ninety")
+_FROM_TWENTY = [f"{tens} {ones}".strip() for tens in _TENS for ones in ("", *_ONES)]
+IN_WORDS = {word: str(number) for number, word in enumerate([*_ONES, *_TEENS, *_FROM_TWENTY], 1)}
+
 
 def make_problems(size: int, seed: str, max_level: int = 3) -> list[dict[str, Any]]:
     kinds = [problem for problem in PROBLEMS if problem[0] <= max_level]
@@ -87,7 +93,9 @@ def read_results(text: str, question: str) -> list[Fraction]:
 
 
 def is_solved(item: Mapping[str, Any], text: str) -> bool:
-    return read_results(text, item["question"])[-1:] == [int(item["reference"])]
+    """A number in words counts only as the whole answer: in a sentence, "one" is seldom the result."""
+    in_digits = IN_WORDS.get(text.strip(" \n.!*").lower().replace("-", " "), text)
+    return read_results(in_digits, item["question"])[-1:] == [int(item["reference"])]
 
 
 def is_reasoned(item: Mapping[str, Any], reply: str) -> bool:
