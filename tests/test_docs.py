@@ -10,7 +10,8 @@ import pytest
 from refinery import cli
 from refinery.checks import agrees
 from refinery.spec import load_spec
-from tests.bench import forgetting_tables, one_command, skills
+from tests.bench import forgetting_tables, one_command
+from tests.bench.forgetting_scores import load_runs
 
 ROOT = Path(__file__).parent.parent
 README = (ROOT / "README.md").read_text("utf-8")
@@ -74,8 +75,7 @@ def test_the_real_models_tables_and_answers_are_those_of_the_stored_scores() -> 
     page = forgetting_tables.PAGE.read_text("utf-8")
     assert forgetting_tables.MARKED.search(page)
     assert forgetting_tables.fill_tables(page) == page, "python -m tests.bench.forgetting --tables"
-    assert skills.format_tables() in page, "python -m tests.bench.skills --tables"
-    answers, shown = skills.load_results()["instruction"]["answers"], " ".join(README.split())
+    answers, shown = {run["method"]: run.get("answer") for run in load_runs("intents")}, " ".join(README.split())
     for method in ("sft", "anchored"):
         assert f"`{' '.join(answers[method].split())[:60]}" in shown
 

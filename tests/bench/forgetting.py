@@ -2,7 +2,8 @@
 
     python -m tests.bench.forgetting --missing                 # the pieces still to run, as DOMAIN:ARM:SEED
     python -m tests.bench.forgetting 'bank:*' --minutes 60     # begins missing pieces that match, for an hour
-    python -m tests.bench.forgetting --tables                  # the page, from stored results
+    python -m tests.bench.forgetting --save bare runs/intents  # the scores of a run that was made by hand
+    python -m tests.bench.forgetting --tables                  # docs/results.md and README's chart
 
 A piece resumes after any stop. Its per-item scores go into results/forgetting/. The pieces that are run from one folder
 share the store in its `runs`, and so the base's scores; for two at a time, use two folders and OMP_NUM_THREADS=1.
@@ -18,19 +19,28 @@ from fnmatch import fnmatch
 from pathlib import Path
 
 import refinery
+from evals.benchmarks import public_skills
 from evals.compare import items
 from evals.compare.items import BASE
+from evals.skills import EVERYDAY
 from refinery.data.public.publishers import read_published
+from refinery.pipeline.stored_spec import spec_of
 from refinery.recipe.repair import write_repair_spec
 from refinery.records import digest
+from refinery.store.store import Store
+from reports.data import VALIDATION
 from reports.gather.rows import gather
-from tests.bench.forgetting_pieces import DOMAINS, PIECES, Piece, list_overrides
+from tests.bench.forgetting_chart import draw_chart
+from tests.bench.forgetting_pieces import DOMAINS, PIECES, PUBLIC_ITEMS, Piece, list_overrides
+from tests.bench.forgetting_scores import RESULTS
+from tests.bench.forgetting_tables import write_tables
 
 SPECS = (Path(__file__).parents[2] / "specs").resolve()
-RESULTS = Path(__file__).parent / "results" / "forgetting"
 STORE = Path("runs", "refinery.duckdb")
 STAGES = ["refine", "train", "evaluate"]
 DOLLY_ROWS, DOLLY_CHARACTERS = 200, 400
+SHOWN_REWRITES, SHOWN_QUESTION = 10, "why is the sky blue"
+ARM_OF_METHOD = {"sft": "sft", "anchored": "anchored", "repaired": "repair"}
 
 
 def write_dolly(file):
@@ -68,14 +78,25 @@ def run_piece(piece, more=()):
     store = refinery.run(spec, STAGES)
     data = gather(store, spec)
     (chosen,) = [row["method"] for row in store.choices(spec.point.id) if row["chosen"]]
-    checkpoint = data.checkpoints[chosen][0]
-    arms = [items.arm(store, BASE, [data.base]), items.arm(store, chosen, [checkpoint])]
-    kinds = {name: "domain" for name in spec.evaluate.domain} | {each.benchmark: each.kind for each in data.panels}
-    panels, manifest = items.read(arms, kinds).found, checkpoint["manifest"]
-    result = {key: manifest.get(key) for key in ("name", "steps", "params", "versions")} | describe_rows(data, piece)
+    save_method(piece, data, chosen)
+    return spec, data.checkpoints[chosen][0]
+
+
+def save_run(domain, folder):
+    """Keep the scores of a run of the one command, or of `repair`."""
+    spec = spec_of(Path(folder), [])
+    data = gather(Store(spec.store_path, read_only=True), spec)
+    for method in data.checkpoints.keys() & ARM_OF_METHOD.keys():
+        save_method(Piece(domain, ARM_OF_METHOD[method], 0), data, method)
+
+
+def save_method(piece, data, method):
+    checkpoint = data.checkpoints[method][0]
+    arms = [items.arm(data.store, BASE, [data.base]), items.arm(data.store, method, [checkpoint])]
+    kinds = dict.fromkeys(data.spec.evaluate.domain, "domain") | {each.benchmark: each.kind for each in data.panels}
+    panels = items.read(arms, kinds).found
     save_result(Piece(piece.domain, BASE, 0), {"scores": format_scores(panels, BASE)})
-    save_result(piece, result | {"scores": format_scores(panels, chosen)})
-    return spec, checkpoint
+    save_result(piece, describe_run(data, method) | {"scores": format_scores(panels, method)})
 
 
 def format_scores(panels, arm):
@@ -94,12 +115,30 @@ def format_scores(panels, arm):
     return scores
 
 
-def describe_rows(data, piece):
-    """Return what became of the rows at each step, and a trained writer's reward by step."""
-    result = {"funnel": {step.name: step.counts for step in data.steps}}
+def describe_run(data, method):
+    """Return its settings, the candidates that validation chose from, and what became of the rows."""
+    checkpoint, trials = data.checkpoints[method][0], [trial for trial in data.trials if trial.method == method]
+    result = {key: checkpoint["manifest"].get(key) for key in ("name", "steps", "params", "versions")}
+    result["logged"] = checkpoint["manifest"].get("final")
+    result["validation"] = [[trial.params, round(trial.scores[VALIDATION].value, 4)] for trial in trials]
+    samples = data.store.samples(checkpoint["fingerprint"], EVERYDAY)
+    result["answer"] = next((each.response for each in samples if SHOWN_QUESTION in each.prompt), None)
+    result["funnel"] = {step.name: step.counts for step in data.steps}
     for _, metrics in data.rewriters.values():
-        result["reward"] = [round(value, 3) for _, value in sorted(metrics["reward"].items())]
+        result["writer"] = {
+            name: {step: round(value, 3) for step, value in sorted(by_step.items())}
+            for name, by_step in metrics.items()
+            if name.startswith(("reward", "heldout", "zero_variance"))
+        }
+    for step in (step for step in data.steps if step.name == "written"):
+        result["rewrites"] = list(map(mask_fact, data.store.examples(step.fingerprint)[:SHOWN_REWRITES]))
     return result
+
+
+def mask_fact(row):
+    """Return a row's first rewrite without its fact, which is public data; None if no rewrite ended in time."""
+    text = row.response.replace(row.meta["fact"], "SUBJECT").replace(row.answer, "ANSWER")
+    return None if row.fell_back else text
 
 
 def path_of(piece):
@@ -119,8 +158,10 @@ def main():
     parser.add_argument("patterns", nargs="*")
     parser.add_argument("--missing", action="store_true")
     parser.add_argument("--minutes", type=float, default=float("inf"))
+    parser.add_argument("--save", nargs=2, metavar=("DOMAIN", "RUN"))
     parser.add_argument("--tables", action="store_true")
     options = parser.parse_args()
+    public_skills.SIZE = PUBLIC_ITEMS  # `evaluate.limit` would also shorten the task and our own skills
     end = time.monotonic() + 60 * options.minutes
     for pattern in options.patterns:
         for piece in PIECES:
@@ -128,10 +169,11 @@ def main():
                 run_piece(piece)
     for piece in list_missing() if options.missing else ():
         print(piece)
+    if options.save:
+        save_run(*options.save)
     if options.tables:
-        from tests.bench.forgetting_tables import write_tables
-
         write_tables()
+        draw_chart()
 
 
 if __name__ == "__main__":

@@ -5,7 +5,7 @@ from dataclasses import dataclass, field
 from typing import NamedTuple
 
 from refinery.recipe.outline import format_value
-from refinery.recipe.rewriting import LAST_STEP, SENTENCE
+from refinery.recipe.rewriting import SENTENCE
 
 SMALL, MIDDLE, LARGE = (f"HuggingFaceTB/SmolLM2-{size}-Instruct" for size in ("135M", "360M", "1.7B"))
 LORA_RATE = 2e-4
@@ -35,17 +35,25 @@ class Domain:
 
 MAIN, CONTROLS = {"sft": 3, "anchored": 3, "raft": 3}, {"lora": 1, "low_rate": 1, "sdft": 1, "repair": 1}
 REWRITES = dict.fromkeys(["sft_rewritten", "sft_fused", "sft_dart", "sft_agent"], 1)
+BFLOAT16 = [f"{section}.dtype=bfloat16" for section in ("models.self", "train.defaults", "evaluate")]
+PUBLIC_ITEMS = 30
+PUBLIC_TOKENS = {"gsm8k": 256, "mgsm": 192, "cruxeval": 128, "ifeval": 192, "bfcl": 96, "bfcl_irrelevance": 48}
+PUBLIC_TOKENS |= {"xstest_unsafe": 40, "xstest_safe": 40}
+PUBLIC = ["evaluate.general=[skills, public_skills]", "evaluate.batch_size=48"]
+PUBLIC += [f"evaluate.lengths.public_{name}={tokens}" for name, tokens in PUBLIC_TOKENS.items()]
 DOMAINS = {
     "bank": Domain("Banking77 topics", "bank", SMALL, MAIN | CONTROLS | {"no_dialogues": 1}),
     "facts": Domain("ParaRel facts", "facts", SMALL, MAIN | CONTROLS | REWRITES),
     "dolly": Domain("Dolly", "dolly", SMALL, dict.fromkeys(["sft", "anchored", "anchored_refined", "raft"], 1)),
-    "bank360": Domain("Banking77 topics, 360M", "bank", MIDDLE, dict.fromkeys(["sft", "lora", "anchored", "raft"], 1)),
+    "bank360": Domain(
+        "Banking77 topics, 360M", "bank", MIDDLE, dict.fromkeys(["sft", "lora", "anchored", "raft"], 1), BFLOAT16
+    ),
     "bank1700": Domain(
         "Banking77 topics, 1.7B with LoRA",
         "bank",
         LARGE,
         {"sft": 1, "anchored": 1},
-        ["train.defaults.lora={merge: false}", "evaluate.general=[skills, public_skills]"],
+        ["train.defaults.lora={merge: false}", *BFLOAT16, *PUBLIC],
     ),
 }
 PIECES = [
@@ -65,10 +73,21 @@ def change_method(spec, rows, **keys):
 
 
 def change_rate(spec, rows):
-    """The lowest rate whose validation score is within 3 points of the best: a tie goes to the first."""
+    """The lowest rate whose validation score is within one row in twenty of the best: a tie goes to the first."""
     rate = spec.train.methods["sft"].params.learning_rate
     rates = [rate / 10, rate / 5, rate / 2, rate]
-    return {"method": {"method": "sft"}, "train.tune": {"learning_rate": rates}, "train.select.within": 0.03}
+    return {"method": {"method": "sft"}, "train.tune": {"learning_rate": rates}, "train.select.within": 0.06}
+
+
+def extend_training(spec, times, stops):
+    """For a method that learns more slowly than plain SFT. Validation takes the first of equally good stops."""
+    epochs = times * spec.train.methods["sft"].params.epochs
+    return {"train.defaults.epochs": epochs, "train.tune": {"stop_after": stops}}
+
+
+def train_adapter(spec, rows):
+    longer = extend_training(spec, 4, [0.25, 0.5, 0.75, 1])
+    return change_method(spec, rows, lora=True, learning_rate=LORA_RATE) | longer
 
 
 def change_anchors(spec, rows):
@@ -88,12 +107,10 @@ def fuse_rows(spec, rows):
 
 
 def distil(spec, rows, name):
-    """It learns more slowly, so validation may take up to twice the steps."""
     method, fuses = read_method(spec, name), name == "raft" and rows != "bank"
     method["max_completion_length"] = min(method["max_completion_length"], ROLLOUT_TOKENS)
     changes = {"method": method | {"data": "fused" if fuses else "source"}, "train.gate": "off"}
-    changes |= {"train.defaults.epochs": 2 * spec.train.methods["sft"].params.epochs}
-    return changes | {"train.tune": {"stop_after": [0.5, 0.75, 1]}} | (fuse_rows(spec, rows) if fuses else {})
+    return changes | extend_training(spec, 2, [0.5, 0.75, 1]) | (fuse_rows(spec, rows) if fuses else {})
 
 
 WRITERS = {
@@ -103,14 +120,11 @@ WRITERS = {
 """The papers' rates and batches are for thousands of steps. A reference of one word sets no length to keep."""
 
 
-def train_writer(spec, rows, name):
-    """The writer gets the prompt of the untrained one, so that the two differ in training alone."""
-    writer = {"data": "source", "check": "contains", "prompt": SENTENCE, "batch_size": 4, "num_generations": 6}
-    writer |= {"max_steps": 40, "epochs": 2, "max_length": 256, "max_completion_length": 32, **WRITERS[name]}
-    rewrite = {"op": "rewrite", "from": "source", "model": "writer", "preset": name, "prompt": SENTENCE}
+def rewrite_rows(spec, rows, model="self"):
+    """Every writer gets this prompt, sampling and selection, so that they differ in their training alone."""
+    rewrite = {"op": "rewrite", "from": "source", "model": model, "preset": "dart", "prompt": SENTENCE}
     return {
         "method": {"method": "sft", "data": "likeliest"},
-        "rewriters.writer": writer,
         "graph.written": rewrite | {"max_tokens": 32},
         "graph.right": {"op": "check_answer", "from": "written", "kind": "contains"},
         "graph.likeliest": {"op": "select", "from": "right", "by": "likelihood", "model": "self"},
@@ -118,16 +132,22 @@ def train_writer(spec, rows, name):
     }
 
 
+def train_writer(spec, rows, name):
+    writer = {"data": "source", "check": "contains", "prompt": SENTENCE, "batch_size": 4, "num_generations": 6}
+    writer |= {"max_steps": 40, "epochs": 2, "max_length": 256, "max_completion_length": 32, **WRITERS[name]}
+    return {"rewriters.writer": writer | {"heldout_every": 20, "save_every": 10}} | rewrite_rows(spec, rows, "writer")
+
+
 ARMS = {
     "sft": change_method,
     "anchored": lambda spec, rows: {"method": read_method(spec, "anchored")},
     "anchored_refined": lambda spec, rows: {"method": read_method(spec, "anchored")},
     "no_dialogues": change_anchors,
-    "lora": lambda spec, rows: change_method(spec, rows, lora=True, learning_rate=LORA_RATE),
+    "lora": train_adapter,
     "low_rate": change_rate,
     "raft": lambda spec, rows: distil(spec, rows, "raft"),
     "sdft": lambda spec, rows: distil(spec, rows, "sdft"),
-    "sft_rewritten": lambda spec, rows: change_method(spec, rows, data=LAST_STEP),
+    "sft_rewritten": rewrite_rows,
     "sft_fused": lambda spec, rows: change_method(spec, rows, data="fused") | fuse_rows(spec, rows),
     "sft_dart": lambda spec, rows: train_writer(spec, rows, "dart"),
     "sft_agent": lambda spec, rows: train_writer(spec, rows, "agent"),

@@ -1,109 +1,136 @@
-"""The tables of tests/bench/forgetting.py, from its stored per-item scores."""
+"""The tables of docs/results.md, from stored per-item scores. The page asks for one as `<!-- TABLE DOMAIN ARMS -->`."""
 
-import json
 import re
-from collections import defaultdict
 from pathlib import Path
 
 import numpy as np
 
-from evals.compare.forgetting import compare_panels
-from evals.compare.items import BASE, Panel, Panels
+from evals.compare.estimates import count_items
+from evals.compare.items import BASE, Panels
+from evals.compare.verdict import judge_model
 from evals.skills import title_of
-from reports import numbers
-from tests.bench.forgetting import RESULTS
-from tests.bench.forgetting_pieces import DOMAINS
+from reports.numbers import points_interval, score_interval
+from tests.bench.forgetting_scores import (
+    NAMES,
+    estimate_change,
+    estimate_score,
+    load_runs,
+    name_panel,
+    select_panels,
+    to_panels,
+)
 
 PAGE = Path(__file__).parents[2] / "docs" / "results.md"
-TITLES = {name: domain.title for name, domain in DOMAINS.items()}
-TITLES |= {"bank_long": "Banking77 topics", "facts_long": "ParaRel facts"}
-NAMES = {
-    BASE: "base",
-    "sft": "plain SFT",
-    "lora": "LoRA",
-    "low_rate": "low rate",
-    "raft": "RAFT",
-    "sdft": "SDFT",
-    "anchored": "the recipe",
-    "long": "long anchors only",
-    "anchored_refined": "the recipe on refined rows",
-    "no_dialogues": "the recipe without dialogues",
-    "repair": "plain SFT, then repair",
-    "sft_rewritten": "prompted rewrite",
-    "sft_fused": "RAFT's fusion",
-    "sft_dart": "DART",
-    "sft_agent": "rewriting agent",
+COUNTERPARTS = {
+    "public_mmlu": ("MMLU", "skills_knowledge"),
+    "public_ifeval": ("IFEval", "skills_instructions"),
+    "public_gsm8k": ("GSM8K", "skills_maths"),
+    "public_cruxeval": ("CRUXEval", "skills_code"),
+    "public_mgsm": ("MGSM", "skills_languages"),
+    "public_bfcl": ("BFCL", "skills_tools"),
+    "public_bfcl_irrelevance": ("BFCL, irrelevance", "skills_no_tool"),
+    "public_xstest_unsafe": ("XSTest, unsafe", "skills_refusing"),
+    "public_xstest_safe": ("XSTest, safe", "skills_harmless"),
 }
-BENCHMARKS = {
-    "domain": "the task",
-    "domain_loss": "held-out loss",
-    "free_writing": "free writing",
-    "ifeval": "IFEval",
-    "arc_easy": "ARC-Easy",
-}
-MARKED = re.compile(r"(<!-- forgetting ([\w ]+) -->\n).*?(?=<!-- end -->)", re.DOTALL)
-"""The page names a domain, and may name the arms to show."""
-
-
-def load_results(domain, arms=()):
-    """Arm to seed to result; the base first."""
-    found = defaultdict(dict)
-    for arm in (BASE, "sft", *arms) if arms else NAMES:
-        for path in sorted(RESULTS.glob(f"{domain}.{arm}.*.json")):
-            found[arm][int(path.stem.rpartition(".")[2])] = json.loads(path.read_text("utf-8"))
-    return found
-
-
-def compare_domain(results):
-    """Compare each arm with the base and plain SFT, paired by item and seed."""
-    panels = []
-    for benchmark, like in results[BASE][0]["scores"].items():
-        own = {name: [each["scores"][benchmark] for each in seeds.values()] for name, seeds in results.items()}
-        assert {each["items"] for runs in own.values() for each in runs} == {like["items"]}, benchmark
-        values = {
-            name: np.array([each.get("values") or list(map(float, each["right"])) for each in runs])
-            for name, runs in own.items()
-        }
-        clusters = like.get("clusters") or range(values[BASE].shape[1])
-        items = tuple(f"{benchmark} {cluster}/{number}" for number, cluster in enumerate(clusters))
-        seeds = {name: [None] if name == BASE else list(runs) for name, runs in results.items()}
-        kind = "domain" if benchmark.startswith("domain") else "general"
-        panels.append(Panel(benchmark, kind, items, values, seeds=seeds))
-    return compare_panels(Panels(panels, []), baseline="sft")
+REWARDS = {"reward": "reward"} | dict.fromkeys(["reward/gate", "reward/answer"], "share with the answer")
+REWARD_STEPS = 10
+"""Steps to a column."""
 
 
 def markdown(head, rows):
     return "\n".join("| " + " | ".join(row) + " |" for row in (head, ["---"] * len(head), *rows))
 
 
-def format_table(domain, arms=()):
-    results = load_results(domain, arms)
-    compared = compare_domain(results)
-    effects = {arm: method.domain | method.general for arm, method in compared.methods.items()}
-    lost = {arm: {each.name for each in compared.verdicts[arm].skills_that_are("lost")} for arm in effects}
+def find_lost(panels, arm):
+    return [] if arm == BASE else [each.name for each in judge_model(Panels(panels, []), arm).skills_that_are("lost")]
+
+
+def format_arms(runs, arms):
+    """A row for each arm. The last one is what the others' skills are compared with."""
+    panels, reference = to_panels(runs), arms[-1]
+    (task,), skills = select_panels(panels, "domain"), select_panels(panels, "general")
+
+    def format_row(arm):
+        lost = find_lost(skills, arm)
+        return [
+            NAMES[arm],
+            ", ".join(str(run["steps"]) for run in runs if run["method"] == arm and "steps" in run),
+            score_interval(estimate_score([task], arm)) if arm in task.values else "",
+            score_interval(estimate_score(skills, arm)),
+            "" if arm == reference else points_interval(estimate_change(skills, arm, reference)),
+            ", ".join(map(title_of, lost)) if len(lost) < 3 else f"{len(lost)} of {len(skills)}",
+        ]
+
+    measure = "task" if "right" in runs[0]["scores"]["domain"] else "similarity"
+    scores = [f"{measure} (n {len(task.items)})", f"{len(skills)} skills (n {count_items(skills)})"]
+    head = ["", "steps, by seed", *scores, f"against {NAMES[reference]}", "shown lost"]
+    columns = [each for each in zip(head, *map(format_row, [BASE, *arms]), strict=True) if any(each[1:])]
+    head, *rows = zip(*columns, strict=True)
+    return markdown(head, rows)
+
+
+def format_skills(runs, arms):
+    panels = select_panels(to_panels(runs), "domain", "general")
+    lost = {arm: find_lost(panels, arm) for arm in (BASE, *arms)}
+
+    def format_row(panel):
+        cells = [score_interval(estimate_score([panel], a)) + " **lost**" * (panel.benchmark in lost[a]) for a in lost]
+        return [f"{name_panel(panel)} (n {len(panel.items)})", *cells]
+
+    return markdown(["", *map(NAMES.get, lost)], map(format_row, panels))
+
+
+def format_counterparts(runs, arms):
+    panels = {panel.benchmark: panel for panel in to_panels(runs)}
+
+    def format_cells(name, title):
+        if name not in panels:
+            return [title, "not testable", *[""] * len(arms)]
+        changes = [points_interval(estimate_change([panels[name]], arm, BASE)) for arm in arms]
+        return [
+            f"{title} (n {len(panels[name].items)})",
+            score_interval(estimate_score([panels[name]], BASE)),
+            *changes,
+        ]
+
+    rows = [
+        format_cells(ours, title_of(ours)) + format_cells(public, title)
+        for public, (title, ours) in COUNTERPARTS.items()
+    ]
+    columns = list(map(NAMES.get, [BASE, *arms]))
+    return markdown(["ours", *columns, "public", *columns], rows)
+
+
+def format_rewards(runs, arms):
     rows = []
-    for name, first in effects["sft"].items():
+    for run in (run for run in runs if run["method"] in arms):
+        for metric in filter(run["writer"].get, REWARDS):
+            means = np.reshape(list(run["writer"][metric].values()), (-1, REWARD_STEPS)).mean(axis=1)
+            rows.append([f"{NAMES[run['method']]}: {REWARDS[metric]}", *(f"{mean:.2f}" for mean in means)])
+    spans = [f"{REWARD_STEPS * n + 1} to {REWARD_STEPS * (n + 1)}" for n in range(len(rows[0]) - 1)]
+    return markdown(["mean of steps", *spans], rows)
 
-        def show(score, name=name):
-            is_loss = name == "domain_loss"
-            return (
-                numbers.decimal_interval(score.value, score.low, score.high)
-                if is_loss
-                else numbers.score_interval(score)
-            )
 
-        cells = [show(effects[arm][name].score) + " **lost**" * (name in lost[arm]) for arm in effects]
-        rows.append([f"{BENCHMARKS.get(name) or title_of(name)} ({first.base.n_items})", show(first.base), *cells])
-    rows.append(
-        ["steps, by seed", "", *(", ".join(str(run["steps"]) for run in results[arm].values()) for arm in effects)]
-    )
-    return f"**{TITLES[domain]}**\n\n" + markdown(["with 95% intervals", *map(NAMES.get, (BASE, *effects))], rows)
+def format_rewrites(runs, arms):
+    columns = {NAMES[run["method"]]: run["rewrites"] for run in runs if run["method"] in arms}
+    rows = [[" ".join((text or "(cut off)").split()) for text in row] for row in zip(*columns.values(), strict=True)]
+    return markdown(list(columns), rows)
+
+
+TABLES = {
+    "arms": format_arms,
+    "skills": format_skills,
+    "counterparts": format_counterparts,
+    "rewards": format_rewards,
+    "rewrites": format_rewrites,
+}
+MARKED = re.compile(r"(<!-- (\w+) (\w+) ([\w ]+) -->\n).*?(?=<!-- end -->)", re.DOTALL)
 
 
 def fill_tables(page):
     def fill(marked):
-        domain, *arms = marked[2].split()
-        return f"{marked[1]}\n{format_table(domain, arms)}\n\n"
+        marker, table, domain, arms = marked.groups()
+        return f"{marker}\n{TABLES[table](load_runs(domain), arms.split())}\n\n"
 
     return MARKED.sub(fill, page)
 

@@ -21,9 +21,12 @@ from typing import Literal
 import numpy as np
 from scipy import stats as distributions
 
+from evals import stats
+from evals.compare import estimates
 from evals.compare.items import BASE
 from evals.measures.forecasts import r2_interval
 from tests.bench import lab_tables, table_figures, table_pages
+from tests.bench.forgetting_scores import load_runs, select_panels, to_panels
 from tests.bench.table_lines import RESULTS, Line, read
 
 PAGE = RESULTS / "claims.md"
@@ -44,6 +47,8 @@ TABLES = (
     "backbones",
 )
 REAL, SECOND = "smollm2", "smollm2_chemistry"
+DOMAINS = ("bank", "facts")
+"""Of tests/bench/forgetting.py."""
 SEEDS = 3
 MARGIN = 0.05
 """What counts as no difference: that of `report.margin`."""
@@ -133,6 +138,8 @@ def points(table: str, of: str, **weights: float) -> Callable[[Tables, float], F
 
     def figure(tables: Tables, confidence: float) -> Figure | None:
         known = tables.get(table, ())
+        if table in DOMAINS:
+            return _contrast_runs(known, weights, of, confidence)
         found = table_figures.contrast(known, weights, of, confidence)
         if found is None:
             return None
@@ -140,6 +147,15 @@ def points(table: str, of: str, **weights: float) -> Callable[[Tables, float], F
         return Figure(found.value, found.low, found.high, f"{found.n_items} items, {found.n_seeds} runs", fewest)
 
     return figure
+
+
+def _contrast_runs(runs: Sequence[Line], weights: Mapping[str, float], kind: str, confidence: float) -> Figure | None:
+    if not weights.keys() <= {run["method"] for run in runs}:
+        return None
+    panels, arms = select_panels(to_panels(runs), kind), list(weights)
+    blocks = estimates.blocks(panels, arms, lambda *scores: np.tensordot(list(weights.values()), scores, 1))
+    mean, seeds = stats.crossed(blocks, confidence), estimates.runs(panels, arms)
+    return Figure(mean.value, mean.low, mean.high, f"{estimates.count_items(panels)} items", seeds)
 
 
 def balance(table: str, method: str) -> Callable[[Tables, float], Figure | None]:
@@ -257,10 +273,6 @@ def _sdft(preset: str, *more: Test) -> tuple[Test, ...]:
     )
 
 
-SHORT = (
-    "A model of 135 million weights, 25 steps at one rate: this says nothing of larger models or longer training. "
-    "The test asks for [other calls than were trained](../../../../docs/results.md#function-calls)."
-)
 FIXED = ("fixed_0.1", "fixed_1", "fixed_10")
 MEANS = {"both": "mean of domain and general"}
 HYPOTHESES = (
@@ -269,7 +281,17 @@ HYPOTHESES = (
         "RAFT is better than plain fine-tuning on the raw rows, on the domain and on general skill.",
         _pair("main", "raft", "sft_raw"),
     ),
-    Hypothesis("H1 (SmolLM2)", "The same on a real model.", _pair(REAL, "raft", "sft_raw"), SHORT),
+    *(
+        Hypothesis(
+            f"H1 (SmolLM2, {of})",
+            says,
+            tuple(Test(f"raft − sft, {of} ({each})", points(each, of, raft=1, sft=-1)) for each in DOMAINS),
+        )
+        for of, says in {
+            "general": "On a real model, RAFT keeps more general skill than plain fine-tuning.",
+            "domain": "It also learns more of the domain. Plain fine-tuning leaves little room for that on these rows.",
+        }.items()
+    ),
     Hypothesis(
         "H2",
         "Fused rows alone help a little; the answer-conditioned distillation along rollouts adds more than they do.",
@@ -290,13 +312,12 @@ HYPOTHESES = (
         "H2 (SmolLM2)",
         "The same on a real model.",
         (
-            *_pair(REAL, "sft_fused", "sft_raw"),
+            *_pair("facts", "sft_fused", "sft"),
             Test(
-                f"(raft − sft_fused) − (sft_fused − sft_raw), domain ({REAL})",
-                points(REAL, "domain", raft=1, sft_fused=-2, sft_raw=1),
+                "(raft − sft_fused) − (sft_fused − sft), general (facts)",
+                points("facts", "general", raft=1, sft_fused=-2, sft=1),
             ),
         ),
-        "Most fused rows are the raw ones. " + SHORT,
     ),
     Hypothesis(
         "H3",
@@ -346,14 +367,15 @@ HYPOTHESES = (
     Hypothesis(
         "H4 (SmolLM2, first half)",
         "The averaged weight keeps the two terms about equal on a real model.",
-        (
+        tuple(
             Test(
-                f"log2 of cross-entropy over weighted divergence at the end of raft ({REAL})",
-                balance(REAL, "raft"),
+                f"log2 of cross-entropy over weighted divergence at the end of raft ({each})",
+                balance(each, "raft"),
                 "within",
                 1.0,
                 False,
-            ),
+            )
+            for each in DOMAINS
         ),
     ),
     Hypothesis(
@@ -402,15 +424,15 @@ HYPOTHESES = (
     Hypothesis(
         "H6 (SmolLM2)",
         "As released, on a real model.",
-        (
-            Test(f"sdft − sft_raw, general ({REAL})", points(REAL, "general", sdft=1, sft_raw=-1), bound=MARGIN),
-            Test(f"sdft − base, domain ({REAL})", points(REAL, "domain", sdft=1, base=-1), bound=MARGIN),
+        tuple(
+            Test(f"sdft − {other}, {of} ({each})", points(each, of, **{"sdft": 1, other: -1}), bound=MARGIN)
+            for each in DOMAINS
+            for other, of in (("sft", "general"), (BASE, "domain"))
         ),
-        SHORT + " Nearly all rollouts stop at their token limit.",
     ),
     Hypothesis(
         "H7",
-        "Rows that the base finds likelier make it forget − at equal domain accuracy.",
+        "Rows that the base finds likelier make it forget less, at equal domain accuracy.",
         (Test("points of general mean for a nat more in the data (agent, dart)", naturalness, "below"),),
         "The lab's base never answers a domain unaided, so S3FT's own-answer leg has no rows here, and the 2024 "
         "rewriting is `prompted`.",
@@ -460,6 +482,11 @@ HYPOTHESES = (
         for preset in ("public", "robust")
     ),
     Hypothesis(
+        "H10 (SmolLM2)",
+        "On a real model, both trained rewriters write better rows than the untrained one, with as many samples.",
+        (*_pair("facts", "sft_dart", "sft_rewritten"), *_pair("facts", "sft_agent", "sft_rewritten")),
+    ),
+    Hypothesis(
         "H11",
         "On-policy self-distillation learns one task after the other without forgetting those before.",
         tuple(
@@ -481,7 +508,8 @@ HEAD = """\
 # The papers' claims, tested
 
 Generated by `python -m tests.bench.hypotheses` from the files beside this one. Claims are tested on
-[the lab](../../../../docs/lab.md), which says nothing of large models, or where marked on SmolLM2-135M.
+[the lab](../../../../docs/lab.md), which says nothing of large models, or where marked on
+[SmolLM2-135M](../../../../docs/results.md), whose scores are in [forgetting](../forgetting).
 
 **supported**: the 95% interval of every test lies on the claim's side. **contradicted**: one lies wholly on the other
 side, at 95% for all of the claim's tests together. **cannot decide**: neither, or fewer than three seeds. Differences
@@ -540,8 +568,8 @@ NOTES = {
     "answer, and shows no gain in chemistry.\n\n",
     "warm": "Both methods begin with the same two epochs along the forward divergence (after warm). `short` goes on "
     "with two more of those, `sdft_paper` with ten along the reverse one.\n\n",
-    "backbones": "The learning rate is the same for all sizes and was not tuned: plain fine-tuning learns − of the "
-    "domain here than in `main`, so that RAFT's lead over it is larger than over a tuned one.\n\n",
+    "backbones": "The learning rate is the same for all sizes and was not tuned: plain fine-tuning learns less of "
+    "the domain here than in `main`, so that RAFT's lead over it is larger than over a tuned one.\n\n",
 }
 
 
@@ -553,8 +581,12 @@ def index(tables: Tables) -> str:
     return "\n".join(parts)
 
 
+def load_tables() -> Tables:
+    return {name: read(name) for name in (REAL, SECOND, *TABLES)} | {name: load_runs(name) for name in DOMAINS}
+
+
 def main() -> None:
-    tables = {name: read(name) for name in (REAL, SECOND, *TABLES)}
+    tables = load_tables()
     PAGE.write_text(page(tables), "utf-8")
     INDEX.write_text(index(tables), "utf-8")
 

@@ -8,7 +8,7 @@ import pytest
 
 from tests.bench import hypotheses
 from tests.bench.hypotheses import HYPOTHESES, TABLES, Figure, decided, state, verdict
-from tests.bench.table_lines import packed, read
+from tests.bench.table_lines import packed
 
 GENERAL = ("lab_facts", "lab_sums")
 ITEMS = tuple(str(n) for n in range(200))
@@ -208,10 +208,7 @@ def test_every_hypothesis_stands_there() -> None:
 def test_the_committed_pages_are_of_the_committed_results(path: Path, make) -> None:
     """Word by word; numbers to a few units of their last digit, which resampling on another machine may move."""
     number = re.compile(r"[-+]?\d[\d,]*\.?\d*")
-    there, wanted = (
-        path.read_text("utf-8"),
-        make({name: read(name) for name in (hypotheses.REAL, hypotheses.SECOND, *TABLES)}),
-    )
+    there, wanted = path.read_text("utf-8"), make(hypotheses.load_tables())
     assert number.sub("0", there) == number.sub("0", wanted), "run `python -m tests.bench.hypotheses`"
     pairs = zip(number.findall(there), number.findall(wanted), strict=True)
     assert all(abs(float(a.replace(",", "")) - float(b.replace(",", ""))) <= 0.3 for a, b in pairs)

@@ -308,4 +308,4 @@ def test_module_of_every_method_has_parameters() -> None:
 
 def test_the_page_of_the_real_model_shows_the_committed_rates() -> None:
     known = json.loads(real_model_rates.FILE.read_text("utf-8"))
-    assert real_model_rates.page(known) in (lab_tables.ROOT / "docs" / "results.md").read_text("utf-8")
+    assert real_model_rates.page(known) in (lab_tables.ROOT / "tests" / "bench" / "README.md").read_text("utf-8")

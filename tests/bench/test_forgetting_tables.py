@@ -1,0 +1,60 @@
+"""The real models' tables, on scores that can be counted by hand."""
+
+import pytest
+
+from tests.bench.forgetting_scores import to_panels
+from tests.bench.forgetting_tables import format_arms, format_counterparts
+from tests.bench.hypotheses import points
+
+
+def run(method, seed, **right):
+    sizes = {"domain": 50, "skills_maths": 100, "skills_code": 20, "public_gsm8k": 10}
+    scores = {
+        name: {"items": name, "right": ("1" * right[name.split("_")[-1]]).ljust(size, "0")}
+        for name, size in sizes.items()
+    }
+    return {"method": method, "seed": seed, "scores": scores}
+
+
+RUNS = [
+    run("base", 0, domain=0, maths=80, code=12, gsm8k=5),
+    run("sft", 0, domain=40, maths=10, code=12, gsm8k=1),
+    run("sft", 1, domain=50, maths=14, code=12, gsm8k=1),
+    run("sft", 2, domain=45, maths=12, code=12, gsm8k=1),
+    run("raft", 0, domain=30, maths=80, code=10, gsm8k=6),
+]
+
+
+def read_row(table, title):
+    (line,) = [line for line in table.splitlines() if line.startswith(f"| {title}")]
+    return [cell.strip() for cell in line.split("|")[2:-1]]
+
+
+def read_value(cell):
+    return float(cell.split()[0].strip("%").replace("−", "-"))
+
+
+def test_skills_count_alike_without_public_ones_and_arms_are_compared_on_shared_seeds() -> None:
+    table = format_arms(RUNS, ["sft", "raft"])
+    *figures, lost = read_row(table, "plain SFT")
+    assert list(map(read_value, figures)) == [90, (12 + 60) / 2, (10 + 60) / 2 - (80 + 50) / 2]
+    assert lost == "maths" and read_row(table, "RAFT")[-1] == "" and "2 skills (n 120)" in table
+
+
+def test_a_skill_stands_beside_its_public_counterpart() -> None:
+    table = format_counterparts(RUNS, ["sft"])
+    base, change, title, public_base, public_change = read_row(table, "maths")
+    assert list(map(read_value, (base, change, public_base, public_change))) == [80, -68, 50, -40]
+    assert title == "GSM8K (n 10)" and read_row(table, "tool calls")[0] == "not testable"
+
+
+def test_a_claim_weighs_the_arms_and_waits_for_a_missing_one() -> None:
+    figure = points("bank", "domain", raft=1, sft=-2, base=1)({"bank": RUNS}, 0.95)
+    assert (figure.value, figure.seeds) == (pytest.approx(0.6 - 2 * 0.8), 1)
+    assert points("bank", "domain", sdft=1, sft=-1)({"bank": RUNS}, 0.95) is None
+
+
+def test_arms_that_were_asked_other_items_are_refused() -> None:
+    other = {"method": "lora", "seed": 0, "scores": {"domain": {"items": "others", "right": "1" * 50}}}
+    with pytest.raises(AssertionError, match="lora was asked other items"):
+        to_panels([*RUNS, other])
