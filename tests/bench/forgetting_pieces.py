@@ -12,6 +12,8 @@ LORA_RATE = 2e-4
 """That of TRL's and unsloth's guides."""
 ROLLOUT_TOKENS = 64
 """At most: a CPU takes a pass of the model for each token of each step."""
+DOLLY_LIMIT = {"evaluate.max_tokens": 112}
+"""That of the other arms: a spec that rewrites would score longer answers."""
 
 
 class Piece(NamedTuple):
@@ -141,7 +143,7 @@ def train_writer(spec, rows, name):
 ARMS = {
     "sft": change_method,
     "anchored": lambda spec, rows: {"method": read_method(spec, "anchored")},
-    "anchored_refined": lambda spec, rows: {"method": read_method(spec, "anchored")},
+    "anchored_refined": lambda spec, rows: {"method": read_method(spec, "anchored"), **DOLLY_LIMIT},
     "no_dialogues": change_anchors,
     "lora": train_adapter,
     "low_rate": change_rate,
