@@ -11,9 +11,8 @@ from evals.compare.items import Panels
 from refinery.lab import DOMAINS, SKILLS, items
 from refinery.lab.domains import answer_words
 from refinery.spec.catalog import METHODS, module, names
-from tests.bench import lab_data, lab_tables, real_model_rates, table_pages
+from tests.bench import forgetting_pieces, lab_data, lab_tables, real_model_rates, table_pages
 from tests.bench import table_figures as tf
-from tests.bench.forgetting_pieces import DOMAINS
 from tests.bench.hypotheses import HYPOTHESES, TABLES
 from tests.bench.table_lines import packed, read
 
@@ -163,7 +162,7 @@ def test_data_files_teach_nothing_of_the_test() -> None:
 def test_hypotheses_name_what_the_tables_have() -> None:
     """A test that no run could ever decide would read "not run" for good."""
     known = {name: {"base", *methods(name)} for name in ("smollm2", *TABLES)}
-    known |= {name: {"base", *domain.seeds} for name, domain in DOMAINS.items()}
+    known |= {name: {"base", *domain.seeds} for name, domain in forgetting_pieces.DOMAINS.items()}
     for hypothesis in HYPOTHESES:
         for test in hypothesis.tests:
             closure = dict(zip(test.figure.__code__.co_freevars, test.figure.__closure__ or (), strict=True))
