@@ -68,8 +68,7 @@ class InProcess(HFLM):
         """The padded tokens that a batch may have, by kind of request."""
         budgets = BATCH_TOKENS
         if self.device.type == "cpu":
-            sizes = Dimensions.of(self.model)
-            token_bytes = 2 * sizes.layers * sizes.key_value * self.model.dtype.itemsize
+            token_bytes = Dimensions.of(self.model).count_cache_bytes(self.model.dtype.itemsize)
             budgets = dict.fromkeys(budgets, int(CACHE_SHARE * find_host_memory() / token_bytes))
         by_logits = BATCH_LOGITS // self.model.config.get_text_config().vocab_size
         return budgets | {"loglikelihood": min(budgets["loglikelihood"], by_logits)}

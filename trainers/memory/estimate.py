@@ -206,7 +206,7 @@ def _generation(use: MemoryUse, course: Course, sizes: Dimensions, *, narrow: bo
     prompts, and sampling."""
     prompt = max(len(row.prompt) for row in course.prepared.rows)
     tokens = min(prompt + use.rollout_tokens, sizes.context or 1 << 30)
-    cache = 2 * sizes.layers * sizes.key_value * (2 if narrow else 4)
+    cache = sizes.count_cache_bytes(2 if narrow else 4)
     each = 2 * tokens * cache + prompt * _layer_bytes(sizes, narrow=narrow) + 2 * LOGIT * sizes.vocabulary
     return use.rollouts * each
 

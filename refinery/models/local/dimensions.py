@@ -34,3 +34,7 @@ class Dimensions:
             inner = active * ((largest("moe_intermediate_size") or inner) + hidden)
         key_value = (largest("head_dim") or hidden // heads) * (largest("num_key_value_heads") or heads)
         return cls(largest("num_hidden_layers") or 1, hidden, inner, key_value, vocabulary, context_of(model.config))
+
+    def count_cache_bytes(self, itemsize: int) -> int:
+        """Return the size of one token's keys and values in all layers."""
+        return 2 * self.layers * self.key_value * itemsize
