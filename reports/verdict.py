@@ -1,7 +1,7 @@
 """Present the verdict on one method: three answers before and after, a table of skills, two sentences, and what to try
 next. evals/compare/verdict.py decides it, and reports/sentences.py words it."""
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from itertools import islice
 from pathlib import Path
@@ -14,7 +14,7 @@ from evals.skills import EVERYDAY
 from refinery.spec.sections import TrainSpec
 from reports import numbers, sentences
 from reports.blocks import Block, Paragraph, clean, shorten
-from reports.data import VALIDATION, ReportData, is_primary
+from reports.data import VALIDATION, ReportData, Trial, is_primary
 from reports.formats import terminal
 from reports.gather.items import Example, pick_before_and_after
 from reports.gather.models import read_choice
@@ -156,12 +156,20 @@ def _advise(data: ReportData, chosen: ModelVerdict, verdicts: dict[str, ModelVer
         else:
             cure = "raise max_steps and the number of general prompts" if chosen.tuned else "halve learning_rate"
             yield f"To keep more, in {file}: {cure}{''.join(islice(_stronger_anchors(data.spec.train), 1))}."
-    if chosen.task is None and chosen.tuned:
-        yield "Try it on your task before you use it, or repair again with --rows."
-    elif chosen.task and chosen.task.outcome in TASK_ADVICE:
-        yield TASK_ADVICE[chosen.task.outcome].format(file=file, tuned=chosen.tuned)
-    elif _was_still_learning(data, chosen.model):
-        yield f"Its validation score was still rising: more epochs in {file} may teach it more."
+    if advice := advise_on_task(chosen, data.trials):
+        yield advice.format(file=file, tuned=chosen.tuned)
+
+
+def advise_on_task(verdict: ModelVerdict, trials: Sequence[Trial]) -> str:
+    """Return a template with `file` and `tuned`, or "" if there is nothing to advise."""
+    own = [trial for trial in trials if trial.method == verdict.model]
+    outcome = verdict.task.outcome if verdict.task else ""
+    if not outcome and verdict.tuned:
+        return "Try it on your task before you use it, or repair again with --rows."
+    if outcome == "no gain shown" and any(trial.chosen and trial.params.get("stop_after", 1) < 1 for trial in own):
+        return "To see a gain, bring more rows: validation chose an early stop. `refinery view` shows its answers."
+    rising = "Its validation score was still rising: more epochs in {file} may teach it more."
+    return TASK_ADVICE.get(outcome, rising if _was_still_learning(own) else "")
 
 
 def _stronger_anchors(train: TrainSpec) -> Iterator[str]:
@@ -172,11 +180,9 @@ def _stronger_anchors(train: TrainSpec) -> Iterator[str]:
             yield f", or give the method {name} `kl_rows: {kl_rows}, mu: {2 * params.mu:g}`"
 
 
-def _was_still_learning(data: ReportData, method: str) -> bool:
+def _was_still_learning(trials: Sequence[Trial]) -> bool:
     """Whether the whole training is clearly better than its earlier stops, and has room to improve."""
-    stops = {
-        trial.params.get("stop_after"): trial.scores[VALIDATION] for trial in data.trials if trial.method == method
-    }
+    stops = {trial.params.get("stop_after"): trial.scores[VALIDATION] for trial in trials}
     last = stops.pop(1, None)
     if last is None or not stops or not last.higher_is_better:
         return False
