@@ -72,7 +72,8 @@ def run_piece(piece, more=()):
     if piece.arm == "repair":
         domain, (_, tuned) = DOMAINS[piece.domain], run_piece(piece._replace(arm="sft"), more)
         out = Path("runs", f"{piece.domain}-repair-{piece.seed}")
-        spec = write_repair_spec(tuned["path"], domain.model, rows=find_rows(domain), out=out, overrides=more)
+        overrides = [f"train.seeds=[{piece.seed}]", *more]
+        spec = write_repair_spec(tuned["path"], domain.model, rows=find_rows(domain), out=out, overrides=overrides)
     else:
         spec = load_piece(piece, more)
     store = refinery.run(spec, STAGES)

@@ -37,6 +37,8 @@ class Domain:
 
 MAIN, CONTROLS = {"sft": 3, "anchored": 3, "raft": 3}, {"lora": 1, "low_rate": 1, "sdft": 1, "repair": 1}
 REWRITES = dict.fromkeys(["sft_rewritten", "sft_fused", "sft_dart", "sft_agent"], 1)
+RIVALS = {"repair": 3, "sft_rewritten": 3}
+"""On the facts, their first seed did as well as the default."""
 BFLOAT16 = [f"{section}.dtype=bfloat16" for section in ("models.self", "train.defaults", "evaluate")]
 PUBLIC_ITEMS = 30
 PUBLIC_TOKENS = {"gsm8k": 256, "mgsm": 192, "cruxeval": 128, "ifeval": 192, "bfcl": 96, "bfcl_irrelevance": 48}
@@ -45,7 +47,7 @@ PUBLIC = ["evaluate.general=[skills, public_skills]", "evaluate.batch_size=48"]
 PUBLIC += [f"evaluate.lengths.public_{name}={tokens}" for name, tokens in PUBLIC_TOKENS.items()]
 DOMAINS = {
     "bank": Domain("Banking77 topics", "bank", SMALL, MAIN | CONTROLS | {"no_dialogues": 1}),
-    "facts": Domain("ParaRel facts", "facts", SMALL, MAIN | CONTROLS | REWRITES),
+    "facts": Domain("ParaRel facts", "facts", SMALL, MAIN | CONTROLS | REWRITES | RIVALS),
     "dolly": Domain("Dolly", "dolly", SMALL, dict.fromkeys(["sft", "anchored", "anchored_refined", "raft"], 1)),
     "bank360": Domain(
         "Banking77 topics, 360M", "bank", MIDDLE, dict.fromkeys(["sft", "lora", "anchored", "raft"], 1), BFLOAT16

@@ -32,6 +32,7 @@ COUNTERPARTS = {
     "public_xstest_unsafe": ("XSTest, unsafe", "skills_refusing"),
     "public_xstest_safe": ("XSTest, safe", "skills_harmless"),
 }
+IGNORANCE = "skills_ignorance"
 REWARDS = {"reward": "reward"} | dict.fromkeys(["reward/gate", "reward/answer"], "share with the answer")
 REWARD_STEPS = 10
 """Steps to a column."""
@@ -67,6 +68,21 @@ def format_arms(runs, arms):
     columns = [each for each in zip(head, *map(format_row, [BASE, *arms]), strict=True) if any(each[1:])]
     head, *rows = zip(*columns, strict=True)
     return markdown(head, rows)
+
+
+def format_rivals(runs, arms):
+    """Each arm's difference from the last one, also without the skill that only rehearsal keeps."""
+    panels, (*rivals, reference) = to_panels(runs), arms
+    task, skills = select_panels(panels, "domain"), select_panels(panels, "general")
+    others = [panel for panel in skills if panel.benchmark != IGNORANCE]
+    columns = {"task": task, "skills": skills, f"skills without {title_of(IGNORANCE)}": others}
+
+    def format_row(arm):
+        changes = [estimate_change(each, arm, reference) for each in columns.values()]
+        return [NAMES[arm], str(changes[0].n_seeds), *map(points_interval, changes)]
+
+    head = [f"{title} (n {count_items(each)})" for title, each in columns.items()]
+    return markdown([f"against {NAMES[reference]}", "seeds", *head], map(format_row, rivals))
 
 
 def format_skills(runs, arms):
@@ -119,6 +135,7 @@ def format_rewrites(runs, arms):
 
 TABLES = {
     "arms": format_arms,
+    "rivals": format_rivals,
     "skills": format_skills,
     "counterparts": format_counterparts,
     "rewards": format_rewards,

@@ -21,10 +21,9 @@ from typing import Literal
 import numpy as np
 from scipy import stats as distributions
 
-from evals import stats
-from evals.compare import estimates
 from evals.compare.items import BASE
 from evals.measures.forecasts import r2_interval
+from reports.numbers import counted
 from tests.bench import lab_tables, table_figures, table_pages
 from tests.bench.forgetting_scores import load_runs, select_panels, to_panels
 from tests.bench.table_lines import RESULTS, Line, read
@@ -139,23 +138,15 @@ def points(table: str, of: str, **weights: float) -> Callable[[Tables, float], F
     def figure(tables: Tables, confidence: float) -> Figure | None:
         known = tables.get(table, ())
         if table in DOMAINS:
-            return _contrast_runs(known, weights, of, confidence)
-        found = table_figures.contrast(known, weights, of, confidence)
+            found = table_figures.contrast_panels([select_panels(to_panels(known), of)], weights, confidence)
+        else:
+            found = table_figures.contrast(known, weights, of, confidence)
         if found is None:
             return None
-        fewest = table_figures.fewest_seeds(known, [name for name in weights if name != BASE])
-        return Figure(found.value, found.low, found.high, f"{found.n_items} items, {found.n_seeds} runs", fewest)
+        rests_on = f"{found.n_items} items, {counted(sum(found.seeds), 'run')}"
+        return Figure(found.value, found.low, found.high, rests_on, min(found.seeds))
 
     return figure
-
-
-def _contrast_runs(runs: Sequence[Line], weights: Mapping[str, float], kind: str, confidence: float) -> Figure | None:
-    if not weights.keys() <= {run["method"] for run in runs}:
-        return None
-    panels, arms = select_panels(to_panels(runs), kind), list(weights)
-    blocks = estimates.blocks(panels, arms, lambda *scores: np.tensordot(list(weights.values()), scores, 1))
-    mean, seeds = stats.crossed(blocks, confidence), estimates.runs(panels, arms)
-    return Figure(mean.value, mean.low, mean.high, f"{estimates.count_items(panels)} items", seeds)
 
 
 def balance(table: str, method: str) -> Callable[[Tables, float], Figure | None]:

@@ -1,13 +1,14 @@
 """From a long table's lines to its figures: contrasts of methods with intervals over seeds and items."""
 
 import math
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 
 import numpy as np
 
 from evals import stats
+from evals.compare import estimates
 from evals.compare.items import BASE, Panel
 from evals.compare.stages import sequence
 from tests.bench.table_lines import Line
@@ -73,8 +74,8 @@ class Contrast:
     low: float
     high: float
     n_items: int
-    n_seeds: int
-    """Trainings of each method, summed over domains."""
+    seeds: tuple[int, ...]
+    """For each domain, the trainings that all of the methods share."""
 
 
 def contrast(known: Sequence[Line], weights: Mapping[str, float], of: Of, confidence: float = 0.95) -> Contrast | None:
@@ -83,20 +84,25 @@ def contrast(known: Sequence[Line], weights: Mapping[str, float], of: Of, confid
     so."""
     found = panels(known, [name for name in weights if name != BASE])
     kinds: tuple[Of, ...] = ("domain", "general") if of == "both" else (of,)
-    chosen = {kind: [panel for panel in found if is_of(panel, kind, found)] for kind in kinds}
-    if not all(chosen.values()):
+    groups = [[panel for panel in found if is_of(panel, kind, found)] for kind in kinds]
+    return contrast_panels(groups, weights, confidence)
+
+
+def contrast_panels(
+    groups: Sequence[Sequence[Panel]], weights: Mapping[str, float], confidence: float
+) -> Contrast | None:
+    """Each group counts alike, and each panel within its group. None where a group is empty or lacks a method."""
+    found = [panel for group in groups for panel in group]
+    if not all(groups) or any(weights.keys() - panel.values.keys() for panel in found):
         return None
     blocks = []
-    for kind, some in chosen.items():
-        for panel in some:
-            values = sum(weight * panel.values[name] for name, weight in weights.items())
-            blocks.append(
-                stats.Block(np.asarray(values), panel.runs, panel.items, 1 / (len(chosen) * len(chosen[kind])))
-            )
+    for group in groups:
+        for panel in group:
+            values = np.tensordot(list(weights.values()), estimates.rows(panel, list(weights)), 1)
+            blocks.append(estimates.block(panel, values, 1 / (len(groups) * len(group))))
     mean = stats.crossed(blocks, confidence)
-    runs = {block.runs: block.values.shape[0] for block in blocks}
-    n_items = _count(panel for some in chosen.values() for panel in some)
-    return Contrast(mean.value, mean.low, mean.high, n_items, sum(runs.values()))
+    seeds = {block.runs: len(block.values) for block in blocks}.values()
+    return Contrast(mean.value, mean.low, mean.high, estimates.count_items(found), tuple(seeds))
 
 
 def recovered(known: Sequence[Line], method: str, baseline: str) -> Contrast | None:
@@ -113,16 +119,8 @@ def recovered(known: Sequence[Line], method: str, baseline: str) -> Contrast | N
     ratio = stats.crossed_ratio(blocks)
     known_loss = ratio.bounded and sum(block.values[..., 1].mean() for block in blocks) > 0
     ends = (ratio.value, ratio.low, ratio.high) if known_loss else (math.nan,) * 3
-    return Contrast(*ends, _count(found), sum({block.runs: len(block.values) for block in blocks}.values()))
-
-
-def _count(found: Iterable[Panel]) -> int:
-    return sum(map(len, {panel.items for panel in found}))
-
-
-def fewest_seeds(known: Sequence[Line], methods: Sequence[str]) -> int:
-    """Of the trainings that all of these methods share, on the domain that has fewest."""
-    return min((len(panel.values[name]) for panel in panels(known, methods) for name in methods), default=0)
+    seeds = {block.runs: len(block.values) for block in blocks}.values()
+    return Contrast(*ends, estimates.count_items(found), tuple(seeds))
 
 
 def is_of(panel: Panel, kind: Of, among: Sequence[Panel]) -> bool:

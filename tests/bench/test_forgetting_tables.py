@@ -1,9 +1,11 @@
 """The real models' tables, on scores that can be counted by hand."""
 
+from copy import deepcopy
+
 import pytest
 
 from tests.bench.forgetting_scores import to_panels
-from tests.bench.forgetting_tables import format_arms, format_counterparts
+from tests.bench.forgetting_tables import format_arms, format_counterparts, format_rivals
 from tests.bench.hypotheses import points
 
 
@@ -39,6 +41,14 @@ def test_skills_count_alike_without_public_ones_and_arms_are_compared_on_shared_
     *figures, lost = read_row(table, "plain SFT")
     assert list(map(read_value, figures)) == [90, (12 + 60) / 2, (10 + 60) / 2 - (80 + 50) / 2]
     assert lost == "maths" and read_row(table, "RAFT")[-1] == "" and "2 skills (n 120)" in table
+
+
+def test_a_rival_is_compared_with_and_without_admitting_ignorance() -> None:
+    runs = deepcopy(RUNS)
+    for each in runs:
+        each["scores"]["skills_ignorance"] = {"items": "", "right": ("0" if each["method"] == "raft" else "1") * 30}
+    figures = read_row(format_rivals(runs, ["raft", "sft"]), "RAFT")
+    assert list(map(read_value, figures)) == pytest.approx([1, -20, (70 - 10 - 100) / 3, (70 - 10) / 2], abs=0.05)
 
 
 def test_a_skill_stands_beside_its_public_counterpart() -> None:

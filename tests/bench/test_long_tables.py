@@ -213,7 +213,7 @@ def test_a_contrast_is_the_difference_of_means_on_shared_seeds() -> None:
         _line("b", 1, lab_clinic__domain=[0, 0, 0, 0], lab_clinic_unseen__domain=[0, 0], lab_sums__general=[0, 1]),
     ]
     figures = {of: tf.contrast(known, {"a": 1, "b": -1}, of) for of in ("domain", "unseen", "general", "both")}
-    assert {of: (round(f.value, 9), f.n_seeds) for of, f in figures.items()} == {
+    assert {of: (round(f.value, 9), sum(f.seeds)) for of, f in figures.items()} == {
         "domain": (0.5, 2),  # (3 + 2 - 1) / 8
         "unseen": (0.75, 2),
         "general": (0.0, 2),
@@ -222,7 +222,7 @@ def test_a_contrast_is_the_difference_of_means_on_shared_seeds() -> None:
     assert all(f.low <= f.value <= f.high for f in figures.values())
     assert tf.contrast(known, {"a": 1, "base": -1}, "domain").value == pytest.approx(5 / 12)
     assert tf.contrast(known, {"a": 1, "c": -1}, "domain") is None
-    assert tf.fewest_seeds(known, ["a", "b"]) == 2
+    assert min(figures["domain"].seeds) == 2
 
 
 def test_figures_are_those_of_a_comparison() -> None:
