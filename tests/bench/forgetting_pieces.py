@@ -37,8 +37,8 @@ class Domain:
 
 MAIN, CONTROLS = {"sft": 3, "anchored": 3, "raft": 3}, {"lora": 1, "low_rate": 1, "sdft": 1, "repair": 1}
 REWRITES = dict.fromkeys(["sft_rewritten", "sft_fused", "sft_dart", "sft_agent"], 1)
-RIVALS = {"repair": 3, "sft_rewritten": 3}
-"""On the facts, their first seed did as well as the default."""
+RIVALS = {"repair": 3, "sft_rewritten": 3, "anchored_raw": 3}
+"""On the facts, where the default learns less than plain SFT."""
 BFLOAT16 = [f"{section}.dtype=bfloat16" for section in ("models.self", "train.defaults", "evaluate")]
 PUBLIC_ITEMS = 30
 PUBLIC_TOKENS = {"gsm8k": 256, "mgsm": 192, "cruxeval": 128, "ifeval": 192, "bfcl": 96, "bfcl_irrelevance": 48}
@@ -146,6 +146,7 @@ ARMS = {
     "sft": change_method,
     "anchored": lambda spec, rows: {"method": read_method(spec, "anchored")},
     "anchored_refined": lambda spec, rows: {"method": read_method(spec, "anchored"), **DOLLY_LIMIT},
+    "anchored_raw": lambda spec, rows: {"method": read_method(spec, "anchored") | {"data": "source"}},
     "no_dialogues": change_anchors,
     "lora": train_adapter,
     "low_rate": change_rate,

@@ -20,6 +20,7 @@ NAMES = {
     "long": "long anchors only",
     "anchored": "the recipe",
     "anchored_refined": "the recipe on refined rows",
+    "anchored_raw": "the recipe without rewrites",
     "no_dialogues": "the recipe without dialogues",
     "repair": "plain SFT, then repair",
     "sft_rewritten": "prompted rewrite",
