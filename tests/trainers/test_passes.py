@@ -8,7 +8,7 @@ import pytest
 import torch
 from transformers import AutoModelForCausalLM
 
-from refinery.models.local import attention, decoding, linears, packing, passes
+from refinery.models.local import attention, decoding, kv_cache, linears, packing, passes
 from tests.tiny import tiny_model
 from tests.trainers.conftest import JobMaker
 from tests.trainers.test_distill import build
@@ -195,3 +195,14 @@ def test_packed_weights_keep_to_their_memory_and_end_with_their_batch(monkeypatc
         for logits, prompt in zip(batch.logits, PROMPTS, strict=True):
             expected = model(torch.tensor([[*prompt, *range(20, 26)]])).logits[0, -1]
             torch.testing.assert_close(logits, expected, atol=1e-4, rtol=0)
+
+
+@pytest.mark.parametrize("turn", [True, False])
+@torch.inference_mode()
+def test_the_released_one_token_gives_the_models_own_logits(turn: bool) -> None:
+    model, ids = AutoModelForCausalLM.from_pretrained(tiny_model(), dtype=torch.float32), torch.tensor([[5], [9]])
+    mask = torch.ones(2, 1, 1, 1, dtype=torch.bool)
+    with kv_cache.one_token(model, turn=turn):
+        assert ("forward" in vars(model.lm_head)) == turn
+        logits = model(ids, attention_mask=mask).logits
+    torch.testing.assert_close(logits, model(ids).logits)

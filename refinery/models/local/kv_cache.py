@@ -1,7 +1,8 @@
 """The KV cache: preallocated space for new tokens, rows that join and leave, and shared prefixes computed once."""
 
 import math
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
 from itertools import takewhile
 from typing import Any
 
@@ -9,7 +10,8 @@ import torch
 from transformers import DynamicCache
 from transformers.cache_utils import DynamicLayer, LinearAttentionCacheLayerMixin
 
-from refinery.models.local.attention import FOLDED
+from refinery.models.local.attention import FOLDED, with_own_attention
+from refinery.models.local.linears import TURNED, with_turned_products
 
 ROOM = 64
 """Spare columns in the buffer: this many tokens fit before the cache is copied to a larger tensor."""
@@ -143,3 +145,10 @@ def for_each(cache: Any, rows: int) -> DynamicCache:
     """Expand the KV cache to `rows` rows, without a copy."""
     layers = [(layer.keys, layer.values) for layer in cache.layers]
     return DynamicCache([tuple(part.expand(rows, -1, -1, -1) for part in layer) for layer in layers])
+
+
+@contextmanager
+def one_token(model: Any, turn: bool = True) -> Iterator[None]:
+    """Speed up single-token passes of a model with "sdpa" attention. A released name, kept for its callers."""
+    with with_turned_products(model, rows=TURNED.start if turn else 1), with_own_attention(model):
+        yield
