@@ -16,6 +16,7 @@ from transformers import AutoModelForCausalLM, AutoTokenizer
 import refinery
 from refinery.lab import BASE, items, score
 from refinery.models.encoder import Encoder
+from tests.bench import forgetting
 from tests.cli_tools import call, working_in
 
 pytestmark = pytest.mark.slow
@@ -89,6 +90,18 @@ def test_the_verdict_ends_the_run_and_opens_the_report(trained):
     (stored,) = [each for each in store.scores(chosen) if each.benchmark == "heldout"]
     assert f"on {stored.n} test rows it scores {stored.value:.0%}" in domain
     assert Path("runs/lab_clinic/report.md").read_text().split("## ")[1].startswith("Verdict")
+
+
+def test_the_bench_saves_the_items_behind_the_stored_scores(trained, tmp_path, monkeypatch):
+    monkeypatch.setattr(forgetting, "RESULTS", tmp_path)
+    forgetting.save_run("lab", "runs/lab_clinic")
+    assert {path.name for path in tmp_path.iterdir()} == {f"lab.{arm}.0.json" for arm in ("base", "sft", "anchored")}
+    saved = json.loads((tmp_path / "lab.sft.0.json").read_text())["scores"]
+    tuned = json.loads(Path(TUNED, "manifest.json").read_text())["fingerprint"]
+    stored = {each.benchmark: each for each in refinery.open_store("lab_clinic").scores(tuned)}
+    for name, each in {"domain": stored["heldout"], "lab_sums": stored["lab_sums"]}.items():
+        right = saved[name]["right"]
+        assert (len(right), right.count("1")) == (each.n, round(each.value * each.n))
 
 
 def test_the_tutorials_other_steps(trained, capsys):
