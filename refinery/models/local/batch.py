@@ -11,9 +11,9 @@ from typing import Any
 import torch
 from transformers import DynamicCache
 
-from refinery.models.local.attention import mask_one_token, with_own_attention
-from refinery.models.local.kv_cache import can_join, roomy, takes_masks
-from refinery.models.local.linears import pack_weights, with_onednn, with_turned_products
+from refinery.models.local.attention import mask_one_token
+from refinery.models.local.kv_cache import can_join, one_token, roomy, takes_masks
+from refinery.models.local.linears import TURNED, pack_weights, with_onednn
 from refinery.models.local.passes import prefill
 
 PACK_AT = 4
@@ -83,8 +83,7 @@ class Batch:
         alone = self._sdpa and ids.shape[1] == 1
         with (
             with_onednn(self.model, self._packed) if self._plain else nullcontext(),
-            with_turned_products(self.model, len(ids)) if alone else nullcontext(),
-            with_own_attention(self.model) if alone else nullcontext(),
+            one_token(self.model, turn=len(ids) in TURNED) if alone else nullcontext(),
         ):
             out = self.model(
                 input_ids=ids,

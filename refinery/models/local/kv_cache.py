@@ -2,7 +2,7 @@
 
 import math
 from collections.abc import Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import contextmanager, nullcontext
 from itertools import takewhile
 from typing import Any
 
@@ -11,7 +11,7 @@ from transformers import DynamicCache
 from transformers.cache_utils import DynamicLayer, LinearAttentionCacheLayerMixin
 
 from refinery.models.local.attention import FOLDED, with_own_attention
-from refinery.models.local.linears import TURNED, with_turned_products
+from refinery.models.local.linears import with_turned_products
 
 ROOM = 64
 """Spare columns in the buffer: this many tokens fit before the cache is copied to a larger tensor."""
@@ -149,6 +149,6 @@ def for_each(cache: Any, rows: int) -> DynamicCache:
 
 @contextmanager
 def one_token(model: Any, turn: bool = True) -> Iterator[None]:
-    """Speed up single-token passes of a model with "sdpa" attention. A released name, kept for its callers."""
-    with with_turned_products(model, rows=TURNED.start if turn else 1), with_own_attention(model):
+    """Speed up single-token passes of a model with "sdpa" attention. `turn`: for a row count in `linears.TURNED`."""
+    with with_turned_products(model) if turn else nullcontext(), with_own_attention(model):
         yield

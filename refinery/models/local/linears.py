@@ -29,9 +29,9 @@ def with_onednn(model: Any, packed: Mapping[Linear, Tensor] | None = None) -> Ab
     return _with_forwards({each: partial(_forward, each, (packed or {}).get(each)) for each in _find_linears(model)})
 
 
-def with_turned_products(model: Any, rows: int) -> AbstractContextManager[None]:
+def with_turned_products(model: Any) -> AbstractContextManager[None]:
     """For a pass of one token a row, in the layers that `with_onednn` has not taken."""
-    applies = rows in TURNED and model.device.type == "cpu" and model.dtype == torch.float32
+    applies = model.device.type == "cpu" and model.dtype == torch.float32
     linears = filter(_is_plain, model.modules()) if applies else ()
     return _with_forwards({each: partial(_turned, each) for each in linears})
 
