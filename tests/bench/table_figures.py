@@ -113,9 +113,8 @@ def recovered(known: Sequence[Line], method: str, baseline: str) -> Contrast | N
         return None
     blocks = []
     for panel in found:
-        each, other = panel.values[method], panel.values[baseline]
-        both = np.stack([each - other, panel.values[BASE] - other], axis=-1)
-        blocks.append(stats.Block(both, panel.runs, panel.items, 1 / len(found)))
+        both = estimates.over_baseline(*estimates.rows(panel, [method, BASE, baseline]))
+        blocks.append(estimates.block(panel, both, 1 / len(found)))
     ratio = stats.crossed_ratio(blocks)
     known_loss = ratio.bounded and sum(block.values[..., 1].mean() for block in blocks) > 0
     ends = (ratio.value, ratio.low, ratio.high) if known_loss else (math.nan,) * 3
