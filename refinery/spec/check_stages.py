@@ -2,6 +2,7 @@
 methods accept the grid's values."""
 
 from collections.abc import Iterator
+from importlib import import_module
 from pathlib import Path
 
 from pydantic import ValidationError
@@ -194,7 +195,13 @@ def _evaluate(draft: Draft) -> None:
 def _suites(evaluate: EvaluateSpec) -> dict[str, tuple[str, ...]]:
     """Specs and plugins that are older than the suites of skills may have given their names to a benchmark."""
     taken = {name for name in (*evaluate.own, *catalog.benchmarks()) if "skills" in name}
-    return {name: benchmarks for name, benchmarks in catalog.suites().items() if name not in taken}
+    staged_only = getattr(import_module("evals.skills"), "STAGED_ONLY", ())
+    unasked = () if evaluate.skill_items == "staged" else staged_only
+    return {
+        name: tuple(each for each in benchmarks if each not in unasked)
+        for name, benchmarks in catalog.suites().items()
+        if name not in taken
+    }
 
 
 def _evaluate_options(draft: Draft, evaluate: EvaluateSpec, used: set[str]) -> None:

@@ -208,8 +208,9 @@ class EvaluateSpec(ItemsSpec):
     """What the training is for: a score here should rise."""
     general: list[str] = []
     """What should not be forgotten."""
-    skill_items: Literal["all", "few"] = "all"
-    """For the suite `skills`: all items, or few, the easiest ones with shorter answers, for small models and CPUs."""
+    skill_items: Literal["all", "few", "staged"] = "all"
+    """For the suite `skills`: staged asks more items only while the verdict is open. all and few ask fixed sets; few
+    has the easiest items, with shorter answers."""
     check: Kind | None = None
     """The rule by which the benchmark heldout compares an answer with the reference. Default: train.select.check, which
     is contains."""
