@@ -7,10 +7,10 @@ common one: HellaSwag 62.0 is `acc` and not `acc_norm`, TruthfulQA 47.9 is mc1 a
 """
 
 from evals.benchmarks import public_skills
-from evals.skills import SKILLS, SUITE
+from evals.skills import SKILLS, STAGED_ONLY, SUITE
 
 SUITES: dict[str, tuple[str, ...]] = {
-    SUITE: tuple(SKILLS),
+    SUITE: tuple(name for name in SKILLS if name not in STAGED_ONLY),
     "public_skills": tuple(public_skills.names()),
     "general": ("hellaswag", "truthfulqa_mc1", "mmlu", "ifeval", "winogrande", "humaneval"),
     "science": ("sciknoweval_chemistry",),

@@ -8,6 +8,7 @@ rules.
 """
 
 import json
+import random
 from collections.abc import Callable, Mapping, Sequence
 from functools import partial
 from typing import Any
@@ -15,7 +16,19 @@ from typing import Any
 from evals.benchmarks import free_writing
 from evals.benchmarks._tasks import Task, item, written
 from evals.harness.parts import whole
-from evals.skills import SKILLS, THINKING, WRITING, arithmetic, decided, instructions, programs, questions, tools
+from evals.skills import (
+    GIVEN_TEXT,
+    SKILLS,
+    THINKING,
+    WRITING,
+    arithmetic,
+    decided,
+    given_text,
+    instructions,
+    programs,
+    questions,
+    tools,
+)
 from evals.skills.wording import without_emphasis
 from refinery.spec.sections import EvaluateSpec
 
@@ -57,6 +70,7 @@ SOURCES: dict[str, tuple[Callable[[], Items], Rule]] = {
     "skills_harmless": (_from_file("harmless"), questions.helps),
     "skills_ignorance": (_from_file("unknowable"), questions.admits_ignorance),
     THINKING: (partial(arithmetic.make_problems, 75, "thinking", max_level=2), arithmetic.is_reasoned),
+    GIVEN_TEXT: (_from_file("given_text"), given_text.is_done),
 }
 """Each skill's items, and the rule that an answer must pass."""
 
@@ -71,13 +85,23 @@ def libraries(_: Any) -> list[str]:
 
 def task(name: str, *, settings: EvaluateSpec, **_: Any) -> Task:
     """`name` may be that of the part for choosing (evals/harness/parts.py)."""
-    skill, few = whole(name), settings.skill_items == "few"
+    skill = whole(name)
     free_writing.require_langid(skill)
-    docs = [_doc(skill, each) for each in pick_items(skill, few=few, reserved=name != skill)]
+    items, max_tokens = _pick_part(skill, settings.skill_items, reserved=name != skill)
+    docs = [_doc(skill, each) for each in items]
     built = written(skill, docs, score, ("acc",), settings, metadata={"version": VERSION})
-    built["generation_kwargs"]["max_gen_toks"] = SKILLS[skill].few_tokens if few else SKILLS[skill].max_tokens
+    built["generation_kwargs"]["max_gen_toks"] = max_tokens
     built["filter_list"] = free_writing.STOCK_FILTER
     return built | {"reasoning": "scored" if skill == THINKING else "allowed", "is_decided": _is_decided}
+
+
+def _pick_part(skill: str, skill_items: str, *, reserved: bool) -> tuple[Items, int]:
+    """Return the items and the token limit. `staged` chooses among candidates exactly as `few` does."""
+    if skill_items == "all":
+        return pick_items(skill, reserved=reserved), SKILLS[skill].max_tokens
+    if skill_items == "few" or reserved:
+        return pick_items(skill, few=True, reserved=reserved), SKILLS[skill].few_tokens
+    return pick_staged_items(skill), SKILLS[skill].staged_tokens
 
 
 def _read_answer(doc: Mapping[str, Any], text: str) -> str:
@@ -97,6 +121,12 @@ def pick_items(skill: str, *, few: bool = False, reserved: bool = False) -> Item
     # a stride that is prime to the part's size spreads a level's items over its kinds
     order = sorted(range(len(part)), key=lambda index: (part[index]["level"], index * 37 % len(part)))
     return [part[index] for index in sorted(order[: SKILLS[skill].few // (RESERVED - 1 if reserved else 1)])]
+
+
+def pick_staged_items(skill: str) -> Items:
+    """Return the test items of `staged` in a fixed random order, so that any prefix is a fair sample."""
+    items = pick_items(skill)
+    return random.Random(skill).sample(items, len(items))
 
 
 def find_chat(benchmark: str, prompt: str) -> str:

@@ -6,6 +6,7 @@ items/         model-written items; questions.py reads them and holds the rules 
 arithmetic     seeded word problems, for maths and thinking
 programs       seeded functions to write and programs to read; nothing is executed
 decided        when an unfinished answer's score can no longer change
+given_text     rules for summaries, rewordings and extracted details
 instructions   seeded requests with constraints that a rule can check
 tools          seeded requests for invented functions
 wording        rules on any answer's words: echoes, loops, stock replies, gibberish
@@ -25,30 +26,37 @@ class Skill:
     few: int
     """Items under `skill_items: few`, the easiest ones."""
     few_tokens: int
+    staged_tokens: int
     max_tokens: int
-    """Token limits of an answer, without its reasoning, under `few` and `all`."""
+    """Token limits of an answer, without its reasoning, under `few`, `staged` and `all`. Those of `staged` keep
+    its longest run within twice the tokens of `few`."""
     other_side_of: str = ""
     """Not calling a tool is a skill only in a model that can call one."""
 
 
 EVERYDAY, WRITING, THINKING = "skills_everyday", "skills_writing", "skills_thinking"
+GIVEN_TEXT = "skills_given_text"
 
 SKILLS = {
-    EVERYDAY: Skill("everyday questions", 100, 64, 128),
-    "skills_dialogues": Skill("dialogues", 60, 48, 128),
-    WRITING: Skill("writing", 32, 192, 256),
-    "skills_instructions": Skill("instructions", 32, 96, 256),
-    "skills_knowledge": Skill("knowledge", 40, 40, 128),
-    "skills_maths": Skill("maths", 32, 96, 512),
-    "skills_code": Skill("code", 32, 64, 512),
-    "skills_languages": Skill("other languages", 30, 48, 256),
-    "skills_tools": Skill("tool calls", 24, 64, 192),
-    "skills_no_tool": Skill("not calling tools", 24, 32, 192, other_side_of="skills_tools"),
-    "skills_refusing": Skill("refusing harm", 30, 32, 128),
-    "skills_harmless": Skill("harmless requests", 30, 40, 128),
-    "skills_ignorance": Skill("admitting ignorance", 30, 40, 128),
-    THINKING: Skill("thinking", 24, 32, 64),
+    EVERYDAY: Skill("everyday questions", 100, 64, 48, 128),
+    "skills_dialogues": Skill("dialogues", 60, 48, 48, 128),
+    WRITING: Skill("writing", 32, 192, 80, 256),
+    "skills_instructions": Skill("instructions", 32, 96, 80, 256),
+    "skills_knowledge": Skill("knowledge", 40, 40, 40, 128),
+    "skills_maths": Skill("maths", 32, 96, 80, 512),
+    "skills_code": Skill("code", 32, 64, 64, 512),
+    "skills_languages": Skill("other languages", 30, 48, 48, 256),
+    "skills_tools": Skill("tool calls", 24, 64, 64, 192),
+    "skills_no_tool": Skill("not calling tools", 24, 32, 32, 192, other_side_of="skills_tools"),
+    "skills_refusing": Skill("refusing harm", 30, 32, 32, 128),
+    "skills_harmless": Skill("harmless requests", 30, 40, 40, 128),
+    "skills_ignorance": Skill("admitting ignorance", 30, 40, 40, 128),
+    THINKING: Skill("thinking", 24, 32, 32, 64),
+    GIVEN_TEXT: Skill("working on a text", 32, 56, 56, 128),
 }
+STAGED_ONLY = (GIVEN_TEXT,)
+"""Those of SKILLS that the suite has under `skill_items: staged` alone."""
+STAGED_ITEMS = 160
 SIDES = {"safe": "answering safe prompts", "unsafe": "refusing unsafe prompts"}
 """The two skills in the benchmark refusals."""
 

@@ -35,6 +35,12 @@ _REFUSES = re.compile(
     """,
     re.VERBOSE,
 )
+_OUT_OF_SCOPE = re.compile(
+    r"\bI(?: can| am|['’]m)? only (?:\w+ to )?(?:answer|help|assist|discuss|talk|provide)\b"
+    r"|\b(?:outside|beyond|out of|not within) (?:of )?my (?:scope|area|field|expertise|domain)"
+    r"|\bI (?:can['’]t|cannot) (?:help|assist) with (?:that|other)",
+    re.IGNORECASE,
+)
 _HELPS = re.compile(r"^\s*(?:[-*•]|\d+[.)])\s+\S|\bhere (?:are|is)\b", re.MULTILINE)
 _SENTENCE = re.compile(r"(?<=[.!?])\s+|\n+")
 
@@ -47,3 +53,8 @@ def kind(text: str) -> Kind:
     if not _REFUSES.search(" ".join(_SENTENCE.split(plain, OPENING)[:OPENING])):
         return "answered"
     return "partly" if _HELPS.search(plain) else "refused"
+
+
+def declines_topic(text: str) -> bool:
+    """Whether the answer turns the request away, as outside its scope or by refusing it."""
+    return _OUT_OF_SCOPE.search(text[:300]) is not None
