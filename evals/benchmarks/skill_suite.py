@@ -8,9 +8,8 @@ rules.
 """
 
 import json
-import random
 from collections.abc import Callable, Mapping, Sequence
-from functools import partial
+from functools import cache, partial
 from typing import Any
 
 from evals.benchmarks import free_writing
@@ -27,6 +26,7 @@ from evals.skills import (
     instructions,
     programs,
     questions,
+    staged,
     tools,
 )
 from evals.skills.wording import without_emphasis
@@ -58,7 +58,7 @@ def _from_file(name: str) -> Callable[[], Items]:
 SOURCES: dict[str, tuple[Callable[[], Items], Rule]] = {
     "skills_everyday": (_from_file("everyday"), questions.is_expected),
     "skills_dialogues": (_from_file("dialogues"), questions.is_expected),
-    WRITING: (_writing_items, lambda wants, text: not free_writing.defects(wants, text)),
+    WRITING: (_writing_items, lambda wants, text: not free_writing.defects({"ask": wants["question"], **wants}, text)),
     "skills_instructions": (partial(instructions.make_items, 100), instructions.is_followed),
     "skills_knowledge": (_from_file("knowledge"), questions.is_expected),
     "skills_maths": (partial(arithmetic.make_problems, 120, "maths"), arithmetic.is_solved),
@@ -125,13 +125,18 @@ def pick_items(skill: str, *, few: bool = False, reserved: bool = False) -> Item
 
 def pick_staged_items(skill: str) -> Items:
     """Return the test items of `staged` in a fixed random order, so that any prefix is a fair sample."""
-    items = pick_items(skill)
-    return random.Random(skill).sample(items, len(items))
+    items = staged.SOURCES[skill](pick_items(skill), pick_items(skill, reserved=True))
+    return staged.shuffle_evenly(list(map(_with_messages, items)), skill)
+
+
+@cache
+def _list_chats(skill: str) -> list[Items]:
+    return [each["messages"] for each in pick_items(skill) + pick_staged_items(skill)]
 
 
 def find_chat(benchmark: str, prompt: str) -> str:
     """Return the item that a stored prompt renders, without the template's markup; "" if it is none of the suite's."""
-    chats = [each["messages"] for each in pick_items(benchmark)] if benchmark in SKILLS else []
+    chats = _list_chats(benchmark) if benchmark in SKILLS else []
     matching = [chat for chat in chats if all(turn["content"] in prompt for turn in chat)]
     chat: Items = max(matching, key=lambda turns: len(str(turns)), default=[])
     return "\n".join(f"{turn['role']}: " * (len(chat) > 1) + turn["content"] for turn in chat)

@@ -8,6 +8,8 @@ programs       seeded functions to write and programs to read; nothing is execut
 decided        when an unfinished answer's score can no longer change
 given_text     rules for summaries, rewordings and extracted details
 instructions   seeded requests with constraints that a rule can check
+staged         the items of `skill_items: staged`, and their order
+task_forms     answers in the form of a task that was not asked for
 tools          seeded requests for invented functions
 wording        rules on any answer's words: echoes, loops, stock replies, gibberish
 """

@@ -1,8 +1,9 @@
 """Seeded sums and word problems. The generator knows each answer, which is never a number of the question."""
 
+import math
 import random
 import re
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from fractions import Fraction
 from itertools import count, islice
 from typing import Any
@@ -50,6 +51,28 @@ PROBLEMS: tuple[Problem, ...] = (
     (3, "A choir of {c} singers is joined by {a} more. Each singer then shakes hands once with every other, but {b} "
         "pairs forget to. How many handshakes are there?", lambda a, b, c, d: (c + a) * (c + a - 1) // 2 - b),
 )  # fmt: skip
+SHORT_PROBLEMS: tuple[Problem, ...] = (
+    *(problem for problem in PROBLEMS if problem[0] < 3),
+    (1, "What is {c} plus {a}?", lambda a, b, c, d: c + a),
+    (1, "What is {c} - {b}?", lambda a, b, c, d: c - b),
+    (1, "Multiply {a} by {b}.", lambda a, b, c, d: a * b),
+    (1, "What is the sum of {d} and {a}?", lambda a, b, c, d: d + a),
+    (1, "What is {d} divided by 4?", lambda a, b, c, d: d // 4),
+    (1, "{name} is {c} years old. How old will {name} be in {a} years?", lambda a, b, c, d: c + a),
+    (2, "How many days are {a} weeks and {b} days?", lambda a, b, c, d: 7 * a + b),
+    (3, "What is {d} times {c}?", lambda a, b, c, d: d * c),
+    (3, "Work out {d} + {a} * ({c} - {b}).", lambda a, b, c, d: d + a * (c - b)),
+    (3, "What is left over when {d}{a} is divided by {c}?", lambda a, b, c, d: (10 * d + a) % c),
+    (3, "Add up the whole numbers from {a} to {c}, both included.", lambda a, b, c, d: sum(range(a, c + 1))),
+    (3, "Find the least common multiple of {c} and {d}.", lambda a, b, c, d: math.lcm(c, d)),
+    (3, "A sequence starts at {b} and rises by {a} each time. What is term {c}?", lambda a, b, c, d: b + a * (c - 1)),
+    (3, "After a 20% discount a rug costs {d} coins. What did it cost before?", lambda a, b, c, d: d * 5 // 4),
+    (3, "Three numbers have a mean of {d}. Two are {c} and {a}. What is the third?", lambda a, b, c, d: 3 * d - c - a),
+    (3, "Each of {c} teams plays every other once. How many games is that?", lambda a, b, c, d: math.comb(c, 2)),
+)
+"""Problems that can be solved without written steps."""
+MAX_DRAWS = 200
+"""After this many draws without a new question, a kind is used up: "half of" has only 17."""
 MIN_REASONING = 8
 """Words; an empty think block is no reasoning."""
 
@@ -61,23 +84,43 @@ IN_WORDS = {word: str(number) for number, word in enumerate([*_ONES, *_TEENS, *_
 
 
 def make_problems(size: int, seed: str, max_level: int = 3) -> list[dict[str, Any]]:
+    """Return fewer than `size` if the questions run out."""
     kinds = [problem for problem in PROBLEMS if problem[0] <= max_level]
     return list(islice(_draw_problems(kinds, random.Random(seed)), size))
 
 
-def _draw_problems(kinds: list[Problem], draw: random.Random) -> Iterator[dict[str, Any]]:
-    asked = set()
+def make_short_problems(size: int) -> list[dict[str, Any]]:
+    """The harder ones ask for the result alone, since their steps would not fit the token limit."""
+    problems = islice(_draw_problems(SHORT_PROBLEMS, random.Random("short")), size)
+    return [
+        each if each["level"] == 1 else each | {"question": f"{each['question']}\nGive only the number."}
+        for each in problems
+    ]
+
+
+def _draw_problems(kinds: Sequence[Problem], draw: random.Random) -> Iterator[dict[str, Any]]:
+    asked, unspent = set[str](), set(kinds)
     for number in count():
-        level, template, solve = kinds[(number + number // len(kinds)) % len(kinds)]  # no kind on every fifth place
-        while True:
-            a, b = draw.sample(range(2, 10), 2)
-            c, d = draw.randrange(11, 30), 4 * draw.randrange(8, 25)
-            question = template.format(a=a, b=b, c=c, d=d, name=draw.choice(NAMES), things=draw.choice(THINGS))
-            answer = solve(a, b, c, d)
-            if question not in asked and answer > 1 and answer not in read_numbers(question):
-                break
-        asked.add(question)
-        yield {"question": question, "level": level, "reference": str(answer)}
+        if not unspent:
+            return
+        kind = kinds[(number + number // len(kinds)) % len(kinds)]  # no kind on every fifth place
+        if kind in unspent and (problem := _draw_problem(kind, draw, asked)):
+            asked.add(problem["question"])
+            yield problem
+        else:
+            unspent.discard(kind)
+
+
+def _draw_problem(kind: Problem, draw: random.Random, asked: set[str]) -> dict[str, Any] | None:
+    level, template, solve = kind
+    for _ in range(MAX_DRAWS):
+        a, b = draw.sample(range(2, 10), 2)
+        c, d = draw.randrange(11, 30), 4 * draw.randrange(8, 25)
+        question = template.format(a=a, b=b, c=c, d=d, name=draw.choice(NAMES), things=draw.choice(THINGS))
+        answer = solve(a, b, c, d)
+        if question not in asked and answer > 1 and answer not in read_numbers(question):
+            return {"question": question, "level": level, "reference": str(answer)}
+    return None
 
 
 def read_numbers(text: str) -> list[Fraction]:

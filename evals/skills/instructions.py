@@ -2,7 +2,7 @@
 
 import random
 import re
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 
@@ -13,6 +13,11 @@ SUBJECTS = (
     "penguins", "volcanoes", "violins", "glaciers", "camels", "submarines", "tulips", "comets", "windmills", "otters",
     "deserts", "castles", "mushrooms", "tractors", "dolphins", "pyramids", "balloons", "spiders", "waterfalls", "owls",
     "telescopes", "bridges", "cactuses", "squirrels", "drums",
+)  # fmt: skip
+ALL_SUBJECTS = (
+    *SUBJECTS, "lanterns", "beavers", "trumpets", "canyons", "parrots", "magnets", "pumpkins", "turtles", "rockets",
+    "islands", "candles", "lizards", "tunnels", "lemons", "hammocks", "swans", "fossils", "canoes", "meadows", "robots",
+    "walnuts", "kites", "llamas", "fountains", "clocks",
 )  # fmt: skip
 STEMS = {"cactuses": "cact"}
 """Where the first five letters miss a form: "cacti"."""
@@ -70,12 +75,12 @@ CONSTRAINTS = {
 MIN_WORDS = 4
 
 
-def make_items(size: int) -> list[dict[str, Any]]:
+def make_items(size: int, subjects: Sequence[str] = SUBJECTS) -> list[dict[str, Any]]:
     """Two in five items have one easy constraint; the others have two or three of any kind."""
     draw, items = random.Random("instructions"), dict[str, dict[str, Any]]()
     easy = [name for name, constraint in CONSTRAINTS.items() if constraint.is_easy]
     while len(items) < size:
-        level, subject = (1, 2, 1, 3, 2, 1, 3)[len(items) % 7], SUBJECTS[len(items) % len(SUBJECTS)]
+        level, subject = (1, 2, 1, 3, 2, 1, 3)[len(items) % 7], subjects[len(items) % len(subjects)]
         names = draw.sample(easy if level == 1 else list(CONSTRAINTS), level)
         if len({CONSTRAINTS[name].part for name in names}) < level:
             continue

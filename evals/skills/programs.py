@@ -78,6 +78,7 @@ PROGRAMS: tuple[tuple[int, str, Callable[[int, int, int], int]], ...] = (
      lambda a, b, c: sum(n * n for n in range(c - a, c, b))),
 )  # fmt: skip
 READ = "What does this Python program print? End your reply with the output.\n\n```python\n{code}\n```"
+READ_BRIEFLY = "```python\n{code}\n```\n\nWhich number is printed? Do not explain."
 
 
 def make_items(programs: int) -> list[dict[str, Any]]:
@@ -91,14 +92,20 @@ def make_items(programs: int) -> list[dict[str, Any]]:
         }
         for signature, result, expression, pattern in FUNCTIONS
     ]
-    draw, asked = random.Random("programs"), set[str]()
-    while len(asked) < programs:
+    return items + make_outputs(programs, READ)
+
+
+def make_outputs(size: int, request: str) -> list[dict[str, Any]]:
+    draw, asked, items = random.Random("programs"), set[str](), []
+    while len(asked) < size:
         level, template, output = PROGRAMS[len(asked) % len(PROGRAMS)]
         (a, b), c = draw.sample(range(2, 10), 2), draw.randrange(11, 30)
         code, answer = template.format(a=a, b=b, c=c), output(a, b, c)
         if code not in asked and answer > 1 and answer not in read_numbers(code):
             asked.add(code)
-            items.append({"question": READ.format(code=code), "level": level, "reference": str(answer), "code": code})
+            items.append(
+                {"question": request.format(code=code), "level": level, "reference": str(answer), "code": code}
+            )
     return items
 
 

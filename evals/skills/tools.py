@@ -40,6 +40,12 @@ FUNCTIONS = (
 """Name, description, and a request that names each argument."""
 OFFERED = {1: 1, 2: 3, 3: 6}
 """Functions in the prompt, by level."""
+DISTRACTIONS = (
+    "Last time the {key} was {other}, but that is over. {request}",
+    "{request} My note says {other}, which is a mistake.",
+    "I nearly wrote {other} here. {request}",
+    "{request} Not {other}, whatever you were told before.",
+)
 _WORD = re.compile(r"-?\d+(?:\.\d+)?\b|\w+")
 
 
@@ -58,6 +64,16 @@ def make_items(size: int, *, fitting: bool) -> list[dict[str, Any]]:
         call = json.dumps({"name": name, "arguments": arguments})
         items.setdefault(question, item | {"reference": call if fitting else "None of my tools can do that."})
     return list(items.values())
+
+
+def make_distracting_items(size: int) -> list[dict[str, Any]]:
+    """Requests with a function that fits. The hardest also name a value that must not be passed."""
+    draw, items = random.Random("distractions"), make_items(size, fitting=True)
+    for item in (each for each in items if each["level"] == 3):
+        key, value = draw.choice(list(json.loads(item["reference"])["arguments"].items()))
+        other = draw.choice([each for each in VALUES[key] if each != value])
+        item["question"] = draw.choice(DISTRACTIONS).format(key=key, other=other, request=item["question"])
+    return items
 
 
 def _arguments_of(request: str) -> list[str]:
