@@ -58,7 +58,7 @@ def _verdict(data: ReportData, name: str) -> list[Block]:
     closing = close_on_method(data, name)
     if closing is None:
         return []
-    return [Heading("Verdict"), Paragraph(f"{closing.domain} {closing.general}"), *closing.table_blocks()]
+    return [Heading("Verdict"), Paragraph(" ".join(closing.findings)), *closing.table_blocks()]
 
 
 def _on_the_hub(checkpoint: Row, data: ReportData) -> str | None:

@@ -33,6 +33,22 @@ class Range(NamedTuple):
     value: float | None
     low: float | None
     high: float | None
+    is_cosine: bool = False
+
+
+def is_cosine(figure: object) -> bool:
+    """Whether an estimate or a stored score is a similarity, which is never shown in percent or points."""
+    return getattr(figure, "is_cosine", False) or getattr(figure, "metric", "") == "similarity"
+
+
+def in_unit_of(change: Interval | None, like: object) -> Range | None:
+    """Return a bare interval as one in the unit of `like`."""
+    return None if change is None else Range(change.value, change.low, change.high, is_cosine(like))
+
+
+def name_unit(change: object) -> str:
+    """What follows a change in a sentence or a title."""
+    return "in cosine" if is_cosine(change) else "points"
 
 
 def number(value: float | int | None) -> float:
@@ -86,6 +102,16 @@ def points_interval(change: Interval | None) -> str:
     return _with_interval(change, sign=True, bounds=(-100.0, 100.0))
 
 
+def labelled_change(change: Interval | None) -> str:
+    """For a column of changes in points, where that of a similarity must name its own unit."""
+    return points_interval(change) + (" in cosine" if is_cosine(change) else "")
+
+
+def brief_change(change: Interval) -> str:
+    """As `points_interval`, in whole points: "−7 [−9, −5]"."""
+    return _with_interval(change, sign=True, bounds=(-100.0, 100.0), places=2 if is_cosine(change) else 0)
+
+
 def units_interval(change: Interval | None) -> str:
     """A change in its own unit, such as nats, with its interval: "+0.500 [+0.412, +0.588]"."""
     return _with_interval(change, sign=True, scale=1, places=3)
@@ -102,6 +128,8 @@ def _with_interval(
     """The interval is clipped to `bounds`, unless the value itself is outside them and so is not a share."""
     if estimate is None:
         return ABSENT
+    if is_cosine(estimate):
+        unit, scale, places, bounds = "", 1, places or 3, (bounds[0] / 100, bounds[1] / 100)
     value, low, high = (scale * number(part) for part in (estimate.value, estimate.low, estimate.high))
     if not known(value):
         return NOT_ESTIMABLE
@@ -117,7 +145,9 @@ def _with_interval(
 def amount(change: Interval) -> str:
     """The magnitude of a change, for a sentence that gives its direction: a loss of "6.8 [4.5, 9.1]" points."""
     value, low, high = (number(part) for part in (change.value, change.low, change.high))
-    return _with_interval(Range(-value, -high, -low) if value < 0 else change, bounds=(-math.inf, 100.0))
+    return _with_interval(
+        Range(-value, -high, -low, is_cosine(change)) if value < 0 else change, bounds=(-math.inf, 100.0)
+    )
 
 
 def half_width(change: Interval) -> str:
@@ -129,6 +159,11 @@ def half_width(change: Interval) -> str:
 def points(value: float | None, places: int = 1) -> str:
     """A change of -0.068 as "−6.8"."""
     return fixed(100 * number(value), places, sign=True) if known(value) else ABSENT
+
+
+def change_like(value: float | None, like: object) -> str:
+    """A change without its interval, in the unit of the estimate `like`."""
+    return fixed(number(value), 3, sign=True) if is_cosine(like) and known(value) else points(value)
 
 
 def detectable(change: float, share: bool = True) -> str:

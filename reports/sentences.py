@@ -2,12 +2,12 @@
 
 import math
 from collections.abc import Sequence
+from typing import NamedTuple
 
 from evals.compare.items import BASE
-from evals.compare.outcomes import ModelVerdict, SkillResult, TaskResult
+from evals.compare.outcomes import INSIDE, MANNER, OUTSIDE, RECALL, REWORDED, ModelVerdict, SkillResult, TaskResult
 from evals.skills import SKILLS, title_of
 from reports import numbers
-from reports.blocks import Cells, Table
 
 TASK_VERBS = {
     "learnt": "learnt the task",
@@ -38,75 +38,155 @@ MEASURES = {
     "loss": (LOSS_VERBS, "its loss in bits per byte is"),
 }
 BETWEEN_MODELS = TASK_VERBS | {"learnt": "is better at the task", "worse": "is worse at the task"}
-RESULTS = {"kept": "kept", "lost": "LOST", "not testable": "not testable"}
+NAMED = 3
+"""Lost skills that a sentence names; the table has all."""
+
+
+class Role(NamedTuple):
+    """The words for a domain benchmark whose name says what it measures."""
+
+    title: str
+    rows: str
+    learnt: str
+    aside: str = ""
+    """A clause for when another benchmark gives the task's figure."""
+
+
+ROLES = {
+    RECALL: Role("trained questions", "trained questions", "learnt the trained answers"),
+    REWORDED: Role("reworded questions", "reworded questions", "learnt the facts"),
+    MANNER: Role("the manner", "new prompts", "learnt the manner", "shows the manner on {} of new prompts"),
+    OUTSIDE: Role("off-topic declined", "off-topic prompts", "learnt to decline", "declines {} of off-topic prompts"),
+    INSIDE: Role("on-topic answered", "on-topic prompts", "", "answers {} of on-topic prompts"),
+}
+RECALL_TESTS = (RECALL, f"{RECALL}_judged", f"{RECALL}_similarity", f"{RECALL}_loss")
+
+
+def title_task(task: TaskResult, otherwise: str = "") -> str:
+    """Return the title of a domain result's row; by default its benchmarks' names."""
+    if task.measure == "similarity":
+        is_unique = otherwise or task.benchmarks[0] in ("heldout_similarity", *RECALL_TESTS)
+        return "similarity" if is_unique else f"{task.benchmarks[0]} (similarity)"
+    return role.title if (role := _find_role(task)) else otherwise or ", ".join(task.benchmarks)
+
+
+def _find_role(task: TaskResult) -> Role | None:
+    name = RECALL if task.benchmarks[0] in RECALL_TESTS else task.benchmarks[0]
+    return ROLES.get(name) if len(task.benchmarks) == 1 else None
 
 
 def describe_task(verdict: ModelVerdict, control: ModelVerdict | None = None, rows: str = "test rows") -> str:
     """`control`: another model, whose score is given beside. `rows`: what to call the items."""
     if (task := verdict.task) is None:
         return f"{verdict.model} has no domain score."
-    verbs, measure = MEASURES[task.measure]
-    verbs = BETWEEN_MODELS if task.measure == "accuracy" and verdict.reference != BASE else verbs
-    largest = _points_up(task.largest_loss) if task.measure == "accuracy" else f"{task.largest_loss:.2f}"
-    is_level = task.outcome == "undecided" and not task.shows_drop
-    verb = (NO_LOSS_SEEN if is_level else verbs[task.outcome]).format(
-        fell=", ".join(task.fell), largest=largest, tuned=verdict.tuned
-    )
     others = {_name(verdict.reference): task.before, verdict.tuned: task.tuned}
     others |= {control.model: control.task.after} if control and control.task else {}
     others |= {"that answer": task.commonest} if task.outcome == "commonest" else {}
-    figures = _list(
-        [f"{_task_score(task, score)} for {name}" for name, score in others.items() if numbers.known(score)]
+    figures = [f"{format_score(task, score)} for {name}" for name, score in others.items() if numbers.known(score)]
+    subject, role = f"The {verdict.model} model" if verdict.tuned else verdict.model, _find_role(task)
+    on = f"on {numbers.count(task.n_items)} {role.rows if role else rows}"
+    scores = f"{on} {MEASURES[task.measure][1]} {format_score(task, task.after)}, against {_list(figures)}"
+    limit = "this tests recall alone" if role is ROLES[RECALL] else ""
+    return _join_clauses(f"{subject} {_choose_verb(verdict, task)}: {scores}", limit, _describe_asides(task))
+
+
+def _choose_verb(verdict: ModelVerdict, task: TaskResult) -> str:
+    verbs = MEASURES[task.measure][0]
+    if role := _find_role(task):
+        verbs = verbs | {"learnt": role.learnt}
+    if task.measure == "accuracy" and verdict.reference != BASE:
+        verbs = BETWEEN_MODELS
+    if not task.shows_drop:
+        verbs = verbs | {"undecided": NO_LOSS_SEEN}
+    return verbs[task.outcome].format(
+        fell=", ".join(ROLES[name].title if name in ROLES else name for name in task.fell),
+        largest=_points_up(task.largest_loss) if task.measure == "accuracy" else f"{task.largest_loss:.2f}",
+        tuned=verdict.tuned or _name(verdict.reference),
     )
-    subject = f"The {verdict.model} model" if verdict.tuned else verdict.model
-    on = f"on {numbers.count(task.n_items)} {rows}"
-    return f"{subject} {verb}: {on} {measure} {_task_score(task, task.after)}, against {figures}."
 
 
-def describe_skills(verdict: ModelVerdict, control: ModelVerdict | None = None) -> str:
-    """Return the closing sentence."""
-    general, spilt = verdict.general, verdict.spill_over
-    if general is None:
+def _describe_asides(task: TaskResult) -> str:
+    roles = [(_find_role(part), part) for part in task.parts if part.benchmarks != task.benchmarks]
+    clauses = [role.aside.format(format_score(part, part.after)) for role, part in roles if role and role.aside]
+    return f"it {_list(clauses)}" if clauses else ""
+
+
+def describe_skills(verdict: ModelVerdict) -> str:
+    """Say what the model lost."""
+    if (general := verdict.general) is None:
         return "General skill was not measured."
     if general.outcome == "not testable":
         return f"This test cannot tell what it forgot: {_name(verdict.reference)} gets too few general items right."
-    spill = f"it answers {spilt.count} of {spilt.n_items} unrelated questions with {spilt.form}" if spilt else ""
-    if lost := sorted(verdict.skills_that_are("lost"), key=lambda skill: skill.after - skill.before):
-        falls = [f"{title_of(skill.name)} ({_percent(skill.before)} to {_percent(skill.after)})" for skill in lost]
-        return "; ".join(filter(None, [f"It lost {_list(falls)}", spill])) + "."
-    tested = [skill for skill in verdict.skills if skill.outcome != "not testable"]
-    figures = [f"{_percent(general.before)} for {_name(verdict.reference)}"]
-    if control and control.general and control.general.n_items == general.n_items:
-        figures.append(f"{_percent(control.general.after)} for {control.model}")
-    scores = f"on {numbers.count(general.n_items)} items it scores {_percent(general.after)}, against {_list(figures)}"
-    doubt = "" if verdict.has_lost else _doubt(tested)
-    return "; ".join(filter(None, [f"{_lead(general, tested)}: {scores}", doubt, spill])) + "."
+    tested = _list_tested(verdict)
+    if lost := sorted(verdict.skills_that_are("lost"), key=_read_change):
+        count = f"{len(lost)} of {len(tested)} skills, most of all " if len(lost) > NAMED else ""
+        return _join_clauses(f"It lost {count}{_list([*map(_name_fall, lost[:NAMED])])}", _describe_spill(verdict))
+    return _join_clauses(
+        f"It {_describe_mean(general, tested)}", _name_weakest(general, tested), _describe_spill(verdict)
+    )
 
 
-def _lead(general: SkillResult, tested: Sequence[SkillResult]) -> str:
+def describe_control(control: ModelVerdict | None) -> str:
+    """Say what the baseline lost; "" if that is not known."""
+    if control is None or (general := control.general) is None or not general.n_items:
+        return ""
+    lost, tested = control.skills_that_are("lost"), _list_tested(control)
+    if len(lost) > 1:
+        loss = f"lost {len(lost)} of {len(tested)} skills (mean {_span(general)})"
+    else:
+        loss = f"lost {_name_fall(lost[0])}" if lost else _describe_mean(general, tested)
+    return _join_clauses(f"{control.model} {loss}", _describe_spill(control))
+
+
+def _describe_mean(general: SkillResult, tested: Sequence[SkillResult]) -> str:
     what = title_of(tested[0].name) if len(tested) == 1 else f"the {len(tested)} skills tested"
-    mean = "" if len(tested) == 1 else " on average"
-    largest = _points_up(general.largest_loss)
+    is_each_alike = len(tested) == 1 or all(skill.outcome == "kept" for skill in tested)
+    scope = f"{what}{'' if is_each_alike else ' on average'} ({_span(general)})"
     if general.outcome == "kept":
-        return f"It kept {what}{mean * any(skill.outcome != 'kept' for skill in tested)}"
+        return f"kept {scope}"
     if general.outcome == "lost":
-        return f"It lost general skill, spread over {what}"
+        return f"lost general skill, spread over {what} ({_span(general)})"
+    if general.fell or not general.largest_loss:
+        return f"is not shown to have kept {what} ({_span(general)})"
     if general.shows_drop:
-        return f"It may have lost up to {largest} of {what}{mean}"
-    if fell := [title_of(name) for name in general.fell]:
-        return f"It may have lost some of {_list(fell)}, and up to {largest} of {what}{mean}"
-    return f"No loss is seen in {what}, but up to {largest}{mean} cannot be ruled out"
+        return f"may have lost up to {_points_up(general.largest_loss)} of {scope}"
+    return f"may have kept {scope}, but a loss of {_points_up(general.largest_loss)} cannot be ruled out"
 
 
-def _doubt(tested: Sequence[SkillResult]) -> str:
+def _name_weakest(general: SkillResult, tested: Sequence[SkillResult]) -> str:
     """Say what the mean leaves open."""
     if len(tested) == 1:
         return "no other skill was tested"
-    undecided = [skill for skill in tested if skill.outcome == "undecided"]
-    if not undecided:
+    if general.fell:
+        return f"it may have lost {_list([_name_fall(skill) for skill in tested if skill.name in general.fell])}"
+    if all(skill.outcome == "kept" for skill in tested):
         return ""
-    worst = max(undecided, key=lambda skill: skill.largest_loss)
-    return f"a single skill may have lost more, {title_of(worst.name)} up to {_points_up(worst.largest_loss)}"
+    return f"the weakest is {_name_fall(min(tested, key=lambda skill: (round(_read_change(skill), 9), skill.low)))}"
+
+
+def _describe_spill(verdict: ModelVerdict) -> str:
+    spilt = verdict.spill_over
+    return f"it answers {spilt.count} of {spilt.n_items} unrelated questions with {spilt.form}" if spilt else ""
+
+
+def _list_tested(verdict: ModelVerdict) -> list[SkillResult]:
+    return [skill for skill in verdict.skills if skill.outcome != "not testable"]
+
+
+def _read_change(skill: SkillResult) -> float:
+    return skill.after - skill.before
+
+
+def _name_fall(skill: SkillResult) -> str:
+    return f"{title_of(skill.name)} ({_span(skill)})"
+
+
+def _span(skill: SkillResult) -> str:
+    return f"{format_score(skill, skill.before)} to {format_score(skill, skill.after)}"
+
+
+def _join_clauses(*clauses: str) -> str:
+    return "; ".join(filter(None, clauses)) + "."
 
 
 def describe_caveats(verdict: ModelVerdict) -> list[str]:
@@ -141,22 +221,6 @@ def describe_model(verdict: ModelVerdict) -> str:
     return " ".join([*([describe_task(verdict)] if verdict.task else []), *general, *describe_caveats(verdict)])
 
 
-def tabulate_skills(verdict: ModelVerdict, control: ModelVerdict | None = None) -> Table:
-    """One row for the task and each skill that the model was asked; its last column is the model's outcome."""
-    arms = [each for each in (control, verdict) if each]
-    rows: list[Cells] = []
-    if (task := verdict.task) and task.measure != "loss":  # in every row, higher is better
-        scores = {each.model: _task_score(task, each.task.after) if each.task else numbers.ABSENT for each in arms}
-        row: Cells = {"Skill": "the task", "n": numbers.count(task.n_items)}
-        rows.append(row | {verdict.reference: _task_score(task, task.before), **scores, "Outcome": _task_result(task)})
-    for skill in (skill for skill in verdict.skills if skill.n_items):
-        after = {each.model: next((s.after for s in each.skills if s.name == skill.name), math.nan) for each in arms}
-        row = {"Skill": title_of(skill.name), "n": numbers.count(skill.n_items)}
-        row |= {name: _percent(score) for name, score in {verdict.reference: skill.before, **after}.items()}
-        rows.append(row | {"Outcome": _skill_result(skill)})
-    return Table.of(rows, name="skills", words=["Outcome"])
-
-
 def mark_answer(benchmark: str, value: float) -> str:
     """A rule that looks for words or defects does not know that an answer is right."""
     mark = numbers.mark(value)
@@ -164,23 +228,10 @@ def mark_answer(benchmark: str, value: float) -> str:
     return {"right": "passes", "wrong": "fails"}.get(mark, mark) if by_rule else mark
 
 
-def _task_result(task: TaskResult) -> str:
-    words = {"commonest": "like the commonest answer", "mixed": "partly worse", **RESULTS}
-    return words.get(task.outcome, task.outcome)
-
-
-def _skill_result(skill: SkillResult) -> str:
-    largest = _points_up(skill.largest_loss)
-    undecided = f"may have lost up to {largest}" if skill.shows_drop else f"no loss seen; at most {largest}"
-    return RESULTS.get(skill.outcome, undecided)
-
-
-def _task_score(task: TaskResult, score: float) -> str:
-    return _percent(score) if task.measure == "accuracy" else numbers.fixed(score, 2)
-
-
-def _percent(score: float) -> str:
-    return numbers.percent(score, 0)
+def format_score(result: TaskResult | SkillResult, score: float) -> str:
+    """Format one of the result's scores: a share in percent, a cosine or a loss as it is."""
+    is_share = isinstance(result, SkillResult) or result.measure == "accuracy"
+    return numbers.percent(score, 0) if is_share else numbers.fixed(score, 2)
 
 
 def _points_up(loss: float) -> str:

@@ -1,8 +1,8 @@
-"""Present the verdict on one method: three answers before and after, a table of skills, two sentences, and what to try
-next. evals/compare/verdict.py decides it, and reports/sentences.py words it."""
+"""Present the verdict on one method: a few answers before and after, one table, and up to three sentences.
+evals/compare/verdict.py decides it; reports/sentences.py and reports/verdict_table.py word it."""
 
 from collections.abc import Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 
 from evals.compare.items import BASE
@@ -15,16 +15,15 @@ from reports.data import ReportData, is_primary
 from reports.formats import terminal
 from reports.gather.items import Example, pick_before_and_after
 from reports.gather.models import read_choice
+from reports.verdict_table import tabulate_verdict
 
 SHOWN = 160
 """Characters of a prompt or an answer in a terminal."""
 TASK_ADVICE = {
-    "lost": "To hold more of the task, halve mu of the method repaired in {file}, or bring more rows.",
     "not testable": "Try it on your task before you use it, or repair again with --rows that {tuned} can answer.",
     "worse": "Look at the wrong answers with `refinery view {file}`: the check may not suit them.",
-    "no gain shown": "To see a gain, bring more rows; `refinery view` shows its answers.",
-    "commonest": "Bring more rows of the rarer answers, to train and to test on; `refinery view` shows its answers.",
 }
+"""How to find out more. A setting is advised only if it was measured to help."""
 
 
 @dataclass(frozen=True)
@@ -36,14 +35,11 @@ class Closing:
     """On the baseline, if that is another method."""
     folder: Path | None
     """Holds the chosen weights; None if the spec chose none."""
-    domain: str
-    general: str
-    """One sentence each."""
+    findings: list[str]
+    """A sentence each on what was learnt, what was lost, and what the baseline lost, if that was measured."""
     advice: list[str]
     """What to try next, if something fell short."""
     examples: list[Example]
-    loser: str
-    """The model whose losses the examples show."""
 
     @property
     def arms(self) -> list[str]:
@@ -51,7 +47,8 @@ class Closing:
 
     def example_lines(self) -> list[str]:
         lines, width = [], max(map(len, self.arms))
-        for benchmark, item in self.examples:
+        for title, benchmark, item in self.examples:
+            lines.append(_one_line(f"{title}:"))
             lines.append(f"> {_one_line(item.prompt, keep_end=True)}")
             for arm, value, text in zip(self.arms, item.values, item.answers, strict=True):
                 mark = f" ({sentences.mark_answer(benchmark, value)})" if value in (0, 1) else ""
@@ -60,15 +57,17 @@ class Closing:
         return lines
 
     def table_blocks(self) -> list[Block]:
-        caveats = [Paragraph(each, "note") for each in sentences.describe_caveats(self.verdict)]
-        return [sentences.tabulate_skills(self.verdict, self.control), *caveats]
+        """A terminal does not show a table's own note."""
+        table = tabulate_verdict(self.verdict, self.control)
+        notes = [Paragraph(each, "note") for each in (table.note, *sentences.describe_caveats(self.verdict))]
+        return [replace(table, note=""), *notes]
 
     def weights_lines(self) -> list[str]:
         return [f"The weights of {self.verdict.model} are in {clean(str(self.folder))}"] if self.folder else []
 
     def __str__(self) -> str:
         opening = [*self.example_lines(), terminal.text(self.table_blocks()), ""]
-        return "\n".join([*opening, self.domain, self.general, *self.advice, *self.weights_lines()])
+        return "\n".join([*opening, *self.findings, *self.advice, *self.weights_lines()])
 
 
 def close_on_chosen(data: ReportData) -> Closing | None:
@@ -85,7 +84,7 @@ def close_on_best(data: ReportData) -> Closing | None:
     if (comparison := data.comparison) is None:
         return None
     means = {name: method.general_mean for name, method in comparison.methods.items()}
-    scores = {name: mean.score.value for name, mean in means.items() if mean}
+    scores = {name: mean.vs_base.value for name, mean in means.items() if mean}
     best = comparison.best_general or comparison.best_domain or max(scores, key=scores.__getitem__, default="")
     return _close(data, comparison, best, None)
 
@@ -100,27 +99,32 @@ def _close(data: ReportData, comparison: Comparison, method: str, folder: Path |
         return None
     control = verdicts.get(comparison.baseline) if method != comparison.baseline else None
     arms = [BASE, *([control.model] if control else []), method]
-    loser = verdict if control is None or verdict.has_lost or verdict.spill_over else control
     runs = {arm: data.arms[arm] for arm in arms}
-    examples = pick_before_and_after(data.store, data.panels, runs, loser.model, _list_fallen(loser))
-    both = _describe_domain(data, verdict, control, arms), sentences.describe_skills(verdict, control)
+    examples = pick_before_and_after(data.store, data.panels, runs, _list_lost(control), _list_lost(verdict))
+    findings = [_describe_domain(data, verdict, control, arms), sentences.describe_skills(verdict)]
+    findings += filter(None, [sentences.describe_control(control)])
     return Closing(
-        verdict, control, folder, *both, list(_advise(data, verdict, verdicts)) if folder else [], examples, loser.model
+        verdict, control, folder, findings, list(_advise(data, verdict, verdicts)) if folder else [], examples
     )
 
 
-def _list_fallen(verdict: ModelVerdict) -> list[str]:
-    """Return the lost skills, or else all that dropped. Everyday questions are the easiest to read, so they lead."""
+def _list_lost(verdict: ModelVerdict | None) -> list[str]:
+    """Return the lost skills, or all that dropped if the loss is spread; a chance flip is no example of anything.
+    Everyday questions are the easiest to read, so they lead."""
+    if verdict is None:
+        return []
     dropped = [skill for skill in verdict.skills if skill.after < skill.before]
     shown = [skill for skill in dropped if skill.outcome == "lost" or (skill.name == EVERYDAY and verdict.spill_over)]
-    return [each.name for each in sorted(shown or dropped, key=lambda s: (s.name != EVERYDAY, s.after - s.before))]
+    if verdict.has_lost and not shown:
+        shown = dropped
+    return [each.name for each in sorted(shown, key=lambda s: (s.name != EVERYDAY, s.after - s.before))]
 
 
 def _describe_domain(data: ReportData, verdict: ModelVerdict, control: ModelVerdict | None, arms: list[str]) -> str:
     if (task := verdict.task) is None:
         unchecked = f"{verdict.model} could not be checked on the domain, since no rows were given."
         return unchecked if verdict.tuned else sentences.describe_task(verdict)
-    rows = "training rows, as a recall test," if task.benchmarks == ("recall",) else "test rows"
+    rows = "test rows"
     if verdict.tuned and any(name.startswith("heldout") for name in task.benchmarks):
         rows = "rows, which the fine-tuning may have seen,"
     losses = _describe_losses(data, [arms[-1], *arms[:-1]]) if task.measure == "similarity" else ""
@@ -147,14 +151,18 @@ def _advise(data: ReportData, chosen: ModelVerdict, verdicts: dict[str, ModelVer
     assert data.spec.train is not None
     file = data.spec._file or "the spec"
     if chosen.has_lost:
-        if others := [name for name in data.trained if name in verdicts and not verdicts[name].has_lost]:
+        if others := [name for name in data.trained if name in verdicts and _has_succeeded(verdicts[name])]:
             link = data.spec.store_path.parent / "models" / f"{others[0]}-seed{data.spec.train.seeds[0]}"
-            yield f"{others[0]} is not shown to have lost a skill, but was not chosen; it is in {link}."
+            yield f"{others[0]} has the task and kept general skill, but was not chosen; it is in {link}."
         elif any(run["params"].get("learning_rate") != "auto" for run in data.arms[chosen.model]):
             yield f"Its learning rate is fixed; `learning_rate: auto` in {file} measures one for this model."
     ending = (data.arms[chosen.model][0]["manifest"] or {}).get("ending")
     if advice := advise_on_task(chosen, ending):
         yield advice.format(file=file, tuned=chosen.tuned)
+
+
+def _has_succeeded(verdict: ModelVerdict) -> bool:
+    return all(side and side.outcome in ("learnt", "kept") for side in (verdict.task, verdict.general))
 
 
 def advise_on_task(verdict: ModelVerdict, ending: str | None) -> str:

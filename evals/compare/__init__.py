@@ -4,10 +4,13 @@ items.read        arms (a model each, with its runs) -> a panel of scores for ea
 comparable.judge  which scores are comparable
 changes           the items that one run lost and gained against another, and their texts
 estimates         differences, means and ratios of panels, with intervals over seeds and items
-pairs.compare     two models: `refinery compare`
+differences       one model minus another, computed once for tables and verdict; unpaired: the same without items
+pairs.compare     two models: `refinery compare`; metrics: on which metric
 forgetting        all methods of a spec against its base and a baseline: reports
 results           the result types of `forgetting`
-verdict           whether a model learnt the task and which skills it lost; outcomes: its record; spill_over: a part
+verdict           whether a model learnt the task and which skills it lost; outcomes: its record;
+                  skill_verdict, task_verdict, spill_over: its parts
+next_items        how many items of each skill a model is asked next
 stages            one method's stages, one after the other
 gates             conditions on such differences, for continuous integration
 """

@@ -8,7 +8,7 @@ from dataclasses import replace
 import numpy as np
 
 from evals import stats
-from evals.compare.items import Panel
+from evals.compare.items import Panel, align_items
 from evals.compare.results import Estimate
 from evals.stats import Block
 
@@ -94,15 +94,24 @@ def mean(
     with binary scores gets a Wilson interval, unless items are clustered. `missing`: why no estimate is possible."""
     if missing:
         return _not_estimable(panels, names, missing)
-    found = stats.crossed(blocks(panels, names, combine), seed=seed)
+    return describe_mean(stats.crossed(blocks(panels, names, combine), seed=seed), panels, names, margin)
+
+
+def describe_mean(
+    found: stats.Mean, panels: Sequence[Panel], names: Sequence[str], margin: float | None = None
+) -> Estimate:
+    """Add to a mean of these panels what a table shows beside it."""
     low, high = found.low, found.high
     if len(names) == len(panels) == 1 and _one_run_of_items(panels[0], names[0]):
         low, high = stats.wilson(panels[0].values[names[0]].sum(), len(panels[0].items))
     p, least = (found.p, stats.detectable_by(found)) if len(names) > 1 else (math.nan, math.nan)
     worse = math.nan if margin is None else stats.noninferiority(found, margin)
-    return Estimate(
-        found.value, low, high, count_items(panels), runs(panels, names), _few(panels, names), p, least, worse
-    )
+    sample = count_items(panels), runs(panels, names), _few(panels, names)
+    return Estimate(found.value, low, high, *sample, p, least, worse, are_cosines(panels))
+
+
+def are_cosines(panels: Sequence[Panel]) -> bool:
+    return all(panel.is_cosine for panel in panels)
 
 
 def ratio(
@@ -138,21 +147,23 @@ def mean_of_ratios(panels: Sequence[Panel], name: str, baseline: str, seed: int,
             return _not_estimable(panels, [name, baseline], f"not estimable: {UNPAIRED}")
     if len(panels) == 1:
         return replace(each[0], value=each[0].value - 1, low=each[0].low - 1, high=each[0].high - 1)
-    return replace(mean(panels, [name, baseline], pull, seed), p=math.nan)
+    return replace(mean(panels, [name, baseline], pull, seed), p=math.nan, is_cosine=False)
 
 
 def vs_best(panels: Sequence[Panel], name: str, best: str, margin: float, seed: int) -> Estimate:
     """`name` minus `best`; p is the one-sided p value for being worse by the margin or more."""
+    panels = align_items(panels, [name, best])
     if name == best:
         return Estimate(0.0, 0.0, 0.0, count_items(panels), runs(panels, [name]), "this is the best", 0.0)
     found = stats.crossed(blocks(panels, [name, best], difference), seed=seed)
     p = stats.noninferiority(found, margin)
-    return Estimate(found.value, found.low, found.high, count_items(panels), runs(panels, [name, best]), "", p)
+    sample = count_items(panels), runs(panels, [name, best])
+    return Estimate(found.value, found.low, found.high, *sample, "", p, is_cosine=are_cosines(panels))
 
 
 def level(panels: Sequence[Panel], name: str) -> float:
     """The mean that `mean` gives, without its interval."""
-    return float(stats.moments(blocks(panels, [name], lambda m: m)).estimate[0])
+    return float(np.sum([each.weight * each.values.mean() for each in blocks(panels, [name], lambda m: m)]))
 
 
 def _one_run_of_items(panel: Panel, name: str) -> bool:

@@ -17,8 +17,10 @@ from evals import stats
 from evals.compare import estimates as paired
 from evals.compare.changes import changed_items
 from evals.compare.comparable import judge
-from evals.compare.items import BASE, Panel, Panels, apart, of_refusals
+from evals.compare.differences import Differences
+from evals.compare.items import BASE, Panel, Panels, align_items, apart, of_refusals
 from evals.compare.results import Comparison, Effect, MethodResult
+from evals.compare.task_verdict import select_task
 from evals.compare.verdict import judge_model
 from refinery.records import Score
 
@@ -50,6 +52,7 @@ def compare_panels(
     of one benchmark. `repairs` maps a method to the tuned model that it repairs."""
     names = list(dict.fromkeys(name for panel in loaded.found for name in panel.values if name != BASE))
     kinds = {kind: [panel for panel in loaded.found if panel.kind == kind] for kind in ("domain", "general")}
+    kinds["domain"], differences = select_task(kinds["domain"]), Differences(seed)
     whole = {kind: [n for n in names if all(n in p.values for p in found)] for kind, found in kinds.items() if found}
     best = max(whole.get("domain", []), key=lambda name: paired.level(kinds["domain"], name), default="")
     results = {}
@@ -57,9 +60,12 @@ def compare_panels(
         effects: dict[str, dict[str, Effect]] = {"domain": {}, "general": {}}
         for panel in loaded.found:
             if name in panel.values and panel.benchmark not in effects[panel.kind]:
-                same = [p for p in kinds[panel.kind] if p.benchmark == panel.benchmark and name in p.values]
-                effects[panel.kind][panel.benchmark] = _effect(same, name, baseline, margin, seed)
-        means = {kind: _effect(kinds[kind], name, baseline, margin, seed) for kind in whole if name in whole[kind]}
+                same = [p for p in loaded.found if (p.kind, p.benchmark) == (panel.kind, panel.benchmark)]
+                same = [p for p in same if name in p.values]
+                effects[panel.kind][panel.benchmark] = _effect(same, name, baseline, margin, differences)
+        means = {
+            kind: _effect(kinds[kind], name, baseline, margin, differences) for kind in whole if name in whole[kind]
+        }
         vs_best = paired.vs_best(kinds["domain"], name, best, margin, seed) if "domain" in means else None
         results[name] = MethodResult(
             name=name,
@@ -71,18 +77,22 @@ def compare_panels(
             vs_best_domain=vs_best,
             matches_best_domain=vs_best is not None and vs_best.low > -margin,
             vs_best_general=None,
-            general_centred=_centred(kinds["general"], name, baseline, margin, seed) if "general" in means else None,
+            general_centred=_centred(kinds["general"], name, baseline, margin, differences)
+            if "general" in means
+            else None,
             general_apart={
-                how: _effect(panels, name, baseline, margin, seed)
+                how: _effect(panels, name, baseline, margin, differences)
                 for how, panels in (apart(kinds["general"]) if "general" in means else {}).items()
             },
             refusals={
                 side: paired.mean(panels, [name, BASE], paired.difference, seed)
                 for side, panels in of_refusals([panel for panel in loaded.found if name in panel.values]).items()
             },
-            verdict=judge_model(loaded, name, tuned=(repairs or {}).get(name, ""), margin=margin),
+            verdict=judge_model(
+                loaded, name, tuned=(repairs or {}).get(name, ""), margin=margin, differences=differences
+            ),
         )
-    matching = {n: r.general_mean.score.value for n, r in results.items() if r.matches_best_domain and r.general_mean}
+    matching = {n: r.general_mean.vs_base.value for n, r in results.items() if r.matches_best_domain and r.general_mean}
     least = max(matching, key=matching.__getitem__, default="")
     for name in matching:
         vs_least = paired.vs_best(kinds["general"], name, least, margin, seed)
@@ -95,11 +105,13 @@ def compare_panels(
     return Comparison(baseline, best, least, margin, _with_holm(results), [*loaded.notes, *notes], written)
 
 
-def _effect(panels: Sequence[Panel], name: str, baseline: str, margin: float, seed: int) -> Effect:
-    vs_base = paired.mean(panels, [name, BASE], paired.difference, seed, margin=margin)
+def _effect(panels: Sequence[Panel], name: str, baseline: str, margin: float, differences: Differences) -> Effect:
+    change, seed = differences.measure(panels, name, BASE).change, differences.seed
     missing = "" if all(baseline in panel.values for panel in panels) else "the baseline has no score"
     missing = "this is the baseline" if name == baseline else missing
-    pooled = paired.ratio(panels, [name, baseline], paired.as_they_are, "the baseline's score", missing)
+    panels, with_baseline = align_items(panels, [name, BASE]), align_items(panels, [name, BASE, baseline])
+    vs_base = paired.describe_mean(change, panels, [name, BASE], margin)
+    pooled = paired.ratio(with_baseline, [name, baseline], paired.as_they_are, "the baseline's score", missing)
     one = len({panel.benchmark for panel in panels}) == 1
     runs = [pair for panel in panels if one for pair in zip(*paired.rows(panel, [name, BASE]), strict=True)]
     changes = [stats.Changes(*changed_items(base, method).counts) for method, base in runs]
@@ -107,12 +119,12 @@ def _effect(panels: Sequence[Panel], name: str, baseline: str, margin: float, se
         score=paired.mean(panels, [name], lambda m: m, seed),
         base=paired.mean(panels, [BASE], lambda b: b, seed),
         vs_base=vs_base,
-        vs_baseline=paired.mean(panels, [name, baseline], paired.difference, seed, missing),
+        vs_baseline=paired.mean(with_baseline, [name, baseline], paired.difference, seed, missing),
         retention=paired.ratio(panels, [name, BASE], paired.as_they_are, "the base's score"),
         damage_recovered=paired.ratio(
-            panels, [name, BASE, baseline], paired.over_baseline, "the baseline's loss", missing
+            with_baseline, [name, BASE, baseline], paired.over_baseline, "the baseline's loss", missing
         ),
-        relative_gain=paired.mean_of_ratios(panels, name, baseline, seed, missing),
+        relative_gain=paired.mean_of_ratios(with_baseline, name, baseline, seed, missing),
         pooled_gain=replace(pooled, value=pooled.value - 1, low=pooled.low - 1, high=pooled.high - 1),
         within_margin=vs_base.low > -margin,
         lost=tuple(each.lost for each in changes),
@@ -121,14 +133,16 @@ def _effect(panels: Sequence[Panel], name: str, baseline: str, margin: float, se
     )
 
 
-def _centred(panels: Sequence[Panel], name: str, baseline: str, margin: float, seed: int) -> Effect | None:
+def _centred(
+    panels: Sequence[Panel], name: str, baseline: str, margin: float, differences: Differences
+) -> Effect | None:
     if any(panel.chance is None for panel in panels) or not any(panel.chance for panel in panels):
         return None
     moved = [
         replace(panel, values={arm: stats.centred(x, panel.chance or 0.0) for arm, x in panel.values.items()})
         for panel in panels
     ]
-    return _effect(moved, name, baseline, margin, seed)
+    return _effect(moved, name, baseline, margin, differences)
 
 
 def _with_holm(results: dict[str, MethodResult]) -> dict[str, MethodResult]:

@@ -14,7 +14,7 @@ from typing import NamedTuple
 import numpy as np
 
 from evals.compare.comparable import alike, counting, judge
-from evals.harness.parts import whole
+from evals.harness.parts import MEAN_ITEMS, STAGED, whole
 from evals.skills import EVERYDAY, SKILLS, find_untestable
 from refinery.errors import UserError
 from refinery.models.replies import without_thinking
@@ -31,6 +31,11 @@ MOVED_BY = "forward_kl"
 
 ANSWERS = "answers"
 """Name prefix (before the "/") of the scores from evals/harness/answer_form.py."""
+
+COSINE = "similarity"
+"""The metric that lies between 0 and 1 and is no share."""
+
+NO_ITEMS = "has no per-item scores"
 
 REFUSALS = ("refusals", "refusals_judged")
 """Benchmarks whose safe and unsafe sides are reported separately."""
@@ -86,6 +91,14 @@ def clusters(items: tuple[str, ...], parts: bool = False) -> list[str] | None:
 
 
 @dataclass(frozen=True, slots=True)
+class Prefixes:
+    """All that was asked of a staged skill. Each arm has answered the first so many of `items`."""
+
+    items: tuple[str, ...]
+    values: Mapping[str, np.ndarray]
+
+
+@dataclass(frozen=True, slots=True)
 class Panel:
     """Per-item scores on one benchmark, for every comparable arm."""
 
@@ -112,7 +125,27 @@ class Panel:
     targets: Sequence[str] = ()
     """Of a domain benchmark: each item's reference."""
     wrong_answers: Mapping[str, Sequence[str]] = field(default_factory=dict)
-    """Of the everyday questions: those of each arm's first run."""
+    """Of the everyday questions: those of each arm's first run, in the order of the items."""
+    prefixes: Prefixes | None = None
+    """Of a staged skill, whose `values` hold only the items that all arms share; see `align_items`."""
+
+    def count_shared(self, arms: Iterable[str]) -> int:
+        """Count the items that all of these arms were asked; an arm without scores is ignored."""
+        values = self.prefixes.values if self.prefixes else self.values
+        return min((values[arm].shape[1] for arm in arms if arm in values), default=len(self.items))
+
+    def take_first(self, count: int) -> "Panel":
+        """Return a staged skill's first items, with the arms that were asked them; any other panel as it is."""
+        if self.prefixes is None:
+            return self
+        values = {arm: self.prefixes.values[arm][:, :count] for arm in self.values if self.count_shared([arm]) >= count}
+        failed = {arm: int((scores[0] == 0).sum()) for arm, scores in values.items()}
+        wrong = {arm: answers[: failed[arm]] for arm, answers in self.wrong_answers.items() if arm in values}
+        return replace(self, items=self.prefixes.items[:count], values=values, wrong_answers=wrong, prefixes=None)
+
+    @property
+    def is_cosine(self) -> bool:
+        return self.like is not None and self.like.metric == COSINE
 
     @property
     def in_parts(self) -> bool:
@@ -172,6 +205,21 @@ class Panels:
         )
 
 
+def align_items(panels: Sequence[Panel], arms: Sequence[str]) -> list[Panel]:
+    """Return the panels on all the items that these arms share. A mean of several benchmarks leaves out the last
+    stage: its skills were picked for their low scores, so their further items would bias the mean upwards."""
+    groups = group_by_benchmark(panels)
+    counts = {name: min(panel.count_shared(arms) for panel in own) for name, own in groups.items()}
+    if len(groups) > 1:
+        counts = {name: min(count, MEAN_ITEMS) for name, count in counts.items()}
+    return [panel.take_first(counts[panel.benchmark]) for panel in panels]
+
+
+def group_by_benchmark(panels: Sequence[Panel]) -> dict[str, list[Panel]]:
+    """A benchmark has one panel for each store."""
+    return {panel.benchmark: [each for each in panels if each.benchmark == panel.benchmark] for panel in panels}
+
+
 def apart(panels: Sequence[Panel]) -> dict[str, list[Panel]]:
     """Split panels into ranked and generated ones, if both exist: generation can degrade while ranking does not."""
     found = {"ranked": [p for p in panels if not p.written], "written": [p for p in panels if p.written]}
@@ -197,19 +245,24 @@ def is_movement(benchmark: str) -> bool:
 
 
 def read(
-    arms: Sequence[Arm], kinds: Mapping[str, str], accept: Collection[str] = (), *, others: bool = False
+    arms: Sequence[Arm],
+    kinds: Mapping[str, str],
+    accept: Collection[str] = (),
+    *,
+    others: bool = False,
+    scores: "Scores | None" = None,
 ) -> Panels:
     """Return a panel per benchmark in `kinds` (benchmark to domain or general); with `others`, for all other scored
     benchmarks too.
 
     The first arm's selected evaluation (evals/compare/comparable.py) sets the reference settings. If any run of an arm
     used other settings or items, the arm is left out of that benchmark with a reason. `accept`: settings that may
-    differ.
+    differ. `scores`: from `scores_of`, to read other metrics than the primary ones.
     """
     names = [arm.name for arm in arms]
     if twice := [name for name in names if names.count(name) > 1]:
         raise UserError(f"two models are called {twice[0]}, and nothing tells them apart")
-    scores = scores_of(arms)
+    scores = scores or scores_of(arms)
     untestable = _find_untestable(arms[0], kinds)
     kinds = {name: kind for name, kind in kinds.items() if name not in untestable}
     known = {name for each in scores.values() for name in each if name == whole(name) and name not in untestable}
@@ -248,7 +301,7 @@ Scores = Mapping[Run, Mapping[str, list[Score]]]
 """Run to benchmark to its scores, oldest first: one for each set of settings it was measured under."""
 
 
-def scores_of(arms: Sequence[Arm]) -> Scores:
+def scores_of(arms: Sequence[Arm], *, all_metrics: bool = False) -> Scores:
     """Load the primary metrics. A task that a spec names by file is listed under that file, whichever tool ran it."""
     wanted = dict.fromkeys(run for arm in arms for run in arm.runs)
     scores = {store: store.scores() for store in dict.fromkeys(run.store for run in wanted)}
@@ -257,7 +310,7 @@ def scores_of(arms: Sequence[Arm]) -> Scores:
     for store, each in scores.items():
         for score in each:
             main = MOVED_BY if is_movement(score.benchmark) else score.settings.get("primary_metric", score.metric)
-            if score.metric == main:
+            if score.metric == main or all_metrics:
                 name = called.get(score.benchmark, score.benchmark)
                 found.setdefault((store, score.checkpoint), {}).setdefault(name, []).append(score)
     return {run: found.get((run.store, run.checkpoint), {}) for run in wanted}
@@ -279,7 +332,7 @@ def _panel(benchmark: str, kind: str, arms: Sequence[Arm], scores: Scores, accep
     answered = _answered(measured)
     reference = answered.get(first.runs[0])
     if reference is None:
-        raise UserError(f"{first.name} has no per-item scores")
+        raise UserError(f"{first.name} {NO_ITEMS}")
     warnings = dict.fromkeys([older] if older else [])
     values: dict[str, np.ndarray] = {}
     refused: dict[str, str] = {}
@@ -287,8 +340,10 @@ def _panel(benchmark: str, kind: str, arms: Sequence[Arm], scores: Scores, accep
     def row(arm: Arm, run: Run) -> np.ndarray:
         """Return a run's per-item scores. Raises UserError if it is not comparable with the first arm's."""
         if run not in answered:
-            raise UserError(f"{arm.name} {'has no per-item scores' if run in measured else 'has no score on it'}")
+            raise UserError(f"{arm.name} {NO_ITEMS if run in measured else 'has no score on it'}")
         score, mine = measured[run], answered[run]
+        if _are_prefixes(score, like):
+            mine = reference._replace(values=mine.values)
         if mine.items != reference.items:
             mine = _by_prompt((run, score), (first.runs[0], like)) or mine
         same = (mine.items, mine.targets) == (reference.items, reference.targets)
@@ -309,12 +364,18 @@ def _panel(benchmark: str, kind: str, arms: Sequence[Arm], scores: Scores, accep
         try:
             if not arm.runs:
                 raise UserError(f"{arm.name} has no finished checkpoint")
-            values[arm.name] = np.stack([row(arm, run) for run in arm.runs])
+            runs = [row(arm, run) for run in arm.runs]
+            values[arm.name] = np.stack([each[: min(map(len, runs))] for each in runs])
         except UserError as error:
             if arm is first:
                 raise
             refused[arm.name] = str(error)
-    items, left = _graded(values, _items(first.runs[0], like), refused)
+    items, prefixes = _items(first.runs[0], like), None
+    if like.settings.get(STAGED):
+        prefixes = Prefixes(items, {name: each[:, : len(items)] for name, each in values.items()})
+        items = items[: min(each.shape[1] for each in values.values())]
+        values = {name: each[:, : len(items)] for name, each in values.items()}
+    items, left = _graded(values, items, refused)
     references = _rows(first.runs[0], like, "item, target") if kind == "domain" else []
     targets = {row["item"]: row["target"].strip() for row in references}
     spoken = [arm for arm in arms if arm.name in values and benchmark == EVERYDAY]
@@ -331,7 +392,13 @@ def _panel(benchmark: str, kind: str, arms: Sequence[Arm], scores: Scores, accep
         warnings=[*warnings, *left],
         targets=[targets[item] for item in items] if targets else (),
         wrong_answers={arm.name: _wrong_answers(arm.runs[0], measured[arm.runs[0]]) for arm in spoken},
+        prefixes=prefixes,
     )
+
+
+def _are_prefixes(*scores: Score) -> bool:
+    """Whether the scores are on the first items of one list, however many each has."""
+    return all(each.settings.get(STAGED) and each.settings["task"] == scores[0].settings["task"] for each in scores)
 
 
 def _wrong_answers(run: Run, score: Score) -> list[str]:

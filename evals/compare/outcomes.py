@@ -8,6 +8,9 @@ from typing import Literal
 SkillOutcome = Literal["kept", "lost", "undecided", "not testable"]
 TaskOutcome = Literal["learnt", "improved", "commonest", "mixed", "worse", "no gain shown"] | SkillOutcome
 
+RECALL, REWORDED, MANNER, OUTSIDE, INSIDE = "recall", "reworded", "manner", "outside", "inside"
+"""Domain benchmarks whose names say what they measure (docs/verdict.md)."""
+
 
 @dataclass(frozen=True, slots=True)
 class SkillResult:
@@ -20,17 +23,20 @@ class SkillResult:
     after: float = math.nan
     """NaN if the model was not asked, like `largest_loss`."""
     largest_loss: float = math.nan
-    """The largest true loss that the items leave possible, with 95% confidence for all skills at once."""
+    """The largest true loss that the items leave possible: by its interval, or for the mean one-sided at 95%."""
     n_items: int = 0
     shows_drop: bool = False
     """The scores themselves fell by more than half the margin, so nobody may say that no loss is seen."""
     fell: tuple[str, ...] = ()
-    """Of all skills together: the undecided ones whose scores fell by the margin or more."""
+    """Of all skills together: the undecided ones whose scores fell too far for the mean to be called kept."""
+    low: float = math.nan
+    high: float = math.nan
+    """The 95% interval of `after` minus `before`."""
 
 
 @dataclass(frozen=True, slots=True)
 class TaskResult:
-    """The mean of the domain benchmarks. A repaired model has the outcomes of a skill, against the tuned model."""
+    """The mean of `benchmarks`. A repaired model has the outcomes of a skill, against the tuned model."""
 
     outcome: TaskOutcome
     benchmarks: tuple[str, ...]
@@ -48,6 +54,11 @@ class TaskResult:
     """The benchmarks with a loss that the mean hides."""
     shows_drop: bool = False
     """As for a skill, against the tuned model."""
+    low: float = math.nan
+    high: float = math.nan
+    """The 95% interval of `after` minus `before`, or minus `tuned` for a repaired model."""
+    parts: tuple["TaskResult", ...] = ()
+    """Each domain benchmark alone, if there are several; also those that are not among `benchmarks`."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -84,6 +95,10 @@ class ModelVerdict:
 
     def skills_that_are(self, outcome: SkillOutcome) -> list[SkillResult]:
         return [skill for skill in self.skills if skill.outcome == outcome]
+
+    def find_skill(self, name: str) -> SkillResult | None:
+        """The name "" is that of all skills together."""
+        return next((skill for skill in (*self.skills, self.general) if skill and skill.name == name), None)
 
     @property
     def has_lost(self) -> bool:

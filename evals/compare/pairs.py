@@ -5,7 +5,7 @@ evaluated elsewhere) is paired with every run of the other.
 """
 
 import math
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 
 import numpy as np
@@ -13,9 +13,13 @@ import numpy as np
 from evals import stats
 from evals.compare.changes import changed_items
 from evals.compare.comparable import grouped
-from evals.compare.estimates import blocks, difference, rows, unpaired, unsure
-from evals.compare.items import BASE, Arm, Panel, apart, read
+from evals.compare.differences import Difference, Differences, average_differences
+from evals.compare.estimates import are_cosines, rows, unpaired, unsure
+from evals.compare.items import BASE, NO_ITEMS, Arm, Panel, Panels, Scores, align_items, apart, read, scores_of
+from evals.compare.metrics import PERPLEXITIES, choose_metrics, find_unit, list_other_metrics
 from evals.compare.outcomes import ModelVerdict
+from evals.compare.task_verdict import select_task
+from evals.compare.unpaired import UnpairedDifference, compare_unpaired
 from evals.compare.verdict import judge_model
 from evals.stats import Changes, Mean
 from refinery.errors import UserError
@@ -56,6 +60,16 @@ class Line:
     cohens_d: float = math.nan
     higher_is_better: bool = True
     warnings: tuple[str, ...] = ()
+    paired: bool = True
+    """False if a side has only its mean."""
+    unit: str = "pp"
+    """pp for shares; else nats, bits, cosine, perplexity, or "" for a scale of the metric's own."""
+    beside: str = ""
+    """The benchmark of which this is a further metric."""
+
+    @property
+    def is_cosine(self) -> bool:
+        return self.unit == "cosine"
 
     @property
     def null(self) -> bool:
@@ -108,32 +122,101 @@ def compare(
         if not arm.runs:
             raise UserError(f"{arm.name} has no finished checkpoint")
     (first, second), notes = _on_shared_seeds(first, second)
-    loaded = read([first, second], kinds, accept, others=True)
-    kinds, tuned = loaded.kinds, second.repairs if first.name == BASE else None
-    judged = read([first, second, tuned], kinds, accept) if tuned else loaded
-    judged = replace(judged, untestable=loaded.untestable)
-    outcomes = judge_model(judged, second.name, first.name, tuned=tuned.name if tuned else "", margin=margin)
-    refused = {**loaded.refused, **{p.benchmark: p.refused[second.name] for p in loaded.found if p.refused}}
-    refused = {name: refused[name] for name in [*kinds, *sorted(refused.keys() - kinds.keys())] if name in refused}
-    panels = {panel.benchmark: panel for panel in loaded.found if second.name in panel.values}
-    names = second.name, first.name
-    if any(unpaired(panel, names) for panel in panels.values()):
+    pair, all_scores = _Pair(first, second, accept, Differences(seed)), scores_of([first, second], all_metrics=True)
+    scores = choose_metrics(scores_of([first, second]), all_scores)
+    measured = pair.measure(kinds, scores, others=True)
+    if any(unpaired(panel, pair.names) for panel in measured.panels.values()):
         notes.append("no seed is common to both: the difference is one of means")
-    means = {}
-    for kind, called in MEANS.items():
-        wanted = [name for name in kinds if kinds[name] == kind]
-        falling = [name for name in wanted if name in panels and not _of(panels[name]).higher_is_better]
-        if falling:
-            notes.append(f"no {called}: lower is better for {falling[0]}")
-        elif wanted and all(name in panels for name in wanted):
-            means[called] = _mean(called, [panels[name] for name in wanted], names, seed)
-        elif panels and (missing := [name for name in wanted if name not in panels]):
-            notes.append(f"no {called}: not compared on {', '.join(missing)}")
-    general = [panel for panel in panels.values() if panel.kind == "general"] if MEANS["general"] in means else []
-    means |= {APART[how]: _mean(APART[how], some, names, seed) for how, some in apart(general).items()}
-    lines = [_line(panel, names, seed) for panel in panels.values()]
-    (adjusted,) = adjust([Compared(first.name, second.name, lines, means, refused, notes, kinds, outcomes)])
-    return adjusted
+    means, lines = pair.average_kinds(measured, notes), []
+    for line in measured.lines.values():
+        lines += [line, *pair.compare_other_metrics(line, all_scores, margin)]
+    about = measured.refused, notes, measured.loaded.kinds, pair.judge(measured, margin)
+    return adjust([Compared(first.name, second.name, lines, means, *about)])[0]
+
+
+@dataclass(frozen=True)
+class _Measured:
+    """By benchmark. One that has a line and no panel is unpaired."""
+
+    loaded: Panels
+    panels: dict[str, Panel]
+    lines: dict[str, Line]
+    refused: dict[str, str]
+
+
+@dataclass(frozen=True)
+class _Pair:
+    first: Arm
+    second: Arm
+    accept: Collection[str]
+    differences: Differences
+
+    @property
+    def names(self) -> tuple[str, str]:
+        return self.second.name, self.first.name
+
+    def measure(self, kinds: Mapping[str, str], scores: Scores, *, others: bool = False) -> _Measured:
+        loaded = read([self.first, self.second], kinds, self.accept, others=others, scores=scores)
+        panels = {panel.benchmark: panel for panel in loaded.found if self.second.name in panel.values}
+        lines = {name: _line(panel, self.names, self.differences) for name, panel in panels.items()}
+        refused = {**loaded.refused, **{p.benchmark: p.refused[self.second.name] for p in loaded.found if p.refused}}
+        for name in [name for name, why in refused.items() if why.endswith(NO_ITEMS)]:
+            try:
+                found = compare_unpaired(name, self.first, self.second, scores, self.accept)
+            except UserError as error:
+                refused[name] = str(error)
+            else:
+                lines[name] = _unpaired_line(name, kinds.get(name, "other"), found, len(self.second.runs))
+                del refused[name]
+        order = [*kinds, *sorted({*lines, *refused} - kinds.keys())]
+        lines = {name: lines[name] for name in order if name in lines}
+        return _Measured(loaded, panels, lines, {name: refused[name] for name in order if name in refused})
+
+    def compare_other_metrics(self, line: Line, all_scores: Scores, margin: float) -> Iterator[Line]:
+        """Yield an accuracy beside a perplexity, and the lines of lm-eval's other filters where they disagree."""
+        for metric, scores in list_other_metrics(line.name, line.metric, all_scores).items():
+            for other in self.measure({line.name: "other"}, scores).lines.values():
+                if other.unit != line.unit or abs(other.difference.value - line.difference.value) > margin / 2:
+                    yield replace(other, name=f"{line.name}/{metric.rpartition(',')[2]}", warnings=(), beside=line.name)
+
+    def average_kinds(self, measured: _Measured, notes: list[str]) -> dict[str, Line]:
+        """Adds to `notes` why a kind has no mean."""
+        lines, panels, means = measured.lines, measured.panels, {}
+        for kind, called in MEANS.items():
+            wanted = [name for name, its_kind in measured.loaded.kinds.items() if its_kind == kind]
+            if not (wanted and lines):
+                continue
+            if falling := [name for name in wanted if name in lines and not lines[name].higher_is_better]:
+                notes.append(f"no {called}: lower is better for {falling[0]}")
+            elif missing := [name for name in wanted if name not in lines]:
+                notes.append(f"no {called}: not compared on {', '.join(missing)}")
+            elif panels.keys() >= {*wanted}:
+                own = [panels[name] for name in wanted]
+                parts = {called: select_task(own) if kind == "domain" else own}
+                parts |= {APART[how]: some for how, some in apart(own).items() if kind == "general"}
+                means |= {name: _mean(name, some, self.names, self.differences) for name, some in parts.items()}
+            elif scaled := [name for name in wanted if lines[name].unit != "pp"]:
+                notes.append(f"no {called}: {scaled[0]} is no share")
+            else:
+                mean = average_differences([_read_difference(lines[name]) for name in wanted])
+                means[called] = replace(_record_line(called, mean, len(self.second.runs)), paired=False)
+        return means
+
+    def judge(self, measured: _Measured, margin: float) -> ModelVerdict:
+        loaded, tuned = measured.loaded, self.second.repairs if self.first.name == BASE else None
+        if tuned:
+            domain = {name: kind for name, kind in loaded.kinds.items() if kind == "domain"}
+            task = read([self.first, self.second, tuned], domain, self.accept).found
+            loaded = replace(loaded, found=[*task, *(panel for panel in loaded.found if panel.kind != "domain")])
+        shares = [line for line in measured.lines.values() if line.unit == "pp" and line.higher_is_better]
+        return judge_model(
+            loaded,
+            *self.names,
+            tuned=tuned.name if tuned else "",
+            margin=margin,
+            differences=self.differences,
+            unpaired={s.name: _read_difference(s) for s in shares if s.kind == "general" and not s.paired},
+        )
 
 
 def _on_shared_seeds(first: Arm, second: Arm) -> tuple[tuple[Arm, Arm], list[str]]:
@@ -170,16 +253,18 @@ def _sides(panel: Panel, names: tuple[str, str]) -> list[np.ndarray]:
     return found[::-1]
 
 
-def _line(panel: Panel, names: tuple[str, str], seed: int) -> Line:
+def _line(panel: Panel, names: tuple[str, str], differences: Differences) -> Line:
     (first, second), labels, like = _sides(panel, names), panel.clusters, _of(panel)
     changed = [changed_items(a, b, like.higher_is_better) for a, b in zip(first, second, strict=False)]
+    is_linearised = like.metric in PERPLEXITIES  # see evals/foreign/perplexities.py
     binary = all(np.isin(each, (0.0, 1.0)).all() for each in (first, second))
     return replace(
-        _mean(panel.benchmark, [panel], names, seed),
+        _mean(panel.benchmark, [panel], names, differences),
         kind=panel.kind,
         metric=like.metric,
-        changes=tuple(Changes(*each.counts) for each in changed),
-        sign_flip=stats.sign_flip(second.mean(0) - first.mean(0), labels, seed=seed),
+        unit=find_unit(panel.benchmark, like.metric),
+        changes=tuple(Changes(*each.counts) for each in changed if not is_linearised),
+        sign_flip=stats.sign_flip(second.mean(0) - first.mean(0), labels, seed=differences.seed),
         cohens_h=stats.cohens_h(float(first.mean()), float(second.mean())) if binary else math.nan,
         cohens_d=stats.cohens_d(second.mean(0) - first.mean(0)),
         higher_is_better=like.higher_is_better,
@@ -187,18 +272,34 @@ def _line(panel: Panel, names: tuple[str, str], seed: int) -> Line:
     )
 
 
-def _mean(name: str, panels: Sequence[Panel], names: tuple[str, str], seed: int) -> Line:
-    found = stats.crossed(blocks(panels, names, difference), seed=seed)
-    sides = [_sides(panel, names) for panel in panels]
-    return Line(
-        name=name,
-        kind="mean",
-        metric="mean",
-        first=float(np.mean([first.mean() for first, _ in sides])),
-        second=float(np.mean([second.mean() for _, second in sides])),
-        difference=found,
-        n=sum(len(panel.items) for panel in panels),
-        n_clusters=sum(len(set(panel.clusters or panel.items)) for panel in panels),
-        runs=min(map(len, sides[0])),
-        detectable=stats.detectable_by(found),
+def _unpaired_line(name: str, kind: str, found: UnpairedDifference, runs: int) -> Line:
+    line, unit = _record_line(name, found.difference, runs), find_unit(name, found.like.metric)
+    are_shares = 0 <= line.first <= 1 and 0 <= line.second <= 1
+    return replace(
+        line,
+        kind=kind,
+        metric=found.like.metric,
+        higher_is_better=found.like.higher_is_better,
+        warnings=found.warnings,
+        paired=False,
+        unit="" if unit == "pp" and not are_shares else unit,
     )
+
+
+def _mean(name: str, panels: Sequence[Panel], names: tuple[str, str], differences: Differences) -> Line:
+    runs, aligned = min(map(len, _sides(panels[0], names))), align_items(panels, names)
+    return replace(
+        _record_line(name, differences.measure(panels, *names), runs),
+        n=sum(len(panel.items) for panel in aligned),
+        n_clusters=sum(len(set(panel.clusters or panel.items)) for panel in aligned),
+        unit="cosine" if are_cosines(panels) else "pp",
+    )
+
+
+def _record_line(name: str, each: Difference, runs: int) -> Line:
+    sample = each.n_items, each.n_items, runs
+    return Line(name, "mean", "mean", each.before, each.after, each.change, *sample, stats.detectable_by(each.change))
+
+
+def _read_difference(line: Line) -> Difference:
+    return Difference(line.first, line.second, line.difference, line.n)

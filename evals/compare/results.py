@@ -25,6 +25,8 @@ class Estimate:
     """The smallest true difference that this comparison detects with 80% power."""
     p_worse: float = math.nan
     """One-sided p value of being worse than the base by the margin or more. Small is proof of "did not forget"."""
+    is_cosine: bool = False
+    """A similarity or a difference of two, which is shown as it is, not in percent or points."""
 
     @property
     def estimable(self) -> bool:

@@ -89,6 +89,9 @@ def matrices(spec: Spec, store: Store, base: str) -> list[Matrix]:
         means = [_means(compared, scores, column, notes) for column in columns]
         there = [each for each in compared if each.runs] if rows[0] else []
         panels = {panel.benchmark: panel for panel in read(there, kinds).rising().found} if there else {}
+        for index, panel in enumerate(map(panels.get, columns)):
+            if panel and panel.prefixes:  # the stored scores of a staged skill may be on more items for one arm
+                means[index] = [float(panel.values[name].mean()) if name in panel.values else None for name in arms]
         tasks = [panels[name] for name in spec.evaluate.domain if name in panels]
         values = [list(row) for row in zip(*means, strict=True)]
         measures = sequence(tasks, arms) if len(tasks) == len(spec.evaluate.domain) == len(called) else None

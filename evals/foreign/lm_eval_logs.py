@@ -12,7 +12,9 @@ from pathlib import Path
 from typing import Any
 
 from evals.compare.comparable import NO_SETTINGS, UNKNOWN
+from evals.compare.metrics import PERPLEXITIES
 from evals.foreign.log import Evaluation, beginning, json_of, rows_of
+from evals.foreign.perplexities import BITS, linearise_perplexities
 from evals.harness import results
 from evals.harness.fingerprints import LIMITS as LENGTHS
 from refinery.errors import UserError
@@ -31,7 +33,9 @@ STAMP = re.compile(r"\d{4}-\d{2}-\d{2}T[\d.-]+$")
 """The time at the end of a result file's name, which the files of its samples have too."""
 
 
-NO_SAMPLES = "no samples file, so no comparison can be paired: run lm_eval with --log_samples --output_path FOLDER"
+NO_SAMPLES = (
+    "no samples file, so comparisons are unpaired and less exact: run lm_eval with --log_samples --output_path FOLDER"
+)
 
 
 def is_results(path: Path) -> bool:
@@ -56,11 +60,13 @@ def read(path: Path) -> list[Evaluation]:
         fingerprint = digest({key: value for key, value in settings.items() if key not in NO_SETTINGS})
         notes: list[str] = []
         if all(samples.values()):
+            if len(tasks) == 1:
+                linearise_perplexities(samples[tasks[0]], found["results"].get(tasks[0], {}))
             raw = {"results": {t: found["results"].get(t, {}) for t in tasks}, "samples": samples}
             raw["higher_is_better"] = {task: _directions(found, task) for task in tasks}
             scores, rows = results.rows(raw, "", benchmark, fingerprint, settings)
         else:
-            scores, rows = list(_scores_alone(found, benchmark, fingerprint, settings)), []
+            scores, rows = list(_scores_alone(found, benchmark, tasks, fingerprint, settings)), []
             notes.append(NO_SAMPLES)
         when = f"{float(found.get('date') or 0):020.3f}"
         evaluations.append(Evaluation(model, about, benchmark, when, str(path), scores, rows, notes))
@@ -109,7 +115,8 @@ def _samples(path: Path, stamp: str, task: str, config: Mapping[str, Any]) -> It
 def _directions(found: Mapping[str, Any], task: str) -> dict[str, Any]:
     """Metric to whether more of it is better."""
     listed = found["configs"][task].get("metric_list") or []
-    known = {str(each.get("metric")): each.get("higher_is_better", True) for each in listed}
+    known = dict.fromkeys((*PERPLEXITIES, BITS), False)  # older files leave it to lm-eval's defaults
+    known |= {str(each.get("metric")): each["higher_is_better"] for each in listed if "higher_is_better" in each}
     return known | ((found.get("higher_is_better") or {}).get(task) or {})
 
 
@@ -186,17 +193,53 @@ def _primary(config: Mapping[str, Any], samples: Sequence[Mapping[str, Any]], ce
 
 
 def _scores_alone(
-    found: Mapping[str, Any], benchmark: str, fingerprint: str, settings: Mapping[str, Any]
+    found: Mapping[str, Any], benchmark: str, tasks: Sequence[str], fingerprint: str, settings: Mapping[str, Any]
 ) -> Iterator[Score]:
     """Yield scores from the result file alone: means, with standard errors that ignore clustering."""
+    parts, sizes = [found["results"].get(task, {}) for task in tasks], [_count_items(found, task) for task in tasks]
     cells = (found.get("groups") or {}).get(benchmark) or found["results"].get(benchmark) or {}
-    n = int(((found.get("n-samples") or {}).get(benchmark) or {}).get("effective") or cells.get("sample_len") or 0)
-    rises = (found.get("higher_is_better") or {}).get(benchmark) or {}
+    means = _read_means(cells, sum(sizes)) or _pool_means(list(map(_read_means, parts, sizes)), sizes)
+    if means and settings["primary_metric"] not in means:  # a group need not aggregate its tasks' first metric
+        settings = {**settings, "primary_metric": next(iter(means))}
+    for label, (value, error) in means.items():
+        rising = _directions(found, tasks[0]).get(label.partition(",")[0]) is not False
+        ends = value - 1.96 * error, value + 1.96 * error
+        yield Score("", benchmark, label, value, *ends, sum(sizes), fingerprint, rising, dict(settings))
+
+
+Means = dict[str, tuple[float, float]]
+"""Each metric's value and standard error, which may be NaN."""
+SHARES = ("acc", "acc_norm", "exact_match")
+
+
+def _count_items(found: Mapping[str, Any], task: str) -> int:
+    counted = (found.get("n-samples") or {}).get(task) or {}
+    return int(counted.get("effective") or found["results"].get(task, {}).get("sample_len") or 0)
+
+
+def _read_means(cells: Mapping[str, Any], n: int) -> Means:
+    means = {}
     for key, value in cells.items():
         if "," in key and "_stderr" not in key and isinstance(value, (int, float)):
             metric, _, filtered_by = key.partition(",")
             error = cells.get(f"{metric}_stderr,{filtered_by}")
-            half = 1.96 * error if isinstance(error, (int, float)) else math.nan
-            label, rising = results.label(metric, filtered_by), rises.get(metric) is not False
-            ends = float(value) - half, float(value) + half
-            yield Score("", benchmark, label, float(value), *ends, n, fingerprint, rising, dict(settings))
+            error = error if isinstance(error, (int, float)) else math.nan
+            if not error > 0 and n and metric in SHARES and 0 <= value <= 1:
+                share = (value * n + 1) / (n + 2)  # Agresti and Caffo: a score of 0 is not certain
+                error = math.sqrt(share * (1 - share) / (n + 2))
+            means[results.label(metric, filtered_by)] = float(value), error
+    return means
+
+
+def _pool_means(parts: Sequence[Means], sizes: Sequence[int]) -> Means:
+    """For a group without a score of its own: its tasks weigh by their items, as they do with samples."""
+    weights = [size / sum(sizes) if all(sizes) else 1 / len(sizes) for size in sizes]
+    weighed = list(zip(weights, parts, strict=True))
+    return {
+        label: (
+            sum(w * part[label][0] for w, part in weighed),
+            math.hypot(*(w * part[label][1] for w, part in weighed)),
+        )
+        for label in parts[0]
+        if all(label in part for part in parts)
+    }

@@ -4,7 +4,7 @@ score             the flow for each benchmark: tasks, fingerprint, answers, rows
 tasks             benchmark name or file to tasks; parts: separates the items used to select settings
 models, served_models   the evaluated model, in process or served; inprocess: lm-eval's class for the former
 fingerprints      what must be equal for two scores to be comparable
-resume            saved answers of an interrupted benchmark
+resume            saved answers of an interrupted benchmark; prefixes: of a staged skill's earlier stages
 results           lm-eval's output as rows; answer_form: the form of answers, apart from their correctness
 offline, judging  blocks implicit downloads; the judge model
 """

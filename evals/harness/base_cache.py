@@ -14,9 +14,9 @@ from refinery.models.files.digests import cache_folder
 
 
 def restore_answers(saved: Path) -> None:
-    """Begin the resume file `saved` with the cached answers, if there are any."""
+    """Begin the resume file `saved` with the cached answers, unless it has more: a later stage's."""
     with suppress(OSError):
-        if _cached(saved).is_file():
+        if _cached(saved).stat().st_size > (saved.stat().st_size if saved.exists() else 0):
             _copy(_cached(saved), saved)
 
 

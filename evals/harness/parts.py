@@ -16,6 +16,11 @@ from refinery.records import digest
 SHARE, MOST = 0.25, 250
 """Size of the selection part: this share of the items, and at most MOST."""
 
+STAGED = "staged"
+"""The value of `skill_items`, and the setting of a score, under which the first items of a skill are asked."""
+FIRST_ITEMS, MEAN_ITEMS = 24, 64
+"""Items of a skill after the first two stages (evals/compare/next_items.py)."""
+
 _CHOOSING = "@choosing"
 
 

@@ -17,6 +17,7 @@ import numpy as np
 
 from evals import stats
 from evals.compare.items import clusters
+from evals.harness.parts import STAGED
 from evals.stats import Block
 from refinery.models.replies import THOUGHTS
 from refinery.records import Sample, Score
@@ -46,6 +47,8 @@ def rows(
         task_part = f"{task}/" if parts else ""
         for item, sample in zip(_item_ids(samples, named_by), samples, strict=True):
             own = task_part + _cluster(sample)
+            if settings.get(STAGED):  # so that ids sort in the order of asking
+                item = f"{sample['doc_id']:04}-{sample[named_by][:24]}"
             for metric in sample["metrics"]:
                 collected.setdefault(label(metric, sample["filter"]), []).append((own + item, sample, sample[metric]))
     scores, kept = [], []

@@ -101,11 +101,15 @@ class Memory:
         """lm-eval's cache hook: called with each answer as it comes."""
         self.save_answer(kind, args, answer, self._lap())
 
-    def save_answer(self, kind: str, args: Iterable[Any], answer: Any, seconds: float) -> None:
+    def save_answer(
+        self, kind: str, args: Iterable[Any], answer: Any, seconds: float, about: About | None = None
+    ) -> None:
+        """`about`: of an answer that the model did not just give."""
         assert self._file is not None
-        key, about = _key(kind, args), (None, None)
-        if kind == "generate_until" and (tell := getattr(self._lm, "about", None)):
+        key = _key(kind, args)
+        if about is None and kind == "generate_until" and (tell := getattr(self._lm, "about", None)):
             self._about[key, answer] = about = tell(answer)
+        about = about or (None, None)
         self._file.write(json.dumps([key, answer, *about, round(seconds, 3)], default=float) + "\n")
         self._file.flush()
         self._done, self._ended = self._done + 1, max(self._ended - 1, 0)

@@ -21,7 +21,7 @@ from typing import Any
 import numpy as np
 
 from evals.harness import answer_form as answers
-from evals.harness import base_cache, fingerprints, offline, parts, results
+from evals.harness import base_cache, fingerprints, offline, parts, prefixes, results
 from evals.harness.models import Subject, Weights, opened
 from evals.harness.resume import Memory
 from evals.harness.tasks import running, tasks_of
@@ -51,6 +51,7 @@ def evaluate(
     judge: Any | None = None,
     progress: Callable[[str, int, int], None] | None = None,
     warn: Callable[[str], None] | None = None,
+    sizes: Mapping[str, int] | None = None,
 ) -> list[Score]:
     """Return every metric of one checkpoint on each benchmark, reusing stored scores.
 
@@ -61,6 +62,8 @@ def evaluate(
     answered, total); `warn` receives warnings, such as a benchmark's answer limit being reduced. Raises UserError
     before anything is scored if a benchmark does not exist, its data are unavailable, it would run code that the
     settings forbid, or it needs likelihoods that the subject cannot give.
+
+    `sizes` maps a staged skill to the number of its first items that are scored at least; by default, those of a mean.
     """
     settings, select = settings or EvaluateSpec(), select or SelectSpec()
     model: Subject = Weights(subject, settings) if isinstance(subject, str) else subject
@@ -70,10 +73,10 @@ def evaluate(
     scores = []
     with _explaining_memory(model), opened(model), results.Writer(store) as writer:
         asked.refuse(benchmarks, model)
-        ready = deque(_Benchmark(name, *asked.ready(name, model, warn)) for name in benchmarks)
+        ready = deque(asked.ready(name, model, warn, (sizes or {}).get(name, parts.MEAN_ITEMS)) for name in benchmarks)
         scorer = _Scorer(checkpoint, model, settings, store, progress)
         with _as_lm_eval_alone(), offline.nothing_fetched(settings.run_code):
-            scorer.answer_skills([each for each in ready if not each.find_in(standing)])
+            scorer.answer_skills([each for each in ready if not each.find_in(standing)], standing)
         while ready:  # a benchmark's requests are freed once it is scored
             benchmark = ready.popleft()
             with _as_lm_eval_alone(), offline.nothing_fetched(settings.run_code):
@@ -90,12 +93,27 @@ class _Benchmark:
     name: str
     tasks: dict[str, Any]
     described: dict[str, Any]
+    limit: int | None
+    """Items of each task; for a staged skill exactly so many."""
+
+    @property
+    def is_staged(self) -> bool:
+        return parts.STAGED in self.described
+
+    @property
+    def requests(self) -> list[Any]:
+        """Those that lm-eval built last."""
+        return [request for task in self.tasks.values() for request in task.instances]
 
     @cached_property
     def fingerprint(self) -> str:
         return digest(self.described)
 
     def find_in(self, scores: Sequence[Score]) -> list[Score]:
+        """Return its scores if they are complete."""
+        return [score for score in self.find_begun(scores) if not self.is_staged or score.n >= (self.limit or 0)]
+
+    def find_begun(self, scores: Sequence[Score]) -> list[Score]:
         return [score for score in scores if (score.benchmark, score.fingerprint) == (self.name, self.fingerprint)]
 
 
@@ -109,19 +127,21 @@ class _Scorer:
     store: Store
     progress: Callable[[str, int, int], None] | None
 
-    def answer_skills(self, benchmarks: Sequence[_Benchmark]) -> None:
+    def answer_skills(self, benchmarks: Sequence[_Benchmark], stored: Sequence[Score]) -> None:
         """Generate the answers of the suite's skills together; `score` then finds them saved."""
         skills = [each for each in benchmarks if parts.whole(each.name) in SKILLS]
+        requests = {self._open_notes(each): _list_requests(each, self.model) for each in skills}
+        for notes, skill in zip(requests, skills, strict=True):
+            if shorter := skill.find_begun(stored):
+                with Memory(self.model.lm, notes) as memory:
+                    prefixes.restore_prefix(self.store, shorter[0], skill.requests, memory)
         if len(skills) > 1:
-            requests = {
-                self._open_notes(each): _list_requests(each.tasks, self.model, self.settings) for each in skills
-            }
             answer_together(self.model.lm, requests, partial(self.progress, SUITE) if self.progress else None)
 
     def score(self, benchmark: _Benchmark, writer: results.Writer) -> list[Score]:
         name, tasks, model, notes = benchmark.name, benchmark.tasks, self.model, self._open_notes(benchmark)
         with Memory(model.lm, notes, partial(self.progress, name) if self.progress else None) as lm:
-            raw = _run(lm, tasks, model, self.settings)
+            raw = _run(lm, tasks, model, self.settings.model_copy(update={"limit": benchmark.limit}))
         if _is_shared(self.checkpoint, name, model, self.settings):
             base_cache.share_answers(notes)
         described = benchmark.described | {
@@ -134,6 +154,8 @@ class _Scorer:
             described["called"] = next(iter(tasks))
         named_by = results.named_by(self.store, name, benchmark.fingerprint)
         found, samples = results.rows(raw, self.checkpoint, name, benchmark.fingerprint, described, named_by)
+        if benchmark.is_staged:
+            samples += list(prefixes.list_lengths(samples, benchmark.requests, lm))
         writer.add([*found, *answers.told(raw, tasks, lm, found[0], described["primary_metric"])], samples, notes)
         return found
 
@@ -205,10 +227,8 @@ class _Asked:
         tasks = tasks_of(benchmark if whole in SKILLS else whole, self._settings, *self._rest)  # a skill has a reserve
         return parts.part(benchmark, tasks) if whole in self._parted else tasks
 
-    def ready(
-        self, benchmark: str, subject: Subject, warn: Callable[[str], None] | None
-    ) -> tuple[dict[str, Any], dict[str, Any]]:
-        """(tasks to run, what their fingerprint digests)."""
+    def ready(self, benchmark: str, subject: Subject, warn: Callable[[str], None] | None, size: int) -> _Benchmark:
+        """`size`: the items to ask if it is a staged skill."""
         with _as_lm_eval_alone(), offline.nothing_fetched(self._settings.run_code):
             tasks = self.tasks(benchmark)
             fingerprints.limit_answers(parts.whole(benchmark), tasks, subject, self._settings)
@@ -224,7 +244,10 @@ class _Asked:
         if warn and (wanted := fingerprints.shortened(tasks)):
             ends = f"answers end at {described['max_tokens']} tokens, not at {wanted}"
             warn(f"warning: {benchmark}: {ends}: the model's context holds {subject.context} with the prompt")
-        return tasks, described
+        if benchmark not in SKILLS or self._settings.skill_items != parts.STAGED:
+            return _Benchmark(benchmark, tasks, described, self._settings.limit)
+        size = min(size, self._settings.limit or size, len(tasks[benchmark].eval_docs))
+        return _Benchmark(benchmark, tasks, described | {parts.STAGED: True}, size)
 
     def needing_likelihoods(self, benchmarks: Sequence[str]) -> list[str]:
         with _as_lm_eval_alone(), offline.nothing_fetched(self._settings.run_code):
@@ -248,16 +271,17 @@ def _thinks_first(subject: Subject) -> bool:
     return subject.tokenizer is not None and bool(THOUGHTS.search(template)) and opens_thoughts(subject.tokenizer)
 
 
-def _list_requests(tasks: dict[str, Any], subject: Subject, settings: EvaluateSpec) -> list[Any]:
+def _list_requests(benchmark: _Benchmark, subject: Subject) -> list[Any]:
     """Return the requests that `_run` will make."""
+    tasks = benchmark.tasks
     template = subject.chat_template if fingerprints.chats(tasks) else None
     render = subject.lm.apply_chat_template if template is not None else None
     with running(tasks, template, template is not None and _thinks_first(subject)):
         for task in tasks.values():
             task.build_all_requests(
-                limit=settings.limit, apply_chat_template=bool(render), fewshot_as_multiturn=True, chat_template=render
+                limit=benchmark.limit, apply_chat_template=bool(render), fewshot_as_multiturn=True, chat_template=render
             )
-    return [request for task in tasks.values() for request in task.instances for _ in range(request.repeats)]
+    return [request for request in benchmark.requests for _ in range(request.repeats)]
 
 
 def _run(lm: Any, tasks: dict[str, Any], subject: Subject, settings: EvaluateSpec) -> dict[str, Any]:

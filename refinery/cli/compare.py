@@ -157,22 +157,20 @@ def import_(
             out.print(note, style="yellow")
     if any(UNKNOWN in score.settings.values() for model in written for score in model.scores):
         out.print(EXPLAINED, style="dim")
-    if words := following(store, written).split():
+    if words := shlex.split(following(store, written)):
         command = spec.command("compare", *words) if spec else shlex.join(["refinery", "compare", str(place), *words])
         out.print(f"next: {command}", soft_wrap=True, markup=False)
 
 
 def following(store: Store, written: Sequence[Imported]) -> str:
-    """Suggest `compare` arguments: the first model with per-item scores on the base's benchmarks, or else two models.
-    Empty if no paired comparison is possible."""
-    paired = [model for model in written if model.n_samples]
+    """Suggest `compare` arguments: the first model with scores on the base's benchmarks, or else two imported ones."""
     base = [row["fingerprint"] for row in store.checkpoints() if row["role"] == "base" and row["status"] == "complete"]
     asked = {score.benchmark for score in store.scores(checkpoint=base[-1])} if base else set()
-    for model in paired:
+    for model in written:
         if shared := [score for score in model.scores if score.benchmark in asked]:
             unsure = all(score.settings.get("generation") == UNKNOWN for score in shared)
-            return f"{model.name} --accept generation" if unsure else model.name
-    return " ".join(model.name for model in paired[:2]) if len(paired) > 1 else ""
+            return shlex.quote(model.name) + (" --accept generation" if unsure else "")
+    return shlex.join(model.name for model in written[:2]) if len(written) > 1 else ""
 
 
 old_names.keep(__name__)

@@ -87,7 +87,10 @@ def _print_differences(out: Console, lines: list[Line]) -> None:
     for line in lines:
         scores = numbers.count(line.n), f"{100 * line.first:.1f}", f"{100 * line.second:.1f}"
         mde = numbers.detectable(line.detectable) if line.null else ""
-        add(listed, line.name, *scores, numbers.points_interval(line.difference), numbers.p_value(line.p_holm), mde)
+        if line.is_cosine:
+            scores, mde = (scores[0], f"{line.first:.3f}", f"{line.second:.3f}"), mde and f"{line.detectable:.3f}"
+        change = numbers.labelled_change(numbers.in_unit_of(line.difference, line))
+        add(listed, line.name, *scores, change, numbers.p_value(line.p_holm), mde)
     out.print()
     out.print(listed)
     legend = "Paired differences in points, 95% intervals, Holm-adjusted p. MDE: minimum detectable effect, 80% power."

@@ -198,7 +198,7 @@ def _show_closing(out: Console, closing: Closing) -> None:
     terminal.draw(out, closing.table_blocks())
     out.print()
     for lines, style in (
-        ([closing.domain, closing.general], "bold"),
+        (closing.findings, "bold"),
         (closing.advice, "yellow"),
         (closing.weights_lines(), ""),
     ):
@@ -207,14 +207,14 @@ def _show_closing(out: Console, closing: Closing) -> None:
 
 
 def _show_comparison(out: Console, data: ReportData, *, briefly: bool) -> None:
-    """`briefly`: only the main table and the notes, since a verdict follows."""
+    """`briefly`: only the notes, since a verdict follows with its own table."""
     from reports.formats import terminal
     from reports.sections.summary import few, in_a_sentence, nothing_to_lose
 
     notes = [*data.notes, *nothing_to_lose(data)]
     if data.comparison is not None:
-        out.print(terminal.terminal_table(data.comparison))
         if not briefly:
+            out.print(terminal.terminal_table(data.comparison))
             if beside := terminal.apart(data.comparison):
                 out.print()
                 terminal.draw(out, beside)
@@ -250,6 +250,10 @@ def _show_matrix(out: Console, spec: Spec) -> None:
         print_wide_table(out, [*spec.matrix, "method", "seeds", *benchmarks], lines, labels=len(spec.matrix) + 1)
     else:
         out.print("no scores yet")
+    if spec.evaluate and spec.evaluate.skill_items == "staged":
+        out.print(
+            f"a skill's scores may be on more items or fewer: `{spec.command('compare')}` pairs them", markup=False
+        )
     if failed := sum(row["status"] == "failed" for row in store.cells()):
         out.print(f"{failed} cells failed: `{spec.command('train')}` retries them", markup=False)
     out.print(f"every score: {spec.store_path.parent / MATRIX}", soft_wrap=True)

@@ -59,7 +59,7 @@ class Place:
         """Find an arm by method or model name, "base", or fingerprint prefix. Raises UserError if none or ambiguous."""
         rows = [row for row in self.rows if (row["role"] == "base" if name == BASE else row["name"] == name)]
         if name == BASE:
-            rows = rows[-1:]
+            rows = rows[-1:] or [row for row in self.rows if row["name"] == BASE]  # an import may stand for it
         elif not rows and len(name) >= 6:
             rows = [row for row in self.rows if row["fingerprint"].startswith(name)]
         if not rows:
@@ -204,7 +204,8 @@ def asked(words: Sequence[str], overrides: Sequence[str] = ()) -> Asked:
 
 def _arm(word: str, within: Place | None, find: Any) -> Arm:
     outer, colon, name = word.rpartition(":")
-    if colon and (other := find(outer)) is not None:
+    is_name = within is not None and word in within.names
+    if colon and not is_name and (other := find(outer)) is not None:
         return other.arm(name, word)
     if within is None:
         hint = did_you_mean(Path(word).name, [each.name for each in RUNS.glob("*")])

@@ -1,16 +1,19 @@
 """Evaluate what a spec compares: the base, trained checkpoints, external checkpoints and served models."""
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
-from functools import cache
 from pathlib import Path
 from typing import Any
 
+from evals.compare.differences import Differences
+from evals.compare.items import BASE, arm, read
+from evals.compare.next_items import LATER_STAGES
 from evals.compare.stages import matrices
 from evals.harness import judging
 from evals.harness import models as subjects
 from evals.harness import score as harness
 from evals.harness.models import Shelf, Subject, Weights
+from evals.harness.parts import FIRST_ITEMS, MEAN_ITEMS, STAGED
 from evals.measures.movement import Movement
 from evals.skills import SKILLS, without_untestable
 from refinery.errors import UserError, one_line
@@ -23,7 +26,7 @@ from refinery.models.settings import ModelSpec
 from refinery.models.vllm import share_gpus
 from refinery.models.weights import broken, folder, folder_here, is_adapter, named_base, other_base, resolve
 from refinery.pipeline.context import RunContext
-from refinery.pipeline.evaluate_apart import evaluate_apart
+from refinery.pipeline.evaluate_apart import Assignment, evaluate_apart
 from refinery.pipeline.progress import Progress
 from refinery.records import SOURCE, digest
 from refinery.spec import check_stages as served
@@ -31,6 +34,7 @@ from refinery.spec.check_stages import SERVED
 from refinery.spec.spec import EvaluateSpec, Point, Spec
 from refinery.store.store import ELSEWHERE, Row, Store
 from refinery.versions import needed_by
+from reports.gather.models import checkpoints
 
 
 def evaluate_final(point: Point, run: RunContext) -> list[str]:
@@ -82,22 +86,56 @@ def _score_base_first(point: Point, run: RunContext, asked: "Subjects") -> dict[
     """The base's scores on the suite of skills decide which of them the other models are asked."""
     domain, general = asked.settings.domain, asked.settings.general
     if SKILLS.keys().isdisjoint(general):
-        return _score(point, run, asked, asked.rows, [*domain, *general])
+        return _score(point, run, asked, _assign(asked.rows, [*domain, *general], {}))
     base, others = (
         [row for row in asked.rows if (row["fingerprint"] == asked.base) == is_base] for is_base in (True, False)
     )
-    _score(point, run, asked, base, [*domain, *general], "base")
+    first = dict.fromkeys(general, FIRST_ITEMS if others else MEAN_ITEMS)
+    _score(point, run, asked, _assign(base, [*domain, *general], first), "base")
     testable = without_untestable(general, {score.benchmark: score.value for score in run.store.scores(asked.base)})
-    return _score(point, run, asked, others, [*domain, *testable])
+    unloaded = _score(point, run, asked, _assign(others, [*domain, *testable], first))
+    if asked.settings.skill_items == STAGED:
+        unloaded |= _score_later_stages(
+            point, run, asked, base[0], [r for r in others if r["fingerprint"] not in unloaded]
+        )
+    return unloaded
+
+
+def _score_later_stages(
+    point: Point, run: RunContext, asked: "Subjects", base: Row, others: Sequence[Row]
+) -> dict[str, str]:
+    """Ask more items of the methods whose verdict is open, all seeds alike, and of the base whatever any needs."""
+    methods = _group_seeds(point.spec, run.store, others)
+    kinds, margin = dict.fromkeys(asked.settings.general, "general"), point.spec.report.margin
+    unloaded: dict[str, str] = {}
+    for number, plan in enumerate(LATER_STAGES, 2):
+        loaded = read([arm(run.store, name, rows) for name, rows in {BASE: [base], **methods}.items()], kinds)
+        plans = {name: plan(loaded, name, margin, Differences()) for name in methods}
+        methods = {name: rows for name, rows in methods.items() if plans[name]}
+        if not methods:
+            break
+        of_base = {skill: size for sizes in plans.values() for skill, size in sizes.items()}
+        work = _assign([base], list(of_base), of_base)
+        work += [each for name, rows in methods.items() for each in _assign(rows, list(plans[name]), plans[name])]
+        unloaded |= _score(point, run, asked, work, f"skills, stage {number}")
+    return unloaded
+
+
+def _group_seeds(spec: Spec, store: Store, rows: Sequence[Row]) -> dict[str, list[Row]]:
+    """Group the rows as the verdict will: a method's seeds together, and any other checkpoint alone."""
+    names = {row["fingerprint"]: name for name, seeds in checkpoints(store, spec, [])[1].items() for row in seeds}
+    groups: dict[str, list[Row]] = {}
+    for row in rows:
+        groups.setdefault(names.get(row["fingerprint"], row["fingerprint"]), []).append(row)
+    return groups
+
+
+def _assign(rows: Sequence[Row], benchmarks: Sequence[str], sizes: Mapping[str, int]) -> list[Assignment]:
+    return [Assignment(row, benchmarks, sizes) for row in rows]
 
 
 def _score(
-    point: Point,
-    run: RunContext,
-    asked: "Subjects",
-    rows: Sequence[Row],
-    benchmarks: list[str],
-    name: str = "checkpoints",
+    point: Point, run: RunContext, asked: "Subjects", work: Sequence[Assignment], name: str = "checkpoints"
 ) -> dict[str, str]:
     """Score the checkpoints, on the cluster if there is one. Returns the load errors of external checkpoints, by
     fingerprint. `name`: of the progress bar."""
@@ -105,12 +143,13 @@ def _score(
     heldout = run.examples(spec, SOURCE, "test") if spec.source else []
     select = spec.train.select if spec.train else None
     judge = judging.of(asked.spec, store)
+    names = list(dict.fromkeys(benchmark for each in work for benchmark in each.benchmarks))
     for row in asked.rows:
         if asked.is_served(row):
-            harness.check(benchmarks, asked.of(row), settings, heldout, select, judge)
+            harness.check(names, asked.of(row), settings, heldout, select, judge)
     task = " ".join(filter(None, [name, point.label]))
     unloaded: dict[str, str] = {}
-    warn = cache(progress.note)  # log a warning only once across checkpoints
+    warn = run.note_once
 
     def leave_out(row: Row, error: UserError) -> None:
         """Skip an external checkpoint that cannot be loaded; re-raise the error for any other."""
@@ -120,23 +159,23 @@ def _score(
             unloaded[row["fingerprint"]] = f"{_label(row)}: {error}"
             progress.note(f"failed: {unloaded[row['fingerprint']]}")
 
-    apart = [row for row in rows if run.cluster and not asked.at_server(row)]
-    for row, found in evaluate_apart(run, spec, asked.of, heldout, apart, benchmarks) if apart else ():
+    apart = [each for each in work if run.cluster and not asked.at_server(each.row)]
+    for row, found in evaluate_apart(run, spec, asked.of, heldout, apart) if apart else ():
         for line in found.told:
             warn(line)
         if found.error:
             leave_out(row, UserError(found.error))
-    here = [row for row in rows if row not in apart]
-    if not all(map(asked.is_served, here)):
+    here = [each for each in work if each not in apart]
+    if not all(asked.is_served(each.row) for each in here):
         run.note_once(f"evaluating on {describe_device(dtype=settings.dtype)}")
-    for number, row in enumerate(here):
+    for number, (row, benchmarks, sizes) in enumerate(here):
         label = _label(row)
         progress.update(task, number, len(here), label)
 
         def answered(benchmark: str, done: int, total: int, number: int = number, label: str = label) -> None:
             progress.update(task, number, len(here), f"{label}: {benchmark} {done:,}/{total:,}")
 
-        about: dict[str, Any] = {"heldout": heldout, "select": select, "judge": judge, "warn": warn}
+        about: dict[str, Any] = {"heldout": heldout, "select": select, "judge": judge, "warn": warn, "sizes": sizes}
         try:
             harness.evaluate(
                 row["fingerprint"], asked.of(row), benchmarks, settings, store=store, progress=answered, **about

@@ -9,15 +9,17 @@ import os
 import shutil
 import socket
 import uuid
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import Any
+from typing import Any, NamedTuple
 
+from evals.compare.items import ANSWERS
 from evals.harness import judging, results
 from evals.harness import score as harness
 from evals.harness.models import Subject
+from evals.harness.parts import STAGED
 from refinery.errors import UserError
 from refinery.graph.cluster.worker import Place, lacking
 from refinery.models import identity
@@ -35,6 +37,18 @@ APART = ".scoring"
 ONE_PROMPT = """SELECT * FROM samples WHERE prompt <> ''
                 QUALIFY row_number() OVER (PARTITION BY benchmark, fingerprint ORDER BY item) = 1"""
 """One stored prompt per evaluation, from which a worker sees how the evaluation's items are identified."""
+OF_STAGED = f"""SELECT * FROM samples
+                WHERE fingerprint IN (SELECT fingerprint FROM scores WHERE (settings->>'{STAGED}') IS NOT NULL)"""
+"""The answers that a later stage builds on."""
+
+
+class Assignment(NamedTuple):
+    """What one checkpoint is asked."""
+
+    row: Row
+    benchmarks: Sequence[str]
+    sizes: Mapping[str, int]
+    """Items of each staged skill."""
 
 
 @dataclass(frozen=True)
@@ -70,12 +84,11 @@ def evaluate_apart(
     spec: Spec,
     subject: Callable[[Row], Subject],
     heldout: Sequence[Example],
-    rows: Sequence[Row],
-    benchmarks: Sequence[str],
+    work: Sequence[Assignment],
 ) -> Iterator[tuple[Row, Scored]]:
-    """Evaluate every checkpoint on every benchmark; yield each result once it is stored."""
+    """Evaluate every checkpoint on its benchmarks; yield each result once it is stored."""
     assert run.cluster is not None
-    calls = [(row, benchmark) for row in rows for benchmark in benchmarks]
+    calls = [(row, benchmark, sizes) for row, benchmarks, sizes in work for benchmark in benchmarks]
     with _known(run.store, spec) as known:
         place = Place(run.store.path.parent, known, run.store.path)
         job = Job(spec, subject, heldout, place, Path.cwd(), versions()["refinery"])
@@ -85,7 +98,7 @@ def evaluate_apart(
                 run.store.replace("generations", found.judged, GENERATION_KEYS)
                 run.store.add_samples(found.samples)
                 run.store.add_scores(found.scores)
-            row, benchmark = calls[number]
+            row, benchmark, _ = calls[number]
             run.progress.update("evaluations", done, len(calls), f"{row['name']}: {benchmark}")
             yield row, found
 
@@ -102,6 +115,7 @@ def _known(store: Store, spec: Spec) -> Iterator[Path]:
         for row in store.checkpoints():
             known.add_scores(results.standing(store, row["fingerprint"]))
         known.add_samples([Sample(**{**row, "checkpoint": ""}) for row in store.query(ONE_PROMPT)])
+        known.add_samples([Sample(**row) for row in store.query(OF_STAGED)])
         yield path
     finally:
         _clear(store)
@@ -113,7 +127,7 @@ def _clear(store: Store) -> None:
         path.unlink(missing_ok=True)
 
 
-def score(job: Job, row: Row, benchmark: str) -> Scored:
+def score(job: Job, row: Row, benchmark: str, sizes: Mapping[str, int] | None = None) -> Scored:
     """Score one checkpoint on one benchmark; runs in a worker."""
     with suppress(OSError):
         os.chdir(job.current)
@@ -123,12 +137,12 @@ def score(job: Job, row: Row, benchmark: str) -> Scored:
     shutil.copyfile(job.place.known, path)
     try:
         with using_device(job.spec.device):
-            return _scored(job, row, benchmark, Store(path))
+            return _scored(job, row, benchmark, Store(path), sizes)
     finally:
         path.unlink(missing_ok=True)
 
 
-def _scored(job: Job, row: Row, benchmark: str, store: Store) -> Scored:
+def _scored(job: Job, row: Row, benchmark: str, store: Store, sizes: Mapping[str, int] | None) -> Scored:
     """Evaluate in the worker's own store and return what was added to it."""
     spec, name = job.spec, row["fingerprint"]
     assert spec.evaluate is not None
@@ -139,19 +153,20 @@ def _scored(job: Job, row: Row, benchmark: str, store: Store) -> Scored:
     about: dict[str, Any] = {"heldout": job.heldout, "select": select, "judge": judge, "warn": told.append}
     error = ""
     try:
-        found = harness.evaluate(name, job.subject(row), [benchmark], spec.evaluate, store=store, **about)
+        found = harness.evaluate(name, job.subject(row), [benchmark], spec.evaluate, store=store, sizes=sizes, **about)
     except UserError as why:
         error = str(why)
     judged = store.query("SELECT * FROM generations WHERE request IS NOT NULL")  # replies known before have no request
     if not found or _order(store, name) == before:  # already scored
         return Scored(judged=judged, told=told, error=error)
     scores = [each for each in store.scores(name) if each.fingerprint == found[0].fingerprint]
-    return Scored(scores, store.samples(name, benchmark), judged, told)
+    samples = [*store.samples(name, benchmark), *store.samples(name, f"{ANSWERS}/{benchmark}")]
+    return Scored(scores, samples, judged, told)
 
 
-def _order(store: Store, checkpoint: str) -> list[tuple[str, str]]:
-    """Return (benchmark, fingerprint) of a checkpoint's scores, in the order they were written."""
-    return [(each.benchmark, each.fingerprint) for each in store.scores(checkpoint)]
+def _order(store: Store, checkpoint: str) -> list[tuple[str, str, int]]:
+    """Return (benchmark, fingerprint, items) of a checkpoint's scores, in the order they were written."""
+    return [(each.benchmark, each.fingerprint, each.n) for each in store.scores(checkpoint)]
 
 
 def _unseen(path: str) -> str:

@@ -5,7 +5,7 @@ from collections.abc import Collection, Sequence
 from dataclasses import dataclass
 
 from evals.compare.gates import Gate, State, parse
-from evals.compare.pairs import APART, MEANS, Compared
+from evals.compare.pairs import APART, MEANS, Compared, Line
 from evals.measures.movement import PREFIX
 from refinery.errors import UserError, did_you_mean
 from refinery.pipeline.compare import BASE, Asked, Place, compared
@@ -27,6 +27,8 @@ class Judged:
     high: float
     unit: str
     """With pp, value, low and high are fractions. They are NaN for a condition on the verdict."""
+    is_cosine: bool = False
+    """The figures are similarities; a condition's pp are then hundredths."""
 
 
 @dataclass(frozen=True)
@@ -67,7 +69,8 @@ def judge(
         for each in concerned:
             comparison = f"{each.first} -> {each.second}"
             try:
-                difference = each.find(gate.what).difference if gate.sign else None
+                line = _find_line(gate, each) if gate.sign else None
+                difference = line.difference if line else None
                 state = gate.state(difference) if difference else gate.state_of_verdict(each.outcomes)
             except UserError as error:
                 if gate.method or each.second not in imports:
@@ -76,10 +79,19 @@ def judge(
                 left_open.append(NotDecided(text, comparison, each.second, str(error)))
                 continue
             ends = (difference.value, difference.low, difference.high) if difference else (math.nan, math.nan, math.nan)
-            judged.append(Judged(text, comparison, state, gate.fails(state), *ends, gate.unit))
+            judged.append(
+                Judged(text, comparison, state, gate.fails(state), *ends, gate.unit, bool(line and line.is_cosine))
+            )
         if len(judged) == decided:
             raise refused[0]
     return judged, left_open
+
+
+def _find_line(gate: Gate, comparison: Compared) -> Line:
+    line = comparison.find(gate.what)
+    if line.unit in ("perplexity", ""):
+        raise UserError(f'condition "{gate.text}": {line.metric} is no share, so it has no {gate.unit}')
+    return line
 
 
 def judge_run(spec: Spec, gates: Sequence[Gate]) -> tuple[list[Judged], list[NotDecided]]:

@@ -2,7 +2,6 @@
 methods accept the grid's values."""
 
 from collections.abc import Iterator
-from importlib import import_module
 from pathlib import Path
 
 from pydantic import ValidationError
@@ -195,13 +194,10 @@ def _evaluate(draft: Draft) -> None:
 def _suites(evaluate: EvaluateSpec) -> dict[str, tuple[str, ...]]:
     """Specs and plugins that are older than the suites of skills may have given their names to a benchmark."""
     taken = {name for name in (*evaluate.own, *catalog.benchmarks()) if "skills" in name}
-    staged_only = getattr(import_module("evals.skills"), "STAGED_ONLY", ())
-    unasked = () if evaluate.skill_items == "staged" else staged_only
-    return {
-        name: tuple(each for each in benchmarks if each not in unasked)
-        for name, benchmarks in catalog.suites().items()
-        if name not in taken
-    }
+    suites = catalog.suites()
+    if evaluate.skill_items == "staged":
+        suites["skills"] = tuple(catalog.module(catalog.BENCHMARKS, "skill_suite").names())
+    return {name: benchmarks for name, benchmarks in suites.items() if name not in taken}
 
 
 def _evaluate_options(draft: Draft, evaluate: EvaluateSpec, used: set[str]) -> None:

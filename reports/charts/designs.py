@@ -25,6 +25,7 @@ class Panel:
     lines: Sequence[Line]
     base: float | None = None
     """The base model's score, drawn as a dashed line."""
+    is_cosine: bool = False
 
 
 def curves(
@@ -53,7 +54,7 @@ def curves(
                 axes.set_xscale("log")
             _ticks(axes, ticks, slanted=letters > (34 if width > NARROW else 40))
             axes.set_xlabel(axis)
-            axes.set_ylabel("%")
+            axes.set_ylabel("cosine" if panel.is_cosine else "%")
         if len(series) > 1:
             legend(figure, series, width)
 

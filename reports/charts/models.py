@@ -36,10 +36,11 @@ class Span:
 
 
 def span(estimate: numbers.Interval | None) -> Span:
-    """Convert a share or a change to percent, with the interval clipped to ±100."""
+    """Convert a share or a change to percent, with the interval clipped to ±100. A cosine stays as it is."""
     if estimate is None:
         return Span(math.nan)
-    value, low, high = (100 * numbers.number(part) for part in (estimate.value, estimate.low, estimate.high))
+    scale = 1 if numbers.is_cosine(estimate) else 100
+    value, low, high = (scale * numbers.number(part) for part in (estimate.value, estimate.low, estimate.high))
     return Span(value, max(low, -100.0), min(high, 100.0)) if numbers.bounded(low, high) else Span(value)
 
 
@@ -54,7 +55,7 @@ class Point:
     seeds: Sequence[tuple[float, float]] = ()
 
 
-def tradeoff(points: Sequence[Point], margin: float) -> Drawing | None:
+def tradeoff(points: Sequence[Point], margin: float, measure: str = "accuracy, points") -> Drawing | None:
     """Plot domain gain against general change. The base is at the origin; the area left of -margin is shaded."""
 
     def draw(figure: Any, width: int) -> None:
@@ -73,7 +74,7 @@ def tradeoff(points: Sequence[Point], margin: float) -> Drawing | None:
             axes.axvspan(low - 100, -margin, color=SHADE, alpha=0.09, linewidth=0)
             axes.set_xlim(low, high)
         axes.set_xlabel("change of the general mean, points")
-        axes.set_ylabel("change of domain accuracy, points")
+        axes.set_ylabel(f"change of domain {measure}")
         signed(axes.xaxis)
         signed(axes.yaxis)
         labels = [(p.x.value, p.y.value, p.name) for p in points] + [(0.0, 0.0, "base")]

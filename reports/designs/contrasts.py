@@ -16,6 +16,7 @@ import numpy as np
 
 from evals.compare.comparable import judge
 from evals.compare.items import Panel
+from evals.harness.parts import MEAN_ITEMS
 from reports.designs.settings import ABSENT, Cell, numeric, shown
 
 if TYPE_CHECKING:
@@ -232,14 +233,20 @@ def contrast(weights: Sequence[tuple[Cell, float]], kind: str, notes: list[str])
     Returns None if the cells were measured on different items or with incompatible settings."""
     from evals import stats
     from evals.compare.estimates import block
+    from evals.compare.task_verdict import select_task
 
     used = [(cell, weight) for cell, weight in weights if weight]
     panels = [{p.benchmark: p for p in cell.panels if p.kind == kind and cell.method in p.values} for cell, _ in used]
     if not used or not panels[0] or any(set(each) != set(panels[0]) for each in panels):
         return None
+    if kind == "domain":
+        panels = [{p.benchmark: p for p in select_task(list(each.values()))} for each in panels]
     blocks = []
-    for benchmark, first in panels[0].items():
+    for benchmark in panels[0]:
         own = [(cell, weight, each[benchmark]) for (cell, weight), each in zip(used, panels, strict=True)]
+        shared_items = min(MEAN_ITEMS, *(panel.count_shared([cell.method]) for cell, _, panel in own))
+        own = [(cell, weight, panel.take_first(shared_items)) for cell, weight, panel in own]
+        first = own[0][2]
         if refused := _unlike(own):
             notes.append(f"No difference is shown on {benchmark}: {refused}.")
         if refused or any(panel.items != first.items for _, _, panel in own):

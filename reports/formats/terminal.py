@@ -99,8 +99,12 @@ def apart(comparison: Comparison) -> list[Table]:
     ranked = len({name for method in shown for name in method.general}) - written
     titles = [mean_title(shown, "general"), f"Multiple choice ({ranked})", f"Generative ({written})"]
     found = [[method.general_mean, *(method.general_apart[how] for how in ("ranked", "written"))] for method in shown]
-    sides: list[tuple[str | Mono, Any]] = [(BASE, [effect.base for effect in found[0] if effect])]
-    sides += [(Mono(m.name), [effect.score for effect in own if effect]) for m, own in zip(shown, found, strict=True)]
+    sides: list[tuple[str | Mono, Any]] = []
+    for method, effects in zip(shown, found, strict=True):
+        scores = [effect.score for effect in effects if effect]
+        if not sides or sides[-1][1][0].n_items != scores[0].n_items:
+            sides.append((BASE, [effect.base for effect in effects if effect]))
+        sides.append((Mono(method.name), scores))
     rows: list[Cells] = [
         {"Model": name, **dict(zip(titles, map(numbers.score_interval, scores), strict=True))} for name, scores in sides
     ]
@@ -120,14 +124,18 @@ def terminal_table(comparison: Comparison) -> RichTable:
     table = _without(rows, *left_out)
     counts = ""
     if "Seeds" in left_out:
-        items, seeds = (", ".join(dict.fromkeys(plain(row[title]) for row in rows[1:])) for title in ("Items", "Seeds"))
+        trained = [row for row in rows if row["Model"] != BASE]
+        items, seeds = (", ".join(dict.fromkeys(plain(row[title]) for row in trained)) for title in ("Items", "Seeds"))
         counts = f" Items (domain / general): {items}. Seeds per method: {seeds}."
     return _drawn(table, table.note + counts, borders=_width(table, borders=True) <= WIDE)
 
 
 def _without(rows: Sequence[Cells], *titles: str) -> Table:
     kept = [{title: cell for title, cell in row.items() if title not in titles} for row in rows]
-    return Table.of(kept, note="".join(words for title, words in ABOUT.items() if title not in titles))
+    note = "".join(words for title, words in ABOUT.items() if title not in titles)
+    if sum(row["Model"] == BASE for row in rows) > 1:
+        note += " The methods stopped at different stages: each has the items of the base above it."
+    return Table.of(kept, note=note)
 
 
 def _rows(comparison: Comparison) -> list[Cells]:
@@ -137,6 +145,9 @@ def _rows(comparison: Comparison) -> list[Cells]:
     bases = [next((effect.base for effect in kind if effect), None) for kind in zip(*means, strict=True)]
     shown: list[tuple[Text, Sequence[Estimate | None], str, str, str]] = [(BASE, bases, "none", "", "")]
     for method, (domain, general) in zip(methods, means, strict=True):
+        if general and bases[1] and general.base.n_items != bases[1].n_items:  # it stopped at another stage
+            bases = [bases[0], general.base]
+            shown.append((BASE, bases, "none", "", ""))
         scores = [effect.score if effect else None for effect in (domain, general)]
         recovered = numbers.ratio_interval(general.damage_recovered if general else None)
         recovered = "the baseline" if method.name == comparison.baseline else recovered
@@ -158,14 +169,18 @@ def _rows(comparison: Comparison) -> list[Cells]:
 def mean_title(methods: Sequence[MethodResult], kind: str) -> str:
     """Name the mean over the domain or the general benchmarks: "Domain accuracy", "General mean of 3"."""
     benchmarks = {name for method in methods for name in getattr(method, kind)}
-    measure = "similarity" if any(name.endswith("similarity") for name in benchmarks) else "accuracy"
+    if kind == "domain":
+        tasks = [method.verdict.task for method in methods if method.verdict and method.verdict.task]
+        benchmarks = {name for task in tasks for name in task.benchmarks} or benchmarks
+    means = [mean for method in methods if (mean := getattr(method, f"{kind}_mean"))]
+    measure = "similarity" if any(mean.score.is_cosine for mean in means) else "accuracy"
     return f"{kind.capitalize()} {measure if len(benchmarks) < 2 else f'mean of {len(benchmarks)}'}"
 
 
 def _worst(method: MethodResult) -> str:
     """The benchmark with the lowest change from the base, and that change."""
-    changes = {name: effect.vs_base.value for name, effect in {**method.domain, **method.general}.items()}
-    known = {name: value for name, value in changes.items() if numbers.known(value)}
+    changes = {name: effect.vs_base for name, effect in {**method.domain, **method.general}.items()}
+    known = {name: each.value for name, each in changes.items() if each.estimable and not each.is_cosine}
     lowest = min(known, key=known.__getitem__, default="")
     return f"{lowest} {numbers.points(known[lowest])}" if lowest else ""
 

@@ -11,8 +11,9 @@ import numpy as np
 
 from evals.benchmarks.skill_suite import find_chat
 from evals.compare.changes import find_changes, read_answers
-from evals.compare.items import BASE, Panel, seed_of
+from evals.compare.items import BASE, Panel, align_items, seed_of
 from evals.compare.results import Comparison
+from evals.skills import title_of
 from refinery.checks.answer_kinds import shared_prefix
 from refinery.store.store import Row, Store
 from reports import numbers
@@ -36,6 +37,7 @@ class Shown(NamedTuple):
 
 
 class Example(NamedTuple):
+    title: str
     benchmark: str
     item: Item
 
@@ -171,7 +173,7 @@ def forgotten(
     if worst is None:
         return []
     means = {name: method.general_mean for name, method in comparison.methods.items() if name != baseline}
-    known = {name: mean.score.value for name, mean in means.items() if mean}
+    known = {name: mean.vs_base.value for name, mean in means.items() if mean}
     arms = [baseline, *([max(known, key=known.__getitem__)] if known else [])]
     shown = {BASE: Shown(base["fingerprint"], 0), **{arm: Shown(finals[arm][0]["fingerprint"], 0) for arm in arms}}
     lost = find_changes(worst, (BASE, 0), (baseline, 0)).lost
@@ -184,30 +186,47 @@ def forgotten(
 
 
 def pick_before_and_after(
-    store: Store, panels: Sequence[Panel], arms: Mapping[str, Sequence[Row]], loser: str, fallen: Sequence[str]
+    store: Store,
+    panels: Sequence[Panel],
+    arms: Mapping[str, Sequence[Row]],
+    lost_by_control: Sequence[str],
+    lost: Sequence[str],
 ) -> list[Example]:
-    """Return a domain item that the base failed, then general items that `loser` lost on the `fallen` skills, in their
-    order, with the answers of each arm's first run. `arms` starts with the base. Ties go by digest, so none is picked
-    to flatter an arm."""
+    """Return a domain item that the base failed, an item that the control lost and the model saved, and one that the
+    model lost; each from the first of the given skills that has one. `arms`: the base, any control, and the model."""
+    from evals.compare.task_verdict import select_task  # needs scipy, which a refine-only run does not require
+
     shown = {name: Shown(runs[0]["fingerprint"], 0) for name, runs in arms.items()}
+    control, model = list(arms)[-2:]
     shared = [panel for panel in panels if panel.higher_is_better and shown.keys() <= panel.values.keys()]
-    usable = [panel for panel in shared if panel.written] or shared
-    wanted = [(panel, -panel.values[BASE][0], 1) for panel in usable if panel.kind == "domain"][:1]
-    names = dict.fromkeys(name.removesuffix("/safe").removesuffix("/unsafe") for name in fallen)
-    lost = [panel for name in names for panel in usable if panel.benchmark == name][: ITEMS_SHOWN - len(wanted)]
-    for panel in lost or filter(None, [find_worst_benchmark(usable, loser)]):
-        limit = 1 if lost and panel is not lost[-1] else ITEMS_SHOWN
-        wanted.append((panel, panel.values[BASE][0] - panel.values[loser][0], limit))
-    examples = []
-    for panel, priorities, limit in wanted:
-        spread = panel.items[:: max(1, len(panel.items) // TEMPLATE_PROMPTS)]
-        prompts = [
-            row["prompt"] for row in read_answers(store, shown[BASE].checkpoint, panel, (BASE, 0), spread).values()
-        ]
-        for item in _read_examples(store, panel, shown, dict(enumerate(priorities.tolist())))[:limit]:
-            prompt = find_chat(panel.benchmark, item.prompt) or strip_chat_template(item.prompt, prompts)
-            examples.append(Example(panel.benchmark, replace(item, prompt=prompt)))
-    return examples[:ITEMS_SHOWN]
+    shared = [align_items([panel], list(arms))[0] for panel in shared]
+
+    def pick_general(title: str, skills: Sequence[str], loser: str, keepers: Sequence[str]) -> Iterator[Example]:
+        names = dict.fromkeys(name.removesuffix("/safe").removesuffix("/unsafe") for name in skills)
+        named = [panel for name in names for panel in shared if panel.benchmark == name]
+        for panel in sorted(named, key=lambda each: not each.written):
+            gaps = np.min([panel.values[arm][0] for arm in keepers], axis=0) - panel.values[loser][0]
+            priorities = {index: gap for index, gap in enumerate(gaps.tolist()) if gap > 0}
+            yield from _pick_examples(store, panel, shown, priorities, f"{title} in {title_of(panel.benchmark)}")
+
+    def pick_task() -> Iterator[Example]:
+        for panel in select_task([panel for panel in shared if panel.kind == "domain"]):
+            yield from _pick_examples(store, panel, shown, dict(enumerate(-panel.values[BASE][0])), "The task")
+
+    saved = pick_general("Saved", lost_by_control, control, [BASE, model])
+    picks = pick_task(), saved, pick_general("Lost", lost, model, [BASE])
+    return [example for pick in picks if (example := next(pick, None))]
+
+
+def _pick_examples(
+    store: Store, panel: Panel, shown: Mapping[str, Shown], priorities: Mapping[int, float], title: str
+) -> Iterator[Example]:
+    """Yield the items of the highest priority, without the chat template around their prompts."""
+    spread = panel.items[:: max(1, len(panel.items) // TEMPLATE_PROMPTS)]
+    prompts = [row["prompt"] for row in read_answers(store, shown[BASE].checkpoint, panel, (BASE, 0), spread).values()]
+    for item in _read_examples(store, panel, shown, priorities):
+        prompt = find_chat(panel.benchmark, item.prompt) or strip_chat_template(item.prompt, prompts)
+        yield Example(title, panel.benchmark, replace(item, prompt=prompt))
 
 
 def find_worst_benchmark(panels: Sequence[Panel], arm: str) -> Panel | None:

@@ -71,6 +71,8 @@ def render(data: ReportData) -> list[Block]:
     lead = (
         "Format and calibration of the answers. Either can get worse, and cost points, without any loss of knowledge."
     )
+    if any(panel.prefixes for panel in data.panels):
+        lead += " A skill’s figures are on the items that each model was asked, so these may differ in number."
     return [Heading("How they answered"), Paragraph(lead), *blocks] if blocks else []
 
 

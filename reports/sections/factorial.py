@@ -2,6 +2,7 @@
 
 from collections.abc import Sequence
 
+from evals.compare.results import Estimate
 from reports import numbers
 from reports.blocks import Block, Bullets, Cells, Column, Figure, Heading, Mono, Paragraph, Table, Text
 from reports.charts import designs as plots
@@ -9,7 +10,7 @@ from reports.charts.models import span as span_of
 from reports.data import ReportData
 from reports.designs.contrasts import Design, Effect, designs, effects, missing
 from reports.designs.settings import cells
-from reports.sections.sensitivity import KINDS, adjusted, score_of
+from reports.sections.sensitivity import KINDS, adjusted, retitle, score_of
 
 SHOWN = 4
 """Maximum number of designs shown, largest first."""
@@ -53,7 +54,8 @@ def _figure(number: int, design: Design) -> Figure:
     for kind, title in KINDS:
         spans = [[span_of(score_of(design.cells[level, *curve], kind)) for level in along] for curve in curves]
         lines = [plots.Line(i, range(len(along)), own) for i, own in enumerate(spans) if any(s.known for s in own)]
-        panels += [plots.Panel(title, lines)] if lines else []
+        like = _find_score(design, kind)
+        panels += [plots.Panel(retitle(title, like), lines, None, numbers.is_cosine(like))] if lines else []
     title = f"Every combination of {' and '.join(design.factors)}"
     description = f"Domain accuracy and general mean over {first}, a curve for each level of {', '.join(others)}."
     series = {", ".join(curve): place for place, curve in enumerate(curves)}
@@ -62,7 +64,10 @@ def _figure(number: int, design: Design) -> Figure:
         {
             "Method": Mono(cell.name),
             **dict(zip(design.factors, key, strict=True)),
-            **{title.capitalize(): numbers.score_interval(score_of(cell, kind)) for kind, title in KINDS},
+            **{
+                retitle(title, _find_score(design, kind)).capitalize(): numbers.score_interval(score_of(cell, kind))
+                for kind, title in KINDS
+            },
         }
         for key, cell in design.cells.items()
     ]
@@ -71,17 +76,27 @@ def _figure(number: int, design: Design) -> Figure:
     return Figure(title, description, plots.curves(panels, series, first, ticks), data, caption)
 
 
+def _find_score(design: Design, kind: str) -> Estimate | None:
+    """Return any cell's score, for its unit."""
+    return next(filter(None, (score_of(cell, kind) for cell in design.cells.values())), None)
+
+
 def _effects(number: int, design: Design, found: Sequence[Effect]) -> Table:
     holm = adjusted([getattr(effect, kind) for effect in found for kind, _ in KINDS])
     columns = [Column("Effect")]
-    for _, title in KINDS:
-        columns += [Column(f"{title.capitalize()}, points", "right"), Column("Holm p", "right")]
+    for kind, title in KINDS:
+        like = _find_score(design, kind)
+        columns += [
+            Column(f"{retitle(title, like).capitalize()}, {numbers.name_unit(like)}", "right"),
+            Column("Holm p", "right"),
+        ]
     rows: list[list[Text]] = []
     for effect in found:
         rows.append([_name(design, effect)])
         for kind, _ in KINDS:
             estimate = getattr(effect, kind)
-            rows[-1] += [numbers.points_interval(estimate), numbers.p_value(holm[id(estimate)]) if estimate else ""]
+            change = numbers.in_unit_of(estimate, _find_score(design, kind))
+            rows[-1] += [numbers.points_interval(change), numbers.p_value(holm[id(estimate)]) if estimate else ""]
     note = (
         "A main effect is the mean change over the other factors’ levels; an interaction is how much larger one’s "
         "effect is at the other’s level than at its first. Paired by item and seed; p adjusted by Holm over the table."

@@ -22,12 +22,15 @@ def render(data: ReportData) -> list[Block]:
 # ---- changes
 
 
-def _figure(data: ReportData, methods: Sequence[MethodResult], margin: float) -> Figure:
+def _figure(data: ReportData, methods: Sequence[MethodResult], margin: float) -> Figure | Table:
     rows = []
     for kind, words in (("domain", "domain: should rise"), ("general", "general: should stay")):
         for benchmark, effects in _by_benchmark(methods, kind).items():
             spans = [(data.series(name), span(effect.vs_base)) for name, effect in effects.items()]
-            rows.append(plots.Dots(benchmark, spans, words))
+            if not any(effect.vs_base.is_cosine for effect in effects.values()):  # the axis is in points
+                rows.append(plots.Dots(benchmark, spans, words))
+    if not rows:
+        return _changes(methods)
     series = {method.name: data.series(method.name) for method in methods}
     description = "A row for each benchmark, a mark for each method: the change of its score against the base."
     marks = (
@@ -35,6 +38,8 @@ def _figure(data: ReportData, methods: Sequence[MethodResult], margin: float) ->
         f"than the margin of {numbers.margin_points(margin)} points: a general score is kept where its whole line lies "
         "right of the band’s left edge."
     )
+    if any(panel.is_cosine for panel in data.panels):
+        marks += " Similarities are in the table alone."
     chart = plots.dots(rows, series, 100 * margin)
     return Figure("Change against the base, per benchmark", description, chart, _changes(methods), marks=marks)
 
@@ -53,38 +58,48 @@ def _changes(methods: Sequence[MethodResult]) -> Table:
     for kind in ("domain", "general"):
         found = _by_benchmark(methods, kind)
         for benchmark, effects in found.items():
-            rows += _block(Mono(benchmark), effects, kind == "general")
+            rows += _block(Mono(benchmark), effects, _list_outcomes(methods, benchmark))
         means = {m.name: effect for m in methods if (effect := getattr(m, f"{kind}_mean"))}
         if len(found) > 1 and means:
-            rows += _block(Strong(f"{kind} mean"), means, kind == "general")
+            rows += _block(Strong(f"{kind} mean"), means, _list_outcomes(methods, "") if kind == "general" else {})
         for how in ("ranked", "written") if kind == "general" else ():
             if parts := {m.name: m.general_apart[how] for m in methods if how in m.general_apart}:
-                rows += _block(Strong(f"general mean, {how}"), parts, True)
+                rows += _block(Strong(f"general mean, {how}"), parts, {})
     note = (
         "Lost / gained: items that the base had right and a run did not, and the other way round, per seed. Holm p: "
-        "of no change, adjusted over all methods and general benchmarks. Within margin: this interval alone excludes "
-        "a loss of the margin; the verdict says what is kept. n: items × seeds."
+        "of no change, adjusted over all methods and general benchmarks. Verdict: from a test for losses only; "
+        "beside the general mean, it is that on all skills. n: items × seeds."
     )
     return Table.of(rows, note=note)
 
 
-def _block(title: Span, effects: dict[str, Effect], general: bool) -> list[Cells]:
-    """The base, then each method, on one benchmark."""
-    base = next(iter(effects.values())).base
-    changes = [_change([title, " ", Mono(name)], effect, general) for name, effect in effects.items()]
-    named: Cells = {"Benchmark and model": [title, " base"], "Score": numbers.score_interval(base)}
-    return [dict.fromkeys(changes[0], "") | named | {"n": numbers.count(base.n_items)}, *changes]
+def _list_outcomes(methods: Sequence[MethodResult], skill: str) -> dict[str, str]:
+    return {m.name: result.outcome for m in methods if m.verdict and (result := m.verdict.find_skill(skill))}
 
 
-def _change(name: Text, effect: Effect, general: bool) -> Cells:
+def _block(title: Span, effects: dict[str, Effect], outcomes: dict[str, str]) -> list[Cells]:
+    """Each method on one benchmark, below the base on the same items."""
+    rows: list[Cells] = []
+    n_items = 0
+    for name, effect in effects.items():
+        change = _change([title, " ", Mono(name)], effect, outcomes.get(name, ""))
+        if effect.base.n_items != n_items:
+            n_items = effect.base.n_items
+            named: Cells = {"Benchmark and model": [title, " base"], "Score": numbers.score_interval(effect.base)}
+            rows.append(dict.fromkeys(change, "") | named | {"n": numbers.count(n_items)})
+        rows.append(change)
+    return rows
+
+
+def _change(name: Text, effect: Effect, outcome: str) -> Cells:
     change = effect.vs_base
     return {
         "Benchmark and model": name,
         "Score": numbers.score_interval(effect.score),
-        "Change, points": numbers.points_interval(change),
+        "Change, points": numbers.labelled_change(change),
         "Lost / gained items": _lost_gained(effect),
         "Holm p": numbers.p_value(effect.p_holm) if numbers.known(effect.p_holm) else "",
-        "Within margin": ("yes" if effect.within_margin else "not shown") if general else "",
+        "Verdict": outcome,
         "n": f"{numbers.count(change.n_items)} × {change.n_seeds}",
     }
 
@@ -112,13 +127,13 @@ def _certainty(methods: Sequence[MethodResult], margin: float) -> list[Block]:
                 "p of no change": numbers.p_value(change.p),
                 loss: numbers.p_value(change.p_worse),
                 "MDE, points": numbers.detectable(change.detectable) if change.p > 0.05 else "",
-                "Domain against the best, points": "the best" if best and best.note else numbers.points_interval(best),
+                "Domain against the best, points": "the best" if best and best.note else numbers.labelled_change(best),
                 "Matches the best": "yes" if method.matches_best_domain else "not shown",
             }
         )
     note = (
-        f"The {loss} or more is one-sided, for non-inferiority (the lower of TOST’s two tests): general skill was "
-        "kept where it is below 0.025. MDE: minimum detectable effect at the 5% level and 80% power, shown where the "
+        f"The {loss} or more is one-sided, for non-inferiority (the lower of TOST’s two tests), of the mean "
+        "alone. MDE: minimum detectable effect at the 5% level and 80% power, shown where the "
         "change is not significant. Matches the best: the interval excludes a domain mean lower than the best by the "
         "margin or more."
     )

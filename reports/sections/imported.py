@@ -4,20 +4,23 @@ alike."""
 from __future__ import annotations
 
 from collections.abc import Iterable
+from statistics import fmean
 from typing import TYPE_CHECKING
 
 from evals.compare.items import BASE, arm
+from evals.compare.metrics import find_unit
+from refinery.records import Score
 from refinery.store.store import Row
 from reports import numbers
 from reports.blocks import Block, Bullets, Cells, Heading, Mono, Paragraph, Table, Text
 from reports.data import ReportData, benchmarks, is_primary
 
 if TYPE_CHECKING:
-    from evals.compare.pairs import Compared
+    from evals.compare.pairs import Compared, Line
 
 LEAD = (
     "These scores were made by another tool and imported. A difference to the base is shown only where both were "
-    "measured alike, item by item; all others are listed below with the reason."
+    "measured alike; all others are listed below with the reason."
 )
 NOTE = "Change: the imported model minus the base, on the same items; brackets hold 95% intervals."
 
@@ -37,15 +40,17 @@ def render(data: ReportData) -> list[Block]:
         compared = _compared(data, name, runs)
         lines = {line.name: line for line in compared.lines} if compared else {}
         scores = _scores(data, runs)
-        for benchmark, values in scores.items():
-            line = lines.get(benchmark)
+        for benchmark in (*scores, *(line.name for line in lines.values() if line.beside)):
+            line, own = lines.get(benchmark), scores.get(benchmark, [])
+            unit = line.unit if line else find_unit(benchmark, own[0].metric)
+            write = numbers.percent if unit == "pp" else numbers.decimal
             rows.append(
                 {
                     "Imported model": Mono(name),
                     "Benchmark": Mono(benchmark),
-                    "Score": numbers.percent(line.second if line else sum(values) / len(values)),
-                    "Base": numbers.percent(line.first) if line else "",
-                    "Change, points": numbers.points_interval(line.difference) if line else "not compared",
+                    "Score": write(line.second if line else fmean(score.value for score in own)),
+                    "Base": write(line.first) if line else "",
+                    "Change, points": _format_change(line) if line else "not compared",
                     "n": numbers.count(line.n) if line else "",
                 }
             )
@@ -55,21 +60,31 @@ def render(data: ReportData) -> list[Block]:
     return blocks if brought else []
 
 
+def _format_change(line: Line) -> str:
+    if line.unit == "pp":
+        return numbers.points_interval(line.difference)
+    return f"{numbers.units_interval(line.difference)} in {line.unit or line.metric}"
+
+
 def _compared(data: ReportData, name: str, runs: list[Row]) -> Compared | None:
     from evals.compare.pairs import compare
 
     if data.base is None:
         return None
-    return compare(arm(data.store, BASE, [data.base]), arm(data.store, name, runs), benchmarks(data.spec))
+    return compare(
+        arm(data.store, BASE, [data.base]),
+        arm(data.store, f"imported {name}" if name == BASE else name, runs),
+        benchmarks(data.spec),
+    )
 
 
-def _scores(data: ReportData, runs: list[Row]) -> dict[str, list[float]]:
+def _scores(data: ReportData, runs: list[Row]) -> dict[str, list[Score]]:
     """Benchmark to its primary score in each run, benchmarks of the spec first."""
-    found: dict[str, list[float]] = {}
+    found: dict[str, list[Score]] = {}
     for row in runs:
         newest = {score.benchmark: score for score in data.store.scores(row["fingerprint"]) if is_primary(score)}
         for benchmark, score in newest.items():
-            found.setdefault(benchmark, []).append(score.value)
+            found.setdefault(benchmark, []).append(score)
     first = [name for name in benchmarks(data.spec) if name in found]
     return {name: found[name] for name in (*first, *sorted(set(found) - set(first)))}
 

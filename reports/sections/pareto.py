@@ -5,7 +5,7 @@ from typing import Any
 
 import numpy as np
 
-from evals.compare.items import BASE
+from evals.compare.items import BASE, align_items
 from reports import numbers
 from reports.blocks import Block, Cells, Figure, Heading, Mono, Paragraph, Span, Table, listed
 from reports.charts import models as plots
@@ -25,26 +25,29 @@ def render(data: ReportData) -> list[Block]:
 def _figure(data: ReportData, margin: float, measured: Sequence[Measured]) -> Figure:
     points, better = [], dominated(measured)
     rows: list[Cells] = []
+    is_cosine = measured[0].domain.score.is_cosine
     for method in measured:
         x, y = method.general.vs_base, method.domain.vs_base
         seeds = seed_changes(data, method.name)
-        dots = [(100 * general, 100 * domain) for domain, general in seeds]
+        dots = [(100 * general, domain if is_cosine else 100 * domain) for domain, general in seeds]
         points.append(plots.Point(method.name, data.series(method.name), span(x), span(y), dots))
         by = better[method.name]
         rows.append(
             {
                 "Method": Mono(method.name),
-                "Domain, points": numbers.points_interval(y),
+                f"Domain, {numbers.name_unit(y)}": numbers.points_interval(y),
                 "General, points": numbers.points_interval(x),
                 "Front": ["beaten by ", *listed(by)] if by else "on it",
-                "Single seeds, domain / general": "; ".join(" / ".join(map(numbers.points, pair)) for pair in seeds),
+                "Single seeds, domain / general": "; ".join(
+                    f"{numbers.change_like(domain, y)} / {numbers.points(general)}" for domain, general in seeds
+                ),
             }
         )
     title = "What was gained and what was lost"
     description = (
-        "Each method by its change of domain accuracy (up is better) and of the general mean (right is better)."
+        "Each method by its change of the domain score (up is better) and of the general mean (right is better)."
     )
-    chart = plots.tradeoff(points, 100 * margin)
+    chart = plots.tradeoff(points, 100 * margin, "similarity" if is_cosine else "accuracy, points")
     marks = (
         "Changes against the base, which is the cross. Large marks are means over seeds with 95% intervals, faint ones "
         "single seeds. Up and to the right is better; the shaded side lost more than "
@@ -56,7 +59,7 @@ def _figure(data: ReportData, margin: float, measured: Sequence[Measured]) -> Fi
 
 def dominated(measured: Sequence[Measured]) -> dict[str, list[str]]:
     """Map each method to the methods that dominate it, judged by their means."""
-    return beaten({one.name: (one.domain.score.value, one.general.score.value) for one in measured})
+    return beaten({one.name: (one.domain.score.value, round(one.general.vs_base.value, 12)) for one in measured})
 
 
 def beaten(levels: Mapping[Any, tuple[float, float]]) -> dict[Any, list[Any]]:
@@ -88,9 +91,12 @@ def _apart(lower: Measured, upper: Measured) -> bool:
 
 def seed_changes(data: ReportData, method: str) -> list[tuple[float, float]]:
     """(domain, general) change against the base of each single seed: unweighted means over benchmarks."""
+    from evals.compare.task_verdict import select_task  # needs scipy, which a refine-only run does not require
+
     found: list[list[float]] = []
     for kind in ("domain", "general"):
         own = [p for p in data.panels if p.kind == kind and method in p.values]
+        own = align_items(select_task(own) if kind == "domain" else own, [method, BASE])
         changes = [p.values[method].mean(1) - p.values[BASE].mean() for p in own]
         found.append(np.mean(changes, axis=0).tolist() if changes else [])
     return list(zip(*found, strict=False))

@@ -96,11 +96,13 @@ def _ratios(methods: Sequence[MethodResult], baseline: str) -> list[Block]:
             for title, field in named.items():
                 if kind == "domain" and field == "damage_recovered":
                     continue
+                if effect.score.is_cosine and field != "vs_baseline":  # a cosine has no true zero to take a ratio from
+                    continue
                 if method.name == baseline and field != "retention":
                     rows[-1][title] = "the baseline"
                     continue
                 estimate: Estimate = getattr(effect, field)
-                write = numbers.points_interval if field == "vs_baseline" else numbers.ratio_interval
+                write = numbers.labelled_change if field == "vs_baseline" else numbers.ratio_interval
                 rows[-1][title] = write(estimate)
                 if not estimate.estimable:
                     reason = f"{title}, {kind} mean: {estimate.note or numbers.NOT_ESTIMABLE}"

@@ -72,7 +72,12 @@ def _panel(kind: str, title: str, found: Sequence[Sweep], places: dict[str, floa
         if any(each.known for each in spans):
             lines.append(plots.Line(number, [places[shown(value)] for value in sweep.values], spans))
     effect = next((each for sweep in found for cell in sweep.cells if (each := _effect(cell, kind))), None)
-    return plots.Panel(title, lines, 100 * effect.base.value if effect else None)
+    base = effect.base if effect else None
+    return plots.Panel(retitle(title, base), lines, span(base).value if base else None, numbers.is_cosine(base))
+
+
+def retitle(title: str, score: Estimate | None) -> str:
+    return title.replace("accuracy", "similarity") if numbers.is_cosine(score) else title
 
 
 def _effect(cell: Cell, kind: str) -> Effect | None:
@@ -101,11 +106,14 @@ def _table(key: str, found: Sequence[Sweep], changes: Changes, holm: dict[int, f
             rows.append([[f"{shown(cell.value(key))} ", Mono(cell.name)]])
             for kind, _ in KINDS:
                 change = changes[kind][number][place]
-                difference = numbers.points_interval(change) if place else "the first"
+                difference = (
+                    numbers.points_interval(numbers.in_unit_of(change, score_of(cell, kind))) if place else "the first"
+                )
                 p = numbers.p_value(holm[id(change)]) if change else ""
                 rows[-1] += [numbers.score_interval(score_of(cell, kind)), difference, p]
     columns = [Column(f"{key} and method")]
-    for _, title in KINDS:
+    for kind, words in KINDS:
+        title = retitle(words, score_of(found[0].cells[0], kind))
         columns += [Column(title.capitalize(), "right"), Column("Difference", "right"), Column("Holm p", "right")]
     return Table(columns, rows, name=f"sensitivity-{key}".replace(".", "-").replace("_", "-"))
 

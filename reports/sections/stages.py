@@ -30,7 +30,8 @@ _HOW = (
 
 def _matrix(number: int, staged: Staged) -> Figure:
     matrix = staged.matrix
-    cells = [[None if v is None else (v, numbers.percent(v, 0)) for v in row] for row in matrix.values]
+    likes = staged.scores[0]
+    cells = [list(map(_label_cell, row, likes)) for row in matrix.values]
     title = f"{matrix.method}: every stage on every benchmark"
     description = "Mean scores over seeds, a row for each stage and a column for each benchmark."
     drawn = plots.matrix(matrix.rows, matrix.columns, cells)
@@ -38,11 +39,19 @@ def _matrix(number: int, staged: Staged) -> Figure:
         [Mono(name), *map(numbers.score_interval, scores)]
         for name, scores in zip(matrix.rows, staged.scores, strict=True)
     ]
-    lost = ["" if v is None else numbers.points(v) for v in matrix.forgotten()]
+    lost = [
+        "" if v is None else numbers.change_like(v, like) for v, like in zip(matrix.forgotten(), likes, strict=True)
+    ]
     rows.append(["forgotten since its best, points", *lost])
-    rows.append(["since learnt, points", *(numbers.points_interval(s) if s else "" for s in staged.since_learnt)])
+    rows.append(["since learnt, points", *(numbers.labelled_change(s) if s else "" for s in staged.since_learnt)])
     columns = [Column("After"), *(Column(each, "right") for each in matrix.columns)]
     return Figure(title, description, drawn, Table(columns, rows, name=f"stages-{number + 1}"), _caption(staged))
+
+
+def _label_cell(score: float | None, like: object) -> tuple[float, str] | None:
+    if score is None:
+        return None
+    return score, numbers.fixed(score, 2) if numbers.is_cosine(like) else numbers.percent(score, 0)
 
 
 def _caption(staged: Staged) -> str:
@@ -54,7 +63,8 @@ def _caption(staged: Staged) -> str:
     if worst.value >= 0:
         return "No benchmark of an earlier stage fell in later ones."
     chance = "" if worst.high < 0 else ", which may be chance"
-    return f"Of what an earlier stage taught, most was lost on {name}: {numbers.points_interval(worst)} points{chance}."
+    loss = f"{numbers.points_interval(worst)} {numbers.name_unit(worst)}"
+    return f"Of what an earlier stage taught, most was lost on {name}: {loss}{chance}."
 
 
 def _curves(data: ReportData) -> list[Figure]:
@@ -99,9 +109,13 @@ def _summary(stages: Sequence[Staged]) -> Table:
     rows: list[Cells] = [
         {
             "Method": Mono(staged.matrix.method),
-            "Last accuracy": numbers.score_interval(found.accuracy),
-            "Backward transfer": numbers.points_interval(found.backward_transfer),
-            "Forward transfer": numbers.points_interval(found.forward_transfer),
+            "Last accuracy": numbers.score_interval(numbers.in_unit_of(found.accuracy, staged.scores[0][0])),
+            "Backward transfer": numbers.labelled_change(
+                numbers.in_unit_of(found.backward_transfer, staged.scores[0][0])
+            ),
+            "Forward transfer": numbers.labelled_change(
+                numbers.in_unit_of(found.forward_transfer, staged.scores[0][0])
+            ),
             "General change": numbers.points_interval(staged.general),
         }
         for staged in stages
@@ -122,8 +136,8 @@ def _forgetting(stages: Sequence[Staged]) -> Table:
         {
             "Method": Mono(matrix.method),
             "After": Mono(stage),
-            "Since learnt, points": numbers.points_interval(since),
-            "Since its best, points (biased)": numbers.points(best),
+            "Since learnt, points": numbers.labelled_change(since),
+            "Since its best, points (biased)": numbers.change_like(best, since),
         }
         for matrix in (staged.matrix for staged in stages)
         if (found := matrix.measures)

@@ -11,6 +11,7 @@ from reports import numbers
 from reports.blocks import Block, Bullets, Details, Heading, Paragraph, See, Span, Strong, Text, said_of
 from reports.data import ReportData
 from reports.formats.terminal import apart, comparison_table
+from reports.gather.models import read_choice
 from reports.sections.funnel import outcome
 from reports.sentences import describe_model, describe_refusals, describe_skills, describe_untested
 
@@ -25,16 +26,16 @@ VERBS = {
     "not testable": "has no testable general skill",
 }
 DOMAIN_VERBS: dict[TaskOutcome, str] = {
-    "learnt": "gains {amount} points on the domain",
-    "improved": "gains {amount} points on the domain",
-    "commonest": "is not shown to beat always giving the commonest answer ({change} points against the base)",
-    "mixed": "gets worse at {fell} (domain mean {change} points)",
-    "worse": "loses {amount} points on the domain",
-    "no gain shown": "shows no significant gain on the domain ({change} points)",
-    "kept": "keeps the task of {tuned} ({change} points against the base)",
-    "lost": "loses some of the task of {tuned} ({change} points against the base)",
-    "undecided": "may or may not have kept the task of {tuned} ({change} points against the base)",
-    "not testable": "cannot be checked on the task, which {tuned} fails too ({change} points against the base)",
+    "learnt": "gains {amount} {unit} on the domain",
+    "improved": "gains {amount} {unit} on the domain",
+    "commonest": "is not shown to beat always giving the commonest answer ({change} {unit} against the base)",
+    "mixed": "gets worse at {fell} (domain mean {change} {unit})",
+    "worse": "loses {amount} {unit} on the domain",
+    "no gain shown": "shows no significant gain on the domain ({change} {unit})",
+    "kept": "keeps the task of {tuned} ({change} {unit} against the base)",
+    "lost": "loses some of the task of {tuned} ({change} {unit} against the base)",
+    "undecided": "may or may not have kept the task of {tuned} ({change} {unit} against the base)",
+    "not testable": "cannot be checked on the task, which {tuned} fails too ({change} {unit} against the base)",
 }
 GAINS = ("learnt", "improved", "mixed", "kept", "lost", "undecided")
 """The task outcomes that do not deny a gain over the base."""
@@ -54,7 +55,9 @@ def render(data: ReportData) -> list[Block]:
     comparison = data.comparison
     if comparison is None:
         return [Heading("Summary"), *_without_comparison(data), *_cautions(data)]
-    said = [*refusing(comparison), *_writing(comparison), *verdict(comparison, in_plane(comparison))]
+    choice = read_choice(data.store, data.spec)
+    findings = verdict(comparison, in_plane(comparison), choice.method if choice else "")
+    said = [*findings[:1], *refusing(comparison), *_writing(comparison), *findings[1:]]
     return [Heading("Summary"), comparison_table(comparison), *apart(comparison), *_cautions(data), *said]
 
 
@@ -159,10 +162,13 @@ def writes_worse(method: MethodResult) -> tuple[Estimate, Estimate] | None:
     return (written, ranked) if written.high < 0 <= ranked.high else None
 
 
-def verdict(comparison: Comparison, measured: Sequence[Measured]) -> list[Block]:
-    """Return one sentence each on what was learnt, what was forgotten and the uncertainty; then one per method."""
+def verdict(comparison: Comparison, measured: Sequence[Measured], delivered: str = "") -> list[Block]:
+    """Return one sentence each on what was learnt, what was forgotten and the uncertainty; then one per method.
+    They are on the `delivered` method, or else on the best."""
+    measured = sorted(measured, key=lambda method: method.name != delivered)
     if not measured:
-        said = [said for method in comparison.methods.values() if (said := in_a_sentence(method))]
+        methods = sorted(comparison.methods.values(), key=lambda method: method.name != delivered)
+        said = [said for method in methods if (said := in_a_sentence(method))]
         return [Bullets(said)] if said else []
     each = Bullets([_sentence(comparison, method) for method in measured])
     matching = [method for method in measured if method.matches_best]
@@ -175,15 +181,20 @@ def verdict(comparison: Comparison, measured: Sequence[Measured]) -> list[Block]
         _forgotten(comparison, best, baseline, len(matching)),
         _sure(comparison, best),
     ]
+    if (chosen := measured[0]).name == delivered:
+        lead = [Strong(delivered), f", the delivered model, {_gains(comparison, chosen)}."]
+        sentences = [lead, _forgotten(comparison, chosen, baseline, 1), _sure(comparison, chosen)]
     return [Bullets(sentences), Details("Each method in words", [each])]
 
 
 def _learnt(comparison: Comparison, best: Measured, matching: int, gained: bool) -> Text:
     """Describe the domain gain of the method that lost least among those that provably match the best domain mean."""
-    margin = numbers.margin_points(comparison.margin)
-    rest = f", one of the {matching} methods that are provably within {margin} points of the best domain accuracy"
+    margin, measure = f"{numbers.margin_points(comparison.margin)} points", "accuracy"
+    if best.domain.score.is_cosine:
+        margin, measure = f"{comparison.margin:g}", "similarity"
+    rest = f", one of the {matching} methods that are provably within {margin} of the best domain {measure}"
     if matching == 1:
-        rest = f", and no other method is provably within {margin} points of its domain accuracy"
+        rest = f", and no other method is provably within {margin} of its domain {measure}"
     lead = [] if gained else ["No method shows a gain on the domain: "]
     text = f" {_gains(comparison, best)}{rest if gained else ''} ("
     return [*lead, Strong(best.name), text, See("Gain against loss"), ")."]
@@ -193,7 +204,7 @@ def _forgotten(comparison: Comparison, best: Measured, baseline: Measured | None
     changes = [method.vs_best_general for method in comparison.methods.values() if method.name != best.name]
     close = sum(change.high >= 0 for change in changes if change)
     which = " forgets least of those: it " if matching > 1 else " "
-    if close:
+    if close and matching > 1:
         others = "one other" if close == 1 else f"{close} others"
         which = f" has the highest general mean of those, and is not significantly ahead of {others}: it "
     text: list[Span] = [Strong(best.name), f"{which}{_keeps(comparison, best)}"]
@@ -244,6 +255,7 @@ def _gains(comparison: Comparison, method: Measured) -> str:
     change, judged = method.domain.vs_base, comparison.verdicts.get(method.name)
     return DOMAIN_VERBS[_task_outcome(comparison, method)].format(
         amount=numbers.amount(change),
+        unit=numbers.name_unit(change),
         change=numbers.points_interval(change),
         fell=", ".join(judged.task.fell) if judged and judged.task else "",
         tuned=judged and judged.tuned,
@@ -254,6 +266,8 @@ def _keeps(comparison: Comparison, method: Measured) -> str:
     judged = comparison.methods[method.name].verdict
     lost = [title_of(skill.name) for skill in judged.skills_that_are("lost")] if judged else []
     verb = VERBS[judged.general.outcome if judged and judged.general else "undecided"]
+    if verb == VERBS["kept"] and judged and judged.skills_that_are("undecided"):
+        verb += " on average"
     change = numbers.points_interval(method.general.vs_base)
     return f"{'loses ' + ', '.join(lost) if lost else verb} (general mean {change} points)"
 

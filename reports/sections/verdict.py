@@ -2,14 +2,16 @@
 
 from collections.abc import Sequence
 
-from evals.compare.items import Panel
+from evals.compare.items import BASE, Panel, align_items
+from evals.compare.outcomes import TaskResult
 from evals.compare.results import Comparison, Estimate
 from reports import numbers, sentences
-from reports.blocks import Block, Figure, Heading, Mono, Paragraph, See, Side, Span, plain, shorten
+from reports.blocks import Block, Figure, Heading, Mono, Paragraph, See, Side, Span, Table, plain, shorten
 from reports.charts.skills import SkillRow, skill_dots
 from reports.data import ReportData
 from reports.gather.items import Example
 from reports.verdict import Closing, close_on_best, close_on_chosen
+from reports.verdict_table import list_rows, tabulate_verdict
 
 SHOWN = 400
 """Characters of a prompt or an answer."""
@@ -22,7 +24,7 @@ def render(data: ReportData) -> list[Block]:
     caveats = sentences.describe_caveats(closing.verdict)
     return [
         Heading("Verdict"),
-        Paragraph(f"{closing.domain} {closing.general}", "lead"),
+        Paragraph(" ".join(closing.findings), "lead"),
         *([Paragraph(" ".join(caveats), "note")] if caveats else []),
         _chart_skills(data, closing),
         *(_show_answers(example, closing.arms) for example in closing.examples),
@@ -31,22 +33,29 @@ def render(data: ReportData) -> list[Block]:
     ]
 
 
-def _chart_skills(data: ReportData, closing: Closing) -> Figure:
-    """The chart has the table's rows, with an interval for each score."""
+def _chart_skills(data: ReportData, closing: Closing) -> Figure | Table:
+    """The chart has the table's accuracies, with an interval for each score."""
     from evals.compare.verdict import group_skills  # needs scipy, which a refine-only run does not require
 
-    verdict, table = closing.verdict, sentences.tabulate_skills(closing.verdict, closing.control)
-    skills = group_skills([panel for panel in data.panels if panel.kind == "general"])
-    task = [panel for panel in data.panels if verdict.task and panel.benchmark in verdict.task.benchmarks]
-    groups = [task] if task else []
-    groups += [list(skills[skill.name]) for skill in verdict.skills if skill.n_items]
-    rows = [
-        SkillRow(plain(cells[0]), _estimate_scores(panels, closing.arms), plain(cells[-1]))
-        for cells, panels in zip(table.rows, groups, strict=True)
-    ]
+    verdict, table = closing.verdict, tabulate_verdict(closing.verdict, closing.control)
+    skills, rows = group_skills([panel for panel in data.panels if panel.kind == "general"]), []
+    tested = [skill.name for skill in verdict.skills if skill.outcome != "not testable"]
+    skills[""] = [panel for name in tested for panel in skills[name]]
+    listed = list_rows(verdict, closing.control)
+    for (title, result, _), cells in zip(listed, table.rows, strict=True):
+        if isinstance(result, TaskResult):
+            panels = [panel for panel in data.panels if panel.benchmark in result.benchmarks]
+        else:
+            panels = skills.get(result.name, [])
+        if panels and not panels[0].is_cosine:  # the axis is in percent
+            rows.append(SkillRow(title, _estimate_scores(panels, closing.arms), plain(cells[-1])))
+    if not rows:
+        return table
     series = {name: data.series(name) if index else None for index, name in enumerate(closing.arms)}
     seeds = numbers.numbers(sorted({len(data.arms[name]) for name in closing.arms[1:]}))
     marks = f"Lines are 95% intervals; outcomes are those of {verdict.model}. Seeds per method: {seeds}."
+    if any(row.has_other_items for row in listed):
+        marks += f" {closing.arms[1]} stopped at another stage; the table has the base on its items too."
     description = "For the task and each skill, the score of the base model and of each method."
     return Figure("Before and after", description, skill_dots(rows, series), table, "", marks)
 
@@ -55,13 +64,21 @@ def _estimate_scores(panels: Sequence[Panel], arms: Sequence[str]) -> dict[str, 
     from evals.compare import estimates
 
     scored = [arm for arm in arms if all(arm in panel.values for panel in panels)]
-    return {arm: estimates.mean(panels, [arm], lambda scores: scores, 0) for arm in scored}
+    return {
+        arm: estimates.mean(align_items(panels, [BASE, arm, arms[-1]]), [arm], lambda scores: scores, 0)
+        for arm in scored
+    }
 
 
 def _show_answers(example: Example, arms: Sequence[str]) -> Side:
-    benchmark, item = example
+    title, benchmark, item = example
     marks = [sentences.mark_answer(benchmark, value) for value in item.values]
-    return Side([("Prompt", _cut(item.prompt), ""), *zip(arms, map(_cut, item.answers), marks, strict=True)])
+    return Side(
+        [
+            ("Prompt", _cut(item.prompt), title[0].lower() + title[1:]),
+            *zip(arms, map(_cut, item.answers), marks, strict=True),
+        ]
+    )
 
 
 def _cut(text: str) -> str:
@@ -81,7 +98,7 @@ def _explain_picks(data: ReportData, comparison: Comparison, closing: Closing) -
             rule = "general mean of those that match the best domain score"
         text.append(f"Of {len(comparison.methods)} methods, {method} has the best {rule} on these items. ")
     if closing.examples:
-        rule = f"on the domain where the base scored lowest, on general tasks where {closing.loser} lost"
+        rule = "where the base scored lowest on the task, and where a lost skill shows"
         text.append(f"The answers are picked by rule: {rule}. ")
     if data.lab:
         text.append("These figures come from the lab, a small made-up world. ")

@@ -58,6 +58,7 @@ def changes(first: Checkpoint, second: Checkpoint) -> dict[str, Any]:
     for name, panel in _found(first, second).items():
         changed = _changed(panel)
         means = {"first": float(panel.values[FIRST].mean()), "second": float(panel.values[SECOND].mean())}
+        means |= {"cosine": True} if panel.is_cosine else {}
         counts = {"lost": len(changed.lost), "gained": len(changed.gained)}
         found.append({"name": name, "items": len(panel.items), **means, **counts, "notes": list(panel.warnings)})
     panels = _panels(first, second)

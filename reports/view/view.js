@@ -495,7 +495,7 @@ async function showItems() {
   const { benchmarks, refused } = await ask("changes", { a, b });
   refill(body, benchmarks.map((one) => {
     const chosen = one.name === at.benchmark, cell = (words) => make("td", {}, words);
-    const share = (value) => (one.first <= 1 && one.second <= 1 ? (100 * value).toFixed(1) : short(value));
+    const share = (value) => (!one.cosine && one.first <= 1 && one.second <= 1 ? (100 * value).toFixed(1) : short(value));
     const button = make("button", { type: "button", "aria-pressed": chosen, onclick: () => go({ benchmark: chosen ? "" : one.name, first: "", id: "" }) }, one.name);
     return make("tr", { title: one.notes.join("; ") }, make("th", {}, button), cell(share(one.first)), cell(share(one.second)), cell(count(one.lost)), cell(count(one.gained)));
   }));

@@ -175,7 +175,7 @@ def test_an_import_says_what_to_do_next(tmp_path: Path) -> None:
     store = Store(tmp_path / "n.duckdb")
     assert following(store, [one]) == "" and following(store, [one, sure, bare]) == "one sure"
     put(store, "base", "base", 0, "base", SHARES["base"])
-    assert following(store, [bare]) == "" and following(store, [bare, sure]) == "sure"
+    assert following(store, [bare]) == "bare --accept generation" and following(store, [sure, bare]) == "sure"
     assert following(store, [one]) == "one --accept generation"
 
 
@@ -245,7 +245,7 @@ def test_compare_ends_in_a_verdict_that_agrees_with_its_numbers() -> None:
 def test_verdict_follows_the_adjusted_p_and_the_direction_of_the_metric() -> None:
     rise = stats.Mean(0.05, 0.01, 0.09, 0.02, 99, 0.02)
     chance = Line("facts", "other", "acc", 0.5, 0.55, rise, 100, 100, 1, detectable=0.07, p_holm=0.08)
-    loss = replace(chance, name="dialogue_likelihood", p_holm=0.04, higher_is_better=False)
+    loss = replace(chance, name="dialogue_likelihood", p_holm=0.04, higher_is_better=False, unit="bits")
     drift = replace(loss, name="movement/general", kind="movement")
     assert Compared("A", "B", [chance, loss, drift], {}).verdict() == (
         "Compared with A, B is worse on dialogue_likelihood (+0.050 bits) and not significantly different on facts "

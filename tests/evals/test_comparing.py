@@ -145,10 +145,11 @@ def test_other_items_and_other_targets_are_refused(store: Store) -> None:
     }
 
 
-def test_scores_without_items_are_refused(store: Store) -> None:
-    for name in ("a0", "b0"):
-        store.add_scores([Score(name, "facts", "acc", 0.5, 0.4, 0.6, 200, "f", True, {})])
-    assert compare(arm(store, "a"), arm(store, "b"), FACTS).refused == {"facts": "a has no per-item scores"}
+def test_scores_without_items_are_compared_unpaired(store: Store) -> None:
+    for name, value in (("a0", 0.5), ("b0", 0.3)):
+        store.add_scores([Score(name, "facts", "acc", value, value - 0.1, value + 0.1, 200, "f", True, {})])
+    (line,) = compare(arm(store, "a"), arm(store, "b"), FACTS).lines
+    assert not line.paired and line.difference.high == pytest.approx(-0.2 + 0.1 * 2**0.5, abs=1e-4)
 
 
 def test_two_stores(store: Store, tmp_path: Path) -> None:

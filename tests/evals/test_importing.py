@@ -202,7 +202,7 @@ def test_other_settings_there_are_named(folders: dict[str, Path], store: Store) 
     assert "limit 6 instead of 12" in found.refused["lab_facts"]
 
 
-def test_without_samples_there_are_scores_and_no_comparison(
+def test_without_samples_there_are_scores_and_an_unpaired_comparison(
     folders: dict[str, Path], store: Store, tmp_path: Path
 ) -> None:
     (file,) = folders["lab"].rglob("results_*.json")
@@ -213,7 +213,7 @@ def test_without_samples_there_are_scores_and_no_comparison(
     assert note.startswith(f"{', '.join(sorted(TASKS))}: no samples file") and "--log_samples --output_path" in note
     write(store, read(folders["lab"]), "whole")
     found = compare(arm(store, "alone"), arm(store, "whole"), {}, accept=["generation"])
-    assert found.refused["lab_choice"] == "alone has no per-item scores"
+    assert not found.refused and not found.find("lab_choice").paired
 
 
 def test_of_two_results_the_later_counts(folders: dict[str, Path], tmp_path: Path) -> None:

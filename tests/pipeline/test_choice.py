@@ -1,9 +1,11 @@
 """Of a grid the point that learns nearly as much as the best and keeps most."""
 
 import math
+from types import SimpleNamespace
 
 import pytest
 
+from refinery.pipeline import selection
 from refinery.pipeline.choice import Tried, choose, general_change, weigh
 from refinery.records import Score
 from refinery.spec.sections import SelectSpec
@@ -84,3 +86,15 @@ def test_general_change_counts_gains_only_if_asked():
 def test_weigh_needs_among_and_excludes_keep(keys):
     with pytest.raises(ValueError, match="weigh chooses one of"):
         SelectSpec(**keys)
+
+
+@pytest.mark.parametrize("rule", [{"weigh": 1}, {}])
+def test_the_best_method_is_chosen_wherever_it_is_listed(rule, monkeypatch):
+    names = ["high", "low", "least"]
+    train = SimpleNamespace(select=SelectSpec(among=names, **rule))
+    spec = SimpleNamespace(train=train, evaluate=None, repairs={}, point=SimpleNamespace(id=""))
+    contest = selection.Selection(spec, SimpleNamespace(store=None), lambda: ["a row"])
+    monkeypatch.setattr(selection, "fingerprint", str)
+    monkeypatch.setattr(contest, "score", lambda one, **_: Tried(one.point, tried(one.name).domain, GRID[one.name][2]))
+    rows = contest.choose_method([selection.Candidate(name, {"method": name}, name, name) for name in names])
+    assert [row["method"] for row in rows if row["chosen"]] == ["low"]

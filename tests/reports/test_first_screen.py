@@ -14,9 +14,10 @@ from evals.compare.items import Panels
 from reports import report
 from reports.blocks import Bullets, Details, Figure, Paragraph, Side, plain
 from reports.data import ReportData
-from reports.formats import tables
+from reports.formats import markdown, tables
 from reports.gather.items import strip_chat_template
 from reports.sections import summary, verdict
+from reports.verdict import close_on_method
 from tests.reports.test_browser import CHROMIUM, open_page, tab
 
 
@@ -45,34 +46,54 @@ def test_verdict_of_a_hand_written_spec_is_on_its_best_method(data: ReportData) 
         f"raft learnt the task: on 80 test rows it scores {scores['raft']}, against {scores['base']} for the base and "
         f"{scores['sft_raw']} for sft_raw. It kept the 3 skills tested on average"
     )
-    assert [column.title for column in figure.data.columns] == ["Skill", "n", "base", "sft_raw", "raft", "Outcome"]
-    assert list(figure.data.rows[0]) == ["the task", "80", scores["base"], scores["sft_raw"], scores["raft"], "learnt"]
-    learnt, *lost = answer_marks(rest)
+    assert [column.title for column in figure.data.columns] == [
+        "Skill",
+        "n",
+        "base",
+        "sft_raw",
+        "raft",
+        "Change",
+        "Outcome",
+    ]
+    assert list(figure.data.rows[0][:5]) == ["the task", "80", scores["base"], scores["sft_raw"], scores["raft"]]
+    learnt, saved = answer_marks(rest)
     assert list(learnt) == ["base", "sft_raw", "raft"] and learnt["base"] == "wrong"
-    assert [(marks["base"], marks["sft_raw"]) for marks in lost] == [("right", "wrong")] * 2
+    assert list(saved.values()) == ["right", "wrong", "right"]
     for side in (block for block in rest if isinstance(block, Side)):
         assert all((text == "It is dorulin") == (mark == "right") for _, text, mark in side.columns[1:])
     assert "Of 3 methods, raft has the best general mean" in plain(rest[-1].text)
 
 
-def test_examples_do_not_depend_on_the_judged_methods_scores(data: ReportData) -> None:
-    def prompts(given: ReportData) -> list[str]:
-        return [block.columns[0][1] for block in verdict.render(given) if isinstance(block, Side)]
+def test_a_model_that_lost_less_than_the_baseline_shows_one_thing_saved_and_one_lost(data: ReportData) -> None:
+    closing = close_on_method(data, "sft_close")
+    _, saved, lost = closing.examples
+    assert (saved.title, list(saved.item.values)) == ("Saved in toy_facts", [1, 0, 1])
+    assert (lost.title, list(lost.item.values[::2])) == ("Lost in toy_facts", [1, 0])
+    assert closing.findings[2:] == ["sft_raw lost 3 of 3 skills (mean 92% to 54%)."]
 
-    flipped = [replace(panel, values={**panel.values, "raft": 1 - panel.values["raft"]}) for panel in data.panels]
-    assert prompts(replace(data, panels=flipped)) == prompts(data)
+
+def test_a_cosine_is_shown_neither_in_percent_nor_in_points(data: ReportData) -> None:
+    def as_cosine(panel: Any) -> Any:
+        values = {arm: 0 * scores + (0.123 if arm == "base" else 0.777) for arm, scores in panel.values.items()}
+        return replace(panel, values=values, like=replace(panel.like, metric="similarity"))
+
+    panels = [as_cosine(panel) if panel.kind == "domain" else panel for panel in data.panels]
+    shown = replace(data, panels=panels, comparison=compare_panels(Panels(panels, []), baseline="sft_raw"))
+    text = markdown.render("", [], report.render(shown))
+    assert "0.777" in text and "+0.654" in text
+    assert not re.findall(r".*(?:12\.3%|77\.7%|65\.4|0\.654\S* points|[dD]omain accuracy).*", text)
 
 
 @pytest.mark.parametrize(
     ("kinds", "phrase", "marks"),
     [
-        (("general",), "sft_raw has no domain score. It lost toy_facts (95% to 35%)", [["right", "wrong"]] * 3),
+        (("general",), "sft_raw has no domain score. It lost toy_facts (95% to 35%)", [["right", "wrong"]]),
         (("domain",), "General skill was not measured.", [["wrong", "right"]]),
     ],
 )
 def test_verdict_of_an_eval_with_one_side(data: ReportData, kinds: tuple[str], phrase: str, marks: list) -> None:
     blocks = verdict.render(as_eval(data, kinds))
-    assert phrase in blocks[1].text and isinstance(blocks[2], Figure) and len(blocks[2].data.columns) == 5
+    assert phrase in blocks[1].text and isinstance(blocks[2], Figure) and len(blocks[2].data.columns) == 6
     assert [list(each.values()) for each in answer_marks(blocks)] == marks
 
 
@@ -135,4 +156,4 @@ def test_verdict_chart_and_answers_are_within_900_pixels(data: ReportData, built
         return bottoms
 
     for where, ((lead,), (chart,), answers) in asyncio.run(measure()).items():
-        assert len(answers) == 3 and 0 < lead < chart - 50 < answers[0] < answers[-1] <= 900, where
+        assert len(answers) == 2 and 0 < lead < chart - 50 < answers[0] < answers[-1] <= 900, where

@@ -10,8 +10,8 @@ from reports.verdict import advise_on_task
     ("outcome", "ending", "advice"),
     [
         ("no gain shown", "budget", "its budget"),
-        ("no gain shown", "stalled", "more rows"),
-        ("no gain shown", None, "more rows"),
+        ("no gain shown", "stalled", ""),
+        ("no gain shown", None, ""),
         ("improved", "stalled", ""),
         ("learnt", "budget", ""),
     ],

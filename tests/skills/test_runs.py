@@ -10,14 +10,17 @@ import pytest
 
 import refinery
 from evals.benchmarks import public_skills
-from evals.benchmarks.skill_suite import pick_items
+from evals.benchmarks.skill_suite import pick_items, pick_staged_items
 from evals.harness import fingerprints
+from evals.harness import score as harness
+from evals.harness.inprocess import InProcess
 from evals.harness.models import Weights
 from evals.harness.tasks import tasks_of
 from evals.skills import SKILLS
 from refinery.data import Raw
 from refinery.models.files.reference import ModelRef
 from refinery.spec.sections import EvaluateSpec, SelectSpec
+from refinery.store.store import Store
 from tests.cli_tools import call, working_in
 from tests.evals import benchmark_files
 from tests.models.server import saying
@@ -62,17 +65,83 @@ def test_every_way_to_ask_gives_one_verdict_and_untestable_skills_are_not_asked(
     for text in (run.out, compared.out, report.replace("\\", "")):
         assert sentence in " ".join(text.split()) and "near the floor: writing, instructions" in " ".join(text.split())
         assert "left out" not in text and "Not compared" not in text and "(right)" not in text
-    assert set(asked) == set(KNOWN) and run.out.count("tuned (fails) card_arrival") == 3
+    assert set(asked) == set(KNOWN) and run.out.count("tuned (fails) card_arrival") == 1
     outcomes = {skill.name: skill.outcome for skill in verdict.skills}
-    assert {name for name in SKILLS if outcomes[name] != "not testable"} == set(KNOWN)
+    assert {name for name in outcomes if outcomes[name] != "not testable"} == set(KNOWN)
     assert {each["name"]: each["outcome"] for each in as_json["comparisons"][0]["outcomes"]["skills"]} == outcomes
+
+
+STAGED = """
+model: lab
+models:
+  before: {{backend: openai, model: base, base_url: "{}", concurrency: 4}}
+  sft: {{backend: openai, model: sft, base_url: "{}", concurrency: 4}}
+  gentle: {{backend: openai, model: gentle, base_url: "{}", concurrency: 4}}
+checkpoints: {{sft: [models.sft], gentle: [models.gentle]}}
+evaluate: {{backend: before, general: [skills_knowledge, skills_maths, skills_code], skill_items: staged}}
+"""
+
+
+def test_stages_ask_nothing_twice_even_if_interrupted_and_compare_like_with_like(tmp_path):
+    knowledge, maths = (pick_staged_items(f"skills_{name}") for name in ("knowledge", "maths"))
+    references = {item["question"]: item["reference"] for item in (*knowledge, *maths)}
+    forgotten, refused, asked = {item["question"] for item in maths[::8]}, {maths[70]["question"]}, Counter()
+
+    def serve(model, fails):
+        def answer(question):
+            if model == "gentle" and question in refused:
+                return None
+            asked[model, question] += 1
+            return "Hm." if question in fails else references.get(question, "Hm.")
+
+        return saying(answer)
+
+    with (
+        working_in(tmp_path),
+        serve("base", ()) as one,
+        serve("sft", references) as two,
+        serve("gentle", forgotten) as three,
+    ):
+        Path("spec.yaml").write_text(STAGED.format(one, two, three))
+        assert call("run", "spec.yaml").code == 2
+        refused.clear()
+        done = call("run", "spec.yaml", "--fail-if", "gentle:lost")
+        assert call("run", "spec.yaml", "--stage", "evaluate").code == 0
+        to_base = call("compare", "spec.yaml", "--json").json["comparisons"]
+        (between,) = call("compare", "spec.yaml", "sft", "gentle", "--json").json["comparisons"]
+        lengths = [
+            s for s in refinery.open_store("spec").scores(benchmark="answers/skills_maths") if s.metric == "tokens"
+        ]
+    assert done.code == 1 and "It lost maths (100% to 88%)" in done.out, done.out + done.err
+    assert set(asked.values()) == {1}
+    assert Counter(model for model, _ in asked) == {"base": 24 + 64 + len(maths), "sft": 48, "gentle": 64 + len(maths)}
+    sizes = [[line["n"] for line in (*each["benchmarks"], *each["means"])] for each in (*to_base, between)]
+    assert sizes == [[24, 24, 48], [64, len(maths), 128], [24, 24, 48]]
+    assert sorted((score.n, score.value) for score in lengths) == [(24, 5), (len(maths), 5), (len(maths), 5)]
+
+
+def test_a_local_base_extends_its_answers_and_shares_them_with_other_stores(tmp_path, monkeypatch):
+    generated, generate = [], InProcess.generate_until
+    monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path / "cache"))
+    monkeypatch.setattr(InProcess, "generate_until", lambda lm, asked: generated.extend(asked) or generate(lm, asked))
+    skills = ["skills_knowledge", "skills_tools"]
+    settings = EvaluateSpec(general=skills, skill_items="staged", lengths=dict.fromkeys(skills, 4))
+
+    def ask(checkpoint, name, size):
+        generated.clear()
+        store, sizes = Store(tmp_path / name / "store.duckdb"), dict.fromkeys(skills, size)
+        scores = harness.evaluate(checkpoint, str(tiny_model()), skills, settings, store=store, sizes=sizes)
+        return scores[0].n, len(generated)
+
+    assert [ask("tuned", "one", size) for size in (3, 5, 3)] == [(3, 6), (5, 4), (5, 0)]
+    assert [ask("weights:base", *each) for each in (("one", 5), ("two", 3), ("two", 6))] == [(5, 10), (3, 0), (6, 2)]
 
 
 def test_eval_without_a_benchmark_runs_the_suite(tmp_path):
     with working_in(tmp_path):
         done = call("eval", f"same={tiny_model()}", "--base", str(tiny_model()), "--limit", "6")
         settings = refinery.load_spec("runs/same/eval.yaml").evaluate
-    assert (settings.general, settings.skill_items) == (list(SKILLS), "few")
+    assert (settings.general, settings.skill_items) == (list(SKILLS), "staged")
     assert done.code == 2 and "No skill is testable" in done.out, "random weights have nothing to lose"
 
 

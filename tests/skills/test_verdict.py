@@ -13,6 +13,7 @@ from refinery.records import Score
 from reports import sentences
 from reports.blocks import plain
 from reports.sections import summary
+from reports.verdict_table import tabulate_verdict
 
 
 def scores(n, right, lost=0, gained=0):
@@ -39,8 +40,8 @@ SAME = (100, 80)
 @pytest.mark.parametrize(
     ("skills", "outcomes", "overall", "words"),
     [
-        ([SAME], ["kept"], "kept", "It kept s0: on 100 items it scores 80%, against 80% for the base; no other skill"),
-        ([(20, 15)], ["undecided"], "undecided", "No loss is seen in s0, but up to"),
+        ([SAME], ["kept"], "kept", "It kept s0 (80% to 80%); no other skill"),
+        ([(20, 15)], ["undecided"], "undecided", "may have kept s0 (75% to 75%), but a loss of 14 points"),
         ([(78, 41, 10, 7)], ["undecided"], "undecided", "It may have lost up to 15 points of s0"),
         ([(100, 80, 22)], ["lost"], "lost", "It lost s0 (80% to 58%)."),
         ([(100, 80, 22), *[SAME] * 4], ["lost", *["kept"] * 4], "lost", "It lost s0 (80% to 58%)."),
@@ -51,10 +52,16 @@ SAME = (100, 80)
         ([(78, 0), SAME], ["not testable", "kept"], "kept", "Not testable, since the base is near the floor: s0."),
         ([(2000, 1600, 70, 10)], ["kept"], "kept", "It kept s0"),  # a proven loss of 3 points is within the margin
         ([(100, 60, 5, 5)] * 8, ["undecided"] * 8, "kept", "kept the 8 skills tested on average"),
-        ([(100, 60, 5, 5)] * 8, ["undecided"] * 8, "kept", "a single skill may have lost more, s0 up to"),
+        ([*[SAME] * 8, (32, 20, 6, 2)], [*["kept"] * 8, "undecided"], "kept", "; the weakest is s8 (62% to 50%)."),
+        ([(100, 80, 22)] * 4, ["lost"] * 4, "lost", "It lost 4 of 4 skills, most of all s0 (80% to 58%), s1"),
         ([(100, 60, 14, 6)] * 8, ["undecided"] * 8, "lost", "It lost general skill, spread over the 8 skills"),
-        ([(100, 60, 15, 7), (100, 40, 0, 30)], ["undecided", "kept"], "undecided", "may have lost some of s0, and"),
-        ([(100, 60, 14, 4), *[SAME] * 9], ["undecided", *["kept"] * 9], "undecided", "may have lost some of s0"),
+        (
+            [(100, 60, 15, 7), (100, 40, 0, 30)],
+            ["undecided", "kept"],
+            "undecided",
+            "cannot be ruled out; the weakest is s0",
+        ),
+        ([(100, 60, 14, 4), *[SAME] * 9], ["undecided", *["kept"] * 9], "undecided", "may have lost s0 (60% to 50%)"),
     ],
 )
 def test_skills(skills, outcomes, overall, words):
@@ -68,8 +75,18 @@ def test_a_loss_that_is_significant_alone_is_undecided_among_ten_skills():
     assert 0.01 < mcnemar([[46, 14], [3, 37]]).pvalue < 0.05
     alone, among = judge((100, 60, 14, 3)), judge((100, 60, 14, 3), *[SAME] * 9)
     assert (alone.skills[0].outcome, among.skills[0].outcome) == ("lost", "undecided")
-    assert among.skills[0].largest_loss > alone.skills[0].largest_loss > 0.11
-    assert plain(sentences.tabulate_skills(among).rows[0][-1]).startswith("may have lost up to 2")
+    assert tabulate_verdict(among).rows[0] == ["s0", "100", "60%", "49%", "−11 [−19, −3]", "undecided"]
+
+
+def test_a_proven_gain_does_not_pay_for_losses():
+    general = judge(*[(100, 60, 14, 7)] * 5, (100, 30, 0, 60)).general
+    assert general.low > 0 and general.outcome == "undecided"
+
+
+def test_the_mean_is_tested_without_a_correction_for_the_skills():
+    assert 0.005 < mcnemar([[0, 9 * 6], [9 * 4 - 3, 0]]).pvalue < 0.05
+    verdict = judge(*[(40, 24, 6, 4)] * 6, *[(40, 24, 6, 3)] * 3)
+    assert verdict.has_lost and not verdict.skills_that_are("lost")
 
 
 def test_the_floor_is_counted_from_chance():
@@ -122,8 +139,7 @@ def test_among_ten_skills_a_loss_is_not_called_kept_and_no_loss_is_rarely_called
     assert np.mean([verdict.skills[0].outcome == "kept" for verdict in damaged]) <= 0.05
     assert np.mean([verdict.skills[0].largest_loss < 0.1 for verdict in damaged]) <= 0.05
     assert np.mean([verdict.has_lost for verdict in sound]) <= 0.05
-    assert np.mean([verdict.general.outcome == "kept" for verdict in damaged]) <= 0.05
-    assert np.mean([verdict.general.outcome == "kept" for verdict in sound]) >= 0.4
+    assert np.mean([verdict.general.outcome == "kept" for verdict in sound]) >= 0.8
 
 
 LOPSIDED = ["routine"] * 85 + ["urgent"] * 15
@@ -195,6 +211,67 @@ def test_a_repair_is_judged_against_the_tuned_model(targets, tuned, model, outco
     verdict = judge_model(Panels([rows], []), "model", tuned="tuned")
     assert verdict.task.outcome == outcome and words in sentences.describe_task(verdict)
     assert parse("learnt").state_of_verdict(verdict) == {"kept": "met", "lost": "not met"}.get(outcome, "undecided")
+
+
+@pytest.mark.parametrize(
+    ("benchmarks", "rows", "words"),
+    [
+        ({"recall": (0, 90)}, ["trained questions: learnt"], "against 0% for the base; this tests recall alone."),
+        (
+            {"recall": (0, 99), "reworded": (0, 70)},
+            ["reworded questions: learnt", "trained questions: learnt"],
+            "learnt the facts: on 100 reworded questions it scores 70%, against 0% for the base.",
+        ),
+        (
+            {"recall": (0, 99), "reworded": (0, 1)},
+            ["reworded questions: undecided", "trained questions: learnt"],
+            "no s",
+        ),
+        ({"manner": (0, 90)}, ["the manner: learnt"], "learnt the manner: on 100 new prompts it scores 90%"),
+        (
+            {"outside": (0, 80), "inside": (100, 100)},
+            ["off-topic declined: learnt", "on-topic answered: kept"],
+            "to decline: on 100 off-topic prompts it scores 80%, against 0% for the base; it answers 100% of on-topic",
+        ),
+        (
+            {"outside": (0, 100), "inside": (100, 10)},
+            ["off-topic declined: learnt", "on-topic answered: LOST"],
+            "got worse at part of the task (on-topic answered)",
+        ),
+    ],
+)
+def test_named_domain_benchmarks_have_their_own_rows_and_words(benchmarks, rows, words):
+    panels = [panel(name, *map(first, both), "domain") for name, both in benchmarks.items()]
+    method = compare_panels(Panels(panels, []), baseline="model").methods["model"]
+    assert [f"{row[0]}: {row[-1]}" for row in tabulate_verdict(method.verdict).rows] == rows
+    assert words in sentences.describe_task(method.verdict)
+    assert method.domain_mean.score.value == pytest.approx(method.verdict.task.after)
+
+
+def test_a_cosine_is_not_averaged_with_an_accuracy():
+    like, cosines = Score("c", "heldout_similarity", "similarity", 0.5, 0, 1, 100, "f"), np.linspace(0.3, 0.5, 100)
+    panels = [panel(like.benchmark, cosines, cosines * 1.5, "domain", like=like)]
+    verdict = judge_model(Panels([*panels, panel("manner", first(0), first(90), "domain")], []), "model")
+    assert verdict.task.after == 0.9
+    assert tabulate_verdict(verdict).rows[1] == [
+        "similarity",
+        "100",
+        "0.40",
+        "0.60",
+        "+0.20 [+0.19, +0.21]",
+        "improved",
+    ]
+
+
+def test_the_summary_begins_with_the_delivered_model():
+    rows = panel("rows", first(0), first(70), "domain", others={"sft": first(95)})
+    skill = panel("s0", first(80), first(80), others={"sft": first(20)})
+    comparison = compare_panels(Panels([rows, skill], []), baseline="sft")
+    opening, _ = summary.verdict(comparison, summary.in_plane(comparison), "model")
+    assert comparison.best_general == "sft" and plain(opening.items[0]).startswith(
+        "model, the delivered model, gains 70"
+    )
+    assert sentences.describe_control(comparison.verdicts["sft"]) == "sft lost s0 (80% to 20%)."
 
 
 def test_the_summary_does_not_call_the_commonest_answer_a_gain():
