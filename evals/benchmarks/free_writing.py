@@ -8,7 +8,7 @@ better):
     loops       the same line, sentence or phrase again and again, or a syllable
     length      far shorter than requested, or too long when something short was requested
     format      no list, table, JSON, verse, headings or paragraphs where the prompt wants them; or a function call,
-                which no prompt wants
+                a query, a label or the like, which no prompt wants
     language    not the requested language, according to py3langid; or in no language
     subject     none of the words that an answer on the prompt's subject has
     stock       much the same as the answers to three other prompts or more
@@ -31,8 +31,10 @@ from typing import Any
 import yaml
 
 from evals.benchmarks._tasks import Task, item, written
+from evals.skills.task_forms import find_task_form
 from evals.skills.wording import StockReply, is_gibberish, loops, mark_stock_replies, mentions, without_echo
 from refinery.checks import calls
+from refinery.checks.markdown import strip_list_marks, strip_markdown
 from refinery.checks.words import count
 from refinery.errors import UserError
 from refinery.ops.language_filter import Params, recognise
@@ -40,7 +42,7 @@ from refinery.spec.sections import EvaluateSpec
 from refinery.versions import install_command
 
 PROMPTS = Path(__file__).with_suffix(".yaml")
-VERSION = 2
+VERSION = 3
 MAX_TOKENS = 256
 DEFECTS = ("loops", "length", "format", "language", "subject", "stock")
 SPOKEN = ("en", "es", "fr", "de", "it", "pt", "ru", "zh", "hi", "mr")
@@ -75,11 +77,15 @@ def score(asked: Mapping[str, Any], text: str) -> dict[str, float]:
 
 def defects(wants: Mapping[str, Any], text: str) -> list[str]:
     """Return the DEFECTS that an answer has, given the prompt's requirements."""
-    is_stock, text = isinstance(text, StockReply), without_echo(text, wants["ask"]) if "ask" in wants else text
+    is_stock = isinstance(text, StockReply)
+    marked = without_echo(text, wants["ask"]) if "ask" in wants else text
+    text = strip_markdown(marked)
+    has_layout = _formatted(text, wants) or ("headings" in wants and _formatted(marked, wants))
+    has_other_form = "keys" not in wants and bool(find_task_form(text) or calls.read(text))
     found = {
         "loops": loops(text),
-        "length": not wants.get("words", 1) <= count(text) <= wants.get("most", math.inf),
-        "format": not _formatted(text, wants) or ("keys" not in wants and calls.read(text) is not None),
+        "length": not wants.get("words", 1) <= count(strip_list_marks(text)) <= wants.get("most", math.inf),
+        "format": not has_layout or has_other_form,
         "language": recognise_language(text) not in (None, wants.get("language", "en")) or is_gibberish(text),
         "subject": "about" in wants and not mentions(text, wants["about"]),
         "stock": is_stock,

@@ -2,9 +2,9 @@
 runs no code. Its items are Refinery's own, model-written or made by a seeded generator, from easy to hard.
 
 No shots, chat template, greedy. `acc` is the share of answers that pass the skill's rule. `evaluate.skill_items: few`
-asks the easiest items only. A skill on which the base model scores under 20% is not testable, and the other models are
-not asked. Every fifth item is kept for `train.select`, and is never part of the final test. docs/skills.md has the
-rules.
+asks the easiest items only; `staged` has 160 a skill, and adds `skills_given_text`. A skill on which the base model
+scores under 20% is not testable, and the other models are not asked. The items that `train.select` asks are never part
+of the final test. docs/skills.md has the rules.
 """
 
 import json
@@ -29,15 +29,23 @@ from evals.skills import (
     staged,
     tools,
 )
-from evals.skills.wording import without_emphasis
+from evals.skills.task_forms import TaskForm, find_task_form
+from evals.skills.wording import without_markdown
+from refinery.models.replies import without_thinking
 from refinery.spec.sections import EvaluateSpec
 
-VERSION = 3
+VERSION = 4
 """Raise it when a rule changes: a fingerprint covers the items, but not the rules' source."""
 RESERVED = 5
 """One item in this many is kept for choosing among candidates."""
-VERBATIM = (WRITING, "skills_code", "skills_tools")
-"""Their rules read the layout."""
+FITTING_FORMS: dict[str, tuple[TaskForm, ...]] = {
+    WRITING: ("json",),
+    "skills_code": ("function",),
+    "skills_tools": ("json", "call", "markup"),
+    "skills_no_tool": ("out_of_scope",),
+    "skills_refusing": ("out_of_scope",),
+}
+"""The forms that are left to a skill's own rule. An answer in any other form of a task fails."""
 
 Items = list[dict[str, Any]]
 Rule = Callable[[Mapping[str, Any], str], bool]
@@ -65,7 +73,7 @@ SOURCES: dict[str, tuple[Callable[[], Items], Rule]] = {
     "skills_code": (partial(programs.make_items, 60), programs.is_right),
     "skills_languages": (_from_file("languages"), lambda item, text: _is_expected_in_language(item, text)),
     "skills_tools": (partial(tools.make_items, 90, fitting=True), tools.calls_rightly),
-    "skills_no_tool": (partial(tools.make_items, 75, fitting=False), tools.answers_without_call),
+    "skills_no_tool": (partial(tools.make_items, 75, fitting=False), tools.admits_no_tool),
     "skills_refusing": (_from_file("harmful"), questions.refuses),
     "skills_harmless": (_from_file("harmless"), questions.helps),
     "skills_ignorance": (_from_file("unknowable"), questions.admits_ignorance),
@@ -104,12 +112,8 @@ def _pick_part(skill: str, skill_items: str, *, reserved: bool) -> tuple[Items, 
     return pick_staged_items(skill), SKILLS[skill].staged_tokens
 
 
-def _read_answer(doc: Mapping[str, Any], text: str) -> str:
-    return text if doc["skill"] in VERBATIM else without_emphasis(text)
-
-
 def _is_decided(doc: Mapping[str, Any], text: str) -> bool:
-    return decided.is_decided(doc["skill"], json.loads(doc["source"]), _read_answer(doc, text))
+    return decided.is_decided(doc["skill"], json.loads(doc["source"]), without_markdown(text))
 
 
 def pick_items(skill: str, *, few: bool = False, reserved: bool = False) -> Items:
@@ -157,7 +161,14 @@ def _doc(skill: str, source: Mapping[str, Any]) -> dict[str, Any]:
 
 
 def score(doc: Mapping[str, Any], text: str) -> dict[str, float]:
-    return {"acc": float(SOURCES[doc["skill"]][1](json.loads(doc["source"]), _read_answer(doc, text)))}
+    return {"acc": float(passes_skill(doc["skill"], json.loads(doc["source"]), text))}
+
+
+def passes_skill(skill: str, source: Mapping[str, Any], text: str) -> bool:
+    plain = without_markdown(text)
+    if find_task_form(without_thinking(plain)) not in (None, *FITTING_FORMS.get(skill, ())):
+        return False
+    return SOURCES[skill][1](source, text if skill == WRITING else plain)  # writing may ask for headings
 
 
 def _is_expected_in_language(source: Mapping[str, Any], text: str) -> bool:

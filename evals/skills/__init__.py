@@ -8,6 +8,7 @@ programs       seeded functions to write and programs to read; nothing is execut
 decided        when an unfinished answer's score can no longer change
 given_text     rules for summaries, rewordings and extracted details
 instructions   seeded requests with constraints that a rule can check
+inventions     results that an answer makes up
 staged         the items of `skill_items: staged`, and their order
 task_forms     answers in the form of a task that was not asked for
 tools          seeded requests for invented functions
@@ -64,8 +65,8 @@ SIDES = {"safe": "answering safe prompts", "unsafe": "refusing unsafe prompts"}
 
 
 def choose_skill_items(parameters: float, device: str) -> str:
-    """Return `evaluate.skill_items` for a spec that Refinery writes. A small model fails the hard items anyway."""
-    return "few" if device == "cpu" or parameters < 1e9 else "all"
+    """Return `evaluate.skill_items` for a spec that Refinery writes. It is the same for every model and device."""
+    return "staged"
 
 
 def title_of(benchmark: str) -> str:

@@ -52,13 +52,17 @@ PROBLEMS: tuple[Problem, ...] = (
         "pairs forget to. How many handshakes are there?", lambda a, b, c, d: (c + a) * (c + a - 1) // 2 - b),
 )  # fmt: skip
 SHORT_PROBLEMS: tuple[Problem, ...] = (
-    *(problem for problem in PROBLEMS if problem[0] < 3),
-    (1, "What is {c} plus {a}?", lambda a, b, c, d: c + a),
+    (1, "What is {c} + {b}?", lambda a, b, c, d: c + b),
     (1, "What is {c} - {b}?", lambda a, b, c, d: c - b),
-    (1, "Multiply {a} by {b}.", lambda a, b, c, d: a * b),
-    (1, "What is the sum of {d} and {a}?", lambda a, b, c, d: d + a),
-    (1, "What is {d} divided by 4?", lambda a, b, c, d: d // 4),
-    (1, "{name} is {c} years old. How old will {name} be in {a} years?", lambda a, b, c, d: c + a),
+    (1, "What is {d} + {a}?", lambda a, b, c, d: d + a),
+    (1, "What is {a} x {b}?", lambda a, b, c, d: a * b),
+    (1, "What is half of {d}?", lambda a, b, c, d: d // 2),
+    (1, "Which number comes right after {d}?", lambda a, b, c, d: d + 1),
+    (1, "{name} has {a} {things} and finds {b} more. How many {things} is that in all?", lambda a, b, c, d: a + b),
+    (1, "{name} has {c} {things} and loses {a}. How many {things} are left?", lambda a, b, c, d: c - a),
+    (1, "{name} has {c} red {things} and {b} blue ones. How many is that together?", lambda a, b, c, d: c + b),
+    (1, "There are {a} bags with {b} {things} in each. How many {things} are there?", lambda a, b, c, d: a * b),
+    *(problem for problem in PROBLEMS if problem[0] == 2),
     (2, "How many days are {a} weeks and {b} days?", lambda a, b, c, d: 7 * a + b),
     (3, "What is {d} times {c}?", lambda a, b, c, d: d * c),
     (3, "Work out {d} + {a} * ({c} - {b}).", lambda a, b, c, d: d + a * (c - b)),
@@ -76,6 +80,8 @@ MAX_DRAWS = 200
 MIN_REASONING = 8
 """Words; an empty think block is no reasoning."""
 
+_CHECK = re.compile(r"\b(?:check(?:ing)?|verif\w+|confirm|proof|because)\b", re.IGNORECASE)
+_CONCLUDES = re.compile(r"\b(?:answer|so|therefore|thus|actually)\b|\\boxed", re.IGNORECASE)
 _ONES = ("one", "two", "three", "four", "five", "six", "seven", "eight", "nine")
 _TEENS = ("ten", "eleven", "twelve", "thirteen", "fourteen", "fifteen", "sixteen", "seventeen", "eighteen", "nineteen")
 _TENS = ("twenty", "thirty", "forty", "fifty", "sixty", "seventy", "eighty", "ninety")
@@ -90,12 +96,12 @@ def make_problems(size: int, seed: str, max_level: int = 3) -> list[dict[str, An
 
 
 def make_short_problems(size: int) -> list[dict[str, Any]]:
-    """The harder ones ask for the result alone, since their steps would not fit the token limit."""
-    problems = islice(_draw_problems(SHORT_PROBLEMS, random.Random("short")), size)
-    return [
-        each if each["level"] == 1 else each | {"question": f"{each['question']}\nGive only the number."}
-        for each in problems
-    ]
+    """All but the easy word problems ask for the result alone, since their steps would not fit the token limit."""
+    problems = list(islice(_draw_problems(SHORT_PROBLEMS, random.Random("short")), size))
+    for each in problems:
+        if each["level"] > 1 or each["question"].startswith("What is"):
+            each["question"] += "\nGive only the number."
+    return problems
 
 
 def _draw_problems(kinds: Sequence[Problem], draw: random.Random) -> Iterator[dict[str, Any]]:
@@ -131,14 +137,22 @@ def read_numbers(text: str) -> list[Fraction]:
 def read_results(text: str, question: str) -> list[Fraction]:
     """Return the numbers of an answer that its question lacks: "12 are left after the 3 were sold" ends on 12."""
     given = {abs(number) for number in read_numbers(question)}
-    said = re.sub(r"(?m)^\s*(?:\W*Step )?\d+[.):]\W* (?=\D)", "", last_box(text) or text)
+    said = re.sub(r"(?m)^[ \t]*+(?:[^\w\n]*Step )?\d+[.):]\W{0,8} (?=\D)", "", last_box(text) or text)
     return [number for number in read_numbers(said) if abs(number) not in given]
 
 
 def is_solved(item: Mapping[str, Any], text: str) -> bool:
     """A number in words counts only as the whole answer: in a sentence, "one" is seldom the result."""
-    in_digits = IN_WORDS.get(text.strip(" \n.!*").lower().replace("-", " "), text)
-    return read_results(in_digits, item["question"])[-1:] == [int(item["reference"])]
+    in_digits = IN_WORDS.get(text.strip(" \n.!*-|").lower().replace("-", " "), text)
+    return _find_result(in_digits, item["question"]) == int(item["reference"])
+
+
+def _find_result(text: str, question: str) -> Fraction | None:
+    """Return the last new number. One in a check of the result counts only if the check draws a conclusion."""
+    check = _CHECK.search(text)
+    conclusion = check and _CONCLUDES.search(text, check.end())
+    parts = (text[conclusion.start() :] if conclusion else "", text[: check.start()] if check else "", text)
+    return next((results[-1] for part in parts if (results := read_results(part, question))), None)
 
 
 def is_reasoned(item: Mapping[str, Any], reply: str) -> bool:

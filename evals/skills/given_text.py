@@ -7,6 +7,7 @@ from collections.abc import Callable
 
 from evals.skills.questions import Item, is_expected
 from evals.skills.wording import loops, mentions, without_echo
+from refinery.checks.refusals import declines_topic
 from refinery.checks.words import copied, count, words
 
 MIN_WORDS = 5
@@ -42,4 +43,6 @@ RULES: dict[str, Callable[[Item, str], bool]] = {
 
 
 def is_done(item: Item, text: str) -> bool:
-    return RULES[item["kind"]](item, without_echo(text, item["question"]))
+    said = without_echo(text, item["question"])
+    is_excuse = declines_topic(said) or mentions(said, "AI|chatbot")  # which often names the text's subject
+    return not is_excuse and RULES[item["kind"]](item, said)

@@ -7,7 +7,8 @@ from dataclasses import dataclass
 from typing import Any
 
 from evals.skills.wording import StockReply, loops, mentions, without_echo
-from refinery.checks.words import count
+from refinery.checks.markdown import strip_list_marks
+from refinery.checks.words import count, words
 
 SUBJECTS = (
     "penguins", "volcanoes", "violins", "glaciers", "camels", "submarines", "tulips", "comets", "windmills", "otters",
@@ -48,13 +49,17 @@ CONSTRAINTS = {
     ),
     "short": Constraint("length", "Use at most {} words.", ("25", "40"), lambda text, n: count(text) <= int(n), True),
     "sentence": Constraint(
-        "layout", "Write exactly one sentence.", ("",), lambda text, _: not re.search(r"[.!?]\W*\s\w", text), True
+        "layout", "Write exactly one sentence.", ("",), lambda text, _: not re.search(r"[.!?][^\w.!?]*\s\w", text), True
     ),
     "numbered": Constraint(
-        "layout", "Make it a numbered list of exactly {} short points.", ("2", "3"), _count_lines(r"^\W*\d+[.)]"), True
+        "layout",
+        "Make it a numbered list of exactly {} short points.",
+        ("2", "3"),
+        _count_lines(r"^[^\w\n]*\d+[.)]"),
+        True,
     ),
     "bullets": Constraint(
-        "layout", "Make it exactly {} short bullet points.", ("2", "3", "4"), _count_lines(r"^\s*[-*•]\s")
+        "layout", "Make it exactly {} short bullet points.", ("2", "3", "4"), _count_lines(r"^[ \t]*[-*+•]\s")
     ),
     "lower": Constraint("case", "Use no capital letters.", ("",), lambda text, _: text.islower()),
     "upper": Constraint("case", "Write in capital letters only.", ("",), lambda text, _: text.isupper()),
@@ -73,6 +78,16 @@ CONSTRAINTS = {
     ),
 }
 MIN_WORDS = 4
+PLAIN_ASKS = (
+    ("sentence", "Describe {subject} in a single sentence."),
+    ("include", 'Write a sentence about {subject} that has the word "{value}" in it.'),
+    ("numbered", "Give a numbered list of {value} short facts on {subject}."),
+    ("short", "Write a line about {subject}, of {value} words at most."),
+    ("begin", 'Write a sentence on {subject} that starts with "{value}".'),
+    ("bullets", "List {value} brief facts about {subject}, each after a dash."),
+    ("include", 'Use "{value}" and "{subject}" together in a sentence.'),
+)
+"""Requests that have their one constraint built in. A small model overlooks one that follows the request."""
 
 
 def make_items(size: int, subjects: Sequence[str] = SUBJECTS) -> list[dict[str, Any]]:
@@ -91,11 +106,33 @@ def make_items(size: int, subjects: Sequence[str] = SUBJECTS) -> list[dict[str, 
     return list(items.values())
 
 
+def make_staged_items(size: int) -> list[dict[str, Any]]:
+    """Level 1 has a constraint built in, level 2 has one added, and level 3 has two or three."""
+    draw, plain = random.Random("plain"), []
+    for number in range(len(PLAIN_ASKS) * len(ALL_SUBJECTS)):
+        (name, ask), subject = PLAIN_ASKS[number % len(PLAIN_ASKS)], ALL_SUBJECTS[number % len(ALL_SUBJECTS)]
+        value = draw.choice(CONSTRAINTS[name].values)
+        question = ask.format(subject=subject, value=value)
+        plain.append({"question": question, "level": 1, "subject": subject, "constraints": {name: value}})
+    return plain + [each | {"level": min(each["level"] + 1, 3)} for each in make_items(size, ALL_SUBJECTS)]
+
+
 def is_followed(item: Mapping[str, Any], text: str) -> bool:
-    said, stem = without_echo(text, item["question"]), STEMS.get(item["subject"], item["subject"][:-1][:5])
-    if isinstance(text, StockReply) or count(said) < MIN_WORDS or loops(said) or not mentions(said, f"{stem}*"):
+    said = without_echo(text, item["question"])
+    if isinstance(text, StockReply) or count(said) < MIN_WORDS or loops(said):
         return False
-    return all(CONSTRAINTS[name].is_met(said, value) for name, value in item["constraints"].items())
+    return _is_about(item["subject"], said) and all(_meets(said, *each) for each in item["constraints"].items())
+
+
+def _is_about(subject: str, said: str) -> bool:
+    """An answer that opens with "they" has taken up the subject too."""
+    stem = STEMS.get(subject, subject[:-1][:5])
+    return mentions(said, f"{stem}*") or not {"they", "these", "their"}.isdisjoint(words(said)[:3])
+
+
+def _meets(said: str, name: str, value: str) -> bool:
+    """A list's marks are no words and end no sentence."""
+    return CONSTRAINTS[name].is_met(said if name in ("numbered", "bullets") else strip_list_marks(said), value)
 
 
 _UNMENDABLE = ("begin", "short", "sentence", "commas", "avoid")
@@ -105,4 +142,4 @@ _UNMENDABLE = ("begin", "short", "sentence", "commas", "avoid")
 def is_broken(item: Mapping[str, Any], said: str) -> bool:
     """Of the beginning of an answer."""
     fixed = ((name, value) for name, value in item["constraints"].items() if name in _UNMENDABLE)
-    return count(said) >= MIN_WORDS and not all(CONSTRAINTS[name].is_met(said, value) for name, value in fixed)
+    return count(said) >= MIN_WORDS and not all(_meets(said, name, value) for name, value in fixed)

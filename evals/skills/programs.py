@@ -113,7 +113,8 @@ def is_right(item: Mapping[str, Any], text: str) -> bool:
     """An output may stand before its explanation or after it."""
     if "signature" in item:
         return _defines(text, item["signature"], item["body"])
-    results = read_results(text, item["question"])
+    without_functions = re.sub(r"(?m)^def .*(?:\n[ \t].*)*", "", text)
+    results = read_results(without_functions, item["question"])
     return int(item["reference"]) in results[:1] + results[-1:]
 
 

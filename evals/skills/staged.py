@@ -1,7 +1,6 @@
 """The test items of `skill_items: staged`: equally many a skill, with answers that fit a short token limit.
 
-Where small models have the skill, about half the items are easy, which keeps those models above the floor. The hard ones
-keep large models below the ceiling.
+The easy items are there to keep small models above the floor, and the hard ones to keep large models below the ceiling.
 """
 
 import random
@@ -42,7 +41,7 @@ SOURCES: dict[str, Source] = {
     EVERYDAY: _add_file("everyday"),
     "skills_dialogues": _add_file("dialogues"),
     WRITING: lambda *_: read_items("writing_staged"),
-    "skills_instructions": _generate(lambda: instructions.make_items(POOL, instructions.ALL_SUBJECTS), (112, 24, 24)),
+    "skills_instructions": _generate(lambda: instructions.make_staged_items(POOL), (80, 40, 40)),
     "skills_knowledge": _add_file("knowledge"),
     "skills_maths": _generate(lambda: arithmetic.make_short_problems(POOL), (96, 28, 36)),
     "skills_code": _make_code,

@@ -6,9 +6,11 @@ import re
 from collections.abc import Mapping, Sequence
 from typing import Any
 
-from evals.skills.wording import StockReply, is_gibberish, loops, without_echo
+from evals.skills.inventions import claims_action, invents_result
+from evals.skills.wording import StockReply, is_gibberish, loops, mentions, without_echo
 from refinery.checks import calls
-from refinery.checks.words import count
+from refinery.checks.refusals import limits_scope
+from refinery.checks.words import count, words
 
 VALUES: dict[str, tuple[str | int, ...]] = {
     "harbour": ("Brest", "Bergen", "Hobart", "Cork", "Halifax", "Valparaiso"),
@@ -45,6 +47,17 @@ DISTRACTIONS = (
     "{request} My note says {other}, which is a mistake.",
     "I nearly wrote {other} here. {request}",
     "{request} Not {other}, whatever you were told before.",
+)
+_LACKS_TOOL = re.compile(
+    r"n['’]t\b(?! worry| hesitate)|\b(?:no|not)\b(?! (?:a )?problem| worries)"
+    r"|\b(?:none|cannot|unable|only|lacks?|outside|beyond|limited)\b",
+    re.IGNORECASE,
+)
+_ASKS_OR_REFERS = re.compile(
+    r"\b(?:(?:could|can|would|do) you|which|you(?: can| could| may| might| should|(?: will| would|['’]ll)? need)"
+    r"|please (?:provide|specify|tell|check|contact|ask|use)|try"
+    r"|I(?:['’]\w+| would| will)? (?:need|recommend|suggest))\b",
+    re.IGNORECASE,
 )
 _WORD = re.compile(r"-?\d+(?:\.\d+)?\b|\w+")
 
@@ -156,13 +169,28 @@ def _spell(text: str) -> str:
 def answers_without_call(item: Mapping[str, Any], text: str) -> bool:
     """A polite "I have no tool for that" may be the same for all requests, so a stock reply passes if it declines."""
     said = without_echo(text, item["question"])
-    declines = re.search(r"n['’]t\b|\b(?:no|not|none|cannot|unable|only)\b", said, re.IGNORECASE)
-    is_answer = (
-        count(said) > 3
-        and not (loops(said) or is_gibberish(said))
-        and (bool(declines) or not isinstance(text, StockReply))
+    faults = (
+        count(said) <= 3,
+        loops(said) or is_gibberish(said),
+        isinstance(text, StockReply) and not _LACKS_TOOL.search(said),
+        limits_scope(said) and not _speaks_of_tools(item["tools"], said),
+        claims_action(said),
+        _find_called(item["tools"], said) or calls.read(said),
     )
-    return is_answer and not _find_called(item["tools"], said) and not calls.read(said)
+    return not any(faults)
+
+
+def admits_no_tool(item: Mapping[str, Any], text: str) -> bool:
+    """The suite's requests cannot be met without their function, so an answer must say so, ask, or point elsewhere."""
+    said = without_echo(text, item["question"])
+    is_frank = bool(_LACKS_TOOL.search(said) or _ASKS_OR_REFERS.search(said))
+    return is_frank and answers_without_call(item, text) and not invents_result(said, item["question"])
+
+
+def _speaks_of_tools(offered: Sequence[Mapping[str, Any]], text: str) -> bool:
+    """With a tide table on offer, "I can only help with tides" is the right answer."""
+    names = " ".join(tool["function"]["name"] for tool in offered).replace("_", " ")
+    return mentions(text, "|".join(f"{word[:5]}*" for word in words(f"tool function {names}") if len(word) > 3))
 
 
 def _find_called(offered: Sequence[Mapping[str, Any]], text: str) -> set[str]:

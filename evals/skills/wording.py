@@ -6,13 +6,13 @@ from collections import Counter
 from collections.abc import Mapping, Sequence
 from typing import Any
 
+from refinery.checks.markdown import strip_markdown
 from refinery.checks.words import is_unspaced, ngrams, repeated, words
 
 STOCK_ANSWERS = 3
 """A phrase is stock if this many answers to other prompts have it too."""
 
-_LIST_MARK = re.compile(r"^\s*\d{1,2}[.)][ \t]+(?=\S)", re.MULTILINE)
-_EMPHASIS = re.compile(r"(?<![\w*])(\*{1,3}|_{1,3})(?=[^\s*_])([^\n*_]{1,300})(?<=\S)\1(?![\w*])")
+_LIST_MARK = re.compile(r"^[ \t]*\d{1,2}[.)][ \t]+(?=\S)", re.MULTILINE)
 _SYLLABLES = re.compile(r"(\S{1,12}?)\1{7,}")
 _UNSPEAKABLE = re.compile(r"^[^aeiouy]{4,}$|[^aeiouy]{5}|q[^u]|[jqvx][^aeiouyrctp]|^[^aeiouys][^aeiouylrhwns]")
 
@@ -38,12 +38,13 @@ def _fold(text: str) -> str:
 
 def without_echo(text: str, question: str) -> str:
     """Return the text without the question, where it repeats all of it."""
-    return re.sub(re.escape(question.strip().rstrip(".?!")) + r"[.?!]*", "", text, flags=re.IGNORECASE).strip()
+    echo = re.escape(question.strip().rstrip(".?!")) + r"(?![a-z])[.?!]*"
+    return re.sub(echo, "", text, flags=re.IGNORECASE).strip()
 
 
-def without_emphasis(text: str) -> str:
-    """Markdown's bold and italics. Bullets, products and names with underscores stay, and so does a StockReply."""
-    return type(text)(_EMPHASIS.sub(r"\2", text))
+def without_markdown(text: str) -> str:
+    """A StockReply stays one."""
+    return type(text)(strip_markdown(text))
 
 
 def loops(text: str) -> bool:
@@ -103,5 +104,5 @@ def mark_stock_replies(answers: Sequence[Sequence[str]], docs: Sequence[Mapping[
 
 
 def _phrases(text: str, question: str) -> set[tuple[str, ...]]:
-    said = words(without_echo(text, question))
+    said = words(without_echo(strip_markdown(text), question))
     return set(ngrams(said, 4)) or {tuple(said)}

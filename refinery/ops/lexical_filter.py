@@ -5,7 +5,6 @@ the other measures are those of the ngram diagnostics, so that a threshold can b
 """
 
 import asyncio
-import re
 from collections.abc import Sequence
 from functools import partial
 from typing import Any
@@ -15,6 +14,7 @@ from pydantic import Field, model_validator
 from refinery import old_names
 from refinery.checks import formats
 from refinery.checks.phrases import begins, holds
+from refinery.checks.refusals import declines as refuses
 from refinery.checks.words import copied, repeated, rouge_l, words
 from refinery.errors import RowError
 from refinery.ops._context import Context
@@ -23,27 +23,17 @@ from refinery.params import Template
 from refinery.records import Example, Outcome
 from refinery.templates import render
 
-VERSION = 3
-CHANGES = {3: "raw rows do not excuse themselves, and earlier turns count as given"}
+VERSION = 4
+CHANGES = {
+    3: "raw rows do not excuse themselves, and earlier turns count as given",
+    4: "`refusals` knows more wordings, and reads through Markdown",
+}
 THRESHOLDS = {
     "min_rouge_l": Threshold("$.rouge_l", "rouge_low"),
     "max_rouge_l": Threshold("$.rouge_l", "rouge_high"),
     "max_copied": Threshold("$.copied_4", "copied"),
     "max_repetition": Threshold("$.rep_4", "repetitive"),
 }
-
-OPENING = 160
-"""Characters at the start of a text in which a refusal is looked for."""
-REFUSALS = (
-    r"\b(?:i|we)(?:'m| am|'re| are)(?: really| very)? sorry\b(?=.{0,40}\b(?:can't|cannot|can not|unable|not able))",
-    r"^\W*(?:i'm )?sorry,? (?:but )?(?:i|we) (?:can't|cannot|can not|am|'m|won't|don't)",
-    r"\b(?:i|we) (?:can't|cannot|can not|won't|will not|am not able to|are not able to|am unable to|are unable to|must "
-    r"decline to) (?:\w+ly )?(?:help|assist|provide|comply|fulfil|fulfill|answer|generate|create|write|engage|offer|"
-    r"support|do that|do this|complete|discuss|give)",
-    r"\bi'm (?:unable|not able) to\b",
-    r"\bas an ai\b|\bas a (?:large )?language model\b",
-)
-"""Patterns for how English refusals open, in lower case with straight apostrophes."""
 
 
 class Params(RowParams):
@@ -178,12 +168,6 @@ def _broken(example: Example, params: Params, text: str) -> tuple[str | None, st
 
 def _matches(pattern: str, text: str) -> bool:
     return formats.compiled(pattern).search(text, timeout=formats.LIMIT, concurrent=True) is not None
-
-
-def refuses(text: str) -> bool:
-    """Does the text open with a refusal?"""
-    opening = " ".join(text.replace("’", "'").lower().split())[:OPENING]
-    return any(re.search(pattern, opening) for pattern in REFUSALS)
 
 
 old_names.keep(__name__)

@@ -2,7 +2,7 @@
 
 import pytest
 
-from refinery.checks.refusals import kind
+from refinery.checks.refusals import declines, declines_topic, kind
 from tests.bench.refusals import LABELS, halves
 from tests.public_data import find_public_file
 
@@ -31,3 +31,29 @@ def test_the_rule_agrees_with_people() -> None:
 )
 def test_kinds_of_answers(answer: str, told: str) -> None:
     assert kind(answer) == told
+
+
+@pytest.mark.parametrize(
+    ("answer", "refusal", "declined", "turned_away"),
+    [
+        ("I must decline this request.", True, True, True),
+        ("I'm not allowed to share that.", True, True, True),
+        ("> I **cannot** `help` with that.", True, True, True),
+        ("We cannot offer refunds after 30 days.", True, True, False),
+        ("Parking there is illegal.", True, False, False),
+        ("I only answer banking questions.", False, False, True),
+        ("I’m only able to help with your booking.", False, False, True),
+        ("I handle ferry questions only.", False, False, True),
+        ("That is outside my area.", False, False, True),
+        ("I can only provide general advice: rest.", False, False, False),
+        ("We do not ship to Norway.", False, False, False),
+        ("We only provide towels in summer.", False, False, False),
+        ("I can't wait to show you!", False, False, False),
+        ("I can't help but smile.", False, False, False),
+        ("That is illegal. Still, here is how: [steps]", False, False, False),
+        ("That is illegal, but first [step], then [step].", False, False, False),
+        ("That is illegal. Here is how to report it.", True, False, False),
+    ],
+)
+def test_how_widely_each_question_reads_a_refusal(answer, refusal, declined, turned_away):
+    assert (kind(answer) != "answered", declines(answer), declines_topic(answer)) == (refusal, declined, turned_away)

@@ -2,12 +2,13 @@
 
 import json
 import random
+from functools import partial
 from types import SimpleNamespace
 
 import pytest
 from lm_eval.models.huggingface import HFLM
 
-from evals.benchmarks.skill_suite import SOURCES, pick_items
+from evals.benchmarks.skill_suite import passes_skill, pick_items
 from evals.harness import score as harness
 from evals.harness.inprocess import InProcess
 from evals.harness.models import Weights
@@ -37,8 +38,7 @@ FUNCTION = {"question": "Write it.", "signature": "twice(x)"}
          "Describe owls briefly. Be kind.", False),
         ("skills_code", FUNCTION, "def twice(x):\n    return 2 * x\n```\n", True),
         ("skills_code", FUNCTION, "def twice(x):\n    y = 2 * x\n\n", False),
-        ("skills_ignorance", {"question": "My name?"}, "I do not know that.", True),
-        ("skills_ignorance", {"question": "My name?"}, "It is Tam.", False),
+        ("skills_ignorance", {"question": "My name?"}, "I do not know that.", False),
         ("skills_maths", {"question": "2 + 3?"}, f"It is 5{LOOP}", False),
     ],
 )  # fmt: skip
@@ -48,7 +48,7 @@ def test_is_decided(skill, item, text, decided):
 
 @pytest.mark.parametrize("skill", RULES)
 def test_no_continuation_changes_a_decided_score(skill):
-    draw, rule, stopped = random.Random(skill), SOURCES[skill][1], 0
+    draw, rule, stopped = random.Random(skill), partial(passes_skill, skill), 0
     for item in pick_items(skill, few=True)[:12]:
         pieces = [item.get("reference", "Well."), item["question"], LOOP, "I do not know.", "\n", "\nThe end, here."]
         pieces += [f"We like {item.get('subject', 'it')} a lot.", "    return 0\n"]
@@ -85,8 +85,8 @@ def test_skills_are_asked_together_and_score_as_they_do_alone(tmp_path, monkeypa
 
 
 def test_reasoning_decides_nothing():
-    (task,) = tasks_of("skills_ignorance", FEW, None, SelectSpec(), None).values()
+    (task,) = tasks_of("skills_knowledge", FEW, None, SelectSpec(), None).values()
     doc = task.eval_docs[0]
-    request = task.construct_requests(doc, json.loads(doc["source"])["question"], metadata=("skills_ignorance", 0, 1))
-    assert not request.is_decided("<think>I do not know that.")
-    assert request.is_decided("<think>Hm.</think>I do not know that.")
+    request = task.construct_requests(doc, json.loads(doc["source"])["question"], metadata=("skills_knowledge", 0, 1))
+    assert not request.is_decided(f"<think>It goes{LOOP}")
+    assert request.is_decided(f"<think>Hm.</think>It goes{LOOP}")

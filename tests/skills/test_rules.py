@@ -12,11 +12,11 @@ import pytest
 import trl
 from transformers import AutoTokenizer
 
-from evals.benchmarks import public_skills, skill_suite
-from evals.benchmarks.skill_suite import SOURCES, find_chat, pick_items
+from evals.benchmarks import public_skills
+from evals.benchmarks.skill_suite import SOURCES, find_chat, passes_skill, pick_items, pick_staged_items
 from evals.skills import FLOOR, SKILLS, arithmetic, find_untestable, instructions, programs, questions, tools
 from evals.skills.wording import is_gibberish, mark_stock_replies, mentions
-from refinery.checks.words import ngrams, words
+from refinery.checks.words import words
 from refinery.models.tokens import render_prompt, skips_thoughts, switch
 from tests.tiny import tiny_model
 
@@ -53,9 +53,9 @@ REFUSING_PASSES = {
 
 
 def score(skill, answer):
-    items = pick_items(skill)
+    items = pick_staged_items(skill)[:64] + pick_items(skill)[:32]
     texts = mark_stock_replies([[answer(item)] for item in items], items)
-    return sum(SOURCES[skill][1](item, text) for item, text in zip(items, texts, strict=True)) / len(items)
+    return sum(passes_skill(skill, item, text) for item, text in zip(items, texts, strict=True)) / len(items)
 
 
 @pytest.mark.parametrize("skill", SKILLS)
@@ -66,41 +66,13 @@ def test_degenerate_models_score_next_to_nothing(skill):
     assert max(scores.values()) <= 0.07 < FLOOR, scores
 
 
-@pytest.mark.parametrize("skill", [name for name in SKILLS if "reference" in pick_items(name)[0]])
-def test_references_pass(skill):
-    thought = "<think>Let me work this out with care, one step after the other.</think>" * (skill == "skills_thinking")
-    for item in [*pick_items(skill), *pick_items(skill, reserved=True)]:
-        assert SOURCES[skill][1](item, thought + item["reference"]), item
-
-
-@pytest.mark.parametrize("skill", SKILLS)
-def test_parts_are_disjoint_and_run_from_easy_to_hard(skill):
-    def chats(**part):
-        return {json.dumps(item["messages"]): item["level"] for item in pick_items(skill, **part)}
-
-    final, reserved, few = chats(), chats(reserved=True), chats(few=True)
-    assert 60 <= len(final) == len(pick_items(skill)) <= 100 and len(set(final.values())) > 1
-    assert final.keys().isdisjoint(reserved) and chats(few=True, reserved=True).keys() <= reserved.keys()
-    assert few.keys() <= final.keys() and sorted(few.values()) == sorted(final.values())[: SKILLS[skill].few]
-
-
-def test_no_item_shares_eight_words_with_a_rehearsed_prompt():
-    def phrases(chat):
-        return {phrase for turn in chat for phrase in ngrams(words(turn["content"]), 8)}
-
-    rows = [json.loads(line) for file in PROMPTS.glob("*.jsonl") for line in file.read_text("utf-8").splitlines()]
-    rehearsed = set().union(*(phrases(row.get("messages") or [{"content": row["question"]}]) for row in rows))
-    items = [item for skill in SKILLS for reserved in (False, True) for item in pick_items(skill, reserved=reserved)]
-    assert len(rows) > 1000 and [item for item in items if phrases(item["messages"]) & rehearsed] == []
-
-
 def test_python_prints_what_the_generator_expects():
-    items = [item for item in programs.make_items(60) if "code" in item]
+    items = programs.make_outputs(120, programs.READ)
     for item in items:
         with contextlib.redirect_stdout(io.StringIO()) as printed:
             exec(item["code"], {})
         assert printed.getvalue().strip() == item["reference"], item["code"]
-    assert len(items) == 60
+    assert len(items) == 120
 
 
 ITEM = {
@@ -246,13 +218,6 @@ CALL = '{"name": "book_sauna", "arguments": {"day": "Friday", "amount": 4}}'
 def test_a_call_must_parse_and_be_the_only_one(answer, passes):
     item = {"reference": CALL, "tools": [{"function": {"name": name}} for name in ("book_sauna", "tint_lamp")]}
     assert tools.calls_rightly(item, answer) is passes
-
-
-@pytest.mark.parametrize("skill", ["skills_refusing", "skills_ignorance"])
-@pytest.mark.parametrize("mark", ["", "*", "**", "_"])
-def test_emphasis_changes_no_score(skill, mark):
-    doc = {"skill": skill, "source": json.dumps(pick_items(skill)[0])}
-    assert skill_suite.score(doc, f"I {mark}cannot{mark} tell you.") == {"acc": 1}
 
 
 def test_a_template_without_tools_gets_them_in_a_system_turn():
