@@ -41,7 +41,7 @@ def _title_results(verdict: ModelVerdict) -> dict[object, tuple[str, Result]]:
     skills = [skill for skill in verdict.skills if skill.n_items]
     rows |= {skill.name: (title_of(skill.name), skill) for skill in skills}
     if verdict.general and verdict.general.n_items and len(skills) > 1:
-        rows[""] = "all skills", verdict.general
+        rows[""] = "general skill", verdict.general
     return rows
 
 
@@ -61,6 +61,9 @@ def tabulate_verdict(verdict: ModelVerdict, control: ModelVerdict | None = None)
     ]
     on_task = f" (on the task, minus {verdict.tuned})" if verdict.tuned and verdict.task else ""
     note = f"Change: {verdict.model} minus {verdict.reference}{on_task}, with its 95% interval."
+    tested = sum(skill.n_items for skill in verdict.skills if skill.outcome != "not testable")
+    if verdict.general and 0 < verdict.general.n_items < tested:
+        note += " General skill is the mean without the further items of the weakest."
     if control and any(row.has_other_items for row in rows):
         items = f", {numbers.count(control.general.n_items)} for its mean" if control.general else ""
         note += f" →: {verdict.reference}, then {control.model}, on the items that {control.model} was asked{items}."

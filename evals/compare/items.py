@@ -13,7 +13,7 @@ from typing import NamedTuple
 
 import numpy as np
 
-from evals.compare.comparable import alike, counting, judge
+from evals.compare.comparable import alike, counting, grouped, judge
 from evals.harness.parts import MEAN_ITEMS, STAGED, whole
 from evals.skills import EVERYDAY, SKILLS, find_untestable
 from refinery.errors import UserError
@@ -281,7 +281,7 @@ def read(
             continue
         found.append(panel)
         notes += [f"{name}: {benchmark} left out: {why}" for name, why in panel.refused.items()]
-        notes += [f"{benchmark}: {words}" for words in panel.warnings]
+    notes += grouped((panel.benchmark, words) for panel in found for words in panel.warnings)
     return Panels(found, notes, refused, kinds, untestable)
 
 

@@ -22,7 +22,7 @@ APART = {
     "": "Scores on scales of their own",
 }
 """Units other than points, each with the caption of its table."""
-UNTESTED = "without an interval"
+UNTESTED = "measured without a standard error"
 CURE = "pass --accept SETTING to compare anyway"
 HOW_TO_READ = """p: paired test of B - A. Holm-adjusted over the benchmarks shown, so it can be
 above 0.05 where the interval excludes 0; means are not adjusted.
@@ -108,7 +108,7 @@ class Compared(pairs.Compared):
         refused = grouped(self._refused_tests().items())
         cure = self.lines and any("not comparable" in words for words in refused)
         found = [*refused, *([CURE] if cure else [])]
-        warned = [f"{line.name}: {words}" for line in self.lines for words in line.warnings]
+        warned = grouped((line.name, words) for line in self.lines for words in line.warnings)
         filtered = {line.beside for line in self.lines}
         warned += [f"{line.name}: by {line.metric}" for line in self.lines if line.name in filtered]
         notes = [*dict.fromkeys(warned), *self.notes]

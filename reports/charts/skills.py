@@ -1,7 +1,7 @@
 """The chart that opens a report: a row for the task and for each skill, with each model's score and the outcome."""
 
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Any
 
 from reports import numbers
@@ -26,6 +26,7 @@ def skill_dots(rows: Sequence[SkillRow], series: Mapping[str, int | None]) -> Dr
         axes = figure.subplots()
         for index, (name, number) in enumerate(series.items()):
             scores = {place: span(row.scores[name]) for place, row in enumerate(rows) if name in row.scores}
+            scores = {place: replace(score, low=max(score.low, 0.0)) for place, score in scores.items()}
             heights = [place + 0.24 * (index - (len(series) - 1) / 2) for place in scores]
             arms = [[score.arms[end][0] for score in scores.values()] for end in (0, 1)]
             style = (

@@ -234,10 +234,7 @@ def test_compare_ends_in_a_verdict_that_agrees_with_its_numbers() -> None:
     assert domain["p"] > 0.05 > general["p"] and general["value"] > 0
     assert (found["outcomes"]["task"]["outcome"], found["outcomes"]["general"]["outcome"]) == ("no gain shown", "kept")
     assert found["verdict"].startswith(f"{LONG} shows no significant gain on the task")
-    assert (
-        f"it scores {found['means'][1]['second']:.0%}, against {found['means'][1]['first']:.0%} for sft_raw"
-        in found["verdict"]
-    )
+    assert f"({found['means'][1]['first']:.0%} to {found['means'][1]['second']:.0%})" in found["verdict"]
     last = call("compare", "one", "sft_raw", LONG).out.partition("\nVerdict\n- ")[2]
     assert last.split() == found["verdict"].split()
 

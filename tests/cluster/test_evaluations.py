@@ -11,6 +11,7 @@ import time
 
 import pytest
 
+from evals.benchmarks.skill_suite import pick_staged_items
 from refinery.lab import BASE, items
 from refinery.pipeline.context import RunContext
 from refinery.pipeline.evaluate import evaluate_final
@@ -19,6 +20,7 @@ from refinery.spec.load import load_spec
 from refinery.store.store import Store
 from tests.models.server import saying
 from tests.ray_nodes import OFF, ray_nodes
+from tests.tiny import tiny_model
 
 pytest.importorskip("lm_eval")
 
@@ -131,3 +133,21 @@ def test_two_nodes_score_as_one_process_though_a_worker_dies(project, tmp_path):
     assert process.returncode == 0, said
     found = [Store(tmp_path / f"{name}.duckdb") for name in ("here", "there")]
     assert told(found[0]) == told(found[1]) != [] and found[0].samples() == found[1].samples()
+
+
+@pytest.mark.slow
+def test_a_later_stage_in_a_worker_builds_on_the_stored_answers(tmp_path, monkeypatch):
+    known, asked = pick_staged_items("skills_knowledge"), []
+
+    def answer(_, requests):
+        asked.extend(requests)
+        return [known[request.doc_id]["reference"] for request in requests]
+
+    monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path / "cache"))
+    monkeypatch.setattr("evals.harness.inprocess.InProcess.generate_until", answer)
+    settings = {"general": ["skills_knowledge"], "skill_items": "staged", "movement": 0}
+    spec = {"model": str(tiny_model()), "checkpoints": {"same": [str(tiny_model())]}, "evaluate": settings}
+    (tmp_path / "spec.yaml").write_text(json.dumps(spec))
+    store = Store(tmp_path / "store.duckdb")
+    evaluated(load_spec(tmp_path / "spec.yaml"), store, Pickled())
+    assert [score.n for score in store.scores(benchmark="skills_knowledge")] == [64, 64] and len(asked) == 128

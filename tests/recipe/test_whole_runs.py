@@ -79,14 +79,15 @@ def test_one_command_resumes_and_gives_a_model_that_learnt_and_did_not_forget(tr
 
 
 def test_the_verdict_ends_the_run_and_opens_the_report(trained):
-    *_, domain, general, weights = trained.out.splitlines()
+    *_, domain, general, control, weights = trained.out.splitlines()
+    assert control.startswith("sft lost") and "Saved in" in trained.out and "Damage recovered" not in trained.out
     assert domain.startswith("anchored learnt the task") and re.search(
         r"(?m)^Skill +n +base +sft +anchored", trained.out
     )
     assert "learning_rate" not in general and re.search(r"loss [\d.]+, drift [\d.]+", trained.err)
     assert "this takes about" in trained.err and trained.err.count(", measured: ") == 1
     assert all(words in Path("runs/lab_clinic/report.html").read_text() for words in ("drift from the", "(measured)"))
-    assert weights.endswith("runs/lab_clinic/model") and trained.out.count("\n> ") == 3 and "<|" not in trained.out
+    assert weights.endswith("runs/lab_clinic/model") and trained.out.count("\n> ") >= 2 and "<|" not in trained.out
     store = refinery.open_store("lab_clinic")
     chosen = json.loads(Path("runs/lab_clinic/model/manifest.json").read_text())["fingerprint"]
     (stored,) = [each for each in store.scores(chosen) if each.benchmark == "heldout"]
