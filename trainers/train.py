@@ -56,7 +56,7 @@ from trainers.job import (
 from trainers.memory.fitting import TEACHER_SHARE, Fitting, Workload
 from trainers.memory.retry import choose_attempt, find_training_machine, note_out_of_memory
 from trainers.steering.probe import probe_rate
-from trainers.steering.rate import round_rate
+from trainers.steering.rate import scale_rate
 from trainers.watch.energy import Meter
 from trainers.watch.trackers import tracked, tracking
 from trainers.weights.initial import initial_folder, starting_from_init
@@ -179,10 +179,10 @@ def _with_measured_rate(workload: Workload, tokenizer: Any, chosen: Fitting, fol
     probe = probe_rate(workload.changed(chosen.changes), tokenizer, load)
     if params.optimizer != "adamw":
         _forget_embeddings()
-    rate = round_rate(params.rate_factor * probe.rate)
+    rate = scale_rate(probe.trials, params.rate_factor)
     say(str(probe))
     if rate != probe.rate:
-        say(f"{workload.job.name} takes {params.rate_factor:g} times that rate, {rate:.1e}")
+        say(f"{workload.job.name} takes {rate / probe.rate:.2g} times that rate, {rate:.1e}")
     notes = workload.course.notes | {"learning_rate": rate, "rate_probe": list(map(asdict, probe.trials))}
     return replace(workload.changed({"learning_rate": rate}), course=replace(workload.course, notes=notes))
 

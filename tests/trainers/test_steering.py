@@ -27,7 +27,7 @@ from trainers.steering.pace import (
     plan_pace,
     schedule_rate,
 )
-from trainers.steering.rate import NextRate, RateTrial, choose_rate, guess_rate
+from trainers.steering.rate import NextRate, RateTrial, choose_rate, guess_rate, scale_rate
 from trainers.train import train
 
 UNTIL_LEARNT = {"schedule": "until_learnt", "epochs": 40, "max_steps": None}
@@ -111,6 +111,14 @@ def test_two_models_that_compute_the_same_at_different_scales_both_end_well(job,
 )
 def test_the_next_rate(trials, rate, is_final):
     assert choose_rate([RateTrial(tried, 4, loss, drift) for tried, loss, drift in trials]) == NextRate(rate, is_final)
+
+
+@pytest.mark.parametrize(
+    ("loss", "drift", "factor", "rate"),
+    [(1, 0.1, 2.5, 1.5e-4), (1, 0.3, 2.5, 1.2e-4), (1, 0.1, 0.1, 1e-5), (3.3, 0.01, 1, 2e-4), (3.3, 0.01, 2.5, 3e-4)],
+)
+def test_a_methods_factor_stays_near_what_was_tried(loss, drift, factor, rate):
+    assert scale_rate([RateTrial(1e-4, 4, loss, drift)], factor) == rate
 
 
 def test_the_guess_follows_the_weights():

@@ -43,10 +43,8 @@ class Params(TrainParams):
     protected_rank: Annotated[int, Later] = Field(0, ge=0, le=1024)
     """Gradient projection (arXiv 2103.09762): each linear layer's gradient loses its part along this many directions,
     the commonest of the layer's inputs on the general prompts, and a quarter of its width at most. A step then does
-    less, so `learning_rate: auto` takes 2.5 times its rate. Embeddings and stacked experts are not protected."""
-    freeze_embeddings: Annotated[bool, Later] = False
-    """Leave the embeddings and the LM head as they are, as LoRA does. In a small model they are a quarter of the
-    weights, and a change to them reaches every answer."""
+    less, so `learning_rate: auto` takes 1.5 to 2.5 times its rate. Embeddings and stacked experts are not
+    protected."""
 
     @model_validator(mode="after")
     def _protects_only_the_base(self) -> "Params":

@@ -110,9 +110,6 @@ def lwf(run: Run) -> LwfTrainer:
         shuffled = [pairs[place] for place in order(len(pairs), len(pairs), 0)]
         directions = processes.shared(lambda: find_directions(run.model, shuffled, params.protected_rank))
         run.notes["protected_layers"] = len(directions)
-    if params.freeze_embeddings:
-        run.model.get_input_embeddings().requires_grad_(False)
-        run.model.get_output_embeddings().requires_grad_(False)
     trainer = supervised(run, LwfTrainer)
     project_gradients(run.model, directions)
     trainer.before, trainer.pairs, trainer.mu = before, pairs, params.mu

@@ -22,6 +22,8 @@ RISE = 0.1
 """A loss that rises by more has overshot; one near zero may rise a little at any rate."""
 NEAR = 2.5
 """A change of the rate within this factor is made without another trial."""
+UNTRIED = 1.5
+"""No method's factor takes a rate further than this above the last trial's, or the measured one."""
 LEAP = 4.0
 MAX_TRIALS = 4
 
@@ -58,6 +60,12 @@ def choose_rate(trials: Sequence[RateTrial]) -> NextRate:
     if len(trials) >= MAX_TRIALS:
         return NextRate(round_rate(min(factor, NEAR) * last.rate), True)
     return NextRate(round_rate(factor * last.rate), 1 / NEAR <= factor <= NEAR)
+
+
+def scale_rate(trials: Sequence[RateTrial], factor: float) -> float:
+    """Return the rate of a method whose steps do more or less than the trials' plain ones."""
+    rate = choose_rate(trials).rate
+    return round_rate(min(factor * rate, UNTRIED * max(rate, trials[-1].rate)))
 
 
 def _correct(trial: RateTrial) -> float:
