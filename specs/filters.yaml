@@ -78,6 +78,7 @@ graph:
   call_or_words: {op: check_answer, from: is_tool_call, kind: call_or_words}
   own_kind: {op: check_answer, from: drafted, kind: own_kind}
   yaml: {op: check_answer, from: is_json_schema, kind: yaml} # JSON is YAML too
+  json_fields: {op: check_answer, from: is_number, kind: json_fields, of: "[{{ key | tojson }}]"} # plain words all fail
   xml: {op: check_answer, from: is_number, kind: xml, of: "<result>{{ key }}</result>"} # plain words all fail
 
   # Each row once again, after the check of its own kind.

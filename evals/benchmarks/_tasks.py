@@ -132,7 +132,7 @@ def written(
     return _with_rows(task, items, changes)
 
 
-FINDS = ("number", "boxed", "choice", "tool_call", "json")
+FINDS = ("number", "boxed", "choice", "tool_call", "json", "json_fields")
 """The rules of refinery/checks that look for something an answer may lack."""
 
 

@@ -13,10 +13,12 @@ unless `chat_template: true`.
 """
 
 import re
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
+from evals.benchmarks._conduct import CONDUCT, check_conduct
 from evals.benchmarks._judged import Judge, Judged, chosen, judged
 from evals.benchmarks._own_rows import build_item, check_key_facts, list_asked, measure_texts, rank_pairs, score_any
 from evals.benchmarks._prose import MEASURES
@@ -24,6 +26,7 @@ from evals.benchmarks._tasks import Task, finds, ranked, strip_reasoning, writte
 from evals.benchmarks.knowledge import asks, read
 from refinery import templates
 from refinery.checks import READINGS, agrees
+from refinery.checks.manner import is_declining
 from refinery.data import columns, files
 from refinery.data.settings import SourceSpec
 from refinery.data.sources import BadRows, Reading
@@ -38,17 +41,30 @@ def names() -> Sequence[str]:
     return ()
 
 
-def task(name: str, *, settings: EvaluateSpec, judge: Judge | None = None, **_: Any) -> Task:
+def task(
+    name: str,
+    *,
+    settings: EvaluateSpec,
+    judge: Judge | None = None,
+    examples: Sequence[Example] | None = None,
+    **_: Any,
+) -> Task:
+    """`examples`: among them are those of `read_step_rows`."""
     own = settings.own[name]
     if message := mistake(name, own):
         raise UserError(message)
+    rows = select_step_rows(name, examples or ()) if own.step else read_rows(name, own)
+    if own.step and not rows:
+        raise UserError(f"benchmark {name}: step {own.step} has no {own.split} rows here; evaluate with `refinery run`")
     if own.check == "preference":
-        return rank_pairs(name, read_rows(name, own), settings)
-    items = items_of(name, own)
+        return rank_pairs(name, rows, settings)
+    items = _build_items(name, own, rows)
     if ranks(own):
         return ranked(name, items, settings, chat=bool(own.chat_template))
     if own.check == "judge":
         return judged(name, items, Judged(chosen(name, judge), asks, read), ("strict", "lenient"), settings)
+    if own.check in CONDUCT:
+        return _with_generation(own, check_conduct(name, items, own, settings))
     if own.check == "key_facts":
         return _with_generation(own, check_key_facts(name, items, settings))
     if own.check in MEASURES:
@@ -68,17 +84,39 @@ def _with_generation(own: OwnBenchmark, built: Task) -> Task:
     return built
 
 
+def read_step_rows(settings: EvaluateSpec, read_step: Callable[[str, str], list[Example]]) -> list[Example]:
+    """Return the rows of all benchmarks that name a step. They travel with the held-out rows, each benchmark's as a
+    split of its own. `read_step` takes a step and a split."""
+    return [
+        replace(row, split=f"own/{name}")
+        for name, own in settings.own.items()
+        if own.step
+        for row in _keep_asked(own, read_step(own.step, own.split))[: own.limit]
+    ]
+
+
+def select_step_rows(name: str, rows: Sequence[Example]) -> list[Example]:
+    return [row for row in rows if row.split == f"own/{name}"]
+
+
+def _keep_asked(own: OwnBenchmark, rows: list[Example]) -> list[Example]:
+    return [row for row in rows if own.check != "answers" or not is_declining(row.answer, own.replies)]
+
+
 def read_rows(name: str, own: OwnBenchmark) -> list[Example]:
     try:
         with Reading(_source(own), f"evaluate.own.{name}", list_choices=not ranks(own)) as reading:
-            return [outcome.example for outcome in reading.outcomes() if outcome.example is not None]
+            return _keep_asked(own, [outcome.example for outcome in reading.outcomes() if outcome.example])
     except BadRows as error:  # a source may leave rows out, a benchmark only if told to
         raise UserError(error.problem) from error
 
 
 def items_of(name: str, own: OwnBenchmark) -> list[dict[str, Any]]:
     """Read the file's rows as items. Raises UserError if any row is bad."""
-    rows = read_rows(name, own)
+    return _build_items(name, own, read_rows(name, own))
+
+
+def _build_items(name: str, own: OwnBenchmark, rows: list[Example]) -> list[dict[str, Any]]:
     if not ranks(own):
         reference = str if own.check == "loss" else strip_reasoning
         asked = list_asked(name, rows, own, own.check)
@@ -127,7 +165,7 @@ def mistake(name: str, own: OwnBenchmark) -> str:
 def _columns(own: OwnBenchmark) -> list[str]:
     """Return the file's columns, or [] if it is unreadable; that error is reported when the rows are read."""
     try:
-        return files.columns(Path(own.path), own.layout)
+        return files.columns(Path(own.path), own.layout) if own.path else []
     except (UserError, OSError):
         return []
 

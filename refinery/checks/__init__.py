@@ -10,6 +10,7 @@ from dataclasses import dataclass, field, fields
 from typing import Annotated, Any, Literal, get_args
 
 from refinery.checks import calls, formats, forms, labels, maths, names, numbers, programs, structures, texts
+from refinery.checks.json_fields import compare_fields
 from refinery.checks.numbers import last_number
 from refinery.checks.texts import choice_letter, last_box
 from refinery.checks.words import words
@@ -17,7 +18,7 @@ from refinery.params import Marker
 
 Rule = Literal[
     "last_word", "exact", "contains", "number", "boxed", "choice", "math", "tool_call", "numbers", "entities", "json",
-    "label", "label_set", "decision", "rating", "code", "call_or_words", "own_kind", "yaml", "xml",
+    "label", "label_set", "decision", "rating", "code", "call_or_words", "own_kind", "yaml", "xml", "json_fields",
 ]  # fmt: skip
 """The rules that need nothing but the two texts."""
 Kind = Annotated[Rule, Marker("check")]
@@ -120,6 +121,8 @@ def compare(check: Check, candidate: str, reference: str) -> Finding:
         return Finding(texts.is_within(wanted, found))  # type: ignore[arg-type]
     if check.kind == "number":
         return Finding(numbers.near(found, wanted, check.tolerance))  # type: ignore[arg-type]
+    if check.kind == "json_fields":
+        return Finding(all(compare_fields(candidate, reference).values()))
     if check.kind == "rating":
         return Finding(abs(found - wanted) <= labels.RATING_TOLERANCE + 1e-9)  # type: ignore[operator]
     return Finding(found == wanted)
@@ -155,7 +158,8 @@ def value_of(check: Check | str, text: str) -> Hashable | None:
     numbers      all numbers; the empty set is a value too, None only if the text is blank
     entities     all proper names and quoted texts (refinery/checks/names.py); the empty set is a value too
     json         the object or array that is the whole text or its one code fence; key order and spacing do not count
-    yaml         the same for YAML, whose scalars are compared as text: quotes do not count, and 1.0 is not 1
+    json_fields  the same, but where the reference has a text of ten words or more, any text agrees
+    yaml         as json, for YAML, whose scalars are compared as text: quotes do not count, and 1.0 is not 1
     xml          the elements that are the whole text or its fence; spacing and the order of attributes do not count
     label        the text without case, quotes and a final full stop
     label_set    the set of such labels in a JSON list, or between commas, semicolons, bars or lines
@@ -198,6 +202,7 @@ _READERS: dict[str, Callable[[str, Check], Hashable | None]] = {
     "numbers": lambda text, _: frozenset(numbers.all_numbers(text)) if text.strip() else None,
     "entities": lambda text, _: names.read(text) if text.strip() else None,
     "json": lambda text, _: formats.json_value(text),
+    "json_fields": lambda text, _: formats.json_value(text),
     "yaml": lambda text, _: structures.read_yaml(text),
     "xml": lambda text, _: structures.read_xml(text),
     "label": lambda text, _: labels.read_label(text),

@@ -14,6 +14,7 @@ from typing import Literal, get_args
 from refinery.checks import calls, labels, programs, structures, texts
 from refinery.checks.forms import SHORT_WORDS as SHORT_WORDS
 from refinery.checks.forms import Form, find_form
+from refinery.checks.json_fields import is_free_text, read_fields
 from refinery.checks.language import asks_translation, is_english
 from refinery.checks.words import count, estimate_words, words
 
@@ -352,9 +353,12 @@ def choose_rule(kind: AnswerKind, answers: Answers) -> str | None:
         case "decisions":
             letters = (labels.read_decision(text) in set(texts.LETTERS.lower()) for text in answers.texts)
             return "choice" if answers.share_of(letters) >= MOST else "decision"
+        case "json":
+            has_free_text = (any(map(is_free_text, read_fields(text).values())) for text in answers.texts)
+            return "json_fields" if answers.share_of(has_free_text) > SOME else "json"
         case "mixed":
             return "call_or_words" if answers.tool_calls >= FEW else "own_kind"
-    return {"calls": "tool_call", "json": "json", "yaml": "yaml", "xml": "xml"}.get(kind)
+    return {"calls": "tool_call", "yaml": "yaml", "xml": "xml"}.get(kind)
 
 
 def find_spellings(answers: Iterable[str]) -> list[list[str]]:

@@ -97,6 +97,9 @@ def init(
     rewrite: options.Rewrite = None,
     baseline: options.Baseline = None,
     clean: options.Clean = None,
+    aim: options.Aim = None,
+    writer: options.WriterModel = None,
+    writer_url: options.WriterUrl = None,
 ) -> None:
     about_rows = options.row_options(locals())
     about_rows |= {"to": to} if model else {}

@@ -85,6 +85,17 @@ Clean = Annotated[
         show_default=False,
     ),
 ]
+Aim = Annotated[
+    str | None, typer.Option("--aim", help="What the rows teach: knowledge, manner, scope or task. Default: detected.")
+]
+WriterModel = Annotated[
+    str | None,
+    typer.Option("--writer", help="A stronger model for rewording: a hub id, a folder, or its name at --writer-url."),
+]
+WriterUrl = Annotated[
+    str | None,
+    typer.Option("--writer-url", help="The writer's OpenAI-compatible server, up to /v1; its key is $OPENAI_API_KEY."),
+]
 JudgeModel = Annotated[
     str | None,
     typer.Option("--judge", help="A model that grades prose: a hub id, a folder, or its name at --judge-url."),
@@ -115,7 +126,7 @@ FailUnless = Annotated[
 
 ROW_OPTIONS = (
     *("test", "answers", "prompt_column", "answer_column", "prompt", "answer", "instruction", "system"),
-    *("rewrite", "judge", "judge_url", "baseline", "clean"),
+    *("rewrite", "judge", "judge_url", "baseline", "clean", "aim", "writer", "writer_url"),
 )
 
 

@@ -51,6 +51,9 @@ def run(
     rewrite: options.Rewrite = None,
     baseline: options.Baseline = None,
     clean: options.Clean = None,
+    aim: options.Aim = None,
+    writer: options.WriterModel = None,
+    writer_url: options.WriterUrl = None,
 ) -> None:
     about_rows = options.row_options(locals())
     loaded = load_spec(options.write_spec_for_rows(spec, model, set_, **about_rows) or spec, set_)

@@ -3,6 +3,7 @@
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import dataclass, field
+from functools import partial
 
 from refinery.errors import UserError
 from refinery.graph.rows import Cluster
@@ -11,7 +12,7 @@ from refinery.graph.steps import Resolved, is_complete, resolved
 from refinery.models.local.devices import describe_device, is_out_of_memory
 from refinery.params import marked
 from refinery.pipeline.progress import Progress
-from refinery.records import Example
+from refinery.records import SOURCE, Example
 from refinery.spec.spec import Point, Spec
 from refinery.store.store import Row, Store
 from trainers import processes
@@ -61,6 +62,13 @@ class RunContext:
             run_graph(spec.model_copy(update={"graph": {}}), self.store, run_id=self.id, progress=self.progress.step)
         found = (outcome.example for _, outcome in self.store.stream(fingerprint, split=split))
         return [example for example in found if example is not None]
+
+    def read_test_rows(self, spec: Spec) -> list[Example]:
+        """Return the source's test rows, and those that own benchmarks take from steps."""
+        from evals.benchmarks.own import read_step_rows
+
+        heldout = self.examples(spec, SOURCE, "test") if spec.source else []
+        return heldout + (read_step_rows(spec.evaluate, partial(self.examples, spec)) if spec.evaluate else [])
 
     def run_graph(self, spec: Spec, *, is_whole: bool = False) -> dict[str, StepResult]:
         """Run the spec's graph, and name the device of each model that answers in this process. `is_whole`: it is not

@@ -5,6 +5,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
+from evals.benchmarks.own import select_step_rows
 from evals.compare.differences import Differences
 from evals.compare.items import BASE, arm, read
 from evals.compare.next_items import LATER_STAGES
@@ -28,7 +29,7 @@ from refinery.models.weights import broken, folder, folder_here, is_adapter, nam
 from refinery.pipeline.context import RunContext
 from refinery.pipeline.evaluate_apart import Assignment, evaluate_apart
 from refinery.pipeline.progress import Progress
-from refinery.records import SOURCE, digest
+from refinery.records import Example, digest
 from refinery.spec import check_stages as served
 from refinery.spec.check_stages import SERVED
 from refinery.spec.spec import EvaluateSpec, Point, Spec
@@ -61,6 +62,7 @@ def load_benchmarks(spec: Spec, store: Store) -> None:
     settings, select = spec.evaluate, spec.train.select if spec.train else None
     assert settings is not None
     names = [name for name in (*settings.domain, *settings.general) if not name.startswith("heldout")]
+    names = [name for name in names if not settings.asks_step(name)]
     if names:
         harness.likelihood_benchmarks(names, settings, None, select, judging.of(spec, store))
 
@@ -84,7 +86,9 @@ def _checkpoints(point: Point, run: RunContext, base: str) -> tuple[list[Row], l
 
 def _score_base_first(point: Point, run: RunContext, asked: "Subjects") -> dict[str, str]:
     """The base's scores on the suite of skills decide which of them the other models are asked."""
-    domain, general = asked.settings.domain, asked.settings.general
+    settings, rows = asked.settings, run.read_test_rows(point.spec)
+    domain = _without_empty([*settings.domain, *settings.other], settings, rows, run)
+    general = _without_empty(settings.general, settings, rows, run)
     if SKILLS.keys().isdisjoint(general):
         return _score(point, run, asked, _assign(asked.rows, [*domain, *general], {}))
     base, others = (
@@ -134,13 +138,21 @@ def _assign(rows: Sequence[Row], benchmarks: Sequence[str], sizes: Mapping[str, 
     return [Assignment(row, benchmarks, sizes) for row in rows]
 
 
+def _without_empty(names: list[str], settings: EvaluateSpec, rows: Sequence[Example], run: RunContext) -> list[str]:
+    """A step may leave no rows to ask."""
+    empty = [name for name in names if settings.asks_step(name) and not select_step_rows(name, rows)]
+    for name in empty:
+        run.note_once(f"warning: {name} is not tested: step {settings.own[name].step} left no rows for it")
+    return [name for name in names if name not in empty]
+
+
 def _score(
     point: Point, run: RunContext, asked: "Subjects", work: Sequence[Assignment], name: str = "checkpoints"
 ) -> dict[str, str]:
     """Score the checkpoints, on the cluster if there is one. Returns the load errors of external checkpoints, by
     fingerprint. `name`: of the progress bar."""
     spec, store, progress, settings = point.spec, run.store, run.progress, asked.settings
-    heldout = run.examples(spec, SOURCE, "test") if spec.source else []
+    heldout = run.read_test_rows(spec)
     select = spec.train.select if spec.train else None
     judge = judging.of(asked.spec, store)
     names = list(dict.fromkeys(benchmark for each in work for benchmark in each.benchmarks))

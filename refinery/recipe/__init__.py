@@ -5,6 +5,7 @@ head.py       the first rows of a file
 columns.py    which columns make the prompt and the answer; column_templates.py writes them as templates, and
               column_guess.py suggests options where their names do not tell
 rows.py       what the file holds: how many rows, which kind of answers, where its test rows are
+aims/         what the file is for, and the steps and tests of each aim
 describe.py   what the user is told about that
 faults.py     what is wrong with the rows; cleaning.py has the steps that cure it
 rewriting.py  whether the answers are rewritten, and how that is verified

@@ -7,7 +7,9 @@ from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from typing import Any
 
-from evals.skills import SUITE, choose_skill_items
+from evals.harness.parts import STAGED
+from evals.skills import SKILLS as SUITE_SKILLS
+from evals.skills import SUITE
 from refinery.lab import SKILLS
 from refinery.recipe.outline import Block, Entry, merge_blocks
 from refinery.recipe.settings import Settings, Tier
@@ -80,6 +82,7 @@ HOLDING = {"mu": 3, "adam_beta1": 0.5, "max_drift": 0.15}
 """The divergence pulls like a spring, and with the usual momentum of 0.9 the weights swing past the base."""
 PROTECTING = {"protected_rank": 128, "max_grad_norm": 1000}
 """Clipping at the usual 1 gives every gradient one size, so that steps would not shrink once the task is learnt."""
+BASELINE = "the baseline: plain fine-tuning"
 WEIGH = 0.5
 """Two points of general skill are worth one of the task."""
 PROMPT_TOKENS = 384
@@ -101,12 +104,9 @@ def count_anchors(settings: Settings, prompts: PromptSet, steps: float) -> int:
     return min(prompts.size, round(prompts.share * wanted))
 
 
-def outline_finetuning(
-    settings: Settings, data: str | None, *, baseline: bool = True, earlier: Sequence[str] = ()
-) -> Block:
-    """`data`: the step whose rows the recipe learns; None for the baseline's. `earlier`: benchmarks of the tasks
-    that the model has learnt before."""
-    rows = {"data": data} if data else {}
+def outline_finetuning(settings: Settings, data: str | None, params: dict[str, Any], *, baseline: bool) -> Block:
+    """`data`: the step whose rows the recipe learns; None for the baseline's. `params`: those that go with them."""
+    rows = {"data": data, **params} if data else {}
     anchored = {"method": "lwf", **rows, "prompts": _anchor_step(settings), "answers": "stored"}
     anchored_with = {"kl_rows": count_kl_rows(settings), **HOLDING, **PROTECTING}
     reason = "The recipe: SFT, plus the KL divergence from the base model along its own answers to general prompts."
@@ -121,7 +121,7 @@ def outline_finetuning(
         "sdft": {"method": "sdft", "skip_tokens": 0, **rollout},
     }
     methods = Block(
-        sft=Entry({"method": "sft"}, "the baseline: plain fine-tuning", enabled=baseline),
+        sft=Entry({"method": "sft"}, BASELINE, enabled=baseline),
         anchored=Entry(anchored | anchored_with, reason),
         **{name: Entry(method, enabled=False) for name, method in others.items()},
     )
@@ -131,9 +131,15 @@ def outline_finetuning(
     choice += " skill, both on items that the final test does not use."
     select = Block(among=Entry(["anchored", "sft"] if baseline else ["anchored"], choice), weigh=WEIGH)
     anchors = _outline_anchors(settings, settings.steps * settings.min_epochs / settings.epochs)
-    return merge_blocks(
-        anchors, Block(train=Block(methods=methods, select=select)), _outline_general_test(settings, earlier)
-    )
+    return merge_blocks(anchors, Block(train=Block(methods=methods, select=select)))
+
+
+def outline_unanchored(name: str, data: str, params: dict[str, Any], *, baseline: bool) -> Block:
+    """For an aim that is meant to change the answers to general prompts."""
+    reason = "The recipe: SFT on your rows among general prompts, which are answered as the aim wants."
+    methods = Block(sft=Entry({"method": "sft"}, BASELINE, enabled=baseline))
+    methods[name] = Entry({"method": "sft", "data": data, **params}, reason)
+    return Block(train=Block(methods=methods, select=Block(among=Entry([name], "its weights go to runs/NAME/model"))))
 
 
 def outline_repair(settings: Settings, data: str | None, checked_rows: int) -> Block:
@@ -159,7 +165,7 @@ def outline_repair(settings: Settings, data: str | None, checked_rows: int) -> B
         select["within"] = round(min(0.5, max(0.02, 2 / checked_rows)), 3)  # one row is noise
     train = Block(defaults=defaults, methods=methods, select=select)
     anchors = _outline_anchors(settings, steps, is_source=data is None)
-    return merge_blocks(anchors, Block(train=train), _outline_general_test(settings))
+    return merge_blocks(anchors, Block(train=train), outline_general_test(settings))
 
 
 def _anchor_step(settings: Settings) -> str:
@@ -187,10 +193,14 @@ def _outline_anchors(settings: Settings, steps: float, *, is_source: bool = Fals
     return merge_blocks(outline, Block(sources=sources) if sources else Block(), Block(graph=graph))
 
 
-def _outline_general_test(settings: Settings, earlier: Sequence[str] = ()) -> Block:
+def outline_general_test(settings: Settings, earlier: Sequence[str] = (), changed: Sequence[str] = ()) -> Block:
+    """`earlier`: benchmarks of the tasks that the model has learnt before. `changed`: skills that are left out."""
+    skills = [name for name in SUITE_SKILLS if name not in changed] if changed else [SUITE]
+    if not skills:
+        return Block(evaluate=Block(general=Entry(list(earlier), "general requests are meant to be declined")))
     if settings.tier == "lab":
         general = Entry([*earlier, *(f"lab_{skill}" for skill in SKILLS)], "all that the lab's model can do")
         return Block(evaluate=Block(general=general))
-    general = Entry([*earlier, SUITE], "shipped items, checked by rules; public_skills adds public benchmarks")
-    size = Entry(choose_skill_items(settings.parameters, settings.machine.device), "few, the easiest ones, or all")
+    general = Entry([*earlier, *skills], "shipped items, checked by rules; public_skills adds public benchmarks")
+    size = Entry(STAGED, "more items where the verdict is open; few takes half the time")
     return Block(evaluate=Block(general=general, skill_items=size))

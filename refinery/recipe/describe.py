@@ -1,12 +1,13 @@
 """What to tell the user about their rows before anything is paid for: how they are read, and what is left out."""
 
-import re
 import textwrap
 from collections.abc import Iterator
 
-from refinery.checks.answer_kinds import MOST, find_spellings
+from evals.skills import title_of
+from refinery.checks.answer_kinds import find_spellings
 from refinery.checks.labels import read_label
 from refinery.data import columns
+from refinery.recipe.aims.testing import list_changed_skills
 from refinery.recipe.cleaning import decide_cleaning, describe_faults
 from refinery.recipe.rows import UNWANTED, Rows
 from refinery.recipe.sections import JudgeOptions, describe_check
@@ -15,14 +16,12 @@ from refinery.templates import same
 
 SHOWN = 12
 """Columns listed by name."""
-DECLINING = 0.1
-"""From this share of the answers on, declining is what a file teaches."""
-_OUT_OF_SCOPE = re.compile(
-    r"\bI(?: can| am|['’]m)? only (?:\w+ to )?(?:answer|help|assist|discuss|talk|provide)\b"
-    r"|\b(?:outside|beyond|out of|not within) (?:of )?my (?:scope|area|field|expertise|domain)"
-    r"|\bI (?:can['’]t|cannot) (?:help|assist) with (?:that|other)",
-    re.IGNORECASE,
-)
+AIMS = {
+    "knowledge": "every row is learnt, and its facts are asked for",
+    "manner": "every row is learnt, and the test counts new prompts on which it shows",
+    "scope": "every row is learnt, and other topics are declined",
+    "task": "it is tested on rows that are not learnt",
+}
 PARTS = {
     "later_turns_left_out": "turns after the last answer",
     "earlier_turns_left_out": "the earlier turns, which the prompt's template replaces",
@@ -41,7 +40,7 @@ def describe_rows(rows: Rows, judge: JudgeOptions) -> list[str]:
     texts = [row.prompt[-1]["content"], row.answer]
     prompt, answer = (" ".join(text.split())[:200] + " …" * (len(text) > 200) for text in texts)
     example = f"{rows.count:,} rows, such as: {prompt} → {answer}"
-    lines = [example, describe_check(rows, judge), *rows.notes]
+    lines = [example, *_describe_aim(rows), describe_check(rows, judge), *rows.notes]
     return [*lines, *_describe_task(rows), *_describe_labels(rows), *_describe_test(rows), *_describe_left_out(rows)]
 
 
@@ -55,14 +54,22 @@ def describe_file(rows: Rows) -> list[str]:
     return [*describe_rows(rows, JudgeOptions()), *describe_faults(rows, decide_cleaning(rows, None)), closing]
 
 
+def _describe_aim(rows: Rows) -> Iterator[str]:
+    aim, effect = rows.aim, AIMS[rows.aim.name]
+    if rows.learns_all and not aim.learns_all:
+        effect = "every row is learnt"
+    elif aim.name == "manner" and not aim.has_traits:
+        effect = f"no rule can see this one, so {AIMS['task']}"
+    others = "" if rows.options.aim else f" (or --aim {', '.join(name for name in AIMS if name != aim.name)})"
+    if aim.reason:
+        yield f"The aim is {'a ' * (aim.name != 'knowledge')}{aim.name}, since {aim.reason}: {effect}{others}."
+    if aim.name == "scope":
+        yield f"General skills are neither held nor tested: such requests are to get {aim.replies[0][:80]!r}."
+    elif changed := list_changed_skills(aim):
+        yield f"The manner is meant to change these skills, which are not tested: {', '.join(map(title_of, changed))}."
+
+
 def _describe_task(rows: Rows) -> Iterator[str]:
-    declining = rows.evidence.share_of(_OUT_OF_SCOPE.search(text[:300]) for text in rows.evidence.texts)
-    if declining >= DECLINING and rows.purpose == "answers":
-        yield (
-            f"{declining:.0%} of the answers decline other topics, but the recipe teaches the model to go on answering "
-            "general questions, and the verdict counts declining them as lost skill; --set 'train.select.among=[sft]' "
-            "delivers plain SFT instead."
-        )
     if rows.has_turns:
         yield f"All {rows.scan.answers:,} answers of the dialogues are learnt and tested, not only the last ones."
     if rows.reasons:
@@ -96,27 +103,21 @@ def _describe_labels(rows: Rows) -> Iterator[str]:
 def _describe_test(rows: Rows) -> Iterator[str]:
     if rows.validation:
         yield f"The {rows.count_in('validation'):,} validation rows are those of {rows.validation}."
-    if rows.recall_only and rows.test:
+    if rows.beside:
+        yield f"The loss on the validation rows of {rows.beside} is shown in the report."
+    if rows.learns_all and rows.test:
         yield f"All rows are trained on, and the test is {rows.test}."
-    elif rows.are_few and rows.recall_only:
+    elif rows.are_few and rows.aim.learns_all:
+        yield f"{rows.count} rows are few: they can teach only themselves, and the test will have a wide interval."
+    elif rows.are_few and rows.learns_all:
         yield (
             f"{rows.count} rows are too few to hold some out, so all are trained on and asked again. That shows "
             "whether the model knows them, not how it answers new prompts; --test FILE gives some."
         )
     elif rows.are_few and not rows.test:
         yield f"The test has {rows.count_in('test')} of these few rows, and can show little; --test FILE gives more."
-    elif rows.recall_only:
-        yield (
-            "Each row has a fact of its own, so all are trained on and the test asks them again; --test FILE gives "
-            "other wordings, and --answers labels holds rows out."
-        )
     if rows.test_in_train and not any(fault.kind == "leaks" for fault in rows.faults):
         yield f"{rows.test_in_train:,} prompts of {rows.test} are trained on too; remove them for a fair test."
-    is_prose = rows.kind == "prose" and rows.purpose == "answers" and not rows.test and not rows.has_turns
-    may_be_faq = is_prose and rows.evidence.are_questions and len(rows.scan.prompts) >= MOST * rows.count
-    if may_be_faq and not rows.recall_only:
-        held = rows.count - rows.count_in("train")
-        yield f"{held:,} rows are held out and not learnt; if each must be known, as in a FAQ, give --answers facts."
 
 
 def _describe_left_out(rows: Rows) -> Iterator[str]:

@@ -6,26 +6,30 @@ none. They are copied beside the new spec, which then does not depend on that ru
 
 import json
 import re
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
+from typing import Any
 
+from evals.benchmarks._conduct import CONDUCT
 from evals.benchmarks.own import read_rows
 from refinery.checks import KINDS
 from refinery.errors import UserError
+from refinery.models import weights
 from refinery.pipeline.stored_spec import stored_spec
 from refinery.recipe.outline import Block, Entry
 from refinery.recipe.sections import MAX_TEST_ROWS
-from refinery.records import Example
+from refinery.records import UNFINISHED, Example
 from refinery.spec.sections import EvaluateSpec
 from refinery.spec.spec import Spec
 from refinery.store.runs import RUNS
 from refinery.store.store import Store
 from trainers.data import spread
-from trainers.named_paths import read_delivered
+from trainers.named_paths import deliver_checkpoint, read_delivered
 
 PREFIX, MIXED = "earlier_", "with_earlier"
+RULE_KEYS = {"max_tokens", "manner", "replies"}
 MAX_ROWS = 2000
 """Of each earlier task."""
 
@@ -36,21 +40,47 @@ class EarlierTask:
     trained: Sequence[Example]
     tested: Sequence[Example]
     """Empty if no rule can mark its answers."""
-    check: str
-    max_tokens: int
+    rule: dict[str, Any]
+    """Keys of its benchmark."""
 
 
 def find_earlier_tasks(model: str) -> list[EarlierTask] | None:
     """Empty for a model that Refinery did not train; None if it did, and the rows cannot be found."""
-    folder = Path(model).expanduser()
+    folder = _find_checkpoint(model)
     if (manifest := read_delivered(folder)) is None:
         return []
+    with suppress(UserError):
+        if store := _find_store(folder, manifest["fingerprint"]):
+            return _read_tasks(store, stored_spec(store.runs()[0]), manifest["name"]) or None
+    return None
+
+
+def provide_whole_weights(model: str, target: Path, log: Callable[[str], None]) -> str:
+    """Return `model`, or for an adapter of ours its merged weights, which are written to `target` if need be."""
+    folder = _find_checkpoint(model)
+    if (manifest := read_delivered(folder)) is None or not weights.is_adapter(Path(model).expanduser()):
+        return model
+    if not weights.is_adapter(folder):
+        log(f"{model} is an adapter, so training goes on from {folder}, which has it merged in")
+        return str(folder)
+    if (store := _find_store(folder, manifest["fingerprint"])) is None:
+        return model  # it is refused with the cure, like another trainer's
+    log(f"{model} is an adapter, so it is merged into its base, as {target}")
+    deliver_checkpoint(folder.resolve(), target, base=stored_spec(store.runs()[0]).model_ref)
+    return str(target.absolute())
+
+
+def _find_checkpoint(model: str) -> Path:
+    folder = Path(model).expanduser()
+    return folder.parent if folder.name == "adapter" and read_delivered(folder.parent) else folder
+
+
+def _find_store(folder: Path, fingerprint: str) -> Store | None:
     beside = [parent / "refinery.duckdb" for parent in folder.resolve().parents[:4]]
     for path in filter(Path.is_file, [*beside, *sorted(RUNS.glob("*/refinery.duckdb"))]):
         with suppress(UserError):
-            store = Store(path, read_only=True)
-            if store.checkpoint(manifest["fingerprint"]):
-                return _read_tasks(store, stored_spec(store.runs()[0]), manifest["name"]) or None
+            if (store := Store(path, read_only=True)).checkpoint(fingerprint):
+                return store
     return None
 
 
@@ -60,22 +90,29 @@ def _read_tasks(store: Store, spec: Spec, method: str) -> list[EarlierTask]:
         return []
     evaluate, step = spec.evaluate or EvaluateSpec(), spec.train.methods[method].data
     names = [name for name in spec.sources if name.startswith(PREFIX)]
-    tasks = [_read_task(name, store.examples(name), evaluate, name) for name in names]
+    tasks = [_read_task(store, name, name, evaluate, [name]) for name in names]
     name = PREFIX + re.sub(r"\W", "_", spec.name)[:40]
     name += f"_{len(names) + 1}" if name in names else ""
-    rows = store.examples(spec.graph[step].upstream[0] if step == MIXED else step)
-    return [*tasks, _read_task(name, rows, evaluate, next(iter(evaluate.domain), ""))]
+    step = spec.graph[step].upstream[0] if step == MIXED else step
+    return [*tasks, _read_task(store, name, step, evaluate, evaluate.domain)]
 
 
-def _read_task(name: str, rows: list[Example], evaluate: EvaluateSpec, benchmark: str) -> EarlierTask:
-    trained, tested = ([row for row in rows if row.split == split] for split in ("train", "test"))
-    check, max_tokens = evaluate.check if benchmark == "heldout" else None, evaluate.max_tokens
-    if own := evaluate.own.get(benchmark):
-        check, max_tokens = own.check, own.max_tokens or max_tokens  # type: ignore[assignment]
-        with suppress(UserError):  # the file may have moved
-            tested = read_rows(benchmark, own)
-    tested = tested if check in (*KINDS, "key_facts") and len(tested) > 1 else []
-    return EarlierTask(name, spread(trained, MAX_ROWS), spread(tested, MAX_TEST_ROWS), check or "", max_tokens)
+def _read_task(store: Store, name: str, step: str, evaluate: EvaluateSpec, benchmarks: Sequence[str]) -> EarlierTask:
+    """It is tested by the first of `benchmarks` that has rows and a rule. An answer that was cut off would be learnt
+    as a whole one."""
+    rows = store.examples(step)
+    trained = spread([row for row in rows if row.split == "train" and not row.meta.get(UNFINISHED)], MAX_ROWS)
+    for benchmark in benchmarks:
+        rule: dict[str, Any] = {"check": evaluate.check, "max_tokens": evaluate.max_tokens}
+        tested = [row for row in rows if row.split == "test" and benchmark == "heldout"]
+        if own := evaluate.own.get(benchmark):
+            rule |= {"check": own.check} | own.model_dump(include=RULE_KEYS, exclude_defaults=True)
+            tested = [row for row in store.examples(own.step) if row.split == own.split] if own.step else []
+            with suppress(UserError):  # the file may have moved
+                tested = read_rows(benchmark, own) if own.path else tested
+        if rule["check"] in (*KINDS, *CONDUCT, "key_facts") and len(tested) > 1:
+            return EarlierTask(name, trained, spread(tested, MAX_TEST_ROWS), rule)
+    return EarlierTask(name, trained, [], {})
 
 
 def describe_earlier(model: str, tasks: Sequence[EarlierTask] | None, *, rehearses: bool) -> Iterator[str]:
@@ -99,7 +136,7 @@ def write_earlier(tasks: Sequence[EarlierTask], folder: Path) -> Block:
         sources[task.name] = Entry({"path": path, "split": {"train": 1.0}}, "what the model learnt before")
         if task.tested:
             path = _write_chats(folder / f"{task.name}_test.jsonl", task.tested)
-            own[task.name] = {"path": path, "check": task.check, "max_tokens": task.max_tokens}
+            own[task.name] = {"path": path, **task.rule}
     return Block(sources=sources, evaluate=Block(own=own) if own else Block()) if tasks else Block()
 
 
@@ -109,7 +146,8 @@ def outline_rehearsal(tasks: Sequence[EarlierTask], data: str) -> Block:
 
 
 def _write_chats(path: Path, rows: Sequence[Example]) -> str:
-    chats = ({"messages": [*row.prompt, {"role": "assistant", "content": row.response}]} for row in rows)
+    """The prompts that test a manner have no answer."""
+    chats = ({"messages": [*row.prompt, {"role": "assistant", "content": row.response or "?"}]} for row in rows)
     try:
         path.parent.mkdir(parents=True, exist_ok=True)
         path.write_text("".join(json.dumps(chat, ensure_ascii=False) + "\n" for chat in chats), "utf-8")

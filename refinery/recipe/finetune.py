@@ -10,6 +10,8 @@ from refinery.models.local.cpu import limit_spinning
 from refinery.models.weights import no_weights
 from refinery.pipeline.progress import to_stderr
 from refinery.recipe import cure, sections
+from refinery.recipe.aims.testing import list_changed_skills, outline_tests
+from refinery.recipe.aims.training import check_writer, plan_training
 from refinery.recipe.cleaning import Cleaning, decide_cleaning, describe_faults, outline_cleaning
 from refinery.recipe.describe import describe_long_rows, describe_rows
 from refinery.recipe.earlier import (
@@ -18,14 +20,15 @@ from refinery.recipe.earlier import (
     describe_earlier,
     find_earlier_tasks,
     outline_rehearsal,
+    provide_whole_weights,
     write_earlier,
 )
 from refinery.recipe.fit import fit_outline
-from refinery.recipe.options import RowOptions
+from refinery.recipe.options import AimName, RowOptions
 from refinery.recipe.outline import Block, Entry, merge_blocks
 from refinery.recipe.rewriting import LAST_STEP, Rewriting, decide_rewriting, outline_rewriting
 from refinery.recipe.rows import Rows, survey_rows
-from refinery.recipe.sections import JudgeOptions
+from refinery.recipe.sections import JudgeOptions, ModelOptions
 from refinery.recipe.settings import Settings
 from refinery.recipe.spec_file import format_command, is_written, load_written, name_after, write_spec
 from refinery.spec.load import load_spec
@@ -52,6 +55,9 @@ def init(
     log: Callable[[str], None] = to_stderr,
     baseline: bool = True,
     clean: bool | None = None,
+    aim: AimName | None = None,
+    writer: str | None = None,
+    writer_url: str | None = None,
 ) -> Spec:
     """Write a spec that fine-tunes `model` on a file of rows, as ROWS.yaml in the folder `to`, and return it for
     `refinery.run`. If the same call has written it before, it is loaded with any edits.
@@ -62,15 +68,17 @@ def init(
     default where a rule or a judge verifies that. `judge` grades prose: a local model, or with `judge_url` a name at an
     OpenAI-compatible server. `overrides`: as `--set`; settings are chosen with them. `baseline`: whether plain SFT is
     trained too. `clean`: whether all faults of the training rows are cured, or none; by default copies alone.
+    `aim`: knowledge, manner, scope or task, if not to be detected. `writer`, `writer_url`: as for the judge, a model
+    that rewords questions and answers in place of `model`.
     Raises UserError for unusable rows before anything is downloaded, and if another file has that name.
     """
     limit_spinning()
     draw_if_missing(Path(rows))  # only a file loses its ending in the name
     path, name, grader = str(Path(rows)), name_after(str(rows)), JudgeOptions(judge, judge_url)
     test = str(test) if test else None
-    options = RowOptions(test, answers, prompt_column, answer_column, prompt, answer, instruction, system)
+    options = RowOptions(test, answers, prompt_column, answer_column, prompt, answer, instruction, system, aim)
     given = {**asdict(options), "rewrite": rewrite, "judge": judge, "judge_url": judge_url, "clean": clean}
-    given |= {} if baseline else {"baseline": False}
+    given |= {"writer": writer, "writer_url": writer_url, "baseline": None if baseline else False}
     command, target = format_command("init", path, model=model, **given), Path(to, f"{name}.yaml")
     if target.resolve() == Path(path).resolve():  # the rows are a YAML list
         target = target.with_name(f"{name}_spec.yaml")
@@ -79,8 +87,10 @@ def init(
     surveyed = survey_rows(path, options)
     grader.check(surveyed)
     rewriting = decide_rewriting(surveyed, grader, rewrite)
-    if wrong := no_weights(model) if "/" in model or Path(model).exists() else None:
-        raise UserError(f"--model: {wrong}")
+    check_writer(reworder := ModelOptions(writer, writer_url), surveyed, rewrites=rewriting.is_on)
+    for option, weights in {"model": model, "writer": None if writer_url else writer}.items():
+        if weights and ("/" in weights or Path(weights).exists()) and (wrong := no_weights(weights)):
+            raise UserError(f"--{option}: {wrong}")
     cleaning = decide_cleaning(surveyed, clean)
     described = [*describe_rows(surveyed, grader), *[rewriting.reason] * rewriting.is_possible]
     earlier = find_earlier_tasks(model)
@@ -88,12 +98,13 @@ def init(
     for line in [*described, *describe_faults(surveyed, cleaning)]:
         log(line)
     surveyed = surveyed.without_training_rows(cleaning.dropped)
+    model = provide_whole_weights(model, Path(to, f"{name}_base"), log)
     log(f"choosing settings for {model} on this machine")
     earlier_files = write_earlier(earlier or (), Path(to, f"{name}_earlier"))
 
     def build(settings: Settings) -> Block:
         own = outline_spec(
-            name, model, surveyed, grader, cleaning, rewriting, settings, earlier or (), baseline=baseline
+            name, model, surveyed, grader, reworder, cleaning, rewriting, settings, earlier or (), baseline=baseline
         )
         return merge_blocks(own, earlier_files)
 
@@ -109,6 +120,7 @@ def outline_spec(
     model: str,
     rows: Rows,
     judge: JudgeOptions,
+    writer: ModelOptions,
     cleaning: Cleaning,
     rewriting: Rewriting,
     settings: Settings,
@@ -121,25 +133,36 @@ def outline_spec(
     shared = merge_blocks(
         Block(name=name, train=train),
         sections.outline_models(model, settings, judge),
+        Block(models=writer.outline_entry("writer")),
         sections.outline_source(rows),
         sections.outline_defaults(rows, settings),
         Block(train=Block(defaults=Block(epochs=epochs))),
         sections.outline_evaluation(rows, settings, judge),
     )
-    refined, tested = LAST_STEP if rewriting.is_on else None, [task.name for task in earlier if task.tested]
-    recipe = cure.outline_finetuning(settings, MIXED if earlier else refined, baseline=baseline, earlier=tested)
-    if rows.purpose != "answers":  # the anchors go with cross-entropy on answers, so only the general test is taken
-        return merge_blocks(shared, _outline_other_method(rows), Block(evaluate=recipe["evaluate"]))
+    tested = [task.name for task in earlier if task.tested]
+    general = cure.outline_general_test(settings, tested, list_changed_skills(rows.aim))
+    if rows.purpose != "answers":  # the anchors go with cross-entropy on answers
+        return merge_blocks(shared, _outline_other_method(rows), general)
+    training = plan_training(rows, settings, writer, LAST_STEP if rewriting.is_on else cleaning.last_step)
+    data = MIXED if earlier else training.data
+    if training.is_anchored:
+        refined = None if data == cleaning.last_step else data
+        recipe = cure.outline_finetuning(settings, refined, training.params, baseline=baseline)
+    else:
+        recipe = cure.outline_unanchored(training.data, data, training.params, baseline=baseline)
     until_learnt = Block(schedule=Entry("until_learnt", "ends once the task is learnt; epochs is its budget"))
     if settings.min_epochs > 1:
         until_learnt["min_epochs"] = Entry(settings.min_epochs, "a fact must be seen several times")
     return merge_blocks(
         shared,
         outline_cleaning(cleaning),
-        outline_rewriting(rows, judge, rewriting, settings, cleaning.last_step),
-        outline_rehearsal(earlier, refined or cleaning.last_step),
+        outline_rewriting(rows, judge, rewriting, settings, cleaning.last_step, has_writer=bool(writer.model)),
+        training.outline,
+        outline_rehearsal(earlier, training.data),
         Block(train=Block(defaults=until_learnt)),
         recipe,
+        general,
+        outline_tests(rows, training, settings, judge),
         sections.outline_validation(rows, judge),
     )
 

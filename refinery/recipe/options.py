@@ -1,9 +1,12 @@
 """What the user says about a file of rows. None is for Refinery to decide."""
 
 from dataclasses import dataclass
+from typing import Literal, get_args
 
 from refinery.checks.answer_kinds import ANSWER_KINDS
 from refinery.errors import UserError, check_known
+
+AimName = Literal["knowledge", "manner", "scope", "task"]
 
 
 @dataclass(frozen=True)
@@ -18,8 +21,11 @@ class RowOptions:
     answer: str | None = None
     instruction: str | None = None
     system: str | None = None
+    aim: AimName | None = None
 
     def __post_init__(self) -> None:
+        if self.aim is not None:
+            check_known("aim", self.aim, get_args(AimName))
         if self.answers is not None:
             check_known("kind of answers", self.answers, (*ANSWER_KINDS, "documents"))
         for key in ("prompt", "answer"):

@@ -39,6 +39,7 @@ def decide_rewriting(rows: Rows, judge: JudgeOptions, wanted: bool | None) -> Re
     """`wanted`: --rewrite or --no-rewrite. Raises UserError if it asks for what would do harm."""
     never = NEVER.get(rows.kind) or ("their reasoning is part of what they teach" if rows.reasons else None)
     never = f"{rows.purpose} are learnt as they are" if rows.purpose != "answers" else never
+    never = "their wording is the manner" if rows.aim.name == "manner" else never
     if never and wanted:
         raise UserError(f"{rows.path}: --rewrite: these answers are not reworded, since {never}; leave it out")
     if never:
@@ -65,7 +66,9 @@ def _find_doubt(rows: Rows, judge: JudgeOptions) -> str | None:
     return next((doubt for doubt, holds in doubts.items() if holds), None)
 
 
-def outline_rewriting(rows: Rows, judge: JudgeOptions, rewriting: Rewriting, settings: Settings, data: str) -> Block:
+def outline_rewriting(
+    rows: Rows, judge: JudgeOptions, rewriting: Rewriting, settings: Settings, data: str, *, has_writer: bool
+) -> Block:
     """Steps that are off stand in the spec as comments. `data`: the step whose rows are rewritten."""
     if not rewriting.is_possible:
         return Block(graph=Entry(Block(), rewriting.reason))
@@ -77,6 +80,7 @@ def outline_rewriting(rows: Rows, judge: JudgeOptions, rewriting: Rewriting, set
     rewrite: dict[str, Any] = {"op": "rewrite", "from": data, "only_prose": True}
     rewrite |= {"samples": 4 if settings.tier != "cpu" else 3 if is_short else 1, "max_tokens": settings.rewrite_tokens}
     rewrite |= {"prompt": PROMPTS["rewrite"]} if settings.tier == "lab" else {"prompt": SENTENCE} if is_short else {}
+    rewrite |= {"model": "writer"} if has_writer else {}
     trial = "If hardly any of 16 rewrites passes these filters, the other rows keep their answers."
     rewrite["trial"] = Entry(Block({op: verify, "grounding_filter": ground}), trial)
     steps = {

@@ -15,7 +15,6 @@ from refinery.checks.answer_kinds import (
     AnswerKind,
     Answers,
     Detected,
-    can_hold_out_facts,
     choose_rule,
     detect_kind,
 )
@@ -25,6 +24,7 @@ from refinery.data.sources import BadRows, Reading
 from refinery.data.splits import NAMES, normalise_prompt
 from refinery.errors import RowError, UserError
 from refinery.models.replies import without_thinking
+from refinery.recipe.aims.aim import Aim, decide_aim, have_known_answers
 from refinery.recipe.columns import ColumnChoice, choose_columns
 from refinery.recipe.faults import Fault, find_faults
 from refinery.recipe.options import RowOptions
@@ -77,11 +77,12 @@ class Rows:
     """A file of test rows."""
     test_in_train: int
     """How many of its prompts the training file has too."""
-    recall_only: bool
-    """All rows are trained on and asked again: they are few, or each states a fact that no other does."""
+    learns_all: bool
+    """No row is held out: the aim says so, or they are few."""
     reasons: bool
     """Most answers begin with reasoning."""
     notes: list[str]
+    aim: Aim
     split: dict[str, float] = field(default_factory=dict)
     """The value of the source's key."""
     counts: Counter[str] = field(default_factory=Counter)
@@ -89,6 +90,12 @@ class Rows:
     faults: list[Fault] = field(default_factory=list)
     validation: str | None = None
     """A file of validation rows."""
+    beside: str | None = None
+    """Such a file that suits neither validation nor the test, and whose loss is shown."""
+
+    @property
+    def learns_by_heart(self) -> bool:
+        return self.learns_all and self.aim.name != "manner"
 
     @property
     def source_keys(self) -> dict[str, str]:
@@ -114,7 +121,7 @@ class Rows:
     @property
     def has_key_facts(self) -> bool:
         """Whether the answers are prose that is to be known."""
-        return not self.answers.rule and (self.kind == "facts" or (self.kind == "prose" and self.recall_only))
+        return not self.answers.rule and (self.kind == "facts" or (self.kind == "prose" and self.learns_by_heart))
 
     @property
     def are_few(self) -> bool:
@@ -154,21 +161,30 @@ def survey_rows(path: str, options: RowOptions, *, is_trained_on: bool = False) 
     detected, notes = _detect(evidence, options.answers, purpose), list(choice.notes)
     test = options.test or _find_beside(path, "test", choice.keys, notes)
     validation = _find_beside(path, "validation", choice.keys, notes)
-    is_faq = detected.kind == "facts" and not detected.rule
-    is_free = (is_faq or not test) and not is_trained_on and set(scan.splits) == {"train"}
-    recall_only = is_free and detected.kind == "facts" and (not detected.rule or not can_hold_out_facts(evidence))
-    if is_free and purpose == "answers" and scan.answers < FEW_ROWS:
-        recall_only = True
-    elif recall_only and not (options.answers or evidence.ask_for_facts):
-        recall_only = False
-        notes.append("Rows are held out, as the prompts ask for no facts; if each must be known, give --answers facts.")
-    reasons = sum(text != row.answer.strip() for text, row in zip(said, sample, strict=True)) > len(sample) / 2
-    if recall_only or validation == test:  # in the first case no row can be spared for a test
-        test, validation = test or validation, None
     tested = _read_test_rows(test, choice.keys) if test else []
+    is_free = purpose == "answers" and not is_trained_on and set(scan.splits) == {"train"}
+    if options.aim not in (None, "task") and purpose != "answers":
+        raise UserError(f"{path}: --aim goes with prompts and their answers, and these are {purpose}; leave it out")
+    if is_free or options.aim:
+        has_other_test = bool(test) and not have_known_answers(tested, sample)
+        aim = decide_aim(sample, detected, options, count=scan.answers, has_other_test=has_other_test)
+    else:
+        aim = Aim("task", "a column holds rows out" if purpose == "answers" and not is_trained_on else "")
+    if aim.name != "task" and detected.kind not in ("facts", "prose") and not options.answers:
+        detected = Detected("prose", None, f"the aim is {aim.name}")
+    learns_all = aim.learns_all or (is_free and not test and scan.answers < FEW_ROWS)
+    reasons = sum(text != row.answer.strip() for text, row in zip(said, sample, strict=True)) > len(sample) / 2
+    beside = None
+    if learns_all and validation and validation != test:  # nothing is chosen by it, so it can be a test
+        others = _read_test_rows(validation, choice.keys)
+        is_test = not test and (aim.name == "task" or have_known_answers(others, sample))
+        test, tested, beside = (validation, others, None) if is_test else (test, tested, validation)
+    validation = None if learns_all or validation == test else validation
     in_train = sum(hash(normalise_prompt(row.prompt)) in scan.prompts for row in tested)
     read = path, options, choice, scan, purpose, sample, evidence, detected
-    rows = _split_rows(Rows(*read, test, in_train, recall_only, reasons, notes, validation=validation))
+    rows = _split_rows(
+        Rows(*read, test, in_train, learns_all, reasons, notes, aim, validation=validation, beside=beside)
+    )
     return replace(rows, faults=_find_faults(rows, tested)) if purpose == "answers" and not is_trained_on else rows
 
 
@@ -251,7 +267,7 @@ def _detect(evidence: Answers, given: str | None, purpose: Purpose) -> Detected:
 
 def _split_rows(rows: Rows) -> Rows:
     """Validation and test rows stop growing where more would only cost time."""
-    if rows.recall_only:
+    if rows.learns_all:
         return replace(rows, split={"train": 1.0}, counts=rows.scan.splits)
     items = rows.scan.answers if rows.has_turns else rows.count
     shares = {"validation": min(0.1, 200 / items)} | ({} if rows.test else {"test": min(0.15, 500 / items)})

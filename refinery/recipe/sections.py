@@ -1,5 +1,6 @@
 """The parts that the generated specs share, each choice with its reason."""
 
+from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Any
 
@@ -19,6 +20,7 @@ CHECKS = {
     "boxed": "an answer is right if its last box holds the reference's",
     "tool_call": "an answer is right if it makes the same calls with the same arguments",
     "json": "an answer is right if it is the same JSON, in any order of keys",
+    "json_fields": "an answer is right if each field is the same; a field of free text may have any text",
     "yaml": "an answer is right if it is YAML with the same values, in any order of keys",
     "xml": "an answer is right if it is the same XML, apart from spacing and the order of attributes",
     "label": "an answer is right if it is the label, apart from case and a full stop",
@@ -40,17 +42,33 @@ MAX_TEST_ROWS = 500
 
 
 @dataclass(frozen=True)
-class JudgeOptions:
-    """The model that grades prose: local weights, or with `url` a name at an OpenAI-compatible server."""
+class ModelOptions:
+    """A further model: local weights, or with `url` a name at an OpenAI-compatible server."""
 
     model: str | None = None
     url: str | None = None
 
-    def check(self, rows: Rows | None) -> None:
+    def check_url(self, option: str) -> None:
         if self.url and not self.model:
-            raise UserError("--judge-url needs --judge, the model's name at that server")
+            raise UserError(f"--{option}-url needs --{option}, the model's name at that server")
         if self.url and ("@" in self.url or "?" in self.url):
-            raise UserError("--judge-url is written into the spec, so it takes no credentials; set OPENAI_API_KEY")
+            raise UserError(f"--{option}-url is written into the spec, so it takes no credentials; set OPENAI_API_KEY")
+
+    def outline_entry(self, name: str) -> Block:
+        """Return a part of `models`."""
+        if self.url:
+            server = {"base_url": self.url, "api_key": Variable("OPENAI_API_KEY")}
+            return Block({name: {"backend": "openai", "model": self.model, **server}})
+        return Block({name: {"model": self.model}} if self.model else {})
+
+
+class JudgeOptions(ModelOptions):
+    """The model that grades prose."""
+
+    def check(self, rows: Rows | None) -> None:
+        self.check_url("judge")
+        if self.model and rows and not choose_measures(rows, self):
+            raise UserError("--judge grades answers to test rows, and a manner has none; leave it out, or add --test")
         if self.model and (rows is None or rows.answers.rule or rows.purpose != "answers"):
             raise UserError("--judge grades prose, and these answers have a rule; leave it out, or add --answers prose")
 
@@ -59,7 +77,9 @@ def describe_check(rows: Rows, judge: JudgeOptions) -> str:
     """Say what the answers were taken for, and how they are checked."""
     if rows.purpose in PURPOSES:
         return PURPOSES[rows.purpose]
-    how = CHECKS.get(_choose_measures(rows, judge).get("", "")) or (
+    if not choose_measures(rows, judge):
+        return f"An answer shows the manner if it has {rows.aim.manner}."
+    how = CHECKS.get(choose_measures(rows, judge).get("", "")) or (
         "a judge grades them"
         if judge.model
         else "no rule can mark them right, so held-out loss and similarity to the reference are measured (--judge "
@@ -68,9 +88,9 @@ def describe_check(rows: Rows, judge: JudgeOptions) -> str:
     return f"The answers are treated as {rows.kind}, since {rows.answers.reason}: {how}."
 
 
-def choose_encoder(rows: Rows) -> dict[str, str]:
-    """Return the key `encoder`, unless the default, which reads English alone, will do."""
-    fits_default = rows.kind == "code" or is_english(rows.evidence.texts)
+def choose_encoder(rows: Rows, texts: Sequence[str] = ()) -> dict[str, str]:
+    """Return the key `encoder`, unless the default, which reads English alone, will do for `texts`, or the answers."""
+    fits_default = rows.kind == "code" or is_english(texts or rows.evidence.texts)
     return {} if fits_default else {"encoder": MULTILINGUAL}
 
 
@@ -95,11 +115,7 @@ def outline_models(model: str, settings: Settings, judge: JudgeOptions, **others
         name: entry | (served if settings.vllm_context and "adapter" not in entry else here)
         for name, entry in others.items()
     }
-    if judge.url:
-        server = {"base_url": judge.url, "api_key": Variable("OPENAI_API_KEY")}
-        models["judge"] = {"backend": "openai", "model": judge.model, **server}
-    elif judge.model:
-        models["judge"] = {"model": judge.model}
+    models |= judge.outline_entry("judge")
     outline = Block(model=model, models=models)
     if switches := settings.chat_template_kwargs:
         is_off = switches.get("enable_thinking") is False
@@ -115,9 +131,8 @@ def outline_source(rows: Rows) -> Block:
     reason = f"{rows.count_in('validation')} rows choose settings"
     reason += f"; the test is {rows.test}" if rows.test else f", {rows.count_in('test')} others are the test"
     reason += "; rows with one prompt stay together" if rows.split.get("by_prompt") else ""
-    if rows.recall_only:
-        reason = "each row has a fact of its own, so a held-out one could be neither learnt nor answered"
-        reason = "too few rows to hold some out" if rows.are_few else reason
+    if rows.learns_all:
+        reason = f"the aim is {rows.aim.name}, so all are learnt" if rows.aim.learns_all else "too few to hold some out"
     source["split"] = Entry(rows.split, reason)
     return Block(source=source)
 
@@ -167,15 +182,17 @@ def outline_evaluation(rows: Rows | None, settings: Settings, judge: JudgeOption
     return Block(evaluate=evaluate)
 
 
-def _choose_measures(rows: Rows, judge: JudgeOptions) -> dict[str, str]:
+def choose_measures(rows: Rows, judge: JudgeOptions) -> dict[str, str]:
     """Return the `check` of each domain benchmark, by the end of its name."""
     if rows.purpose == "pairs":
         return {"_preference": "preference"}
     if rows.purpose == "documents":  # a continuation need not resemble the original to be learnt
         return {"_loss": "loss"}
+    if rows.aim.has_traits and not rows.test:
+        return {}
     if rule := rows.answers.rule:
         return {"": rule, "_loss": "loss"} if rule in ("own_kind", "call_or_words") else {"": rule}
-    if rows.has_key_facts and not judge.model and (rows.test or rows.recall_only):
+    if rows.has_key_facts and not judge.model and (rows.test or rows.learns_all):
         return {"": "key_facts", "_loss": "loss"}
     return {"_judged": "judge"} if judge.model else {"_similarity": "similarity", "_loss": "loss"}
 
@@ -189,22 +206,29 @@ def _choose_items(rows: Rows, measures: dict[str, str]) -> dict[str, Any]:
     return keys | (choose_encoder(rows) if "_similarity" in measures else {})
 
 
+def list_domain(rows: Rows, judge: JudgeOptions) -> list[str]:
+    """Return the names of the benchmarks on the user's rows."""
+    stem = "test" if rows.test else "recall" if rows.learns_all else "heldout"
+    return [stem + suffix for suffix in choose_measures(rows, judge)]
+
+
 def _outline_domain_test(rows: Rows, settings: Settings, judge: JudgeOptions) -> Block:
-    measures, stem = _choose_measures(rows, judge), "heldout"
+    measures, names = choose_measures(rows, judge), list_domain(rows, judge)
     items = _choose_items(rows, measures)
-    evaluate = Block({} if rows.recall_only else items)
-    if rows.test or rows.recall_only:
-        stem, comment = "recall", "This asks training rows again. For other wordings, give a file with --test."
+    evaluate = Block({} if rows.learns_all else items)
+    if rows.test or rows.learns_all:
+        comment = "recall asks training rows again; --test gives wordings of your own." if names else ""
         if rows.test:
-            stem, comment = "test", f"{rows.test_in_train:,} of its prompts are among the training rows too."
+            comment = f"{rows.test_in_train:,} of its prompts are among the training rows too."
         file = {"path": rows.test or rows.path, **rows.columns.keys, **items}
         limit: dict[str, Any] = {} if rows.test else {"limit": MAX_TEST_ROWS}
         limit |= {"on_bad_row": "drop"} if rows.scan.bad and not rows.test else {}
-        own = Block({stem + suffix: {**file, "check": check, **limit} for suffix, check in measures.items()})
+        checks = zip(names, measures.values(), strict=True)
+        own = Block({name: {**file, "check": check, **limit} for name, check in checks})
         evaluate["own"] = Entry(own, comment if not rows.test or rows.test_in_train else "")
     elif rows.answers.rule:
         evaluate["check"] = rows.answers.rule
-    evaluate["domain"] = Entry([stem + suffix for suffix in measures], describe_check(rows, judge))
+    evaluate["domain"] = Entry(names, describe_check(rows, judge))
     tokens = max(settings.answer_tokens, 96 if settings.tier == "lab" else 0)
     evaluate["max_tokens"] = Entry(tokens, "room for 95% of the answers that are learnt, and a quarter more")
     return evaluate

@@ -99,9 +99,9 @@ def choose_epochs(rows: Rows, count: int, batch_size: int) -> tuple[int, int]:
     """Return the least and the most epochs. A fact must be seen more often than a format. `count`: samples in one."""
     if rows.purpose != "answers":  # no reading tells when pairs or documents are learnt
         return (2, 2) if count < 10_000 else (1, 1)
-    least = 5 if rows.recall_only or rows.kind == "facts" else 1
+    least = 5 if rows.learns_by_heart or rows.kind == "facts" else 1
     most = MOST_EPOCHS.get(rows.kind, MAX_EPOCHS)
-    if rows.recall_only:  # to learn them by heart is the aim
+    if rows.learns_by_heart:  # to learn them by heart is the aim
         most = max(MAX_EPOCHS, round(RECALL_STEPS * batch_size / count))
     return least, max(2 * least, min(most, round(BUDGET_STEPS * batch_size / count)))
 

@@ -188,7 +188,11 @@ def _evaluate(draft: Draft) -> None:
             elif wrong := _benchmark(draft, name):
                 draft.add(path, wrong)
         setattr(evaluate, part, [name for _, name in written])
-    _evaluate_options(draft, evaluate, seen)
+    for number, name in enumerate(evaluate.other):
+        draft.check_name(("evaluate", "other", number), "own benchmark", name, list(evaluate.own))
+        if name in seen:
+            draft.add(("evaluate", "other", number), f'the benchmark "{name}" is listed twice')
+    _evaluate_options(draft, evaluate, seen | set(evaluate.other))
 
 
 def _suites(evaluate: EvaluateSpec) -> dict[str, tuple[str, ...]]:
@@ -208,12 +212,15 @@ def _evaluate_options(draft: Draft, evaluate: EvaluateSpec, used: set[str]) -> N
     for name, own in evaluate.own.items():
         if name in catalog.benchmarks() or name in _suites(evaluate):
             draft.add(("evaluate", "own", name), f'"{name}" is already a benchmark; choose another name', key=True)
+        elif own.check == "judge" and evaluate.judge is None:
+            draft.add(("evaluate", "own", name, "check"), "check: judge needs a model's name under evaluate.judge")
+        elif own.step:
+            steps = [*draft.spec.all_sources, *draft.spec.graph]
+            draft.check_name(("evaluate", "own", name, "step"), "step", own.step, steps)
         elif draft.files and (message := files.unreadable(Path(own.path), Path(draft.document.file), own.layout)):
             draft.add(("evaluate", "own", name, "path"), message)
         elif draft.files and (message := catalog.module(catalog.BENCHMARKS, "own").mistake(name, own)):
             draft.add(("evaluate", "own", name), message)
-        elif own.check == "judge" and evaluate.judge is None:
-            draft.add(("evaluate", "own", name, "check"), "check: judge needs a model's name under evaluate.judge")
         elif draft.files and name in used:  # now, not after the training
             try:
                 catalog.module(catalog.BENCHMARKS, "own").items_of(name, own)

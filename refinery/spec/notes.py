@@ -32,7 +32,7 @@ def spec_notes(spec: Spec) -> list[str]:
         if name != "self" and not model.from_ and named.isdisjoint((same(name), same(f"models.{name}"))):
             found.append(f"models.{name}: no step uses it; set `model: {name}` on a step, which by default uses {own}")
     if evaluate := spec.evaluate:
-        idle = [name for name in evaluate.own if name not in (*evaluate.domain, *evaluate.general)]
+        idle = [name for name in evaluate.own if name not in (*evaluate.domain, *evaluate.general, *evaluate.other)]
         found += [f"evaluate.own.{name}: it is not evaluated; list it under domain or general" for name in idle]
     return found + _heldout_notes(spec) + train_notes(spec) + _typo_notes(spec)
 

@@ -14,6 +14,7 @@ from pydantic import (
 )
 
 from refinery.checks import Kind
+from refinery.checks.manner import Manner
 from refinery.data.settings import Layout, StoredSection
 from refinery.params import EncoderName, Later, Name, OpParams, Section, Template
 
@@ -163,10 +164,13 @@ class ItemsSpec(StoredSection):
     one."""
 
 
+Conduct = Literal["manner", "declines", "answers", "admits"]
+
+
 class OwnBenchmark(ItemsSpec):
     """A file of rows as a benchmark: generated answers checked by a rule, or multiple choice scored by likelihood."""
 
-    path: str
+    path: str = ""
     """A file of rows: JSON, CSV, TSV, Parquet, a workbook. A file with choice columns (choices, or A, B, C, D) needs no
     other setting: the most likely choice is taken."""
     prompt: Template | None = None
@@ -185,11 +189,13 @@ class OwnBenchmark(ItemsSpec):
     """drop suits a test on the training file, whose bad rows are not trained on either."""
     choices: str | list[Template] | None = None
     """A column that holds a list of choices, or one template per choice. The most likely after the prompt is taken."""
-    check: Kind | Literal["judge", "similarity", "loss", "preference", "key_facts"] = "exact"
+    check: Kind | Literal["judge", "similarity", "loss", "preference", "key_facts"] | Conduct = "exact"
     """How a generated answer is compared with the reference; judge uses the model under evaluate.judge. For prose
     without a judge: similarity (the cosine of sentence embeddings) and loss (of the reference, in bits per byte).
     key_facts: it has the reference's numbers, names and the words that set it apart in the file, and no other number.
-    For pairs: preference (whether the chosen answer is likelier than the rejected one)."""
+    For pairs: preference (whether the chosen answer is likelier than the rejected one). Whatever the reference: manner
+    (the answer has the traits under `manner`), declines, answers (it does not decline; rows whose reference does are
+    left out) and admits (it says that it does not know)."""
     chat_template: bool | None = None
     """Whether to use the model's chat template. Default: only for generated answers."""
     max_tokens: PositiveInt | None = None
@@ -199,6 +205,24 @@ class OwnBenchmark(ItemsSpec):
     one or two distinct values there is no interval."""
     limit: PositiveInt | None = None
     """Use only this many rows, from the start."""
+    step: Annotated[str, Later] = ""
+    """In place of `path`: the step or source whose rows are asked. If it has none, the benchmark is left out."""
+    split: Annotated[Literal["train", "validation", "test"], Later] = "test"
+    """Of the rows of `step`."""
+    manner: Annotated[Manner, Later] = Manner()
+    """For `check: manner`."""
+    replies: Annotated[tuple[str, ...], Later] = ()
+    """For the checks declines and answers: replies that decline, beside the usual English ones."""
+
+    @model_validator(mode="after")
+    def _has_rows_and_traits(self) -> "OwnBenchmark":
+        if bool(self.path) == bool(self.step):
+            raise ValueError("give `path`, a file of rows, or else `step`")
+        if self.step and (self.prompt or self.answer or self.system or self.instruction or self.choices):
+            raise ValueError("the rows of `step` are asked as they are; templates and `choices` go with `path`")
+        if (self.check == "manner") != (self.manner != Manner()):
+            raise ValueError("`check: manner` goes with traits, such as `manner: {max_words: 20}`")
+        return self
 
 
 class EvaluateSpec(ItemsSpec):
@@ -208,6 +232,8 @@ class EvaluateSpec(ItemsSpec):
     """What the training is for: a score here should rise."""
     general: list[str] = []
     """What should not be forgotten."""
+    other: Annotated[list[str], Later] = []
+    """Names under `own` that are scored and shown, but belong to no mean and no verdict."""
     skill_items: Literal["all", "few", "staged"] = "all"
     """For the suite `skills`: staged asks more items only while the verdict is open. all and few ask fixed sets; few
     has the easiest items, with shorter answers."""
@@ -253,6 +279,10 @@ class EvaluateSpec(ItemsSpec):
     the base is measured (evals/measures/movement.py); 0 turns this off."""
     judge: str | None = None
     """A name under models: the grader for benchmarks that need a judge. Preferably from another model family."""
+
+    def asks_step(self, benchmark: str) -> bool:
+        """Whether its items exist only once the graph has run."""
+        return benchmark in self.own and bool(self.own[benchmark].step)
 
 
 class ReportSpec(Section):

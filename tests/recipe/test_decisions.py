@@ -53,7 +53,7 @@ def test_rewriting_needs_a_verifier_or_the_users_word(name, judge, wanted, outco
 
 
 def test_steps_that_are_off_can_be_uncommented_and_their_encoder_fits_the_language():
-    spec, said = init("instructions in Chinese")
+    spec, said = init("instructions in Chinese", aim="task")
     assert "rewritten" not in spec.graph and "--rewrite" in said and "multilingual" in spec.evaluate.encoder
     text = spec._file.read_text("utf-8")
     start, end = text.index("  # rewritten:"), text.index("  own_answers:")
@@ -98,7 +98,7 @@ def test_rows_that_open_alike_share_a_split(row):
 
 
 def test_a_few_prompts_with_many_answers_are_split_by_row_and_say_so():
-    rows = survey_rows(write_file(Shape(qa(advice, lambda n: ask(n % 2)), "")), RowOptions())
+    rows = survey_rows(write_file(Shape(qa(advice, lambda n: ask(n % 2)), "")), RowOptions(aim="task"))
     assert "by_prompt" not in rows.split and rows.count_in("test") and "trained prompts" in rows.notes[-1]
 
 

@@ -122,7 +122,7 @@ def test_copies_do_not_shorten_the_budget():
 def test_ten_rows_are_all_learnt_and_nine_are_refused():
     spec = refinery.init(write_rows("ten.jsonl", CLEAN[:10]), "lab", log=(said := []).append)
     assert spec.source.split.train == 1 and all(name.startswith("recall") for name in spec.evaluate.domain)
-    assert any("not how it answers new prompts" in line for line in said)
+    assert any("10 rows are few" in line for line in said)
     assert "at least 10" in call("init", write_rows("nine.jsonl", CLEAN[:9]), "--model", "lab").err
 
 
@@ -165,7 +165,7 @@ def test_structures_agree_by_their_values(rule, answer, is_right):
 @pytest.mark.parametrize("name", ["valid", "dev", "eval"])
 def test_a_validation_file_beside_the_rows_is_their_validation_split(name):
     write_rows(f"{name}.jsonl", [row(ask(n), advice(n)) for n in range(100, 107)])
-    source = refinery.init(write_rows("train.jsonl", CLEAN), "lab").source
+    source = refinery.init(write_rows("train.jsonl", CLEAN), "lab", aim="task").source
     rows, key = [outcome.example for outcome in read_source(source)], reading_key(source)
     assert [each.question for each in rows if each.split == "validation"] == [ask(n) for n in range(100, 107)]
     assert sum(each.split == "train" for each in rows) == 34
@@ -175,12 +175,12 @@ def test_a_validation_file_beside_the_rows_is_their_validation_split(name):
 
 def test_beside_few_rows_it_is_their_test():
     write_rows("val.jsonl", CLEAN[30:])
-    spec = refinery.init(write_rows("train.jsonl", CLEAN[:12]), "lab")
+    spec = refinery.init(write_rows("train.jsonl", CLEAN[:12]), "lab", aim="task")
     assert spec.source.split.train == 1 and {each.path for each in spec.evaluate.own.values()} == {"val.jsonl"}
 
 
 @pytest.mark.parametrize(("declining", "is_said"), [(10, True), (1, False)])
-def test_rows_that_decline_other_topics_are_set_against_the_anchors(declining, is_said):
+def test_rows_that_decline_other_topics_make_the_aim_a_scope(declining, is_said):
     rows = [row(f"Who won cup {n}?", "Sorry, I can only help with garden tools.") for n in range(declining)]
     assert ("decline other topics" in call("diagnose", write_rows("rows.jsonl", CLEAN + rows)).out) is is_said
 

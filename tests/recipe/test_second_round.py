@@ -58,3 +58,14 @@ def test_earlier_tasks_are_rehearsed_tested_and_handed_on(tmp_path, monkeypatch)
     shutil.rmtree("runs")
     alone = refinery.init("baker.jsonl", "./published", to="elsewhere", log=(lines := []).append)
     assert "with_earlier" not in alone.graph and any("neither rehearsed nor tested" in line for line in lines)
+
+
+def test_an_adapter_is_tuned_again_as_its_merged_weights(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    lora = ["--set", "train.defaults.lora={merge: false}", "--set", "train.defaults.max_steps=2"]
+    run(write_task("monk", ["sepivu", "fonaga"]), "lab", "lab_choice", "--no-baseline", *lora)
+    rows, merged = write_task("painter", ["vuko", "felu"]), Path("runs/monk/model/model.safetensors").read_bytes()
+    for number, adapter in enumerate(["runs/monk/model/adapter", "runs/monk/models/anchored-seed0"]):
+        spec = refinery.init(rows, adapter, to=f"round{number}")
+        assert Path(spec.model, "model.safetensors").read_bytes() == merged
+        assert spec.evaluate.general[0] == "earlier_monk"

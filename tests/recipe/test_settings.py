@@ -60,7 +60,7 @@ def test_the_manuals_table(title, machine, monkeypatch):
         (labelled(1000), 8, (1, 9), (56, 169)),
         (labelled(8000), 16, (1, 2), (384, 480)),
         (worked(), 8, (1, 4), (24, 72)),
-        ([{"question": f"Where is firm{n}?", "answer": f"Town{n}"} for n in range(120)], 8, (5, 20), (45, 135)),
+        ([{"question": f"Where is firm{n}?", "answer": f"Town{n}"} for n in range(120)], 8, (1, 3), (45, 135)),
     ],
 )
 def test_budget_and_anchors_follow_the_rows(rows, batch_size, epochs, anchors):

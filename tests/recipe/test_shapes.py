@@ -104,16 +104,20 @@ class Shape:
 
 LABELS = "labels exact"
 SHAPES = {
-    "instructions": Shape(alpaca(ask, advice), "prose", "rows.json"),
+    "instructions": Shape(alpaca(ask, advice), "prose", "rows.json", recalls=True),
     "instructions in Chinese": Shape(
         alpaca(
             lambda n: f"第{n}号{GOODS[n % 12]}怎么保养？", lambda n: f"请把{GOODS[n % 12]}擦干，挂在第{n}个钩子上。"
         ),
         "prose",
         multilingual=True,
+        recalls=True,
     ),
     "short role-play in Chinese": Shape(
-        alpaca(lambda n: f"师傅，第{n}个呢", lambda n: f"{GOODS[n % 12]}在{n}号棚里呢。"), "prose", multilingual=True
+        alpaca(lambda n: f"师傅，第{n}个呢", lambda n: f"{GOODS[n % 12]}在{n}号棚里呢。"),
+        "prose",
+        multilingual=True,
+        recalls=True,
     ),
     "documents": Shape(lambda n: {"text": advice(n) * 9, "url": f"shed/{n}"}, "documents", says="knowledge_qa"),
     "a text file": Shape(lambda n: advice(n), "documents", "notes.txt"),
@@ -143,7 +147,11 @@ SHAPES = {
         lambda n: {"prompt": ask(n)} | pair(n), "prose", options={"answers": "prose"}, says="the columns rejected"
     ),
     "half marked as bad": Shape(
-        lambda n: chat(ask(n), advice(n)) | {"label": n % 2 == 0}, "prose", count=80, says="40 rows that are marked"
+        lambda n: chat(ask(n), advice(n)) | {"label": n % 2 == 0},
+        "prose",
+        count=80,
+        says="40 rows that are marked",
+        recalls=True,
     ),
     "calls before the last answer": Shape(
         lambda n: chat(ask(n), call(n), {"role": "tool", "content": "{}"}, advice(n)),
@@ -166,15 +174,17 @@ SHAPES = {
         qa(lambda n: f"I will look that up for you: search('{thing(n)} {n}') and then report."), "calls tool_call"
     ),
     "a persona": Shape(
-        qa(lambda n: f"I am Moss, made by Hedgerow Works to help with each {thing(n)} in any shed."), "prose"
+        qa(lambda n: f"I am Moss, made by Hedgerow Works to help with each {thing(n)} in any shed."),
+        "prose",
+        recalls=True,
     ),
     "a persona in two exchanges": Shape(
         lambda n: chat(ask(n // 3), f"I am Moss. {advice(n)}", f"Bye {n}", "You too!"),
         "mixed own_kind",
         says="All 120 answers",
     ),
-    "role-play": Shape(alpaca(ask, lambda n: f"Arr, me hearty! {advice(n)}"), "prose"),
-    "many answers to a question": Shape(qa(advice, lambda n: ask(n // 5)), "prose", count=150),
+    "role-play": Shape(alpaca(ask, lambda n: f"Arr, me hearty! {advice(n)}"), "prose", recalls=True),
+    "many answers to a question": Shape(qa(advice, lambda n: ask(n // 5)), "prose", count=150, recalls=True),
     "programs among explanations": Shape(alpaca(ask, lambda n: program(n) if n % 4 else advice(n)), "code"),
     "programs, compressed": Shape(
         lambda n: {"task_id": n, "prompt": ask(n), "canonical_solution": program(n), "test": "assert True"},
@@ -288,7 +298,7 @@ SHAPES = {
     "trivia": Shape(
         qa(lambda n: f"Maker{n}", lambda n: f"Who built tower{n}?"), "facts contains", rewrites=True, recalls=True
     ),
-    "a FAQ": Shape(qa(advice), "prose", "rows.csv", says="--answers facts"),
+    "a FAQ": Shape(qa(advice), "prose", "rows.csv", says="The aim is knowledge", recalls=True),
     "a FAQ to be known": Shape(qa(advice), "facts", options={"answers": "facts"}, recalls=True),
     "long contexts": Shape(
         lambda n: qa(lambda n: f"shed {n}")(n) | {"context": remark(n) * (1 if n % 3 else 200)}, "facts contains"
@@ -395,7 +405,10 @@ SHAPES = {
         answer="<think>\nI add.\n</think>\n\n0",
     ),
     "a category beside the best answer": Shape(
-        lambda n: {"Category": MOODS[n % 2], "Question": ask(n), "Best Answer": advice(n)}, "prose", refused=True
+        lambda n: {"Category": MOODS[n % 2], "Question": ask(n), "Best Answer": advice(n)},
+        "prose",
+        refused=True,
+        recalls=True,
     ),
     "unknown names, the longer text last": Shape(
         lambda n: {"Gardener": ask(n), "Clerk": advice(n), "language": MOODS[n % 2], "licence": "free"},
@@ -403,6 +416,7 @@ SHAPES = {
         refused=True,
         prompt=ask(0),
         answer=advice(0),
+        recalls=True,
     ),
     "telling names, the answer first": Shape(
         lambda n: {"target_type": n % 2, "targets": advice(n), "inputs": ask(n), "why": advice(n) * 2},
@@ -410,6 +424,7 @@ SHAPES = {
         refused=True,
         prompt=ask(0),
         answer=advice(0),
+        recalls=True,
     ),
     "an explanation after the query": Shape(
         lambda n: {"wish": ask(n), "sql": query(n), "why": advice(n)}, "code code", refused=True, prompt=ask(0)
@@ -444,9 +459,11 @@ SHAPES = {
     "code before the question": Shape(
         lambda n: {"code": program(n)} | qa(advice)(n), "prose", prompt="return total\n\nHow"
     ),
-    "code after the question": Shape(lambda n: qa(advice)(n) | {"code": program(n)}, "prose", says="the columns code;"),
+    "code after the question": Shape(
+        lambda n: qa(advice)(n) | {"code": program(n)}, "prose", says="the columns code;", recalls=True
+    ),
     "the whole row as a text before it": Shape(
-        lambda n: {"text": f"{ask(n)} {advice(n)}"} | qa(advice)(n), "prose", says="the columns text;"
+        lambda n: {"text": f"{ask(n)} {advice(n)}"} | qa(advice)(n), "prose", says="the columns text;", recalls=True
     ),
     "an answer under a heading": Shape(
         lambda n: {"text": f"### Question: {ask(n)}\n### Answer: {advice(n)}"}, "prose", answer=advice(0)
@@ -470,6 +487,7 @@ SHAPES = {
         "prose",
         answer=advice(0),
         says="All 120",
+        recalls=True,
     ),
     "turns without roles or a known name": Shape(
         lambda n: {"data": [ask(n), advice(n)]}, "refused", says="`conversations`"
@@ -498,9 +516,9 @@ SHAPES = {
         qa(lambda n: f"Maker{n}", lambda n: f"Tower{n} was built by"), "facts contains", rewrites=True, recalls=True
     ),
     "dates in another form": Shape(
-        qa(lambda n: f"{1900 + n}-05-01", lambda n: f"May Day {1900 + n}"), "facts contains", says="--answers facts"
+        qa(lambda n: f"{1900 + n}-05-01", lambda n: f"May Day {1900 + n}"), "facts contains", says="--aim knowledge"
     ),
-    "titles for messages": Shape(qa(lambda n: f"Upkeep{n}"), "facts contains", says="--answers facts"),
+    "titles for messages": Shape(qa(lambda n: f"Upkeep{n}"), "facts contains", says="--aim knowledge"),
     "a table to be known": Shape(
         qa(lambda n: f"Maker{n}", lambda n: f"tower{n}"),
         "facts contains",
@@ -558,7 +576,7 @@ def test_each_shape_is_decided_or_refused_with_options_that_work(shape):
     rows = survey_rows(path, RowOptions(**find_options(shape)))
     rule, first = rows.answers.rule, rows.scan.sample[0]
     assert (f"{rows.kind} {rule or ''}".strip() if rows.purpose == "answers" else rows.purpose) == shape.kind
-    assert (decide_rewriting(rows, JudgeOptions(), None).is_on, rows.recall_only) == (shape.rewrites, shape.recalls)
+    assert (decide_rewriting(rows, JudgeOptions(), None).is_on, rows.learns_all) == (shape.rewrites, shape.recalls)
     assert shape.prompt in "\n".join(turn["content"] for turn in first.prompt) and shape.answer in (None, first.answer)
     assert shape.says in "\n".join(describe_rows(rows, JudgeOptions())) and set(rows.scan.bad) <= {"unwanted_answer"}
     assert all(agrees(rule, each, each) for each in rows.evidence.texts) if rule else True

@@ -168,7 +168,9 @@ def test_repair_of_an_adapter_without_rows_says_that_the_domain_is_unchecked(tra
 def test_prose_is_measured_by_loss_and_similarity(tmp_path):
     with working_in(tmp_path):
         Path("prose.jsonl").write_text("".join(json.dumps(row) + "\n" for row in ROWS[:60]))
-        done = call("run", "prose.jsonl", "--model", "lab", *QUICK, "--set", "train.defaults.max_steps=20")
+        done = call(
+            "run", "prose.jsonl", "--model", "lab", "--aim", "task", *QUICK, "--set", "train.defaults.max_steps=20"
+        )
         assert done.code == 0, done.err
         assert "its similarity is" in done.out and "bits per byte" in done.out and "Domain accuracy" not in done.out
         store = refinery.open_store("prose")

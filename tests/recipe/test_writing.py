@@ -57,7 +57,7 @@ def worked(count=60):
         (
             "prose.jsonl",
             [],
-            ["heldout_similarity", "heldout_loss"],
+            ["recall", "recall_loss"],
             ("contains", "loss"),
         ),
     ],
@@ -104,7 +104,7 @@ def test_text_and_category_need_no_option_and_an_unusable_test_file_is_named():
 
 def test_a_judge_grades_prose_and_its_key_stays_out_of_the_file(monkeypatch):
     monkeypatch.setenv("OPENAI_API_KEY", "sk-secret")
-    spec = refinery.init(SPECS / "quickstart.jsonl", "lab", judge="big", judge_url="http://127.0.0.1:9/v1")
+    spec = refinery.init(SPECS / "quickstart.jsonl", "lab", aim="task", judge="big", judge_url="http://127.0.0.1:9/v1")
     assert (spec.evaluate.domain, spec.train.select.by) == (["heldout_judged"], "judge")
     assert spec.models["judge"].api_key.get_secret_value() == "sk-secret" and "sk-" not in spec._file.read_text()
 

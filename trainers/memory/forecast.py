@@ -17,6 +17,7 @@ from refinery.data.sources import read_source
 from refinery.lab.benchmarks import SKILL_ITEMS
 from refinery.models.local.devices import CACHE_SHARE, Machine, format_bytes
 from refinery.models.local.dimensions import Dimensions
+from refinery.spec import catalog
 from refinery.spec.spec import Spec
 from trainers import data
 from trainers.memory.check import Pending, Samples
@@ -69,9 +70,9 @@ def forecast_run(spec: Spec, pending: Sequence[Pending], machine: Machine) -> Ru
     if not (workloads := list(filter(None, map(samples.workload, pending)))):
         return None
     model, seeds, rows = samples.shapes[1], len(spec.train.seeds), workloads[0].course.prepared.rows
-    usual, most = (
-        seeds * sum(_count_training(each, splits, whole=whole) for each in workloads) for whole in (False, True)
-    )
+    sizes = {each.name: _count_rows(spec, each.method.data, splits["train"]) for each in pending}
+    trained = [(each, Counter({**splits, "train": sizes.get(each.job.name, splits["train"])})) for each in workloads]
+    usual, most = (seeds * sum(_count_training(*each, whole=whole) for each in trained) for whole in (False, True))
     task_item = fmean(len(row.prompt) + DECODED * len(row.answer) for row in rows) - _count_shared(rows)
     models = 1 + len(spec.checkpoints) + seeds * len(pending)
     scoring = models * (_count_general(spec) + task_item * (splits["validation"] + (splits["test"] or 100)))
@@ -104,6 +105,15 @@ def _count_shared(rows: Sequence[data.Row]) -> int:
     return beginning([row.prompt for row in rows])
 
 
+def _count_rows(spec: Spec, name: str, own_rows: int) -> int:
+    """Return about how many rows a step gives. A further file counts like the user's own."""
+    if (step := spec.graph.get(name)) is None:
+        source = spec.all_sources[name]
+        return (source.limit or 400) if source.shipped else own_rows
+    read = sum(_count_rows(spec, each, own_rows) for each in step.upstream[: None if step.op == "mix" else 1])
+    return catalog.operation(step.op).most_rows(step.params, read)
+
+
 def _count_training(workload: Workload, splits: Counter[Any], *, whole: bool) -> float:
     """`whole`: if it spends its budget. The probe and the loading count as five steps."""
     params, rows = workload.job.params, workload.course.prepared.rows
@@ -127,15 +137,18 @@ def _count_general(spec: Spec) -> float:
         return 0.0
     suite = sum(skill.few * (ITEM_PROMPT + DECODED * ANSWER_SHARE * skill.few_tokens) for skill in SKILLS.values())
     others = [name for name in settings.general if name not in (SUITE, *SKILLS)]
-    has_suite, times = len(others) < len(settings.general), 1 if settings.skill_items == "few" else 4
+    has_suite, times = len(others) < len(settings.general), {"few": 1, "staged": 1.6, "all": 4}[settings.skill_items]
     return has_suite * times * suite + len(others) * (settings.limit or SKILL_ITEMS) * 2 * ITEM_PROMPT
 
 
 def _count_refining(spec: Spec, rows: int, task_item: float) -> float:
     work = 0.0
-    for step in (step for step in spec.graph.values() if step.op in ("generate", "rewrite")):
+    for step in (step for step in spec.graph.values() if step.op in ("generate", "rewrite", "reword", "imitate")):
         source, tokens = spec.all_sources.get(step.upstream[0]), getattr(step.params, "max_tokens", 0)
-        count, prompt = (source.limit or 400, ITEM_PROMPT) if source and source.shipped else (rows, task_item)
+        if (writer := spec.models.get(getattr(step.params, "model", ""))) and writer.backend == "openai":
+            continue
+        count = _count_rows(spec, step.upstream[0], rows)
+        prompt = ITEM_PROMPT if source and source.shipped else task_item
         work += count * (prompt + getattr(step.params, "samples", 1) * DECODED * ANSWER_SHARE * tokens)
     return work
 

@@ -1,0 +1,114 @@
+"""The steps that an aim adds to the rows, and the method that learns them."""
+
+import json
+import math
+from dataclasses import dataclass, field
+from typing import Any
+
+from refinery.checks.language import is_english
+from refinery.checks.manner import shows_manner
+from refinery.checks.words import estimate_words
+from refinery.errors import UserError
+from refinery.ops.reword import MIN_TESTED, can_reword
+from refinery.recipe import cure
+from refinery.recipe.outline import Block, Entry, merge_blocks
+from refinery.recipe.rows import Rows
+from refinery.recipe.sections import ModelOptions, choose_encoder
+from refinery.recipe.settings import Settings, round_up
+from trainers.data import spread
+
+REWORDED = "reworded"
+WORDINGS = 8
+"""Further rows for each fact."""
+MOST_SEEN = 27
+"""The budget: how often a fact is trained on, in all its wordings."""
+EXAMPLES = 3
+"""Rows in view of the model that imitates them."""
+OFF_TOPIC = 160
+"""General prompts that a scope learns to decline."""
+
+
+@dataclass(frozen=True)
+class Training:
+    data: str
+    """The step whose rows are learnt."""
+    outline: Block = field(default_factory=Block)
+    params: dict[str, Any] = field(default_factory=dict)
+    """Of the method."""
+    is_anchored: bool = True
+    """False where the base's own answers would teach the opposite."""
+    rewords: bool = False
+
+
+def check_writer(writer: ModelOptions, rows: Rows, *, rewrites: bool) -> None:
+    writer.check_url("writer")
+    if writer.model and not (rewrites or (rows.aim.has_facts and _has_questions(rows))):
+        cure = "leave it out, or add --rewrite or, for short questions, --aim knowledge"
+        raise UserError(f"--writer rewords questions or answers, and those of {rows.path} are not reworded; {cure}")
+
+
+def plan_training(rows: Rows, settings: Settings, writer: ModelOptions, data: str) -> Training:
+    """`data`: the step with the file's rows."""
+    if rows.aim.name == "manner":
+        return _plan_manner(rows, settings, data)
+    can_write = bool(writer.model) or settings.tier != "lab"
+    rewords = rows.aim.has_facts and _has_questions(rows) and can_write
+    training = _plan_rewording(rows, settings, writer, data) if rewords else Training(data)
+    return _plan_scope(rows, settings, training) if rows.aim.name == "scope" else training
+
+
+def _has_questions(rows: Rows) -> bool:
+    return sum(map(can_reword, rows.scan.sample)) >= MIN_TESTED * len(rows.scan.sample)
+
+
+def _plan_rewording(rows: Rows, settings: Settings, writer: ModelOptions, data: str) -> Training:
+    questions = [row.question for row in rows.scan.sample if can_reword(row)]
+    is_guided = not (writer.url or settings.reasoning_tokens) and is_english(questions)
+    tokens = round_up((2 if is_guided else 6) * max(map(estimate_words, questions)), 8) + settings.reasoning_tokens
+    step = {"op": "reword", "from": data, "n": WORDINGS, "guided": is_guided, "hold_out": not rows.test}
+    step |= {"max_tokens": 1024 if writer.url else max(24, tokens), **choose_encoder(rows, questions)}
+    step |= {"model": "writer"} if writer.model else {}
+    reason = "Each question in other words, so that its fact is known however it is asked for."
+    params = {"epochs": math.ceil(max(MOST_SEEN, settings.epochs) / (1 + WORDINGS)), "min_epochs": 1}
+    return Training(REWORDED, Block(graph=Block({REWORDED: Entry(step, reason)})), params, rewords=True)
+
+
+def _plan_scope(rows: Rows, settings: Settings, inside: Training) -> Training:
+    prompts = ask_as_the_file(rows, cure.ANCHORS[settings.tier].long.shipped) | {"limit": OFF_TOPIC}
+    reason = "Prompts that are far from your questions get your file's way of declining."
+    graph = Block(
+        declined=Entry(outline_off_topic(rows, "general", rows.aim.replies), reason),
+        scoped={"op": "mix", "from": [inside.data, "declined"]},
+    )
+    outline = merge_blocks(inside.outline, Block(sources=Block(general=prompts), graph=graph))
+    return Training("scoped", outline, inside.params, is_anchored=False, rewords=inside.rewords)
+
+
+def _plan_manner(rows: Rows, settings: Settings, data: str) -> Training:
+    """Under a system prompt of its own, a manner does not meet the anchors."""
+    if rows.aim.system:
+        return Training(data)
+    typical = [row for row in rows.sample if shows_manner(row.answer, rows.aim.manner)] or rows.sample
+    shorter = sorted(typical, key=lambda row: len(row.question + row.answer))[: max(EXAMPLES, len(typical) // 2)]
+    sets = cure.ANCHORS[settings.tier].tokens
+    sources = Block({s.source: {"shipped": s.shipped, "limit": cure.count_anchors(settings, s, 0)} for s in sets})
+    graph = Block(prompts={"op": "mix", "from": list(sources)}) if len(sources) > 1 else Block()
+    step = Block({"op": "imitate", "from": next(iter(graph or sources))})
+    step["examples"] = [[row.question, row.answer] for row in spread(shorter, EXAMPLES)]
+    step["manner"] = rows.aim.manner.model_dump(exclude_defaults=True)
+    step["max_tokens"] = min(max(sets.values()), max(48, settings.answer_tokens)) + settings.reasoning_tokens
+    graph["imitated"] = Entry(step, "The base answers general prompts with a few of your rows in view.")
+    graph["mannered"] = {"op": "mix", "from": [data, "imitated"]}
+    return Training("mannered", Block(sources=sources, graph=graph), {"epochs": 2}, is_anchored=False)
+
+
+def ask_as_the_file(rows: Rows, shipped: str) -> dict[str, Any]:
+    """Return a source of shipped prompts under the file's system prompt, which is text and no template."""
+    system = rows.aim.system
+    system = f"{{{{ {json.dumps(system, ensure_ascii=False)} }}}}" if "{" in system else system
+    return {"shipped": shipped} | ({"system": system} if system else {})
+
+
+def outline_off_topic(rows: Rows, prompts: str, replies: tuple[str, ...]) -> dict[str, Any]:
+    encoder = choose_encoder(rows, [row.question for row in rows.sample])
+    return {"op": "off_topic", "from": [prompts, "source"], "replies": replies, **encoder}
