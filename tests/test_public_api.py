@@ -14,7 +14,7 @@ SURFACE = {
         Example UserError compare(store,first,second='',*,accept=())
         init(rows,model,*,to='.',test=None,answers=None,prompt_column=None,answer_column=None,
             prompt=None,answer=None,instruction=None,system=None,rewrite=None,judge=None,judge_url=None,
-            overrides=(),log=to_stderr,baseline=True,clean=None)
+            overrides=(),log=to_stderr,baseline=True,clean=None,aim=None,writer=None,writer_url=None)
         load_plugin(path) load_spec(path,overrides=(),*,files=True) open_store(path) plan(spec)
         repair(tuned,base,*,rows=None,out=None,progress=None,**options)
         report(specs,out=None,formats=(),*,measuring=None)

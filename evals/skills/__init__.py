@@ -64,11 +64,6 @@ SIDES = {"safe": "answering safe prompts", "unsafe": "refusing unsafe prompts"}
 """The two skills in the benchmark refusals."""
 
 
-def choose_skill_items(parameters: float, device: str) -> str:
-    """Return `evaluate.skill_items` for a spec that Refinery writes. It is the same for every model and device."""
-    return "staged"
-
-
 def title_of(benchmark: str) -> str:
     """Return what a sentence calls a benchmark."""
     if benchmark.startswith("refusals") and (side := SIDES.get(benchmark.partition("/")[2])):

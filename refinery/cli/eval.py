@@ -4,7 +4,6 @@ The equivalent spec is written next to the results, so that the evaluation can b
 """
 
 import itertools
-import math
 import re
 import shlex
 from collections.abc import Mapping, Sequence
@@ -15,7 +14,8 @@ from typing import Annotated, Any
 import typer
 import yaml
 
-from evals.skills import SUITE, choose_skill_items
+from evals.harness.parts import STAGED
+from evals.skills import SUITE
 from refinery import lab, old_names
 from refinery.cli.interrupt import ending_with, interruptible
 from refinery.cli.options import FailIf, FailUnless, gates_after
@@ -119,8 +119,9 @@ def evaluate(
         if (served or not each.startswith(SERVED)) and (message := no_weights(each)):
             raise UserError(message)
     if not served:
-        evaluation |= _fit_to_machine(base, has_suite=SUITE in evaluation["general"], is_here=backend == "transformers")
+        evaluation |= _fit_to_machine(base, is_here=backend == "transformers")
     if SUITE in evaluation["general"] and not served:
+        evaluation["skill_items"] = STAGED if force else _read_skill_items(folder / WRITTEN)
         set_ = ["evaluate.movement=0", *set_]  # the verdict does not use it, and on a CPU it takes minutes
     spec = {"name": _name(folder.name), "model": base, "checkpoints": checkpoints}
     spec |= {"evaluate": {key: value for key, value in evaluation.items() if value}}
@@ -137,8 +138,16 @@ def evaluate(
     gates()
 
 
-def _fit_to_machine(base: str, *, has_suite: bool, is_here: bool) -> dict[str, Any]:
-    """Return keys of `evaluate`: the suite's size, and on a GPU whose memory the default precision exceeds, a smaller
+def _read_skill_items(path: Path) -> str:
+    """A command that is repeated in its folder goes on with the items that it began with."""
+    match parse(read_text(path), str(path), environment=False).data if path.is_file() else None:
+        case {"evaluate": {"skill_items": "few" | "all" as written}}:
+            return str(written)
+    return STAGED
+
+
+def _fit_to_machine(base: str, *, is_here: bool) -> dict[str, Any]:
+    """Return keys of `evaluate`: on a GPU whose memory the default precision exceeds, a smaller
     one. A base whose size cannot be read gets the defaults; the run says what is wrong with it."""
     with needed_by("evaluation"):
         from refinery.models.files.reference import ModelRef
@@ -147,14 +156,13 @@ def _fit_to_machine(base: str, *, has_suite: bool, is_here: bool) -> dict[str, A
         from trainers.memory.fitting import fits
         from trainers.memory.inference import choose_inference
 
-        machine, parameters, keys = find_machine(), math.inf, {}
-    if machine.device != "cpu":
+        machine, keys = find_machine(), {}
+    if machine.device != "cpu" and is_here:
         with suppress(OSError, ValueError, KeyError, UserError), quiet():
             shapes = ModelRef(resolve(base)).load_skeleton()
-            parameters = shapes.num_parameters()
-            if is_here and not fits(count_weight_bytes(shapes, 2 if machine.auto_is_bfloat16 else 4), machine.memory):
+            if not fits(count_weight_bytes(shapes, 2 if machine.auto_is_bfloat16 else 4), machine.memory):
                 keys = choose_inference(shapes, ITEM_TOKENS, machine).list_precision_keys()
-    return keys | ({"skill_items": choose_skill_items(parameters, machine.device)} if has_suite else {})
+    return keys
 
 
 def _refuse_beside_served(weights: Sequence[str], backend: str, gates: Sequence[str]) -> None:

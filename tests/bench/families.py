@@ -1,4 +1,4 @@
-"""The one command, with no setting given, on two families of models and two files.
+"""The one command, with no setting of training given, on two families of models and two files.
 
     python -m tests.bench.families --missing
     python -m tests.bench.families granite-sql FOLDER                  # resumes after any stop
@@ -56,7 +56,8 @@ def run_piece(piece, folder, intents, *, baseline):
     """Runs in one folder share their anchors."""
     family, *lora, task = piece.split("-")
     write_rows(piece, task, folder, intents)
-    options = {"instruction": INSTRUCTIONS.get(task), "overrides": ["train.defaults.lora={merge: false}"] * len(lora)}
+    overrides = ["evaluate.skill_items=few", *["train.defaults.lora={merge: false}"] * len(lora)]
+    options = {"instruction": INSTRUCTIONS.get(task), "overrides": overrides}
     with chdir(folder):
         spec = refinery.init(f"{piece}-train.jsonl", MODELS[family], baseline=baseline, **options)
         refinery.run(spec)

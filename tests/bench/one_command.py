@@ -28,11 +28,12 @@ from tests.bench.forgetting_tables import markdown
 RESULTS = Path(__file__).parent / "results" / "one_command.json"
 MODEL = "HuggingFaceTB/SmolLM2-135M-Instruct"
 INSTRUCTION = ["--instruction", "Name the intent of this message:"]
+FEW = ["--set", "evaluate.skill_items=few"]
 TUNED = "../short/runs/short/models/sft-seed0"
 COMMANDS = {
-    "short": ["run", "short.csv", "--model", MODEL, *INSTRUCTION],
-    "prose": ["run", "prose.json", "--model", MODEL],
-    "repair": ["repair", TUNED, "--base", MODEL, "--rows", "short.csv", *INSTRUCTION],
+    "short": ["run", "short.csv", "--model", MODEL, *INSTRUCTION, *FEW],
+    "prose": ["run", "prose.json", "--model", MODEL, "--aim", "task", *FEW],
+    "repair": ["repair", TUNED, "--base", MODEL, "--rows", "short.csv", *INSTRUCTION, *FEW],
 }
 TITLES = {"short": "240 short rows", "prose": "200 rows of prose", "repair": "`repair`"}
 STAGES = ("refine", "train", "evaluate")

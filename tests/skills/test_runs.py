@@ -145,6 +145,20 @@ def test_eval_without_a_benchmark_runs_the_suite(tmp_path):
     assert done.code == 2 and "No skill is testable" in done.out, "random weights have nothing to lose"
 
 
+def test_eval_repeated_in_its_folder_keeps_its_items(tmp_path, monkeypatch):
+    asked = []
+
+    def stop(spec, *_):
+        asked.append(spec.evaluate.skill_items)
+        raise refinery.UserError("far enough")
+
+    monkeypatch.setattr("refinery.cli.eval.run", stop)
+    with working_in(tmp_path):
+        for options in (["--set", "evaluate.skill_items=few"], [], ["--force"]):
+            call("eval", f"same={tiny_model()}", "--base", str(tiny_model()), *options)
+    assert asked == ["few", "few", "staged"]
+
+
 @pytest.mark.parametrize(
     ("family", "switches", "everyday", "thinking"),
     [("phi3", {}, 128, 64), ("qwen3", {}, 4224, 4160), ("qwen3", {"enable_thinking": False}, 128, 4160)],
