@@ -1,7 +1,8 @@
 """The one command, with no setting given, on a file of each aim. The rows in rows/ are invented and model-written.
 
     python -m tests.bench.aims smol-ferry FOLDER [--no-baseline] [--set KEY=VALUE]   # resumes after any stop
-    python -m tests.bench.aims --tables                                              # the one in docs/aims.md
+    python -m tests.bench.aims smol-second FOLDER                    # after `families smol-sql FOLDER`
+    python -m tests.bench.aims --tables                                              # the one in docs/results.md
 
 A FAQ's columns `reworded` and `facts` were written before any run, and the command never sees them. They give a count
 that is independent of the verdict: an answer is right if it has each of its `facts`.
@@ -10,22 +11,53 @@ that is independent of the verdict: an answer is right if it has each of its `fa
 import argparse
 import csv
 import json
+import os
 import re
 from contextlib import chdir
 from pathlib import Path
 
 import refinery
-from evals.compare.items import BASE
+from evals.compare.estimates import count_items
+from evals.compare.items import BASE, align_items
+from evals.skills import SKILLS
 from refinery.store.store import Store
+from reports.gather.models import read_choice
 from reports.gather.rows import gather
+from reports.numbers import points_interval
 from tests.bench.families import KEPT, MODELS
-from tests.bench.forgetting import format_scores
+from tests.bench.forgetting_scores import estimate_change, estimate_score, to_panels
+from tests.bench.forgetting_tables import PAGE, markdown
 
 ROWS, RESULTS = Path(__file__).parent / "rows", Path(__file__).parent / "results" / "aims"
 DECLINE = "Sorry, I can only answer questions about the Skerry Line ferry."
+PIECES = {
+    "smol-ferry": "SmolLM2-135M, a ferry's FAQ",
+    "granite-ferry": "Granite-350M, a ferry's FAQ",
+    "smol-pirate": "SmolLM2-135M, a pirate's manner",
+    "smol-scope": "SmolLM2-135M, a scope",
+    "smol-second": "SmolLM2-135M, intents after the SQL",
+}
+TESTS = {
+    "manner": "the manner",
+    "outside": "off-topic declined",
+    "inside": "on-topic answered",
+    "counted recall": "facts as asked, counted",
+    "counted ours": "facts in prepared wordings, counted",
+    "recall": "the verdict's `recall`",
+    "reworded": "the verdict's `reworded`",
+    "heldout": "the new task",
+    "earlier_smol_sql_train": "the earlier task",
+}
+SKILL_ROW, HEADER = "mean of {} skills", ["", "n", "before", "after", "change"]
+MARKED = re.compile(r"(?<=<!-- aims -->\n).*?(?=<!-- end -->)", re.DOTALL)
 
 
 def read_rows(name):
+    if name == "second":
+        with (Path(os.environ["REFINERY_DATA"]) / "banking77" / "train.csv").open(encoding="utf-8") as file:
+            rows = [{"question": f"Name the intent: {text}", "answer": label} for text, label in csv.reader(file)][1:]
+        labels = sorted({row["answer"] for row in rows})[5::16]
+        return [row for label in labels for row in [each for each in rows if each["answer"] == label][:30]]
     if name == "scope":
         return read_rows("ferry")[::2] + [row | {"answer": DECLINE} for row in read_rows("pirate")[::5]]
     return list(csv.DictReader((ROWS / f"{name}.psv").read_text("utf-8").splitlines(), delimiter="|"))
@@ -38,15 +70,16 @@ def write_rows(path, rows, column):
 
 def run_piece(piece, folder, overrides, *, baseline):
     family, name = piece.split("-")
+    model = "runs/smol-sql-train/model" if name == "second" else MODELS[family]
     folder.mkdir(parents=True, exist_ok=True)
     with chdir(folder):
         write_rows(f"{piece}.jsonl", rows := read_rows(name), "question")
-        spec = refinery.init(f"{piece}.jsonl", MODELS[family], baseline=baseline)
+        spec = refinery.init(f"{piece}.jsonl", model, baseline=baseline)
         if "reworded" in rows[0]:
             write_rows(f"{piece}-ours.jsonl", rows, "reworded")
             ours = f"evaluate.own.ours={{path: {piece}-ours.jsonl, check: key_facts}}"
             overrides = [ours, f"evaluate.other={json.dumps([*spec.evaluate.other, 'ours'])}", *overrides]
-        spec = refinery.init(f"{piece}.jsonl", MODELS[family], baseline=baseline, overrides=overrides)
+        spec = refinery.init(f"{piece}.jsonl", model, baseline=baseline, overrides=overrides)
         refinery.run(spec)
         save_piece(piece, spec, rows)
 
@@ -64,20 +97,46 @@ def count_facts(store, checkpoint, benchmark, rows):
 
 
 def save_piece(piece, spec, rows):
+    """Each test has the marks of the base and of the delivered model, on the items that both were asked."""
     data = gather(Store(spec.store_path, read_only=True), spec)
-    runs = [{"method": BASE, "seed": 0, "scores": format_scores(data.panels, BASE)}]
-    for method, (checkpoint,) in data.trained.items():
-        counts = {name: count_facts(data.store, checkpoint["fingerprint"], name, rows) for name in ("recall", "ours")}
-        print(method, {name: f"{marks.count('1')} of {len(marks)}" for name, marks in counts.items()})
-        run = {"method": method, "seed": 0, **{key: checkpoint["manifest"][key] for key in KEPT}}
-        runs.append(run | {"counts": counts, "scores": format_scores(data.panels, method)})
+    method = read_choice(data.store, spec).method
+    arms, checkpoint = [BASE, method], data.trained[method][0]
+    skills = align_items([panel for panel in data.panels if panel.benchmark in SKILLS], arms)
+    panels = [*skills, *(panel for panel in data.panels if panel.benchmark not in SKILLS)]
+    marks = {p.benchmark: ["".join(str(int(each)) for each in p.values[arm][0]) for arm in arms] for p in panels}
+    for name in ("recall", "ours") if "facts" in rows[0] else ():
+        fingerprints = (data.arms[arm][0]["fingerprint"] for arm in arms)
+        marks[f"counted {name}"] = [count_facts(data.store, each, name, rows) for each in fingerprints]
+    result = {key: checkpoint["manifest"][key] for key in KEPT} | {"skill_items": spec.evaluate.skill_items}
     RESULTS.mkdir(exist_ok=True)
-    (RESULTS / f"{piece}.json").write_text(json.dumps(runs) + "\n", "utf-8")
+    (RESULTS / f"{piece}.json").write_text(json.dumps(result | {"marks": marks}) + "\n", "utf-8")
+    print(markdown(HEADER, list(format_rows(piece))))
+
+
+def format_rows(piece):
+    result = json.loads((RESULTS / f"{piece}.json").read_text("utf-8"))
+    tests = {title: [] for title in (*TESTS.values(), SKILL_ROW)}
+    for name, marks in result["marks"].items():
+        runs = [
+            {"method": arm, "seed": 0, "scores": {name: {"items": "", "right": right}}}
+            for arm, right in zip((BASE, "tuned"), marks, strict=True)
+        ]
+        tests[TESTS.get(name, SKILL_ROW)] += to_panels(runs)
+    yield [f"**{PIECES[piece]}**, {result['steps']} steps", "", "", "", ""]
+    for title, panels in (each for each in tests.items() if each[1]):
+        scores = (f"{estimate_score(panels, arm).value:.0%}" for arm in (BASE, "tuned"))
+        change = points_interval(estimate_change(panels, "tuned", BASE))
+        yield [title.format(len(panels)), str(count_items(panels)), *scores, change]
+
+
+def fill_table(page):
+    rows = [row for piece in PIECES if (RESULTS / f"{piece}.json").exists() for row in format_rows(piece)]
+    return MARKED.sub(f"\n{markdown(HEADER, rows)}\n\n", page, count=1)
 
 
 def main():
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("piece", nargs="?")
+    parser.add_argument("piece", choices=PIECES, nargs="?")
     parser.add_argument("folder", type=Path, nargs="?", default=Path("runs"))
     parser.add_argument("--set", action="append", default=[])
     for switch in ("--tables", "--no-baseline"):
@@ -85,6 +144,8 @@ def main():
     options = parser.parse_args()
     if options.piece:
         run_piece(options.piece, options.folder, options.set, baseline=not options.no_baseline)
+    if options.tables:
+        PAGE.write_text(fill_table(PAGE.read_text("utf-8")), "utf-8")
 
 
 if __name__ == "__main__":

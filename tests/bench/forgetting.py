@@ -62,7 +62,7 @@ def load_piece(piece, more=()):
     domain, rewrite = DOMAINS[piece.domain], True if piece.arm == "anchored_refined" else None
     folder = Path("runs", piece.domain + "-refined" * bool(rewrite))
     fixed = [*domain.overrides, *fix_settings(domain)]
-    written = refinery.init(find_rows(domain), domain.model, to=folder, rewrite=rewrite, overrides=fixed)
+    written = refinery.init(find_rows(domain), domain.model, to=folder, rewrite=rewrite, overrides=fixed, aim="task")
     shared = [f"name={piece.domain}-{piece.arm}-{piece.seed}", f"store={STORE}"]
     shared += [f"evaluate.data={data}" for data in [os.environ.get("REFINERY_DATA")] if data]
     return refinery.load_spec(written._file, [*shared, *fixed, *list_overrides(piece, written), *more])

@@ -67,7 +67,7 @@ PIECES = [
 ]
 
 
-FIXED = ["train.defaults.schedule=cosine", "train.defaults.drift_prompts=null"]
+FIXED = ["train.defaults.schedule=cosine", "train.defaults.drift_prompts=null", "evaluate.skill_items=few"]
 FIXED += ["sources.general.limit=64", "sources.rehearsal.limit=288"]
 FIXED += ["graph.anchors.from=[own_answers, own_openings]", "sources.exercises.limit=1"]
 HOLDING = {"adam_beta1": 0.9, "max_drift": None, "protected_rank": 0, "max_grad_norm": 1}

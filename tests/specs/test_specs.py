@@ -37,6 +37,7 @@ LAB = [
     "filters",
     "shaping",
     "judged",
+    "aims",
 ]
 """They run on the shipped model as they are."""
 
