@@ -7,6 +7,7 @@ from typing import Literal
 from pydantic import Field
 
 from refinery.checks.language import is_english
+from refinery.checks.names import FUNCTION_WORDS
 from refinery.checks.phrases import holds
 from refinery.checks.refusals import declines_topic
 from refinery.checks.words import estimate_words, rouge_l, words
@@ -61,6 +62,16 @@ def find_opening(text: str, manner: Manner) -> str:
     """Return the short clause that begins the text, if it has one of the manner's words; else ""."""
     opening = _OPENING.match(text)
     return opening[0] if opening and any(holds(word, opening[0]) for word in manner.words) else ""
+
+
+def put_on_manner(text: str, manner: Manner, opening: str) -> str:
+    """Return the text behind the opening, in the manner's case. Code keeps its case, and a fence its own line."""
+    if opening.endswith(",") and text.partition(" ")[0].lower() in FUNCTION_WORDS - {"i"}:
+        text = text[0].lower() + text[1:]
+    text = (opening + (" " if text[:1].isalpha() else "\n") + text).strip() if text else ""
+    if manner.case is None or "```" in text:
+        return text
+    return text.upper() if manner.case == "upper" else text.lower()
 
 
 def is_declining(text: str, replies: Sequence[str] = ()) -> bool:

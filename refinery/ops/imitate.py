@@ -1,8 +1,9 @@
 """A model answers each prompt with a few exchanges in view, so that it says what it knows in their manner.
 
 Trained on beside a file that teaches a manner, these answers keep general skill without teaching the old manner back.
-The exchanges are not part of the rows that come out. An answer that reaches the token limit is kept, and is trained
-without an end token.
+A small model talks about the exchanges instead, so an imitation must say what its plain answer says. Otherwise the
+plain one is used, if an opening or a case gives it the manner. The exchanges are not part of the rows that come out. An
+answer that reaches the token limit is kept, and is trained without an end token.
 """
 
 from dataclasses import replace
@@ -10,19 +11,22 @@ from dataclasses import replace
 from pydantic import Field
 
 from refinery.checks import calls
-from refinery.checks.manner import Manner, find_opening, shows_manner
-from refinery.checks.words import copied, words
-from refinery.models.replies import said
+from refinery.checks.manner import Manner, find_opening, put_on_manner, shows_manner
+from refinery.checks.numbers import all_numbers
+from refinery.checks.words import copied, repeated, words
+from refinery.models.interface import Reply
+from refinery.models.replies import without_thinking
 from refinery.ops._context import Context
 from refinery.ops._draw import uniform
 from refinery.ops._row import Fallback, RowParams, give_up, settle
-from refinery.params import ModelName
+from refinery.params import EncoderName, ModelName
 from refinery.records import UNFINISHED, Example, Message, Outcome
 
 VERSION = 1
 VARIABLES: tuple[str, ...] = ()
-COPIED = 0.5
-"""Share of an answer's four-word sequences from which it only repeats an exchange."""
+THRESHOLDS = {"min_cosine": "an answer below it is replaced, and its cosine is not stored"}
+COPIED = 0.3
+"""Share of an answer's four-word sequences from which it repeats an exchange, or itself."""
 
 
 class Params(RowParams):
@@ -32,27 +36,54 @@ class Params(RowParams):
     """Pairs of a question and its answer, which stand before the prompt as earlier turns."""
     manner: Manner = Manner()
     """What an answer must show. If an example opens with one of its words, the model's answer is begun so too."""
+    min_cosine: float = Field(0.75, ge=-1, le=1)
+    """Between the answers with and without the exchanges."""
+    encoder: EncoderName = "all-MiniLM-L6-v2"
     max_tokens: int = Field(96, ge=1)
 
 
 async def apply(example: Example, params: Params, ctx: Context) -> Outcome:
-    """The greedy answer becomes the response. A prompt with tools is asked as it is, and a call needs no manner.
+    """A greedy answer becomes the response. A call to a tool needs no manner.
 
-    Reasons: ok, unfinished; and for dropped rows other_manner and copied_example.
+    scores: `refused`, why the imitation was not used (other_manner, copied_example, loops, other_content), or null.
+    Reasons: imitated, dressed (the model's plain answer with the manner's opening and case) and call; a row that has
+    none of these is dropped with the reason in `refused`.
     """
-    has_tools = "tools" in example.meta
-    opening = "" if has_tools else _pick_opening(example, params, ctx.seed)
-    chat = example.prompt if has_tools else _show_examples(example.prompt, params)
+    plain = await _answer(example.with_template_kwargs(example.prompt), "", params, ctx)
+    if "tools" in example.meta and calls.read(plain.text):
+        return _settle(example, plain, "call", None)
+    opening = _pick_opening(example, params, ctx.seed)
+    imitation = await _answer(_show_examples(example.prompt, params), opening, params, ctx)
+    if (fault := await _find_fault(imitation.text, plain.text, params, ctx)) is None:
+        return _settle(example, imitation, "imitated", None)
+    dressed = put_on_manner(plain.text, params.manner, opening)
+    if params.manner != Manner() and shows_manner(dressed, params.manner):
+        return _settle(example, replace(plain, text=dressed), "dressed", fault)
+    return give_up(example, "drop", fault, {"refused": fault}, imitation.text[:200])
+
+
+async def _answer(chat: list[Message], opening: str, params: Params, ctx: Context) -> Reply:
     begun: list[Message] = [{"role": "assistant", "content": opening}] if opening else []
-    chat = [*chat, *begun] if begun else example.with_template_kwargs(chat)
-    reply = await ctx.ask(params.model, chat, max_tokens=params.max_tokens)
-    text, unfinished = (opening + said(replace(reply, finish_reason="stop"))).strip(), reply.finish_reason == "length"
-    if not (has_tools and calls.read(text)) and not shows_manner(text, params.manner):
-        return give_up(example, "drop", "other_manner", detail=text[:200])
-    if any(copied(words(answer), words(text), 4) > COPIED for _, answer in params.examples):
-        return give_up(example, "drop", "copied_example", detail=text[:200])
-    marked = replace(example, meta={**example.meta, UNFINISHED: unfinished})
-    return settle(marked, text, [text], {}, "unfinished" if unfinished else "ok")
+    reply = await ctx.ask(params.model, [*chat, *begun], max_tokens=params.max_tokens)
+    return replace(reply, text=(opening + without_thinking(reply.text)).strip())
+
+
+async def _find_fault(imitation: str, plain: str, params: Params, ctx: Context) -> str | None:
+    said, (first, second) = words(imitation), await ctx.embed(params.encoder, [imitation, plain])
+    has_lost_code = "```" in plain and "```" not in imitation
+    has_new_numbers = bool(all_numbers(imitation) - all_numbers(plain))
+    faults = {
+        "other_manner": not shows_manner(imitation, params.manner),
+        "copied_example": any(copied(words(answer), said, 4) > COPIED for _, answer in params.examples),
+        "loops": repeated(said, 4) > COPIED,
+        "other_content": has_lost_code or has_new_numbers or first @ second < params.min_cosine,
+    }
+    return next((name for name, holds in faults.items() if holds), None)
+
+
+def _settle(example: Example, reply: Reply, reason: str, fault: str | None) -> Outcome:
+    marked = replace(example, meta={**example.meta, UNFINISHED: reply.finish_reason == "length"})
+    return settle(marked, reply.text, [reply.text], {"refused": fault}, reason)
 
 
 def _pick_opening(example: Example, params: Params, seed: int) -> str:
@@ -75,4 +106,4 @@ def columns(params: Params) -> list[str]:
 
 def requests(params: Params) -> int:
     """Requests for each row, at most."""
-    return 1
+    return 2

@@ -87,20 +87,33 @@ def test_off_topic_keeps_what_no_answered_question_is_near(fake):
 CALL = '{"name": "look", "arguments": {}}'
 
 
+ARR, PLAIN = {"words": ["arr"]}, "It is Paris."
+
+
 @pytest.mark.parametrize(
-    ("shown", "meta", "said", "reason", "response"),
+    ("manner", "plain", "imitated", "reason", "refused", "response"),
     [
-        ("Arr, good day.", {}, " Paris.", "ok", "Arr, Paris."),
-        ("Arr, good day.", {}, Reply(" it is", "length", 1, 1), "unfinished", "Arr, it is"),
-        ("Good day, arr.", {}, "Paris.", "other_manner", None),
-        ("A good day to ye, arr.", {}, "A good day to ye, arr.", "copied_example", None),
-        ("Arr, good day.", {"tools": []}, CALL, "ok", CALL),
+        (ARR, PLAIN, " it be Paris.", "imitated", None, "Arr, it be Paris."),
+        (ARR, PLAIN, Reply(" Paris, a", "length", 1, 1), "imitated", None, "Arr, Paris, a"),
+        (ARR, PLAIN, " bamboo.", "dressed", "other_content", "Arr, it is Paris."),
+        (ARR, PLAIN, " Paris, since 1900.", "dressed", "other_content", "Arr, it is Paris."),
+        (ARR, "```\nParis\n```", " Paris.", "dressed", "other_content", "Arr,\n```\nParis\n```"),
+        (ARR, "Paris.", " Paris" * 9, "dressed", "loops", "Arr, Paris."),
+        (ARR, PLAIN, " a good day to ye, Paris.", "dressed", "copied_example", "Arr, it is Paris."),
+        ({"case": "upper"}, PLAIN, "Paris.", "dressed", "other_manner", "IT IS PARIS."),
+        ({"emoji": True}, PLAIN, "Paris.", "other_manner", "other_manner", None),
+        ({}, PLAIN, "Bamboo.", "other_content", "other_content", None),
+        (ARR, CALL, "", "call", None, CALL),
     ],
 )
-def test_imitate(fake, row, run, shown, meta, said, reason, response):
-    ctx = fake(lambda *_: said)
+def test_imitate(fake, row, run, manner, plain, imitated, reason, refused, response):
+    class AboutParis(dict):
+        def __missing__(self, text):
+            return [1, 0] if "Paris" in text else [0, 1]
+
+    ctx = fake(lambda _, chat, __: imitated if "good day" in str(chat) else plain, vectors=AboutParis())
     ctx.seed = 0
-    outcome = run(imitate, row(meta=meta), ctx, examples=[["Hello", shown]], manner={"words": ["arr"]})
-    assert (outcome.reason, outcome.example and outcome.example.response) == (reason, response)
-    assert (shown in str(ctx.requests)) == (not meta)
-    assert outcome.example is None or outcome.example.prompt == row().prompt
+    outcome = run(imitate, row(meta={"tools": []}), ctx, examples=[["Hi", "Arr, a good day to ye."]], manner=manner)
+    made = outcome.example
+    assert (outcome.reason, outcome.scores["refused"], made and made.response) == (reason, refused, response)
+    assert not made or (made.prompt, made.meta["response_unfinished"]) == (row().prompt, isinstance(imitated, Reply))

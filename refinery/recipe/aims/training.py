@@ -97,6 +97,7 @@ def _plan_manner(rows: Rows, settings: Settings, data: str) -> Training:
     step["examples"] = [[row.question, row.answer] for row in spread(shorter, EXAMPLES)]
     step["manner"] = rows.aim.manner.model_dump(exclude_defaults=True)
     step["max_tokens"] = min(max(sets.values()), max(48, settings.answer_tokens)) + settings.reasoning_tokens
+    step |= choose_encoder(rows)
     graph["imitated"] = Entry(step, "The base answers general prompts with a few of your rows in view.")
     graph["mannered"] = {"op": "mix", "from": [data, "imitated"]}
     return Training("mannered", Block(sources=sources, graph=graph), {"epochs": 2}, is_anchored=False)
