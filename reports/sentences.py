@@ -59,6 +59,10 @@ ROLES = {
     OUTSIDE: Role("off-topic declined", "off-topic prompts", "learnt to decline", "declines {} of off-topic prompts"),
     INSIDE: Role("on-topic answered", "on-topic prompts", "", "answers {} of on-topic prompts"),
 }
+LIMITS = {
+    ROLES[RECALL].title: "this tests recall alone",
+    ROLES[REWORDED].title: "other people's wordings may score far less",
+}
 RECALL_TESTS = (RECALL, f"{RECALL}_judged", f"{RECALL}_similarity", f"{RECALL}_loss")
 
 
@@ -86,7 +90,7 @@ def describe_task(verdict: ModelVerdict, control: ModelVerdict | None = None, ro
     subject, role = f"The {verdict.model} model" if verdict.tuned else verdict.model, _find_role(task)
     on = f"on {numbers.count(task.n_items)} {role.rows if role else rows}"
     scores = f"{on} {MEASURES[task.measure][1]} {format_score(task, task.after)}, against {_list(figures)}"
-    limit = "this tests recall alone" if role is ROLES[RECALL] else ""
+    limit = LIMITS.get(role.title, "")
     return _join_clauses(f"{subject} {_choose_verb(verdict, task)}: {scores}", limit, _describe_asides(task))
 
 

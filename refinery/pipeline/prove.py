@@ -130,6 +130,10 @@ def _written(spec: Spec, found: Attribution, costs: Path, folder: Path) -> dict[
     method, params, sources = _training(spec, found)
     evaluate = spec.evaluate.model_dump(mode="json", exclude_unset=True) | {"movement": 0}
     evaluate["domain"] = [name for name in spec.evaluate.domain if not name.startswith("heldout")]  # source-specific
+    for name in filter(spec.evaluate.asks_step, spec.evaluate.own):  # the graph is another one too
+        del evaluate["own"][name]
+        for kind in ("domain", "general", "other"):
+            evaluate[kind] = [each for each in evaluate.get(kind, ()) if each != name]
     asked = {
         name: entry
         for name, entry in spec.public()["models"].items()

@@ -8,11 +8,13 @@ from refinery.checks.answer_kinds import find_spellings
 from refinery.checks.labels import read_label
 from refinery.data import columns
 from refinery.recipe.aims.testing import list_changed_skills
+from refinery.recipe.aims.training import can_embed
 from refinery.recipe.cleaning import decide_cleaning, describe_faults
 from refinery.recipe.rows import UNWANTED, Rows
 from refinery.recipe.sections import JudgeOptions, describe_check
 from refinery.recipe.settings import Settings
 from refinery.templates import same
+from refinery.versions import install_command
 
 SHOWN = 12
 """Columns listed by name."""
@@ -63,6 +65,8 @@ def _describe_aim(rows: Rows) -> Iterator[str]:
     others = "" if rows.options.aim else f" (or --aim {', '.join(name for name in AIMS if name != aim.name)})"
     if aim.reason:
         yield f"The aim is {'a ' * (aim.name != 'knowledge')}{aim.name}, since {aim.reason}: {effect}{others}."
+    if aim.has_facts and not can_embed():
+        yield f"The questions are not reworded, since an encoder must check that: {install_command('embed')}"
     if aim.name == "scope":
         yield f"General skills are neither held nor tested: such requests are to get {aim.replies[0][:80]!r}."
     elif changed := list_changed_skills(aim):

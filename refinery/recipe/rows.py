@@ -165,7 +165,7 @@ def survey_rows(path: str, options: RowOptions, *, is_trained_on: bool = False) 
     is_free = purpose == "answers" and not is_trained_on and set(scan.splits) == {"train"}
     if options.aim not in (None, "task") and purpose != "answers":
         raise UserError(f"{path}: --aim goes with prompts and their answers, and these are {purpose}; leave it out")
-    if is_free or options.aim:
+    if is_free or (options.aim and not is_trained_on):
         has_other_test = bool(test) and not have_known_answers(tested, sample)
         aim = decide_aim(sample, detected, options, count=scan.answers, has_other_test=has_other_test)
     else:

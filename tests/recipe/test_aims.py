@@ -64,6 +64,7 @@ FILES = {
     ),
     "labels": (labelled(), {}, "task", "how an answer is made"),
     "passages": (vary("ferry", "{0} {0} {0} {0} {0} {0} {0} {0} {0} {0}"), {}, "task", "made from"),
+    "passages in the system prompt": ([{"system": row["answer"]} | row for row in FAQ], {}, "task", "made from"),
     "an instruction": (FAQ, {"instruction": "Reply."}, "task", "instruction"),
     "a kind": (FAQ, {"answers": "prose"}, "task", "--answers"),
     "the option": (FAQ, {"aim": "task"}, "task", "--aim"),
@@ -165,6 +166,12 @@ def test_knowledge_is_learnt_and_tested_in_other_words():
     assert [spec.train.methods[name].data for name in ("sft", "anchored")] == ["source", "reworded"]
     assert spec.evaluate.domain[:2] == ["reworded", "recall"] and spec.evaluate.other == ["unanswered"]
     assert spec.graph["reworded"].params.hold_out and spec.graph["reworded"].params.guided
+
+
+def test_without_an_encoder_facts_are_learnt_as_they_are_asked(monkeypatch):
+    monkeypatch.setattr("refinery.recipe.aims.training.find_spec", lambda _: None)
+    spec = init(FAQ, log=(said := []).append)
+    assert {step.op for step in spec.graph.values()} == {"generate", "mix"} and "not reworded" in str(said)
 
 
 def test_no_anchor_teaches_the_old_manner_back():

@@ -220,7 +220,7 @@ def test_a_repair_is_judged_against_the_tuned_model(targets, tuned, model, outco
         (
             {"recall": (0, 99), "reworded": (0, 70)},
             ["reworded questions: learnt", "trained questions: learnt"],
-            "learnt the facts: on 100 reworded questions it scores 70%, against 0% for the base.",
+            "learnt the facts: on 100 reworded questions it scores 70%, against 0% for the base; other people's",
         ),
         (
             {"recall": (0, 99), "reworded": (0, 1)},

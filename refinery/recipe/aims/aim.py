@@ -11,6 +11,7 @@ from refinery.checks.manner import Manner
 from refinery.checks.refusals import declines_topic
 from refinery.checks.words import copied, estimate_words, words
 from refinery.models.files.asking import find_shared_system
+from refinery.models.replies import without_thinking
 from refinery.recipe.aims.traits import find_manner
 from refinery.recipe.options import AimName, RowOptions
 from refinery.records import Example
@@ -58,7 +59,7 @@ def decide_aim(
     sample: Sequence[Example], detected: Detected, options: RowOptions, *, count: int, has_other_test: bool
 ) -> Aim:
     """`count`: answers in the whole file. `has_other_test`: its author tests on rows with answers of their own."""
-    exchanges = Answers([row.question for row in sample], [row.answer for row in sample])
+    exchanges = _read_exchanges(sample)
     is_prose = detected.kind == "prose" or (detected.rule == "decision" and _only_open_alike(exchanges))
     manner = find_manner(exchanges, is_given=options.aim == "manner") if is_prose or options.aim else Manner()
     declining = [text for text in exchanges.texts if declines_topic(text)]
@@ -96,6 +97,14 @@ def have_known_answers(tested: Sequence[Example], trained: Sequence[Example]) ->
     """Whether test rows ask for the training rows' facts."""
     answers = {row.answer for row in trained}
     return bool(tested) and fmean(row.answer in answers for row in tested) >= 0.5
+
+
+def _read_exchanges(sample: Sequence[Example]) -> Answers:
+    """A system prompt that differs from row to row holds a passage, and so belongs to the question."""
+    systems = [find_shared_system([row]) for row in sample]
+    passages = systems if len(set(systems)) > len(sample) / 2 else [""] * len(sample)
+    prompts = [f"{passage}\n{row.question}".strip() for passage, row in zip(passages, sample, strict=True)]
+    return Answers(prompts, [without_thinking(row.answer).strip() or row.answer for row in sample])
 
 
 def _holds_material(prompt: str, answer: str) -> bool:

@@ -4,7 +4,7 @@ from typing import Any
 
 from evals.skills import SKILLS
 from refinery.recipe.aims.aim import Aim
-from refinery.recipe.aims.training import REWORDED, Training, ask_as_the_file, outline_off_topic
+from refinery.recipe.aims.training import REWORDED, Training, ask_as_the_file, can_embed, outline_off_topic
 from refinery.recipe.outline import Block, Entry, merge_blocks
 from refinery.recipe.rows import Rows
 from refinery.recipe.sections import JudgeOptions, choose_measures, list_domain
@@ -30,7 +30,7 @@ def outline_tests(rows: Rows, training: Training, settings: Settings, judge: Jud
     has_wordings = training.rewords and not rows.test
     if has_wordings and rows.aim.name == "knowledge":
         own["reworded"] = {"step": REWORDED, "check": next(iter(choose_measures(rows, judge).values()))}
-    if rows.aim.name == "knowledge" and settings.tier != "lab":
+    if rows.aim.name == "knowledge" and settings.tier != "lab" and can_embed():
         parts.append(_outline_prompts(rows, "unanswered_prompts", "unanswered", (NOT_SAID,), max_cosine=0.6))
         other["unanswered"] = {"step": "unanswered", "split": "train", "check": "admits"}
     if rows.aim.name == "scope":

@@ -3,6 +3,7 @@
 import json
 import math
 from dataclasses import dataclass, field
+from importlib.util import find_spec
 from typing import Any
 
 from refinery.checks.language import is_english
@@ -51,10 +52,15 @@ def plan_training(rows: Rows, settings: Settings, writer: ModelOptions, data: st
     """`data`: the step with the file's rows."""
     if rows.aim.name == "manner":
         return _plan_manner(rows, settings, data)
-    can_write = bool(writer.model) or settings.tier != "lab"
+    can_write = bool(writer.model) or (settings.tier != "lab" and can_embed())
     rewords = rows.aim.has_facts and _has_questions(rows) and can_write
     training = _plan_rewording(rows, settings, writer, data) if rewords else Training(data)
     return _plan_scope(rows, settings, training) if rows.aim.name == "scope" else training
+
+
+def can_embed() -> bool:
+    """Without the extra, facts are still learnt as they are asked."""
+    return all(map(find_spec, ("sentence_transformers", "faiss")))
 
 
 def _has_questions(rows: Rows) -> bool:
