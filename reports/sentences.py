@@ -90,7 +90,7 @@ def describe_task(verdict: ModelVerdict, control: ModelVerdict | None = None, ro
     subject, role = f"The {verdict.model} model" if verdict.tuned else verdict.model, _find_role(task)
     on = f"on {numbers.count(task.n_items)} {role.rows if role else rows}"
     scores = f"{on} {MEASURES[task.measure][1]} {format_score(task, task.after)}, against {_list(figures)}"
-    limit = LIMITS.get(role.title, "")
+    limit = LIMITS.get(role.title, "") if role else ""
     return _join_clauses(f"{subject} {_choose_verb(verdict, task)}: {scores}", limit, _describe_asides(task))
 
 

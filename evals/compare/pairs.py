@@ -181,7 +181,7 @@ class _Pair:
 
     def average_kinds(self, measured: _Measured, notes: list[str]) -> dict[str, Line]:
         """Adds to `notes` why a kind has no mean."""
-        lines, panels, means = measured.lines, measured.panels, {}
+        lines, panels, means = measured.lines, measured.panels, dict[str, Line]()
         for kind, called in MEANS.items():
             wanted = [name for name, its_kind in measured.loaded.kinds.items() if its_kind == kind]
             if not (wanted and lines):

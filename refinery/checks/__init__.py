@@ -10,8 +10,8 @@ from dataclasses import dataclass, field, fields
 from typing import Annotated, Any, Literal, get_args
 
 from refinery.checks import calls, formats, forms, labels, maths, names, numbers, programs, structures, texts
-from refinery.checks.json_fields import compare_fields
 from refinery.checks.numbers import last_number
+from refinery.checks.structures import compare_fields
 from refinery.checks.texts import choice_letter, last_box
 from refinery.checks.words import words
 from refinery.params import Marker

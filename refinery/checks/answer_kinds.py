@@ -14,8 +14,8 @@ from typing import Literal, get_args
 from refinery.checks import calls, labels, programs, structures, texts
 from refinery.checks.forms import SHORT_WORDS as SHORT_WORDS
 from refinery.checks.forms import Form, find_form
-from refinery.checks.json_fields import is_free_text, read_fields
 from refinery.checks.language import asks_translation, is_english
+from refinery.checks.structures import is_free_text, read_fields
 from refinery.checks.words import count, estimate_words, words
 
 AnswerKind = Literal[

@@ -25,7 +25,7 @@ class Manner(OpParams):
 
     words: tuple[str, ...] = ()
     """One of these words or phrases at least."""
-    max_words: int | None = Field(None, ge=1)
+    max_words: int | None = Field(default=None, ge=1)
     """No more words than this."""
     case: Literal["upper", "lower"] | None = None
     """All letters in this case."""

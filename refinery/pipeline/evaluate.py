@@ -130,7 +130,7 @@ def _group_seeds(spec: Spec, store: Store, rows: Sequence[Row]) -> dict[str, lis
     names = {row["fingerprint"]: name for name, seeds in checkpoints(store, spec, [])[1].items() for row in seeds}
     groups: dict[str, list[Row]] = {}
     for row in rows:
-        groups.setdefault(names.get(row["fingerprint"], row["fingerprint"]), []).append(row)
+        groups.setdefault(names.get(row["fingerprint"]) or row["fingerprint"], []).append(row)
     return groups
 
 

@@ -24,7 +24,7 @@ from refinery.recipe.earlier import (
     write_earlier,
 )
 from refinery.recipe.fit import fit_outline
-from refinery.recipe.options import AimName, RowOptions
+from refinery.recipe.options import RowOptions
 from refinery.recipe.outline import Block, Entry, merge_blocks
 from refinery.recipe.rewriting import LAST_STEP, Rewriting, decide_rewriting, outline_rewriting
 from refinery.recipe.rows import Rows, survey_rows
@@ -55,7 +55,7 @@ def init(
     log: Callable[[str], None] = to_stderr,
     baseline: bool = True,
     clean: bool | None = None,
-    aim: AimName | None = None,
+    aim: str | None = None,
     writer: str | None = None,
     writer_url: str | None = None,
 ) -> Spec:

@@ -21,7 +21,7 @@ class RowOptions:
     answer: str | None = None
     instruction: str | None = None
     system: str | None = None
-    aim: AimName | None = None
+    aim: str | None = None
 
     def __post_init__(self) -> None:
         if self.aim is not None:

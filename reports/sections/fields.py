@@ -2,7 +2,7 @@
 
 from collections import Counter
 
-from refinery.checks.json_fields import compare_fields
+from refinery.checks.structures import compare_fields
 from refinery.models.replies import without_thinking
 from reports.blocks import Block, Cells, Heading, Mono, Table
 from reports.data import ReportData

@@ -182,7 +182,7 @@ def verdict(comparison: Comparison, measured: Sequence[Measured], delivered: str
         _sure(comparison, best),
     ]
     if (chosen := measured[0]).name == delivered:
-        lead = [Strong(delivered), f", the delivered model, {_gains(comparison, chosen)}."]
+        lead: list[Span] = [Strong(delivered), f", the delivered model, {_gains(comparison, chosen)}."]
         sentences = [lead, _forgotten(comparison, chosen, baseline, 1), _sure(comparison, chosen)]
     return [Bullets(sentences), Details("Each method in words", [each])]
 

@@ -8,8 +8,8 @@ import pytest
 
 import refinery
 from evals.benchmarks import own
-from refinery.checks.json_fields import compare_fields
 from refinery.checks.manner import Manner, shows_manner
+from refinery.checks.structures import compare_fields
 from refinery.errors import UserError
 from refinery.recipe.options import RowOptions
 from refinery.recipe.rows import survey_rows

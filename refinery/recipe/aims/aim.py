@@ -5,6 +5,7 @@ from collections import Counter
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 from statistics import fmean
+from typing import get_args
 
 from refinery.checks.answer_kinds import FACT_PROMPT_WORDS, Answers, Detected, can_hold_out_facts
 from refinery.checks.manner import Manner
@@ -70,7 +71,7 @@ def decide_aim(
     tells_own_facts = exchanges.share_of(map(_OWN_AFFAIRS.search, exchanges.texts)) >= 0.5
     are_questions = exchanges.share_of("?" in prompt or "？" in prompt for prompt in exchanges.prompts) >= 0.5
     signs: list[tuple[AimName, bool, str]] = [
-        (options.aim or "task", options.aim is not None, "--aim says so"),
+        *((name, options.aim == name, "--aim says so") for name in get_args(AimName)),
         ("knowledge", are_facts and options.answers == "facts" and not detected.rule, "--answers says so"),
         ("task", are_facts and has_other_test, "the test rows have answers of their own"),
         ("knowledge", are_facts and bool(options.answers or exchanges.ask_for_facts), "each row has a fact of its own"),
