@@ -10,7 +10,7 @@ import pytest
 from refinery import cli
 from refinery.checks import agrees
 from refinery.spec import load_spec
-from tests.bench import families, forgetting_tables, one_command
+from tests.bench import aims, families, forgetting_tables, one_command
 from tests.bench.forgetting_scores import load_runs
 
 ROOT = Path(__file__).parent.parent
@@ -76,6 +76,7 @@ def test_the_real_models_tables_and_answers_are_those_of_the_stored_scores() -> 
     assert forgetting_tables.MARKED.search(page)
     assert forgetting_tables.fill_tables(page) == page, "python -m tests.bench.forgetting --tables"
     assert families.MARKED.search(page) and families.fill_table(page) == page, "python -m tests.bench.families --tables"
+    assert aims.MARKED.search(page) and aims.fill_table(page) == page, "python -m tests.bench.aims --tables"
     answers, shown = {run["method"]: run.get("answer") for run in load_runs("intents")}, " ".join(README.split())
     for method in ("sft", "anchored"):
         assert f"`{' '.join(answers[method].split())[:60]}" in shown

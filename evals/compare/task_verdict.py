@@ -18,7 +18,7 @@ LEARNT = 0.5
 COMMONEST = "\0commonest"
 """The arm that always gives the commonest reference; no method can have this name."""
 ACCURACY, SIMILARITY = "\0accuracy", "\0similarity"
-PRECEDENCE = (REWORDED, ACCURACY, MANNER, OUTSIDE, SIMILARITY, INSIDE)
+PRECEDENCE = (REWORDED, OUTSIDE, ACCURACY, MANNER, SIMILARITY, INSIDE)
 """Of these kinds of domain benchmark, the first that was measured gives the task's figure."""
 
 

@@ -1,4 +1,4 @@
-"""Answers in YAML or XML, read so that their layout does not count."""
+"""Answers in YAML or XML, read so that their layout does not count, and answers in JSON field by field."""
 
 import json
 import re

@@ -91,7 +91,7 @@ def _shorthands(definitions: dict[str, Json]) -> None:
     from refinery.lab import CALIBRATION, DOMAINS
 
     source = definitions["SourceSpec"]
-    kinds = ("lab", "path", "hub", "sql")
+    kinds = ("lab", "path", "hub", "sql", "shipped")
     source["oneOf"] = [{"required": [kind]} for kind in kinds]
     source["properties"]["lab"]["anyOf"][0]["enum"] = [*DOMAINS, *CALIBRATION]
     source["properties"]["hub"]["anyOf"].append({"type": "string"})

@@ -121,6 +121,10 @@ def test_a_methods_factor_stays_near_what_was_tried(loss, drift, factor, rate):
     assert scale_rate([RateTrial(1e-4, 4, loss, drift)], factor) == rate
 
 
+def test_an_adapter_takes_the_whole_factor():
+    assert scale_rate([RateTrial(1e-4, 4, 1, 0.1)], 2.5, lora=True) == 2.5e-4
+
+
 def test_the_guess_follows_the_weights():
     assert [guess_rate(0.2, lora=False), guess_rate(0.02, lora=False), guess_rate(0.02, lora=True)] == [
         8e-5,

@@ -23,7 +23,8 @@ RISE = 0.1
 NEAR = 2.5
 """A change of the rate within this factor is made without another trial."""
 UNTRIED = 1.5
-"""No method's factor takes a rate further than this above the last trial's, or the measured one."""
+"""No method's factor takes full weights further than this above the last trial's rate, or the measured one. An adapter
+hardly drifts less at the lower rate, and learns less."""
 LEAP = 4.0
 MAX_TRIALS = 4
 
@@ -62,10 +63,11 @@ def choose_rate(trials: Sequence[RateTrial]) -> NextRate:
     return NextRate(round_rate(factor * last.rate), 1 / NEAR <= factor <= NEAR)
 
 
-def scale_rate(trials: Sequence[RateTrial], factor: float) -> float:
+def scale_rate(trials: Sequence[RateTrial], factor: float, *, lora: bool = False) -> float:
     """Return the rate of a method whose steps do more or less than the trials' plain ones."""
     rate = choose_rate(trials).rate
-    return round_rate(min(factor * rate, UNTRIED * max(rate, trials[-1].rate)))
+    highest = math.inf if lora else UNTRIED * max(rate, trials[-1].rate)
+    return round_rate(min(factor * rate, highest))
 
 
 def _correct(trial: RateTrial) -> float:
