@@ -115,7 +115,7 @@ def test_the_next_rate(trials, rate, is_final):
 
 @pytest.mark.parametrize(
     ("loss", "drift", "factor", "rate"),
-    [(1, 0.1, 2.5, 1.5e-4), (1, 0.3, 2.5, 1.2e-4), (1, 0.1, 0.1, 1e-5), (3.3, 0.01, 1, 2e-4), (3.3, 0.01, 2.5, 3e-4)],
+    [(1, 0.1, 2.5, 1.5e-4), (1, 0.3, 2.5, 1.2e-4), (1, 0.1, 0.1, 1e-5), (3.3, 0.01, 1, 2e-4), (3.3, 0.01, 2.5, 5e-4)],
 )
 def test_a_methods_factor_stays_near_what_was_tried(loss, drift, factor, rate):
     assert scale_rate([RateTrial(1e-4, 4, loss, drift)], factor) == rate

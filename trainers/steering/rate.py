@@ -23,8 +23,8 @@ RISE = 0.1
 NEAR = 2.5
 """A change of the rate within this factor is made without another trial."""
 UNTRIED = 1.5
-"""No method's factor takes full weights further than this above the last trial's rate, or the measured one. An adapter
-hardly drifts less at the lower rate, and learns less."""
+"""No method's factor takes full weights further than this above the last trial's rate, or the one at which DRIFT
+is expected. An adapter hardly drifts less at the lower rate, and learns less."""
 LEAP = 4.0
 MAX_TRIALS = 4
 
@@ -65,18 +65,20 @@ def choose_rate(trials: Sequence[RateTrial]) -> NextRate:
 
 def scale_rate(trials: Sequence[RateTrial], factor: float, *, lora: bool = False) -> float:
     """Return the rate of a method whose steps do more or less than the trials' plain ones."""
-    rate = choose_rate(trials).rate
-    highest = math.inf if lora else UNTRIED * max(rate, trials[-1].rate)
-    return round_rate(min(factor * rate, highest))
+    highest = math.inf if lora else UNTRIED * trials[-1].rate * max(1.0, _correct_for_drift(trials[-1]))
+    return round_rate(min(factor * choose_rate(trials).rate, highest))
+
+
+def _correct_for_drift(trial: RateTrial) -> float:
+    return math.pow(DRIFT / max(trial.drift, 1e-9), 1 / POWER)
 
 
 def _correct(trial: RateTrial) -> float:
     """Return the factor for a trial's rate."""
     if not math.isfinite(trial.loss + trial.drift) or trial.loss > trial.loss_before + RISE:
         return 1 / LEAP
-    by_drift = math.pow(DRIFT / max(trial.drift, 1e-9), 1 / POWER)
     by_progress = max(1.0, PROGRESS / max(trial.progress, 1e-9))
-    return max(1 / LEAP, min(by_drift, by_progress, LEAP))
+    return max(1 / LEAP, min(_correct_for_drift(trial), by_progress, LEAP))
 
 
 def round_rate(rate: float) -> float:
