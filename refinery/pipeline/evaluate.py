@@ -27,7 +27,7 @@ from refinery.models.settings import ModelSpec
 from refinery.models.vllm import share_gpus
 from refinery.models.weights import broken, folder, folder_here, is_adapter, named_base, other_base, resolve
 from refinery.pipeline.context import RunContext
-from refinery.pipeline.evaluate_apart import Assignment, evaluate_apart
+from refinery.pipeline.evaluate_apart import Assignment, evaluate_assignments
 from refinery.pipeline.progress import Progress
 from refinery.records import Example, digest
 from refinery.spec import check_stages as served
@@ -172,7 +172,7 @@ def _score(
             progress.note(f"failed: {unloaded[row['fingerprint']]}")
 
     apart = [each for each in work if run.cluster and not asked.at_server(each.row)]
-    for row, found in evaluate_apart(run, spec, asked.of, heldout, apart) if apart else ():
+    for row, found in evaluate_assignments(run, spec, asked.of, heldout, apart) if apart else ():
         for line in found.told:
             warn(line)
         if found.error:

@@ -84,6 +84,18 @@ def evaluate_apart(
     spec: Spec,
     subject: Callable[[Row], Subject],
     heldout: Sequence[Example],
+    rows: Sequence[Row],
+    benchmarks: Sequence[str],
+) -> Iterator[tuple[Row, Scored]]:
+    """Evaluate every checkpoint on the same benchmarks."""
+    return evaluate_assignments(run, spec, subject, heldout, [Assignment(row, benchmarks, {}) for row in rows])
+
+
+def evaluate_assignments(
+    run: RunContext,
+    spec: Spec,
+    subject: Callable[[Row], Subject],
+    heldout: Sequence[Example],
     work: Sequence[Assignment],
 ) -> Iterator[tuple[Row, Scored]]:
     """Evaluate every checkpoint on its benchmarks; yield each result once it is stored."""
