@@ -18,7 +18,7 @@ import numpy as np
 
 from refinery.checks.words import FOREIGN
 from refinery.errors import UserError
-from refinery.models.local.devices import arithmetic, device_lock, is_out_of_memory
+from refinery.models.local.devices import arithmetic, device_lock, is_out_of_memory, release_memory
 from refinery.models.quiet import late_bar, quiet
 from refinery.models.tokens import plain_ids
 from refinery.models.weights import settings_in
@@ -78,7 +78,13 @@ class Encoder:
         kwargs = {"dtype": "float32"}
         device = str(arithmetic(self.device or "auto")[0])
         with quiet(), device_lock(device):
-            return SentenceTransformer(str(self.folder), device=device, model_kwargs=kwargs).eval()
+            try:
+                return SentenceTransformer(str(self.folder), device=device, model_kwargs=kwargs).eval()
+            except Exception as error:
+                if device == "cpu" or not is_out_of_memory(error):
+                    raise
+            release_memory()  # a step's writer may fill the card, and an encoder is small enough for the CPU
+            return SentenceTransformer(str(self.folder), device="cpu", model_kwargs=kwargs).eval()
 
     def encode(self, texts: Sequence[str]) -> np.ndarray:
         """(n, d) float32 unit vectors, in the order of `texts`, equal to 1e-5 whatever else is in the batch.
