@@ -1,7 +1,7 @@
 """Whether an answer in prose states its reference's key facts, without a judge.
 
 These are the reference's numbers and names, its yes or no, and the words that few other references have. What the
-question says need not be repeated. docs/recipe.md gives the agreement with people, and the blind spots.
+question says need not be repeated. docs/aims.md gives the agreement with people, and the blind spots.
 """
 
 import re

@@ -58,4 +58,4 @@ def test_the_manual_states_the_agreement_with_people(name):
         for row in rows
     )
     cells = f"| {counts[False, True]} of {len(rows) // 2} | {counts[True, False]} of {len(rows) // 2} |"
-    assert cells in (Path(__file__).parents[2] / "docs" / "recipe.md").read_text("utf-8")
+    assert cells in (Path(__file__).parents[2] / "docs" / "aims.md").read_text("utf-8")

@@ -125,7 +125,7 @@ def test_the_notebook_on_a_t4(model: str, bits: int | None, monkeypatch: pytest.
     card.capacity = int(14.74 * GIB * write_twin(Path("twin"), kind=SHAPES[model][0]) / SHAPES[model][3])
     overrides = [*SHORT_RECIPE, "sources.rehearsal.limit=4", "train.tune={}", "train.defaults.max_length=64"]
     overrides += ["train.defaults.lora={rank: 1, bits: 4, merge: false}"]
-    overrides += [f"graph.reworded.{key}=1" for key in ("samples", "n", "max_tokens")]  # its encoder exceeds this card
+    overrides += [f"graph.reworded.{key}=2" for key in ("samples", "n", "max_tokens")]  # its encoder exceeds this card
     outcomes = run_t4_notebook(ROWS="rows.jsonl", MODEL="./twin", OVERRIDES=overrides)
     assert set(outcomes) == {"the task", "lab_choice"} and Path("runs/rows/model/config.json").exists()
     scores = [each for each in Store(Path("runs/rows/refinery.duckdb")).scores() if each.benchmark == "lab_choice"]
