@@ -79,6 +79,12 @@ def clean(text: str) -> str:
     return _REORDERING.sub("\u241b", _UNSHOWABLE.sub("\ufffd", text))
 
 
+def abridge(text: str, characters: int) -> str:
+    """Return the text with a mark where it is cut."""
+    short, left = shorten(text, characters)
+    return f"{short} […]" if left else short
+
+
 def shorten(text: str, limit: int = LIMIT) -> tuple[str, int]:
     """The first `limit` characters, and how many were left out. A letter keeps its combining marks."""
     if len(text) <= limit:

@@ -17,7 +17,7 @@ from evals.skills import title_of
 from refinery.checks.answer_kinds import shared_prefix
 from refinery.store.store import Row, Store
 from reports import numbers
-from reports.blocks import Column, Explorer, Item, ItemSet, Mono, Table, Text, clean, shorten
+from reports.blocks import Column, Explorer, Item, ItemSet, Mono, Table, Text, abridge, clean
 from reports.data import ItemShown
 
 PER_BENCHMARK = 40
@@ -125,8 +125,7 @@ def _items(store: Store, panel: Panel, shown: Mapping[str, Shown], places: Seque
 
 
 def _cut(text: str) -> str:
-    short, left = shorten(clean(text), TEXT)
-    return f"{short} […]" if left else short
+    return abridge(clean(text), TEXT)
 
 
 def _fitting(found: Mapping[str, Sequence[Item]]) -> int:

@@ -3,7 +3,7 @@
 from collections.abc import Sequence
 
 from reports import numbers
-from reports.blocks import Block, Cells, Heading, Mono, Paragraph, Table, shorten
+from reports.blocks import Block, Cells, Heading, Mono, Paragraph, Table, abridge
 from reports.data import ReportData
 from reports.gather.answers import Answer, find_score, read_all_answers
 from reports.gather.models import read_choice
@@ -63,5 +63,4 @@ def _tabulate_others(data: ReportData, benchmarks: Sequence[str]) -> list[Block]
 
 
 def _cut(text: str) -> str:
-    short, left = shorten(" ".join(text.split()), SHOWN)
-    return f"{short} […]" if left else short or "(nothing)"
+    return abridge(" ".join(text.split()), SHOWN) or "(nothing)"

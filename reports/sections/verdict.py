@@ -6,7 +6,7 @@ from evals.compare.items import BASE, Panel, align_items
 from evals.compare.outcomes import TaskResult
 from evals.compare.results import Comparison, Estimate
 from reports import numbers, sentences
-from reports.blocks import Block, Figure, Heading, Mono, Paragraph, See, Side, Span, Table, plain, shorten
+from reports.blocks import Block, Figure, Heading, Mono, Paragraph, See, Side, Span, Table, abridge, plain
 from reports.charts.skills import SkillRow, skill_dots
 from reports.data import ReportData
 from reports.gather.items import Example
@@ -82,8 +82,7 @@ def _show_answers(example: Example, arms: Sequence[str]) -> Side:
 
 
 def _cut(text: str) -> str:
-    short, left = shorten(text.strip(), SHOWN)
-    return f"{short} […]" if left else short or "(nothing)"
+    return abridge(text.strip(), SHOWN) or "(nothing)"
 
 
 def _explain_picks(data: ReportData, comparison: Comparison, closing: Closing) -> list[Span]:

@@ -62,7 +62,9 @@ def decide_aim(
     """`count`: answers in the whole file. `has_other_test`: its author tests on rows with answers of their own."""
     exchanges = _read_exchanges(sample)
     is_prose = detected.kind == "prose" or (detected.rule == "decision" and _only_open_alike(exchanges))
-    manner = find_manner(exchanges, is_given=options.aim == "manner") if is_prose or options.aim else Manner()
+    manner = (
+        find_manner(exchanges, is_given=options.aim == "manner") if is_prose or options.aim == "manner" else Manner()
+    )
     declining = [text for text in exchanges.texts if declines_topic(text)]
     out_of_scope = sum(_NAMES_SCOPE.search(text) is not None for text in declining) / exchanges.total
     are_facts = detected.kind == "facts" and not (detected.rule and can_hold_out_facts(exchanges))
