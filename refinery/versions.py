@@ -2,6 +2,7 @@
 
 import json
 import platform
+import re
 import shlex
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -63,6 +64,15 @@ def install_command(extras: str) -> str:
     if vcs := origin.get("vcs_info"):
         address = f"{vcs['vcs']}+{address}@{vcs['commit_id']}"
     return f"pip install {_quote(f'{DISTRIBUTION}[{extras}] @ {address}')}"
+
+
+def upgrade_command(library: str) -> str:
+    """Return the pip command that installs the newest release of a library within Refinery's range."""
+    from importlib.metadata import distributions
+
+    lines = (line for each in distributions(name=DISTRIBUTION) for line in each.requires or ())
+    wanted = next((line.partition(";")[0] for line in lines if re.match(rf"{library}[<>=]", line)), library)
+    return f"pip install --upgrade {_quote(wanted.strip())}"
 
 
 def _quote(argument: str) -> str:

@@ -16,7 +16,7 @@ from refinery.models.files import gguf, mlx
 from refinery.models.files.digests import file_digests
 from refinery.models.quiet import late_bar
 from refinery.records import digest
-from refinery.versions import needed_by
+from refinery.versions import needed_by, upgrade_command, versions
 
 SAFETENSORS = "*.safetensors"
 
@@ -312,7 +312,17 @@ def _other_kind(place: Path) -> str | None:
 def why(model: str, revision: str | None, error: Exception) -> str:
     """Explain why a library could not load a model: the hub's refusal, a problem with its files, or its own words."""
     place = folder_here(model, revision)
-    return _explain_refusal(resolve(model), error) or no_writer(model) or (place and broken(place)) or one_line(error)
+    cause = _explain_refusal(resolve(model), error) or no_writer(model) or (place and broken(place))
+    return cause or _explain_unknown_type(error) or one_line(error)
+
+
+def _explain_unknown_type(error: Exception) -> str | None:
+    """transformers' own advice is an upgrade that may leave Refinery's range."""
+    if not (named := re.search(r"has model type `([^`]+)` but Transformers does not recognize", str(error))):
+        return None
+    upgrade = upgrade_command("transformers")
+    cure = f"take the newest that Refinery allows (`{upgrade}`), a newer Refinery, or another model"
+    return f'transformers {versions()["transformers"]} does not know its model type "{named[1]}"; {cure}'
 
 
 def damage(file: Path) -> str | None:

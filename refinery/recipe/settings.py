@@ -111,13 +111,14 @@ def load_base(spec: Spec) -> BaseShapes:
     place = weights.folder(spec.model, spec.revision, fetch=True, weights=False)
     if wrong := weights.no_writer(spec.model):
         raise UserError(f"--model {wrong}")
+    whole_path = str(place and place.absolute())  # a folder's bare name may be a word of the message too
     try:
-        tokenizer, skeleton = spec.model_ref.at(str(place)).load_shapes()
+        tokenizer, skeleton = spec.model_ref.at(whole_path).load_shapes()
     except UserError as error:
         if "trust_remote_code" in str(error.__cause__):
             cure = "read it, and if you trust it add `--set trust_remote_code=true`"
             raise UserError(f"model {spec.model} brings its own Python code; {cure}") from error
-        raise UserError(str(error).replace(str(place), spec.model)) from error
+        raise UserError(str(error).replace(whole_path, spec.model)) from error
     if not tokenizer.chat_template:
         cure = "name an instruction-tuned model (often ...-Instruct)"
         raise UserError(f"model {spec.model} has no chat template; {cure}")
