@@ -24,7 +24,7 @@ Estimator = Literal["analytic", "sampled", "rao_blackwell"]
 
 LearningRate = Annotated[float, Field(gt=0)] | Literal["auto"]
 FixedSchedule = Literal["cosine", "linear", "constant"]
-DRIFT_ROWS = 16
+DRIFT_ROWS, DRIFT_TOKENS = 16, 24
 
 
 class LoraParams(BaseModel):

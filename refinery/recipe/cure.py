@@ -172,16 +172,22 @@ def _anchor_step(settings: Settings) -> str:
     return "anchors" if len(ANCHORS[settings.tier].tokens) > 1 else "own_answers"
 
 
+def outline_answering(settings: Settings, prompts: PromptSet) -> dict[str, Any]:
+    """Return the step in which the base model answers these prompts."""
+    anchors = ANCHORS[settings.tier]
+    tokens = anchors.tokens[prompts]
+    step = {"op": "generate", "from": prompts.source, "max_tokens": tokens, "cut_off": "keep", "on_error": "drop"}
+    if prompts == anchors.long:
+        return step | {"max_tokens": tokens + settings.reasoning_tokens, **settings.keep_reasoning()}
+    return step | {"thinking": "keep"}
+
+
 def _outline_anchors(settings: Settings, steps: float, *, is_source: bool = False) -> Block:
     """`is_source`: there are no other rows, so the general prompts are the spec's `source`."""
     anchors, sources, graph, outline = ANCHORS[settings.tier], Block(), Block(), Block()
-    for prompts, tokens in anchors.tokens.items():
+    for prompts in anchors.tokens:
         source = {"shipped": prompts.shipped, "limit": count_anchors(settings, prompts, steps)}
-        step = {"op": "generate", "from": prompts.source, "max_tokens": tokens, "cut_off": "keep", "on_error": "drop"}
-        if prompts == anchors.long:
-            step |= {"max_tokens": tokens + settings.reasoning_tokens, **settings.keep_reasoning()}
-        else:
-            step["thinking"] = "keep"
+        step = outline_answering(settings, prompts)
         if prompts == anchors.long and is_source:
             unchecked = "Without --rows the domain is neither held nor checked."
             outline["source"], step["from"] = Entry(source | {"split": {"train": 1.0}}, unchecked), "source"

@@ -19,13 +19,12 @@ from refinery.models.tokens import context_of
 from trainers import processes
 from trainers.data import Row, prompt_ids
 from trainers.job import Run
-from trainers.params import DRIFT_ROWS
+from trainers.params import DRIFT_ROWS, DRIFT_TOKENS
 from trainers.sft.trainer import states_unpadded
 from trainers.steering.pace import TASK_TOKENS, TaskFit
 from trainers.teachers import evaluating
 from trainers.watch.base_model import sample
 
-DRIFT_TOKENS = 24
 PASS_ROWS = 16
 
 
