@@ -69,7 +69,7 @@ def export_command(
     else:
         rows = (outcome for _, outcome in store.stream(row["fingerprint"]))
     info, names = replace(info, license=license_ or None), columns.replace(",", " ").split()
-    counts = exporting.export(rows, to, kind, info, splits, pairs=pairs, columns=names)
+    counts = exporting.export(rows, to, kind, info, splits, pairs=pairs, columns=names, left_out=(cut_off := {}))
     what, at = "pairs" if pairs else "rows", f" ({chosen.title})" if chosen.title and len(points) == 1 else ""
     echo(f"wrote {', '.join(f'{n:,} {name}' for name, n in counts.items())} {what} to {to}{at}")
     ops = {each.op for each in loaded.graph.values()} if loaded else set()
@@ -80,6 +80,8 @@ def export_command(
     if without:
         why = ", ".join(f"{reason} {count:,}" for reason, count in Counter(without.values()).items())
         typer.echo(f"left out {len(without):,} rows without a pair: {why}")
+    if cut_off:
+        typer.echo(f"left out {len(cut_off):,} rows whose answers are cut off at the token limit")
     if push:
         typer.echo(f"uploaded to {exporting.push(to, push, private=not public)}")
 

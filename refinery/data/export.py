@@ -3,7 +3,8 @@
 Every row has the full conversation (`messages`) and the same split in two (`prompt`, `completion`); a preference pair
 has `prompt`, `chosen` and `rejected`. Columns that begin with "refinery_" hold the provenance. Scores and the row's
 custom columns are JSON text, because readers of such files need a single type per column. `columns` selects fewer,
-for services that refuse any but their own.
+for services that refuse any but their own. A response that the token limit cut off is left out: a chat template
+closes every turn, so another trainer would teach the model to stop in mid-sentence.
 """
 
 import json
@@ -22,7 +23,7 @@ from refinery.data.dataset_card import FIELDS, MARK, About, card, dataset_info, 
 from refinery.data.pairs import rejected
 from refinery.data.parquet import read_parquet
 from refinery.errors import UserError, check_known, one_line
-from refinery.records import SOURCE, WITHHELD, Example, Outcome, as_json
+from refinery.records import SOURCE, UNFINISHED, WITHHELD, Example, Outcome, as_json
 from refinery.store.history import funnel
 from refinery.store.outcomes import counted_as
 from refinery.store.store import Row, Store
@@ -30,6 +31,10 @@ from refinery.templates import same, variables
 from refinery.versions import needed_by
 
 Format = Literal["jsonl", "parquet", "hf"]
+FORMATS: dict[str, Format] = {".jsonl": "jsonl", ".parquet": "parquet", "": "hf"}
+"""By the ending of a name."""
+CUT_OFF = "unfinished"
+"""The reason for leaving out a response that the token limit cut off."""
 SPLITS = ("train", "validation", "test")
 COLUMNS = {name: kind for name, (kind, _) in FIELDS.items() if name not in ("chosen", "rejected")}
 """Column to DuckDB type."""
@@ -128,9 +133,11 @@ def export(
     *,
     pairs: bool = False,
     columns: Sequence[str] = (),
+    left_out: dict[str, str] | None = None,
 ) -> dict[str, int]:
     """Write the rows of these splits and return the count per split. Dropped rows are skipped. `pairs`: write each row
-    as a preference pair (refinery/data/pairs.py). `columns`: write only these.
+    as a preference pair (refinery/data/pairs.py). `columns`: write only these. `left_out` gets the id of each row that
+    is cut off, with the reason.
 
     `to` is a file (jsonl, parquet: the rows of all splits, in order) or a folder (hf: one file per split). Existing
     content is replaced once everything is written. Raises UserError if writing fails, if `to` is a source file or a
@@ -139,7 +146,7 @@ def export(
     check_target(to, kind, info)
     wanted, types = list(splits), select_columns(columns, pairs=pairs)
     left = Counter[str]()
-    rows = _written(outcomes, wanted, left)
+    rows = _written(outcomes, wanted, left, {} if left_out is None else left_out)
     try:
         to.parent.mkdir(parents=True, exist_ok=True)
         with TemporaryDirectory(dir=to.parent, prefix=".export-") as folder:
@@ -147,6 +154,8 @@ def export(
             if not counts:
                 why = ", ".join(f"{reason} {count:,}" for reason, count in left.items())
                 what = f"preference pair ({why or 'no rows'})" if pairs else f"row of the split {' or '.join(wanted)}"
+                if left[CUT_OFF] and not pairs:
+                    what += f": {left[CUT_OFF]:,} answers are cut off at the token limit; raise `max_tokens`"
                 raise UserError(f"export: step {info.step} has no {what}")
             if kind == "jsonl":
                 (Path(folder) / "all.jsonl").replace(to)
@@ -160,11 +169,20 @@ def export(
     return counts
 
 
-def _written(outcomes: Iterable[Outcome], splits: Iterable[str], left: Counter[str]) -> Iterator[Outcome]:
-    """Yield the outcomes in these splits; count dropped rows by reason in `left`."""
+def is_cut_off(example: Example) -> bool:
+    return example.meta.get(UNFINISHED) is True
+
+
+def _written(
+    outcomes: Iterable[Outcome], splits: Iterable[str], left: Counter[str], cut_off: dict[str, str]
+) -> Iterator[Outcome]:
+    """Yield the finished outcomes in these splits; count the dropped and the cut ones by reason in `left`."""
     for outcome in outcomes:
         if outcome.example is None:
             left[outcome.reason] += 1
+        elif outcome.example.split in splits and is_cut_off(outcome.example):
+            left[CUT_OFF] += 1
+            cut_off[outcome.example.id] = CUT_OFF
         elif outcome.example.split in splits:
             yield outcome
 

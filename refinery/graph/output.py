@@ -7,6 +7,7 @@ from tempfile import TemporaryDirectory
 
 from refinery.data.export import about, export
 from refinery.graph.row_totals import unread_steps
+from refinery.records import UNFINISHED
 from refinery.spec.spec import Point
 from refinery.store.bucket import Bucket
 from refinery.store.relay import PARTS, collect_left
@@ -15,6 +16,8 @@ from refinery.store.store import Store
 WRITTEN = ".written"
 """Folder with an empty marker per output file, named after the checksum of its rows."""
 _CHECKSUM = "SELECT bit_xor(hash(o)) AS sum, count(body) AS n FROM outcomes o WHERE step = ?"
+_CUT_OFF = f"""SELECT count(*) AS n FROM outcomes JOIN examples USING (body)
+    WHERE step = ? AND (meta -> '{UNFINISHED}')::VARCHAR = 'true'"""
 
 
 def opened(address: str, store: Store) -> Bucket:
@@ -32,13 +35,16 @@ def write(bucket: Bucket, store: Store, point: Point, fingerprints: Mapping[str,
     for step in unread_steps(point.spec) or point.spec.all_sources:
         name, fingerprint = f"{point.folder}/{step}.parquet" if point.keys else f"{step}.parquet", fingerprints[step]
         (found,) = store.query(_CHECKSUM, [fingerprint])
-        if not found["n"]:
+        cut_off = store.query(_CUT_OFF, [fingerprint])[0]["n"]
+        left_out = f"; {cut_off:,} answers that are cut off at the token limit are left out" if cut_off else ""
+        if found["n"] == cut_off:
             if bucket.names(f"{WRITTEN}/{name}"):  # else an earlier run's rows would look current
                 bucket.remove_file(name)
                 bucket.remove(f"{WRITTEN}/{name}")
-            yield f"{step}: no row is left for {bucket.address}/{name}"
+            yield f"{step}: no row is left for {bucket.address}/{name}{left_out}"
             continue
-        if not (bucket.has(mark := f"{WRITTEN}/{name}/{found['sum']}") and bucket.has(name)):
+        mark = f"{WRITTEN}/{name}/{found['sum'] + cut_off}"  # older files hold the cut rows too
+        if not (bucket.has(mark) and bucket.has(name)):
             with TemporaryDirectory(dir=store.path.parent) as folder:
                 rows, file = (outcome for _, outcome in store.stream(fingerprint)), Path(folder, "rows.parquet")
                 pairs = step in graph and graph[step].op == "pairs"
@@ -46,4 +52,4 @@ def write(bucket: Bucket, store: Store, point: Point, fingerprints: Mapping[str,
                 bucket.remove(f"{WRITTEN}/{name}")
                 bucket.put(name, file)
             bucket.put(mark, b"")
-        yield f"{step}: {found['n']:,} rows in {bucket.address}/{name}"
+        yield f"{step}: {found['n'] - cut_off:,} rows in {bucket.address}/{name}{left_out}"

@@ -21,8 +21,11 @@ from refinery.ops.pairs import noting, pairs_of
 from refinery.params import Later
 from refinery.records import Outcome, digest, file_digest
 
-VERSION = 3
-CHANGES = {3: "text that a step removed is left out of the rows' own columns too"}
+VERSION = 4
+CHANGES = {
+    3: "text that a step removed is left out of the rows' own columns too",
+    4: "answers that the token limit cut off are not written",
+}
 
 
 class Params(TableParams):
@@ -60,8 +63,8 @@ class Params(TableParams):
 
 
 async def apply_all(tables: Sequence[Table], params: Params, ctx: Context) -> Iterable[Outcome]:
-    """Every row is kept; scores: `written`, the format, or null for a row without a pair, whose reason says why (see
-    `pairs`). Raises UserError if the files cannot be written."""
+    """Every row is kept; scores: `written`, the format, or null for a row that is not, whose reason says why:
+    unfinished (its answer is cut off), or one of `pairs`. Raises UserError if the files cannot be written."""
     (table,) = tables
     without = await asyncio.to_thread(_export, table, params)
     return (
@@ -71,7 +74,7 @@ async def apply_all(tables: Sequence[Table], params: Params, ctx: Context) -> It
 
 
 def _export(table: Table, params: Params) -> dict[str, str]:
-    """Write the files. Returns the reason for each row that has no preference pair, by id."""
+    """Write the files. Returns the reason for each row that is cut off or has no preference pair, by id."""
     to, store = Path(params.to), getattr(table, "store", None)
     info = About(to.stem, table.name)
     if store is not None:
@@ -84,7 +87,7 @@ def _export(table: Table, params: Params) -> dict[str, str]:
     else:
         rows = _rows(table, None if params.format == "hf" else "train")
     splits = SPLITS if params.format == "hf" else ("train",)
-    export(rows, to, params.format, info, splits, pairs=params.pairs, columns=params.columns)
+    export(rows, to, params.format, info, splits, pairs=params.pairs, columns=params.columns, left_out=without)
     _write_origin(params, info.fingerprint)
     if params.push_to_hub:
         push(to, params.push_to_hub, private=params.private)
