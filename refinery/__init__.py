@@ -17,12 +17,14 @@ from refinery import old_names
 from refinery.errors import UserError, shadowing
 
 if TYPE_CHECKING:
+    from refinery.anchors.callback import AnchorCallback
     from refinery.pipeline.compare import compare, verdict
     from refinery.pipeline.report import report
     from refinery.pipeline.run import run
     from refinery.pipeline.stored_spec import open_store
     from refinery.pipeline.view import view
     from refinery.plan.plan import StepPlan
+    from refinery.recipe.anchors import write_anchors
     from refinery.recipe.finetune import init
     from refinery.recipe.repair import repair
     from refinery.records import Example
@@ -36,6 +38,7 @@ if TYPE_CHECKING:
 
 __version__ = "0.2.0"
 __all__ = [
+    "AnchorCallback",
     "Example",
     "UserError",
     "compare",
@@ -49,9 +52,11 @@ __all__ = [
     "run",
     "verdict",
     "view",
+    "write_anchors",
 ]
 
 WHERE = {
+    "AnchorCallback": "refinery.anchors.callback",
     "Example": "refinery.records",
     "compare": "refinery.pipeline.compare",
     "init": "refinery.recipe.finetune",
@@ -63,6 +68,7 @@ WHERE = {
     "run": "refinery.pipeline.run",
     "verdict": "refinery.pipeline.compare",
     "view": "refinery.pipeline.view",
+    "write_anchors": "refinery.recipe.anchors",
 }
 """Loaded on first use, so that the command line starts at once."""
 

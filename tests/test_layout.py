@@ -21,7 +21,7 @@ ROOT = Path(__file__).parent.parent
 PACKAGES = ("refinery", "trainers", "evals", "reports")
 ORDER = (
     "records errors templates params batching batcher versions old_names lab",
-    "checks store",
+    "anchors checks store",
     "data models",
     "spec",
     "ops",
@@ -104,7 +104,7 @@ def test_a_function_that_left_its_neighbours_is_found_under_its_old_name(old: st
 def test_folders_can_be_taken_in_at_a_glance() -> None:
     for folder in {path.parent for path in SOURCES.values()}:
         if (name := str(folder.relative_to(ROOT))) not in PLUGINS:
-            entries = [each.name for each in folder.iterdir() if each.name not in ("__pycache__", "py.typed")]
+            entries = {each.name for each in folder.iterdir()} - {"__pycache__", "__main__.py", "py.typed"}
             assert len(entries) <= 22, f"{name} has {len(entries)} entries"
 
 

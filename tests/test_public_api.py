@@ -11,7 +11,7 @@ from refinery.cli.reference.exports import PUBLIC, list_exports
 
 SURFACE = {
     "refinery": """
-        Example UserError compare(store,first,second='',*,accept=())
+        AnchorCallback Example UserError compare(store,first,second='',*,accept=())
         init(rows,model,*,to='.',test=None,answers=None,prompt_column=None,answer_column=None,
             prompt=None,answer=None,instruction=None,system=None,rewrite=None,judge=None,judge_url=None,
             overrides=(),log=to_stderr,baseline=True,clean=None,aim=None,writer=None,writer_url=None)
@@ -19,6 +19,7 @@ SURFACE = {
         repair(tuned,base,*,rows=None,out=None,progress=None,**options)
         report(specs,out=None,formats=(),*,measuring=None)
         run(spec,stages=(),progress=None,*,on='',processes=None) verdict(store,method='') view(*what,port=0)
+        write_anchors(model,to,*,replay=False,count=None,overrides=(),progress=None)
     """,
     "refinery.ops": """
         Context EncoderName Example Fallback Later ModelName Outcome RowError RowParams Table TableParams Template

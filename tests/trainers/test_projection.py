@@ -28,7 +28,7 @@ def model():
 
 @pytest.mark.parametrize("held", [1024, 30])
 def test_the_directions_hold_as_much_of_the_inputs_as_the_exact_ones(model, held, monkeypatch):
-    monkeypatch.setattr(projection, "HELD_TOKENS", held)
+    monkeypatch.setattr("refinery.anchors.projection.HELD_TOKENS", held)
     state = torch.get_rng_state()
     basis, inputs = projection.find_directions(model, PAIRS, 16)[LAYER].numpy(), []
     assert torch.equal(state, torch.get_rng_state())
