@@ -361,6 +361,7 @@ def _arguments(job: TrainJob, folder: Path, total: int, device: Any) -> dict[str
     """transformers.TrainingArguments: the job's parameters, and nothing printed, reported or sent anywhere."""
     import torch
     from accelerate import PartialState
+    from transformers import TrainingArguments
 
     params, processes = job.params, PartialState(cpu=device.type == "cpu").num_processes
     own = params.batch_size // processes
@@ -368,6 +369,7 @@ def _arguments(job: TrainJob, folder: Path, total: int, device: Any) -> dict[str
     optimizer: str = "adamw_torch_fused" if params.optimizer == "adamw" else params.optimizer
     if device.type == "cpu":
         optimizer = optimizer.removeprefix("paged_")  # it would page out to CPU memory anyway
+    renamed = hasattr(TrainingArguments, "activation_checkpointing")  # since transformers 5.23
     return {
         "output_dir": str(folder / STATE),
         "per_device_train_batch_size": micro,
@@ -382,7 +384,7 @@ def _arguments(job: TrainJob, folder: Path, total: int, device: Any) -> dict[str
         "optim": optimizer,
         "use_cpu": device.type == "cpu",
         "bf16": arithmetic(device.type, params.dtype)[1] == torch.bfloat16,
-        "gradient_checkpointing": params.gradient_checkpointing,
+        "activation_checkpointing" if renamed else "gradient_checkpointing": params.gradient_checkpointing,
         "seed": job.seed,
         "save_strategy": "steps",
         "save_steps": params.save_every,

@@ -18,6 +18,7 @@ import numpy as np
 
 from refinery.checks.words import FOREIGN
 from refinery.errors import UserError
+from refinery.models.loading import NO_HUB_KERNELS
 from refinery.models.local.devices import arithmetic, device_lock, is_out_of_memory, release_memory
 from refinery.models.quiet import late_bar, quiet
 from refinery.models.tokens import plain_ids
@@ -75,7 +76,7 @@ class Encoder:
         from sentence_transformers import SentenceTransformer
 
         # Weights kept in bfloat16 would make a vector depend on the batch it was computed in.
-        kwargs = {"dtype": "float32"}
+        kwargs = {"dtype": "float32", **NO_HUB_KERNELS}
         device = str(arithmetic(self.device or "auto")[0])
         with quiet(), device_lock(device):
             try:

@@ -17,6 +17,10 @@ from refinery.versions import needed_by
 WRAPPERS = r"(_orig_mod|_fsdp_wrapped_module|_checkpoint_wrapped_module)\."
 """What torch.compile, FSDP and activation checkpointing put into the names of weights."""
 
+NO_HUB_KERNELS = {"use_kernels": False}
+"""For `from_pretrained`. On a GPU transformers would otherwise download code, swap it in at each `train()` and
+`eval()`, and so compute with other layers than those that the fast paths were checked against."""
+
 Names = dict[str, str]
 """Maps patterns of weight names in a checkpoint to their replacements in the model."""
 
@@ -46,7 +50,7 @@ def load(
     def read(auto_class: Any, names: Names | None = None) -> tuple[Any, set[str], set[str]]:
         how = options if bits is None else {**options, "quantization_config": _in_bits(bits, kind)}
         loaded, info = auto_class.from_pretrained(
-            resolve(model), dtype=kind, key_mapping=names, output_loading_info=True, **how
+            resolve(model), dtype=kind, key_mapping=names, output_loading_info=True, **NO_HUB_KERNELS, **how
         )
         return loaded, set(info["missing_keys"]), set(info["unexpected_keys"])
 

@@ -7,10 +7,12 @@ without an entry. tests/trainers/test_trl_contract.py pins the order in which th
 import ast
 import inspect
 import re
+import warnings
 from pathlib import Path
 from typing import Any
 
 import pytest
+import torch
 from lm_eval.api.task import ConfigurableTask
 from lm_eval.models.huggingface import HFLM
 from lm_eval.tasks import _yaml_loader
@@ -20,6 +22,8 @@ from trl import DistillationTrainer, DPOTrainer, GRPOTrainer, SFTTrainer
 from trl.models import utils
 from trl.trainer.utils import FusedCausalLMOutput
 
+from refinery.models.loading import load
+from refinery.models.local.kv_cache import name_cache_argument, read_once
 from trainers.losses.fused_head import PER_TOKEN
 
 ROOT = Path(__file__).parents[2]
@@ -60,7 +64,6 @@ ASSIGNED: dict[str, tuple[tuple[Any, ...], str]] = {
     "_metric_fn_list": ((ConfigurableTask,), "a task's first metric is its primary one"),
     "_metrics": (TRL, "TRL has no public way to log a metric from a loss"),
     "_n_gpu": ((TrainingArguments,), "Trainer would use DataParallel, which TRL refuses"),
-    "_step": ((GRPOTrainer,), "TRL forgets its count of passes when a run resumes"),
     "_tokenizer": (SAMPLING, "the tokenizer inside `processing_class`"),
 }
 """Name: (the classes whose instances have it, why it is used)."""
@@ -103,13 +106,15 @@ def test_every_private_name_in_use_has_a_contract() -> None:
 
 
 def test_fused_head_returns_the_fields_that_the_trainers_read() -> None:
-    """trainers/losses/fused_head.py stands in for it. `log_sum_sq_probs` is for DPO's `use_weighting`, which is off."""
+    """trainers/losses/fused_head.py stands in for it. `log_sum_sq_probs` is for DPO's `use_weighting`, which is off,
+    and none of these trainers asks for `score_log_probs`."""
     fields = set(FusedCausalLMOutput.__dataclass_fields__)
-    assert fields - {"loss", "aux_loss", "log_sum_sq_probs"} == set(PER_TOKEN)
+    assert fields - {"loss", "aux_loss", "log_sum_sq_probs", "score_log_probs"} == set(PER_TOKEN)
     for trainer in (SFTTrainer, DPOTrainer, GRPOTrainer):
         text = inspect.getsource(trainer)
         assert (
             "fused_lm_head=True" in text
+            and "score_ids" not in text
             and "self.aux_loss_enabled = " in text
             and '"output_router_logits"] = True' in text
         )
@@ -127,6 +132,20 @@ def test_cache_and_attention_internals() -> None:
         list(inspect.signature(sdpa_attention_forward).parameters)[:5]
         == "module query key value attention_mask".split()
     )
+
+
+def test_no_kernel_comes_from_the_hub() -> None:
+    assert not load("lab")[0].train().use_kernels
+
+
+def test_a_model_with_its_own_code_gets_the_cache_under_the_name_that_it_has() -> None:
+    class Old(torch.nn.Module):
+        def forward(self, past_key_values: Any = None, **others: Any) -> None: ...
+
+    model = load("lab")[0]
+    assert name_cache_argument(Old()) == "past_key_values"
+    with warnings.catch_warnings(action="error", category=FutureWarning):
+        assert read_once(model.model, [5, 6, 7]).get_seq_length() == 3
 
 
 def test_task_files_load_without_running_their_code(tmp_path: Path) -> None:

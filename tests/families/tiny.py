@@ -77,6 +77,9 @@ FAMILIES: dict[str, tuple[str, dict[str, Any]]] = {
     "Qwen3-Next": ("qwen3_next", DELTA_NET | SHARED_EXPERT),
     "Qwen3.5": ("qwen3_5", _qwen_3_5(DELTA_NET)),
     "Qwen3.5-MoE": ("qwen3_5_moe", _qwen_3_5(DELTA_NET | SHARED_EXPERT)),
+    "Qwen4": ("qwen4", _qwen_3_5(DELTA_NET | {
+        "hc_count": 2, "hc_lowrank": 8, "indexer_n_heads": 2, "indexer_head_dim": 16, "indexer_budget": 16,
+    })),
     "Gemma 2": ("gemma2", GEMMA | {"final_logit_softcapping": 4.0, "attn_logit_softcapping": 2.0}),
     "Gemma 3": ("gemma3", IMAGE_IDS | {
         "text_config": GEMMA, "vision_config": VISION | {"image_size": 16}, "mm_tokens_per_image": 4,
@@ -106,6 +109,7 @@ FAMILIES: dict[str, tuple[str, dict[str, Any]]] = {
     "Command R7B": ("cohere2", BASIC | WINDOW | {"logit_scale": 0.25}),
     "gpt-oss": ("gpt_oss", HEADS | WINDOW | ROUTER | {"num_local_experts": 4, "intermediate_size": 32}),
     "LFM2": ("lfm2", BASIC | {"layer_types": ["conv", "full_attention"], "block_multiple_of": 16}),
+    "LFM3": ("lfm3", HEADS | WINDOW | {"num_hidden_layers": 3, "layer_types": ["conv", *WINDOW["layer_types"]]}),
     "Falcon-H1": ("falcon_h1", HEADS | MAMBA | {"mamba_d_ssm": 64, "lm_head_multiplier": 0.5}),
     "Nemotron-H": ("nemotron_h", NEMOTRON),
     "DeepSeek-V3": ("deepseek_v3", LATENT | {"first_k_dense_replace": 1}),

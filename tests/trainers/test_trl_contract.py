@@ -1,11 +1,11 @@
 """The parts of TRL and transformers that trainers/ overrides or calls. A new version that moves one fails here."""
 
 import inspect
-from importlib.metadata import version
+import re
 
 import pytest
 from transformers import Trainer
-from trl import DistillationConfig, DistillationTrainer, SFTConfig, SFTTrainer
+from trl import DistillationConfig, DistillationTrainer, GRPOTrainer, SFTConfig, SFTTrainer
 
 HOOKS = {
     "_tokenize_prompts": ["self", "prompts"],
@@ -27,11 +27,6 @@ def parameters(owner: type, name: str) -> list[str]:
     return list(inspect.signature(getattr(owner, name)).parameters)
 
 
-def test_versions() -> None:
-    assert version("trl").startswith("1.16.")
-    assert version("transformers").split(".")[:2] in (["5", "16"], ["5", "17"])
-
-
 @pytest.mark.parametrize("name", HOOKS)
 def test_distillation_hooks(name: str) -> None:
     assert parameters(DistillationTrainer, name) == HOOKS[name]
@@ -49,12 +44,19 @@ def test_generation_hands_over_the_whole_window() -> None:
     steps = ["_generate_and_score_completions(", "shuffle_sequence_dict(", "split_tensor_dict("]
     places = [text.index(step) for step in steps]
     assert places == sorted(places)
+    keys = set(re.findall(r'batch\["(\w+)"\]', text))
+    assert keys == {"completion_ids", "completion_mask"} and "argsort(stable=True)" in text
+
+
+def test_grpo_counts_its_passes_again_when_it_resumes() -> None:
+    text = inspect.getsource(GRPOTrainer._prepare_inputs)
+    assert "self._step = self.state.global_step * self.args.gradient_accumulation_steps" in text
 
 
 def test_loss_is_used_as_it_is_returned() -> None:
-    """No division by the accumulation steps, and three values from `_compute_loss`."""
+    """No division by the accumulation steps, and four values from `_compute_loss`."""
     assert DistillationTrainer.loss_is_scaled_for_ga is True
-    assert "loss, entropy_sum, num_valid_tokens = " in inspect.getsource(DistillationTrainer.compute_loss)
+    assert "loss, entropy_sum, num_valid_tokens, teacher_stats = " in inspect.getsource(DistillationTrainer.compute_loss)
 
 
 def test_generation_returns_prompts_and_then_completions() -> None:
@@ -64,7 +66,7 @@ def test_generation_returns_prompts_and_then_completions() -> None:
 
 def test_attributes_that_are_read() -> None:
     text = inspect.getsource(DistillationTrainer.__init__)
-    read = "_forward_redirection teacher_model eos_token_ids generation_config _tokenizer _metrics"
+    read = "_forward_redirection teacher_models eos_token_ids generation_config _tokenizer _metrics"
     assert all(f"self.{name} = " in text for name in read.split())
 
 

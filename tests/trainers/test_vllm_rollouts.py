@@ -35,7 +35,7 @@ class Generation:
         assert images is None and num_generations == 1 and self.synced
         self.asked.append(prompts)
         made = [rollout(sum(ids)) for ids in prompts]
-        return prompts, made, [[[-1.0] for _ in z] for z in made], [[[t] for t in z] for z in made]
+        return prompts, made, [[[-1.0] for _ in z] for z in made], [[[t] for t in z] for z in made], None
 
 
 def attached(trainer: Any) -> Generation:

@@ -25,7 +25,7 @@ from trainers.weights.casting import temporarily_cast
 Batch = dict[str, Any]
 """Lists with one entry per row: prompt, answer_prompt and answer (token ids), rollout (a list of token ids each),
 teacher ((tokens, H) states along each rollout), sampler (its log-likelihoods, if available). Also two totals over the
-optimiser step: answer_tokens and units (rollouts or their tokens)."""
+optimiser step: answer_tokens and units (rollouts or their tokens), and two placeholders that TRL reads."""
 
 
 def like(nested: list[list[Any]], flat: list[Any]) -> list[list[Any]]:
@@ -40,6 +40,8 @@ class Rollouts(DistillationTrainer):
     def __init__(self, *, params: DistillParams, teacher: Teacher, **options: Any):
         super().__init__(teacher_model=teacher.frozen, **options)
         self.params, self.teacher = params, teacher
+        self.teacher_model = self.teacher_models.get(None)
+        """The frozen teacher as accelerate has prepared it. TRL keeps a single one under the id None."""
         self._teacher_speaks = self._spoke = False
         """Whether the teacher generates, and whether any model generated in this step."""
         self._sampler: list[list[float]] | None = None
@@ -78,7 +80,7 @@ class Rollouts(DistillationTrainer):
         if self.state.global_step != self._last_loaded_step:
             self.vllm_generation.sync_weights()
             self._last_loaded_step = self.state.global_step
-        _, answers, log_p, _ = self.vllm_generation.generate(prompts=prompts, images=None, num_generations=1)
+        _, answers, log_p, *_ = self.vllm_generation.generate(prompts=prompts, images=None, num_generations=1)
         self._sampler = [[token[0] or 0.0 for token in row] for row in log_p]
         return [list(answer) for answer in answers]
 

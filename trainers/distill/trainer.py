@@ -85,8 +85,8 @@ class ConditionedDistillation(Loop, Rollouts):
         """`rows`: each row's prompt, lead, answer and teacher_prompt as token ids. The data loader yields only indices,
         because it slowly checks whether each number it loads is a tensor. `sft_steps`: the first steps, which train
         only on answers; later steps train only on rollouts (trainers/methods/reinvoke.py)."""
-        super().__init__(train_dataset=range(len(rows)), **options)
-        self.rows, self.how = rows, how
+        super().__init__(train_dataset=rows, **options)  # TRL looks at the first row
+        self.rows, self.how, self.train_dataset = rows, how, range(len(rows))
         self.balancer, self.sft_steps, self.second_rate = balancer, sft_steps, second_rate
         self.gradients_every: int | None = getattr(self.params, "gradients_every", None)
         self.repeats = self.args.gradient_accumulation_steps
@@ -171,8 +171,10 @@ class ConditionedDistillation(Loop, Rollouts):
         flat, prompts = [z for row in rollouts for z in row], [p for row in shown for p in row]
         with self.timed("teacher"):
             states = self._teacher_states(prompts, flat)
+        alike = torch.ones(len(inputs), 1, dtype=torch.long)
         batch: Batch = {
-            "place": torch.arange(len(inputs)),  # TRL takes the number of rows from the first value
+            # TRL counts the rows in the first value, and sorts and trims them by these two: this leaves them alone
+            **dict.fromkeys(("completion_ids", "completion_mask"), alike),
             "prompt": [row["prompt"] for row in inputs],
             "answer_prompt": [_after_lead(row)["prompt"] for row in inputs],
             "answer": [row["answer"] if self._supervising else [] for row in inputs],
@@ -328,8 +330,8 @@ class ConditionedDistillation(Loop, Rollouts):
             self._weigh(sums.stack(), None, inputs)
         weight = self._lambda if self._supervising else 1.0
         loss = sums.sft / inputs["answer_tokens"] + weight * sums.kl / inputs["units"]
-        nothing = torch.zeros((), device=loss.device)  # placeholder for TRL's entropy; ours is in the sums
-        return loss * self.accelerator.num_processes, nothing, nothing  # processes average their gradients
+        nothing = torch.zeros((), device=loss.device)  # placeholder for TRL's metrics; ours are in the sums
+        return loss * self.accelerator.num_processes, nothing, nothing, nothing  # processes average their gradients
 
     def _sums(self, student: Any, batch: Batch) -> Sums:
         """Compute both losses of a batch in one student forward pass over the prompts with their answers and with their

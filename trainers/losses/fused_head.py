@@ -25,6 +25,9 @@ from trainers.sft.packing import IGNORED
 PER_TOKEN = ("log_probs", "entropy", "mean_logits", "is_top1", "label_mask")
 """The fields of TRL's output that have the shape (rows, tokens - 1)."""
 
+OF_THE_HEAD = ("labels", "router_aux_loss_coef", "support_ids")
+"""The inputs that TRL's head keeps from the model."""
+
 Forward = Callable[..., Any]
 
 
@@ -83,17 +86,22 @@ def _replace_fused(model: Any, compute: Callable[[Forward, dict[str, Any]], Any]
 
 def _from_logits(forward: Forward, inputs: dict[str, Any], temperature: float) -> FusedCausalLMOutput:
     """What the fused head returns, from the model's own logits and router loss."""
-    output = forward(**{**inputs, "labels": None, "use_cache": False})
+    output = forward(**{key: value for key, value in inputs.items() if key not in OF_THE_HEAD} | {"use_cache": False})
     targets = inputs["labels"][:, 1:]
     mask = targets != IGNORED
     logits, targets = output.logits[:, :-1][mask].float() / temperature, targets[mask]
     log_p = logits.log_softmax(-1)
+    log_probs = log_p.gather(-1, targets[:, None])[:, 0]
+    if "support_ids" in inputs:  # the candidates that vLLM sampled each token from, padded with -1
+        support = inputs["support_ids"][:, 1:][mask]
+        among = log_p.gather(-1, support.clamp(min=0)).masked_fill(support < 0, torch.finfo(log_p.dtype).min)
+        log_probs = log_probs - among.logsumexp(-1).masked_fill((support < 0).all(-1), 0)
 
     def spread(values: Tensor) -> Tensor:
         return values.new_zeros(mask.shape).masked_scatter(mask, values)
 
     return FusedCausalLMOutput(
-        log_probs=spread(log_p.gather(-1, targets[:, None])[:, 0]),
+        log_probs=spread(log_probs),
         entropy=spread(-(log_p.exp() * log_p.clamp(min=torch.finfo(log_p.dtype).min)).sum(-1)),
         mean_logits=spread(logits.detach().mean(-1)),
         is_top1=spread(logits.argmax(-1) == targets),

@@ -20,12 +20,16 @@ from datasets import Dataset
 from trl import GRPOConfig, GRPOTrainer
 
 from refinery.errors import UserError
+from refinery.models.loading import NO_HUB_KERNELS
 from refinery.versions import install_command
 from trainers.distill.build import rollout_limit
 from trainers.job import Run
 from trainers.watch.loop import Loop
 
 GRAIN = 2**16
+
+# TRL says that it ignores these for a model that is loaded already, and yet loads the reference model with them.
+logging.getLogger(GRPOTrainer.__module__).addFilter(lambda record: "`model_init_kwargs`" not in str(record.msg))
 
 
 @dataclass(frozen=True)
@@ -89,19 +93,10 @@ class Reward:
 
 
 class Grpo(Loop, GRPOTrainer):
-    """TRL's trainer, with our prompt order and our way to resume after an interruption."""
+    """TRL's trainer, with a prompt order that a resumed run repeats."""
 
     block: int
     """Prompts per generation: those of `steps_per_generation` optimiser steps."""
-
-    def extra_state(self) -> dict[str, Any]:
-        return {**super().extra_state(), "passes": self._step, "accumulation": self.args.gradient_accumulation_steps}
-
-    def restore(self, state: dict[str, Any]) -> None:
-        """Restore the forward pass count too, or a resumed run would start in the middle of a generation."""
-        super().restore(state)
-        accumulation = self.args.gradient_accumulation_steps  # it grows after running out of memory
-        self._step = state["passes"] * accumulation // state.get("accumulation", accumulation)
 
     def _get_train_sampler(self, dataset: Any = None) -> Any:
         """List each generation's prompts, each once per rollout; repeat the block as often as TRL draws it."""
@@ -144,10 +139,21 @@ def build(run: Run, judge: Judge) -> Grpo:
 
 SAME = (
     "num_generations", "num_iterations", "temperature", "top_p", "top_k", "min_p", "repetition_penalty",
-    "mask_truncated_completions", "loss_type", "beta", "epsilon", "epsilon_high", "delta", "scale_rewards",
+    "mask_truncated_completions", "loss_type", "beta", "epsilon", "delta", "scale_rewards",
     "importance_sampling_level", "top_entropy_quantile", "entropy_coef",
 )  # fmt: skip
 """Parameters with the same name in GRPOConfig."""
+
+
+def _check_correction(params: Any) -> None:
+    """Raise UserError for the sampling that biases the ratio of the trained model's probability to vLLM's."""
+    if not params.vllm.importance_sampling_correction:
+        return
+    cure = "or set `vllm.importance_sampling_correction: false`"
+    if not params.top_k and (params.top_p < 1 or params.min_p):
+        raise UserError(f"with `vllm`, `top_p` and `min_p` need a bound on the candidates: add `top_k: 512`, {cure}")
+    if params.repetition_penalty != 1:
+        raise UserError(f"with `vllm`, `repetition_penalty` biases the importance weights: leave it out, {cure}")
 
 
 def _config(run: Run, limit: int) -> GRPOConfig:
@@ -161,16 +167,18 @@ def _config(run: Run, limit: int) -> GRPOConfig:
     whole = params.steps_per_generation * params.num_iterations
     given["save_steps"] = math.ceil(given["save_steps"] / whole) * whole  # a generation is never resumed half-way
     if params.vllm is not None:
+        _check_correction(params)
         if importlib.util.find_spec("vllm") is None:
             raise UserError(f"`vllm` needs vLLM: {install_command('vllm')}, or remove the key")
         given["generation_kwargs"] = {"stop_token_ids": [run.prepared.ending.token_id]}
         given |= {"use_vllm": True, **{f"vllm_{key}": value for key, value in params.vllm.model_dump().items()}}
-    if run.job.revision is not None:
-        given["model_init_kwargs"] = {"revision": run.job.revision}  # of the reference model
+    if params.beta and run.adapter is None:  # TRL loads a reference model
+        given["model_init_kwargs"] = {"revision": run.job.revision, **NO_HUB_KERNELS}
     return GRPOConfig(
         **given,
         **{name: getattr(params, name) for name in SAME},
         steps_per_generation=params.steps_per_generation * given["gradient_accumulation_steps"],
+        epsilon_high=params.epsilon_high or params.epsilon,  # for cispo, TRL has another default
         max_completion_length=limit,
         disable_dropout=True,
         trust_remote_code=run.job.trust_remote_code,

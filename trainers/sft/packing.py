@@ -47,13 +47,11 @@ class Packing:
 
     def __init__(self, collate: Any):
         self.collate = collate
-        collate.return_position_ids = True
 
     def __call__(self, rows: Sequence[dict[str, list[int]]]) -> dict[str, Tensor]:
         lines = lines_of([len(row["input_ids"]) for row in rows])
         made: dict[str, Tensor] = self.collate([_line([rows[row] for row in line]) for line in lines])
-        del made["attention_mask"]  # with a mask, transformers ignores position resets
-        return made
+        return {key: made[key] for key in ("input_ids", "labels", "position_ids")}  # what `can_pack` has checked
 
 
 def _line(rows: Sequence[dict[str, list[int]]]) -> dict[str, list[int]]:
@@ -75,6 +73,6 @@ def unpacked(inputs: dict[str, Tensor]) -> list[tuple[list[int], list[int]]]:
     for tokens, learnt, positions in zip(ids, labels, inputs["position_ids"].tolist(), strict=True):
         starts = [place for place, position in enumerate(positions) if position == 0]
         for start, end in zip(starts, [*starts[1:], len(tokens)], strict=True):
-            if end - start > 1:  # else it is padding, whose tokens all have position 0
+            if any(label != IGNORED for label in learnt[start:end]):  # else it is the line's padding
                 found.append((tokens[start:end], learnt[start:end]))
     return found

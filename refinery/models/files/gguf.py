@@ -108,9 +108,7 @@ def _unpack(file: Path, to: Path) -> None:
     known.check()
     link = to / "model.gguf"  # alone in its folder: other files beside the original are not read
     link.symlink_to(file.resolve())
-    options: dict[str, Any] = {"gguf_file": link.name}
-    if hasattr(transformers, "GgufConfig"):  # without it 5.17 keeps the weights packed
-        options["quantization_config"] = transformers.GgufConfig(dequantize=True)
+    options: dict[str, Any] = {"gguf_file": link.name, "quantization_config": transformers.GgufConfig(dequantize=True)}
     try:
         with quiet(), _no_bar():
             tokenizer = transformers.AutoTokenizer.from_pretrained(to, gguf_file=link.name)

@@ -12,7 +12,7 @@ import torch
 from transformers import DynamicCache
 
 from refinery.models.local.attention import mask_one_token
-from refinery.models.local.kv_cache import can_join, one_token, roomy, takes_masks
+from refinery.models.local.kv_cache import can_join, name_cache_argument, one_token, roomy, takes_masks
 from refinery.models.local.linears import TURNED, pack_weights, with_onednn
 from refinery.models.local.passes import prefill
 
@@ -89,9 +89,9 @@ class Batch:
                 input_ids=ids,
                 attention_mask=mask_one_token(self.mask) if alone else self.mask.long(),
                 position_ids=positions,
-                past_key_values=self.cache,
                 use_cache=True,
                 logits_to_keep=1,
+                **{name_cache_argument(self.model): self.cache},
             )
         return out.logits[:, -1].float()
 

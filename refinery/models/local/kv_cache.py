@@ -1,5 +1,7 @@
 """The KV cache: preallocated space for new tokens, rows that join and leave, and shared prefixes computed once."""
 
+import functools
+import inspect
 import math
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager, nullcontext
@@ -11,6 +13,7 @@ from transformers import DynamicCache
 from transformers.cache_utils import DynamicLayer, LinearAttentionCacheLayerMixin
 
 from refinery.models.local.attention import FOLDED, with_own_attention
+from refinery.models.local.head import causal_model
 from refinery.models.local.linears import with_turned_products
 
 ROOM = 64
@@ -124,6 +127,17 @@ def roomy(model: Any) -> DynamicCache:
     return cache
 
 
+def name_cache_argument(model: Any) -> str:
+    """Return the keyword under which the model takes its cache. transformers 5.24 renamed it, and a model that brings
+    its own code may still have the old one."""
+    return _name_cache_argument(type(causal_model(model)))
+
+
+@functools.cache
+def _name_cache_argument(kind: Any) -> str:
+    return "cache" if "cache" in inspect.signature(kind.forward).parameters else "past_key_values"
+
+
 # ---- shared prefixes
 
 
@@ -137,7 +151,7 @@ def read_once(backbone: Any, tokens: Sequence[int]) -> DynamicCache:
     """Return the KV cache of these tokens, with its autograd graph if gradients are enabled."""
     cache = DynamicCache()
     ids = torch.tensor([list(tokens)], device=next(backbone.parameters()).device)
-    backbone(input_ids=ids, past_key_values=cache, use_cache=True)
+    backbone(input_ids=ids, use_cache=True, **{name_cache_argument(backbone): cache})
     return cache
 
 

@@ -17,7 +17,16 @@ from transformers import DynamicCache
 
 from refinery.models.local.attention import with_own_attention
 from refinery.models.local.head import backbone, causal_model
-from refinery.models.local.kv_cache import beginning, can_join, for_each, read_once, roomy, rope_switch, takes_masks
+from refinery.models.local.kv_cache import (
+    beginning,
+    can_join,
+    for_each,
+    name_cache_argument,
+    read_once,
+    roomy,
+    rope_switch,
+    takes_masks,
+)
 from refinery.models.local.linears import with_onednn
 from refinery.models.local.packing import Tokens, by_rope_side, cost, lay_rows
 from refinery.models.local.prefix_tree import PrefixTree, lay_trees
@@ -56,7 +65,7 @@ def states(
 
 def _recomputes(inner: Any) -> bool:
     """Whether the backward pass runs the layers again: without a KV cache, and outside our context managers."""
-    return bool(inner.is_gradient_checkpointing and inner.training)
+    return bool(inner.training) and any(getattr(each, "gradient_checkpointing", False) for each in inner.modules())
 
 
 def _attending_in_blocks(inner: Any) -> AbstractContextManager[None]:
@@ -90,7 +99,7 @@ def _states(
         if start is not None:
             if (mask := inputs.get("attention_mask")) is not None:
                 inputs["attention_mask"] = torch.cat([mask.new_ones(*mask.shape[:-1], common), mask], dim=-1)
-            inputs["past_key_values"] = for_each(start, len(layout.lines))
+            inputs[name_cache_argument(backbone(inner))] = for_each(start, len(layout.lines))
             if "position_ids" in inputs:
                 inputs["position_ids"] = inputs["position_ids"] + common
         made = layout.pick(backbone(inner)(**inputs, use_cache=start is not None).last_hidden_state)
@@ -154,9 +163,9 @@ def prefill(model: Any, prompts: Sequence[Tokens], pad: int, least: float | None
             input_ids=ids,
             attention_mask=seen.long(),
             position_ids=(seen.cumsum(-1) - 1).clamp(min=0)[:, common:],
-            past_key_values=own,
             use_cache=True,
             logits_to_keep=1,
+            **{name_cache_argument(model): own},
         )
         for row, text in enumerate(texts):
             logits[text] = out.logits[row, -1].float()
@@ -172,8 +181,9 @@ def _prefill_trees(model: Any, trees: list[PrefixTree], rows: int, width: int) -
     for tree in trees:
         own: Any = DynamicCache()
         last = torch.tensor([columns[-1] for columns in tree.columns.values()], device=model.device)
+        inputs = {**tree.inputs(model.device), name_cache_argument(model): own}
         with _attending_in_blocks(causal_model(model)):
-            out = model(**tree.inputs(model.device), past_key_values=own, use_cache=True, logits_to_keep=last)
+            out = model(**inputs, use_cache=True, logits_to_keep=last)
         for index, (text, columns) in enumerate(tree.columns.items()):
             logits[text], taken = out.logits[0, index].float(), torch.tensor(columns, device=model.device)
             for layer, made in zip(cache.layers, own.layers, strict=True):
