@@ -71,7 +71,7 @@ def format_arms(runs, arms):
 
 
 def format_rivals(runs, arms):
-    """Each arm's difference from the last one, also without the skill that only rehearsal keeps."""
+    """Each arm's difference from the last one, and its best and worst skill."""
     panels, (*rivals, reference) = to_panels(runs), arms
     task, skills = select_panels(panels, "domain"), select_panels(panels, "general")
     others = [panel for panel in skills if panel.benchmark != IGNORANCE]
@@ -79,10 +79,13 @@ def format_rivals(runs, arms):
 
     def format_row(arm):
         changes = [estimate_change(each, arm, reference) for each in columns.values()]
-        return [NAMES[arm], str(changes[0].n_seeds), *map(points_interval, changes)]
+        by_skill = {title_of(panel.benchmark): estimate_change([panel], arm, reference) for panel in skills}
+        ends = [pick(by_skill, key=lambda title: by_skill[title].value) for pick in (max, min)]
+        extremes = [f"{title} {points_interval(by_skill[title])}" for title in ends]
+        return [NAMES[arm], str(changes[0].n_seeds), *map(points_interval, changes), *extremes]
 
     head = [f"{title} (n {count_items(each)})" for title, each in columns.items()]
-    return markdown([f"against {NAMES[reference]}", "seeds", *head], map(format_row, rivals))
+    return markdown([f"against {NAMES[reference]}", "seeds", *head, "its best skill", "its worst"], map(format_row, rivals))
 
 
 def format_skills(runs, arms):
