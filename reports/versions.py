@@ -1,17 +1,19 @@
 """Compare versions of a step: before and after an edit, or at the points of a matrix. For terminal and viewer."""
 
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from itertools import chain, islice, zip_longest
 from typing import Any
 
 from refinery.diagnostics._numbers import Row as Measure
 from refinery.diagnostics._pairs import read_pairs
-from refinery.diagnostics._rows import KINDS, LABELS, RowMeasures, classify_rows, measure_change, measure_rows
+from refinery.diagnostics._rows import KINDS, LABELS, SHARES, RowMeasures, classify_rows, measure_change, measure_rows
+from refinery.diagnostics._verdicts import read_doubt, read_verdicts
 from refinery.errors import UserError
 from refinery.graph.points import PointSteps
 from refinery.graph.row_totals import final_steps
 from refinery.models.encoder import DEFAULT, Encoder, StoredEncoder
+from refinery.ops._claims import Doubt
 from refinery.plan.changes import Change, list_changes
 from refinery.records import SOURCE
 from refinery.store import history
@@ -42,7 +44,8 @@ class StepVersion:
         return [step for step in self.steps if step["fingerprint"] in wanted]
 
     def measure(self, encoder: Any) -> RowMeasures:
-        return measure_rows(read_pairs(self.store, self.step["fingerprint"]), encoder)
+        pairs = read_pairs(self.store, self.step["fingerprint"])
+        return measure_rows(pairs, encoder, read_verdicts(self.store, self.step["fingerprint"], pairs))
 
 
 def find_last_step(points: Sequence[PointSteps]) -> str:
@@ -143,13 +146,19 @@ class RowResult:
     response: str | None
     """None if it was dropped."""
     rejected: str | None
+    doubt: Doubt | None = None
+    """About the rejected text if there is one, else about the response."""
 
 
 def read_row_versions(old: StepVersion, new: StepVersion, row_id: str) -> RowVersions:
     paths = [history.way(side.store, side.lineage, row_id) for side in (old, new)]
     known = next((each for path in reversed(paths) for each in reversed(path) if each.question is not None), None)
     question, reference = (known.question or "", known.reference or "") if known else ("", "")
-    return RowVersions(row_id, question, reference, *(_result(path) if path else None for path in paths))
+    results = (
+        replace(_result(path), doubt=read_doubt(side.store, side.step["fingerprint"], path)) if path else None
+        for side, path in zip((old, new), paths, strict=True)
+    )
+    return RowVersions(row_id, question, reference, *results)
 
 
 def _result(path: list[history.Shown]) -> RowResult:
@@ -218,7 +227,8 @@ def compare_points(
 
 MEASURED = (
     "Means with 95% intervals. Texts are measured without the rows that fell back; cosine, ROUGE-L and 2-grams compare "
-    "each response with its reference."
+    "each response with its reference. A changed answer is in doubt if its judges failed it, or a rule finds other "
+    "numbers, names or negation; a changed fact may raise none of these."
 )
 PAIRED = "A change is over the rows that have the measure in both versions."
 
@@ -228,12 +238,12 @@ def word_measure(measure: Measure, *, signed: bool = False) -> str:
     if measure["value"] is None:
         return numbers.ABSENT
     name = measure["name"]
-    scale, places = (100, 1) if name == "fell_back" else (1, 1 if name.endswith("words") else 3)
+    scale, places = (100, 1) if name in SHARES else (1, 1 if name.endswith("words") else 3)
     value, low, high = (
         None if measure[key] is None else numbers.fixed(scale * measure[key], places, signed)
         for key in ("value", "low", "high")
     )
-    unit = "" if name != "fell_back" else " pp" if signed else "%"
+    unit = "" if name not in SHARES else " pp" if signed else "%"
     return f"{value}{unit}" + (f" [{low}, {high}]" if low else "")
 
 
@@ -266,6 +276,6 @@ def tabulate_points(points: Sequence[PointMeasures]) -> list[list[str]]:
     lines = [["point", "", *(title for name in names for title in (LABELS[name], "n"))]]
     for each in points:
         label = each.point.line + ("" if each.is_complete else " (not complete)")
-        cells = [cell for measure in each.measures for cell in (word_measure(measure), f"{measure['n']:,}")]
-        lines.append([str(each.point.number), label, *(cells or [""] * 2 * len(names))])
+        cells = {measure["name"]: (word_measure(measure), f"{measure['n']:,}") for measure in each.measures}
+        lines.append([str(each.point.number), label, *(cell for name in names for cell in cells.get(name, ("", "")))])
     return lines

@@ -3,7 +3,9 @@
 #
 # The data half of RAFT (arXiv:2606.00147), Eqs 1 to 4, without training: the model answers each question again in the
 # light of the reference, a cosine of 0.8 keeps what means the same, and a judged merge takes facts from the reference
-# and manner from the rewrite. Rows that fail anywhere keep their reference, so no row is lost.
+# and manner from the rewrite. Rows that fail anywhere keep their reference, so no row is lost. A cosine misses a
+# changed fact, so a last step, which the paper does not have, checks the fused text.
+# For a file of your own, `refinery refine FILE --model MODEL` writes a spec.
 #
 # On a real model: set `model`, `models.self` and `source`, and delete the lines marked "lab", which give the shipped
 # small model (refinery/lab) the short prompts that it was trained on; the operations' own prompts take their place.
@@ -37,5 +39,9 @@ graph:
     stop_at: 0.8
     judges: [answer_and_likelihood]
     max_tokens: 96 # lab
+  faithful:
+    op: faithfulness_filter
+    from: fused
+    cross_encoder: null # lab
 
 report: {sections: [funnel, diagnostics, examples, provenance]}

@@ -1,6 +1,7 @@
 """Parse numbers in running text, exactly."""
 
 import re
+import unicodedata
 from bisect import bisect_left
 from collections.abc import Iterable
 from decimal import Decimal
@@ -132,3 +133,102 @@ def _fraction(match: re.Match[str]) -> Fraction | None:
     if Decimal(bottom) == 0:
         return None
     return Fraction(Decimal(match["whole"] or match["units"] or 0)) + Fraction(Decimal(top)) / Fraction(Decimal(bottom))
+
+
+# --- numbers in prose, however they are written
+
+_SMALL = (
+    "zero one two three four five six seven eight nine ten eleven twelve thirteen fourteen fifteen sixteen seventeen "
+    "eighteen nineteen"
+).split()
+_TENS = "twenty thirty forty fifty sixty seventy eighty ninety".split()
+_ORDINALS = {"first": "one", "second": "two", "third": "three", "fifth": "five", "eighth": "eight", "ninth": "nine"}
+_ORDINALS |= {"twelfth": "twelve"} | {f"{ten[:-1]}ieth": ten for ten in _TENS}
+_ORDINALS |= {f"{word}th": word for word in _SMALL[4:] if word not in _ORDINALS.values()}
+_VALUES = {word: value for value, word in enumerate(_SMALL)} | {ten: 20 + 10 * i for i, ten in enumerate(_TENS)}
+_VALUES |= {ordinal: _VALUES[word] for ordinal, word in _ORDINALS.items()}
+_FACTORS = {"dozen": 12, "hundred": 100} | {word: 10**power for word, power in SCALES.items() if word.isascii()}
+_PARTS = {"half": 2, "halves": 2, "quarter": 4} | {word: _VALUES[word] for word in _ORDINALS if _VALUES[word] > 2}
+_LOOSE = {"once": 1, "single": 1, "twice": 2, "double": 2, "both": 2, "pair": 2, "couple": 2, "thrice": 3, "triple": 3}
+_LOOSE |= {"none": 0, "decade": 10, "century": 100, "noon": 12, "midnight": 12, "fortnight": 14}
+_ROMAN = "I II III IV V VI VII VIII IX X XI XII XIII XIV XV XVI XVII XVIII XIX XX".split()
+_MONTHS = "January February March April May June July August September October November December".split()
+_NUMBERED = {name: number for listed in (_ROMAN, _MONTHS) for number, name in enumerate(listed, 1)}
+
+
+def _one_of(words: Iterable[str]) -> str:
+    return rf"(?:{'|'.join(words)})\b"
+
+
+_DIGIT_WORD, _FACTOR = _one_of(_SMALL[1:10]), _one_of(_FACTORS)
+_BELOW_100 = (
+    rf"(?:{_one_of(_TENS)}[- ]{_one_of(word for word, value in _VALUES.items() if 0 < value < 10)}|{_one_of(_VALUES)})"
+)
+_SPELLED = re.compile(
+    rf"""\b(?:
+      (?P<top>{_DIGIT_WORD})[- ](?P<part>{"|".join(_PARTS)})s?\b
+    | (?P<whole>(?:a\ (?={_FACTOR})|{_BELOW_100})(?:[- ]?{_FACTOR}(?:\ (?:and\ )?{_BELOW_100})?)*)
+      (?:\ point(?P<decimals>(?:\ {_one_of(_SMALL[:10])})+))?
+    )""".replace("[- ]", r"[-\ ]"),
+    re.IGNORECASE | re.VERBOSE | re.ASCII,
+)
+_NOTATIONS = (
+    (r"(?<![0-9.,])([0-9]{1,3}(?:\.[0-9]{3})+),([0-9]+)", lambda match: f"{match[1].replace('.', '')}.{match[2]}"),
+    (r"(?<![0-9.,])([0-9]+),([0-9]{1,2})(?![0-9]|,[0-9])", r"\1.\2"),
+    (r"(?<![0-9.,])[0-9]{1,3}(?: [0-9]{3})+(?![0-9])", lambda match: match[0].replace(" ", "")),
+    (r"(?<=[0-9]):00\b", ""),
+    (r"(?<=[0-9])[kK]\b", " thousand"),
+    (r"(?<=[0-9])M\b|(?<=[0-9]) ?mn\b", " million"),
+    (r"(?<=[0-9])B\b|(?<=[0-9]) ?bn\b", " billion"),
+    (r"(?<=[0-9]) and a half\b", ".5"),
+    (r"\b([0-9]+) (dozen|hundred)\b", lambda match: str(int(match[1][:99]) * _FACTORS[match[2]])),
+    (r"\b([12][0-9])([0-9]{2}) ?[-–] ?([0-9]{2})\b(?!-)", r"\1\2 to \1\3"),
+    (r"(?<=[0-9]) ?[-–] ?(?=[0-9])", " to "),
+)
+"""Other ways to write digits, each with the plain one: 1.250,5 and 3,5 and 7 250; 9:00; 5k; 1914-18; ranges."""
+
+
+def with_digits(text: str) -> str:
+    """Write the numbers of a text as `NUMBER` reads them: English words, the digits of any script, ½, 3,5 and 5k.
+    "one" and ordinals up to "third" stay where they stand alone, since they seldom count anything."""
+    if not text.isascii():
+        text = unicodedata.normalize("NFKC", re.sub(r"(?<=[0-9])(?=[¼-¾⅐-⅞])", " ", text)).replace("⁄", "/")
+        text = re.sub(r"\d", lambda digit: str(unicodedata.decimal(digit[0])), text)
+    text = _SPELLED.sub(_spell_with_digits, text)
+    for pattern, plain in _NOTATIONS:
+        text = re.sub(pattern, plain, text)  # type: ignore[call-overload]
+    return text
+
+
+def _spell_with_digits(match: re.Match[str]) -> str:
+    if match["part"]:
+        return f"{_VALUES[match['top'].lower()]}/{_PARTS[match['part'].lower()]}"
+    if match[0].lower() in ("one", "first", "second", "third"):
+        return match[0]
+    total = group = 0
+    for word in re.findall(r"[a-z]+", match["whole"].lower()):
+        factor = _FACTORS.get(word, 1)
+        group = max(group, 1) * factor if factor > 1 else group + _VALUES.get(word, 0)
+        total, group = (total + group, 0) if factor >= 1000 else (total, group)
+    decimals = "".join(str(_VALUES[word]) for word in (match["decimals"] or "").lower().split())
+    return f"{total + group}.{decimals}".rstrip(".")
+
+
+def read_stated(text: str) -> set[Fraction]:
+    """Return the values that a text states, with or without a percent sign."""
+    return {value for value, _ in all_numbers(with_digits(_LIST_MARK.sub("", text)))}
+
+
+def read_implied(text: str) -> set[Fraction]:
+    """Return the values that another text may state without saying anything new: those of `read_stated`, and those of
+    "twice", "half", "second", "VIII", "March" and the like."""
+    plain = _LIST_MARK.sub("", text)
+    found = all_numbers(plain) | all_numbers(with_digits(plain))
+    values = {value for value, _ in found} | {value / 100 for value, is_percent in found if is_percent}
+    values |= {value * 100 for value, _ in found if 0 < value < 1}
+    for word in set(re.findall(r"[A-Za-z]+", plain)):
+        lower = word.lower()
+        values |= {Fraction(table[lower]) for table in (_VALUES, _LOOSE, _FACTORS) if lower in table}
+        values |= {Fraction(top, _PARTS[lower]) for top in (1, 100) if lower in _PARTS}
+        values |= {Fraction(_NUMBERED[word])} if word in _NUMBERED else set()
+    return values

@@ -21,6 +21,8 @@ GROUPS = {
     "Commands for every day": {
         "run": "Refine, train, evaluate and report. Takes a spec, or a file of rows with --model. Resumes after any "
         "stop.",
+        "refine": "Have a model reword a file's answers, and check each. Writes a spec, runs it, and saves the refined "
+        "file in the layout of yours. Trains nothing.",
         "eval": "Check what a tuned model gained and forgot. Evaluates weights from any trainer beside their base, "
         "or a served model beside its weights.",
         "repair": "Restore the general skill of a tuned model. Takes full weights or an adapter from any trainer, and "
@@ -50,8 +52,9 @@ GROUPS = {
         "view": "Browse rows, their measures and their changes in a browser. Read-only, and live during a run.",
         "attribute": "Find the training rows that caused forgetting. Shows the most harmful, and writes every row's "
         "influence score to a file.",
-        "diagnose": "Measure how the answers of two steps differ. Covers meaning, wording, style, likelihood and "
-        "correctness; the report includes the results. Given a file of rows, say what is wrong with them.",
+        "diagnose": "Measure how the answers of two steps differ. Covers faithfulness, meaning, wording, style and "
+        "likelihood; the report includes the results. Given a file of rows, say what is wrong with them; given "
+        "two, pair them by question and compare their answers.",
         "label": "Judge the answers of two steps in a blind test. `refinery diagnose` then reports the preferences.",
         "runs": "List past runs, newest first.",
     },
@@ -73,7 +76,7 @@ COMMANDS = {name: text for group in GROUPS.values() for name, text in group.item
 """Name to help."""
 MODULES = {"validate": "init", "schema": "init", "train": "run", "retry": "run", "preview": "show", "view": "show"} | {
     "diff": "plan", "doctor": "plan", "runs": "status", "import": "compare", "card": "report",
-    "attribute": "diagnose", "repair": "run", "selftest": "plan",
+    "attribute": "diagnose", "repair": "run", "refine": "run", "selftest": "plan",
 }  # fmt: skip
 """Modules of the commands that share one; any other module is named after its command."""
 SETTINGS: dict[str, Any] = {"add_completion": False, "pretty_exceptions_enable": False, "rich_markup_mode": None}

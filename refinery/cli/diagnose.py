@@ -68,8 +68,29 @@ def diagnose(
     answer_column: options.AnswerColumn = None,
     prompt: options.PromptTemplate = None,
     answer: options.AnswerTemplate = None,
+    after: Annotated[
+        Path | None,
+        typer.Argument(help="A second file of rows, with other answers to the same questions.", show_default=False),
+    ] = None,
+    entailment: Annotated[
+        bool | None,
+        typer.Option(
+            "--entailment/--no-entailment",
+            help="Whether a cross-encoder (570 MB) reads 100 changed answers that no step has checked. Default: it "
+            "does, except for the shipped model's.",
+            show_default=False,
+        ),
+    ] = None,
 ) -> None:
-    if (about_rows := options.row_options(locals())) or options.holds_rows(spec):
+    about_rows = options.row_options(locals())
+    if after:
+        if steps or sweep or model or set_ or point or test:
+            raise UserError(f"{after}: --steps, --sweep, --model, --set, --point and --test do not go with two files")
+        from refinery.recipe.refine.diagnose_files import diagnose_files
+
+        paired = diagnose_files(spec, after, entailment=entailment is not False, **about_rows)
+        return print_json([paired.plain()]) if json else show([paired]) if full else show_headline(paired, [])
+    if about_rows or options.holds_rows(spec):
         if steps or sweep or model or full or set_ or point:
             raise UserError(f"{spec}: --steps, --sweep, --model, --full, --set and --point need a spec, not rows")
         return _diagnose_rows(str(spec), about_rows, json=json)
@@ -88,8 +109,8 @@ def diagnose(
     if not (full or json):
         first = headline_pair(pairs)
         others = [pair for pair in pairs if pair != first]
-        return show_headline(work.compare(*first, model, rows, max_tokens), others)
-    found = [work.compare(raw, refined, model, rows, max_tokens) for raw, refined in pairs]
+        return show_headline(work.compare(*first, model, rows, max_tokens, entailment=entailment), others)
+    found = [work.compare(*pair, model, rows, max_tokens, entailment=entailment) for pair in pairs]
     return print_json([each.plain() for each in found]) if json else show(found)
 
 

@@ -58,6 +58,18 @@ class Bounds:
         return "good" if fine else "open"
 
 
+FAITHFULNESS = (
+    Bounds("graded_low", "Answers that their judges failed are delivered.", "", above=0),
+    Bounds("doubtful", "Numbers, names or negation differ from the reference's.", "", above=0),
+    Bounds("not_entailed", "Sentences were added, dropped or contradicted; some will be false alarms.", "", above=0),
+    Bounds("grade", "", ""),
+    Bounds("checked", "", ""),
+)
+"""They come first. One doubtful row is enough for a flag."""
+ALWAYS = ("words_ratio", "mmd2")
+DOUBTS = 3
+"""Doubtful sentences shown."""
+
 LOOKS = (
     Bounds(
         "answer_change",
@@ -82,7 +94,10 @@ LOOKS = (
     Bounds("numbers_kept", "Numbers were dropped or changed.", "Nearly all numbers are kept.", below=0.9),
     Bounds("numbers_made_up", "Many numbers are not in the reference.", "Few numbers are made up.", above=0.2),
     Bounds("names_made_up", "Many names are not in the reference.", "Few names are made up.", above=0.2),
-    Bounds("cosine_mean", "The meaning moved far.", "The meaning stays near.", below=0.7),
+    Bounds(
+        "cosine_mean", "The meaning moved far.", "The subject is the same; a cosine sees no changed fact.", below=0.7
+    ),
+    Bounds("mmd2", "", "Embedding divergence: 0 if both sets of answers are spread alike."),
     Bounds("identical", "Most answers are as they were.", "Most answers were rewritten.", above=0.5),
     Bounds(
         "words_ratio",
@@ -136,19 +151,35 @@ def show_headline(found: Measured, others: Sequence[tuple[str, str]]) -> None:
     facts = f"{table.counted(found.pairs, 'pair')}, {found.fell_back:,} fell back"
     facts += f", {found.mixed_in:,} rows mixed in left out" if found.mixed_in else ""
     out.print(Text(f"{found.raw} → {found.refined}", style="bold"), Text(facts, style="dim"))
-    seen = sorted(_seen(found), key=lambda one: ("bad", "open", "good").index(one[2]))
+    is_in_doubt = _show_faithfulness(out, found)
+    seen = sorted(_seen(found, LOOKS), key=lambda one: ("bad", "open", "good").index(one[2]))
     ahead = False
-    for look, row, state in seen[:MOST]:
+    for look, row, state in [one for place, one in enumerate(seen) if place < MOST or one[0].name in ALWAYS]:
         if state == "bad" and not ahead:
-            out.print(Text("\nLook at these first", style="bold red"))
+            out.print(Text("\nAlso look at" if is_in_doubt else "\nLook at these first", style="bold red"))
             ahead = True
         elif state != "bad" and (ahead or row is seen[0][1]):
-            out.print(Text("\nThe rest" if ahead else "\nNothing looks bad here", style="bold"))
+            out.print(Text("\nThe rest" if ahead or is_in_doubt else "\nNo measure is flagged", style="bold"))
             ahead = False
         _line(out, look, row, state)
     if not seen:
         out.print("no rows to measure" if not found.pairs else "nothing could be measured")
     _foot(out, found, others)
+
+
+def _show_faithfulness(out: Console, found: Measured) -> bool:
+    """Returns whether any row is in doubt."""
+    seen = list(_seen(found, FAITHFULNESS))
+    if seen:
+        out.print(Text("\nAre the answers still true?", style="bold"))
+    for look, row, _ in seen:
+        _line(out, look, row, "bad" if look.bad and row["value"] else "open")
+    doubts = [each for _, row, _ in seen for each in row["detail"].get("doubts", [])]
+    for doubt in list({each["id"]: each for each in doubts}.values())[:DOUBTS]:
+        texts = [("question", doubt["question"]), ("reference", doubt["reference"]), ("in doubt", doubt["text"])]
+        out.print(Text(f"\n  {doubt['id']}", style="bold"))
+        out.print(fields(texts, indent=4))
+    return any(look.bad and row["value"] for look, row, _ in seen)
 
 
 def show_points(step: str, points: Sequence[PointMeasures], notes: Sequence[str] = ()) -> None:
@@ -176,10 +207,10 @@ def print_measures(out: Console, lines: Sequence[Sequence[str]], labels: int) ->
     print_wide_table(out, joined[0], joined[1:], labels)
 
 
-def _seen(found: Measured) -> Iterator[tuple[Bounds, Row, State]]:
+def _seen(found: Measured, looks: Sequence[Bounds]) -> Iterator[tuple[Bounds, Row, State]]:
     """Yield the measures to show, one per gate; if some rows fell back, over the refined rows only."""
     rows = {row["name"]: row for row in found.rows}
-    for look in LOOKS:
+    for look in looks:
         for name in sorted(rows):
             if name.endswith(REFINED_ONLY) or name.split(":")[0] != look.name:
                 continue
@@ -197,7 +228,10 @@ def _line(out: Console, look: Bounds, row: Row, state: State) -> None:
     room = WIDTH - VALUE - COUNT - len(head)
     label = label if len(label) < room else label[: room - 2] + "…"
     ends = f" [{_number(row['low'])}, {_number(row['high'])}]" if row["low"] is not None else ""
-    values = f"{_number(row['value']) + ends:>{VALUE}}{'n ' + format(row['n'], ','):>{COUNT}}"
+    value = _number(row["value"])
+    if look.name == "mmd2" and "p" in row["detail"]:
+        value, ends = table.fixed(row["value"], 3), f" ({table.p_said(row['detail']['p'])})"
+    values = f"{value + ends:>{VALUE}}{'n ' + format(row['n'], ','):>{COUNT}}"
     out.print(Text(f"{head}{label:<{room}}{values}", style="red" if state == "bad" else ""))
     said = {"bad": look.bad, "good": look.good, "open": how}[state]
     out.print(Text("    " + textwrap.shorten(said, WIDTH - 4, placeholder="…"), style="dim"))

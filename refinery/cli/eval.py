@@ -12,7 +12,6 @@ from pathlib import Path
 from typing import Annotated, Any
 
 import typer
-import yaml
 
 from evals.harness.parts import STAGED
 from evals.skills import SUITE
@@ -28,6 +27,8 @@ from refinery.models.quiet import quiet
 from refinery.models.weights import no_weights, resolve
 from refinery.pipeline.run import run
 from refinery.pipeline.stored_spec import WRITTEN
+from refinery.recipe.outline import outline_data, render_yaml
+from refinery.recipe.spec_file import write_spec
 from refinery.records import differences
 from refinery.spec import catalog
 from refinery.spec.check_stages import SERVED
@@ -225,10 +226,6 @@ def _benchmarks(values: Sequence[str], own: dict[str, dict[str, str]]) -> list[s
     return found
 
 
-HEAD = """\
-# Run: refinery run {path}
-# Written by `refinery eval`. The same command, or this file, resumes after any stop and skips what is complete.
-"""
 OPTIONS = {"model": "--base", "base_url": "--served", "batch_size": "--batch-size", "path": "--domain or --general"} | {
     key: f"--{key}" for key in ("domain", "general", "data", "limit", "backend")
 }
@@ -253,7 +250,7 @@ def _of_option(problem: Problem, path: Path, text: str) -> str:
     if problem.place.file != str(path):
         return str(problem)
     above = text.splitlines()[: problem.place.line]
-    key = next((line.partition(":")[0].strip() for line in reversed(above) if not line.lstrip().startswith("- ")), "")
+    key = next((line.partition(":")[0].strip() for line in reversed(above)), "")
     setting = re.search(r"(evaluate\.\w+): (true)\b", problem.message)
     also = f" (--set {setting[1]}={setting[2]})" if setting else ""
     return f"{OPTIONS.get(key, key)}: {problem.message}{also}"
@@ -267,8 +264,7 @@ def write(text: str, path: Path, force: bool) -> None:
             f"{path} exists and differs ({what}): --force puts this in its place and keeps what is scored already; "
             "--out names another folder"
         )
-    path.parent.mkdir(parents=True, exist_ok=True)
-    path.write_text(HEAD.format(path=path) + text, "utf-8")
+    write_spec(path, "refinery eval", outline_data(parse(text, str(path), environment=False).data), None)
 
 
 def _differing(path: Path, text: str) -> str:
@@ -277,15 +273,17 @@ def _differing(path: Path, text: str) -> str:
     if not isinstance(there, dict):
         return "it cannot be read as a spec"
 
+    new_spec = parse(text, str(path), environment=False).data
+
     def said(value: Any) -> str:
         return "not set" if value is None else ", ".join(map(str, value)) if isinstance(value, list) else str(value)
 
-    found = [f"{key} {said(old)}, now {said(new)}" for key, old, new in differences(there, yaml.safe_load(text))]
+    found = [f"{key} {said(old)}, now {said(new)}" for key, old, new in differences(there, new_spec)]
     return "; ".join([*found[:3], *([f"{len(found) - 3} more"] if len(found) > 3 else [])])
 
 
 def _yaml(spec: Mapping[str, Any]) -> str:
-    return yaml.safe_dump(dict(spec), sort_keys=False, allow_unicode=True)
+    return render_yaml(outline_data(spec))
 
 
 def suggest_repairs(spec: Spec) -> list[str]:

@@ -1,6 +1,7 @@
 """Before anything is spent: `refinery plan`, `refinery diff`, `refinery doctor` and `refinery selftest`."""
 
 import json as json_
+import shlex
 from collections import Counter
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import asdict, replace
@@ -14,7 +15,7 @@ from rich.table import Table
 from rich.text import Text
 
 from refinery import old_names
-from refinery.cli.options import Json, Overrides, Point, SpecPath
+from refinery.cli.options import Json, Overrides, Point, SpecPath, holds_rows
 from refinery.cli.printing import add, console, echo, fields, number, print_json, table
 from refinery.errors import UserError, check_known
 from refinery.graph.points import match_points, points_of
@@ -179,6 +180,10 @@ def diff(
     point: Point = "",
 ) -> None:
     """Reads any source that is not in the store yet."""
+    if new and holds_rows(old) and holds_rows(new):
+        raise UserError(
+            f"diff compares specs; for files of rows: {shlex.join(['refinery', 'diagnose', str(old), str(new)])}"
+        )
     whole = load_spec(new or old, set_)
     former = load_spec(old) if new else _last_spec(whole)
     chosen = match_points(points_of(whole), point, set_)[0]
@@ -266,6 +271,7 @@ def _print_rows(found: "RowsCompared", *, with_edits: bool) -> None:
         for label, side in ((found.old, row.old), (found.new, row.new)):
             texts.append((label, versions.word_result(side)))
             texts.append(("  rejected", side.rejected if side else None))
+            texts.append(("  in doubt", str(side.doubt) if side and side.doubt else None))
         out.print(Text(f"\n{row.id}", style="bold"))
         out.print(fields(texts))
 

@@ -1,20 +1,27 @@
-"""`refinery run`, `repair`, `train` and `retry`: the main flow, or parts of it, with live progress."""
+"""`refinery run`, `refine`, `repair`, `train` and `retry`: the main flow, or parts of it, with live progress."""
 
 from pathlib import Path
-from typing import Annotated
+from typing import TYPE_CHECKING, Annotated
 
 import typer
 
 from refinery import old_names
 from refinery.cli import options
-from refinery.cli.interrupt import interruptible
+from refinery.cli.interrupt import ending_with, interruptible, prompt_exit
 from refinery.cli.options import FailIf, FailUnless, Json, Overrides, Processes, SpecPath, gates_after
+from refinery.cli.printing import console, echo, fields, print_json
 from refinery.cli.progress import Display, spinner
 from refinery.pipeline import retry as retrying
 from refinery.pipeline.progress import to_stderr
 from refinery.pipeline.run import run as run_pipeline
 from refinery.recipe.spec_file import warn_of_changed_rows
 from refinery.spec.load import load_spec
+
+if TYPE_CHECKING:
+    from refinery.recipe.refine.refine_file import RefinedFile
+
+SHOWN = 400
+"""Characters of a text that `refine` prints."""
 
 
 def run(
@@ -63,6 +70,60 @@ def run(
     with interruptible(loaded, *(["--on", on] if on else [])):
         run_pipeline(loaded, stage, Display(), on=on, processes=processes)
     gates()
+
+
+def refine(
+    rows: Annotated[Path, typer.Argument(metavar="FILE", help="The file of rows.", show_default=False)],
+    model: Annotated[
+        str,
+        typer.Option(
+            "--model",
+            help="The writer: a hub id, a folder, the URL of an OpenAI-compatible server (up to /v1; its key is "
+            "$OPENAI_API_KEY), or its name at --model-url.",
+            show_default=False,
+        ),
+    ],
+    model_url: Annotated[str | None, typer.Option("--model-url", help="A server that has several models.")] = None,
+    to: Annotated[Path | None, typer.Option("--to", help="The file to write. Default: NAME_refined, here.")] = None,
+    fuse: Annotated[bool, typer.Option("--fuse", help="Also merge each rewrite with its reference.")] = False,
+    judge: Annotated[
+        str | None,
+        typer.Option(
+            "--judge", help="A model that checks long answers and other languages; or its name at --judge-url."
+        ),
+    ] = None,
+    judge_url: options.JudgeUrl = None,
+    answers: options.AnswerKind = None,
+    prompt_column: options.PromptColumn = None,
+    answer_column: options.AnswerColumn = None,
+    prompt: options.PromptTemplate = None,
+    answer: options.AnswerTemplate = None,
+    set_: Overrides = [],  # noqa: B006
+    json: Json = False,
+) -> None:
+    about_rows = options.row_options(locals())
+    from refinery.recipe.refine.refine_file import refine_file
+
+    message = "interrupted: what was finished is stored; the same command goes on from there"
+    with ending_with(message), prompt_exit(message):
+        refined = refine_file(
+            rows, model, model_url=model_url, to=to, fuse=fuse, overrides=set_, progress=Display(), **about_rows
+        )
+    return print_json(refined.plain()) if json else _print_refined(refined)
+
+
+def _print_refined(refined: "RefinedFile") -> None:
+    out = console()
+    for row in refined.rows_to_read:
+        texts = {"question": row.question, "reference": row.reference}
+        texts |= {"delivered" if row.is_delivered else "rejected": row.text, "why read it": row.why}
+        out.print(f"\n{row.id}", style="bold")
+        out.print(fields([(name, text[:SHOWN] + " …" * (len(text) > SHOWN)) for name, text in texts.items()]))
+    out.print(f"\nwrote {refined.path}: {refined.counts.words()}", style="bold", soft_wrap=True)
+    lines = [f"note: {note}" for note in refined.notes]
+    if refined.reasons:
+        lines.insert(0, "not refined: " + ", ".join(f"{reason} {n:,}" for reason, n in refined.reasons.items()))
+    echo("\n".join([*lines, f"next: {refined.spec.command('view')}  (every row, before and after)"]))
 
 
 def repair(

@@ -1,7 +1,7 @@
 """Parquet files, read by DuckDB."""
 
 import json
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import Any
 
@@ -9,6 +9,7 @@ import duckdb
 
 from refinery.data import limits
 from refinery.errors import UserError
+from refinery.store.database import quoted
 
 BATCH = 8
 """Rows converted at a time: few, as each may repeat a long value that the file holds once."""
@@ -32,6 +33,27 @@ def parquet_columns(path: Path) -> list[str]:
             check_parquet(connection, path)
             connection.execute("SELECT * FROM read_parquet(?) LIMIT 0", [str(path)])
             return [column[0] for column in connection.description or ()]
+    except duckdb.Error as error:
+        raise UserError(f"{path}: {plainly(error)}") from None
+
+
+def replace_columns(path: Path, values: Path, names: Sequence[str], to: Path) -> None:
+    """Copy a Parquet file with the columns `names` from the JSON lines `values`, row for row. Every column keeps its
+    type, and a new one is text. Raises UserError on failure."""
+    try:
+        with connected() as connection:
+            described = connection.execute("DESCRIBE SELECT * FROM read_parquet(?)", [str(path)]).fetchall()
+            types = dict.fromkeys(names, "VARCHAR") | {name: kind for name, kind, *_ in described}
+            order = dict.fromkeys([*(name for name, *_ in described), *names])
+            chosen = ", ".join(
+                ("new." if name in names else "old.") + '"' + name.replace('"', '""') + '"' for name in order
+            )
+            query, given = f"SELECT {chosen} FROM read_parquet(?) old", [str(path)]
+            if names:
+                typed = ", ".join(f"{quoted(name)}: {quoted(types[name])}" for name in names)
+                query += f" POSITIONAL JOIN read_json(?, format='newline_delimited', columns={{{typed}}}) new"
+                given.append(str(values))
+            connection.execute(f"COPY ({query}) TO {quoted(to)} (FORMAT parquet, COMPRESSION zstd)", given)
     except duckdb.Error as error:
         raise UserError(f"{path}: {plainly(error)}") from None
 

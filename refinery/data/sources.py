@@ -71,7 +71,7 @@ class Reading:
         self.source, self.name, self.key, self.list_choices = source, name, key, list_choices
         self.rows = self.train_rows = 0
         templated = source.prompt is not None and source.answer is not None
-        raws = map(open_nested if templated else laid_open, islice(_raw_rows(source), source.limit))
+        raws = map(open_nested if templated else laid_open, islice(read_raw_rows(source), source.limit))
         with ExitStack() as stack:
             converted = stack.enter_context(Spool())
             if templated or source.shipped:
@@ -289,7 +289,7 @@ def peek(source: SourceSpec, spec: Path | None = None) -> tuple[list[str] | None
 
 def locate_rows(source: SourceSpec, numbers: Collection[int]) -> dict[int, str]:
     """Return the file and line of these rows, which are counted from 0."""
-    raws = islice(_raw_rows(source), max(numbers, default=-1) + 1)
+    raws = islice(read_raw_rows(source), max(numbers, default=-1) + 1)
     return {number: raw.place for number, raw in enumerate(raws) if number in numbers}
 
 
@@ -297,7 +297,8 @@ def _shipped_file(name: str) -> Path:
     return Path(__file__).parent / "prompts" / f"{name}.jsonl"
 
 
-def _raw_rows(source: SourceSpec) -> Iterator[Raw]:
+def read_raw_rows(source: SourceSpec) -> Iterator[Raw]:
+    """Yield the rows as their file has them, one for each outcome of a `Reading`, and those past its `limit`."""
     if source.path is not None:
         for path in train_files(source)[0] if _held_out_files(source) else [Path(source.path)]:
             yield from files.read_path(path, source.layout)

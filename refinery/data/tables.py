@@ -46,6 +46,10 @@ def separated(content: Content, usual: str) -> Iterator[Raw]:
         yield from _rows(records, above, f"{content.path}:")
 
 
+def find_separator(content: Content, usual: str) -> str:
+    return _layout(content, usual)[0]
+
+
 def read_headerless(content: Content, usual: str) -> Iterator[Raw]:
     """Like `separated`, for a file whose first line is a row. It is as wide as most of its first rows."""
     text = content.head.decode(content.encoding, "replace").removeprefix("\ufeff")

@@ -6,7 +6,8 @@ LIBRARIES it uses from the extra `diagnose`, `MEANINGS` (measure name -> label, 
 (histograms, p values, notes). To add a family, add a file.
 
 Tools: encoder (sentence vectors), tokenizer, own (the base model's unaided answers), likelihoods (of both sides under
-the base model), reference (how answers are compared), gates (what filters decided), labels (who preferred what).
+the base model), reference (how answers are compared), gates (what filters decided), labels (who preferred what),
+verdicts (what steps found of the delivered texts), entailment (a cross-encoder).
 """
 
 from collections.abc import Mapping, Sequence
@@ -24,6 +25,7 @@ REFINED_ONLY = "@refined"
 """Suffix of a measure's name over the rows that did not fall back to their reference answer."""
 
 TITLES = {
+    "faithfulness": "Faithfulness",
     "embedding": "Meaning",
     "ngram": "Wording",
     "diversity": "Variety",
@@ -76,6 +78,16 @@ def run(
         if not _stands(stored.get(name), by):
             store.add_diagnostics(fingerprint, _both_subsets(family.measure, pairs, own, by), against)
     return store.diagnostics(fingerprint, against)
+
+
+def measure_pairs(pairs: Pairs, **tools: Any) -> list[Row]:
+    """Return the rows of every family whose tools are given, for pairs that no store holds."""
+    given, rows = {name: tool for name, tool in tools.items() if tool is not None}, []
+    for family in (module(PACKAGE, name) for name in all_families()):
+        if all(key in given for key in family.NEEDS):
+            own = {key: given[key] for key in (*family.NEEDS, *family.USES) if key in given}
+            rows += _both_subsets(family.measure, pairs, own, {})
+    return rows
 
 
 def all_families() -> list[str]:

@@ -8,6 +8,8 @@ from typing import Any, NamedTuple
 import numpy as np
 
 from refinery.graph.row_totals import origins
+from refinery.models.replies import without_thinking
+from refinery.ops._claims import Texts
 from refinery.records import Spool
 from refinery.store.outcomes import batches
 from refinery.store.store import Store
@@ -23,6 +25,13 @@ class Pair(NamedTuple):
     reference: str
     """What an answer is checked against: the reference answer, unless the spec names something shorter."""
     fell_back: bool
+    question: str = ""
+    prompt: str = ""
+    """The whole conversation."""
+
+    @property
+    def texts(self) -> Texts:
+        return Texts(without_thinking(self.raw), without_thinking(self.refined), self.question, self.prompt)
 
 
 class Pairs:
@@ -131,7 +140,7 @@ def _pages(store: Store, step: str, against: str, reference: Callable[[dict[str,
         for row in rows:
             if row.id in raw:
                 target = reference({**row.meta, "answer": row.answer}) if reference else row.answer
-                yield Pair(row.id, raw[row.id], row.response, target, row.fell_back)
+                yield Pair(row.id, raw[row.id], row.response, target, row.fell_back, row.question, row.conversation)
 
 
 def _mixed(keys: np.ndarray, seed: int) -> np.ndarray:

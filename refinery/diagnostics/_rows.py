@@ -11,12 +11,15 @@ from typing import Any
 import numpy as np
 
 from refinery.checks.words import count, overlap, rouge_l, words
-from refinery.diagnostics import embedding, ngram
+from refinery.diagnostics import embedding, faithfulness, ngram
 from refinery.diagnostics._numbers import Row, fraction_row, mean_row
 from refinery.diagnostics._pairs import Pair, Pairs
+from refinery.diagnostics._verdicts import Verdicts
 
 FAMILY = "rows"
 LABELS = {
+    "doubtful": "in doubt",
+    "grade": "judges' grade",
     "fell_back": "fell back",
     "words": "words",
     "cosine": "cosine",
@@ -24,7 +27,9 @@ LABELS = {
     "overlap_2": "shared 2-grams",
 }
 """The measures of a step's rows. The last three compare a response with the other side, such as its reference."""
-FRACTIONS = ("fell_back", "rouge_l", "overlap_2")
+SHARES = ("doubtful", "fell_back")
+"""Of rows."""
+FRACTIONS = (*SHARES, "grade", "rouge_l", "overlap_2")
 
 Values = dict[str, float]
 """A row's id to its value; rows for which the measure is undefined are left out."""
@@ -33,7 +38,8 @@ Values = dict[str, float]
 @dataclass(frozen=True)
 class RowMeasures:
     values: Mapping[str, Values]
-    """By measure: those of LABELS, and `raw_words`, the length of the other side. No cosine without an encoder."""
+    """By measure: those of LABELS, and `raw_words`, the length of the other side. No cosine without an encoder, and no
+    grade without a judge."""
     texts: Mapping[str, int]
     """A hash of each row's response, in the step's order."""
 
@@ -43,7 +49,7 @@ class RowMeasures:
         return (fraction_row if name in FRACTIONS else mean_row)(FAMILY, name, values)
 
 
-def measure_rows(pairs: Pairs, encoder: Any = None) -> RowMeasures:
+def measure_rows(pairs: Pairs, encoder: Any = None, verdicts: Verdicts | None = None) -> RowMeasures:
     """Measure every row's fall-back, and the texts of a sample of the others."""
     refined = pairs.refined_only()
     values: dict[str, Values] = {name: {} for name in ("fell_back", "raw_words", "words", "rouge_l", "overlap_2")}
@@ -56,6 +62,12 @@ def measure_rows(pairs: Pairs, encoder: Any = None) -> RowMeasures:
         for name, value in {**measured, "rouge_l": rouge_l(x, y), "overlap_2": overlap(x, y, 2)}.items():
             if not np.isnan(value):
                 values[name][pair.id] = float(value)
+    verdicts, changed = verdicts or Verdicts(), faithfulness.sample_changed(pairs)
+    values["doubtful"] = {
+        pair.id: float(pair.id in verdicts.graded_low or verdicts.find_doubt(pair) is not None) for pair in changed
+    }
+    if grades := {pair.id: verdicts.grades[pair.id] for pair in changed if pair.id in verdicts.grades}:
+        values["grade"] = grades
     if encoder is not None:
         values["cosine"] = _measure_cosines(refined.sample(embedding.LIMIT), encoder)
     return RowMeasures(values, texts)
@@ -84,6 +96,7 @@ def measure_change(old: RowMeasures, new: RowMeasures, name: str) -> Row:
 
 
 KINDS = {
+    "doubtful_now": "in doubt now",
     "fell_back_now": "falls back now",
     "refined_now": "no longer falls back",
     "reworded": "other text",
@@ -101,6 +114,8 @@ def classify_rows(old: RowMeasures, new: RowMeasures) -> dict[str, list[str]]:
     for row_id, text in new.texts.items():
         if row_id not in before:
             kind = "added"
+        elif new.values["doubtful"].get(row_id, 0) > old.values["doubtful"].get(row_id, 0):
+            kind = "doubtful_now"
         elif before[row_id] != after[row_id]:
             kind = "fell_back_now" if after[row_id] else "refined_now"
         else:

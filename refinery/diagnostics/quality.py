@@ -9,7 +9,7 @@ from refinery.checks import SLOW, names, numbers
 from refinery.diagnostics._numbers import Meanings, Row, fraction_row, row, share_row, side_rows, wilson
 from refinery.diagnostics._pairs import Pairs
 
-VERSION = 2
+VERSION = 3
 NEEDS, USES, LIBRARIES = (), ("reference", "gates"), ()
 
 LIMIT = 5000
@@ -28,7 +28,7 @@ MEANINGS: Meanings = {
         "Worked steps add some; else they are made up.",
     ),
     "names_kept": ("names and quotes of the reference that are kept", "Below 1, some were dropped or changed."),
-    "names_made_up": ("names of the response that the reference lacks", "High: details that nobody gave."),
+    "names_made_up": ("names of the response that the reference lacks", "Above 0, there are details that nobody gave."),
     "false_accepts": ("of candidates let through, wrong", "Raise the threshold where this is high."),
     "false_rejects": ("of candidates rejected, right", "Lower the threshold where this is high."),
 }
@@ -74,4 +74,4 @@ def _gate_rows(step: str, param: str, threshold: float, verdicts: list[tuple[boo
 
 
 def _numbers(candidate: str, reference: str) -> tuple[float | None, float | None]:
-    return numbers.shares(candidate, reference, 0.0)
+    return numbers.shares(numbers.with_digits(candidate), numbers.with_digits(reference), 0.0)

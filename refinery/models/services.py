@@ -11,6 +11,7 @@ from refinery import models
 from refinery.batching import Batcher
 from refinery.models.cache import CachedModel, Counts
 from refinery.models.encoder import Encoder, StoredEncoder
+from refinery.models.local.entailment import EntailmentModel, TextPair
 from refinery.models.settings import ModelSpec
 from refinery.models.tokens import TokenCounter
 from refinery.store.journal import Journal
@@ -18,6 +19,8 @@ from refinery.store.store import Store
 
 ENCODER_BATCH = 256
 """Maximum rows per embedding batch."""
+ENTAILMENT_BATCH = 16
+"""The same for entailment, at which a CPU takes half a second for a row."""
 
 
 class Services:
@@ -35,6 +38,7 @@ class Services:
         self.identities = identities or {}
         self._models: dict[str, CachedModel] = {}
         self._encoders: dict[str, Batcher[list[str], np.ndarray]] = {}
+        self._cross_encoders: dict[str, Batcher[list[TextPair], np.ndarray]] = {}
         self._counters: dict[str, TokenCounter] = {}
         self._opening: defaultdict[str, asyncio.Lock] = defaultdict(asyncio.Lock)
 
@@ -72,6 +76,14 @@ class Services:
                 self._encoders[encoder] = Batcher(run, max_batch=ENCODER_BATCH, name="encoder")
         return await self._encoders[encoder](texts)
 
+    async def entail(self, cross_encoder: str, pairs: list[TextPair]) -> np.ndarray:
+        """(n, 2) probabilities of entailment and contradiction."""
+        async with self._opening[cross_encoder]:
+            if cross_encoder not in self._cross_encoders:
+                run = (await asyncio.to_thread(EntailmentModel, cross_encoder, self.store)).predict_rows
+                self._cross_encoders[cross_encoder] = Batcher(run, max_batch=ENTAILMENT_BATCH, name="entailment")
+        return await self._cross_encoders[cross_encoder](pairs)
+
     async def count_tokens(self, model: str, texts: list[str]) -> list[int]:
         """Count tokens with the model's tokenizer, without loading its weights."""
         counter = self._counters.setdefault(model, TokenCounter(self.specs[model], model))
@@ -106,7 +118,7 @@ class Services:
                 heir._models[name] = model.moved(heir.store, heir.journal)
             else:
                 await model.close()
-        for encoder in self._encoders.values():
+        for encoder in (*self._encoders.values(), *self._cross_encoders.values()):
             encoder.close()
 
 

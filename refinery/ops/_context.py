@@ -24,6 +24,8 @@ class Provider(Protocol):
 
     async def embed(self, encoder: str, texts: list[str]) -> np.ndarray: ...
 
+    async def entail(self, cross_encoder: str, pairs: list[tuple[str, str]]) -> np.ndarray: ...
+
     async def count_tokens(self, model: str, texts: list[str]) -> list[int]: ...
 
 
@@ -69,6 +71,10 @@ class Context:
     async def embed(self, encoder: str, texts: list[str]) -> np.ndarray:
         """(n, d) float32 unit vectors in the order of `texts`; a text without a token gives a zero vector."""
         return await self._provider.embed(encoder, texts)
+
+    async def entail(self, cross_encoder: str, pairs: list[tuple[str, str]]) -> np.ndarray:
+        """(n, 2) probabilities that each (premise, hypothesis) is an entailment, and that it is a contradiction."""
+        return await self._provider.entail(cross_encoder, pairs)
 
     async def count_tokens(self, model: str, texts: list[str]) -> list[int]:
         """Count each text's tokens, without special tokens. Raises UserError if the model's tokenizer is

@@ -21,9 +21,11 @@ LONG = 20
 _PUNCTUATION = string.punctuation + "“”‘’。，"
 
 
-def spread_edits(before: Example, after: Example, selected: Set[str]) -> tuple[Example, str, str]:
+def spread_edits(
+    before: Example, after: Example, selected: Set[str], *, is_brought: bool = False
+) -> tuple[Example, str, str]:
     """Return (`after` with the query's edits in all copies of a text, the row's reason, its detail). `selected`: the
-    result's columns.
+    result's columns. `is_brought`: a new response comes from another table, however much it resembles the old.
 
     The row's other columns keep their values for later steps. Those that still hold removed text, or that a query for
     whole rows left out, are listed under WITHHELD, which exports obey.
@@ -31,8 +33,8 @@ def spread_edits(before: Example, after: Example, selected: Set[str]) -> tuple[E
     whole_rows = bool(selected & {"question", "prompt"}) and bool(selected & {"answer", "response"})
     if after == before and (not whole_rows or selected >= set(map(str.lower, before.meta))):
         return after, "ok", ""
-    after = _follow_answer(before, _follow_columns(before, after))
-    edits = [(old, new) for old, new in _pair_texts(before, after) if old != new]
+    after = _follow_answer(before, _follow_columns(before, after), is_brought)
+    edits = [(old, new) for old, new in _pair_texts(before, after, is_brought) if old != new]
     masks = {span: mask for old, new in edits for span, mask in _find_masks(old, new)}
     after = _mask_row(after, masks) if masks else after
     removed = {word for old, new in edits for word in _removed_words(old, new)}
@@ -81,7 +83,7 @@ def _swap(text: str, old: str, new: str, known: bool) -> str:
     return swapped.strip() if not new else swapped
 
 
-def _follow_answer(before: Example, after: Example) -> Example:
+def _follow_answer(before: Example, after: Example, is_brought: bool) -> Example:
     """While the response is the reference, an edit of the reference is one of the response, and what is cut from the
     response is cut from the reference. A text that comes from another column is no edit, and stays alone."""
     if before.response == before.answer:
@@ -90,7 +92,7 @@ def _follow_answer(before: Example, after: Example) -> Example:
         elif (
             after.answer == before.answer
             and _removed_words(before.response, after.response)
-            and not _is_new(before, after)
+            and not (is_brought or _is_new(before, after))
         ):
             after = replace(after, answer=after.response)
     if after.response != before.response and after.candidates == before.candidates:
@@ -103,6 +105,12 @@ def _is_column(text: str, example: Example) -> bool:
     """Whether the text is the value of one of the row's columns, other than the one that the answer was read from."""
     values = (str(value).strip() for value in example.meta.values() if value != example.answer)
     return bool(text.strip()) and text.strip() in values
+
+
+def is_cut(old: str, new: str) -> bool:
+    """Whether `new` is `old` without some of its words, or with placeholders for them."""
+    remaining = iter(re.findall(r"\w+", old))
+    return all(word in remaining for word in re.findall(r"\w+", PLACEHOLDER.sub(" ", new)))
 
 
 def _is_new(before: Example, after: Example) -> bool:
@@ -118,7 +126,7 @@ def _is_new(before: Example, after: Example) -> bool:
     return 2 * sum(word in kept for word in new.casefold().split()) <= len(new.split())
 
 
-def _pair_texts(before: Example, after: Example) -> Iterator[tuple[str, str]]:
+def _pair_texts(before: Example, after: Example, is_brought: bool) -> Iterator[tuple[str, str]]:
     """Yield (old, new) of each text of the row; one that was replaced as a whole has not been edited."""
     if len(before.prompt) == len(after.prompt):
         yield from ((old["content"], new["content"]) for old, new in zip(before.prompt, after.prompt, strict=True))
@@ -126,7 +134,7 @@ def _pair_texts(before: Example, after: Example) -> Iterator[tuple[str, str]]:
         yield before.conversation, after.conversation
     if not _is_column(after.answer, before):
         yield before.answer, after.answer
-    if before.response not in (after.response, after.answer) and not _is_new(before, after):
+    if before.response not in (after.response, after.answer) and not (is_brought or _is_new(before, after)):
         yield before.response, after.response
     for name, old in before.meta.items():
         if isinstance(old, str) and isinstance(new := after.meta.get(name), str) and any(_find_masks(old, new)):

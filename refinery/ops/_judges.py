@@ -65,7 +65,8 @@ def version(own: int, params: object) -> int:
 class Rule:
     """What program judges need from the step: the agreement check, the reference, and the model for likelihoods."""
 
-    kind: Kind
+    kind: Kind | None
+    """None: only texts that are known to agree are judged."""
     reference: str
     model: str
 
@@ -130,7 +131,7 @@ async def _compute(judge: Program, example: Example, candidate: str, rule: Rule 
     to the question alone: the geometric mean of its token probabilities, high for what the model would say by itself.
     answer_and_likelihood is their product, so that a wrong answer scores 0 and right ones are graded."""
     assert rule is not None
-    if judge != "likelihood":
+    if judge != "likelihood" and rule.kind is not None:
         right = await is_right(rule.kind, candidate, rule.reference)
         if right is None:
             raise RowError("unknown_verdict", f"{rule.kind} could not tell")

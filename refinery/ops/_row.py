@@ -13,6 +13,7 @@ from refinery.checks.phrases import begins, holds
 from refinery.errors import RowError
 from refinery.models.replies import Thinking, said, without_thinking
 from refinery.ops._context import Context, settled
+from refinery.ops._leaks import find_leak
 from refinery.params import Later, ModelName, OpParams, Template
 from refinery.records import Example, Message, Outcome, replace_question
 from refinery.templates import render
@@ -20,6 +21,7 @@ from refinery.templates import render
 Judgements = Callable[[dict[str, Any]], Sequence[float | None]]
 """Extracts each candidate's judgement from a row's scores, in input order: higher is better, None is unknown."""
 WRITER_CHANGES = "tool results are sent, and an answer is not cut at a tag that it mentions"
+LEAK_CHANGES = "a text that speaks to the reference is refused"
 JUDGE_CHANGES = "judges see the whole conversation, and a scale or a list of options is no grade"
 """For the CHANGES of the ops that share this code: `plan` shows why their steps run again."""
 Fallback = Literal["answer", "drop"]
@@ -58,6 +60,11 @@ class WriterParams(RowParams):
     """What to do with a reasoning model's leading `<think>` block: keep makes it part of the response. Reasoning
     that a server sends separately (`reasoning_content`) is put into such a block, except with a prefill or a JSON
     Schema."""
+
+    @property
+    def refuses_leaks(self) -> bool:
+        """Whether a text that speaks to the reference is refused, in whatever words (refinery/ops/_leaks.py)."""
+        return False
 
 
 def with_preset(data: Any, presets: Mapping[str, Mapping[str, Any]], default: str) -> Any:
@@ -117,7 +124,8 @@ async def write(
 ) -> str:
     """Generate one usable text for `messages`: the prefill, if any, plus the model's continuation.
 
-    `banned` overrides `params.banned`. Raises RowError cut_off, empty_response, banned_phrase, or the model's error.
+    `banned` overrides `params.banned`. Raises RowError cut_off, empty_response, banned_phrase, speaks_to_reference,
+    or the model's error.
     """
     start = "" if params.prefill is None else render(params.prefill, example.fields())
     turns = [*messages, {"role": "assistant", "content": start}] if start else [*messages]
@@ -125,6 +133,8 @@ async def write(
     reply = await ctx.ask(params.model, turns, sample=sample, **sampling(params), schema=schema, **wanted)
     text = said(reply, params.thinking, params.max_tokens)
     refuse_banned(text, params.banned if banned is None else banned, params.banned_starts, example)
+    if params.refuses_leaks and (leak := find_leak(text, example.answer, "\n".join(dialogue_texts(example)))):
+        raise RowError("speaks_to_reference", leak)
     return ((start if params.thinking == "keep" else without_thinking(start)) + text).strip()
 
 

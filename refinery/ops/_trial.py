@@ -7,12 +7,12 @@ from collections.abc import Awaitable, Callable, Iterable
 from pydantic import Field
 
 from refinery.errors import RowError
-from refinery.ops import check_answer, grounding_filter, semantic_filter
+from refinery.ops import check_answer, faithfulness_filter, grounding_filter, semantic_filter
 from refinery.ops._context import Context, settled
 from refinery.params import OpParams
 from refinery.records import Example, Outcome
 
-_FILTERS = (check_answer, semantic_filter, grounding_filter)
+_FILTERS = (check_answer, semantic_filter, grounding_filter, faithfulness_filter)
 
 
 class TrialCheck(check_answer.Params):
@@ -30,6 +30,10 @@ class TrialGrounding(grounding_filter.Params):
     """The parameters of `grounding_filter`."""
 
 
+class TrialFaithfulness(faithfulness_filter.Params):
+    """The parameters of `faithfulness_filter`."""
+
+
 class Trial(OpParams):
     """A rewrite is usable if it passes these filters, which are meant to be those of the steps after it."""
 
@@ -43,6 +47,8 @@ class Trial(OpParams):
     """Those of a `semantic_filter` step, without quantiles."""
     grounding_filter: TrialGrounding | None = None
     """Those of a `grounding_filter` step."""
+    faithfulness_filter: TrialFaithfulness | None = None
+    """Those of a `faithfulness_filter` step."""
 
 
 async def run_trial(

@@ -12,22 +12,30 @@
     template     a text put together from fields
 
 concatenate and template use no model and no encoder.
+
+With `verify`, a round counts only if it says what the reference says, by the check of faithfulness_filter,
+which fits the kind of answer. If no round does, the rewrite stays if it passes the same check, and otherwise the
+reference comes back. `preset: faithful` sets that, with a prompt of ours; `raft` is the paper's fusion.
 """
 
 import asyncio
 import re
+from collections.abc import Iterable
+from dataclasses import asdict, replace
 from typing import Annotated, Any, Literal
 
 from pydantic import Field, model_validator
 
-from refinery.checks import Kind
+from refinery.checks import Kind, forms
 from refinery.errors import RowError
 from refinery.ops import _judges, rewrite
 from refinery.ops._context import Context
 from refinery.ops._cosines import cosines
+from refinery.ops._faithfulness import Faithfulness, check_text
 from refinery.ops._judges import Judge, ModelJudge, Rule, judge_all
 from refinery.ops._row import (
     JUDGE_CHANGES,
+    LEAK_CHANGES,
     WRITER_CHANGES,
     Judgements,
     Threshold,
@@ -35,17 +43,19 @@ from refinery.ops._row import (
     answer_key,
     candidates_of,
     conversation,
+    give_up,
     same_texts,
     settle,
     unable,
+    with_preset,
     write,
 )
 from refinery.params import EncoderName, Later, ModelName, Template
 from refinery.records import Example, Outcome
 from refinery.templates import render
 
-VERSION = 2
-CHANGES = {2: f"{WRITER_CHANGES}; {JUDGE_CHANGES}"}
+VERSION = 3
+CHANGES = {2: f"{WRITER_CHANGES}; {JUDGE_CHANGES}", 3: LEAK_CHANGES}
 VARIABLES = ("rewrite", "candidate", "candidates", "reasoning", "final")
 """`rewrite` is the response that is to be fused; `candidate`, in a judge's prompt, the text to judge; `reasoning` and
 `final`, in the `text` of rule concatenate, its two parts."""
@@ -74,16 +84,47 @@ not speak of these answers."""
 BANNED = (*rewrite.BANNED, "first answer", "second answer", "merged answer", "both answers", "two answers")
 
 
+FAITHFUL = """\
+Correct a draft, so that it says exactly what the source says. Put in what it leaves out, take out what it adds, and \
+mend what it gets wrong. Otherwise keep the draft's wording. Reply with the corrected draft only.
+
+Question: Who runs the ferry to Holm?
+Source: The crossing to Holm has been run by the Marsh family since 1962, they own 3 boats.
+Draft: The Marsh family has run the ferry to Holm since 1926. It is a lovely trip.
+Corrected draft: The Marsh family has run the ferry to Holm since 1962. They own 3 boats.
+
+Question: {{ question }}
+Source: {{ answer }}
+Draft: {{ rewrite }}
+Corrected draft:"""
+
+PRESETS: dict[str, dict[str, Any]] = {
+    "raft": {},
+    "faithful": {
+        "prompt": FAITHFUL,
+        "banned": (*BANNED, "corrected draft", "the draft", "the source says"),
+        "temperature": 0.3,
+        "rounds": 2,
+        "judges": ("answer_agreement",),
+        "verify": {},
+    },
+}
+
 CONCATENATE = "{{ reasoning }}\n\n{{ final }}"
+
+AGREEING = ("answer_agreement", "answer_and_likelihood")
+"""The programs that compare a text with the reference."""
 
 _WRITING = (
     *("rounds", "stop_at", "prompt", "system", "prefill", "temperature", "top_p", "top_k", "max_tokens"),
-    *("banned", "banned_starts", "thinking"),
+    *("banned", "banned_starts", "thinking", "preset", "verify"),
 )
 """Parameters of the only rule that generates text."""
 
 
 class Params(WriterParams):
+    preset: Annotated[Literal["raft", "faithful"], Later] = "raft"
+    """A prompt with its judges; keys that are set explicitly override it."""
     rule: Annotated[Literal["rounds", "concatenate", "pick", "template"], Later] = "rounds"
     """How the two answers are fused."""
     text: Annotated[Template | None, Later] = None
@@ -115,6 +156,17 @@ class Params(WriterParams):
     check: Kind = "last_word"
     of: Template = "{{ answer }}"
     """What program judges compare an answer with, using `check`. concatenate requires it: only the final answer."""
+    verify: Annotated[Faithfulness | None, Later] = None
+    """Check each round, and a rewrite that stays, against the reference; {} takes the defaults. It replaces `check`."""
+
+    @model_validator(mode="before")
+    @classmethod
+    def _preset(cls, data: Any) -> Any:
+        return with_preset(data, PRESETS, "raft")
+
+    @property
+    def refuses_leaks(self) -> bool:
+        return self.rule == "rounds" and set(BANNED) <= set(self.banned)
 
     @model_validator(mode="after")
     def _fits_rule(self) -> "Params":
@@ -141,13 +193,14 @@ class Params(WriterParams):
         self.refuse_unused(not judged, asking, "judges", "check")
         self.refuse_unused(not judged and by != "likelihood", f"{asking} or likelihood", "model", "judge_model")
         self.refuse_unused(not judged and rule != "concatenate", f"{asking}, or concatenate", "of")
+        self.refuse_unused(self.verify is not None, "with `verify`", "check", "of")
         self.refuse_unused(rule != "concatenate", "without rule: concatenate", "cut")
         self.refuse_unused(rule in ("rounds", "pick"), "without rule: concatenate or template", "text")
         return self
 
 
 def version(params: Params) -> int:
-    return _judges.version(VERSION, params)
+    return _judges.version(VERSION if params.refuses_leaks else 2, params)
 
 
 async def apply(example: Example, params: Params, ctx: Context) -> Outcome:
@@ -175,6 +228,8 @@ async def _rounds(example: Example, params: Params, ctx: Context) -> Outcome:
     scores: `rounds` (per round: its failure's reason, or every judge's score, the reasons for unknown scores, and the
     mean), `chosen` (the round), `mean` (its score), `stop_at`, `min_score`. Reasons: below_min_score (response
     unchanged), no_judge_score if no judge scored any round, and the first round's failure if no round gave a text.
+    With `verify`, a rejected round has its `doubt`, `checked_by` says what read the response, and a rewrite that stays
+    has the reason kept_rewrite.
     """
     fields = _fields(example)
     messages = conversation(example, params.prompt, params.system, fields)
@@ -193,23 +248,56 @@ async def _rounds(example: Example, params: Params, ctx: Context) -> Outcome:
             texts.append("")
             log.append({"failed": error.reason, "mean": None})
             continue
+        verified = await _verify(example, texts[-1], params.verify, ctx) if params.verify else {}
+        if "failed" in verified:
+            log.append({**verified, "mean": None})
+            continue
         verdict = await judge_all(params.judges, example, texts[-1], ctx, rule)
-        log.append({"judges": verdict.scores, "mean": verdict.mean})
+        log.append({**verified, "judges": verdict.scores, "mean": verdict.mean})
         log[-1] |= {"unknown": verdict.unknown} if verdict.unknown else {}
         why = why or verdict.why
         if verdict.mean is not None and verdict.mean >= params.stop_at:
             break
-    if failure and not any(texts):
+    if failure and not any(texts) and not params.verify:
         raise failure
-    return _best(example, params, texts, [e["mean"] for e in log], {"rounds": log, "stop_at": params.stop_at}, why)
+    best = _best(example, params, texts, [e["mean"] for e in log], {"rounds": log, "stop_at": params.stop_at}, why)
+    if not params.verify:
+        return best
+    if best.scores["chosen"] is not None:
+        chosen = log[best.scores["chosen"]]
+        return replace(best, scores=best.scores | {key: chosen[key] for key in ("checked_by", "entailment")})
+    return await _keep_rewrite(example, params.verify, ctx, best.scores)
+
+
+async def _verify(example: Example, text: str, verify: Faithfulness, ctx: Context) -> dict[str, Any]:
+    """Return the scores of one text: `checked_by`, `entailment`, and `failed` with the reason if it does not pass."""
+    if text.split() == example.answer.split():  # it would undo a good rewrite
+        return {"failed": "copied_reference"}
+    try:
+        checked = await check_text(example, text, verify, ctx)
+    except RowError as error:
+        if error.transient:
+            raise
+        return {"failed": error.reason}
+    scores: dict[str, Any] = {"checked_by": checked.by, "entailment": checked.entailment}
+    scores |= {"doubt": asdict(checked.doubt)} if checked.doubt else {}
+    return scores | ({"failed": reason} if (reason := checked.find_reason(verify)) else {})
+
+
+async def _keep_rewrite(example: Example, verify: Faithfulness, ctx: Context, scores: dict[str, Any]) -> Outcome:
+    """No round was chosen."""
+    verified = await _verify(example, example.response, verify, ctx)
+    if reason := verified.pop("failed", None):
+        return give_up(example, "answer", reason, scores | verified)
+    return settle(example, example.response, (), scores | verified, "kept_rewrite")
 
 
 async def _rule(params: Params, judges: tuple[Judge, ...], fields: dict[str, Any]) -> Rule:
     """Build the Rule for program judges. Raises RowError unreadable_reference if one checks agreement but the reference
     has nothing to compare: it would mark every text wrong."""
-    agreement = any(judge in ("answer_agreement", "answer_and_likelihood") for judge in judges)
+    agreement = not params.verify and any(judge in AGREEING for judge in judges)
     key = await answer_key(params.check, params.of, fields) if agreement else render(params.of, fields)
-    return Rule(params.check, key, params.judge_model or params.model)
+    return Rule(None if params.verify else params.check, key, params.judge_model or params.model)
 
 
 def _best(
@@ -304,7 +392,8 @@ def requests(params: Params) -> int:
     if params.rule == "pick":
         texts = params.most + (params.among == "reference_and_candidates")
         return texts * {"similarity": 0, "likelihood": 1, "judge": asking}[params.by]
-    return params.rounds * (1 + asking) if params.rule == "rounds" else 0
+    verifying = int(bool(params.verify and params.verify.judge))
+    return params.rounds * (1 + asking + verifying) + verifying if params.rule == "rounds" else 0
 
 
 def judgements(params: Params) -> Judgements | None:
@@ -329,6 +418,8 @@ def notes(params: Params) -> list[str]:
         return [f"picks by {params.by} among the first {params.most} {among}; writes no text"]
     found = same_texts(params, params.rounds, "rounds")
     models = {judge.model for judge in params.judges if isinstance(judge, ModelJudge)}
+    if params.verify:
+        return found
     if not models:
         return [*found, "no model judges its rounds, only rules; the paper's fusion has several model judges"]
     if len(models) == 1:
@@ -339,6 +430,25 @@ def notes(params: Params) -> list[str]:
 def unchecked(params: Params) -> list[str]:
     """Return the warnings to show if no later step checks the answers."""
     judged = params.rule == "rounds" or (params.rule == "pick" and params.by == "judge")
-    if not judged or params.min_score is not None:
+    if not judged or params.min_score is not None or params.verify:
         return []
     return ["a text that its judges score 0 can be picked: set `min_score`, or add a check_answer step after it"]
+
+
+def checks(params: Params) -> bool:
+    """Whether the step rejects wrong answers."""
+    return params.verify is not None
+
+
+def advice(params: Params, outcomes: Iterable[Outcome]) -> str | None:
+    """Return a note after the run if texts were delivered against their judges, or prose was judged by one word."""
+    rows = [each for each in outcomes if each.example and each.scores.get("chosen") is not None]
+    notes = []
+    if zeros := sum(each.scores["mean"] == 0 for each in rows):
+        notes.append(f"{zeros:,} of {len(rows):,} chosen texts have a score of 0")
+    compares = params.rule == "rounds" and any(judge in AGREEING for judge in params.judges)
+    if compares and not (params.verify or {"check", "of"} & params.model_fields_set):
+        prose = sum(forms.find_form(each.example.answer) == "prose" for each in rows if each.example)
+        notes += ["its judge compares last words, which say little about prose"] * (prose > len(rows) / 2)
+    cure = "`verify: {}` checks each round against the reference" if params.rule == "rounds" else "set `min_score`"
+    return f"{', and '.join(notes)}; {cure}" if notes else None

@@ -12,20 +12,20 @@ from typing import Annotated, Any, Literal
 
 from pydantic import Field
 
-from refinery.checks import names, numbers, words
+from refinery.checks import names, numbers
+from refinery.ops._claims import Texts, changes_negation, split_words
 from refinery.ops._context import Context
 from refinery.ops._row import Fallback, RowParams, Threshold, candidates_of, sift
 from refinery.params import Later
 from refinery.records import Example, Outcome
 
-VERSION = 1
+VERSION = 2
+CHANGES = {2: "numbers are read however they are written"}
 THRESHOLDS = {"max_new_words": Threshold("$.new_words", "new_words")}
 
 _LIST_NUMBER = re.compile(r"^[\s*#]*(?:step\s+)?\d{1,2}[.):](?=[\s*])", re.IGNORECASE | re.MULTILINE)
 _JOINING = frozenset("a an the is are was were be been has have had of in on at to by from as it its and s".split())
 """English words that make a sentence of a question and its answer, and claim nothing."""
-_NEGATION = re.compile(r"\b(?:no|not|never|none|nothing|nobody|neither|nor|cannot)\b|n['’]t\b", re.IGNORECASE)
-_YES_OR_NO = re.compile(r"\W*(yes|no|true|false)(?:[^\w\s]|$)", re.IGNORECASE)
 
 
 class Params(RowParams):
@@ -47,13 +47,13 @@ async def apply(example: Example, params: Params, ctx: Context) -> Outcome:
     """
     given = "\n".join([*(turn["content"] for turn in example.prompt), example.answer])
     candidates = [_LIST_NUMBER.sub("", text) for text in candidates_of(example)]
-    known_numbers, known_words = numbers.all_numbers(given), _stems(given)
+    known_numbers, known_words = numbers.read_implied(given), _stems(given)
     new_words = [len(_stems(text) - known_words) for text in candidates]
 
     def find_reason(text: str, new: int) -> str | None:
-        if numbers.all_numbers(text) - known_numbers:
+        if numbers.read_stated(text) - known_numbers:
             return "new_number"
-        if _name_words(text) - {word.casefold() for word in _plain_words(given)}:
+        if _name_words(text) - {word.casefold() for word in split_words(given)}:
             return "new_name"
         if text.rstrip().endswith("?") and not example.answer.rstrip().endswith("?"):
             return "repeats_question"
@@ -67,27 +67,17 @@ async def apply(example: Example, params: Params, ctx: Context) -> Outcome:
 
 def _find_lost(text: str, example: Example, params: Params) -> str | None:
     answer = _LIST_NUMBER.sub("", example.answer)
-    if "names" in params.keeps and _name_words(answer) - set(_plain_words(text)):
+    if "names" in params.keeps and _name_words(answer) - set(split_words(text)):
         return "lost_name"
-    if "numbers" in params.keeps and numbers.all_numbers(answer) - numbers.all_numbers(text):
+    if "numbers" in params.keeps and numbers.read_stated(answer) - numbers.read_implied(text):
         return "lost_number"
-    if "negation" not in params.keeps:
-        return None
-    opening, wanted = (match[1].lower() if (match := _YES_OR_NO.match(each)) else None for each in (text, answer))
-    denies, should_deny = (_NEGATION.search(each) is not None for each in (text, answer))
-    may_deny = should_deny or _NEGATION.search(example.question) is not None
-    is_kept = wanted in (None, opening) and (may_deny if denies else not should_deny)
-    return None if is_kept else "changed_negation"
-
-
-def _plain_words(text: str) -> list[str]:
-    """Split at every mark, so that "Paris-based" and "Paris's" both hold Paris."""
-    return words(re.sub(r"['’&.\-_/]", " ", text))
+    is_negated = "negation" in params.keeps and changes_negation(Texts(answer, text, example.question))
+    return "changed_negation" if is_negated else None
 
 
 def _name_words(text: str) -> set[str]:
-    return {word for name in names.read(text) for word in _plain_words(" ".join(name))} - _JOINING
+    return {word for name in names.read(text) for word in split_words(" ".join(name))} - _JOINING
 
 
 def _stems(text: str) -> set[str]:
-    return {word[:3] for word in _plain_words(text) if word not in _JOINING}
+    return {word[:3] for word in split_words(text) if word not in _JOINING}

@@ -5,10 +5,12 @@
 With the original model as the writer, the texts are close to its own distribution, so training on them changes it less.
 The reference keeps them correct, which the model alone might not be. Lexical leaks ("the reference answer says ...")
 are refused by a list of phrases, following the acceptance rules of self-distillation (Yang et al., 2024).
+Unless `banned` replaces that list, a text that speaks to the reference in other words ("I agree") is refused too.
 
-`preset` selects a published prompting method. It sets the prompt, the banned phrases, and the paper's system prompt,
+`preset` selects a prompting method. It sets the prompt, the banned phrases, and the paper's system prompt,
 prefill and temperature; a key that is set explicitly overrides it. All wording is ours.
 
+    faithful         ours, for prose: two examples and a low temperature, so that a writer adds and drops less
     raft             RAFT (arXiv:2606.00147) Eq 1; its prompt is not public
     sdft2024_using   self-distillation (arXiv:2402.13669) of instruction data: the reference as a guide
     sdft2024_refer   the same for tool calls, where the reference is referred to
@@ -32,6 +34,7 @@ from refinery.checks import forms, language, programs
 from refinery.errors import RowError
 from refinery.ops._context import Context
 from refinery.ops._row import (
+    LEAK_CHANGES,
     WRITER_CHANGES,
     WriterParams,
     conversation,
@@ -47,8 +50,8 @@ from refinery.ops._trial import Trial, run_trial
 from refinery.params import Later, Template
 from refinery.records import Example, Outcome
 
-VERSION = 2
-CHANGES = {2: WRITER_CHANGES}
+VERSION = 3
+CHANGES = {2: WRITER_CHANGES, 3: LEAK_CHANGES}
 
 PROMPT = """\
 Below are a question and an answer to it that is known to be right.
@@ -80,6 +83,26 @@ BANNED = (
     "as you were shown",
 )
 
+
+FAITHFUL = """\
+Reword the answer to a question in your own natural style, in clear and complete sentences. Keep every fact, name, \
+number and item of a list, and the letter of a chosen option. Add nothing: no explanation, no example, no \
+introduction. Keep the answer's language, and about its length. Reply with the new wording only.
+
+Question: How do I descale the kettle?
+Answer: vinegar + water 1:1, boil, leave 20 min. Then rinse twice, dont use bleach
+New wording: To descale the kettle, boil vinegar and water in a ratio of 1:1 and leave it for 20 minutes. Then rinse \
+it twice. Do not use bleach.
+
+Question: Who runs the ferry to Holm?
+Answer: The crossing to Holm has been run by the Marsh family since 1962, they own 3 boats and are well liked by \
+islanders.
+New wording: The Marsh family has run the ferry to Holm since 1962. They own 3 boats, and the islanders like them a lot.
+
+Question: {{ question }}
+Answer: {{ answer }}
+New wording:"""
+"""What all rows share comes first, so that an engine reads it once."""
 
 SDFT_USING = """\
 Here are an instruction and an answer to it that is right. Let the answer guide you, and write a response of your own.
@@ -187,14 +210,18 @@ PRESETS: dict[str, dict[str, Any]] = {
     },
     "paraphrase": {"prompt": PARAPHRASE},
     "dart": {"prompt": DART, "samples": 4, "temperature": 0.7, "top_p": 1.0, "banned": DART_BANNED},
+    "faithful": {"prompt": FAITHFUL, "temperature": 0.3},
 }
 
 
 class Params(WriterParams):
     preset: Annotated[
-        Literal["raft", "sdft2024_using", "sdft2024_refer", "sdft2024_gsm8k", "agent", "paraphrase", "dart"], Later
+        Literal[
+            "raft", "sdft2024_using", "sdft2024_refer", "sdft2024_gsm8k", "agent", "paraphrase", "dart", "faithful"
+        ],
+        Later,
     ] = "raft"
-    """A published prompting method; keys that are set explicitly override it."""
+    """A prompting method; keys that are set explicitly override it."""
     prompt: Template = PROMPT
     banned: tuple[str, ...] = BANNED
     samples: int = Field(1, ge=1, le=64)
@@ -209,6 +236,14 @@ class Params(WriterParams):
     @classmethod
     def _preset(cls, data: Any) -> Any:
         return with_preset(data, PRESETS, "raft")
+
+    @property
+    def refuses_leaks(self) -> bool:
+        return set(BANNED) <= set(self.banned)
+
+
+def version(params: Params) -> int:
+    return VERSION if params.refuses_leaks else 2
 
 
 def needs_all(params: Params) -> bool:

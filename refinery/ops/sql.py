@@ -7,8 +7,9 @@ Without ORDER BY, rows come in DuckDB's order.
 
 `question` is the last turn that the user wrote, `prompt` has all turns. On rows that no step has rewritten, an edit of
 `answer` or of the column that it was read from is one of `response` too, and what is cut from `response` is cut from
-`answer`. A text that is replaced by a placeholder such as [mail] is replaced everywhere in its row. Columns that still
-hold removed text, or that a SELECT of question and answer leaves out, stay for later steps but are not exported.
+`answer`; a response that a join brings from another table is no edit. A text that is replaced by a placeholder such
+as [mail] is replaced everywhere in its row. Columns that still hold removed text, or that a SELECT of question and
+answer leaves out, stay for later steps but are not exported.
 """
 
 import asyncio
@@ -20,14 +21,18 @@ from typing import Any
 
 from refinery.data import sql
 from refinery.data.sources import plain
+from refinery.data.turns import walk_texts
 from refinery.errors import RowError, UserError
 from refinery.ops._context import Context
-from refinery.ops._edits import spread_edits
+from refinery.ops._edits import is_cut, spread_edits
 from refinery.ops._table import Table, TableParams, changed, created, derived_id, dropped, kept
 from refinery.records import Example, Message, Outcome, digest, replace_question
 
-VERSION = 2
-CHANGES = {2: "edits reach every copy of a text, and `question` never replaces a tool result"}
+VERSION = 3
+CHANGES = {
+    2: "edits reach every copy of a text, and `question` never replaces a tool result",
+    3: "a response from another table leaves the reference as it is",
+}
 READS = (1, None)
 
 OWN = {
@@ -81,7 +86,13 @@ async def apply_all(tables: Sequence[Table], params: Params, ctx: Context) -> It
         hint = _hint_keyword(str(error), rows)
         raise UserError(f"sql: step {ctx.step}: {str(error).removeprefix('sql: ')}{hint}") from None
     as_json = {name for each in types.values() for name, kind in each.items() if kind == "JSON"} - OWN.keys()
-    return list(_outcomes(result, found, as_json))
+    return list(_outcomes(result, found, as_json, _collect_texts(tables) if len(tables) > 1 else None))
+
+
+def _collect_texts(tables: Sequence[Table]) -> set[int]:
+    """Return the hashes of all texts that a query can take from these tables."""
+    values = ([row.answer, row.response, list(row.candidates), row.meta] for table in tables for row in table)
+    return {hash(text.strip()) for value in values for text in walk_texts(value)}
 
 
 def row_bytes(params: Params) -> int:
@@ -120,7 +131,10 @@ def _rows(table: Table, types: dict[str, str]) -> Iterator[dict[str, Any]]:
         yield {**{name: example.meta[name] for name in types if name in example.meta}, **own}
 
 
-def _outcomes(result: list[dict[str, Any]], found: dict[str, Example], as_json: set[str]) -> Iterator[Outcome]:
+def _outcomes(
+    result: list[dict[str, Any]], found: dict[str, Example], as_json: set[str], joined: set[int] | None
+) -> Iterator[Outcome]:
+    """`joined`: the result of `_collect_texts`, if the query reads several tables."""
     done: set[str] = set()
     copies: Counter[str] = Counter()
     for number, values in enumerate(result, 1):
@@ -133,7 +147,9 @@ def _outcomes(result: list[dict[str, Any]], found: dict[str, Example], as_json: 
             raise UserError(f"sql: row {number} of the result: {error}") from None
         reason, detail = "ok", ""
         if before is not None:
-            after, reason, detail = spread_edits(before, after, {name.lower() for name in row})
+            text = after.response.strip()
+            is_brought = joined is not None and (hash(text) in joined or not is_cut(before.response, text))
+            after, reason, detail = spread_edits(before, after, {name.lower() for name in row}, is_brought=is_brought)
         if before is not None and before.id not in done:
             done.add(before.id)
             yield kept(before) if after == before else replace(changed(after, reason), detail=detail)

@@ -2,16 +2,19 @@
 
 from __future__ import annotations
 
+import shlex
 from collections.abc import Sequence
 from dataclasses import asdict, dataclass
 from functools import cached_property
 from typing import TYPE_CHECKING, Any
 
 from refinery.errors import UserError, check_known, did_you_mean
+from refinery.lab import MODELS
 from refinery.models.local.devices import is_out_of_memory
 from refinery.models.settings import ModelSpec
 from refinery.records import SOURCE
 from refinery.spec.spec import Spec, asking
+from refinery.spec.spec import asked as list_asked
 from refinery.store.store import Row, Store
 from refinery.versions import needed_by
 from reports.data import RAW, Swept
@@ -127,17 +130,34 @@ class Diagnosis:
     def _changed(self, name: str) -> bool:
         return any(part["action"] == "changed" for part in self.store.funnel(self.steps[name]["fingerprint"]))
 
-    def compare(self, raw: str, refined: str, model: str = "", rows: int = 200, max_tokens: int = 512) -> Measured:
+    def compare(
+        self,
+        raw: str,
+        refined: str,
+        model: str = "",
+        rows: int = 200,
+        max_tokens: int = 512,
+        *,
+        entailment: bool | None = False,
+    ) -> Measured:
         """Take every available measure. With `model`, a name from the spec, also measure its own answers to `rows` rows
-        and the likelihoods of both sides."""
+        and the likelihoods of both sides. `entailment`: whether a cross-encoder reads answers that no step has checked;
+        None leaves out those of the shipped model, whose made-up words it does not know."""
         from refinery import diagnostics
         from refinery.diagnostics._gates import find_gates, judge_gates
         from refinery.diagnostics._pairs import read_pairs
+        from refinery.diagnostics._verdicts import read_verdicts
+        from refinery.diagnostics.faithfulness import open_entailment
         from refinery.diagnostics.preference import Labels
 
         step, against, reference = self.fingerprint(refined), self.fingerprint(raw), self.reference
+        self._check_paired(raw, refined)
         pairs = read_pairs(self.store, step, against, reference.target if reference else None)
         tools, notes = {**self.tools[0], "reference": reference}, list(self.tools[1])
+        if not against:
+            tools["verdicts"] = read_verdicts(self.store, step, pairs)
+        if entailment or (entailment is None and self.spec and set(MODELS).isdisjoint(list_asked(self.spec))):
+            tools["entailment"] = open_entailment(pairs, tools.get("verdicts"), notes, self.store)
         if reference and not against:
             tools["gates"] = judge_gates(self.store, find_gates(self.store, self._behind(step)), reference)
         if labels := self.store.preferences(step, against):
@@ -153,6 +173,20 @@ class Diagnosis:
             notes.append("no model was given: --model self adds distances to its own answers, and likelihoods")
         apart = pairs.fell_back, pairs.left_out, pairs.mixed_in
         return Measured(raw, refined, len(pairs), *apart, found, notes)
+
+    def _check_paired(self, raw: str, refined: str) -> None:
+        """Rows are paired by id, which those of two sources do not share."""
+        if raw == RAW or raw not in self.steps:
+            return
+        sources = [
+            {step["params"].get("path") or step["name"] for step in self._behind(fingerprint) if step["op"] == SOURCE}
+            for fingerprint in (self.steps[raw]["fingerprint"], self.steps[refined]["fingerprint"])
+        ]
+        if sources[0].isdisjoint(sources[1]):
+            command = shlex.join(["refinery", "diagnose", *map(min, sources)])
+            raise UserError(
+                f"--steps {raw} {refined}: they read different sources; `{command}` pairs files by question"
+            )
 
     @cached_property
     def reference(self) -> Reference | None:

@@ -204,9 +204,9 @@ def _edited(results: Iterable[StepResult], store: Store) -> Iterator[str]:
 
 
 def _advice(results: Iterable[StepResult], spec: Spec, store: Store) -> Iterator[str]:
-    """Notes of operations that can tell from a step's first outcomes why its rows fell back."""
+    """Notes of operations that can tell from a step's first outcomes what went wrong."""
     for result in results:
-        if result.name in spec.graph and any(key[0] == "fell_back" and key[1] != EARLIER for key in result.counts):
+        if result.name in spec.graph:
             advise = catalog.operation(result.op).advice
             outcomes = (outcome for _, outcome in islice(store.stream(result.fingerprint), 1000))
             if note := advise(spec.graph[result.name].params, outcomes):

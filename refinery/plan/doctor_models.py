@@ -121,7 +121,7 @@ def _server(
 ) -> tuple[list[dict[str, Any]], Finding]:
     """Return (the models that the server at `url` lists, a finding on whether it is usable)."""
     try:
-        listed = _listed(url, key)
+        listed = list_served_models(url, key)
     except urllib.error.HTTPError as error:
         if error.code in (401, 403):
             cure = f"export {variable}=..." if variable else 'api_key: "${NAME}" names the variable that holds the key'
@@ -141,7 +141,7 @@ def _server(
     return listed, Finding("fail", what, f"{url} does not list {model.model}", f"it lists: {shown}")
 
 
-def _listed(base_url: str, key: str) -> list[dict[str, Any]]:
+def list_served_models(base_url: str, key: str) -> list[dict[str, Any]]:
     """Return the models from GET /models. Raises ValueError if the response is not a list of models."""
     headers = {"Authorization": f"Bearer {key}"} if key else {}
     if "@" in (parts := urlsplit(base_url)).netloc:  # urllib would take the password for a port

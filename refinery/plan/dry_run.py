@@ -286,6 +286,9 @@ class _Lookup:
             raise _blind()
         return found
 
+    async def entail(self, cross_encoder: str, pairs: list[tuple[str, str]]) -> np.ndarray:
+        raise _blind()
+
     async def count_tokens(self, model: str, texts: list[str]) -> list[int]:
         raise _blind()
 

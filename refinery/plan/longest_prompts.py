@@ -120,6 +120,9 @@ class _Notes:
     async def embed(self, encoder: str, texts: list[str]) -> np.ndarray:
         return np.ones((len(texts), 4), dtype=np.float32) / 2
 
+    async def entail(self, cross_encoder: str, pairs: list[tuple[str, str]]) -> np.ndarray:
+        return np.tile([1.0, 0.0], (len(pairs), 1))
+
     async def count_tokens(self, model: str, texts: list[str]) -> list[int]:
         return [len(text) // CHARACTERS for text in texts]
 

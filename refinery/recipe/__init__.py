@@ -1,9 +1,7 @@
 """Specs that Refinery writes itself. They are ordinary specs: nothing here runs a step or trains.
 
 options.py    what the user says about a file of rows
-head.py       the first rows of a file
-columns.py    which columns make the prompt and the answer; column_templates.py writes them as templates, and
-              column_guess.py suggests options where their names do not tell
+columns/      which columns make the prompt and the answer, judged by the first rows
 rows.py       what the file holds: how many rows, which kind of answers, where its test rows are
 aims/         what the file is for, and the steps and tests of each aim
 describe.py   what the user is told about that
@@ -17,5 +15,6 @@ cure.py       the parts that keep and test general skill
 fit.py        applies --set, and fits the spec to this machine
 spec_file.py  writing a spec once, and finding it again
 finetune.py   `refinery init ROWS --model MODEL`
+refine/       `refinery refine FILE --model MODEL`, and `refinery diagnose BEFORE AFTER`
 repair.py     `refinery repair TUNED --base BASE`
 """

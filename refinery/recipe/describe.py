@@ -36,13 +36,16 @@ PARTS = {
 """What a source's remark on a row says is left out of it."""
 
 
-def describe_rows(rows: Rows, judge: JudgeOptions) -> list[str]:
+def describe_example(rows: Rows) -> str:
     """A row as it was read shows a wrong column at once."""
     row = rows.scan.sample[0]
     texts = [row.prompt[-1]["content"], row.answer]
     prompt, answer = (" ".join(text.split())[:200] + " …" * (len(text) > 200) for text in texts)
-    example = f"{rows.count:,} rows, such as: {prompt} → {answer}"
-    lines = [example, *_describe_aim(rows), describe_check(rows, judge), *rows.notes]
+    return f"{rows.count:,} rows, such as: {prompt} → {answer}"
+
+
+def describe_rows(rows: Rows, judge: JudgeOptions) -> list[str]:
+    lines = [describe_example(rows), *_describe_aim(rows), describe_check(rows, judge), *rows.notes]
     return [*lines, *_describe_task(rows), *_describe_labels(rows), *_describe_test(rows), *_describe_left_out(rows)]
 
 

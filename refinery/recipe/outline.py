@@ -33,6 +33,19 @@ class Variable:
     name: str
 
 
+class Verbatim(str):
+    """A text in which ${NAME} goes on naming an environment variable."""
+
+
+def outline_data(data: Any) -> Any:
+    """Return parsed YAML as an outline that is rendered with the same meaning."""
+    if isinstance(data, Mapping) and data:
+        return Block({key: outline_data(value) for key, value in data.items()})
+    if isinstance(data, list):
+        return list(map(outline_data, data))
+    return Verbatim(data) if isinstance(data, str) else data
+
+
 def merge_blocks(*blocks: Block) -> Block:
     """Blocks under one key are merged too; of other values the last wins."""
     merged = Block()
@@ -60,7 +73,7 @@ def _as_entry(value: Any) -> Entry:
 
 def _render_entry(key: str, entry: Entry, indent: int) -> Iterator[str]:
     """The comment goes behind the value or, if that is too long, above it."""
-    line, comment = f"{' ' * indent}{'' if entry.enabled else '# '}{key}:", entry.comment
+    line, comment = f"{' ' * indent}{'' if entry.enabled else '# '}{format_value(key)}:", entry.comment
     if isinstance(entry.value, Block):
         yield from [*format_comment(comment, indent), line]
         for name, value in entry.value.items():
@@ -79,7 +92,7 @@ def format_value(value: Any) -> str:
     if isinstance(value, Variable):
         return f'"${{{value.name}:-}}"'
     if isinstance(value, Mapping):
-        return "{" + ", ".join(f"{key}: {format_value(each)}" for key, each in value.items()) + "}"
+        return "{" + ", ".join(f"{format_value(key)}: {format_value(each)}" for key, each in value.items()) + "}"
     if isinstance(value, list | tuple):
         return "[" + ", ".join(map(format_value, value)) + "]"
     if isinstance(value, float):
@@ -87,7 +100,7 @@ def format_value(value: Any) -> str:
     if isinstance(value, str) and re.fullmatch(r"[A-Za-z_/][\w./-]*", value) and yaml.safe_load(value) == value:
         return value
     text = json.dumps(value, ensure_ascii=isinstance(value, str) and not value.isprintable())
-    return re.sub(r"\$\{[A-Z_]", r"$\g<0>", text)  # else it names an environment variable
+    return text if isinstance(value, Verbatim) else re.sub(r"\$\{[A-Z_]", r"$\g<0>", text)  # else it names a variable
 
 
 def format_comment(text: str, indent: int = 0) -> list[str]:

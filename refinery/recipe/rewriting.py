@@ -25,6 +25,7 @@ NEVER: dict[AnswerKind, str] = {
 SENTENCE = "Context: {{ question }} {{ answer }}.\n\nUsing the context, answer in one full sentence: {{ question }}"
 """For short references, which small models answer with chatter under the longer default prompt."""
 LAST_STEP = "grounded"
+GIVES_WAY = "A rewrite that fails gives way to the row's answer."
 
 
 @dataclass(frozen=True)
@@ -35,11 +36,16 @@ class Rewriting:
     """A sentence for the user."""
 
 
-def decide_rewriting(rows: Rows, judge: JudgeOptions, wanted: bool | None) -> Rewriting:
-    """`wanted`: --rewrite or --no-rewrite. Raises UserError if it asks for what would do harm."""
+def find_obstacle(rows: Rows) -> str | None:
+    """Return why rewording these answers would do harm."""
     never = NEVER.get(rows.kind) or ("their reasoning is part of what they teach" if rows.reasons else None)
     never = f"{rows.purpose} are learnt as they are" if rows.purpose != "answers" else never
-    never = "their wording is the manner" if rows.aim.name == "manner" else never
+    return "their wording is the manner" if rows.aim.name == "manner" else never
+
+
+def decide_rewriting(rows: Rows, judge: JudgeOptions, wanted: bool | None) -> Rewriting:
+    """`wanted`: --rewrite or --no-rewrite. Raises UserError if it asks for what would do harm."""
+    never = find_obstacle(rows)
     if never and wanted:
         raise UserError(f"{rows.path}: --rewrite: these answers are not reworded, since {never}; leave it out")
     if never:
@@ -55,7 +61,8 @@ def decide_rewriting(rows: Rows, judge: JudgeOptions, wanted: bool | None) -> Re
 def _find_doubt(rows: Rows, judge: JudgeOptions) -> str | None:
     """Return why the rows are not rewritten by default."""
     doubts = {
-        "no rule or judge can verify that a rewrite means the same": not rows.answers.rule and not judge.model,
+        "without a rule or a judge, some rewrites that change a fact pass the check": not rows.answers.rule
+        and not judge.model,
         "a rule can verify the decision, but not its reason": rows.kind == "decisions",
         "quoting the prompt is the task": rows.kind == "facts" and rows.evidence.are_extracted,
         "the prompts ask for no facts, so the short form may be the task": rows.kind == "facts"
@@ -81,19 +88,37 @@ def outline_rewriting(
     rewrite |= {"samples": 4 if settings.tier != "cpu" else 3 if is_short else 1, "max_tokens": settings.rewrite_tokens}
     rewrite |= {"prompt": PROMPTS["rewrite"]} if settings.tier == "lab" else {"prompt": SENTENCE} if is_short else {}
     rewrite |= {"model": "writer"} if has_writer else {}
+    filters = {"verified": (op, verify), LAST_STEP: ("grounding_filter", ground)}
+    if not rows.answers.rule and settings.tier != "lab":
+        rewrite |= {} if is_short else {"preset": "faithful"}
+        filters = {LAST_STEP: ("faithfulness_filter", outline_check(rows, judge, is_lab=False))}
     trial = "If hardly any of 16 rewrites passes these filters, the other rows keep their answers."
-    rewrite["trial"] = Entry(Block({op: verify, "grounding_filter": ground}), trial)
-    steps = {
-        "rewritten": (Block(rewrite), ""),
-        "verified": ({"op": op, "from": "rewritten", **verify}, "A rewrite that fails gives way to the row's answer."),
-        LAST_STEP: ({"op": "grounding_filter", "from": "verified", **ground}, "no names or numbers of its own"),
-    }
+    rewrite["trial"] = Entry(Block(filters.values()), trial)
+    steps: dict[str, tuple[Any, str]] = {"rewritten": (Block(rewrite), "")}
+    for name, (op, keys) in filters.items():
+        steps[name] = (
+            {"op": op, "from": list(steps)[-1], **keys},
+            "no names or numbers of its own" if op == "grounding_filter" else GIVES_WAY,
+        )
     graph = Block({name: Entry(step, comment, rewriting.is_on) for name, (step, comment) in steps.items()})
     if not rewriting.is_on:
         how = f"To rewrite them, uncomment these steps and give a method `data: {LAST_STEP}`."
         return Block(graph=Entry(graph, f"{rewriting.reason} {how}"))
     limits = Entry({"failed": 0.9}, "a row whose rewrite fails keeps its answer, so the run can go on")
     return Block(graph=Entry(graph, rewriting.reason), limits=limits)
+
+
+def are_english(rows: Rows) -> bool:
+    return is_english([*rows.evidence.prompts[:250], *rows.evidence.texts[:250]])
+
+
+def outline_check(rows: Rows, judge: JudgeOptions, *, is_lab: bool) -> dict[str, Any]:
+    """Return the keys of a `faithfulness_filter`. The cross-encoder does not know the lab's words. In a file of another
+    language it reads nothing, so that without a judge the rules have to do."""
+    keys: dict[str, Any] = {"cross_encoder": None} if is_lab else {}
+    if judge.model:
+        return keys | {"judge": "judge"}
+    return keys if is_lab or are_english(rows) else {"unchecked": "pass"}
 
 
 def _choose_verifier(rows: Rows, judge: JudgeOptions) -> tuple[str, dict[str, Any]]:

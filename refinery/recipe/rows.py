@@ -141,7 +141,7 @@ class Rows:
         return round(self.counts["train"] * (self.scan.answers / self.count if self.has_turns else 1))
 
 
-def survey_rows(path: str, options: RowOptions, *, is_trained_on: bool = False) -> Rows:
+def survey_rows(path: str, options: RowOptions, *, is_trained_on: bool = False, min_rows: int = MIN_ROWS) -> Rows:
     """`is_trained_on`: a model has seen all the rows already. Raises UserError, in one line, for a file that is
     missing, empty, tiny or unlabelled."""
     choice = choose_columns(path, options)
@@ -149,13 +149,13 @@ def survey_rows(path: str, options: RowOptions, *, is_trained_on: bool = False) 
     if _has_reasoning_apart(choice, scan, options):
         choice = replace(choice, keys=choice.keys | {"thinking": "keep"})
         scan = _scan(path, choice.keys)
-    _check_usable(path, scan)
+    _check_usable(path, scan, min_rows)
     purpose: Purpose = "documents" if choice.document else "answers"
     if not (is_trained_on or options.answer or options.answer_column or options.answers) and _are_pairs(scan.sample):
         purpose = "pairs"
     sample = every_turn(scan.sample)[-SAMPLE:] if purpose == "answers" else scan.sample
     said = [without_thinking(row.answer).strip() or row.answer for row in sample]
-    if len(set(said)) == 1:
+    if len(set(said)) == 1 < len(said):
         raise UserError(f"{path}: every row has the answer {said[0][:40]!r}; name their column with --answer-column")
     evidence = Answers(["\n".join(turn["content"] for turn in row.prompt) for row in sample], said, choice.hint)
     detected, notes = _detect(evidence, options.answers, purpose), list(choice.notes)
@@ -229,13 +229,13 @@ def _scan(path: str, keys: dict[str, str], split: dict[str, float] | None = None
     return scan
 
 
-def _check_usable(path: str, scan: Scan) -> None:
+def _check_usable(path: str, scan: Scan, min_rows: int) -> None:
     count, bad = scan.splits.total(), scan.bad.total() - scan.bad[UNWANTED]
     if bad > MAX_BAD * (count + bad):
         share = f"{bad:,} of {count + bad:,} rows cannot be trained on (the first: {scan.first_bad})"
         raise UserError(f"{path}: {share}; give each a prompt and an answer, or remove it")
-    if count < MIN_ROWS:
-        raise UserError(f"{path}: {count} rows are too few to learn from; bring at least {MIN_ROWS}")
+    if count < min_rows:
+        raise UserError(f"{path}: {count} rows are too few to learn from; bring at least {min_rows}")
 
 
 def _has_reasoning_apart(choice: ColumnChoice, scan: Scan, options: RowOptions) -> bool:

@@ -149,7 +149,7 @@ class Operation(Addition):
     notes: Callable[[Any], Iterable[str]] = _no_items
     """`notes(params)`: lines to show before a run."""
     advice: Callable[[Any, Iterable[Outcome]], str | None] = _none
-    """`advice(params, outcomes)`: a line to show after a run in which rows fell back."""
+    """`advice(params, outcomes)`: a line to show after a run, from the first 1,000 outcomes."""
     requests: Callable[[Any], int] | None = None
     """`requests(params)`: maximum number of model requests per row, for `refinery plan`."""
     EACH_CANDIDATE: bool = False

@@ -1,12 +1,14 @@
 """Notes on a spec to show before a run, apart from the steps' own notes."""
 
 import re
+from collections.abc import Iterator
+from itertools import islice
 
 from refinery.checks.answer_kinds import SHORT_WORDS, Answers, detect_kind
 from refinery.checks.words import count
 from refinery.data.files import PEEK
 from refinery.data.notes import named_in, source_notes
-from refinery.data.sources import read_source
+from refinery.data.sources import read_raw_rows, read_source
 from refinery.errors import UserError
 from refinery.spec import catalog
 from refinery.spec.additions import Addition
@@ -14,6 +16,7 @@ from refinery.spec.plugins import collect_sources
 from refinery.spec.spec import Spec, train_notes
 from refinery.templates import same
 
+COUNTED = 10_000
 _QUOTED = re.compile(r"""["']([\w -]+)["']""")
 
 
@@ -34,7 +37,22 @@ def spec_notes(spec: Spec) -> list[str]:
     if evaluate := spec.evaluate:
         idle = [name for name in evaluate.own if name not in (*evaluate.domain, *evaluate.general, *evaluate.other)]
         found += [f"evaluate.own.{name}: it is not evaluated; list it under domain or general" for name in idle]
-    return found + _heldout_notes(spec) + train_notes(spec) + _typo_notes(spec)
+    return found + list(_limit_notes(spec)) + _heldout_notes(spec) + train_notes(spec) + _typo_notes(spec)
+
+
+def _limit_notes(spec: Spec) -> Iterator[str]:
+    """Name each `limit` that leaves a user's rows unread. Only a file's first rows are cheap enough to count."""
+    for name, source in spec.all_sources.items():
+        if source.limit is None or source.lab or source.shipped:
+            continue
+        if source.path and source.limit <= COUNTED:
+            try:
+                if next(islice(read_raw_rows(source), source.limit, None), None) is None:
+                    continue
+            except UserError:  # reported when the source is read
+                continue
+        rest = f"rows of {source.path}" if source.path else "rows"
+        yield f"{name}: `limit` reads only the first {source.limit:,} {rest}; delete it to read all"
 
 
 def _typo_notes(spec: Spec) -> list[str]:

@@ -16,7 +16,10 @@ from refinery.spec import catalog
 from refinery.spec.sections import StepSpec
 
 FILTERS = ("length_filter", "lexical_filter", "language_filter", "semantic_filter", "check_answer", "judge")
-KEEP_TEXT = (*FILTERS, "grounding_filter", "deduplicate", "drop_costly", "sample", "split", "mix", "export")
+KEEP_TEXT = (
+    *(*FILTERS, "grounding_filter", "faithfulness_filter"),
+    *("deduplicate", "drop_costly", "sample", "split", "mix", "export"),
+)
 """Our ops that pass on the responses that they get; any other op says so with KEEPS_TEXT."""
 ANSWER = "{{ answer }}"
 

@@ -15,6 +15,7 @@ import numpy as np
 from refinery.diagnostics import embedding
 from refinery.diagnostics._pairs import RAW, read_pairs
 from refinery.diagnostics._rows import KINDS, RowMeasures, measure_rows
+from refinery.diagnostics._verdicts import read_doubt, read_verdicts
 from refinery.errors import UserError
 from refinery.graph.points import PointSteps
 from refinery.models.encoder import Encoder, StoredEncoder
@@ -29,6 +30,8 @@ BINS = 20
 CACHED = 16
 """Measured pairs of steps that stay in memory."""
 CHARTS = {
+    "doubtful": "Changed answers in doubt",
+    "grade": "Judges' grade",
     "raw_words": "Length in words: {a}",
     "words": "Length in words: {b}",
     "cosine": "Cosine of the two embeddings",
@@ -67,10 +70,11 @@ class Measurer:
     ) -> tuple[RowMeasures, list[Row]]:
         """`state` only keys the cache: the rows of a step change while it runs and when some are retried."""
         pairs = read_pairs(store, step, against)
+        verdicts = read_verdicts(store, step, pairs) if against == RAW else None
         if not encoder:
-            return measure_rows(pairs), []
+            return measure_rows(pairs, None, verdicts), []
         stored = StoredEncoder(self._encoders(encoder), self._vectors(store.path))
-        return measure_rows(pairs, stored), embedding.measure(pairs.refined_only(), encoder=stored)
+        return measure_rows(pairs, stored, verdicts), embedding.measure(pairs.refined_only(), encoder=stored)
 
     def _measure(self, version: StepVersion, against: str, encoder: str) -> tuple[RowMeasures, list[Row], list[str]]:
         """Return the rows' measures, those of the two sets of embeddings, and a note if `encoder` cannot be used."""
@@ -103,10 +107,14 @@ class Measurer:
             ids = sorted(members[measure][bar], key=values.__getitem__)
         else:
             values, ids = {}, [] if measure else list(measured.values["words"])
+            ids.sort(key=lambda row_id: -measured.values["doubtful"].get(row_id, 0))
         fell_back, total = int(sum(measured.values["fell_back"].values())), len(measured.texts)
         counts = f"{numbers.counted(total, 'row')} in both; {fell_back:,} fell back and are left out."
         page = _list_rows(version, ids, _index(asked, "first"))
-        page["rows"] = [{**row, "value": values.get(row["id"])} for row in page["rows"]]
+        page["rows"] = [
+            {**row, "value": values.get(row["id"]), "doubtful": bool(measured.values["doubtful"].get(row["id"]))}
+            for row in page["rows"]
+        ]
         return {"charts": charts, "notes": [counts, *_word_divergences(sets), *notes], **page}
 
     def compare_versions(
@@ -146,7 +154,9 @@ def bin_rows(measured: RowMeasures, measure: str) -> tuple[list[float], list[lis
     """Return the edges of the bars, and the ids in each. A bar includes its lower edge, and the last its upper too.
     Both lengths have the same bars, of whole words."""
     values = measured.values[measure]
-    if measure.endswith("words"):
+    if measure == "doubtful":
+        edges: list[float] = [0, 0.5, 1]
+    elif measure.endswith("words"):
         longest = max(max(measured.values[side].values()) for side in ("raw_words", "words"))
         width = longest // BINS + 1
         edges = [bar * width for bar in range(int(longest // width) + 2)]
@@ -200,7 +210,8 @@ def read_pair(store: Store, steps: Sequence[Row], against: str, name: str, row_i
         raise UserError(f"no row {row_id} in these steps")
     before = at[against].response if against else at[name].reference
     beside = rows.marked(rows.whole(before), rows.whole(at[name].response))
-    return {"id": row_id, "question": rows.whole(at[name].question), "beside": beside}
+    doubt = None if against else read_doubt(store, both[-1]["fingerprint"], history.way(store, steps, row_id))
+    return {"id": row_id, "question": rows.whole(at[name].question), "beside": beside, "doubt": rows.word_doubt(doubt)}
 
 
 def read_versions(old: StepVersion, new: StepVersion, row_id: str) -> dict[str, Any]:
@@ -210,6 +221,7 @@ def read_versions(old: StepVersion, new: StepVersion, row_id: str) -> dict[str, 
     sides = [
         {"what": side.what if side else "not in this version", "text": text}
         | {"rejected": rows.whole(side.rejected) if side and side.rejected else None}
+        | {"doubt": rows.word_doubt(side.doubt if side else None)}
         for side, text in ((row.old, beside.raw), (row.new, beside.refined))
     ]
     return {"id": row_id, "question": rows.whole(row.question), "reference": rows.whole(row.reference), "sides": sides}

@@ -7,7 +7,9 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import asdict, dataclass, field
 from typing import Any
 
+from refinery.diagnostics._verdicts import read_doubt
 from refinery.errors import UserError
+from refinery.ops._claims import Doubt
 from refinery.store import costs, history
 from refinery.store.history import Shown, named
 from refinery.store.outcomes import ACTION, REASON
@@ -274,11 +276,18 @@ def row(store: Store, steps: Sequence[Row], example_id: str, at: str = "") -> di
         "at": here.step,
         "given_up": given_up,
         "beside": marked(whole(here.reference), whole(refined)),
+        "doubt": word_doubt(read_doubt(store, named(steps, here.step)["fingerprint"], own[: own.index(here) + 1])),
         "ways": [_plain(one) for one in ways],
         "made": made[:PAGE],
         "made_in_all": len(made),
         "costs": [_readable(each) for each in costs.of_rows(store, [last]).get(last, [])],
     }
+
+
+def word_doubt(doubt: Doubt | None) -> dict[str, Any] | None:
+    if doubt is None:
+        return None
+    return {"label": clean(doubt.label), "sentence": whole(doubt.sentence), "in_reference": doubt.change == "dropped"}
 
 
 def _readable(cost: Row) -> Row:

@@ -209,6 +209,21 @@ function text(parts, tag = "mark") {
   return make("pre", { dir: "auto" }, ...(inside.join("") ? inside : [make("span", { className: "quiet" }, "(nothing)")]));
 }
 
+/** Says what is in doubt, and underlines that sentence in the text that holds it. */
+function doubted(doubt, reference, response) {
+  if (!doubt) return null;
+  const holder = doubt.in_reference ? reference : response, start = doubt.sentence ? holder.textContent.indexOf(doubt.sentence) : -1;
+  const walker = document.createTreeWalker(holder, NodeFilter.SHOW_TEXT), nodes = [];
+  while (start >= 0 && walker.nextNode()) nodes.push(walker.currentNode);
+  let offset = 0;
+  for (const node of nodes) {
+    const words = node.data, [from, to] = [start, start + doubt.sentence.length].map((edge) => Math.max(0, edge - offset));
+    if (words.slice(from, to)) node.replaceWith(words.slice(0, from), make("span", { className: "doubted" }, words.slice(from, to)), words.slice(to));
+    offset += words.length;
+  }
+  return make("p", { className: "doubt" }, make("b", {}, `In doubt: ${doubt.label}`), " ", make("bdi", {}, doubt.sentence));
+}
+
 const column = (title, body) => make("section", {}, make("h3", {}, title), body);
 const dot = (action) => make("i", { className: `dot ${action}` });
 
@@ -289,14 +304,16 @@ function showRow(row) {
       given !== null ? make("details", {}, make("summary", {}, "the rejected text"), text(given)) : null,
       changed ? make("details", {}, make("summary", {}, one.response.slice(0, 90) || "(nothing)"), text(one.response)) : null);
   });
+  const reference = text(row.beside.raw, "del"), response = text(row.beside.refined, "ins");
   refill($("#rows .detail"), [
     closing(rowList),
     make("h2", {}, dot(here.action), `${here.step}: ${plain(here.action)}`, here.reason === "ok" ? "" : `, ${plain(here.reason)}`, make("code", {}, row.id)),
     here.transient ? make("p", { className: "note" }, "A transient failure: the next run retries it.") : null,
     text(here.question ?? "(the question went with the row)"),
+    doubted(row.doubt, reference, response),
     make("div", { className: "pair" },
-      column("Reference", text(row.beside.raw, "del")),
-      column(row.given_up ? "The rejected text" : `Response after ${here.step}`, text(row.beside.refined, "ins"))),
+      column("Reference", reference),
+      column(row.given_up ? "The rejected text" : `Response after ${here.step}`, response)),
     here.candidates.length > 1 ? make("details", {}, make("summary", {}, counted(here.candidates.length, "candidate")), ...here.candidates.map((each) => text(each))) : null,
     scores.length ? make("dl", {}, ...scores.flatMap(([name, value]) => [make("dt", {}, name), make("dd", {}, said(value))])) : null,
     row.costs.length ? make("h3", {}, "Its influence on forgetting") : null,
@@ -685,25 +702,29 @@ const stepNames = () => run().steps.map((step) => [step.name, step.name]);
 const pathOf = (id) => make("button", { type: "button", className: "link", onclick: () => go({ ...FRESH, view: "rows", step: measuredStep().name, search: id, id }) }, "Its path through the graph");
 
 const pairList = listing($("#diagnostics"), "row", (row) => [
-  dot("changed"),
+  dot(row.doubtful ? "dropped" : "changed"),
   make("bdi", { className: "first" }, row.question || row.id),
-  make("span", { className: "number" }, row.value === null ? "" : short(row.value)),
+  make("span", { className: "number" }, row.doubtful && (row.value === null || at.measure === "doubtful") ? "in doubt" : row.value === null || at.measure === "doubtful" ? "" : short(row.value)),
   make("bdi", { className: "second" }, row.text || "(nothing)"),
 ], (row) => trying(async () => {
   const step = measuredStep().name, against = $("#diagnostics [name=against]").value;
   const found = await ask("pair", { run: at.run, step, against, id: row.id });
+  const before = text(found.beside.raw, "del"), after = text(found.beside.refined, "ins");
   refill($("#diagnostics .detail"), [
-    closing(pairList), text(found.question),
-    column(against || "reference", text(found.beside.raw, "del")), column(step, text(found.beside.refined, "ins")), pathOf(row.id)]);
+    closing(pairList), text(found.question), doubted(found.doubt, before, after),
+    column(against || "reference", before), column(step, after), pathOf(row.id)]);
 }));
 
+const DOUBT_BARS = ["no doubt found", "in doubt"];
+
 function barRange({ measure, edges }, bar) {
+  if (measure === "doubtful") return DOUBT_BARS[bar];
   const [low, high] = [edges[bar], edges[bar + 1] - (measure.endsWith("words") ? 1 : 0)];
   return low === high ? short(low) : `${short(low)} to ${short(high)}`;
 }
 
 function histogram(chart) {
-  const highest = Math.max(...chart.counts);
+  const highest = Math.max(...chart.counts), ends = chart.measure === "doubtful" ? DOUBT_BARS : [chart.edges[0], chart.edges.at(-1)].map(short);
   const bars = chart.counts.map((rows, bar) => {
     const on = at.measure === chart.measure && at.bar === String(bar), words = `${barRange(chart, bar)}: ${counted(rows, "row")}`, fill = make("i");
     fill.style.height = rows ? `max(2px, ${(100 * rows) / highest}%)` : 0;
@@ -713,7 +734,7 @@ function histogram(chart) {
   return make("section", { "data-measure": chart.measure },
     make("h3", {}, chart.title, make("span", { className: "number" }, chart.mean)),
     make("div", { className: "histogram" }, ...bars),
-    make("p", { className: "ends" }, make("span", {}, short(chart.edges[0])), make("span", {}, short(chart.edges.at(-1)))));
+    make("p", { className: "ends" }, ...ends.map((end) => make("span", {}, end))));
 }
 
 async function showDiagnostics() {
@@ -737,7 +758,7 @@ for (const name of ["against", "step"])
 
 // ---- two versions of a step
 
-const KIND_COLOURS = { fell_back_now: "fell_back", refined_now: "created", reworded: "changed", added: "created", removed: "dropped", same: "kept" };
+const KIND_COLOURS = { doubtful_now: "dropped", fell_back_now: "fell_back", refined_now: "created", reworded: "changed", added: "created", removed: "dropped", same: "kept" };
 const versionsAsked = () => ({ step: measuredStep().name, old: $("#changes [name=old]").value, new: $("#changes [name=new]").value });
 
 const changeList = listing($("#changes"), "row", (row) => [
@@ -747,10 +768,14 @@ const changeList = listing($("#changes"), "row", (row) => [
   make("bdi", { className: "second" }, row.text || "(nothing)"),
 ], (row) => trying(async () => {
   const found = await ask("row_versions", { ...versionsAsked(), id: row.id });
-  const side = (one, place) => make("section", {},
-    make("h3", {}, `${["Old", "New"][place]}: ${one.what}`), text(one.text, ["del", "ins"][place]),
-    one.rejected === null ? null : make("h3", { className: "below" }, "The rejected text"), one.rejected === null ? null : text(one.rejected));
-  refill($("#changes .detail"), [closing(changeList), text(found.question), column("Reference", text(found.reference)), make("div", { className: "pair" }, ...found.sides.map(side))]);
+  const reference = text(found.reference);
+  const side = (one, place) => {
+    const response = text(one.text, ["del", "ins"][place]), rejected = one.rejected === null ? null : text(one.rejected);
+    return make("section", {},
+      make("h3", {}, `${["Old", "New"][place]}: ${one.what}`), response,
+      rejected && make("h3", { className: "below" }, "The rejected text"), rejected, doubted(one.doubt, reference, rejected ?? response));
+  };
+  refill($("#changes .detail"), [closing(changeList), text(found.question), column("Reference", reference), make("div", { className: "pair" }, ...found.sides.map(side))]);
 }));
 
 async function showChanges() {

@@ -47,7 +47,7 @@ def test_what_looks_bad_comes_first_and_only_where_the_interval_clears_the_bound
 def test_openings_are_measured_against_the_raw_ones(capsys, monkeypatch):
     refined = row("diversity", "openings_refined", 0.5, 0.45, 0.55)
     alike = shown(capsys, monkeypatch, refined, row("diversity", "openings_raw", 0.5, 0.45, 0.55))
-    assert "Nothing looks bad here" in alike and not any(line.startswith("!") for line in alike)
+    assert "No measure is flagged" in alike and not any(line.startswith("!") for line in alike)
     template = shown(capsys, monkeypatch, refined, row("diversity", "openings_raw", 0.1, 0.05, 0.15))
     assert sum(line.startswith("!") for line in template) == 1
 

@@ -18,6 +18,8 @@ class FakeContext:
     likelihoods: object = None
     """Called with (model, messages, continuation); gives the mean log-likelihood, or a RowError to raise."""
     vectors: dict = field(default_factory=dict)
+    entailments: object = None
+    """Called with (premise, hypothesis); gives the probabilities of entailment and contradiction."""
     requests: list = field(default_factory=list)
     scored: list = field(default_factory=list)
     prepared: object = None
@@ -39,6 +41,9 @@ class FakeContext:
 
     async def embed(self, encoder, texts):
         return np.array([self.vectors[text] for text in texts], dtype=np.float32)
+
+    async def entail(self, cross_encoder, pairs):
+        return np.array([self.entailments(*pair) for pair in pairs], dtype=np.float32)
 
     async def count_tokens(self, model, texts):
         return [len(text) // 2 for text in texts]

@@ -47,7 +47,7 @@ def test_a_right_candidate_is_preferred_to_a_wrong_one(tmp_path: Path, monkeypat
     assert row["chosen"] == [{"role": "assistant", "content": "It is Paris"}]
     assert row["rejected"] == [{"role": "assistant", "content": "It is Lyon"}]
     Path("spec.yaml").write_text(SPEC.replace("pairs, from: right", "pairs, from: drafted"))
-    with pytest.raises(UserError, match="op sql judges none; read one of check_answer, fuse, judge, select"):
+    with pytest.raises(UserError, match="op sql judges none; read one of check_answer, faithfulness_filter, fuse"):
         load_spec(Path("spec.yaml"))
 
 

@@ -30,10 +30,10 @@ JUDGED = {"rounds": 5, "judges": ["likelihood", {"model": "judge"}], "judge_mode
 @pytest.mark.parametrize(
     ("op", "params", "pinned"),
     [
-        ("rewrite", {}, "a0cf60806b941f01a37d50d2447ecce7"),
+        ("rewrite", {}, "9a4da0aae587712524d8794cec8ef4e5"),
         ("rewrite", WRITTEN, "eb5a6d6483788defd0546cc2add2a1e0"),
-        ("fuse", {}, "e0d7fba9466dec92e7129123f661b7e4"),
-        ("fuse", JUDGED, "9d814e1d933b7377185dbd2c1aacad7c"),
+        ("fuse", {}, "6d52c478449eacde36118276d34f3686"),
+        ("fuse", JUDGED, "df15575b0e27cda3ab17c0c079c8f296"),
     ],
 )
 def test_steps_without_presets_and_rules_keep_their_digests(op, params, pinned):
@@ -43,13 +43,13 @@ def test_steps_without_presets_and_rules_keep_their_digests(op, params, pinned):
 @pytest.mark.parametrize(
     ("op", "params", "pinned"),
     [
-        ("rewrite", {"preset": "raft"}, "a0cf60806b941f01a37d50d2447ecce7"),
+        ("rewrite", {"preset": "raft"}, "9a4da0aae587712524d8794cec8ef4e5"),
         ("rewrite", {"preset": "sdft2024_using"}, "c0fa99dc644c74ce71d7776652638a9e"),
         ("rewrite", {"preset": "sdft2024_refer"}, "96fd57dfb349ecc70e7b5ab2701191d8"),
         ("rewrite", {"preset": "sdft2024_gsm8k"}, "33b66d53e8998c368a3696cf6194371c"),
-        ("rewrite", {"preset": "agent"}, "1661008f98a34ef9294df76286922e0a"),
-        ("rewrite", {"preset": "paraphrase"}, "a946993ddd6ba3aedaa43eb8efe79f88"),
-        ("fuse", {"rule": "rounds"}, "e0d7fba9466dec92e7129123f661b7e4"),
+        ("rewrite", {"preset": "agent"}, "c9f0c3ccb41dfbea90a243fbd2707b76"),
+        ("rewrite", {"preset": "paraphrase"}, "d7167d421f62434152f66506b216b8b8"),
+        ("fuse", {"rule": "rounds"}, "6d52c478449eacde36118276d34f3686"),
         ("fuse", {"rule": "concatenate", "of": "{{ answer }}"}, "05f0795904010e0b501b1e77392afb52"),
         ("fuse", {"rule": "pick"}, "3e0a8f8abf07cba754548843a0573fb6"),
         ("generate", {}, "72146d4cc233562718c9e51d4d8bf6f5"),
@@ -75,7 +75,8 @@ def test_a_preset_is_what_it_fills_in():
 def test_a_step_counts_how_its_check_reads_as_part_of_its_version():
     """Where a rule reads otherwise than it did, its steps run again, and no others."""
     for op, key in (("fuse", "check"), ("check_answer", "kind")):
-        own = catalog.module(catalog.OPS, op).VERSION
-        found = {rule: catalog.version(op, SimpleNamespace(**{key: rule})) - own for rule in ("last_word", "number")}
+        module = catalog.module(catalog.OPS, op)
+        rules = ("last_word", "number")
+        found = {rule: catalog.version(op, module.Params(**{key: rule})) - module.VERSION for rule in rules}
         assert found == {"last_word": 0, "number": 2}
     assert catalog.version("mix", SimpleNamespace(kind="number")) == 1

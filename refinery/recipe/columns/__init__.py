@@ -11,9 +11,9 @@ from refinery.data.formats.chats import holds_turns, is_empty, parsed
 from refinery.data.turns import is_plain_texts
 from refinery.errors import UserError
 from refinery.models.files.asking import CONTINUE
-from refinery.recipe import column_templates as write
-from refinery.recipe.column_guess import ANSWER_LIKE, METADATA, refuse_columns
-from refinery.recipe.head import Head, find_layout
+from refinery.recipe.columns import expressions as write
+from refinery.recipe.columns.guess import ANSWER_LIKE, METADATA, refuse_columns
+from refinery.recipe.columns.head import Head, find_layout
 from refinery.recipe.options import RowOptions
 from refinery.templates import same
 

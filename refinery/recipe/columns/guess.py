@@ -5,8 +5,8 @@ import shlex
 from collections.abc import Sequence
 
 from refinery.errors import UserError
-from refinery.recipe.column_templates import is_texts
-from refinery.recipe.head import Head, list_names
+from refinery.recipe.columns.expressions import is_texts
+from refinery.recipe.columns.head import Head, list_names
 from refinery.templates import same
 
 METADATA = re.compile(r"title|url|source|timestamp|date|meta|metadata|author|lang|language|file|filename|path")

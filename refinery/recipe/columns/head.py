@@ -13,7 +13,7 @@ from refinery.data.settings import Layout
 from refinery.data.sources import plain
 from refinery.data.turns import laid_open
 from refinery.errors import UserError, did_you_mean
-from refinery.recipe import column_templates as write
+from refinery.recipe.columns import expressions as write
 from refinery.recipe.options import RowOptions
 from refinery.templates import same
 

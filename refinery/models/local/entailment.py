@@ -1,0 +1,92 @@
+"""Whether one text follows from another, by a cross-encoder for natural language inference (NLI)."""
+
+import threading
+from collections.abc import Sequence
+from functools import cached_property
+from importlib.util import find_spec
+from typing import TYPE_CHECKING, Any
+
+import numpy as np
+
+from refinery.errors import UserError
+from refinery.models.encoder import resolve, text_key
+from refinery.models.local.devices import arithmetic, device_lock, is_out_of_memory, release_memory
+from refinery.models.quiet import quiet
+from refinery.models.weights import settings_in, weights_digest
+from refinery.versions import NotInstalled, install_command
+
+if TYPE_CHECKING:  # it loads duckdb, and a spec is checked without it
+    from refinery.store.store import Store
+
+DEFAULT = "cross-encoder/nli-deberta-v3-small"
+LABELS = ("entailment", "contradiction")
+"""The columns of a result."""
+BATCH, BATCH_GPU = 8, 64
+
+TextPair = tuple[str, str]
+"""(premise, hypothesis)."""
+
+
+class EntailmentModel:
+    """`name` is a hub id or a folder. With a `store`, each pair is computed once: its probabilities are kept as a
+    vector beside the embeddings. Raises UserError if the model is missing or was not trained for NLI."""
+
+    def __init__(self, name: str = DEFAULT, store: "Store | None" = None):
+        if find_spec("sentence_transformers") is None:
+            raise NotInstalled(f"entailment needs sentence-transformers: {install_command('embed')}")
+        self.name, self.store, self.folder = name, store, resolve(name)
+        labels = settings_in(self.folder / "config.json").get("id2label", {})
+        self._columns = {str(label).lower(): int(index) for index, label in labels.items()}
+        if LABELS[0] not in self._columns:
+            raise UserError(f'"{name}" has no label "entailment"; name a cross-encoder for NLI, such as {DEFAULT}')
+        self._lock = threading.Lock()
+
+    @cached_property
+    def identity(self) -> str:
+        return f"entailment:{weights_digest(self.folder)}"
+
+    def predict(self, pairs: Sequence[TextPair]) -> np.ndarray:
+        """(n, 2) float32 probabilities of LABELS. A model with two classes never finds a contradiction."""
+        keys = [text_key("\x1f".join(pair)) for pair in pairs]
+        distinct = dict(zip(keys, pairs, strict=True))
+        known = self.store.embeddings(self.identity, list(distinct)) if self.store and pairs else {}
+        if new := [key for key in distinct if key not in known]:
+            probabilities = self._compute([distinct[key] for key in new])
+            known |= dict(zip(new, probabilities, strict=True))
+            if self.store:
+                self.store.add_embeddings(self.identity, new, probabilities)
+        return np.array([known[key] for key in keys], dtype=np.float32).reshape(-1, len(LABELS))
+
+    def _compute(self, pairs: Sequence[TextPair]) -> np.ndarray:
+        order = np.argsort([len(premise) + len(hypothesis) for premise, hypothesis in pairs])  # for little padding
+        with self._lock:
+            model = self._model
+            size = BATCH if model.device.type == "cpu" else BATCH_GPU
+            ordered = [pairs[index] for index in order]
+            with device_lock(model.device):
+                rows = model.predict(ordered, batch_size=size, apply_softmax=True, show_progress_bar=False)
+        result = np.zeros((len(pairs), len(LABELS)), dtype=np.float32)
+        for column, label in enumerate(LABELS):
+            if label in self._columns:
+                result[order, column] = rows[:, self._columns[label]]
+        return result
+
+    @cached_property
+    def _model(self) -> Any:
+        from sentence_transformers import CrossEncoder
+
+        kwargs = {"dtype": "float32"}  # narrower arithmetic flips decisions
+        device = str(arithmetic()[0])
+        with quiet(), device_lock(device):
+            try:
+                return CrossEncoder(str(self.folder), device=device, model_kwargs=kwargs)
+            except Exception as error:
+                if device == "cpu" or not is_out_of_memory(error):
+                    raise
+            release_memory()  # a step's writer may fill the card
+            return CrossEncoder(str(self.folder), device="cpu", model_kwargs=kwargs)
+
+    def predict_rows(self, rows: Sequence[Sequence[TextPair]]) -> list[np.ndarray]:
+        """`predict` for the pairs of many rows in one pass."""
+        ends = np.cumsum([len(row) for row in rows])
+        return np.split(self.predict([pair for row in rows for pair in row]), ends[:-1])

@@ -1,0 +1,183 @@
+"""The sentences of a reference and a response: those that a rule doubts, and what each must follow from."""
+
+import re
+from dataclasses import dataclass
+from typing import Literal
+
+from refinery.checks import names, numbers
+from refinery.checks.markdown import strip_list_marks, strip_markdown
+from refinery.checks.texts import is_within
+from refinery.checks.words import count, words
+from refinery.ops._leaks import find_leak
+
+PREMISE_WORDS = 80
+"""The cross-encoder was trained on single sentences, and loses track of longer premises."""
+QUESTION_WORDS = 40
+FRAGMENT_WORDS = 4
+"""An item of a list, a heading or a bare answer is no statement that could follow from anything."""
+STEM = 4
+"""Letters by which words are compared, so that Italian is no news after Italy."""
+_SENTENCE_END = re.compile(
+    r"(?<!\b[A-Z]\.)(?<!\b(?:Mr|Ms|Dr|St|Mt|vs|Jr|al)\.)(?<!\bMrs\.)(?<!\b[a-z]\.[a-z]\.)"
+    r"(?:(?<=[.!?])|(?<=[.!?][\"”')]))\s+(?![a-z\s])|(?<=[。！？])|\n"
+)
+_NEGATION = re.compile(r"\b(?:no|not|never|none|nothing|nobody|neither|nor|cannot)\b|n['’]t\b", re.IGNORECASE)
+_YES_OR_NO = re.compile(r"\W*(yes|no|true|false)(?:[^\w\s]|$)", re.IGNORECASE)
+
+Change = Literal["added", "dropped", "contradicted", "changed"]
+"""changed: a judge has not said how."""
+
+
+@dataclass(frozen=True, slots=True)
+class Texts:
+    reference: str
+    response: str
+    question: str = ""
+    prompt: str = ""
+    """The whole conversation, whose numbers and names a response may use."""
+
+
+@dataclass(frozen=True, slots=True)
+class Doubt:
+    """Why a response may not say what its reference says."""
+
+    reason: str
+    change: Change
+    sentence: str
+    """As it stands in the reference if it was dropped, else in the response; "" if none is known."""
+    detail: str = ""
+    """The number, name or phrase that a rule found."""
+
+    @property
+    def label(self) -> str:
+        """ "dropped (lost number: 24)"."""
+        return self.change + (f" ({self.reason.replace('_', ' ')}: {self.detail})" if self.detail else "")
+
+    def __str__(self) -> str:
+        return f"{self.label}: {self.sentence}" if self.sentence else self.label
+
+
+def split_sentences(text: str) -> list[str]:
+    """Return sentences and lines as they stand in the text, without the marks of lists."""
+    return [part.strip() for part in _SENTENCE_END.split(strip_list_marks(text)) if words(part)]
+
+
+def split_words(text: str) -> list[str]:
+    """Split at every mark, so that "Paris-based" and "Paris's" both hold Paris."""
+    return words(re.sub(r"['’&.\-_/]", " ", text))
+
+
+# --- rules
+
+
+def apply_rules(texts: Texts, *, are_alone: bool = True) -> Doubt | None:
+    """Return the first doubt that needs no model. `are_alone`: no model reads the texts afterwards, so lost names and
+    negation count too, at which a model errs less."""
+    reference, response = texts.reference, texts.response
+    old, new, given = split_sentences(reference), split_sentences(response), f"{texts.prompt}\n{reference}"
+    if reply := find_reply(texts):
+        return reply
+    lost = _find_number(old, response)
+    if added := _find_number(new, given):
+        return Doubt("new_number", "contradicted" if lost else "added", *added)
+    if lost:
+        return Doubt("lost_number", "dropped", *lost)
+    if added := _find_name(response, new, given):
+        return Doubt("new_name", "added", *added)
+    if are_alone and (lost := _find_name(reference, old, f"{texts.question}\n{response}")):
+        return Doubt("lost_name", "dropped", *lost)
+    if are_alone and changes_negation(texts):
+        denying = next(filter(_NEGATION.search, new), None) or _rank(next(filter(_NEGATION.search, old), ""), new)[:1]
+        return Doubt("changed_negation", "contradicted", "".join(denying))
+    return None
+
+
+def find_reply(texts: Texts) -> Doubt | None:
+    """Return the sentence that speaks to the reference."""
+    if not (phrase := find_leak(texts.response, texts.reference, texts.prompt)):
+        return None
+    sentence = next((each for each in split_sentences(texts.response) if phrase in each), "")
+    return Doubt("speaks_to_reference", "added", sentence, phrase)
+
+
+def _find_number(sentences: list[str], other: str) -> tuple[str, str] | None:
+    """Return the first sentence with a number that the other text lacks, and that number."""
+    known = numbers.read_implied(other)
+    for sentence in sentences:
+        if unknown := numbers.read_stated(sentence) - known:
+            return sentence, f"{float(value):.12g}" if abs(value := min(unknown)) < 10**300 else "a long one"
+    return None
+
+
+def _find_name(text: str, sentences: list[str], other: str) -> tuple[str, str] | None:
+    """Return the first sentence with a name that the other text lacks, and that word of it. Quotation marks alone make
+    no name here."""
+    known = {word[:STEM] for word in split_words(other) + words(other.replace(".", ""))}
+    plain = re.sub(r'["“”«»„]', " ", strip_markdown(strip_list_marks(text)))
+    named = {word for name in names.read(plain) for word in split_words(" ".join(name))} - names.FUNCTION_WORDS
+    unknown = {word for word in named if word.isalpha() and known.isdisjoint((word[:STEM], word.removesuffix("s")))}
+    found = ((each, word) for each in sentences for word in split_words(each) if word in unknown and len(word) > 1)
+    return next(found, None)
+
+
+def changes_negation(texts: Texts) -> bool:
+    """In English: whether an opening yes or no is lost, or only one of the texts denies anything."""
+    sides = texts.response, texts.reference
+    opening, wanted = (match[1].lower() if (match := _YES_OR_NO.match(each)) else None for each in sides)
+    denies, should_deny = (_NEGATION.search(each) is not None for each in sides)
+    may_deny = should_deny or _NEGATION.search(texts.question) is not None
+    return not (wanted in (None, opening) and (may_deny if denies else not should_deny))
+
+
+# --- premises for entailment
+
+
+@dataclass(frozen=True, slots=True)
+class Claim:
+    """A sentence of one text, which holds if one of its premises from the other text entails it."""
+
+    change: Change
+    """What it is if none does."""
+    sentence: str
+    premises: tuple[str, ...]
+
+
+def list_claims(texts: Texts) -> list[Claim]:
+    """Return the sentences of either text that the other does not have word for word."""
+    question = texts.question.strip().partition("\n")[0]  # what follows is a passage, or options that are wrong
+    question = question if count(question) <= QUESTION_WORDS else ""
+    sides: dict[Change, tuple[str, str]] = {
+        "added": (texts.response, texts.reference),
+        "dropped": (texts.reference, texts.response),
+    }
+    claims = []
+    for change, (own, other) in sides.items():
+        others = split_sentences(other)
+        same, running = {tuple(words(each)) for each in others}, tuple(words(other))
+        for sentence in split_sentences(own):
+            said = tuple(words(sentence))
+            if said not in same and not (len(said) <= FRAGMENT_WORDS and is_within(said, running)):
+                claims.append(Claim(change, sentence, _list_premises(sentence, others, question)))
+    return claims
+
+
+def _list_premises(sentence: str, others: list[str], question: str) -> tuple[str, ...]:
+    """The other text's sentences that share most words with this one, in their order; then these after the question,
+    which an answer may repeat or lean on."""
+    chosen, room = set[str](), PREMISE_WORDS
+    for each in _rank(sentence, others):
+        room -= count(each)
+        if chosen and room < 0:
+            break
+        chosen.add(each)
+    premise = strip_markdown(" ".join(each for each in dict.fromkeys(others) if each in chosen))
+    return (premise, f"{question} {premise}") if question else (premise,)
+
+
+def _rank(sentence: str, others: list[str]) -> list[str]:
+    stems = _read_stems(sentence)
+    return sorted(others, key=lambda other: -len(stems & _read_stems(other)))
+
+
+def _read_stems(text: str) -> set[str]:
+    return {word[:STEM] for word in words(text) if word not in names.FUNCTION_WORDS}

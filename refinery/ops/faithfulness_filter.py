@@ -1,0 +1,89 @@
+"""Keep a text only if it says what its reference says, and store which sentence was added, dropped or contradicted.
+
+Rules come first: no words about the unseen reference, the same numbers however they are written, no new name. Then a
+cross-encoder checks that every sentence of either text follows from the other. It suits short English answers; with a
+`judge`, that model reads the long ones and those in other languages. docs/refining.md has the error rates.
+
+JSON, code, calls and calculations are compared by the rule for their kind instead, as in check_answer.
+"""
+
+from collections import Counter
+from collections.abc import Iterable
+from dataclasses import asdict
+from typing import Any
+
+from refinery.checks.words import count
+from refinery.errors import RowError
+from refinery.ops._context import Context, settled
+from refinery.ops._faithfulness import Checked, Faithfulness, check_text
+from refinery.ops._row import Fallback, Judgements, RowParams, Threshold, candidates_of, give_up, sift, unable
+from refinery.records import Example, Outcome
+
+VERSION = 1
+EACH_CANDIDATE = True
+THRESHOLDS = {"min_entailment": Threshold("$.entailment", "not_entailed")}
+
+
+class Params(Faithfulness, RowParams):
+    fallback: Fallback = "answer"
+
+
+async def apply(example: Example, params: Params, ctx: Context) -> Outcome:
+    """Faithful candidates stay in their order; the first becomes the response.
+
+    scores, per candidate: `checked_by` (rules, kind, entailment or judge), `entailment` (of its least supported
+    sentence), `doubts` (null, or `change`, `sentence` and `detail`), `reasons`; and `winner`. Reasons:
+    speaks_to_reference, new_number, lost_number, new_name; disagrees; not_entailed; judged_unfaithful, unknown_verdict;
+    where no model reads the text, lost_name and changed_negation, then unchecked, or rules_only for a row that passes.
+    """
+    results = await settled(check_text(example, text, params, ctx) for text in candidates_of(example))
+    checked = [Checked("rules") if isinstance(each, RowError) else each for each in results]
+    reasons = [each.reason if isinstance(each, RowError) else each.find_reason(params) for each in results]
+    scores: dict[str, Any] = {
+        "checked_by": [each.by for each in checked],
+        "entailment": [each.entailment for each in checked],
+        "doubts": [each.doubt and asdict(each.doubt) for each in checked],
+    }
+    if None in reasons:
+        reason = "rules_only" if checked[reasons.index(None)].is_unchecked else "ok"
+        return sift(example, reasons, scores, params.fallback, reason)
+    scores |= {"reasons": reasons, "winner": None}
+    if isinstance(first := results[0], RowError):
+        return unable(example, params.on_error, first.reason, scores, first.detail)
+    return give_up(example, params.fallback, reasons[0] or "", scores, str(first.doubt or ""))
+
+
+def advice(params: Params, outcomes: Iterable[Outcome]) -> str | None:
+    """Return a note after the run on rows that entailment could not read, or does not suit."""
+    counts: Counter[str] = Counter()
+    for outcome in outcomes:
+        is_long = outcome.example is not None and count(outcome.example.answer) > params.max_words
+        counts["long" if is_long and outcome.reason == "not_entailed" else outcome.reason] += 1
+    notes = {
+        "unchecked": "not in English fell back unchecked",
+        "rules_only": "not in English were checked only for numbers and names",
+        "long": f"of over {params.max_words} words fell back, where entailment rejects many right texts",
+    }
+    found = [f"{counts[key]:,} {note}" for key, note in notes.items() if counts[key]]
+    return f"of {counts.total():,} rows, {'; '.join(found)}; a `judge` reads such rows" if found else None
+
+
+def requests(params: Params) -> int:
+    return int(params.judge is not None)
+
+
+def judgements(params: Params) -> Judgements:
+    """Return the function that `pairs` uses to read judgements from the scores."""
+    unknown = ("unchecked", "unknown_verdict")
+    return lambda scores: [None if reason in unknown else float(reason is None) for reason in scores["reasons"]]
+
+
+def checks(params: Params) -> bool:
+    """Whether the step rejects wrong answers."""
+    return True
+
+
+def notes(params: Params) -> list[str]:
+    if params.cross_encoder or params.judge:
+        return []
+    return ["rules alone see numbers, names and negation, but no other change of a fact"]

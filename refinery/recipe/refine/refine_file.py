@@ -1,0 +1,177 @@
+"""`refinery refine FILE --model MODEL`: write the spec for a file, run it, and write the file again."""
+
+import heapq
+from collections import Counter
+from collections.abc import Iterator, Sequence
+from dataclasses import asdict, dataclass
+from pathlib import Path
+from typing import Any
+
+from refinery.data import files
+from refinery.data.formats.write_back import APART, choose_suffix, write_back
+from refinery.errors import UserError
+from refinery.graph.points import choose_point, read_points
+from refinery.graph.row_totals import Fate, fate
+from refinery.models.local.cpu import limit_spinning
+from refinery.ops._claims import Doubt
+from refinery.pipeline.progress import Progress
+from refinery.pipeline.run import run
+from refinery.recipe.options import RowOptions
+from refinery.recipe.refine.spec import name_spec, write_refining_spec
+from refinery.recipe.sections import JudgeOptions, ModelOptions
+from refinery.recipe.spec_file import name_after
+from refinery.records import SOURCE, Outcome
+from refinery.spec.spec import Spec
+from refinery.store import history
+from refinery.store.outcomes import EARLIER, batches
+from refinery.store.store import Row, Store
+from reports.versions import StepVersion, find_last_step
+
+DELIVERED, REJECTED = 3, 2
+"""Rows to read of each kind."""
+CANDIDATES = 100
+"""The least supported texts that are looked up, since a later step may have replaced them."""
+
+
+@dataclass(frozen=True)
+class RowToRead:
+    id: str
+    why: str
+    question: str
+    reference: str
+    text: str
+    is_delivered: bool
+
+
+@dataclass(frozen=True)
+class RefinedFile:
+    path: Path
+    spec: Spec
+    counts: Fate
+    reasons: dict[str, int]
+    """Why rows kept their answers."""
+    rows_to_read: list[RowToRead]
+    """The delivered texts with the weakest support, then some that were rejected."""
+    notes: list[str]
+
+    def plain(self) -> dict[str, Any]:
+        """Return a dict for JSON."""
+        rest = {name: getattr(self, name) for name in ("reasons", "rows_to_read", "notes")}
+        return {"path": str(self.path), "spec": str(self.spec._file), "counts": asdict(self.counts), **rest}
+
+
+def refine_file(
+    path: Path | str,
+    model: str,
+    *,
+    model_url: str | None = None,
+    to: Path | str | None = None,
+    fuse: bool = False,
+    judge: str | None = None,
+    judge_url: str | None = None,
+    overrides: Sequence[str] = (),
+    progress: Progress | None = None,
+    **options: Any,
+) -> RefinedFile:
+    """Have `model` reword the answers of a file, and write the file again with the rewrites that pass the checks. The
+    spec goes to NAME_refine.yaml; the same call finds it again with any edits, and resumes.
+
+    `model`: a hub id, a folder, the URL of an OpenAI-compatible server that has one model, or with `model_url` a name
+    there. `to`: by default NAME_refined in the current folder. `fuse`: the model also merges each rewrite with its
+    reference. `judge`, `judge_url`: a model that checks long answers and those in other languages. `overrides`: as
+    `--set`. `options`: answers, prompt_column, answer_column, prompt and answer, as in `refinery.init`.
+    Raises UserError for a file that cannot be refined or written, before anything is paid for.
+    """
+    limit_spinning()
+    progress, rows = progress or Progress(), str(Path(path))
+    writer, grader = ModelOptions(model, model_url), JudgeOptions(judge, judge_url)
+    target = _choose_target(rows, to)
+    spec = write_refining_spec(rows, writer, grader, RowOptions(**options), overrides, fuse=fuse, log=progress.note)
+    store = run(spec, ["refine"], progress)
+    point = choose_point(read_points(store, spec, ""))
+    last = StepVersion("", store, point.steps, find_last_step([point]))
+    assert spec.source is not None
+    written = write_back(spec.source, _list_answers(store, history.named(point.steps, SOURCE), last.step), target)
+    reasons, passing = _count_reasons(store, last.lineage)
+    notes = {
+        f"new answers are in the column {APART}, since the old ones are not one column's text": written.apart,
+        f"rows of {rows} cannot be read, and are not in {target}": written.unreadable,
+        "rewrites are not in English, and only rules checked them; --judge names a model that reads them": passing,
+    }
+    said = [f"{count:,} {note}" for note, count in notes.items() if count]
+    return RefinedFile(target, spec, fate(store, last.step), reasons, _choose_rows(store, last.lineage), said)
+
+
+def _choose_target(rows: str, to: Path | str | None) -> Path:
+    if wrong := files.unreadable(Path(rows)):
+        raise UserError(wrong)
+    suffix = choose_suffix(Path(rows).expanduser())
+    target = Path(to).expanduser() if to else Path(f"{name_after(rows)}_refined{suffix}")
+    if target.resolve() in [file.resolve() for file in files.files_of(Path(rows))[0]]:
+        raise UserError(f"--to {target}: that is what the rows are read from; name another file")
+    if target.suffix.lower() != suffix.lower() or target.is_dir():
+        raise UserError(f"--to {target}: name a {suffix} file; `refinery export` writes other formats afterwards")
+    if not to and target.exists() and not name_spec(rows).exists():
+        raise UserError(f"{target} exists, and no spec here has written it; move it away, or name a file with --to")
+    return target
+
+
+def _list_answers(store: Store, source: Row, step: Row) -> Iterator[str | None]:
+    """Yield the new answer of each of the source's rows, or None."""
+    for batch in batches(store.stream(source["fingerprint"])):
+        ids = [outcome.example_id for _, outcome in batch]
+        found = store.picked("outcomes", "example_id", ids, "step = ? AND NOT as_given", step["fingerprint"])
+        responses = {row["example_id"]: row["response"] for row in found}
+        yield from map(responses.get, ids)
+
+
+def _count_reasons(store: Store, steps: Sequence[Row]) -> tuple[dict[str, int], int]:
+    """Return (rows by the reason for which they kept their answers, rows that passed on rules alone)."""
+    reasons, rules_only = Counter[str](), 0
+    for step in history.funnel(store, steps):
+        for part in step.reasons:
+            is_rejected = part["action"] in ("fell_back", "dropped") and part["reason"] != EARLIER
+            if is_rejected or part["reason"] == "picked_reference":
+                reasons[part["reason"]] += part["rows"]
+            rules_only += part["rows"] * (part["reason"] == "rules_only")
+    return dict(reasons.most_common()), rules_only
+
+
+def _choose_rows(store: Store, steps: Sequence[Row]) -> list[RowToRead]:
+    checking = [step for step in steps if step["op"] in ("faithfulness_filter", "fuse")]
+
+    def list_outcomes() -> Iterator[Outcome]:
+        return (outcome for step in checking for _, outcome in store.stream(step["fingerprint"]))
+
+    passed = (each for each in list_outcomes() if each.example and _read_support(each))
+    chosen: dict[str, RowToRead] = {}
+    for outcome in heapq.nsmallest(CANDIDATES, passed, key=lambda each: _read_support(each) or (1.0, "")):
+        last = history.way(store, steps, outcome.example_id)[-1]
+        if outcome.example and last.response == outcome.example.response != last.reference:
+            texts = last.question or "", last.reference or "", last.response or ""
+            chosen.setdefault(last.id, RowToRead(last.id, (_read_support(outcome) or (1.0, ""))[1], *texts, True))
+        if len(chosen) == DELIVERED:
+            break
+    rejected = (
+        each for each in list_outcomes() if each.action == "fell_back" and any(each.scores.get("doubts", ())[:1])
+    )
+    for outcome in heapq.nsmallest(
+        REJECTED, rejected, key=lambda each: each.scores["doubts"][0]["change"] != "contradicted"
+    ):
+        shown = next(each for each in history.way(store, steps, outcome.example_id) if each.is_rejected)
+        texts = shown.question or "", shown.reference or "", shown.before or ""
+        chosen[shown.id] = RowToRead(shown.id, str(Doubt(**outcome.scores["doubts"][0])), *texts, False)
+    return list(chosen.values())
+
+
+def _read_support(outcome: Outcome) -> tuple[float, str] | None:
+    """Return how well a check supports the text that it passed, as a number to sort by and in words."""
+    scores = outcome.scores
+    if outcome.action == "fell_back" or "checked_by" not in scores:
+        return None
+    by, entailment = scores["checked_by"], scores["entailment"]
+    if "winner" in scores:
+        by, entailment = by[scores["winner"]], entailment[scores["winner"]]
+    if entailment is not None:
+        return entailment, f"its least supported sentence follows with probability {entailment:.2f}"
+    return (0.0, "only rules have checked it") if by == "rules" else (0.9, f"it passed the check by {by}")

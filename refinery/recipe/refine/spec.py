@@ -1,0 +1,156 @@
+"""The spec that `refinery refine` writes: a rewrite, its checks, and no training."""
+
+import os
+from collections.abc import Callable, Sequence
+from dataclasses import asdict, replace
+from pathlib import Path
+from typing import Any
+
+from refinery.errors import UserError
+from refinery.lab import PROMPTS
+from refinery.models.local.devices import find_machine, format_bytes, using_device
+from refinery.models.weights import no_weights
+from refinery.plan.doctor_models import list_served_models
+from refinery.recipe import sections
+from refinery.recipe.describe import describe_example
+from refinery.recipe.engine import choose_vllm_context
+from refinery.recipe.fit import read_premises
+from refinery.recipe.options import RowOptions
+from refinery.recipe.outline import Block, Entry, merge_blocks
+from refinery.recipe.rewriting import are_english, find_obstacle, outline_check
+from refinery.recipe.rows import Rows, survey_rows
+from refinery.recipe.sections import JudgeOptions, ModelOptions
+from refinery.recipe.settings import Settings, choose_settings, load_base, round_up
+from refinery.recipe.spec_file import format_command, is_written, load_written, name_after, write_spec
+from refinery.spec.load import load_spec
+from refinery.spec.spec import Spec
+from refinery.versions import needed_by
+from trainers.memory.inference import choose_inference
+
+MAX_ROUGE_L = 0.9
+"""Above it a rewrite is a copy with a word or two changed."""
+TRIAL_ROWS = 100
+"""A smaller file costs little more than its trial."""
+PROMPT_TOKENS = 256
+"""Of the instruction and its examples."""
+
+
+def name_spec(rows: str) -> Path:
+    """Beside it, NAME.yaml may fine-tune on the same rows."""
+    return Path(f"{name_after(rows)}_refine.yaml")
+
+
+def write_refining_spec(
+    path: str,
+    writer: ModelOptions,
+    judge: JudgeOptions,
+    options: RowOptions,
+    overrides: Sequence[str],
+    *,
+    fuse: bool,
+    log: Callable[[str], None],
+) -> Spec:
+    """Write the spec, or load the one that the same command wrote."""
+    model, target = writer.model or "", name_spec(path)
+    is_url = model.startswith(("http://", "https://"))
+    if is_url and writer.url:
+        raise UserError("--model is a URL, and so is --model-url; give --model the model's name at that server")
+    ModelOptions(model, model if is_url else writer.url).check_url("model")
+    judge.check_url("judge")
+    given = {"model_url": writer.url, **asdict(options), "judge": judge.model, "judge_url": judge.url}
+    command = format_command("refine", path, model=model, **given, fuse=fuse or None)
+    if is_written(target, command, "move it away"):
+        return load_written(target, overrides, log)
+    rows = survey_rows(path, options, is_trained_on=True, min_rows=1)
+    if (obstacle := find_obstacle(rows)) and rows.kind != "mixed":  # of mixed answers the prose is reworded
+        cure = "if they are prose, say so with --answers prose" if rows.purpose == "answers" else "name --answer-column"
+        raise UserError(f"{path}: these answers are not reworded, since {obstacle}; {cure}")
+    for line in [describe_example(rows), *rows.columns.notes, *_describe_checks(rows, judge)]:
+        log(line)
+    writer = ModelOptions(_find_served_model(model), model) if is_url else writer
+    if writer.url:
+        settings, models = None, Block(models=merge_blocks(writer.outline_entry("self"), judge.outline_entry("judge")))
+    else:
+        settings, premises = _fit_writer(model, rows, overrides, target, log)
+        models = merge_blocks(sections.outline_models(model, settings, judge), premises)
+    outline = merge_blocks(
+        Block(name=target.stem), models, _outline_source(rows), _outline_steps(rows, judge, settings, fuse)
+    )
+    write_spec(target, command, outline, path)
+    log(f"wrote {target}")
+    return load_spec(target, overrides)
+
+
+def _describe_checks(rows: Rows, judge: JudgeOptions) -> list[str]:
+    if are_english(rows):
+        check = "rules, then by entailment" + ", or by the judge if it is long" * bool(judge.model)
+    else:
+        check = "rules, then by the judge" if judge.model else "rules alone, since entailment reads only English"
+    turns = ["Of a dialogue, only the last answer is reworded."] * rows.has_turns
+    return [f"Each rewrite is checked by {check}; a row whose rewrite fails keeps its answer.", *turns]
+
+
+def _find_served_model(url: str) -> str:
+    cure = f"name the model: --model NAME --model-url {url}"
+    try:
+        names = [str(each.get("id")) for each in list_served_models(url, os.environ.get("OPENAI_API_KEY", ""))]
+    except (OSError, ValueError) as error:
+        problem = f"lists no models ({getattr(error, 'reason', error)})"
+        raise UserError(f"--model {url}: {problem}; start the server, give its URL up to /v1, or {cure}") from None
+    if len(names) != 1:
+        raise UserError(f"--model {url}: it has {len(names)} models ({', '.join(names[:5]) or 'none'}); {cure}")
+    return names[0]
+
+
+def _fit_writer(
+    model: str, rows: Rows, overrides: Sequence[str], path: Path, log: Callable[[str], None]
+) -> tuple[Settings, Block]:
+    """Return the settings for generating on this machine, and the overrides that they were chosen with."""
+    if ("/" in model or Path(model).exists()) and (wrong := no_weights(model)):
+        raise UserError(f"--model: {wrong}")
+    start, premises = read_premises(model, overrides, path)
+    with using_device(start.device), needed_by("a local model"):
+        machine, base = find_machine(), load_base(start)
+        settings = choose_settings(base, rows, machine, {}, rewrites=True)
+        inference = choose_inference(
+            base.skeleton, settings.longest_row + PROMPT_TOKENS + settings.rewrite_tokens, machine
+        )
+        if not inference.batch_size:
+            needs = f"it needs about {format_bytes(inference.memory)}, too much for {machine}"
+            raise UserError(f"model {model}: {needs}; take a smaller model, or a server's URL")
+        settings = replace(settings, inference=inference)
+        return replace(settings, vllm_context=choose_vllm_context(start, base, settings, overrides, log)), premises
+
+
+def _outline_source(rows: Rows) -> Block:
+    source = Block(path=Entry(rows.path, f"{rows.count:,} rows"), **rows.columns.keys)
+    if rows.scan.bad:
+        source["on_bad_row"] = Entry("drop", f"{rows.scan.bad.total():,} rows have no prompt and answer to refine")
+    return Block(source=Block(source, split=Entry({"train": 1.0}, "every row is refined")))
+
+
+def _outline_steps(rows: Rows, judge: JudgeOptions, settings: Settings | None, fuse: bool) -> Block:
+    """`settings`: None for a server, which gives no likelihoods."""
+    tier = settings.tier if settings else "server"
+    longest = max(len(row.answer) for row in rows.scan.longest)
+    tokens = settings.rewrite_tokens if settings else max(1024, min(4096, round_up(longest / 2, 256)))
+    check = outline_check(rows, judge, is_lab=tier == "lab")
+    rewrite: dict[str, Any] = {"op": "rewrite", "from": "source", "preset": "faithful", "only_prose": True}
+    rewrite["samples"] = Entry({"gpu": 3, "server": 2}.get(tier, 1), "more give a row more chances to pass")
+    rewrite |= {"max_tokens": tokens} | ({"prompt": PROMPTS["rewrite"]} if tier == "lab" else {})
+    if rows.count > TRIAL_ROWS:
+        trial = "If hardly any of 16 rewrites passes, the other rows keep their answers."
+        rewrite["trial"] = Entry({"faithfulness_filter": check}, trial)
+    graph = Block(
+        rewritten=Block(rewrite),
+        reworded=Entry({"op": "lexical_filter", "from": "rewritten", "max_rouge_l": MAX_ROUGE_L}, "no mere copies"),
+        faithful=Entry({"op": "faithfulness_filter", "from": "reworded", **check}, "it says what its reference says"),
+    )
+    if fuse:
+        fusion = {"op": "fuse", "from": "faithful", "preset": "faithful", "verify": check, "max_tokens": tokens}
+        fusion |= {"prompt": PROMPTS["fuse"]} if tier == "lab" else {}
+        graph["fused"] = Entry(fusion, "If no merged text passes the same check, the rewrite stays.")
+    if settings:
+        pick = {"op": "fuse", "from": list(graph)[-1], "rule": "pick", "among": "reference_and_candidates"}
+        graph["likeliest"] = Entry(pick, "The text with the lowest loss under the model, which may be the reference.")
+    return Block(graph=graph, limits=Entry({"failed": 0.9}, "a row whose rewrite fails keeps its answer"))

@@ -1,0 +1,214 @@
+"""`refinery refine FILE` and `refinery diagnose BEFORE AFTER`, with a scripted writer."""
+
+import csv
+import json
+import re
+from collections.abc import Iterator
+from pathlib import Path
+
+import duckdb
+import numpy as np
+import pytest
+import yaml
+
+from refinery.data.formats.write_back import write_back
+from refinery.data.settings import SourceSpec
+from refinery.errors import UserError
+from refinery.models.local.entailment import EntailmentModel
+from tests.cli_tools import call
+from tests.models.server import saying
+
+ROWS = [
+    {"id": n, "question": f"When does the bus to stop {n} leave?", "answer": f"The bus leaves at {n} from the square."}
+    for n in range(4, 10)
+]
+NEW = 'At 4, "the" bus\nleaves.'
+
+
+def write_lines(name: str, rows: list[dict]) -> None:
+    Path(name).write_text("".join(json.dumps(row) + "\n" for row in rows))
+
+
+def read_lines(name: str) -> list[dict]:
+    return [json.loads(line) for line in Path(name).read_text().splitlines()]
+
+
+def reword(prompt: str) -> str:
+    """Right, except for a changed number (5), a changed direction (6) and a copy (7)."""
+    n = int(re.findall(r"stop (\d+)", prompt)[-1])
+    if "Corrected draft" in prompt:
+        return (
+            f"From the square, the bus arrives at {n}." if n == 4 else f"It is at {n} that the bus leaves the square."
+        )
+    texts = {5: "From the square, the bus leaves at eleven.", 6: "From the square, the bus arrives at 6."}
+    return (texts | {7: ROWS[3]["answer"]}).get(n, f"From the square, the bus leaves at {n}.")
+
+
+@pytest.fixture(autouse=True)
+def _here(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """In a folder of its own, with a cross-encoder that knows leaving from arriving, and no sentence encoder."""
+
+    def predict(self, pairs):
+        return np.array([[0, 1] if ("arrives" in a) != ("arrives" in b) else [1, 0] for a, b in pairs], dtype=float)
+
+    def no_encoder(name):
+        raise UserError("no encoder in this test")
+
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setattr(EntailmentModel, "__init__", lambda *arguments, **options: None)
+    monkeypatch.setattr(EntailmentModel, "identity", "scripted")
+    monkeypatch.setattr(EntailmentModel, "predict", predict)
+    monkeypatch.setattr("refinery.models.encoder.resolve", no_encoder)
+    monkeypatch.setattr("refinery.diagnostics.all_families", lambda: ["faithfulness", "length", "quality"])
+    write_lines("bus.jsonl", ROWS)
+
+
+@pytest.fixture
+def writer() -> Iterator[list[str]]:
+    with saying(reword) as url:
+        yield ["--model", "writer", "--model-url", url]
+
+
+def test_refine_writes_the_file_with_only_checked_answers(writer: list[str]) -> None:
+    done = call("refine", "bus.jsonl", *writer)
+    expected = [row | ({} if row["id"] in (5, 6, 7) else {"answer": reword(row["question"])}) for row in ROWS]
+    assert done.code == 0 and read_lines("bus_refined.jsonl") == expected
+    assert "3 of 6 rows refined" in done.out and "contradicted (new number: 11)" in done.out
+    again = call("refine", "bus.jsonl", *writer, "--json")
+    assert again.json["reasons"] == {"new_number": 1, "not_entailed": 1, "rouge_high": 1}
+    assert [row["is_delivered"] for row in again.json["rows_to_read"]] == [True] * 3 + [False] * 2
+    assert "rewritten: 6 rows" in again.err and again.err.count("up to date") == 4
+
+
+def test_a_spoilt_fusion_gives_way_to_the_checked_rewrite(writer: list[str]) -> None:
+    assert call("refine", "bus.jsonl", *writer, "--fuse", "--to", "out/bus.jsonl").code == 0
+    answers = [row["answer"] for row in read_lines("out/bus.jsonl")]
+    assert answers[0] == "From the square, the bus leaves at 4." and answers[4].startswith("It is at 8")
+
+
+def test_a_limit_is_said_and_the_unread_rows_stay(writer: list[str]) -> None:
+    assert "only the first 1 rows" in call("refine", "bus.jsonl", *writer, "--set", "source.limit=1").err
+    assert read_lines("bus_refined.jsonl")[1:] == ROWS[1:]
+    assert "`limit`" not in call("refine", "bus.jsonl", *writer, "--set", "source.limit=6").err
+
+
+def test_refine_refuses_before_any_request() -> None:
+    write_lines("calls.jsonl", [row | {"answer": json.dumps({"stop": row["id"]})} for row in ROWS])
+    Path("bus_refined.jsonl").write_text("mine")
+    with saying(lambda prompt: pytest.fail("a request was sent")) as url:
+        for arguments, cure in (
+            (["calls.jsonl"], "--answers prose"),
+            (["bus.jsonl"], "move it away"),
+            (["bus.jsonl", "--to", "bus.jsonl"], "name another file"),
+            (["bus.jsonl", "--to", "bus.csv"], "name a .jsonl file"),
+            (["bus.jsonl", "--to", "new.jsonl"], "--model-url"),
+        ):
+            done = call("refine", *arguments, "--model", url)
+            assert done.code == 2 and cure in done.err.splitlines()[-1]
+    assert Path("bus_refined.jsonl").read_text() == "mine"
+
+
+# --- the file's own layout
+
+
+def written(name: str, to: str, **keys: str):
+    return write_back(SourceSpec(path=name, **keys), [NEW], Path(to))
+
+
+def chat(row: dict, answer: str) -> list[dict]:
+    turns = [("human", "Hello"), ("gpt", row["answer"]), ("human", row["question"]), ("gpt", answer)]
+    return [{"from": role, "value": text} for role, text in turns]
+
+
+def test_only_the_last_answer_of_a_chat_changes() -> None:
+    Path("a.json").write_text(json.dumps([{"conversations": chat(row, row["answer"])} for row in ROWS], indent=1))
+    written("a.json", "b.json")
+    assert [row["conversations"] for row in json.loads(Path("b.json").read_text())[:2]] == [
+        chat(ROWS[0], NEW),
+        chat(ROWS[1], ROWS[1]["answer"]),
+    ]
+
+
+def test_a_table_keeps_its_separator_and_runs_no_formula() -> None:
+    lines = ["id;Question;Answer", *(";".join(map(str, row.values())) for row in ROWS)]
+    Path("a.csv").write_bytes("\r\n".join(lines).encode("utf-8-sig"))
+    write_back(SourceSpec(path="a.csv"), [NEW, "=1+1"], Path("b.csv"))
+    with Path("b.csv").open(encoding="utf-8-sig", newline="") as file:
+        answers = [row["Answer"] for row in csv.DictReader(file, delimiter=";")]
+    assert answers == [NEW, " =1+1", *(row["answer"] for row in ROWS[2:])]
+
+
+def test_parquet_keeps_its_types_and_yaml_its_rows() -> None:
+    duckdb.sql("COPY (SELECT *, DATE '2020-01-02' AS day, 1.5::DECIMAL(3, 1) AS fare FROM 'bus.jsonl') TO 'a.parquet'")
+    written("a.parquet", "b.parquet")
+    old, new = (duckdb.sql(f"SELECT * FROM '{name}.parquet'").fetchall() for name in "ab")
+    assert new == [(*old[0][:2], NEW, *old[0][3:]), *old[1:]]
+    Path("a.yaml").write_text(yaml.safe_dump(ROWS))
+    written("a.yaml", "b.yaml")
+    assert yaml.safe_load(Path("b.yaml").read_text()) == [ROWS[0] | {"answer": NEW}, *ROWS[1:]]
+
+
+def test_an_answer_made_of_several_columns_goes_apart_and_a_broken_line_is_counted() -> None:
+    Path("bus.jsonl").write_text(Path("bus.jsonl").read_text() + "{broken\n")
+    result = written("bus.jsonl", "b.jsonl", answer="{{ id }}: {{ answer }}")
+    assert (result.apart, result.unreadable) == (1, 1)
+    assert read_lines("b.jsonl") == [ROWS[0] | {"refined_answer": NEW}, *ROWS[1:]]
+
+
+# --- diagnostics
+
+
+def test_two_files_are_paired_by_question() -> None:
+    after = [{"prompt": row["question"].upper(), "completion": reword(row["question"])} for row in ROWS[:5]]
+    write_lines("after.jsonl", [*reversed(after), {"prompt": "Who drives?", "completion": "A driver does."}])
+    (found,) = call("diagnose", "bus.jsonl", "after.jsonl", "--json").json
+    measures = {each["name"]: (each["detail"].get("count"), each["n"]) for each in found["measures"]}
+    assert (found["pairs"], measures["doubtful"], measures["not_entailed"]) == (5, (1, 4), (1, 3))
+    assert "after.jsonl:6" in found["notes"][0] and "1 rows of bus.jsonl" in found["notes"][1]
+    shown = call("diagnose", "bus.jsonl", "after.jsonl").out
+    assert shown.index("contradicted: From the square, the bus arrives") < shown.index("words, responses over")
+    write_lines("other.jsonl", [{"question": "Who drives?", "answer": "A driver does."}])
+    assert "--prompt-column" in call("diagnose", "bus.jsonl", "other.jsonl").err
+
+
+def test_a_joined_response_leaves_the_reference_and_two_sources_are_not_compared() -> None:
+    after = [row | {"answer": row["answer"].replace(" from the square", " today" * (row["id"] % 2))} for row in ROWS]
+    write_lines("after.jsonl", after)
+    Path("two.yaml").write_text("""
+        source: {path: bus.jsonl, split: {train: 1.0}}
+        sources: {later: {path: after.jsonl, split: {train: 1.0}}}
+        graph:
+          joined:
+            op: sql
+            from: [source, later]
+            query: SELECT s.id, l.answer AS response FROM source s JOIN later l USING (question) ORDER BY question
+    """)
+    assert call("run", "two.yaml", "--stage", "refine").code == 0
+    rows = call("show", "two.yaml", "joined", "--action", "changed", "-n", "9", "--json").json["rows"]
+    assert [(row["reference"], row["response"]) for row in rows] == [
+        (old["answer"], new["answer"]) for old, new in zip(ROWS, after, strict=True)
+    ]
+    done = call("diagnose", "two.yaml", "--steps", "source", "later")
+    assert done.code == 2 and "refinery diagnose bus.jsonl after.jsonl" in done.err
+
+
+@pytest.mark.slow
+def test_diff_and_diagnose_lead_with_a_prompt_that_spoils_the_answers() -> None:
+    def reply(prompt: str) -> str:
+        task, _, text = prompt.partition(": ")
+        texts = {"Kindly": f"Gladly. {text}", "Badly": text.replace("leaves", "arrives")}
+        return texts.get(task, "0.1" if "arrives" in text else "0.9")
+
+    with saying(reply) as url:
+        for manner in ("Kindly", "Badly"):
+            judge = {"model": "self", "prompt": "Grade: {{ candidate }}"}
+            step = {"op": "fuse", "from": "source", "prompt": manner + ": {{ answer }}", "judges": [judge]}
+            spec = {"models": {"self": {"backend": "openai", "model": "writer", "base_url": url}}}
+            spec |= {"source": {"path": "bus.jsonl", "split": {"train": 1.0}}, "graph": {"fused": step}}
+            Path("bus.yaml").write_text(yaml.safe_dump(spec))
+            assert call("run", "bus.yaml", "--stage", "refine").code == 0
+    compared = call("diff", "bus.yaml", "--json").json["rows"]
+    changes = [(each["name"], each["change"]["value"]) for each in compared["measures"][:2]]
+    assert changes == [("doubtful", 1), ("grade", pytest.approx(-0.8))] and compared["counts"]["doubtful_now"] == 6
+    lines = call("diagnose", "bus.yaml").out.splitlines()
+    assert re.match(r"! answers that their judges failed +1\.00", lines[3]) and "No measure is flagged" not in lines

@@ -1,0 +1,200 @@
+"""Whether a text says what its reference says: the rules, entailment, the judge, and fusion that uses them."""
+
+import pytest
+
+from refinery.errors import RowError
+from refinery.ops import faithfulness_filter, fuse, grounding_filter, rewrite
+
+QUESTION = "What does the museum's ticket include?"
+REFERENCE = "The ticket costs 12 euros. It includes the garden and is valid for a day."
+RIGHT = "For twelve euros you get the ticket. It is valid for a day and includes the garden."
+GERMAN = {"question": "Was kostet eine Karte fürs Museum?", "answer": "Eine Karte kostet 12 Euro samt Garten."}
+SURE, UNSURE, OPPOSED = (0.99, 0.0), (0.1, 0.0), (0.0, 0.95)
+
+
+def doubting(word, probabilities=UNSURE):
+    """An entailment model that doubts every sentence with this word."""
+    return lambda premise, hypothesis: probabilities if word in hypothesis else SURE
+
+
+@pytest.fixture
+def check(run, row, fake):
+    def go(response, entailments=lambda *pair: SURE, judge=None, answer=REFERENCE, question=QUESTION, **params):
+        ctx = fake(entailments=entailments, answers=lambda *request: judge)
+        return run(faithfulness_filter, row(answer, response, question), ctx, **params, judge=judge and "judge")
+
+    return go
+
+
+def doubt_of(outcome):
+    return outcome.reason, *(outcome.scores["doubts"][0][key] for key in ("change", "sentence"))
+
+
+def test_a_faithful_text_passes(check):
+    outcome = check(RIGHT)
+    assert (outcome.reason, outcome.example.response, outcome.scores["checked_by"]) == ("ok", RIGHT, ["entailment"])
+
+
+@pytest.mark.parametrize(
+    ("first", "expected"),
+    [
+        ("The ticket costs twenty euros.", ("new_number", "contradicted", "The ticket costs twenty euros.")),
+        ("It costs 12 euros, or 6 at night.", ("new_number", "added", "It costs 12 euros, or 6 at night.")),
+        ("The ticket is cheap.", ("lost_number", "dropped", "The ticket costs 12 euros.")),
+        ("It costs 12 euros in Ghent.", ("new_name", "added", "It costs 12 euros in Ghent.")),
+        ("I fully agree! It costs 12 euros.", ("speaks_to_reference", "added", "I fully agree!")),
+    ],
+)
+def test_a_rule_names_the_sentence(check, first, expected):
+    outcome = check(f"{first} It includes the garden and is valid for a day.")
+    assert doubt_of(outcome) == expected and outcome.example.response == REFERENCE and expected[2] in outcome.detail
+
+
+def test_entailment_names_what_was_added_dropped_or_contradicted(check):
+    added = check(f"{RIGHT} Lunch is free.", doubting("Lunch"))
+    assert doubt_of(added) == ("not_entailed", "added", "Lunch is free.")
+    dropped = check("The ticket is 12 euros.", doubting("garden"))
+    assert doubt_of(dropped) == ("not_entailed", "dropped", "It includes the garden and is valid for a day.")
+    opposed = check("The ticket is 12 euros. The garden is extra.", doubting("garden", OPPOSED))
+    assert doubt_of(opposed) == ("not_entailed", "contradicted", "The garden is extra.")
+
+
+def test_a_bare_answer_is_read_with_its_question(check):
+    def needs_question(premise, hypothesis):
+        return SURE if "capital" in premise else UNSURE
+
+    outcome = check("The capital of Peru is Lima.", needs_question, answer="Lima", question="What is Peru's capital?")
+    assert outcome.reason == "ok"
+
+
+def test_the_first_faithful_candidate_wins(run, row, fake):
+    wrong = f"{RIGHT} Lunch is free."
+    example = row(REFERENCE, wrong, QUESTION, candidates=(wrong, RIGHT))
+    outcome = run(faithfulness_filter, example, fake(entailments=doubting("Lunch")))
+    assert outcome.example.candidates == (RIGHT,) and outcome.scores["reasons"] == ["not_entailed", None]
+
+
+@pytest.mark.parametrize(
+    ("answer", "response", "reason"),
+    [
+        ("3 * 4 = 12\n#### 12", "Half of 24 makes 12.", "ok"),
+        ("3 * 4 = 12\n#### 12", "3 * 4 = 14", "disagrees"),
+        ('{"a": 1, "b": 2}', '{"b": 2, "a": 1}', "ok"),
+        ('{"a": 1, "b": 2}', '{"a": 2, "b": 1}', "disagrees"),
+    ],
+)
+def test_other_kinds_of_answer_go_by_their_own_rule(check, answer, response, reason):
+    outcome = check(response, None, answer=answer)
+    assert (outcome.reason, outcome.scores["checked_by"]) == (reason, ["kind"])
+
+
+def test_another_language_is_unchecked_without_a_judge(check):
+    response = "Samt Garten kostet eine Karte 12 Euro."
+    assert (rejected := check(response, None, **GERMAN)).action == "fell_back" and rejected.reason == "unchecked"
+    assert (passed := check(response, None, **GERMAN, unchecked="pass")).reason == "rules_only"
+    assert check(response, None, "YES", **GERMAN).scores["checked_by"] == ["judge"]
+    note = faithfulness_filter.advice(faithfulness_filter.Params(), [rejected, passed])
+    assert "1 not in English fell back" in note and "`judge`" in note
+
+
+def test_the_judge_reads_long_answers_only(check):
+    assert check(RIGHT, judge="NO").reason == "ok"
+    judged = check(RIGHT, None, '**NO**\nDROPPED: "includes the garden"', max_words=5)
+    assert doubt_of(judged) == ("judged_unfaithful", "dropped", "It includes the garden and is valid for a day.")
+    assert doubt_of(check(RIGHT, None, "No.", max_words=5)) == ("judged_unfaithful", "changed", "")
+    unknown = check(RIGHT, None, "Hard to tell.", max_words=5)
+    assert (unknown.reason, unknown.failed, unknown.example.response) == ("unknown_verdict", True, REFERENCE)
+
+
+def test_rules_alone_also_see_negation_and_lost_names(check):
+    assert check(RIGHT, None, cross_encoder=None).reason == "ok"
+    assert check(RIGHT.replace("includes", "never includes"), None, cross_encoder=None).reason == "changed_negation"
+    assert check("It is in town.", None, answer="It is in old Ghent.", cross_encoder=None).reason == "lost_name"
+
+
+@pytest.mark.slow
+def test_the_real_cross_encoder_tells_a_reversal_from_a_rewording(tmp_path):
+    import refinery
+    from refinery.spec import load_spec
+
+    reference = "The valve opens when the tank is hot. The fan then cools the room."
+    texts = {"ok": "When the tank is hot, the valve opens. Then the room is cooled by the fan."}
+    texts["not_entailed"] = "The valve closes when the tank is hot. The fan then cools the room."
+    lines = [f'What does the valve do ({key})?,{reference},"{text}"' for key, text in texts.items()]
+    (tmp_path / "rows.csv").write_text("\n".join(["question,answer,text", *lines]))
+    (tmp_path / "spec.yaml").write_text(f"""
+        store: {tmp_path}/store.duckdb
+        source: {{path: {tmp_path}/rows.csv, split: {{train: 1.0}}}}
+        graph:
+          written: {{op: fuse, from: source, rule: template, text: "{{{{ text }}}}"}}
+          faithful: {{op: faithfulness_filter, from: written}}
+    """)
+    store = refinery.run(load_spec(tmp_path / "spec.yaml"), ["refine"])
+    rows = store.query("SELECT reason, detail FROM current_outcomes WHERE step = 'faithful' ORDER BY position")
+    assert [row["reason"] for row in rows] == list(texts)
+    assert rows[1]["detail"] == "contradicted: The valve closes when the tank is hot."
+
+
+# --- the same rules in other operations
+
+
+def test_grounding_reads_numbers_in_words(run, row, fake):
+    assert run(grounding_filter, row(REFERENCE, RIGHT), fake(), keeps=["numbers"]).reason == "ok"
+    assert run(grounding_filter, row(REFERENCE, RIGHT.replace("twelve", "ninety")), fake()).reason == "new_number"
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        "That's correct! {}",
+        "Great answer. {}",
+        "Sure, here's a paraphrased version: {}",
+        "According to the reference, {}",
+        "As you said, {}",
+        "**Question:** What is in it?\n{}",
+        "{}\n\nI have preserved all the facts.",
+    ],
+)
+def test_a_rewrite_that_speaks_to_the_reference_is_refused(run, row, fake, text):
+    ctx = fake(answers=lambda *request: text.format(RIGHT))
+    with pytest.raises(RowError, match="speaks_to_reference"):
+        run(rewrite, row(REFERENCE), ctx)
+    assert run(rewrite, row(REFERENCE), ctx, banned=[]).action == "changed"
+
+
+def test_words_of_the_row_itself_are_no_leak(run, row, fake):
+    for answer, text in (
+        ("Yes, it is.", "You are right, it is."),
+        ("Read the original text.", "See the original text."),
+    ):
+        assert run(rewrite, row(answer), fake(answers=lambda *request, text=text: text)).example.response == text
+
+
+# --- fusion
+
+WRONG = "The ticket costs 12 euros. Lunch is included, and it is valid for a day."
+MERGED = "The ticket, at 12 euros, includes the garden and is valid for a day."
+
+
+@pytest.mark.parametrize(
+    ("rewritten", "rounds", "response", "reason"),
+    [
+        (RIGHT, [WRONG, MERGED], MERGED, "ok"),
+        (RIGHT, [WRONG, WRONG], RIGHT, "kept_rewrite"),
+        (RIGHT, ["", REFERENCE], RIGHT, "kept_rewrite"),
+        (WRONG, [WRONG, ""], REFERENCE, "not_entailed"),
+    ],
+)
+def test_a_verified_fusion_delivers_only_checked_text(run, row, fake, rewritten, rounds, response, reason):
+    ctx = fake(answers=lambda model, messages, sample: rounds[sample], entailments=doubting("Lunch"))
+    outcome = run(fuse, row(REFERENCE, rewritten, QUESTION), ctx, preset="faithful")
+    assert (outcome.example.response, outcome.reason) == (response, reason)
+    assert outcome.example.fell_back == (response == REFERENCE)
+
+
+def test_fusion_says_when_it_delivers_a_zero_or_judges_prose_by_its_last_word(run, row, fake):
+    keys = {"judges": ["answer_agreement"]}
+    outcome = run(fuse, row(REFERENCE, RIGHT), fake(answers=lambda *request: RIGHT), **keys)
+    note = fuse.advice(fuse.Params(**keys), [outcome])
+    assert "1 of 1 chosen texts have a score of 0" in note and "last words" in note and "verify" in note
+    assert "last words" not in fuse.advice(fuse.Params(**keys, check="last_word"), [outcome])
