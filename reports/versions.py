@@ -7,7 +7,17 @@ from typing import Any
 
 from refinery.diagnostics._numbers import Row as Measure
 from refinery.diagnostics._pairs import read_pairs
-from refinery.diagnostics._rows import KINDS, LABELS, SHARES, RowMeasures, classify_rows, measure_change, measure_rows
+from refinery.diagnostics._rows import (
+    KINDS,
+    LABELS,
+    LEADING,
+    SHARES,
+    RowMeasures,
+    classify_rows,
+    list_new_doubts,
+    measure_change,
+    measure_rows,
+)
 from refinery.diagnostics._verdicts import read_doubt, read_verdicts
 from refinery.errors import UserError
 from refinery.graph.points import PointSteps
@@ -186,11 +196,12 @@ class RowsCompared:
 
 
 def compare_rows(old: StepVersion, new: StepVersion, limit: int) -> RowsCompared:
-    """Compare two versions, and read up to `limit` rows that differ, taking turns among the kinds of difference."""
+    """Compare two versions, and read up to `limit` rows that differ: those newly in doubt, then each kind in turn."""
     measured, notes = measure_versions([old, new])
     found = compare_versions(*measured)
     turns = zip_longest(*(ids[:limit] for kind, ids in found.rows.items() if kind != "same"))
-    shown = [read_row_versions(old, new, each) for each in islice(filter(None, chain(*turns)), limit)]
+    ids = dict.fromkeys(filter(None, chain(list_new_doubts(*measured), *turns)))
+    shown = [read_row_versions(old, new, each) for each in islice(ids, limit)]
     counts = {kind: len(ids) for kind, ids in found.rows.items()}
     return RowsCompared(new.name, old.label, new.label, find_edits(old, new), found.measures, counts, shown, notes)
 
@@ -262,7 +273,7 @@ def word_result(result: RowResult | None) -> str:
 def tabulate_change(measures: Sequence[MeasureChange], labels: Sequence[str]) -> list[list[str]]:
     """Return the titles, then a line for each measure."""
     lines = [["", labels[0], "n", labels[1], "n", "change", "n"]]
-    for each in measures:
+    for each in sorted(measures, key=lambda each: each.name not in LEADING):
         cells = [LABELS[each.name]]
         for measure in (each.old, each.new, each.change):
             cells += [word_measure(measure, signed=measure is each.change), f"{measure['n']:,}"]
@@ -273,6 +284,7 @@ def tabulate_change(measures: Sequence[MeasureChange], labels: Sequence[str]) ->
 def tabulate_points(points: Sequence[PointMeasures]) -> list[list[str]]:
     """Return the titles, then a line for each point."""
     names = list(dict.fromkeys(measure["name"] for each in points for measure in each.measures))
+    names.sort(key=lambda name: name not in LEADING)
     lines = [["point", "", *(title for name in names for title in (LABELS[name], "n"))]]
     for each in points:
         label = each.point.line + ("" if each.is_complete else " (not complete)")

@@ -16,7 +16,7 @@ from rich.text import Text
 from refinery import old_names
 from refinery.cli.printing import console, fields, print_wide_table
 from refinery.diagnostics import REFINED_ONLY, meaning
-from refinery.pipeline.diagnose import RAW, Measured
+from refinery.pipeline.diagnose import Measured, headline_pair  # noqa: F401 (released here)
 from refinery.store.store import Row
 from reports import numbers as table
 from reports.versions import MEASURED, PointMeasures, tabulate_points
@@ -66,8 +66,9 @@ FAITHFULNESS = (
     Bounds("checked", "", ""),
 )
 """They come first. One doubtful row is enough for a flag."""
-ALWAYS = ("words_ratio", "mmd2")
-DOUBTS = 3
+ALWAYS = ("fell_back", "cosine_mean", "words_ratio", "mmd2")
+"""Shown however many others there are."""
+DOUBTS = 2
 """Doubtful sentences shown."""
 
 LOOKS = (
@@ -140,21 +141,20 @@ LOOKS = (
 )
 
 
-def headline_pair(pairs: Sequence[tuple[str, str]]) -> tuple[str, str]:
-    """Pick the default comparison of the references with the training data."""
-    return next((pair for pair in reversed(pairs) if pair[0] == RAW), pairs[-1])
-
-
 def show_headline(found: Measured, others: Sequence[tuple[str, str]]) -> None:
     """`others`: comparisons that --full shows besides."""
     out = console(WIDTH)
     facts = f"{table.counted(found.pairs, 'pair')}, {found.fell_back:,} fell back"
     facts += f", {found.mixed_in:,} rows mixed in left out" if found.mixed_in else ""
     out.print(Text(f"{found.raw} → {found.refined}", style="bold"), Text(facts, style="dim"))
-    is_in_doubt = _show_faithfulness(out, found)
+    is_in_doubt, lines = _show_faithfulness(out, found)
     seen = sorted(_seen(found, LOOKS), key=lambda one: ("bad", "open", "good").index(one[2]))
     ahead = False
-    for look, row, state in [one for place, one in enumerate(seen) if place < MOST or one[0].name in ALWAYS]:
+    others = [one for one in seen if one[0].name not in ALWAYS]
+    most = MOST - (len(seen) - len(others))
+    hidden = others[min(most, max(most - lines // 2, sum(state == "bad" for *_, state in others))) :]
+    seen = [one for one in seen if one not in hidden]
+    for look, row, state in seen:
         if state == "bad" and not ahead:
             out.print(Text("\nAlso look at" if is_in_doubt else "\nLook at these first", style="bold red"))
             ahead = True
@@ -167,19 +167,24 @@ def show_headline(found: Measured, others: Sequence[tuple[str, str]]) -> None:
     _foot(out, found, others)
 
 
-def _show_faithfulness(out: Console, found: Measured) -> bool:
-    """Returns whether any row is in doubt."""
+def _show_faithfulness(out: Console, found: Measured) -> tuple[bool, int]:
+    """Returns whether any row is in doubt, and how many lines were printed."""
     seen = list(_seen(found, FAITHFULNESS))
     if seen:
         out.print(Text("\nAre the answers still true?", style="bold"))
     for look, row, _ in seen:
         _line(out, look, row, "bad" if look.bad and row["value"] else "open")
     doubts = [each for _, row, _ in seen for each in row["detail"].get("doubts", [])]
+    lines = []
     for doubt in list({each["id"]: each for each in doubts}.values())[:DOUBTS]:
-        texts = [("question", doubt["question"]), ("reference", doubt["reference"]), ("in doubt", doubt["text"])]
-        out.print(Text(f"\n  {doubt['id']}", style="bold"))
-        out.print(fields(texts, indent=4))
-    return any(look.bad and row["value"] for look, row, _ in seen)
+        lines += [f"  {textwrap.shorten(doubt['id'] + ' ' + doubt['question'], WIDTH - 2, placeholder=' …')}"]
+        for text in (f"reference: {doubt['reference']}", doubt["text"]):
+            lines += textwrap.wrap(
+                text, WIDTH, initial_indent="    ", subsequent_indent="      ", max_lines=2, placeholder=" …"
+            )
+    for line in lines:
+        out.print(Text(line))
+    return any(look.bad and row["value"] for look, row, _ in seen), 2 * (len(seen) + bool(seen)) + len(lines)
 
 
 def show_points(step: str, points: Sequence[PointMeasures], notes: Sequence[str] = ()) -> None:

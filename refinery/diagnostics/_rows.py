@@ -18,15 +18,17 @@ from refinery.diagnostics._verdicts import Verdicts
 
 FAMILY = "rows"
 LABELS = {
-    "doubtful": "in doubt",
-    "grade": "judges' grade",
     "fell_back": "fell back",
     "words": "words",
     "cosine": "cosine",
     "rouge_l": "ROUGE-L",
     "overlap_2": "shared 2-grams",
+    "doubtful": "in doubt",
+    "grade": "judges' grade",
 }
-"""The measures of a step's rows. The last three compare a response with the other side, such as its reference."""
+"""The measures of a step's rows. All but the first two compare a response with the other side."""
+LEADING = ("doubtful", "grade")
+"""Tables begin with them: a spoilt answer can score well on the others."""
 SHARES = ("doubtful", "fell_back")
 """Of rows."""
 FRACTIONS = (*SHARES, "grade", "rouge_l", "overlap_2")
@@ -96,7 +98,6 @@ def measure_change(old: RowMeasures, new: RowMeasures, name: str) -> Row:
 
 
 KINDS = {
-    "doubtful_now": "in doubt now",
     "fell_back_now": "falls back now",
     "refined_now": "no longer falls back",
     "reworded": "other text",
@@ -114,8 +115,6 @@ def classify_rows(old: RowMeasures, new: RowMeasures) -> dict[str, list[str]]:
     for row_id, text in new.texts.items():
         if row_id not in before:
             kind = "added"
-        elif new.values["doubtful"].get(row_id, 0) > old.values["doubtful"].get(row_id, 0):
-            kind = "doubtful_now"
         elif before[row_id] != after[row_id]:
             kind = "fell_back_now" if after[row_id] else "refined_now"
         else:
@@ -123,3 +122,8 @@ def classify_rows(old: RowMeasures, new: RowMeasures) -> dict[str, list[str]]:
         kinds[kind].append(row_id)
     kinds["removed"] = [row_id for row_id in before if row_id not in after]
     return kinds
+
+
+def list_new_doubts(old: RowMeasures, new: RowMeasures) -> list[str]:
+    """Return the ids of the rows that are in doubt in the new version alone."""
+    return [row_id for row_id, flag in new.values["doubtful"].items() if flag > old.values["doubtful"].get(row_id, 0)]

@@ -10,7 +10,7 @@ Unless `banned` replaces that list, a text that speaks to the reference in other
 `preset` selects a prompting method. It sets the prompt, the banned phrases, and the paper's system prompt,
 prefill and temperature; a key that is set explicitly overrides it. All wording is ours.
 
-    faithful         ours, for prose: two examples and a low temperature, so that a writer adds and drops less
+    faithful         ours, for prose: a paraphrase after three examples, so that a writer adds and drops less
     raft             RAFT (arXiv:2606.00147) Eq 1; its prompt is not public
     sdft2024_using   self-distillation (arXiv:2402.13669) of instruction data: the reference as a guide
     sdft2024_refer   the same for tool calls, where the reference is referred to
@@ -85,24 +85,30 @@ BANNED = (
 
 
 FAITHFUL = """\
-Reword the answer to a question in your own natural style, in clear and complete sentences. Keep every fact, name, \
-number and item of a list, and the letter of a chosen option. Add nothing: no explanation, no example, no \
-introduction. Keep the answer's language, and about its length. Reply with the new wording only.
+Paraphrase the notes as your own reply to the question. Never copy them: choose other words and another sentence \
+structure, and write lists and fragments as full sentences. Keep every fact, name, number and item, and the notes' \
+language. Add nothing. Reply with the paraphrase only.
 
-Question: How do I descale the kettle?
-Answer: vinegar + water 1:1, boil, leave 20 min. Then rinse twice, dont use bleach
-New wording: To descale the kettle, boil vinegar and water in a ratio of 1:1 and leave it for 20 minutes. Then rinse \
-it twice. Do not use bleach.
+Question: Why is the bridge closed in winter?
+Notes: The bridge is closed in winter because ice forms on the cables.
+Paraphrase: Ice builds up on its cables, which is why the bridge is shut during the winter.
 
-Question: Who runs the ferry to Holm?
-Answer: The crossing to Holm has been run by the Marsh family since 1962, they own 3 boats and are well liked by \
-islanders.
-New wording: The Marsh family has run the ferry to Holm since 1962. They own 3 boats, and the islanders like them a lot.
+Question: What do I need for the hike?
+Notes: - boots
+- 2 litres of water
+- a map
+Paraphrase: For the hike, you will need boots, 2 litres of water, and a map.
+
+Question: Which metal is a liquid?
+A. Iron
+B. Mercury
+Notes: B. Mercury. Ans- B. It melts at -39 C, used in old thermometers
+Paraphrase: The answer is B, mercury. Its melting point is -39 C, and old thermometers made use of it.
 
 Question: {{ question }}
-Answer: {{ answer }}
-New wording:"""
-"""What all rows share comes first, so that an engine reads it once."""
+Notes: {{ answer }}
+Paraphrase:"""
+"""What all rows share comes first, so that an engine reads it once. Asked to reword an "answer", SmolLM3-3B copies."""
 
 SDFT_USING = """\
 Here are an instruction and an answer to it that is right. Let the answer guide you, and write a response of your own.
@@ -210,7 +216,7 @@ PRESETS: dict[str, dict[str, Any]] = {
     },
     "paraphrase": {"prompt": PARAPHRASE},
     "dart": {"prompt": DART, "samples": 4, "temperature": 0.7, "top_p": 1.0, "banned": DART_BANNED},
-    "faithful": {"prompt": FAITHFUL, "temperature": 0.3},
+    "faithful": {"prompt": FAITHFUL, "temperature": 0.5, "banned": (*BANNED, "the notes", "paraphrase")},
 }
 
 

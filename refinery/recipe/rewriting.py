@@ -91,7 +91,10 @@ def outline_rewriting(
     filters = {"verified": (op, verify), LAST_STEP: ("grounding_filter", ground)}
     if not rows.answers.rule and settings.tier != "lab":
         rewrite |= {} if is_short else {"preset": "faithful"}
-        filters = {LAST_STEP: ("faithfulness_filter", outline_check(rows, judge, is_lab=False))}
+        check = {"cross_encoder": None, "judge": "judge"} if judge.model else outline_check(rows, judge, is_lab=False)
+        filters[LAST_STEP] = "faithfulness_filter", check
+        if "unchecked" not in check:  # where rules are all there is, a cosine still sees a change of subject
+            del filters["verified"]
     trial = "If hardly any of 16 rewrites passes these filters, the other rows keep their answers."
     rewrite["trial"] = Entry(Block(filters.values()), trial)
     steps: dict[str, tuple[Any, str]] = {"rewritten": (Block(rewrite), "")}

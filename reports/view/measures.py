@@ -14,7 +14,7 @@ import numpy as np
 
 from refinery.diagnostics import embedding
 from refinery.diagnostics._pairs import RAW, read_pairs
-from refinery.diagnostics._rows import KINDS, RowMeasures, measure_rows
+from refinery.diagnostics._rows import KINDS, RowMeasures, list_new_doubts, measure_rows
 from refinery.diagnostics._verdicts import read_doubt, read_verdicts
 from refinery.errors import UserError
 from refinery.graph.points import PointSteps
@@ -128,8 +128,10 @@ class Measurer:
         kinds = [asked["kind"]] if asked.get("kind") in KINDS else [kind for kind in KINDS if kind != "same"]
         kind_of = {row_id: kind for kind in kinds for row_id in found.rows[kind]}
         first = _index(asked, "first")
-        page = _list_rows(new, list(kind_of), first, old)
+        doubted = set(list_new_doubts(before, after))
+        page = _list_rows(new, sorted(kind_of, key=lambda row_id: row_id not in doubted), first, old)
         page["rows"] = [{**row, "kind": kind_of[row["id"]], "words": KINDS[kind_of[row["id"]]]} for row in page["rows"]]
+        page["rows"] = [row | {"words": "in doubt now"} if row["id"] in doubted else row for row in page["rows"]]
         return {
             "edits": [_word_edit(each.key, each.old, each.new) for each in versions.find_edits(old, new)],
             "table": versions.tabulate_change(found.measures, ["old", "new"]),

@@ -758,7 +758,7 @@ for (const name of ["against", "step"])
 
 // ---- two versions of a step
 
-const KIND_COLOURS = { doubtful_now: "dropped", fell_back_now: "fell_back", refined_now: "created", reworded: "changed", added: "created", removed: "dropped", same: "kept" };
+const KIND_COLOURS = { fell_back_now: "fell_back", refined_now: "created", reworded: "changed", added: "created", removed: "dropped", same: "kept" };
 const versionsAsked = () => ({ step: measuredStep().name, old: $("#changes [name=old]").value, new: $("#changes [name=new]").value });
 
 const changeList = listing($("#changes"), "row", (row) => [

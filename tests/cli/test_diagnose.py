@@ -75,7 +75,9 @@ def test_raw_first_and_last_step_by_default(measured):
         ("raw", "rewritten"), ("raw", "agrees"), ("rewritten", "agrees"),
     ]  # fmt: skip
     families = {row["family"] for row in measured[0]["measures"]}
-    assert families == {"embedding", "length", "ngram", "style", "diversity", "separability", "likelihood", "quality"}
+    assert families == {
+        *("faithfulness", "embedding", "length", "ngram", "style", "diversity", "separability", "likelihood", "quality")
+    }
     rows = {row["name"]: row for row in measured[0]["measures"]}
     assert (
         rows["own_cosine_change"]["n"] == 20 and rows["nll_change"]["high"] < 0

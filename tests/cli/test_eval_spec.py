@@ -133,7 +133,7 @@ def test_a_file_of_questions_and_answers_is_a_benchmark(tmp_path):
 
 def test_without_a_benchmark_the_labs_model_is_tested_on_its_own_skills(tmp_path):
     done = call("eval", f"a={BASE}", "--base", "lab", "--limit", "2", "--out", f"{tmp_path}/out")
-    assert done.code == 0 and "- lab_sums" in (tmp_path / "out" / "eval.yaml").read_text()
+    assert done.code == 0 and "lab_sums" in (tmp_path / "out" / "eval.yaml").read_text()
 
 
 @pytest.mark.parametrize(

@@ -208,7 +208,8 @@ def test_diff_and_diagnose_lead_with_a_prompt_that_spoils_the_answers() -> None:
             Path("bus.yaml").write_text(yaml.safe_dump(spec))
             assert call("run", "bus.yaml", "--stage", "refine").code == 0
     compared = call("diff", "bus.yaml", "--json").json["rows"]
-    changes = [(each["name"], each["change"]["value"]) for each in compared["measures"][:2]]
-    assert changes == [("doubtful", 1), ("grade", pytest.approx(-0.8))] and compared["counts"]["doubtful_now"] == 6
+    changes = [(each["name"], each["change"]["value"]) for each in compared["measures"][-2:]]
+    assert changes == [("doubtful", 1), ("grade", pytest.approx(-0.8))]
+    assert re.search(r"change +n\s+in doubt .*\s+judges' grade", call("diff", "bus.yaml").out)
     lines = call("diagnose", "bus.yaml").out.splitlines()
     assert re.match(r"! answers that their judges failed +1\.00", lines[3]) and "No measure is flagged" not in lines

@@ -59,8 +59,7 @@ def test_the_output_is_as_shown(followed: list[tuple[str, str]]) -> None:
 
 
 def test_the_new_prompt_is_better_and_its_rows_are_exported(followed: Any) -> None:
-    measures = call("diff", "refine.yaml", "--json").json["rows"]["measures"]
-    fell_back = next(each for each in measures if each["name"] == "fell_back")
+    fell_back = call("diff", "refine.yaml", "--json").json["rows"]["measures"][0]
     assert fell_back["change"]["high"] < 0
     source, refined = (
         [json.loads(line) for line in Path(name).read_text().splitlines()][:60]

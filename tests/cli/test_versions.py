@@ -170,7 +170,7 @@ def test_without_an_encoder_the_rest_is_compared(made: Path, monkeypatch: pytest
 
     monkeypatch.setattr(versions, "Encoder", lacking)
     rows = call("diff", "bus.yaml", "--json").json["rows"]
-    assert [each["name"] for each in rows["measures"]] == ["fell_back", "words", "rouge_l", "overlap_2"]
+    assert [each["name"] for each in rows["measures"]] == ["fell_back", "words", "rouge_l", "overlap_2", "doubtful"]
     assert rows["notes"] == ["without cosines: no encoder here"]
 
 
@@ -212,7 +212,7 @@ def test_one_table_compares_the_points(made: Path) -> None:
     points = call("diagnose", "grid.yaml", "--json").json
     assert [each["measures"][0]["value"] for each in points] == [6 / 12, 10 / 12, 0]
     assert [each["measures"][2]["n"] for each in points] == [6, 2, 12]
-    assert re.search(r"2 +graph.close.max=5 +83.3% ", call("show", "grid.yaml").out)
+    assert re.search(r"2 +graph.close.max=5 .* 83.3% ", call("show", "grid.yaml").out)
 
 
 POINTS = [
@@ -263,7 +263,7 @@ def test_each_bar_leads_to_its_rows(copy: None) -> None:
         asked = {"step": "fused", "against": "rewritten"}
         assert "cosine" not in [chart["measure"] for chart in views.answer("diagnostics", asked)["charts"]]
         charts = views.answer("diagnostics", asked | {"embed": "1"})["charts"]
-        assert [chart["measure"] for chart in charts] == list(measures.CHARTS)
+        assert [chart["measure"] for chart in charts] == [name for name in measures.CHARTS if name != "grade"]
         for chart in charts:
             values = {}
             for bar in np.flatnonzero(chart["counts"]):
@@ -285,14 +285,14 @@ def test_the_viewer_compares_versions_and_points(made: Path) -> None:
         asked = {"step": "fused", "old": keys["bus, version 1"], "new": keys["bus, version 2"]}
         found = views.answer("versions_compared", asked | {"kind": "refined_now"})
         assert [row["question"] for row in found["rows"]] == ["Where does bus 7 call?", "Where does bus 8 call?"]
-        assert found["table"][1][5].startswith("−16.7 pp")
+        assert found["table"][2][5].startswith("−16.7 pp")
         old, new = views.answer("row_versions", asked | {"id": found["rows"][0]["id"]})["sides"]
         assert (old["rejected"], new["what"]) == (f"It calls at {ANSWERS[6]}", "refined")
         across = views.answer("versions_compared", asked | {"new": keys["grid, point 2: graph.close.max=5, version 1"]})
         assert [(kind, n) for kind, _, n in across["kinds"]] == [("fell_back_now", 4), ("same", 8)]
         kept = {"run": "1", "step": "close", "action": "kept"}
         assert [views.answer("rows", kept | {"point": number})["total"] for number in "123"] == [6, 2, 12]
-        assert [line[2][:5] for line in views.answer("points", {"run": "1"})["table"][1:]] == [
+        assert [line[4][:5] for line in views.answer("points", {"run": "1"})["table"][1:]] == [
             "50.0%",
             "83.3%",
             "0.0% ",

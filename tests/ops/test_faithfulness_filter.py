@@ -90,8 +90,8 @@ def test_other_kinds_of_answer_go_by_their_own_rule(check, answer, response, rea
 
 def test_another_language_is_unchecked_without_a_judge(check):
     response = "Samt Garten kostet eine Karte 12 Euro."
-    assert (rejected := check(response, None, **GERMAN)).action == "fell_back" and rejected.reason == "unchecked"
-    assert (passed := check(response, None, **GERMAN, unchecked="pass")).reason == "rules_only"
+    rejected, passed = check(response, None, **GERMAN), check(response, None, **GERMAN, unchecked="pass")
+    assert (rejected.action, rejected.reason, passed.reason) == ("fell_back", "unchecked", "rules_only")
     assert check(response, None, "YES", **GERMAN).scores["checked_by"] == ["judge"]
     note = faithfulness_filter.advice(faithfulness_filter.Params(), [rejected, passed])
     assert "1 not in English fell back" in note and "`judge`" in note

@@ -111,7 +111,7 @@ def test_every_preset_shows_question_and_reference(fake, row, run, preset):
     request = sent(fake, row, run, preset=preset)
     (asked,) = [turn["content"] for turn in request["messages"] if turn["role"] == "user"]
     assert "Capital of France?" in asked and "It is Paris." in asked
-    sampling = {"agent": (0.0, 1.0), "dart": (0.7, 1.0), "faithful": (0.3, 0.9)}.get(preset, (0.7, 0.9))
+    sampling = {"agent": (0.0, 1.0), "dart": (0.7, 1.0), "faithful": (0.5, 0.9)}.get(preset, (0.7, 0.9))
     assert (request["temperature"], request["top_p"]) == sampling
 
 

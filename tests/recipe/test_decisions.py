@@ -18,6 +18,7 @@ from refinery.recipe.rows import survey_rows
 from refinery.recipe.sections import JudgeOptions
 from tests.cli_tools import call
 from tests.recipe.test_shapes import SHAPES, Shape, advice, ask, chat, qa, write_file
+from tests.tiny import tiny_model
 
 
 @pytest.fixture(autouse=True)
@@ -154,3 +155,9 @@ def test_changed_rows_are_named_by_both_commands(monkeypatch):
     assert not any("has changed" in call(*command).err for command in commands)
     write_file(SHAPES["twenty integer classes"])
     assert [call(*command).err.count("rows.jsonl has changed") for command in commands] == [1, 1]
+
+
+def test_rewritten_prose_is_checked_for_faithfulness():
+    graph = refinery.init(write_file(SHAPES["instructions"]), str(tiny_model()), rewrite=True).graph
+    assert (graph["grounded"].op, graph["grounded"].upstream) == ("faithfulness_filter", ["rewritten"])
+    assert graph["rewritten"].params.preset == "faithful" and graph["grounded"].params.cross_encoder
