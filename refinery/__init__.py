@@ -17,6 +17,8 @@ from refinery import old_names
 from refinery.errors import UserError, shadowing
 
 if TYPE_CHECKING:
+    from pathlib import Path
+
     from refinery.anchors.callback import AnchorCallback
     from refinery.pipeline.compare import compare, verdict
     from refinery.pipeline.report import report
@@ -24,15 +26,18 @@ if TYPE_CHECKING:
     from refinery.pipeline.stored_spec import open_store
     from refinery.pipeline.view import view
     from refinery.plan.plan import StepPlan
-    from refinery.recipe.anchors import write_anchors
+    from refinery.recipe.external.anchors import write_anchors
+    from refinery.recipe.external.evaluation import evaluate
+    from refinery.recipe.external.export import export
     from refinery.recipe.finetune import init
+    from refinery.recipe.refine.verbs import diagnose, refine
     from refinery.recipe.repair import repair
     from refinery.records import Example
     from refinery.spec.load import load_spec
     from refinery.spec.plugins import load_plugin
     from refinery.spec.spec import Spec
 
-    def plan(spec: Spec) -> list[StepPlan]:
+    def plan(spec: Spec | Path | str) -> list[StepPlan]:
         """Return what a run would do with each source and step, and why. Calls no model and creates no store."""
 
 
@@ -42,11 +47,15 @@ __all__ = [
     "Example",
     "UserError",
     "compare",
+    "diagnose",
+    "evaluate",
+    "export",
     "init",
     "load_plugin",
     "load_spec",
     "open_store",
     "plan",
+    "refine",
     "repair",
     "report",
     "run",
@@ -59,6 +68,10 @@ WHERE = {
     "AnchorCallback": "refinery.anchors.callback",
     "Example": "refinery.records",
     "compare": "refinery.pipeline.compare",
+    "diagnose": "refinery.recipe.refine.verbs",
+    "evaluate": "refinery.recipe.external.evaluation",
+    "export": "refinery.recipe.external.export",
+    "refine": "refinery.recipe.refine.verbs",
     "init": "refinery.recipe.finetune",
     "repair": "refinery.recipe.repair",
     "load_plugin": "refinery.spec.plugins",
@@ -68,7 +81,7 @@ WHERE = {
     "run": "refinery.pipeline.run",
     "verdict": "refinery.pipeline.compare",
     "view": "refinery.pipeline.view",
-    "write_anchors": "refinery.recipe.anchors",
+    "write_anchors": "refinery.recipe.external.anchors",
 }
 """Loaded on first use, so that the command line starts at once."""
 

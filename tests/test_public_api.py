@@ -12,10 +12,15 @@ from refinery.cli.reference.exports import PUBLIC, list_exports
 SURFACE = {
     "refinery": """
         AnchorCallback Example UserError compare(store,first,second='',*,accept=())
+        diagnose(what,after=None,**options)
+        evaluate(weights,base,*,domain=(),general=(),limit=None,out=None,force=False,overrides=(),progress=None)
+        export(run,step,to,*,format='',split='',columns=(),pairs=False,min_difference=0.0,license='',point='',
+            overrides=())
         init(rows,model,*,to='.',test=None,answers=None,prompt_column=None,answer_column=None,
             prompt=None,answer=None,instruction=None,system=None,rewrite=None,judge=None,judge_url=None,
             overrides=(),log=to_stderr,baseline=True,clean=None,aim=None,writer=None,writer_url=None)
         load_plugin(path) load_spec(path,overrides=(),*,files=True) open_store(path) plan(spec)
+        refine(rows,model,**options)
         repair(tuned,base,*,rows=None,out=None,progress=None,**options)
         report(specs,out=None,formats=(),*,measuring=None)
         run(spec,stages=(),progress=None,*,on='',processes=None) verdict(store,method='') view(*what,port=0)

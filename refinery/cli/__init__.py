@@ -64,6 +64,8 @@ GROUPS = {
         "retry": "Retry the rows that failed with a temporary error. Later steps then process those rows again.",
     },
     "Commands for other tools": {
+        "anchors": "Write the recipe's anchors for your own trainer. They are a model's answers to general prompts: "
+        "for refinery.AnchorCallback, or with --replay as rows to mix into yours.",
         "export": "Write a step's rows as JSONL, Parquet or a dataset. A Hugging Face dataset comes with its card.",
         "card": "Write a checkpoint's model card. It gives gains, losses and data; can push both to a hub.",
         "import": "Import results of lm-eval or inspect_ai into a store.",
@@ -76,7 +78,7 @@ COMMANDS = {name: text for group in GROUPS.values() for name, text in group.item
 """Name to help."""
 MODULES = {"validate": "init", "schema": "init", "train": "run", "retry": "run", "preview": "show", "view": "show"} | {
     "diff": "plan", "doctor": "plan", "runs": "status", "import": "compare", "card": "report",
-    "attribute": "diagnose", "repair": "run", "refine": "run", "selftest": "plan",
+    "attribute": "diagnose", "repair": "run", "refine": "run", "selftest": "plan", "anchors": "export",
 }  # fmt: skip
 """Modules of the commands that share one; any other module is named after its command."""
 SETTINGS: dict[str, Any] = {"add_completion": False, "pretty_exceptions_enable": False, "rich_markup_mode": None}

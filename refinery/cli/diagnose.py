@@ -14,7 +14,7 @@ from rich.text import Text
 
 from refinery import old_names
 from refinery.cli import options
-from refinery.cli.diagnose_headline import headline_pair, show_headline, show_points
+from refinery.cli.diagnose_headline import show_headline, show_points
 from refinery.cli.interrupt import interruptible
 from refinery.cli.options import Json, Overrides, Point
 from refinery.cli.printing import add, console, echo, fields, print_json
@@ -25,7 +25,7 @@ from refinery.diagnostics._rows import RowMeasures
 from refinery.errors import UserError
 from refinery.graph.points import PointSteps, choose_point, have_same_rows, read_points
 from refinery.pipeline import stored_spec
-from refinery.pipeline.diagnose import Diagnosis, Measured
+from refinery.pipeline.diagnose import Diagnosis, Measured, headline_pair
 from refinery.store.store import Store
 from reports import numbers as table
 from reports.data import Swept
@@ -115,16 +115,14 @@ def diagnose(
 
 
 def _diagnose_rows(path: str, given: dict[str, Any], *, json: bool) -> None:
-    from refinery.recipe.cleaning import summarise_faults
-    from refinery.recipe.describe import describe_file
-    from refinery.recipe.options import RowOptions
-    from refinery.recipe.rows import survey_rows
+    from refinery.recipe.refine.verbs import diagnose_rows
 
-    rows = survey_rows(path, RowOptions(**{name: str(value) for name, value in given.items()}))
+    found = diagnose_rows(path, **given)
     if not json:
-        return echo("\n".join(describe_file(rows)))
-    faults = summarise_faults(rows) if rows.purpose == "answers" else None
-    return print_json({"rows": rows.count, "answers": rows.kind, "left_out": rows.scan.bad, "faults": faults})
+        return echo(str(found))
+    return print_json(
+        {"rows": found.rows, "answers": found.answers, "left_out": found.left_out, "faults": found.faults}
+    )
 
 
 def _compare_points(store: Store, points: Sequence[PointSteps], json: bool) -> None:

@@ -3,44 +3,32 @@
 The equivalent spec is written next to the results, so that the evaluation can be read, changed and repeated.
 """
 
-import itertools
-import re
 import shlex
-from collections.abc import Mapping, Sequence
-from contextlib import suppress
+from collections.abc import Sequence
 from pathlib import Path
 from typing import Annotated, Any
 
 import typer
 
-from evals.harness.parts import STAGED
-from evals.skills import SUITE
-from refinery import lab, old_names
+from refinery import old_names
 from refinery.cli.interrupt import ending_with, interruptible
 from refinery.cli.options import FailIf, FailUnless, gates_after
 from refinery.cli.printing import echo
 from refinery.cli.progress import Display
-from refinery.data.files import YAML, names_rows
 from refinery.errors import UserError
-from refinery.models.files.gguf import is_gguf
-from refinery.models.quiet import quiet
-from refinery.models.weights import no_weights, resolve
 from refinery.pipeline.run import run
-from refinery.pipeline.stored_spec import WRITTEN
-from refinery.recipe.outline import outline_data, render_yaml
-from refinery.recipe.spec_file import write_spec
-from refinery.records import differences
-from refinery.spec import catalog
+from refinery.recipe.external.evaluation import (
+    clean_name,
+    format_spec,
+    named,
+    outline_evaluation,
+    overridden,
+    spec_of,
+    write,
+)
 from refinery.spec.check_stages import SERVED
-from refinery.spec.load import checked
-from refinery.spec.problems import Problem, SpecErrors
-from refinery.spec.sections import OwnBenchmark
 from refinery.spec.spec import Spec
-from refinery.spec.yaml import parse, read_text
 from refinery.versions import needed_by
-
-ITEM_TOKENS = 1024
-"""Of a long item with its answer."""
 
 
 def evaluate(
@@ -109,61 +97,19 @@ def evaluate(
         _refuse_beside_served(weights, backend, [*fail_if, *fail_unless])
     elif served_model or not base:
         raise UserError("--served-model needs --served URL" if served_model else "name the base model with --base")
-    folder = out or Path("runs", "-".join(checkpoints)[:60] + ("-served" if served else ""))
-    own: dict[str, dict[str, str]] = {}
-    evaluation: dict[str, Any] = {"domain": _benchmarks(domain, own), "general": _benchmarks(general, own), "own": own}
-    if not any(evaluation.values()) and not served:
-        evaluation["general"] = [f"lab_{skill}" for skill in lab.SKILLS] if base in lab.MODELS else [SUITE]
-    evaluation |= {"data": data and str(data), "limit": limit, "batch_size": batch_size}
-    evaluation |= {"backend": backend} if backend != "transformers" else {}
-    for each in itertools.chain(*checkpoints.values()):
-        if (served or not each.startswith(SERVED)) and (message := no_weights(each)):
-            raise UserError(message)
-    if not served:
-        evaluation |= _fit_to_machine(base, is_here=backend == "transformers")
-    if SUITE in evaluation["general"] and not served:
-        evaluation["skill_items"] = STAGED if force else _read_skill_items(folder / WRITTEN)
-        set_ = ["evaluate.movement=0", *set_]  # the verdict does not use it, and on a CPU it takes minutes
-    spec = {"name": _name(folder.name), "model": base, "checkpoints": checkpoints}
-    spec |= {"evaluate": {key: value for key, value in evaluation.items() if value}}
-    spec |= {"store": str(folder / "refinery.duckdb")}
-    path = folder / WRITTEN
+    keys = {"data": data and str(data), "limit": limit, "batch_size": batch_size, "backend": backend}
+    spec, path, set_ = outline_evaluation(
+        checkpoints, base, domain, general, keys, out, set_, force=force, is_served=bool(served)
+    )
     if served:
         return _evaluate_served(spec, served, served_model, path, set_)
-    loaded = spec_of(_yaml(spec), path, set_)
+    loaded = spec_of(format_spec(spec), path, set_)
     gates = gates_after(loaded, fail_if, fail_unless)
-    write(overridden(_yaml(spec), set_), path, force)
+    write(overridden(format_spec(spec), set_), path, force)
     with interruptible(loaded):
         run(loaded, ["evaluate", "report"], Display())
     echo("\n".join([next_words(loaded), *suggest_repairs(loaded)]))
     gates()
-
-
-def _read_skill_items(path: Path) -> str:
-    """A command that is repeated in its folder goes on with the items that it began with."""
-    match parse(read_text(path), str(path), environment=False).data if path.is_file() else None:
-        case {"evaluate": {"skill_items": "few" | "all" as written}}:
-            return str(written)
-    return STAGED
-
-
-def _fit_to_machine(base: str, *, is_here: bool) -> dict[str, Any]:
-    """Return keys of `evaluate`: on a GPU whose memory the default precision exceeds, a smaller
-    one. A base whose size cannot be read gets the defaults; the run says what is wrong with it."""
-    with needed_by("evaluation"):
-        from refinery.models.files.reference import ModelRef
-        from refinery.models.local.devices import find_machine
-        from trainers.memory.estimate import count_weight_bytes
-        from trainers.memory.fitting import fits
-        from trainers.memory.inference import choose_inference
-
-        machine, keys = find_machine(), {}
-    if machine.device != "cpu" and is_here:
-        with suppress(OSError, ValueError, KeyError, UserError), quiet():
-            shapes = ModelRef(resolve(base)).load_skeleton()
-            if not fits(count_weight_bytes(shapes, 2 if machine.auto_is_bfloat16 else 4), machine.memory):
-                keys = choose_inference(shapes, ITEM_TOKENS, machine).list_precision_keys()
-    return keys
 
 
 def _refuse_beside_served(weights: Sequence[str], backend: str, gates: Sequence[str]) -> None:
@@ -183,107 +129,13 @@ def _evaluate_served(spec: dict[str, Any], url: str, model: str, path: Path, ove
 
     ((name, (weights,)),) = spec["checkpoints"].items()
     server = {"backend": "openai", "base_url": url, "model": model or name, "concurrency": 8, "retries": 2}
-    spec = spec | {"name": _name(f"{name}-served"), "model": spec["model"] or weights}
+    spec = spec | {"name": clean_name(f"{name}-served"), "model": spec["model"] or weights}
     spec |= {"checkpoints": {benchmarks.LOCAL: [weights]}, "models": {benchmarks.SERVED: server}}
     if not spec["evaluate"].keys() & {"domain", "general"}:
         del spec["evaluate"]
-    loaded = spec_of(_yaml(spec), path, overrides)
+    loaded = spec_of(format_spec(spec), path, overrides)
     with ending_with("interrupted: the local scores so far are stored"):
         check_served(loaded)
-
-
-def named(weights: Sequence[str]) -> dict[str, list[str]]:
-    """Parse `NAME=PATH`, or a path named after its last part. Repeated names are seeds of one method, in order."""
-    found: dict[str, list[str]] = {}
-    for each in weights:
-        name, equals, path = each.partition("=")
-        if not equals or "/" in name:
-            name, path = "", each
-        if name and _name(name) != name:
-            raise UserError(f'"{name}" cannot be a name here: letters, digits, _ and - make one')
-        if not path:
-            raise UserError(f"{each} names no weights: write NAME=WEIGHTS without a space")
-        called = name or _name(Path(path).stem if is_gguf(path) else Path(path).name)
-        if not name and called in found:
-            raise UserError(f"{path} and {found[called][-1]} would both be called {called}: write NAME={path}")
-        found.setdefault(called, []).append(path)
-    return found
-
-
-def _name(text: str) -> str:
-    found = re.sub(r"[^A-Za-z0-9_.-]+", "_", text).lstrip("_.-")
-    return found[:80] or "weights"
-
-
-def _benchmarks(values: Sequence[str], own: dict[str, dict[str, str]]) -> list[str]:
-    """Names of benchmarks. A file of rows is named after the file and added to `own`."""
-    found = [part.strip() for value in values for part in value.split(",") if part.strip()]
-    for number, each in enumerate(found):
-        if names_rows(each) and not each.lower().endswith(YAML):  # that is a task of lm-eval
-            found[number] = _name(Path(each).stem)
-            ranked = catalog.module(catalog.BENCHMARKS, "own").ranks(OwnBenchmark(path=each))
-            own[found[number]] = {"path": each} | ({} if ranked else {"check": "contains"})
-    return found
-
-
-OPTIONS = {"model": "--base", "base_url": "--served", "batch_size": "--batch-size", "path": "--domain or --general"} | {
-    key: f"--{key}" for key in ("domain", "general", "data", "limit", "backend")
-}
-"""Keys of the spec to the options that write them."""
-
-
-def spec_of(text: str, to: Path, overrides: Sequence[str]) -> Spec:
-    """Build the spec as `load_spec` would from the file `to`. Errors name the option that caused them, since the file
-    does not exist yet."""
-    try:
-        return checked(parse(text, str(to), overrides), to)
-    except SpecErrors as error:
-        raise UserError("\n".join(dict.fromkeys(_of_option(each, to, text) for each in error.problems))) from error
-
-
-def overridden(text: str, overrides: Sequence[str]) -> str:
-    """Apply the `--set` overrides, so that the file alone repeats the evaluation; ${NAME} stays unexpanded."""
-    return _yaml(parse(text, WRITTEN, overrides, environment=False).data)
-
-
-def _of_option(problem: Problem, path: Path, text: str) -> str:
-    if problem.place.file != str(path):
-        return str(problem)
-    above = text.splitlines()[: problem.place.line]
-    key = next((line.partition(":")[0].strip() for line in reversed(above)), "")
-    setting = re.search(r"(evaluate\.\w+): (true)\b", problem.message)
-    also = f" (--set {setting[1]}={setting[2]})" if setting else ""
-    return f"{OPTIONS.get(key, key)}: {problem.message}{also}"
-
-
-def write(text: str, path: Path, force: bool) -> None:
-    """Write the spec. Without `force`, raises UserError if `path` holds a different one, whose scores and report share
-    the folder."""
-    if path.exists() and not force and (what := _differing(path, text)):
-        raise UserError(
-            f"{path} exists and differs ({what}): --force puts this in its place and keeps what is scored already; "
-            "--out names another folder"
-        )
-    write_spec(path, "refinery eval", outline_data(parse(text, str(path), environment=False).data), None)
-
-
-def _differing(path: Path, text: str) -> str:
-    """Describe the first few keys that differ from the spec in the file; "" if none do."""
-    there = parse(read_text(path), str(path), environment=False).data
-    if not isinstance(there, dict):
-        return "it cannot be read as a spec"
-
-    new_spec = parse(text, str(path), environment=False).data
-
-    def said(value: Any) -> str:
-        return "not set" if value is None else ", ".join(map(str, value)) if isinstance(value, list) else str(value)
-
-    found = [f"{key} {said(old)}, now {said(new)}" for key, old, new in differences(there, new_spec)]
-    return "; ".join([*found[:3], *([f"{len(found) - 3} more"] if len(found) > 3 else [])])
-
-
-def _yaml(spec: Mapping[str, Any]) -> str:
-    return render_yaml(outline_data(spec))
 
 
 def suggest_repairs(spec: Spec) -> list[str]:

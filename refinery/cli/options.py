@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any
@@ -11,6 +10,7 @@ import typer
 
 from refinery.cli.printing import console
 from refinery.errors import UserError
+from refinery.recipe.given_rows import holds_rows, holds_spec
 
 if TYPE_CHECKING:
     from refinery.pipeline.gates import Judged, NotDecided
@@ -142,37 +142,11 @@ def write_spec_for_rows(rows: Path, model: str | None, overrides: Sequence[str],
         if holds_rows(rows) or options:
             raise UserError(f"{rows}: to fine-tune on a file of rows, name the model: --model ORG/NAME or a folder")
         return None
-    if _holds_spec(rows):
+    if holds_spec(rows):
         raise UserError(f"{rows} is a spec, and --model goes with a file of rows; use --set model={model}")
     from refinery.recipe.finetune import init
 
     return init(rows, model, overrides=overrides, **options)._file
-
-
-def holds_rows(path: Path) -> bool:
-    """Whether an argument that may name a spec names rows. In YAML these are a list."""
-    from refinery.data.files import YAML, names_rows
-
-    if path.suffix.lower() not in YAML:
-        return names_rows(str(path)) and not _holds_spec(path)
-    return path.is_file() and re.match(r"(?:#.*\n|(?:---)?\r?\n)*-\s", _read_head(path)) is not None
-
-
-def _read_head(path: Path) -> str:
-    with path.open("rb") as file:
-        return file.read(1 << 16).decode("utf-8-sig", "replace")
-
-
-def _holds_spec(path: Path) -> bool:
-    """A spec may be written as JSON, and rows as YAML."""
-    if path.suffix.lower() not in (".json", ".yaml", ".yml") or not path.is_file():
-        return False
-    head = _read_head(path)
-    if path.suffix.lower() == ".json":
-        return re.search(r'"(graph|train|evaluate|checkpoints|source)"\s*:\s*\{', head) is not None and (
-            head.lstrip().startswith("{") and re.search(r"\}\s*\n\s*\{", head) is None
-        )
-    return re.search(r"^(source|checkpoints)\s*:", head, re.MULTILINE) is not None
 
 
 def gates_after(spec: Spec, fail_if: Sequence[str], fail_unless: Sequence[str]) -> Callable[[], None]:

@@ -140,15 +140,15 @@ def validated_params(
 
 
 def checked(spec: Mapping[str, Any], to: Path, overrides: Sequence[str]) -> Spec:
-    return evaluating.spec_of(evaluating._yaml(spec), to, overrides)
+    return evaluating.spec_of(evaluating.format_spec(spec), to, overrides)
 
 
 def overridden(spec: Mapping[str, Any], overrides: Sequence[str]) -> dict[str, Any]:
-    return yaml.safe_load(evaluating.overridden(evaluating._yaml(spec), overrides))
+    return yaml.safe_load(evaluating.overridden(evaluating.format_spec(spec), overrides))
 
 
 def write(spec: Mapping[str, Any], path: Path, force: bool) -> None:
-    evaluating.write(evaluating._yaml(spec), path, force)
+    evaluating.write(evaluating.format_spec(spec), path, force)
 
 
 def columns_of(draft: Draft, steps: Iterable[str], columns: check_rows.Columns) -> list[str] | None:

@@ -13,7 +13,7 @@ from evals.compare.pairs import adjust
 from evals.compare.pairs import compare as compare_arms
 from refinery.errors import UserError, did_you_mean
 from refinery.pipeline.comparison_table import CURE, Compared
-from refinery.pipeline.stored_spec import opened, stored_spec
+from refinery.pipeline.stored_spec import opened, resolve_run, stored_spec
 from refinery.spec.sections import ReportSpec
 from refinery.spec.spec import Spec
 from refinery.store.runs import RUNS, only_store
@@ -146,20 +146,24 @@ def compared(wanted: Asked, accept: Collection[str] = ()) -> list[Compared]:
     return [Compared(**vars(each)) for each in adjust(found)]
 
 
-def compare(store: Store, first: str, second: str = "", *, accept: Collection[str] = ()) -> Compared:
+def compare(
+    store: Store | Spec | Path | str, first: str, second: str = "", *, accept: Collection[str] = ()
+) -> Compared:
     """Compare two of a store's methods item by item, or one with the base. `accept`: settings that may differ. Raises
     UserError if a method is not found or nothing can be compared."""
+    store = resolve_run(store)[0]
     place = Place(store.path.name, store, None)
     arms = (place.arm(first), place.arm(second)) if second else (place.arm(BASE), place.arm(first))
     (found,) = compared(Asked([arms], place.kinds(), place.margin), accept)
     return found
 
 
-def verdict(store: Store, method: str = "") -> ModelVerdict:
+def verdict(store: Store | Spec | Path | str, method: str = "") -> ModelVerdict:
     """Return what a method of the store's last run learnt and forgot, by default the one whose weights were chosen, or
     the only one. Raises UserError if it has no scores."""
     from reports.gather import models
 
+    store = resolve_run(store)[0]
     spec = _read_last_spec(store)
     verdicts = models.read_verdicts(store, spec) if spec else {}
     if spec is None or not verdicts:

@@ -53,6 +53,11 @@ def _find_counting_model(spec: Spec) -> ModelSpec | None:
     return own if own.model != spec.model or "self" in asking(spec, "model") else None
 
 
+def headline_pair(pairs: Sequence[tuple[str, str]]) -> tuple[str, str]:
+    """Pick the default comparison of the references with the training data."""
+    return next((pair for pair in reversed(pairs) if pair[0] == RAW), pairs[-1])
+
+
 @dataclass(frozen=True)
 class Measured:
     """The measurements of a pair of steps."""

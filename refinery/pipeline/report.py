@@ -11,6 +11,8 @@ from refinery.errors import UserError, check_known
 from refinery.pipeline.context import RunContext
 from refinery.pipeline.diagnose import diagnose_steps
 from refinery.pipeline.progress import Progress
+from refinery.pipeline.stored_spec import spec_of
+from refinery.spec.load import resolve_spec
 from refinery.spec.spec import Spec, shown
 from refinery.store.store import Row, Store
 from reports.data import ReportData, benchmarks
@@ -45,7 +47,7 @@ class Report:
 
 
 def report(
-    specs: Spec | Sequence[Spec],
+    specs: Spec | Path | str | Sequence[Spec | Path | str],
     out: Path | str | None = None,
     formats: Sequence[str] = (),
     *,
@@ -54,7 +56,8 @@ def report(
     """Write a report on the stores of one or several specs into the folder `out` (default: beside the first store), in
     the given formats (default: all). Calls no model and trains nothing; works during a run. See `gathered` for
     `measuring`."""
-    several = [specs] if isinstance(specs, Spec) else specs
+    given: Sequence[Any] = specs if isinstance(specs, Sequence) and not isinstance(specs, str) else [specs]
+    several = [spec_of(Path(each)) if isinstance(each, str | Path) else resolve_spec(each) for each in given]
     kinds = known_formats(formats)
     found, missing = gathered(several, measuring)
     folder = several[0].store_path.parent

@@ -27,6 +27,7 @@ from refinery.plan.doctor_devices import find_unusable_gpu
 from refinery.plan.libraries import all_libraries
 from refinery.records import SOURCE, digest
 from refinery.spec import catalog
+from refinery.spec.load import resolve_spec
 from refinery.spec.notes import spec_notes
 from refinery.spec.spec import Spec, asked
 from refinery.store.outcomes import EARLIER
@@ -37,7 +38,7 @@ from trainers.processes import count, first
 
 
 def run(
-    spec: Spec,
+    spec: Spec | Path | str,
     stages: Sequence[str] = (),
     progress: Progress | None = None,
     *,
@@ -53,6 +54,7 @@ def run(
     second concurrent run on the same store is refused.
     """
     limit_spinning()
+    spec = resolve_spec(spec)
     for name in stages:
         check_known("stage", name, STAGES)
     wanted = [name for name in STAGES if not stages or name in stages]

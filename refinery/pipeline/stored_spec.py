@@ -2,6 +2,7 @@
 
 import json
 from collections.abc import Sequence
+from os import PathLike
 from pathlib import Path
 
 import yaml
@@ -36,9 +37,20 @@ def opened(path: Path, overrides: Sequence[str] = ()) -> tuple[Store, Spec | Non
     return Store(spec.store_path, read_only=True), spec
 
 
+def resolve_run(run: Store | Spec | Path | str, overrides: Sequence[str] = ()) -> tuple[Store, Spec | None]:
+    """As `opened`, for whatever a Python caller names a run by."""
+    if isinstance(run, str | PathLike):
+        return opened(Path(run), overrides)
+    if not isinstance(run, Store | Spec):
+        raise UserError(f"a run is named by its path, spec or store, and this is of type {type(run).__name__}")
+    if overrides:
+        raise UserError("`overrides` go with the path of a spec; for a loaded one, give them to `refinery.load_spec`")
+    return (run, None) if isinstance(run, Store) else (Store(run.store_path, read_only=True), run)
+
+
 def open_store(path: Path | str) -> Store:
     """The store of a run: by its folder, its name in runs/, its .duckdb file or its spec."""
-    return opened(Path(path))[0]
+    return resolve_run(path)[0]
 
 
 def spec_of(path: Path, overrides: Sequence[str] = ()) -> Spec:

@@ -5,7 +5,7 @@ from html import escape
 from pathlib import Path
 from threading import Thread
 
-from refinery.pipeline.stored_spec import opened
+from refinery.pipeline.stored_spec import resolve_run
 from refinery.spec.spec import Spec
 from refinery.store.store import Store
 from reports.view.server import Run, Views
@@ -13,12 +13,7 @@ from reports.view.server import Run, Views
 
 def seen(what: Store | Spec | Path | str, overrides: Sequence[str] = (), point: str = "") -> Run:
     """Open a store, a spec, or a path as `refinery show` takes it. Raises UserError if there is no store yet."""
-    if isinstance(what, Store):
-        store, spec = what, None
-    elif isinstance(what, Spec):
-        store, spec = Store(what.store_path), what
-    else:
-        store, spec = opened(Path(what), overrides)
+    store, spec = (Store(what.store_path), what) if isinstance(what, Spec) else resolve_run(what, overrides)
     path = store.path
     name = spec.name if spec else path.parent.name if path.stem == "refinery" else path.stem
     run = Run(name, Store(path, read_only=True), spec, point)

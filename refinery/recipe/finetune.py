@@ -24,6 +24,7 @@ from refinery.recipe.earlier import (
     write_earlier,
 )
 from refinery.recipe.fit import fit_outline
+from refinery.recipe.given_rows import GivenRows, provide_file, provide_optional_file
 from refinery.recipe.options import RowOptions
 from refinery.recipe.outline import Block, Entry, merge_blocks
 from refinery.recipe.rewriting import LAST_STEP, Rewriting, decide_rewriting, outline_rewriting
@@ -36,11 +37,11 @@ from refinery.spec.spec import Spec
 
 
 def init(
-    rows: Path | str,
+    rows: GivenRows,
     model: str,
     *,
     to: Path | str = ".",
-    test: Path | str | None = None,
+    test: GivenRows | None = None,
     answers: str | None = None,
     prompt_column: str | None = None,
     answer_column: str | None = None,
@@ -73,9 +74,10 @@ def init(
     Raises UserError for unusable rows before anything is downloaded, and if another file has that name.
     """
     limit_spinning()
+    rows = provide_file(rows)
     draw_if_missing(Path(rows))  # only a file loses its ending in the name
     path, name, grader = str(Path(rows)), name_after(str(rows)), JudgeOptions(judge, judge_url)
-    test = str(test) if test else None
+    test = provide_optional_file(test)
     options = RowOptions(test, answers, prompt_column, answer_column, prompt, answer, instruction, system, aim)
     given = {**asdict(options), "rewrite": rewrite, "judge": judge, "judge_url": judge_url, "clean": clean}
     given |= {"writer": writer, "writer_url": writer_url, "baseline": None if baseline else False}

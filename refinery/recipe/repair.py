@@ -14,6 +14,7 @@ from refinery.pipeline.run import run
 from refinery.recipe import cure, sections
 from refinery.recipe.describe import describe_long_rows, describe_rows
 from refinery.recipe.fit import fit_outline, read_premises
+from refinery.recipe.given_rows import GivenRows, provide_optional_file
 from refinery.recipe.options import RowOptions
 from refinery.recipe.outline import Block, Entry, merge_blocks
 from refinery.recipe.rows import Rows, survey_rows
@@ -33,7 +34,7 @@ def repair(
     tuned: Path | str,
     base: str,
     *,
-    rows: Path | str | None = None,
+    rows: GivenRows | None = None,
     out: Path | str | None = None,
     progress: Progress | None = None,
     **options: Any,
@@ -50,7 +51,7 @@ def write_repair_spec(
     tuned: Path | str,
     base: str,
     *,
-    rows: Path | str | None = None,
+    rows: GivenRows | None = None,
     out: Path | str | None = None,
     judge: str | None = None,
     judge_url: str | None = None,
@@ -60,7 +61,8 @@ def write_repair_spec(
 ) -> Spec:
     """Write the spec of `repair` unless the same call has, and load it."""
     limit_spinning()
-    tuned, path = str(tuned), rows and str(Path(rows))
+    tuned, path = str(tuned), (located := provide_optional_file(rows)) and str(Path(located))
+    row_options["test"] = provide_optional_file(row_options.get("test"))
     options = RowOptions(**{name: str(value) for name, value in row_options.items() if value is not None})
     if not path and options != RowOptions():
         raise UserError(

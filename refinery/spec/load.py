@@ -5,10 +5,12 @@ One mistake does not hide the others: the invalid value is removed and the rest 
 
 import copy
 from collections.abc import Collection, Sequence
+from os import PathLike
 from pathlib import Path
 from typing import Any
 
 from refinery import templates
+from refinery.errors import UserError
 from refinery.params import OpParams
 from refinery.records import SOURCE
 from refinery.spec import catalog, check_rows, check_stages, matrix, yaml
@@ -38,8 +40,16 @@ def load_spec(path: Path | str, overrides: Sequence[str] = (), *, files: bool = 
     benchmark files need not exist, for callers that only read the store. Raises SpecErrors with every mistake, and
     UserError if the file cannot be read.
     """
+    if not isinstance(path, str | PathLike):
+        cure = "for rows, `refinery.init(rows, model)` writes one"
+        raise UserError(f"a spec is named by the path of its YAML file, not by {type(path).__name__}; {cure}")
     path = Path(path)
     return checked(yaml.read(path, overrides), path, overrides, files)
+
+
+def resolve_spec(spec: Spec | Path | str) -> Spec:
+    """Load a spec that a Python caller names by its path."""
+    return spec if isinstance(spec, Spec) else load_spec(spec)
 
 
 def checked(document: Document, path: Path, overrides: Sequence[str] = (), files: bool = True) -> Spec:

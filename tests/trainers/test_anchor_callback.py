@@ -183,6 +183,7 @@ class StopAfterTwo(TrainerCallback):
         control.should_training_stop = state.global_step == 2
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("lora", [False, True], ids=["full", "lora"])
 def test_a_resumed_run_ends_like_a_whole_one(tmp_path, anchors, lora):
     def start(*more, **changes):

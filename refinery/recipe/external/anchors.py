@@ -17,7 +17,7 @@ from refinery.recipe.fit import fit_outline
 from refinery.recipe.outline import Block, Entry, merge_blocks
 from refinery.recipe.settings import Settings, load_base
 from refinery.recipe.spec_file import format_command, name_after, write_spec
-from refinery.records import digest
+from refinery.records import SOURCE, digest
 from refinery.spec.load import load_spec
 from refinery.spec.spec import Spec
 from refinery.store.runs import RUNS
@@ -95,7 +95,7 @@ def _outline_answers(settings: Settings, count: int | None, *, replay: bool) -> 
     for prompts in anchors.tokens:
         limit = min(prompts.size, max(1, round(prompts.share * (count or anchors.least_prompts))))
         sources[prompts.source] = Entry({"shipped": prompts.shipped, "limit": limit}, prompts.kinds)
-        step = cure.outline_answering(settings, prompts)
+        step = cure.outline_answering(settings, prompts) | ({"from": SOURCE} if prompts == anchors.long else {})
         if replay:  # a chat template would close a cut answer, and teach the model to stop there
             step.pop("thinking", None)
             tokens = min(REPLAY_TOKENS + settings.reasoning_tokens, settings.context // 2)
@@ -109,7 +109,8 @@ def _outline_answers(settings: Settings, count: int | None, *, replay: bool) -> 
         graph["held_out"] = Entry(rest, "The drift is read on prompts that are never anchors.")
         greedy = {"from": "held_out", "max_tokens": DRIFT_TOKENS, "temperature": 0, "thinking": "keep"}
         graph[HELD_OUT] = cure.outline_answering(settings, long) | greedy
-    return Block(sources=sources, graph=graph)
+    source = sources.pop(long.source).value | {"split": {"train": 1.0}}  # a spec needs one of this name
+    return Block(source=source, graph=graph, **({"sources": sources} if sources else {}))
 
 
 def export_anchors(spec: Spec, store: Store, to: Path, *, replay: bool) -> WrittenAnchors:

@@ -1,0 +1,1 @@
+"""For other trainers: anchors and rows to give them, and the evaluation of their weights."""

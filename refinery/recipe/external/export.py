@@ -1,0 +1,126 @@
+"""Write a finished step's rows as files for other tools: `refinery export` and `refinery.export`."""
+
+from collections import Counter
+from collections.abc import Sequence
+from dataclasses import dataclass, replace
+from pathlib import Path
+
+from refinery.data import export as exporting
+from refinery.data.export import SPLITS
+from refinery.errors import UserError, check_known, did_you_mean
+from refinery.graph.points import PointSteps, choose_point, read_points
+from refinery.ops.pairs import noting, pairs_of
+from refinery.params import added_later
+from refinery.pipeline.stored_spec import resolve_run
+from refinery.spec.additions import OPS
+from refinery.spec.plugins import find_plugins
+from refinery.spec.spec import Spec
+from refinery.store.store import Row, Store
+
+
+@dataclass(frozen=True)
+class Exported:
+    path: Path
+    counts: dict[str, int]
+    """Rows that were written, by split."""
+    left_out: Counter[str]
+    """Rows that were not, by reason: they are cut off, or have no preference pair."""
+    point: str
+    """The title of the matrix's point, if one was named."""
+    notes: list[str]
+
+
+def export(
+    run: Store | Spec | Path | str,
+    step: str,
+    to: Path | str,
+    *,
+    format: str = "",
+    split: str = "",
+    columns: Sequence[str] = (),
+    pairs: bool = False,
+    min_difference: float = 0.0,
+    license: str = "",
+    point: str = "",
+    overrides: Sequence[str] = (),
+) -> Exported:
+    """Write the rows of a run's finished step to a .jsonl or .parquet file, or to a Hugging Face dataset folder. The
+    options are those of `refinery export`. Answers that the token limit cut off are left out, and counted."""
+    to = Path(to)
+    kind = choose_format(format, to)
+    splits = _splits(split or ("all" if kind == "hf" else "train"))
+    if min_difference and not pairs:
+        raise UserError("export: --min-difference needs --pairs")
+    store, spec = resolve_run(run, overrides)
+    points = read_points(store, spec, point)
+    chosen = choose_point(points, step)
+    row = _step(store, chosen, step)
+    called = {each["fingerprint"]: each["name"] for each in chosen.steps}
+    info = exporting.about(store, row["fingerprint"], {**called, row["fingerprint"]: step})
+    left_out: dict[str, str] = {}
+    if pairs:
+        rows = noting(pairs_of(store, row["fingerprint"], min_difference), left_out)
+    else:
+        rows = (outcome for _, outcome in store.stream(row["fingerprint"]))
+    info = replace(info, license=license or None)
+    names = columns.replace(",", " ").split() if isinstance(columns, str) else columns
+    counts = exporting.export(rows, to, kind, info, splits, pairs=pairs, columns=names, left_out=left_out)
+    ops, notes = {each.op for each in spec.graph.values()} if spec else set(), []
+    from_plugins = any(plugin.name in ops for plugin in find_plugins(OPS))
+    if from_plugins and not (names or pairs):  # what our own steps mask is removed from these columns too
+        kept = "refinery_answer and refinery_columns keep the original text, also what your operation masked"
+        notes.append(f"{kept}; `--columns messages` leaves them out")
+    return Exported(to, counts, Counter(left_out.values()), chosen.title if len(points) == 1 else "", notes)
+
+
+def choose_format(given: str, to: Path) -> exporting.Format:
+    """The format that was asked for, or else that of the file's extension."""
+    kind = given or exporting.FORMATS.get(to.suffix, "")
+    known: dict[str, exporting.Format] = {each: each for each in exporting.FORMATS.values()}
+    if kind not in known:
+        unknown = (
+            f'no format "{given}"{did_you_mean(given, known)}'
+            if given
+            else f"{to}: its name ends in no format that can be exported"
+        )
+        raise UserError(f"export: {unknown}; --format is one of {', '.join(known)}")
+    return known[kind]
+
+
+def _splits(given: str) -> tuple[str, ...]:
+    check_known("split", given, (*SPLITS, "all"))
+    return SPLITS if given == "all" else (given,)
+
+
+def _step(store: Store, point: PointSteps, name: str) -> Row:
+    """Return the newest step of that name. Raises UserError if it is unfinished or out of date with the spec."""
+    spec, steps = point.spec, {row["name"]: row for row in point.steps}
+    if spec is not None and name not in (names := [*spec.all_sources, *spec.graph]):
+        raise UserError(f'export: the spec has no step "{name}"{did_you_mean(name, names)}')
+    if name not in steps:
+        known = did_you_mean(name, steps) or (f" (there are: {', '.join(steps)})" if steps else "")
+        raise UserError(f'export: no step "{name}" in {store.path.name} yet{known}; run `refinery run` first')
+    waiting, done = [name], set()
+    while waiting:
+        current = waiting.pop()
+        if current in done:
+            continue
+        done.add(current)
+        row = steps.get(current)
+        if row is None or row["status"] != "complete" or (spec is not None and not _as_written(spec, steps, row)):
+            raise UserError(f"export: step {current} is out of date with the spec; `refinery run` updates it")
+        waiting += spec.graph[current].upstream if spec is not None and current in spec.graph else []
+    return steps[name]
+
+
+def _as_written(spec: Spec, steps: dict[str, Row], row: Row) -> bool:
+    """Whether a stored step has the spec's parameters and inputs. Changes of data or models are not seen here:
+    `refinery plan` shows them."""
+    name = row["name"]
+    if name not in spec.graph:
+        return bool(row["params"] == spec.all_sources[name].model_dump(mode="json"))
+    step = spec.graph[name]
+    reads = [steps[upstream]["fingerprint"] if upstream in steps else None for upstream in step.upstream]
+    unknown_then = added_later(step.params) - set(row["params"])
+    params = step.params.model_dump(mode="json", exclude=unknown_then)
+    return bool(row["op"] == step.op and row["params"] == params and row["upstream"] == reads)

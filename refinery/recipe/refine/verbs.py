@@ -1,0 +1,74 @@
+"""`refinery.refine` and `refinery.diagnose`: the commands of these names, for rows in a file or in memory."""
+
+from dataclasses import dataclass
+from os import PathLike
+from pathlib import Path
+from typing import Any
+
+from refinery.errors import UserError
+from refinery.graph.points import choose_point, read_points
+from refinery.pipeline.diagnose import Diagnosis, Measured, headline_pair
+from refinery.pipeline.stored_spec import resolve_run
+from refinery.recipe.cleaning import FaultSummary, summarise_faults
+from refinery.recipe.describe import describe_file
+from refinery.recipe.given_rows import GivenRows, holds_rows, provide_file, provide_optional_file
+from refinery.recipe.options import RowOptions
+from refinery.recipe.refine.diagnose_files import diagnose_files
+from refinery.recipe.refine.refine_file import RefinedFile, refine_file
+from refinery.recipe.rows import survey_rows
+from refinery.spec.spec import Spec
+from refinery.store.store import Store
+
+
+@dataclass(frozen=True)
+class FileDiagnosis:
+    rows: int
+    answers: str
+    """Their kind."""
+    left_out: dict[str, int]
+    """Rows that cannot be read, by reason."""
+    faults: list[FaultSummary] | None
+    """None for pairs and documents, in which none are looked for."""
+    lines: list[str]
+
+    def __str__(self) -> str:
+        return "\n".join(self.lines)
+
+
+def refine(rows: GivenRows, model: str, **options: Any) -> RefinedFile:
+    """Have `model` reword the answers of a file, a data frame or a `datasets.Dataset`, and write the rows again with
+    the rewrites that pass the checks. `options`: those of `refinery refine`, such as `to` or `model_url`. The result
+    has the `path` of the new file, and its `spec`. The same call resumes after any stop."""
+    return refine_file(provide_file(rows), model, **options)
+
+
+def diagnose(what: GivenRows, after: GivenRows | None = None, **options: Any) -> FileDiagnosis | Measured:
+    """Say what is wrong with the rows of a file, a data frame or a `datasets.Dataset`. With `after`, measure how its
+    answers differ from those to the same questions in `what`. For a run (its spec, store or folder), measure that
+    between the references and the refined answers. `options`: those of `refinery diagnose` on columns, `test` and
+    `entailment`; for a run `steps`, `point` and `entailment`."""
+    if after is not None:
+        return diagnose_files(provide_file(what), provide_file(after), **options)
+    if isinstance(what, Store | Spec) or (isinstance(what, str | PathLike) and not holds_rows(Path(what))):
+        return _diagnose_run(what, **options)
+    return diagnose_rows(what, **options)
+
+
+def diagnose_rows(given: GivenRows, *, test: GivenRows | None = None, **options: Any) -> FileDiagnosis:
+    texts = {name: str(value) for name, value in options.items() if value is not None}
+    rows = survey_rows(provide_file(given), RowOptions(test=provide_optional_file(test), **texts))
+    faults = summarise_faults(rows) if rows.purpose == "answers" else None
+    return FileDiagnosis(rows.count, rows.kind, dict(rows.scan.bad), faults, describe_file(rows))
+
+
+def _diagnose_run(
+    run: Any, *, steps: tuple[str, str] | None = None, point: str = "", entailment: bool | None = None, **others: Any
+) -> Measured:
+    if others:
+        raise UserError(
+            f"diagnose: `{next(iter(others))}` does not go with a run; it takes steps, point and entailment"
+        )
+    reader, spec = resolve_run(run)
+    chosen = choose_point(read_points(reader, spec, point))
+    work = Diagnosis(Store(reader.path), chosen.spec, {row["name"]: row for row in chosen.steps})
+    return work.compare(*headline_pair(work.pairs(steps)), entailment=entailment)
