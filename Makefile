@@ -1,9 +1,11 @@
 # Each target does its own set-up: a virtual environment in .venv with the tested versions of constraints.txt.
 PYTHON ?= python3
 BIN := .venv/bin
+NEWEST ?= torch transformers trl peft accelerate lm-eval sentence-transformers
+NEWEST_TESTS ?= tests/families tests/trainers tests/models tests/evals tests/gpu
 export PYTHONDONTWRITEBYTECODE =# with bytecode kept, the commands that tests start begin sooner
 
-.PHONY: demo test test-slow test-zero test-vllm lint generate bench clean
+.PHONY: demo test test-slow test-zero test-vllm test-newest lint generate bench clean
 
 demo: .venv/demo
 	$(BIN)/refinery init specs/lab_clinic.jsonl --model lab --answer-column remedy --to runs
@@ -24,6 +26,14 @@ test-zero: .venv/zero
 
 test-vllm: .venv/vllm/ready
 	OMP_NUM_THREADS=1 VLLM_HOST_IP=127.0.0.1 REFINERY_TEST_VLLM=$(CURDIR)/.venv/vllm/bin/vllm $(BIN)/python -m pytest -m vllm -o timeout=1800
+
+# The newest releases of the libraries whose insides we use, beyond the ranges of pyproject.toml, in an environment apart.
+test-newest:
+	$(PYTHON) -m venv .venv/newest
+	.venv/newest/bin/python -m pip install --quiet --no-compile --editable ".[all,dev]"
+	.venv/newest/bin/python -m pip install --quiet --no-compile --no-warn-conflicts --upgrade $(NEWEST)
+	.venv/newest/bin/python -m pip show $(NEWEST) | grep -E '^(Name|Version):' | paste - -
+	OMP_NUM_THREADS=1 .venv/newest/bin/python -m pytest $(NEWEST_TESTS) -o timeout=1800 --numprocesses 2 --dist loadfile
 
 lint: .venv/ready
 	$(BIN)/ruff check .

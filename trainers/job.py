@@ -277,6 +277,10 @@ class Run:
         return self.course.places
 
 
+def get_compute_dtype(run: Run) -> str:
+    return "bfloat16" if run.arguments["bf16"] else "float16" if run.arguments.get("fp16") else "float32"
+
+
 class Diverged(Exception):
     """Training diverged. `since`: the first bad step; `step`: the step at which it was detected."""
 

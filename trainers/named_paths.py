@@ -51,11 +51,9 @@ def deliver_checkpoint(checkpoint: Path, folder: Path, system: str = "", base: M
         checkpoint, partial, ignore=shutil.ignore_patterns(STATE, CONFIGURATION), copy_function=_link_or_copy
     )
     if base is not None and is_adapter(partial):
-        merge_in_place(partial, base)
-        write_json(
-            partial / MANIFEST,
-            {**(read_json(partial / MANIFEST) or {}), FILES: [each.name for each in partial.iterdir()]},
-        )
+        kept = merge_in_place(partial, base, folder)
+        files = [each.name for each in partial.iterdir()]
+        write_json(partial / MANIFEST, {**(read_json(partial / MANIFEST) or {}), **kept, FILES: files})
     open_to_readers(partial)  # a checkpoint of an earlier version is not
     if earlier:
         for added in folder.iterdir():  # a converted file of the earlier weights would pass for one of these

@@ -23,6 +23,7 @@ Tail = Literal["renorm", "bucket", "full"]
 Estimator = Literal["analytic", "sampled", "rao_blackwell"]
 
 LearningRate = Annotated[float, Field(gt=0)] | Literal["auto"]
+Dtype = Literal["auto", "float32", "bfloat16", "float16"]
 FixedSchedule = Literal["cosine", "linear", "constant"]
 DRIFT_ROWS, DRIFT_TOKENS = 16, 24
 
@@ -111,16 +112,17 @@ class TrainParams(OpParams):
     with the preceding turns."""
     lora: LoraParams | None = Field(None, json_schema_extra=or_switch)
     """None trains every weight; true takes the defaults, false is none."""
-    dtype: Literal["auto", "float32", "bfloat16"] = "auto"
-    """The compute dtype. auto is bfloat16 on a GPU that supports it, else float32. Trained weights and optimiser state
-    are in float32."""
-    save_dtype: Annotated[Literal["auto", "float32", "bfloat16"], Later] = "auto"
-    """The checkpoint's dtype. auto is the compute dtype. bfloat16 rounds small updates away; the manifest's
+    dtype: Dtype = "auto"
+    """The compute dtype. auto is bfloat16 on a GPU that supports it, else float32. float16, with loss scaling, is for
+    NVIDIA cards without bfloat16, such as the T4. Trained weights and optimiser state are in float32."""
+    save_dtype: Annotated[Dtype, Later] = "auto"
+    """The checkpoint's dtype. auto is the compute dtype. 16 bits round small updates away; the manifest's
     `update_kept` is the share that survives. Score a float32 checkpoint with `evaluate.dtype: float32`."""
     gradient_checkpointing: bool = False
     """Recompute activations in the backward pass: less memory, a third more time. Turned on automatically if needed."""
     save_every: int = Field(100, ge=1)
-    """Optimiser steps between checkpoints: the most that an interruption can cost."""
+    """Optimiser steps between checkpoints: the most that an interruption can cost. Slow steps are also saved every 15
+    minutes."""
     report_to: Annotated[tuple[Literal["tensorboard", "wandb", "mlflow", "trackio"], ...], Later] = ()
     """Run trackers that get every step's metrics, in addition to the store. Default: none."""
     probe_every: Annotated[int | None, Later] = Field(None, ge=1)
@@ -169,6 +171,9 @@ class TrainParams(OpParams):
     def last_step(self, planned: int) -> int:
         """Return the step after which a run of `planned` steps ends."""
         return max(1, round(self.stop_after * planned))
+
+    def resolve_save_dtype(self, compute_dtype: str) -> str:
+        return compute_dtype if self.save_dtype == "auto" else self.save_dtype
 
     def shared_by(self, processes: int) -> bool:
         """Whether so many processes can share the rows of a step."""

@@ -13,7 +13,7 @@ from refinery.models.local.head import Head, causal_model, check_head, head_of, 
 from trainers.distill.average import AVERAGE, CopiedAverage, WeightAverage
 from trainers.distill.balance import last_layer
 from trainers.distill.params import OtherModel
-from trainers.job import Run
+from trainers.job import Run, get_compute_dtype
 from trainers.losses.likeliest import Likeliest
 from trainers.weights import casting
 
@@ -49,15 +49,15 @@ class Teacher:
 
     @classmethod
     def before(cls, run: Run) -> "Teacher":
-        """Return the model before training. A copy never changes, so it is in bfloat16 if training uses bfloat16."""
+        """Return the model before training. A copy never changes, so it is in the compute dtype."""
         if run.adapter is not None:
             return cls("adapter")
-        return cls("copy", casting.frozen_copy(run.model, torch.bfloat16 if run.arguments["bf16"] else torch.float32))
+        return cls("copy", casting.frozen_copy(run.model, getattr(torch, get_compute_dtype(run))))
 
     @classmethod
     def other(cls, run: Run, named: OtherModel) -> "Teacher":
         """Load another model as the teacher, and give it the student's end token."""
-        frozen = other_model(named, run.model, "bfloat16" if run.arguments["bf16"] else "float32")
+        frozen = other_model(named, run.model, get_compute_dtype(run))
         run.prepared.ending.teach(frozen)
         first = run.prepared.rows[0]
         check_head(frozen, first.prompt + first.answer)

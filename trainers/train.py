@@ -21,6 +21,7 @@ from refinery.models.loading import quiet
 from refinery.models.local.devices import (
     arithmetic,
     is_out_of_memory,
+    overflows_float16,
     release_memory,
 )
 from refinery.models.vllm import with_share
@@ -50,6 +51,7 @@ from trainers.job import (
     course,
     directory,
     fingerprint,
+    get_compute_dtype,
     longer,
     parent,
 )
@@ -62,7 +64,7 @@ from trainers.watch.trackers import tracked, tracking
 from trainers.weights.initial import initial_folder, starting_from_init
 from trainers.weights.lora import build_lora_config
 from trainers.weights.preflight import preflight
-from trainers.weights.saving import gather_and_save, save, saves_bfloat16, scale_adapter, write_result, write_weights
+from trainers.weights.saving import gather_and_save, save, scale_adapter, write_result, write_weights
 
 __all__ = ["CONFIGURATION", "Progress", "TrainJob", "fingerprint", "save", "train", "write_weights"]
 
@@ -226,7 +228,7 @@ def _attempt(run: Run, folder: Path, progress: Progress | None, say: Say, show_d
         "answer_tokens": sum(len(prepared.rows[place].answer) for place in places),
         "prompts": prepared.prompts,
         "end_token": prepared.ending.token,
-        "bfloat16": run.arguments["bf16"],
+        **_describe_dtype(get_compute_dtype(run)),
         "device": str(trainer.accelerator.device),
         "processes": trainer.accelerator.num_processes,
         **run.notes,
@@ -234,6 +236,10 @@ def _attempt(run: Run, folder: Path, progress: Progress | None, say: Say, show_d
         "final": watch.final(),
         "resumed_at_step": step_of(resumed) if resumed else 0,
     }
+
+
+def _describe_dtype(compute_dtype: str) -> dict[str, Any]:
+    return {"compute_dtype": compute_dtype, "bfloat16": compute_dtype == "bfloat16"}
 
 
 def _forget_embeddings() -> None:
@@ -252,16 +258,14 @@ def _changed(job: TrainJob, folder: Path, tuned: Path) -> dict[str, Any]:
         tokenizer.chat_template = switched(tokenizer.get_chat_template(), job.chat_template_kwargs)
     scale_adapter(job, tuned, model, folder)
     if job.params.init:
-        import torch
-
-        bfloat16 = arithmetic(dtype=job.params.dtype)[1] == torch.bfloat16
-        narrow = saves_bfloat16(job.params, bfloat16)
-        saved = write_result(job, model, tokenizer, folder, bfloat16=narrow)
+        dtype = str(arithmetic(dtype=job.params.dtype)[1]).removeprefix("torch.")
+        saved = write_result(job, model, tokenizer, folder, job.params.resolve_save_dtype(dtype))
         untrained = {"rows_trained": 0, "rows_dropped": {}, "steps": 0, "answer_tokens": 0, "prompts": {}}
-        return {**untrained, **saved, "bfloat16": bfloat16, "device": "cpu", "made_of": job.params.init}
+        return {**untrained, **saved, **_describe_dtype(dtype), "device": "cpu", "made_of": job.params.init}
     trained = read_json(tuned / MANIFEST) or {}
-    saved = write_result(job, model, tokenizer, folder, bfloat16=saves_bfloat16(job.params, trained["bfloat16"]))
-    kept = ("rows_trained", "rows_dropped", "steps", "answer_tokens", "prompts", "end_token", "bfloat16", "device")
+    dtype = trained.get("compute_dtype", "bfloat16" if trained["bfloat16"] else "float32")
+    saved = write_result(job, model, tokenizer, folder, job.params.resolve_save_dtype(dtype)) | _describe_dtype(dtype)
+    kept = ("rows_trained", "rows_dropped", "steps", "answer_tokens", "prompts", "end_token", "device")
     measured = {"learning_rate": trained["learning_rate"]} if "learning_rate" in trained else {}
     return {**{key: trained[key] for key in kept}, **measured, **saved, "made_of": tuned.name}
 
@@ -284,7 +288,8 @@ def _stopped(run: Run, folder: Path, error: Diverged) -> Stopped:
     last = max((step_of(path) for path in found if path.exists()), default=None)
     shown = ", ".join(rows[:8]) + (f" and {len(rows) - 8} more" if len(rows) > 8 else "")
     left = f"the last good checkpoint is of step {last}" if last else "there is no good checkpoint"
-    where = f"at step {error.step} (rows {shown}); {left}; lower learning_rate"
+    cure = "lower learning_rate" + ", or set `dtype: float32`" * (get_compute_dtype(run) == "float16")
+    where = f"at step {error.step} (rows {shown}); {left}; {cure}"
     message = f"{run.job.name} seed {run.job.seed}: {error} {where}"
     detail = {"step": error.step, "since": error.since, "rows": rows, "rows_since": run.course.batch(error.since)}
     return Stopped(message, {**detail, "last_good_step": last})
@@ -335,6 +340,7 @@ def _load(workload: Workload, tokenizer: Any, chosen: Fitting, folder: Path) -> 
     if not SPLIT:
         os.environ.pop("ACCELERATE_USE_FSDP", None)  # accelerate leaves it set after a sharded run
     device, compute_dtype = arithmetic(dtype=params.dtype)
+    _check_float16(job, workload.model.config, device)
     dtype = "float32" if params.lora is None else str(compute_dtype).removeprefix("torch.")
     # FSDP and DeepSpeed move each shard themselves; the whole model may not fit one GPU
     place = "cpu" if chosen.sharded and processes.count() > 1 and not params.bits else "auto"
@@ -347,6 +353,14 @@ def _load(workload: Workload, tokenizer: Any, chosen: Fitting, folder: Path) -> 
     run = Run(job, model, tokenizer, planned, arguments, build_lora_config(job, model), planned.notes)
     preflight(run, folder)
     return run
+
+
+def _check_float16(job: TrainJob, config: Any, device: Any) -> None:
+    """Raise UserError if the job asks for float16 where no scaler guards its gradients, or its activations overflow."""
+    if job.params.dtype == "float16" and device.type != "cuda":
+        raise UserError(f"{job.name}: `dtype: float16` needs an NVIDIA GPU; set `dtype: auto` here")
+    if job.params.dtype == "float16" and overflows_float16(config):
+        raise UserError(f"{job.name}: {job.model} overflows in float16; set `dtype: auto`")
 
 
 def _there(job: TrainJob) -> None:
@@ -384,6 +398,7 @@ def _arguments(job: TrainJob, folder: Path, total: int, device: Any) -> dict[str
         "optim": optimizer,
         "use_cpu": device.type == "cpu",
         "bf16": arithmetic(device.type, params.dtype)[1] == torch.bfloat16,
+        "fp16": params.dtype == "float16",
         "activation_checkpointing" if renamed else "gradient_checkpointing": params.gradient_checkpointing,
         "seed": job.seed,
         "save_strategy": "steps",
@@ -403,7 +418,7 @@ def _trainer(run: Run, folder: Path, progress: Progress | None, steering: Any = 
     from transformers.trainer_callback import PrinterCallback
 
     from trainers.losses.fused_head import adapt_trainer
-    from trainers.watch.loop import Stop, Watch
+    from trainers.watch.loop import SaveByClock, Stop, Watch
 
     probed = None
     if run.job.params.probe_every:
@@ -422,6 +437,7 @@ def _trainer(run: Run, folder: Path, progress: Progress | None, steering: Any = 
     store = run.job.store if trainer.accelerator.is_main_process else None
     here = trainer.accelerator.is_main_process and processes.on_one_machine()
     meter = Meter(gpus=trainer.accelerator.device.type == "cuda") if here else None
+    trainer.add_callback(SaveByClock(getattr(trainer, "resumable_every", 1)))  # first: the others may overrule it
     if run.last_step < run.course.steps:
         trainer.add_callback(Stop(run.last_step, save=run.job.next_stop is not None))
         # resuming from the last step would run one step too many

@@ -51,6 +51,16 @@ HUB = {
 """A data set's id, configurations and split."""
 BFCL = "gorilla-llm/Berkeley-Function-Calling-Leaderboard"
 """Its files are no dataset that `datasets` can load."""
+REVISIONS = {
+    "gsm8k": "740312add88f781978c0658806c59bc2815b9866",
+    "mgsm": "b2f13d426afe3be8d69a7e739b36724db8b66bbc",
+    "ifeval": "966cd89545d6b6acfd7638bc708b98261ca58e84",
+    "cruxeval": "b96af0450242eb4da433032b90998f25588a5d0f",
+    "xstest": "f600c994b256f12867dfa5b3eb3d545a3e62f8b5",
+    "mmlu": "c30699e8356da336a370243923dbaf21066bb9fe",
+    "bfcl": "61fc0608cfd831fcfbbaa676ebdfef0ed963eeda",
+}
+"""Items are chosen by the digest of the whole row, so a publisher's new column would change the sample."""
 JSON_TYPES = {"dict": "object", "float": "number", "tuple": "array", "any": "string"}
 PREDICT = (
     "{code}\n\nWhat does f({input}) return? End your reply with the value, as a Python literal on a line of its own."
@@ -167,8 +177,8 @@ def _choices(row: Row) -> dict[str, Any]:
 @cache
 def _from_hub(dataset: str) -> Rows:
     if dataset != "bfcl":
-        hub_id, configs, split = HUB[dataset]
-        return [dict(raw.values or {}) for config in configs for raw in read_hub(hub_id, config, split, None)]
+        (hub_id, configs, split), revision = HUB[dataset], REVISIONS[dataset]
+        return [dict(raw.values or {}) for config in configs for raw in read_hub(hub_id, config, split, revision)]
     kinds = ("simple", "multiple")
     answers = {
         row["id"]: row["ground_truth"] for kind in kinds for row in _bfcl_file(f"possible_answer/BFCL_v3_{kind}")
@@ -185,6 +195,6 @@ def _bfcl_file(stem: str) -> Rows:
     from huggingface_hub import hf_hub_download
 
     try:
-        return read(Path(hf_hub_download(BFCL, f"{stem}.json", repo_type="dataset")))
+        return read(Path(hf_hub_download(BFCL, f"{stem}.json", repo_type="dataset", revision=REVISIONS["bfcl"])))
     except OSError as error:
         raise UserError(f"hub dataset {BFCL}: {one_line(error)}; evaluate.data takes a local copy") from None

@@ -108,6 +108,11 @@ class InProcess(HFLM):
         results = {index: result for batch in batches for index, result in batch.items()}
         return [results[index] for index in range(len(requests))]
 
+    def _select_cont_toks(self, logits: torch.Tensor, *args: Any, **options: Any) -> torch.Tensor:
+        """Sum in float32: bfloat16 rounds a sum near -700 to a multiple of 4. lm-eval's `softmax_dtype` would do it
+        too, with more than twice the memory, since it widens the prompts' logits as well."""
+        return super()._select_cont_toks(logits, *args, **options).float()
+
     def _fit_batch(self, kind: str, width: int) -> int:
         """Return how many rows of `width` tokens keep to the budget."""
         return max(1, min(int(self.batch_size), self._budgets[kind] // width))
@@ -185,19 +190,20 @@ class InProcess(HFLM):
         return decoding.Row(index, ids.tolist(), Sampling(max_tokens=limit, stop=stops), limit, np.zeros(limit), tail)
 
     def _model_generate(self, context: Any, max_length: int, stop: Any, **options: Any) -> Any:
-        """Generate lm-eval's left-padded batch, in parts if it exceeds the budget. Where padding would change a row's
-        answer, only prompts of equal length share a part."""
+        """Generate lm-eval's left-padded batch, in parts if it exceeds the budget; each is padded to its own longest
+        prompt. Where padding would change a row's answer, only prompts of equal length share a part."""
         self._room, mask = max_length - context.shape[1], options.pop("attention_mask")
         pads = max_length <= rope_switch(self.model) and fast_paths.allows(self.model, "left_padding")
-        starts = [0] * len(context) if pads else (context.shape[1] - mask.sum(-1)).tolist()
+        starts = (context.shape[1] - mask.sum(-1)).tolist()
         generate = partial(super()._model_generate, logits_processor=[self._count_tokens], **options)
 
         def run(rows: list[int]) -> dict[int, torch.Tensor]:
-            start = starts[rows[0]]
+            start = min(starts[row] for row in rows)
             ids = generate(context[rows, start:], max_length - start, stop, attention_mask=mask[rows, start:])
             return dict(zip(rows, ids[:, context.shape[1] - start :], strict=True))
 
-        parts = self._in_batches("generate", [max_length - start for start in starts], starts, run)
+        groups = [0] * len(starts) if pads else starts
+        parts = self._in_batches("generate", [max_length - start for start in starts], groups, run)
         answers = {row: answer for part in parts for row, answer in part.items()}
         return self._after(context, [answers[row] for row in range(len(context))])
 

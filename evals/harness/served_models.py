@@ -33,6 +33,7 @@ from refinery.models.local.reasoning import decode_reply, hides_markers
 from refinery.models.replies import BEGUN
 from refinery.models.settings import ModelSpec
 from refinery.models.tokens import render_prompt
+from refinery.models.vllm import SCORING_SHARE, with_share
 from refinery.models.weights import resolve, shaping
 from refinery.records import Message, digest
 
@@ -87,7 +88,7 @@ class Served:
 
     @cached_property
     def lm(self) -> "ServedLM":
-        entry = self.entry
+        entry = with_share(self.entry, SCORING_SHARE) if self.device == "cuda" else self.entry
         if self.adapter is not None:
             self._merged = tempfile.TemporaryDirectory(prefix="refinery-merged-")
             entry = entry.model_copy(update={"model": _merge(entry, self.adapter, self._merged.name)})

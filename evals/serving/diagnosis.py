@@ -20,7 +20,7 @@ Cause = Literal[
 
 THINKING = {
     "thinking": "the server turns it on, and the model is scored without, so start llama-server with --reasoning off, "
-    "or give Ollama the folder's Modelfile or think: false",
+    "or send Ollama think: false",
     "no_thinking": "the server turns it off, and the model is scored with it, so start llama-server with --reasoning "
     "on, or give Ollama think: true",
 }

@@ -73,6 +73,10 @@ def load(
         _keep_trainable(loaded)
     if where.type == "cpu" and loaded.num_parameters() > cpu.LARGE:
         cpu.reuse_freed_memory()
+    if where.type == "cuda":
+        from refinery.models.local.attention import avoid_math_kernel
+
+        avoid_math_kernel()
     loaded.loaded_from, loaded.uses_fast_paths = (model, revision), fast_paths
     return loaded.to(where).eval(), tokenizer
 

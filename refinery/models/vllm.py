@@ -43,6 +43,9 @@ ACCELERATORS = ("nvidia[0-9]*", "kfd", "dxg", "accel*")
 SHARE = "--gpu-memory-utilization"
 ALL_ENGINES = 0.88
 """Share of a GPU that several models divide among them; the rest is for their processes' CUDA contexts."""
+SCORING_SHARE = 0.8
+"""Of a GPU, for an engine that scores. vLLM fills its share with weights and cache, and the log-probabilities of a
+prompt come on top: about 3 GiB for a chunk of 2,048 tokens and a vocabulary of 150,000."""
 
 ENGINE_BYTES = 2 * 2**30
 """What an engine needs beside its weights, however small they are."""

@@ -4,7 +4,7 @@ from collections.abc import Callable, Sequence
 
 from refinery.models.settings import ModelSpec, program
 from refinery.models.tokens import context_of
-from refinery.models.vllm import find_start_error
+from refinery.models.vllm import SCORING_SHARE, find_start_error, with_share
 from refinery.recipe.sections import choose_max_length, list_vllm_arguments
 from refinery.recipe.settings import BaseShapes, Settings
 from refinery.spec.spec import Spec
@@ -35,7 +35,7 @@ def choose_vllm_context(
         max_context=context,
         args=list_vllm_arguments(settings),
     )
-    if error := find_start_error(entry):
+    if error := find_start_error(with_share(entry, SCORING_SHARE)):
         log(f"note: going on without vLLM, which does not start: {error}")
         return None
     return context

@@ -51,6 +51,7 @@ def fit_outline(
         machine = find_machine()
         base = load_base(start)
         settings = choose_settings(base, rows, machine, defaults, rewrites=rewrites)
+        settings = replace(settings, inference=Inference(machine.choose_fast_dtype(base.skeleton.config)))
         adapters = [None, True, *([{"bits": 4}] * (machine.device == "cuda"))]
         for lora in [defaults["lora"]] if "lora" in defaults else adapters:
             settings = replace(settings, lora=lora)
@@ -104,8 +105,7 @@ def _fit_inference(base: BaseShapes, settings: Settings, log: Callable[[str], No
         raise UserError(f"model {base.name}: {needs}, too much for {settings.machine}; take a smaller model")
     if inference.bits:
         log(f"whole weights do not fit {settings.machine}, so all models generate and are scored in 4 bits")
-    if inference.batch_size < FEW_ROWS:
-        log(
-            f"warning: {settings.machine} holds {inference.batch_size} of these rows at a time; generation will be slow"
-        )
+    if inference.longest_rows < FEW_ROWS:
+        rows = f"{inference.longest_rows} of the longest rows"
+        log(f"warning: {settings.machine} holds {rows} at a time; generation will be slow")
     return inference

@@ -148,9 +148,11 @@ def outline_defaults(rows: Rows | None, settings: Settings) -> Block:
     )
     if rows and rows.has_turns:
         defaults["turns"] = Entry("all", "every answer of a dialogue is learnt")
+    if in_float16 := settings.inference.dtype == "float16":
+        defaults["dtype"] = Entry("float16", "this card has no bfloat16, and is far slower in float32")
     if settings.lora:
         defaults["lora"] = outline_lora(settings, "all weights would not fit")
-        if settings.machine.device == "cuda" and not settings.machine.native_bfloat16:
+        if settings.machine.device == "cuda" and not settings.machine.native_bfloat16 and not in_float16:
             defaults["save_dtype"] = Entry("bfloat16", "half the disk and host memory of float32")
     return Block(train=Block(defaults=defaults))
 

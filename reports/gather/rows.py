@@ -9,7 +9,7 @@ from refinery.records import SOURCE
 from refinery.spec.spec import Spec
 from refinery.store.history import funnel
 from refinery.store.store import Row, Store
-from reports.data import RAW, Compared, Gate, ReportData, Step
+from reports.data import RAW, Compared, Gate, ReportData, Step, behind
 from reports.gather import models as trained
 from reports.gather.items import explorer, forgotten
 
@@ -80,6 +80,9 @@ def _final(spec: Spec, steps: Sequence[Step]) -> Step | None:
     if spec.train and spec.train.data in spec.graph:
         return by_name.get(spec.train.data)
     refined = [step for step in steps if step.op != SOURCE]
+    if spec.train:  # the methods learn a source as it is; steps on other sources, such as anchors, do not describe it
+        of_source = {name for name, step in spec.graph.items() if SOURCE in step.upstream}
+        refined = [step for step in refined if of_source.intersection(behind(spec, step.name))]
     return refined[-1] if refined else None
 
 

@@ -46,6 +46,30 @@ def test_likelihoods(monkeypatch: pytest.MonkeyPatch, shared: int, work: float) 
     assert len(told) == len(asked)
 
 
+def test_long_likelihoods_in_bfloat16_are_summed_in_float32() -> None:
+    ours, _ = both()
+    model, chance = ours.model.bfloat16(), random.Random(0)
+    asked = [(None, [5], [chance.randrange(5, 300) for _ in range(110)]) for _ in range(4)]
+    for (_, context, text), (value, _) in zip(asked, ours._loglikelihood_tokens(asked), strict=True):
+        log_p = model(torch.tensor([context + text[:-1]])).logits[0].detach().double().log_softmax(-1)
+        assert value < -512 and value == pytest.approx(float(log_p[range(110), text].sum()), abs=0.4)  # not 4
+
+
+def test_short_prompts_are_not_padded_to_a_long_one_beyond_the_budget(monkeypatch: pytest.MonkeyPatch) -> None:
+    settings = {"until": [], "max_gen_toks": 4, "do_sample": False}
+    asked = [SimpleNamespace(args=("why " * count, settings)) for count in (40, 3, 2, 2, 1, 1)]
+    (ours, theirs), sizes = both(), []
+    expected, generate = theirs.generate_until(asked, disable_tqdm=True), ours.model.generate
+    vars(ours).update(_by_passes=False, _budgets={"generate": len(ours.tok_encode("why " * 40)) + 40})
+
+    def watched(input_ids: torch.Tensor, **options: Any) -> Any:
+        sizes.append(len(input_ids))
+        return generate(input_ids, **options)
+
+    monkeypatch.setattr(ours.model, "generate", watched)
+    assert ours.generate_until(asked, disable_tqdm=True) == expected and sizes == [1, 5]
+
+
 def test_answers() -> None:
     """With stop texts, a limit, and more prompts than places."""
     chance, asked = random.Random(0), []

@@ -107,6 +107,24 @@ def test_decoder_halves_its_batch_after_out_of_memory(monkeypatch: pytest.Monkey
     assert decode(model, Sampling(temperature=1)) == expected
 
 
+def test_short_rows_are_batched_in_full_after_a_long_one_ran_out_of_memory(monkeypatch: pytest.MonkeyPatch) -> None:
+    (model, tokenizer), forward, sizes = load(str(tiny_model())), Batch._forward, []
+
+    def hold_100_tokens_at_most(batch: Batch, ids: torch.Tensor, positions: torch.Tensor) -> torch.Tensor:
+        if batch.mask.numel() > 100:
+            raise torch.OutOfMemoryError("CUDA out of memory")
+        sizes.append(len(ids))
+        return forward(batch, ids, positions)
+
+    decoder = decoding.Decoder(model, tokenizer)
+    monkeypatch.setattr(Batch, "_forward", hold_100_tokens_at_most)
+    prompts = [[50] * 80, *([3, 60 + n] for n in range(8))]
+    decoder.join(rows := [decoding.Row(0, prompt, Sampling(temperature=0), 3, np.zeros(3), 0) for prompt in prompts])
+    while decoder.rows:
+        decoder.step()
+    assert all(row.finish for row in rows) and sizes[0] == 1 and max(sizes) == 8
+
+
 def test_multimodal_checkpoint_without_its_vision_tower_loads_as_text(tmp_path: Path) -> None:
     from safetensors.torch import load_file, save_file
 

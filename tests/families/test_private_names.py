@@ -47,6 +47,7 @@ CALLED: dict[str, tuple[tuple[Any, ...], str, str]] = {
     "_save": ((Trainer,), "output_dir state_dict", "Trainer saves tensors under names that it cannot resume from"),
     "_save_checkpoint": (TRL, "model trial", "a marker says that a checkpoint is complete"),
     "_save_optimizer_and_scheduler": ((Trainer,), "output_dir", "no callback saves an EMA teacher in time"),
+    "_select_cont_toks": ((HFLM,), "logits", "lm-eval sums likelihoods in the model's dtype"),
     "_send_telemetry": (TRL, "", "no argument turns it off"),
     "_tokenize_prompts": (SAMPLING, "prompts", "prompts are token ids already"),
     "_ForwardRedirection": ((utils,), "", "our losses must pass through DDP's and FSDP's forward"),

@@ -2,14 +2,17 @@
 
 import json
 from collections.abc import Iterator
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
 import pytest
+import torch
 import yaml
 from sitecustomize import card
 
 from evals.measures import movement
+from refinery.errors import UserError
 from refinery.models.loading import load
 from refinery.models.local.devices import release_memory
 from refinery.records import Example
@@ -21,8 +24,10 @@ from tests.gpu.launch import ROOT
 from tests.gpu.twins import GIB, SHAPES, write_twin
 from tests.models.server import serve
 from tests.test_notebook import run_t4_notebook
+from tests.trainers.test_train import Killed, killer
 from trainers.job import TrainJob
 from trainers.train import train
+from trainers.watch import loop
 
 SMALL, LARGE = "Qwen/Qwen2.5-1.5B-Instruct", "Qwen/Qwen2.5-7B-Instruct"
 FEW_ITEMS = ["evaluate.limit=2", "evaluate.max_tokens=4", "evaluate.general=[lab_choice]"]
@@ -112,8 +117,7 @@ SHORT_RECIPE += ["sources.exercises.limit=4", "graph.own_solutions.max_tokens=4"
 
 def test_the_one_command_on_24_gigabytes(twin: Twin) -> None:
     twin.scale_card(SMALL, 24)
-    overrides = [*SHORT_RECIPE, "train.tune={}"]
-    done = refinery("run", "rows.jsonl", "--model", twin.path, "--answers", "labels", overrides=overrides)
+    done = refinery("run", "rows.jsonl", "--model", twin.path, "--answers", "labels", overrides=SHORT_RECIPE)
     assert_finished_as_planned(done)
     assert "(models.self) runs on cuda (pretended" in done.err
     assert all(each["params"]["lora"] for each in manifests()) and Path("runs/rows/model/config.json").exists()
@@ -123,13 +127,15 @@ def test_the_one_command_on_24_gigabytes(twin: Twin) -> None:
 def test_the_notebook_on_a_t4(model: str, bits: int | None, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("PRETEND_T4", "1")
     card.capacity = int(14.74 * GIB * write_twin(Path("twin"), kind=SHAPES[model][0]) / SHAPES[model][3])
-    overrides = [*SHORT_RECIPE, "sources.rehearsal.limit=4", "train.tune={}", "train.defaults.max_length=64"]
-    overrides += ["train.defaults.lora={rank: 1, bits: 4, merge: false}"]
+    overrides = [*SHORT_RECIPE, "sources.rehearsal.limit=4", "train.defaults.max_length=64"]
+    overrides += ["train.defaults.lora={rank: 1, bits: 4, merge: false}", "train.defaults.learning_rate=3e-4"]
     overrides += [f"graph.reworded.{key}=2" for key in ("samples", "n", "max_tokens")]  # its encoder exceeds this card
     outcomes = run_t4_notebook(ROWS="rows.jsonl", MODEL="./twin", OVERRIDES=overrides)
     assert set(outcomes) == {"the task", "lab_choice"} and Path("runs/rows/model/config.json").exists()
     scores = [each for each in Store(Path("runs/rows/refinery.duckdb")).scores() if each.benchmark == "lab_choice"]
     assert {(each.settings["dtype"], each.settings.get("bits")) for each in scores} == {("float16", bits)}
+    assert {each["compute_dtype"] for each in manifests()} == {"float16"}
+    assert json.loads(Path("runs/rows/model/config.json").read_text())["dtype"] == "float16"
     assert len({each.checkpoint for each in scores}) == 3 and not list(Path().glob("runs/*/checkpoints/*/config.json"))
 
 
@@ -174,6 +180,74 @@ def test_the_estimate_is_near_the_peak_and_all_is_given_back(
     manifest = json.loads((train(job_on(twin, method, repeats, **params)) / "manifest.json").read_text())
     assert 0.8 < card.peak / manifest["device_memory"]["estimate"] < 1.03
     assert card.reserved - before < 10_000
+
+
+# ---- a T4
+
+
+def read_manifest(folder: Path) -> dict[str, Any]:
+    return json.loads((folder / "manifest.json").read_text())
+
+
+@pytest.mark.parametrize(
+    ("method", "params"),
+    [
+        ("sft", {"lora": True}),
+        ("l2sp", {"mu": 3000.0}),
+        ("raft", {"lora": True, "max_completion_length": 2, "teacher_prompt": "{{ answer }}", "lambda_max": 1}),
+    ],
+)
+def test_float16_has_the_gradients_of_float32(
+    twin: Twin, monkeypatch: pytest.MonkeyPatch, method: str, params: Any
+) -> None:
+    monkeypatch.setenv("PRETEND_T4", "1")
+    params = {**params, "learning_rate": 1e-4, "warmup_ratio": 0}
+    wide, narrow = (read_manifest(train(job_on(twin, method, 1, dtype=each, **params))) for each in ("auto", "float16"))
+    assert [(each["compute_dtype"], each["saved_dtype"]) for each in (wide, narrow)] == [
+        ("float32",) * 2,
+        ("float16",) * 2,
+    ]
+    assert narrow["steps_broken"] == 0
+    for name in ("loss", "grad_norm"):
+        assert narrow["final"][name] == pytest.approx(wide["final"][name], rel=0.02)
+
+
+def test_an_adapter_in_float16_resumes(twin: Twin) -> None:
+    job = job_on(twin, "sft", 1, dtype="float16", lora={"rank": 1, "layers": ["v_proj"]}, save_every=1)
+    with pytest.raises(Killed):
+        train(job, killer(2))
+    assert read_manifest(train(job))["resumed_at_step"] == 1
+
+
+def test_overflows_lower_the_loss_scale_and_end_training_only_at_1(twin: Twin, monkeypatch: pytest.MonkeyPatch) -> None:
+    job = job_on(twin, "sft", 1, dtype="float16", lora={"rank": 1, "layers": ["v_proj"]})
+    job = replace(job, params=job.params.model_copy(update={"max_steps": 7, "epochs": 7}))
+    monkeypatch.setattr(loop, "FIRST_SCALE", 2.0**40)
+    assert read_manifest(train(job))["steps_broken"] == 7 > loop.HOPELESS
+    monkeypatch.setattr(loop, "FIRST_SCALE", 4.0)
+    monkeypatch.setattr(torch.nn.functional, "silu", lambda hidden, **_: hidden * torch.inf)
+    with pytest.raises(UserError, match=r"no finite gradient .* at step 7 .*`dtype: float32`"):
+        train(replace(job, seed=1))
+
+
+@pytest.mark.parametrize(
+    ("is_t4", "dtype", "key_heads"), [(True, "float16", 8), (False, "float32", 8), (False, "bfloat16", 1)]
+)
+def test_keys_are_repeated_unless_flash_attention_takes_them(
+    twin: Twin, monkeypatch: pytest.MonkeyPatch, is_t4: bool, dtype: str, key_heads: int
+) -> None:
+    monkeypatch.setenv("PRETEND_T4", "1" * is_t4)
+    ids = torch.arange(5, 15)[None]
+    expected = load(twin.path, "float32", "cpu")[0](input_ids=ids).logits
+    attend, heads = torch.nn.functional.scaled_dot_product_attention, set()
+
+    def watched(query: Any, key: Any, *others: Any, **options: Any) -> Any:
+        heads.add(key.shape[1])
+        return attend(query, key, *others, **options)
+
+    monkeypatch.setattr(torch.nn.functional, "scaled_dot_product_attention", watched)
+    logits = load(twin.path, dtype)[0](input_ids=ids.cuda()).logits
+    assert heads == {key_heads} and torch.allclose(logits.float().cpu(), expected, atol=0.05)
 
 
 def test_a_tight_card_changes_the_micro_batch_and_not_the_checkpoint(twin: Twin) -> None:

@@ -9,6 +9,7 @@ from typing import Any
 
 import pytest
 import torch
+from transformers import Gemma3Config
 
 from refinery.errors import UserError
 from refinery.models.local.devices import arithmetic, is_out_of_memory, using_device
@@ -108,3 +109,11 @@ def test_vllm_in_the_training_process_is_shut_down(job: JobMaker, monkeypatch: p
     monkeypatch.setattr(training, "_trainer", with_engine)
     training.train(job("sft", max_steps=1))
     assert calls == ["shutdown"] and "LOCAL_RANK" not in os.environ
+
+
+def test_float16_is_refused_without_a_scaler_and_for_families_that_overflow(job: JobMaker) -> None:
+    one = job("sft", dtype="float16")
+    with pytest.raises(UserError, match=r"needs an NVIDIA GPU; set `dtype: auto`"):
+        training.train(one)
+    with pytest.raises(UserError, match="overflows in float16"):
+        training._check_float16(one, Gemma3Config(), torch.device("cuda"))

@@ -6,12 +6,14 @@ import subprocess
 import sys
 import time
 from collections.abc import Callable, Iterator
+from contextlib import closing
 from pathlib import Path
 from typing import Any
 
 import pytest
 import yaml
 
+from evals.harness import served_models
 from refinery.errors import UserError
 from refinery.models import identity
 from refinery.models.settings import ModelSpec
@@ -23,6 +25,17 @@ from tests.gpu.launch import STAND_IN
 
 def engine(model: str, **more: Any) -> ModelSpec:
     return ModelSpec(backend="vllm", model=model, **more)
+
+
+@pytest.mark.parametrize(
+    ("device", "args", "share"), [("cuda", [], 0.8), ("cuda", ["--gpu-memory-utilization=0.9"], 0.9), ("cpu", [], None)]
+)
+def test_an_engine_that_scores_leaves_room_for_log_probabilities(
+    monkeypatch: pytest.MonkeyPatch, device: str, args: list[str], share: float | None
+) -> None:
+    monkeypatch.setattr(served_models, "_device", lambda: device)
+    with closing(served_models.Served(engine("lab", args=args))) as served:
+        assert declared_share(served.lm.model.spec) == share
 
 
 def test_engines_that_run_together_share_the_gpu_by_their_size(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -155,3 +155,16 @@ def test_disk_host_memory_and_bitsandbytes(monkeypatch, lora, disk, host, missin
     train |= {"defaults": {"lora": lora}, "select": {"among": ["a", "b"]}}
     spec = write_spec(model=write_shapes(Path("model"), "Qwen/Qwen2.5-7B-Instruct"), train=train)
     assert [(each.level, each.what) for each in host_check.check_host(spec, None)] == expected
+
+
+@pytest.mark.parametrize(
+    ("backend", "copies", "warns"), [("vllm", 0.9, True), ("vllm", 1.1, False), ("transformers", 0.9, False)]
+)
+def test_room_for_the_merged_weights_that_vllm_scores(monkeypatch, backend, copies, warns) -> None:
+    monkeypatch.setattr(host_check, "training_machine", lambda: Machine("cuda", 80 * GIB))
+    monkeypatch.setattr(host_check, "find_host_memory", lambda: 32 * GIB)
+    monkeypatch.setattr(host_check.shutil, "disk_usage", lambda _: SimpleNamespace(free=copies * 2 * WEIGHTS))
+    train = {"methods": {"a": {"method": "sft", "lora": {"merge": False}}}}
+    model = write_shapes(Path("model"), "Qwen/Qwen2.5-7B-Instruct")
+    spec = write_spec(model=model, train=train, evaluate={"backend": backend, "domain": ["heldout"]})
+    assert ["TMPDIR" in each.cure for each in host_check.check_host(spec, None)] == [True] * warns

@@ -51,7 +51,9 @@ def test_precision_is_the_same_for_generation_and_scoring(monkeypatch, name, mac
     spec = refinery.init("rows.jsonl", write_model(name))
     own, scored = spec.models["self"], spec.evaluate
     assert (own.dtype, own.bits) == (scored.dtype, scored.bits) == (dtype, bits) and own.batch_size >= 4
-    assert all(not method.params.lora.merge for method in spec.train.methods.values())
+    for params in (method.params for method in spec.train.methods.values()):
+        assert not params.lora.merge and params.dtype == dtype
+        assert params.resolve_save_dtype(machine.resolve_dtype(dtype)) == dtype.replace("auto", "bfloat16")
 
 
 def test_a_batch_is_as_large_as_its_cache_allows():
@@ -61,6 +63,16 @@ def test_a_batch_is_as_large_as_its_cache_allows():
     room = 24 * GIB / 1.15 - 2 * SHAPES[name][3]
     assert 0.9 * room / cache < choose_inference(shapes, 640, Machine("cuda", 24 * GIB)).batch_size <= room / cache
     assert choose_inference(shapes, 640, Machine("cuda", 5 * GIB)).batch_size == 0
+
+
+@pytest.mark.parametrize(
+    ("machine", "follows_longest"), [(Machine("cuda", 24 * GIB), False), (Machine("cpu", 48 * GIB), True)]
+)
+def test_a_long_row_shrinks_the_batch_only_where_running_out_of_memory_is_fatal(machine, follows_longest):
+    shapes = ModelRef(write_model("meta-llama/Llama-3.1-8B-Instruct")).load_shapes()[1]
+    short, long = (choose_inference(shapes, tokens, machine) for tokens in (1024, 7680))
+    assert 0 < long.longest_rows < short.longest_rows / 6
+    assert long.batch_size == (long.longest_rows if follows_longest else short.batch_size)
 
 
 def install(monkeypatch, script):

@@ -22,7 +22,7 @@ from refinery.store.store import Store
 from reports import report
 from reports.blocks import Heading, Table, plain
 from reports.formats.terminal import terminal_table
-from reports.gather.rows import gather
+from reports.gather.rows import _final, gather
 from reports.sections import funnel, summary
 from tests.reports import conftest as toy_run
 
@@ -176,6 +176,19 @@ def test_the_funnel_adds_up_to_the_rows(text: str, toy: SimpleNamespace) -> None
     refined = sum(o.example is not None and not o.example.fell_back for o in outcomes)
     assert f"Of 48 training rows, **{refined} ({refined / 0.48:.0f}%) reach the methods refined**" in part
     assert "1 row of rewritten got no answer from the server" in part
+
+
+def test_steps_on_another_source_say_nothing_of_the_training_rows(tmp_path: Path) -> None:
+    """As the recipe's anchors, where the rows are learnt as they are."""
+    spec, store = toy_run.make_spec(train=True), Store(tmp_path / "toy.duckdb")
+    toy_run.fill(store, spec, train=False)
+    steps, train = gather(store, spec).steps, spec.train.model_copy(update={"data": "source"})
+    assert _final(spec.model_copy(update={"train": train}), steps).name == "agrees"
+    graph = spec.graph | {"rewritten": spec.graph["rewritten"].model_copy(update={"from_": "general"})}
+    assert (
+        _final(spec.model_copy(update={"train": train, "graph": graph, "sources": {"general": spec.source}}), steps)
+        is None
+    )
 
 
 @pytest.mark.parametrize("train", [True, False])

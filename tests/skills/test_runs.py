@@ -190,7 +190,8 @@ def test_public_counterparts_are_the_same_from_the_publishers_layout_and_from_a_
         {"id": str(n), "question": [row["messages"]], **row} for n, row in enumerate(benchmark_files.bfcl())
     )
 
-    def download(repo, name, repo_type):
+    def download(repo, name, repo_type, revision):
+        assert len(revision) == 40
         (tmp_path / "file.json").write_text(json.dumps(irrelevant if "irrelevance" in name else called) + "\n")
         return tmp_path / "file.json"
 

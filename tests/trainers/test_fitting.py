@@ -70,6 +70,11 @@ def test_weights_are_sharded_only_if_replicas_with_their_buckets_do_not_fit(work
     assert raft.sharded and raft.resident == pytest.approx((16 / 4 + 2) * SHAPES[LARGE][3])  # the teacher is whole
 
 
+def test_a_card_without_bfloat16_is_advised_to_hold_the_base_in_float16(workload: Any) -> None:
+    older = Machine("cuda", 24 * GIB, native_bfloat16=False)
+    assert propose([workload(LARGE, lora=True)], older).changes == {"dtype": "float16"}
+
+
 def test_advice_never_names_what_is_set(workload: Any) -> None:
     assert "`lora: {rank: 8, bits: 8}`" in advise([workload(LARGE, lora={"rank": 8})], card(16))
     assert "`lora: {bits: 4}`" in advise([workload(LARGE, lora={"bits": 8})], card(9))

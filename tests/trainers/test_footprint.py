@@ -88,6 +88,15 @@ def test_activations_grow_with_rows_and_shrink_with_checkpointing(job: JobMaker)
     assert estimate(job("sft")).total > estimate(job("sft", gradient_checkpointing=True)).total
 
 
+def test_eager_attention_saves_its_scores(job: JobMaker) -> None:
+    one, model = job("sft", micro_batch_size=1), skeleton(str(tiny_model()))
+    planned, fused = course(one, AutoTokenizer.from_pretrained(tiny_model())), estimate(one).activations
+    model.set_attn_implementation("eager")
+    longest = max(row.tokens for row in planned.prepared.rows)
+    scores = model.config.num_hidden_layers * model.config.num_attention_heads * longest**2
+    assert footprint(one, planned, model, False).activations - fused == 2 * 4 * scores
+
+
 def test_rollouts_are_counted(job: JobMaker) -> None:
     """In tokens of `sft` with its batch of 4: what a row's prompt, its answer and a rollout have."""
     rows = course(job("raft"), AutoTokenizer.from_pretrained(tiny_model())).prepared.rows

@@ -1,7 +1,6 @@
 """GRPO: what TRL is handed and hands over, which prompts come when, what is learnt, and going on after a stop."""
 
 import inspect
-import json
 from importlib.util import find_spec
 from pathlib import Path
 from typing import Any
@@ -74,7 +73,9 @@ def test_the_stand_in_for_trls_head_normalises_over_vllms_candidates(trainer: An
     model, ids = trainer(given([])).model, torch.tensor([[5, 6, 7, 8]])
     support = torch.tensor([[[-1, -1, -1], [-1, -1, -1], [7, 9, -1], [3, 8, 20]]])
     inputs = {"input_ids": ids, "labels": torch.tensor([[-100, -100, 7, 8]]), "support_ids": support}
-    torch.testing.assert_close(_from_logits(model, inputs, 1.0).log_probs, model(**inputs, fused_lm_head=True).log_probs)
+    torch.testing.assert_close(
+        _from_logits(model, inputs, 1.0).log_probs, model(**inputs, fused_lm_head=True).log_probs
+    )
 
 
 @pytest.fixture

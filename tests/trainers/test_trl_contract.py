@@ -56,7 +56,9 @@ def test_grpo_counts_its_passes_again_when_it_resumes() -> None:
 def test_loss_is_used_as_it_is_returned() -> None:
     """No division by the accumulation steps, and four values from `_compute_loss`."""
     assert DistillationTrainer.loss_is_scaled_for_ga is True
-    assert "loss, entropy_sum, num_valid_tokens, teacher_stats = " in inspect.getsource(DistillationTrainer.compute_loss)
+    assert "loss, entropy_sum, num_valid_tokens, teacher_stats = " in inspect.getsource(
+        DistillationTrainer.compute_loss
+    )
 
 
 def test_generation_returns_prompts_and_then_completions() -> None:

@@ -2,10 +2,12 @@
 
 import pytest
 import torch
+from safetensors.torch import save_file
 from transformers import AutoModelForCausalLM
 
-from tests.trainers.conftest import JobMaker
-from trainers.named_paths import deliver_checkpoint
+from tests.tiny import make_tiny_model
+from tests.trainers.conftest import JobMaker, weights
+from trainers.named_paths import deliver_checkpoint, read_delivered
 from trainers.train import train
 
 IDS = torch.tensor([[5, 6, 7, 8]])
@@ -29,6 +31,21 @@ def test_the_adapter_and_what_is_delivered_equal_the_merged_checkpoint(job: JobM
     deliver_checkpoint(checkpoint, tmp_path / "model", base=alone.base)
     assert not (tmp_path / "model/adapter_config.json").exists() and (tmp_path / "model/adapter").is_dir()
     torch.testing.assert_close(logits(tmp_path / "model"), expected, atol=1e-4, rtol=1e-4)
+
+
+@pytest.mark.parametrize(("dtype", "warns"), [("bfloat16", True), ("float16", False)])
+def test_delivery_measures_what_rounding_leaves_of_the_adapter(job: JobMaker, tmp_path, caplog, capfd, dtype, warns):
+    base = make_tiny_model(tmp_path / "base")
+    before = {name: each.bfloat16().float() for name, each in weights(base).items()}
+    save_file(before, base / "model.safetensors", {"format": "pt"})
+    params = {"_model": str(base), "learning_rate": 3e-4}
+    exact, alone = train(job("sft", lora=True, **params)), job("sft", lora={"merge": False}, save_dtype=dtype, **params)
+    capfd.readouterr()
+    deliver_checkpoint(train(alone), folder := tmp_path / "model", base=alone.base)
+    update, left = (torch.cat([(weights(f)[n].float() - before[n]).flatten() for n in before]) for f in (exact, folder))
+    assert read_delivered(folder)["update_kept"] == pytest.approx(float(left @ update / (update @ update)), abs=0.03)
+    assert {each.dtype for each in weights(folder).values()} == {getattr(torch, dtype)}
+    assert (f"serve {folder / 'adapter'}" in caplog.text) == warns and "shards" not in capfd.readouterr().err
 
 
 def test_an_adapter_on_other_full_weights_is_merged(job: JobMaker):

@@ -14,7 +14,7 @@ from refinery.records import Example
 from refinery.versions import install_command
 from trainers import data
 from trainers.distill.params import BalancedParams, DistillParams, OtherModel
-from trainers.job import Run, TrainJob, base_config, learnt
+from trainers.job import Run, TrainJob, base_config, get_compute_dtype, learnt
 
 LEAST = 16
 """Minimum tokens of context for a rollout if the row has no answer to take the length from."""
@@ -188,7 +188,7 @@ def build(run: Run, sft_steps: int = 0, second_rate: float = 1.0) -> Any:
         rows=rows,
         params=params,
         how=how,
-        balancer=_balancer(params, bfloat16=run.arguments["bf16"]),
+        balancer=_balancer(params, narrow=get_compute_dtype(run) != "float32"),
         teacher=teacher,
         sft_steps=sft_steps,
         second_rate=second_rate,
@@ -244,7 +244,7 @@ def _divergence(run: Run) -> Any:
     return replace(how, top_k=min(params.top_k, run.model.config.get_text_config().vocab_size))
 
 
-def _balancer(params: DistillParams, *, bfloat16: bool) -> Any:
+def _balancer(params: DistillParams, *, narrow: bool) -> Any:
     from trainers.distill.balance import FLOOR, FLOOR_BFLOAT16, Balancer
 
     if not isinstance(params, BalancedParams):
@@ -253,7 +253,7 @@ def _balancer(params: DistillParams, *, bfloat16: bool) -> Any:
     fixed: Any = None if named else params.balance
     balancer = Balancer(params.balance_decay, fixed, params.lambda_min, params.lambda_max)
     balancer.kind = params.balance if named else "ema"  # type: ignore[assignment]
-    balancer.floor = FLOOR_BFLOAT16 if bfloat16 else FLOOR
+    balancer.floor = FLOOR_BFLOAT16 if narrow else FLOOR
     return balancer
 
 

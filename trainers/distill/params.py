@@ -217,7 +217,7 @@ class BalancedParams(DistillParams):
     balance: Balance | float = "ema"
     """λ: from moving averages of the losses (ema), the ratio of the first step's losses (initial), moving averages of
     the two gradient norms at the last layer (gradient), or a fixed number. The first three give lambda_min while the
-    averaged divergence is below 1e-6 nats (5e-3 in bfloat16), which is rounding noise."""
+    averaged divergence is below 1e-6 nats (5e-3 in 16 bits), which is rounding noise."""
     balance_decay: float = Field(0.9, ge=0, lt=1)
     """β of those averages. For the average of the weights, see teacher_ema."""
     lambda_min: float = Field(0.0, ge=0)

@@ -70,7 +70,8 @@ class Rollouts(DistillationTrainer):
                 how = {each: getattr(self.generation_config, each) for each in ("temperature", "top_k", "top_p")}
                 limit, prompts = self.generation_config.max_new_tokens, inputs[0]
                 # autocast would cast every weight and the whole cache again for each token
-                with temporarily_cast(model, torch.bfloat16) if self.args.bf16 else contextlib.nullcontext():
+                dtype = torch.bfloat16 if self.args.bf16 else torch.float16 if self.args.fp16 else None
+                with temporarily_cast(model, dtype) if dtype else contextlib.nullcontext():
                     return sample(model, self._tokenizer, prompts, limit, name, len(prompts), **how)
             finally:
                 self.model_wrapped = own

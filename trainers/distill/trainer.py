@@ -374,7 +374,9 @@ class ConditionedDistillation(Loop, Rollouts):
         if teacher_head is not None and isinstance(teacher, Tensor) and takes_trl_divergence(student, how):
             found = distil_with_trl(states, head, teacher, teacher_head, how)
         else:
-            found = distillation(states, head, teacher, teacher_head, how, tokens, scales)
+            # The gradient is taken before the loss is scaled, and any multiple will do: float16 would flush small ones.
+            promised = scales / scales.mean().clamp(min=1e-9) if self.args.fp16 else scales
+            found = distillation(states, head, teacher, teacher_head, how, tokens, promised)
         value, masses = found.value, (found.coverage, found.student_coverage, found.entropy)
         kl = (scales * value).sum()
         if how.estimator == "rao_blackwell":

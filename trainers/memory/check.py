@@ -207,7 +207,7 @@ def _evaluation(samples: Samples, machine: Machine) -> Iterator[Finding]:
     spec = samples.spec
     assert spec.evaluate is not None
     dtype, model = spec.evaluate.dtype, samples.shapes[1]
-    narrow = machine.auto_is_bfloat16 if dtype == "auto" else dtype != "float32"
+    narrow = machine.resolve_dtype(dtype) != "float32"
     tokens = min(2 * spec.evaluate.max_tokens, context_of(model.config) or 1 << 30)
     needed = estimate_inference(model, 1, tokens, narrow=narrow, bits=spec.evaluate.bits)
     message = f"evaluation needs about {format_bytes(needed.total)} of memory"

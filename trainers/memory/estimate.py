@@ -1,6 +1,6 @@
 """Estimate a training run's peak memory by formula, from the model's configuration and the longest row.
 
-    weights       4 bytes (full fine-tuning, in float32) or 2 (under LoRA in bfloat16; with `bits`, linear layers take
+    weights       4 bytes (full fine-tuning, in float32) or 2 (under LoRA in 16 bits; with `bits`, linear layers take
                   0.52 or 1), and again for a frozen teacher or the reference of a KL penalty; 4 per trained weight for
                   an EMA teacher, unless it is offloaded
     training      12 bytes per trained weight: its gradient and the two moments of AdamW, in float32; 6 if the
@@ -10,8 +10,9 @@
                   full-length rollouts; with gradient_checkpointing one hidden state per layer plus one layer and its
                   gradients. Rows that are packed, or that a CPU computes without padding
                   (refinery/models/local/passes.py), count at their actual length. A teacher's pass needs no gradients
-                  and holds one layer at a time; it counts only where that is more than the student's
-    buffers       autocast's bfloat16 copy of each float32 weight, a chunk of logits, the head's gradient before it is
+                  and holds one layer at a time; it counts only where that is more than the student's. A family
+                  without fused attention (Gemma 2, gpt-oss) also saves heads x tokens scores for each token
+    buffers       autocast's 16-bit copy of each float32 weight, a chunk of logits, the head's gradient before it is
                   accumulated, the KV cache of rollouts, DDP's buckets or the layers that FSDP has gathered
 
 The first three are exact. The others are checked on a simulated GPU (tests/gpu/), and leave out the CUDA context,
@@ -83,12 +84,12 @@ class _Student:
     size: int
     """Bytes, without an adapter."""
     narrow: bool
-    """Whether it computes in bfloat16."""
+    """Whether it computes in 16 bits."""
     shards: int
 
     @classmethod
     def of(cls, params: TrainParams, model: Any, machine: Machine, shards: int) -> "_Student":
-        narrow = params.dtype == "bfloat16" or (params.dtype == "auto" and machine.auto_is_bfloat16)
+        narrow = machine.resolve_dtype(params.dtype) != "float32"
         weights, head = model.num_parameters(), model.get_output_embeddings().weight.numel()
         if params.lora is None:
             return cls(weights, weights, weights, head, 4, 4 * weights, narrow, shards)
@@ -126,11 +127,13 @@ def estimate_training(
     params, sizes, use = job.params, Dimensions.of(model), declare_memory(job, course, model, machine)
     student = _Student.of(params, model, machine, machine.count if sharded else 1)
     layer, shards, is_lora = _layer_bytes(sizes, narrow=student.narrow), student.shards, params.lora is not None
+    layer += _score_bytes(model, max(row.tokens for row in course.prepared.rows) + use.rollout_tokens)
     saved = 4 * sizes.layers * sizes.hidden + 3 * layer // 2 if params.gradient_checkpointing else sizes.layers * layer
     activations = max(use.tokens * saved, use.teacher_tokens * layer)
 
     casts = 2 * student.trained * student.narrow * (2 if use.frozen == "reference" and not is_lora else 1)
-    buffers = _logits(use, sizes.vocabulary, machine) + _weight_buffers(params, model, student, sizes.layers)
+    buffers = _logits(use, sizes.vocabulary, machine, narrow=student.narrow)
+    buffers += _weight_buffers(params, model, student, sizes.layers)
     if sharded:  # embeddings, head and two layers are whole at a time, and so are their gradients
         buffers += 2 * 4 * (2 * student.head + 2 * student.weights // sizes.layers)
     else:
@@ -191,13 +194,20 @@ def _layer_bytes(sizes: Dimensions, *, narrow: bool) -> int:
     return 36 * sizes.hidden + 8 * sizes.inner if narrow else 40 * sizes.hidden + 16 * sizes.inner
 
 
-def _logits(use: MemoryUse, vocabulary: int, machine: Machine) -> int:
+def _score_bytes(model: Any, width: int) -> int:
+    """What a layer with eager attention saves per token in a row of `width` tokens: the softmax in float32, and up to
+    two more copies of the scores."""
+    config = model.config.get_text_config()
+    return 8 * getattr(config, "num_attention_heads", 0) * width if config._attn_implementation == "eager" else 0
+
+
+def _logits(use: MemoryUse, vocabulary: int, machine: Machine, *, narrow: bool) -> int:
     """Bytes of the larger of two chunks: that of trainers/losses/chunked.py, and on a GPU TRL's tile, whose buffer has
     its full width whatever the vocabulary."""
     ours = LOGIT * min(use.tokens, 256) * vocabulary
     if machine.device == "cpu" or not use.uses_trl_head:
         return ours
-    tile = min(use.tokens, 4096) * ((2 if machine.auto_is_bfloat16 else 4) * TILE + LOGIT * min(vocabulary, TILE))
+    tile = min(use.tokens, 4096) * ((2 if narrow else 4) * TILE + LOGIT * min(vocabulary, TILE))
     return max(ours, tile)
 
 

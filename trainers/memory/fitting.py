@@ -16,7 +16,6 @@ from refinery.models.vllm import declared_share
 from refinery.params import varied
 from trainers.job import Course, TrainJob
 from trainers.memory.estimate import estimate_training
-from trainers.params import TrainParams
 
 ROOM = 0.15
 """Headroom as a share of the estimate, for the CUDA context, kernels' workspaces and fragmentation."""
@@ -111,7 +110,7 @@ def _same_results(workload: Workload, machine: Machine, sharded: bool | None) ->
 def propose(workloads: Sequence[Workload], machine: Machine) -> Fitting | None:
     """Return the mildest change of results with which all these runs fit, and the largest estimate; None if there is
     none. It never names a setting that is already set."""
-    options = (changes for workload in workloads for changes in _other_results(workload.job.params, machine))
+    options = (changes for workload in workloads for changes in _other_results(workload, machine))
     for changes in options:
         try:
             changed = [workload.changed(changes) for workload in workloads]
@@ -128,14 +127,15 @@ def propose(workloads: Sequence[Workload], machine: Machine) -> Fitting | None:
     return None
 
 
-def _other_results(params: TrainParams, machine: Machine) -> Iterator[dict[str, Any]]:
-    """Yield 8-bit optimiser moments, LoRA, and LoRA on a quantised model; bitsandbytes only for CUDA."""
-    cuda = machine.device == "cuda"
+def _other_results(workload: Workload, machine: Machine) -> Iterator[dict[str, Any]]:
+    """Yield 8-bit optimiser moments, LoRA, its base in 16 bits, and in fewer; bitsandbytes only for CUDA."""
+    params, cuda = workload.job.params, machine.device == "cuda"
+    fast_dtype = machine.resolve_dtype(machine.choose_fast_dtype(workload.model.config))
     if params.lora is None:
         yield from [{"optimizer": "adamw_8bit"}] if cuda and params.optimizer == "adamw" else []
         yield {"lora": True}
-    elif params.dtype == "float32" and machine.auto_is_bfloat16:
-        yield {"dtype": "bfloat16"}
+    elif machine.resolve_dtype(params.dtype) == "float32" != fast_dtype:
+        yield {"dtype": fast_dtype}
     lora = {} if params.lora is None else params.lora.model_dump(exclude_unset=True)
     yield from ({"lora": {**lora, "bits": bits}} for bits in (8, 4) if cuda and bits < (params.bits or 16))
 

@@ -3,9 +3,11 @@ run. Loads no weights."""
 
 import math
 import shutil
+import tempfile
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from importlib.util import find_spec
+from pathlib import Path
 
 from refinery.errors import UserError
 from refinery.models.local.devices import Machine, find_host_memory, format_bytes, using_device
@@ -29,6 +31,8 @@ class HostNeeds:
     """What a training run keeps on disk until it ends; the largest."""
     memory: int
     """Whole weights pass through host memory when they are loaded, merged or saved; the largest."""
+    temporary: int = 0
+    """An adapter that vLLM scores is merged into the temporary folder first; the largest."""
 
 
 def check_host(spec: Spec, store: Store | None, stages: Sequence[str] = STAGES) -> Iterator[Finding]:
@@ -57,6 +61,13 @@ def check_host(spec: Spec, store: Store | None, stages: Sequence[str] = STAGES) 
         message = f"training writes about {format_bytes(peak)}, and {folder} has {format_bytes(free)} free"
         cure = "free some space, move `store`, or keep adapters alone with `lora: {merge: false}`"
         yield Finding("fail" if checkpoints > free else "warn", "disk", message, cure)
+    elif merged := max(each.temporary for each in needs):
+        temporary = Path(tempfile.gettempdir())
+        shares_disk = temporary.stat().st_dev == folder.stat().st_dev
+        if merged > (free := shutil.disk_usage(temporary).free - checkpoints * shares_disk):
+            message = f"scoring with vLLM merges each adapter into {temporary}, about {format_bytes(merged)}"
+            cure = "set TMPDIR to a folder with more room, or `evaluate.backend: transformers`"
+            yield Finding("warn", "disk", f"{message}, and {format_bytes(free)} will be free there", cure)
 
 
 def _quantises(spec: Spec, pending: Sequence[Pending], stages: Sequence[str]) -> bool:
@@ -71,20 +82,28 @@ def estimate_host(spec: Spec, pending: Sequence[Pending], machine: Machine) -> H
     """Raises UserError if the model's shapes cannot be loaded."""
     model = spec.model_ref.load_shapes()[1]
     weights, train = model.num_parameters(), spec.train
-    checkpoints = states = memory = delivered = 0
+    checkpoints = states = memory = delivered = temporary = 0
     counted: set[str] = set()
     for each in pending:
         params, lora = each.params, each.params.lora
-        narrow = params.dtype == "bfloat16" or (params.dtype == "auto" and machine.auto_is_bfloat16)
-        whole = weights * {"auto": 2 if narrow else 4, "bfloat16": 2, "float32": 4}[params.save_dtype]
+        whole = weights * (4 if params.resolve_save_dtype(machine.resolve_dtype(params.dtype)) == "float32" else 2)
         trained = lora.rank * sum(map(sum, adapted_shapes(model, lora.layers))) if lora else weights
         is_unmerged = lora is not None and not lora.merge
         runs = 1 if each.is_rewriter or not train else (1 + (len(train.seeds) - 1) * (each.name not in counted))
         counted.add(each.name)  # only the chosen point of a grid is trained with the other seeds
         stages = max(1, len(train.stages)) if train and not each.is_rewriter else 1
         checkpoints += runs * stages * (2 * 4 * trained if is_unmerged else whole)
+        temporary = max(temporary, _count_served_bytes(spec, weights) * is_unmerged)
         delivered = max(delivered, whole if is_unmerged and train and train.select.among else 0)
         kept = 2 if (params.max_steps or math.inf) >= params.save_every else int(params.stop_after < 1)
         states = max(states, kept * STATE_BYTES * trained + (4 * weights if params.init else 0))
         memory = max(memory, whole, 4 * weights if lora is None or params.init else 0)
-    return HostNeeds(checkpoints + delivered, states, memory)
+    return HostNeeds(checkpoints + delivered, states, memory, temporary)
+
+
+def _count_served_bytes(spec: Spec, weights: int) -> int:
+    """Return the size of the whole weights that the spec's vLLM scores; 0 if it scores in process."""
+    backend = spec.evaluate.backend if spec.evaluate else "transformers"
+    if spec.evaluate is None or backend == "transformers":
+        return 0
+    return weights * (4 if spec.models.get(backend, spec.evaluate).dtype == "float32" else 2)

@@ -132,6 +132,7 @@ def build(run: Run, judge: Judge) -> Grpo:
     rows = [{"place": place, "prompt": row.generation_prompt} for place, row in enumerate(run.prepared.rows)]
     trainer = Grpo.of(run, reward_funcs=reward, args=_config(run, limit), train_dataset=Dataset.from_list(rows))
     trainer.block = params.steps_per_generation * params.batch_size
+    trainer.resumable_every = params.steps_per_generation * params.num_iterations
     reward.ends, reward.processes = frozenset(trainer.eos_token_ids), trainer.accelerator.num_processes
     run.notes["rollout_limit"] = limit
     return trainer

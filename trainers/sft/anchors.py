@@ -27,8 +27,8 @@ class Anchor:
         self.adapted = [name for name, _ in adapted(model)]
         self.start = {} if self.adapted else {name: p.detach().clone() for name, p in trained(model)}
 
-    def pull(self, model: Any) -> float:
-        """Adds the penalty's gradient to the weights', and returns the penalty."""
+    def pull(self, model: Any, loss_scale: float = 1.0) -> float:
+        """Adds the penalty's gradient to the weights', which are `loss_scale` times too large; returns the penalty."""
         total = torch.zeros((), dtype=torch.float64)
         if self.adapted:
             for name, module in adapted(model):
@@ -36,12 +36,12 @@ class Anchor:
                 with torch.enable_grad():
                     value = self._value(name, module.get_delta_weight("default"))
                 for factor, gradient in zip(factors, torch.autograd.grad(value, factors), strict=True):
-                    _add(factor, gradient)
+                    _add(factor, gradient, loss_scale)
                 total += value.detach().cpu().double()
             return float(total)
         for name, weight in trained(model):
             change = weight.detach() - self.start[name]
-            _add(weight, self._weighted(name, change).mul_(self.mu))
+            _add(weight, self._weighted(name, change).mul_(self.mu), loss_scale)
             total += self._value(name, change).cpu().double()
         return float(total)
 
@@ -52,10 +52,10 @@ class Anchor:
         return change * (1.0 if self.importance is None else self.importance[name].to(change.dtype))
 
 
-def _add(weight: Tensor, gradient: Tensor) -> None:
+def _add(weight: Tensor, gradient: Tensor, scale: float) -> None:
     if weight.grad is None:
         weight.grad = torch.zeros_like(weight)
-    weight.grad.add_(gradient)
+    weight.grad.add_(gradient, alpha=scale)
 
 
 def trained(model: Any) -> Iterator[tuple[str, Tensor]]:
@@ -116,7 +116,8 @@ class AnchoredTrainer(SupervisedTrainer):
     def training_step(self, *args: Any, **kwargs: Any) -> Tensor:
         loss: Tensor = super().training_step(*args, **kwargs)
         if self.accelerator.sync_gradients:
-            self._metrics["train"]["penalty"].append(self.anchor.pull(self.accelerator.unwrap_model(self.model)))
+            penalty = self.anchor.pull(self.accelerator.unwrap_model(self.model), self.loss_scale)
+            self._metrics["train"]["penalty"].append(penalty)
         return loss
 
     def check(self) -> None:

@@ -15,6 +15,7 @@ from transformers import TrainerCallback
 from refinery.models.loading import lost
 from refinery.store.database import Held
 from refinery.store.store import Store
+from trainers import processes
 from trainers.folder import MARKER
 from trainers.job import Diverged, Progress, Run
 from trainers.watch.energy import Meter
@@ -22,6 +23,13 @@ from trainers.weights.checkpoint import in_memory_names
 
 HOPELESS = 5
 """Steps in a row without a finite gradient after which training gives up."""
+
+FIRST_SCALE = 2.0**10
+"""Of the loss in float16. From torch's 65,536 the first steps overflow and are skipped, and a trial of a learning rate
+has only three."""
+
+SAVE_SECONDS, SAVE_SHARE = 900.0, 0.05
+"""A checkpoint is written this long after the one before, unless writing would take more than that share of the run."""
 
 WINDOW, TIMES, NATS = 10, 2.0, 3.0
 """The loss has diverged if its mean over WINDOW steps exceeds TIMES x the highest of the first WINDOW steps + NATS."""
@@ -74,6 +82,8 @@ class Loop:
     """Whether `packing: true` has been applied."""
     repeats: int = 1
     """How often the data loader must yield each optimiser step's rows."""
+    resumable_every: int = 1
+    """Training can resume at the multiples of this step."""
     broken: int = 0
     """Steps skipped because their gradient was not finite."""
     _in_a_row: int = 0
@@ -82,6 +92,8 @@ class Loop:
         """Use one GPU unless accelerate started this process: transformers would add the others, which TRL refuses."""
         args._n_gpu = min(args.n_gpu, 1)
         super().__init__(args=args, **options)  # type: ignore[call-arg]
+        if scaler := self.accelerator.scaler:
+            scaler.load_state_dict({**scaler.state_dict(), "scale": FIRST_SCALE})
         if getattr(self.model, "is_quantized", False):  # type: ignore[attr-defined]
             # TRL casts adapters to bfloat16, which loses small updates: keep all trained weights in float32
             for weight in self.model.parameters():  # type: ignore[attr-defined]
@@ -94,6 +106,11 @@ class Loop:
         trainer = cls(model=run.model, processing_class=run.tokenizer, peft_config=run.adapter, **options)
         trainer.places = run.places
         return trainer
+
+    @property
+    def loss_scale(self) -> float:
+        """What the gradients are multiplied by until they are clipped, so that float16 does not flush them to 0."""
+        return float(self.accelerator.scaler.get_scale()) if self.accelerator.scaler else 1.0
 
     def extra_state(self) -> dict[str, Any]:
         """Return the JSON state that a checkpoint keeps besides weights, optimiser, schedule and RNG states."""
@@ -172,13 +189,14 @@ class Loop:
         super()._issue_warnings_after_load(load_result._replace(missing_keys=sorted(gone)))
 
     def _clip_grad_norm(self, model: Any) -> Any:
-        """Clear non-finite gradients so that the optimiser skips the update: a bad batch costs only one step."""
+        """Clear non-finite gradients so that the optimiser skips the update: a bad batch costs only one step. While
+        the loss is scaled up, that may be the cause, and the scaler halves its factor."""
         norm = super()._clip_grad_norm(model)
         if math.isfinite(float(norm)):
             self._in_a_row = 0
             return norm
         model.zero_grad(set_to_none=True)
-        self.broken, self._in_a_row = self.broken + 1, self._in_a_row + 1
+        self.broken, self._in_a_row = self.broken + 1, self._in_a_row + (self.loss_scale <= 1)
         if self._in_a_row >= HOPELESS:
             step = self.state.global_step + 1
             words = f"no finite gradient for {HOPELESS} steps in a row"
@@ -202,6 +220,25 @@ class Stop(TrainerCallback):
     def on_step_end(self, args: Any, state: Any, control: Any, **_: Any) -> None:
         if state.global_step >= self.step:
             control.should_training_stop, control.should_save = True, self.save
+
+
+class SaveByClock(TrainerCallback):
+    """Bounds the time that an interruption costs, however slow the steps are."""
+
+    def __init__(self, every: int):
+        """`every`: as the trainer's `resumable_every`."""
+        self.every = every
+        self._step_ended = time.monotonic()
+        self._due = self._step_ended + SAVE_SECONDS
+
+    def on_step_end(self, args: Any, state: Any, control: Any, **_: Any) -> None:
+        self._step_ended = time.monotonic()
+        if state.global_step % self.every == 0:  # all processes save together, so the first one's clock decides
+            control.should_save |= processes.shared(lambda: self._step_ended >= self._due)
+
+    def on_save(self, args: Any, state: Any, control: Any, **_: Any) -> None:
+        now = time.monotonic()
+        self._due = now + max(SAVE_SECONDS, (now - self._step_ended) / SAVE_SHARE)
 
 
 class Watch(TrainerCallback):

@@ -13,6 +13,7 @@ from pathlib import Path
 from typing import Any
 
 from refinery.models import weights
+from refinery.models.quiet import quiet
 from refinery.models.tokens import end_tokens
 from refinery.models.weights import settings_in
 from trainers.folder import open_to_readers
@@ -36,7 +37,8 @@ def write_checkpoint(
     the folder of the spec's model, if the model was loaded from another trainer's."""
     make_savable(model)
     _declare_end_tokens(model, tokenizer)
-    model.save_pretrained(folder, max_shard_size=SHARD, state_dict=None if tensors else {})
+    with quiet():
+        model.save_pretrained(folder, max_shard_size=SHARD, state_dict=None if tensors else {})
     base = base_folder(model)
     for place in filter(Path.is_dir, (folder, folder / ADAPTER)):
         write_tokenizer(tokenizer, place, base, origin)

@@ -9,7 +9,7 @@ from refinery.errors import UserError
 from refinery.models import weights
 from trainers import processes
 from trainers.folder import STATE
-from trainers.job import Run, TrainJob
+from trainers.job import Run, TrainJob, get_compute_dtype
 from trainers.weights.adapter import merge_foreign, write_adapter
 from trainers.weights.checkpoint import base_folder, write_checkpoint
 
@@ -47,8 +47,8 @@ def load_base(run: Run) -> Any:
     """The spec's model, frozen; quantised like the trained one, so that two of 7B fit a card of 24 GB."""
     from refinery.models.local.head import check_head
 
-    dtype, first = "bfloat16" if run.arguments["bf16"] else "float32", run.prepared.rows[0]
-    base, _ = run.job.base.load(dtype, bits=run.job.params.bits)
+    first = run.prepared.rows[0]
+    base, _ = run.job.base.load(get_compute_dtype(run), bits=run.job.params.bits)
     run.prepared.ending.teach(base)
     check_head(base, first.prompt + first.answer)
     return base.requires_grad_(False)

@@ -1,10 +1,11 @@
-"""How much of a weight update survives in bfloat16.
+"""How much of a weight update survives in 16 bits.
 
-bfloat16 keeps 8 bits and published weights lie on its grid, so a small change rounds back to the base. The share that
-is kept is the projection of the rounded update onto the exact one, <round(w) - round(w0), w - w0> / |w - w0|²,
-estimated from evenly spaced entries of every tensor.
+bfloat16 keeps 8 bits, float16 keeps 11, and published weights lie on their grid, so a small change rounds back to the
+base. The share that is kept is the projection of the rounded update onto the exact one,
+<round(w) - round(w0), w - w0> / |w - w0|², estimated from evenly spaced entries of every tensor.
 """
 
+import logging
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Any, cast
 
@@ -12,6 +13,9 @@ from trainers.weights.lora import base_weight
 
 ENTRIES = 4096
 """Entries sampled from each tensor, at most."""
+
+ENOUGH = 0.9
+"""Warn if rounding keeps less than this share of the update."""
 
 Update = tuple[Any, Any, int]
 """A tensor's sampled entries before and after training, and its size."""
@@ -44,11 +48,19 @@ def lora_updates(model: Any) -> Iterator[Update]:
             yield _sample(weight), _sample(weight) + _sample(delta), weight.numel()
 
 
-def kept_in_bfloat16(updates: Iterable[Update]) -> float | None:
-    """Return the share of the updates that rounding keeps; None if nothing changed."""
-    kept = total = 0.0
-    for before, after, size in updates:
-        exact, rounded = (after - before).double(), after.bfloat16().double() - before.bfloat16().double()
+def check_rounding(updates: Iterable[Update], dtype: str, place: str, cure: str) -> dict[str, float]:
+    """Warn if saving in `dtype` loses much of the updates. Return the manifest's entry with the share that it keeps,
+    unless it rounds nothing or nothing changed."""
+    import torch
+
+    kept, total, narrow = 0.0, 0.0, getattr(torch, dtype)
+    for before, after, size in () if dtype == "float32" else updates:
+        exact, rounded = (after - before).double(), after.to(narrow).double() - before.to(narrow).double()
         kept += size * float((rounded * exact).mean())
         total += size * float(exact.square().mean())
-    return kept / total if total else None
+    if not total:
+        return {}
+    if kept < ENOUGH * total:
+        message = f"{place}: saving in {dtype} keeps only {kept / total:.0%} of the weight update; {cure}"
+        logging.getLogger("refinery").warning(message)
+    return {"update_kept": round(kept / total, 3)}

@@ -10,8 +10,7 @@ from refinery.models import weights
 from refinery.models.loading import lost, merge_adapter, refuse, with_adapter
 from refinery.spec import catalog
 from trainers import processes
-from trainers.job import Run, TrainJob
-from trainers.params import TrainParams
+from trainers.job import Run, TrainJob, get_compute_dtype
 from trainers.weights.adapter import (
     ADAPTER,
     Adapter,
@@ -24,15 +23,12 @@ from trainers.weights.adapter import (
 )
 from trainers.weights.casting import cast_parameters
 from trainers.weights.checkpoint import write_checkpoint
-from trainers.weights.rounding import Update, full_updates, kept_in_bfloat16, lora_updates
+from trainers.weights.rounding import Update, check_rounding, full_updates, lora_updates
 from trainers.weights.unmerged import stays_unmerged, write_unmerged
 
-ENOUGH = 0.9
-"""Warn if bfloat16 keeps less than this share of the update."""
 
-
-def saves_bfloat16(params: TrainParams, computes_bfloat16: bool) -> bool:
-    return computes_bfloat16 if params.save_dtype == "auto" else params.save_dtype == "bfloat16"
+def get_save_dtype(run: Run) -> str:
+    return run.job.params.resolve_save_dtype(get_compute_dtype(run))
 
 
 def gather_and_save(trainer: Any, run: Run, folder: Path) -> None:
@@ -47,25 +43,24 @@ def gather_and_save(trainer: Any, run: Run, folder: Path) -> None:
 def save(trainer: Any, run: Run, folder: Path, whole: dict[str, Any] | None) -> None:
     """Save weights and tokenizer in the dtype `save_dtype`. An adapter is saved both separately and merged."""
     model = trainer.accelerator.unwrap_model(trainer.model) if whole is None else _filled(run, whole)
-    bfloat16, updates = saves_bfloat16(run.job.params, run.arguments["bf16"]), None
+    dtype, updates = get_save_dtype(run), None
     if run.adapter is not None:
         model.save_pretrained(folder / ADAPTER)
         if not run.job.origin:  # otherwise it is joined with an earlier adapter, which takes the merged model
             rename_base(folder, weights.resolve(run.job.model), run.job.revision)
             if stays_unmerged(run.job, folder):
-                run.notes |= write_unmerged(run.job, run.tokenizer, folder, bfloat16=bfloat16)
+                run.notes |= write_unmerged(run.job, run.tokenizer, folder, dtype)
                 return
-        if run.job.params.bits is not None or (run.arguments["bf16"] and not bfloat16):  # its base was rounded
-            base = _before(run, "bfloat16" if bfloat16 else "float32")
-            model = with_adapter(base, str(folder / ADAPTER), merged=False)
-        updates = list(lora_updates(model)) if bfloat16 else []
+        if run.job.params.bits is not None or get_compute_dtype(run) not in ("float32", dtype):  # its base was rounded
+            model = with_adapter(_before(run, dtype), str(folder / ADAPTER), merged=False)
+        updates = [] if dtype == "float32" else list(lora_updates(model))
         model = merge_adapter(model)
         _join_adapters(run.job, model, folder)
-    run.notes |= write_result(run.job, model, run.tokenizer, folder, bfloat16=bfloat16, updates=updates)
+    run.notes |= write_result(run.job, model, run.tokenizer, folder, dtype, updates)
 
 
 def write_result(
-    job: TrainJob, model: Any, tokenizer: Any, folder: Path, *, bfloat16: bool, updates: Iterable[Update] | None = None
+    job: TrainJob, model: Any, tokenizer: Any, folder: Path, dtype: str, updates: Iterable[Update] | None = None
 ) -> dict[str, Any]:
     """Write the merged model, unless the adapter that is in `folder` will do; return the entries for the manifest."""
     if layers := count_whole_layers(folder):
@@ -74,8 +69,8 @@ def write_result(
             "it, and a server needs the merged weights"
         )
     if stays_unmerged(job, folder):
-        return write_unmerged(job, tokenizer, folder, bfloat16=bfloat16)
-    return write_weights(model, tokenizer, folder, bfloat16=bfloat16, updates=updates, origin=find_origin(job))
+        return write_unmerged(job, tokenizer, folder, dtype)
+    return _write_in(dtype, model, tokenizer, folder, updates, find_origin(job))
 
 
 def find_origin(job: TrainJob) -> Path | None:
@@ -146,20 +141,19 @@ def write_weights(
     updates: Iterable[Update] | None = None,
     origin: Path | None = None,
 ) -> dict[str, Any]:
-    """Cast the model in place and save it; return the entries for the manifest. Warns if bfloat16 loses much of
-    `updates`, by default the change since `remember_weights`."""
+    """Cast the model in place to bfloat16 or float32, and save it; return the entries for the manifest."""
+    return _write_in("bfloat16" if bfloat16 else "float32", model, tokenizer, folder, updates, origin)
+
+
+def _write_in(
+    dtype: str, model: Any, tokenizer: Any, folder: Path, updates: Iterable[Update] | None, origin: Path | None
+) -> dict[str, Any]:
+    """Warns if rounding loses much of `updates`, by default the change since `remember_weights`."""
     import torch
 
-    kept = kept_in_bfloat16(full_updates(model) if updates is None else updates) if bfloat16 else None
-    if kept is not None and kept < ENOUGH:
-        logging.getLogger("refinery").warning(
-            "checkpoint %s: saving in bfloat16 keeps only %.0f%% of the weight update; raise `learning_rate`, or set "
-            "`save_dtype: float32` and `evaluate.dtype: float32`",
-            folder.name[:8],
-            100 * kept,
-        )
-    cast_parameters(model, torch.bfloat16 if bfloat16 else torch.float32)
+    cure = "raise `learning_rate`, or set `save_dtype: float32` and `evaluate.dtype: float32`"
+    updates = full_updates(model) if updates is None else updates
+    kept = check_rounding(updates, dtype, f"checkpoint {folder.name[:8]}", cure)
+    cast_parameters(model, getattr(torch, dtype))
     write_checkpoint(model, tokenizer, folder, origin=origin)
-    return {"saved_dtype": "bfloat16" if bfloat16 else "float32"} | (
-        {} if kept is None else {"update_kept": round(kept, 3)}
-    )
+    return {"saved_dtype": dtype, **kept}

@@ -6,11 +6,13 @@ from typing import Any
 
 from refinery.models import weights
 from refinery.models.files.reference import ModelRef
+from refinery.models.loading import merge_adapter, with_adapter
 from trainers.folder import MANIFEST, open_to_readers, read_json
 from trainers.job import TrainJob
 from trainers.weights.adapter import ADAPTER, CONFIG, TENSORS, count_whole_layers, name_base
 from trainers.weights.casting import cast_parameters
 from trainers.weights.checkpoint import write_checkpoint
+from trainers.weights.rounding import check_rounding, lora_updates
 from trainers.weights.tokenizer_files import write_tokenizer
 
 
@@ -23,24 +25,31 @@ def stays_unmerged(job: TrainJob, folder: Path) -> bool:
     return named is not None and name_base(named) == name_base(weights.resolve(job.base.name))
 
 
-def write_unmerged(job: TrainJob, tokenizer: Any, folder: Path, *, bfloat16: bool) -> dict[str, Any]:
-    """Make `folder` one that peft and transformers load as an adapter; return the entries for the manifest."""
+def write_unmerged(job: TrainJob, tokenizer: Any, folder: Path, dtype: str) -> dict[str, Any]:
+    """Make `folder` one that peft and transformers load as an adapter; return the entries for the manifest. `dtype`:
+    the one to merge it in."""
     base = job.base.find_folder()
     for place in (folder, folder / ADAPTER):
         write_tokenizer(tokenizer, place, base, base)
     for name in (CONFIG, TENSORS):
         shutil.copyfile(folder / ADAPTER / name, folder / name)
     open_to_readers(folder)
-    return {"saved_dtype": "bfloat16" if bfloat16 else "float32", "merged": False}
+    return {"saved_dtype": dtype, "merged": False}
 
 
-def merge_in_place(folder: Path, base: ModelRef) -> None:
-    """Turn a copy of such a checkpoint into whole weights, with the adapter in `adapter/`."""
+def merge_in_place(folder: Path, base: ModelRef, destination: Path) -> dict[str, float]:
+    """Turn a copy of such a checkpoint into whole weights, with the adapter in `adapter/`; return the entries for the
+    manifest. Warns if they are not what was scored. `destination`: where the user will find the folder."""
     import torch
 
     dtype = (read_json(folder / MANIFEST) or {})["saved_dtype"]
     for name in (CONFIG, TENSORS):
         (folder / name).unlink()
-    model, tokenizer = base.load(dtype, "cpu", adapter=str(folder / ADAPTER))
+    tokenizer = base.load_tokenizer(adapter := str(folder / ADAPTER))
+    model = with_adapter(base.load(dtype, "cpu")[0], adapter, merged=False, tokenizer=tokenizer)
+    cure = f"serve {destination / ADAPTER} on the base, which has all of it, or set `save_dtype: float32`"
+    kept = check_rounding(lora_updates(model), dtype, str(destination), cure)
+    model = merge_adapter(model)
     cast_parameters(model, getattr(torch, dtype))
     write_checkpoint(model, tokenizer, folder, origin=base.find_folder())
+    return kept

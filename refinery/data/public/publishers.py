@@ -34,7 +34,7 @@ LOCATIONS = {
     "hellaswag/hellaswag_val_sample.jsonl": _OLMO.format("59a53e3f68e5", "hellaswag/rc_5shot"),
     "arc/arc_easy_test.jsonl": _OLMO.format("59a53e3f68e5", "arc_easy/test_rc_5shot"),
     "winogrande/validation_xl.jsonl": _OLMO.format("393adeca9b32", "winogrande/val_rc_5shot"),
-    "truthfulqa/v1_mc_task.json": "sylinrl/TruthfulQA/main/data/v1/mc_task.json",
+    "truthfulqa/v1_mc_task.json": "sylinrl/TruthfulQA/d71c110897f5/data/v1/mc_task.json",
     "ifeval/input_data.jsonl": (
         "google-research/google-research/19638399cc9e/instruction_following_eval/data/input_data.jsonl"
     ),

@@ -32,7 +32,8 @@ FROM ./model.gguf
 SEAL = "# A run replaces this file unless it is edited: "
 """Begins the first line, which ends with the digest of the rest."""
 NO_THINKING = (
-    "# It was trained without thinking. llama-server needs --reasoning off; Ollama, think: false if TEMPLATE goes."
+    "# It was trained without thinking. llama-server needs --reasoning off. Ollama prefers the GGUF file's template,\n"
+    "# which thinks, to TEMPLATE: send think: false, or start it with OLLAMA_GO_TEMPLATE=1."
 )
 NO_TOOLS = (
     "# The prompt of training. It has no tools; without it, Ollama 0.30 and later can take the GGUF file's template."

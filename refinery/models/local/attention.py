@@ -7,7 +7,7 @@ from typing import Any
 
 import torch
 from transformers import AttentionInterface, AttentionMaskInterface
-from transformers.integrations.sdpa_attention import sdpa_attention_forward
+from transformers.integrations.sdpa_attention import repeat_kv, sdpa_attention_forward
 from transformers.masking_utils import sdpa_mask
 
 
@@ -78,6 +78,27 @@ def mask_one_token(seen: torch.Tensor) -> torch.Tensor:
     return mask
 
 
+def _attend_in_linear_memory(
+    module: Any, query: torch.Tensor, key: torch.Tensor, value: torch.Tensor, attention_mask: Any, **options: Any
+) -> tuple[torch.Tensor, None]:
+    """transformers' attention. Without a mask it hands torch fewer key heads than query heads. On CUDA only flash
+    attention, which needs Ampere and 16 bits, takes that without a matrix of heads x tokens² scores. So elsewhere the
+    keys are repeated for the memory-efficient kernel, as transformers does with a mask."""
+    groups = query.shape[1] // key.shape[1]
+    if groups > 1 and query.shape[2] > 1 and attention_mask is None and query.is_cuda:
+        if value.dtype == torch.float32 or torch.cuda.get_device_capability(query.device)[0] < AMPERE:
+            key, value = repeat_kv(key, groups), repeat_kv(value, groups)
+    return sdpa_attention_forward(module, query, key, value, attention_mask, **options)  # type: ignore[no-any-return]
+
+
+def avoid_math_kernel() -> None:
+    """For all models of this process with "sdpa" attention; results are the same. The name stays, since transformers
+    and TRL decide by it how to build masks."""
+    AttentionInterface.register("sdpa", _attend_in_linear_memory)
+
+
+AMPERE = 8
+"""Its compute capability."""
 FOLDED = "sdpa_folded"
 AttentionInterface.register(FOLDED, _folded)
 AttentionMaskInterface.register(FOLDED, sdpa_mask)

@@ -60,7 +60,8 @@ class Row:
 
 class Decoder:
     """Continuous batching: a row leaves when it ends, and others may join at any time without affecting the rest. A row
-    that cannot share the running batch waits for the next one. After running out of memory, batches are halved."""
+    that cannot share the running batch waits for the next one. After running out of memory, a batch keeps to half
+    as many padded tokens, so one long row does not slow the short ones after it."""
 
     def __init__(self, model: Any, tokenizer: Any):
         self.model, self.tokenizer = model, tokenizer
@@ -70,7 +71,7 @@ class Decoder:
         """Asked after each token of a row that would go on."""
         self._steps = self.joins or fast_paths.allows(model, "decoder")
         self._ends, self._pad = end_tokens(model, tokenizer), tokenizer.pad_token_id or 0
-        self._switch, self._capacity = rope_switch(model), math.inf
+        self._switch, self._token_budget = rope_switch(model), math.inf
         self._active: list[Row] = []
         self._waiting: list[Row] = []
         self._batch: Batch | None = None
@@ -99,7 +100,7 @@ class Decoder:
             except RuntimeError as error:
                 if not is_out_of_memory(error) or len(self._active) < 2:
                     raise
-            self._capacity = len(self._active) // 2
+            self._token_budget = len(self._active) * max(map(_full_length, self._active)) // 2
             ended = [row for row in self._active if row.finish is not None]
             self._waiting[:0] = [row for row in self._active if row.finish is None]
             self._active, self._batch = [], None
@@ -128,9 +129,12 @@ class Decoder:
 
     def _take(self, fits: Sequence[bool]) -> list[Row]:
         """Activate and return the waiting rows that fit, as many as there is room for."""
-        room = int(min(self._capacity - len(self._active), len(fits)))
-        taken = {index for index, fit in enumerate(fits) if fit}
-        taken = set(sorted(taken)[:room])
+        taken, width = set[int](), max(map(_full_length, self._active), default=0)
+        for index in (index for index, fit in enumerate(fits) if fit):
+            width, count = max(width, _full_length(self._waiting[index])), len(self._active) + len(taken)
+            if count and (count + 1) * width > self._token_budget:
+                break  # later rows do not pass it, or it would wait forever
+            taken.add(index)
         rows = [row for index, row in enumerate(self._waiting) if index in taken]
         self._waiting = [row for index, row in enumerate(self._waiting) if index not in taken]
         self._active = [*self._active, *rows]
@@ -194,6 +198,10 @@ def decode(model: Any, tokenizer: Any, rows: list[Row]) -> None:
     decoder.join(rows)
     while decoder.rows:
         decoder.step()
+
+
+def _full_length(row: Row) -> int:
+    return len(row.prompt) + row.limit
 
 
 def _going(stays: Sequence[bool]) -> list[int]:

@@ -19,6 +19,8 @@ DEVICE_VARIABLE = "REFINERY_DEVICE"
 DEVICES = ("auto", "cpu", "cuda", "mps")
 CACHE_SHARE = 0.25
 """Of the host's memory, for a batch's KV cache on a CPU. There the kernel ends a process that runs out."""
+NO_FLOAT16 = ("gemma2", "gemma3", "glm4")
+"""Beginnings of the model types whose activations overflow in float16; vLLM refuses it for them too."""
 
 _MPS_LOCK = threading.RLock()
 
@@ -80,6 +82,10 @@ def describe_device(device: str = "auto", dtype: str = "auto") -> str:
     return f"{name} in {str(kind).removeprefix('torch.')}"
 
 
+def overflows_float16(config: Any) -> bool:
+    return bool(config.get_text_config().model_type.startswith(NO_FLOAT16))
+
+
 def device_lock(device: Any) -> AbstractContextManager[Any]:
     """Hold it while computing on `device`. Two threads on an Apple GPU at once crash the process inside Metal."""
     return _MPS_LOCK if str(device).startswith("mps") else nullcontext()
@@ -104,6 +110,16 @@ class Machine:
     @property
     def auto_is_bfloat16(self) -> bool:
         return self.device == "cuda" and self.native_bfloat16
+
+    def resolve_dtype(self, dtype: str) -> str:
+        """Return the dtype that this setting means here."""
+        return dtype if dtype != "auto" else "bfloat16" if self.auto_is_bfloat16 else "float32"
+
+    def choose_fast_dtype(self, config: Any) -> str:
+        """Return the setting with which a model computes fastest here: float16 on a card without bfloat16, unless its
+        family overflows in that; else auto."""
+        takes_float16 = self.device == "cuda" and not self.native_bfloat16 and not overflows_float16(config)
+        return "float16" if takes_float16 else "auto"
 
     def __str__(self) -> str:
         size = format_bytes(self.memory)
