@@ -97,7 +97,7 @@ def test_diagnose_pairs_two_sets_of_rows_or_the_steps_of_a_run():
 def test_refine_takes_a_frame_and_writes_its_rows_again():
     rows = [{"question": f"Where is shop {n}?", "answer": f"Shop {n} lies behind the old mill."} for n in range(3)]
     with serve(answer="play") as server:
-        options = {"model_url": server.url, "answers": "prose", "overrides": ["graph.faithful.min_entailment=null"]}
+        options = {"model_url": server.url, "answers": "prose", "overrides": ["graph.faithful.cross_encoder=null"]}
         refined = refinery.refine(pd.DataFrame(rows), "writer", **options)
     assert [row["question"] for row in read_rows(refined.path)] == [row["question"] for row in rows]
     assert len(refinery.open_store(refined.spec.store_path).examples("rewritten")) == 3
