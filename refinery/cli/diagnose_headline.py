@@ -150,9 +150,9 @@ def show_headline(found: Measured, others: Sequence[tuple[str, str]]) -> None:
     is_in_doubt, lines = _show_faithfulness(out, found)
     seen = sorted(_seen(found, LOOKS), key=lambda one: ("bad", "open", "good").index(one[2]))
     ahead = False
-    others = [one for one in seen if one[0].name not in ALWAYS]
-    most = MOST - (len(seen) - len(others))
-    hidden = others[min(most, max(most - lines // 2, sum(state == "bad" for *_, state in others))) :]
+    optional = [one for one in seen if one[0].name not in ALWAYS]
+    most = MOST - (len(seen) - len(optional))
+    hidden = optional[min(most, max(most - lines // 2, sum(state == "bad" for *_, state in optional))) :]
     seen = [one for one in seen if one not in hidden]
     for look, row, state in seen:
         if state == "bad" and not ahead:
