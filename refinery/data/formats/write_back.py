@@ -173,7 +173,7 @@ def _write_yaml(rows: Iterable[dict[str, Any]], to: Path, like: Path) -> None:
     root = yaml.compose(text_of(like, yaml_rows.MAX_BYTES), yaml.SafeLoader)
     nodes = [node for node in root.value if isinstance(node, yaml.MappingNode)]
     root.value = [_with_value(node, row) for node, row in zip(nodes, rows, strict=True)]
-    to.write_text(yaml.serialize(root, yaml.SafeDumper, allow_unicode=True, width=120), "utf-8")
+    to.write_text(yaml.serialize(root, Dumper=yaml.SafeDumper, allow_unicode=True, width=120), "utf-8")
 
 
 def _with_value(node: yaml.Node | None, value: Any) -> yaml.Node:
