@@ -86,7 +86,7 @@ def anchors(
     ] = False,
     count: Annotated[
         int | None,
-        typer.Option("--count", min=1, help="Prompts, up to the 1,004 that are shipped. Default: 600, on a CPU 160."),
+        typer.Option("--count", min=1, help="Prompts, up to the 1,004 that are shipped. Default: 500, on a CPU 160."),
     ] = None,
     set_: Overrides = [],  # noqa: B006
 ) -> None:

@@ -11,6 +11,8 @@ from transformers import AutoModelForCausalLM, AutoTokenizer
 import refinery
 from refinery.anchors.file import load_anchors
 from refinery.lab import BASE
+from refinery.recipe.cure import ANCHORS
+from refinery.recipe.external.anchors import share_prompts
 from tests.cli_tools import call
 
 SHIPPED = Path(refinery.__file__).parent / "data" / "prompts" / "lab_prompts.jsonl"
@@ -48,6 +50,13 @@ def test_anchors_are_the_models_own_tokens_and_the_held_out_ones_are_greedy():
     assert answer == greedy[0, len(prompt) :].tolist() and file.fits(tokenizer)
     assert refinery.write_anchors("lab", "anchors.json", count=5).count == 5
     assert load_anchors(Path("anchors.json")) == file
+
+
+@pytest.mark.parametrize(
+    ("tier", "count", "total"), [("cpu", None, 160), ("gpu", None, 500), ("gpu", 900, 900), ("cpu", 5000, 1004)]
+)
+def test_as_many_prompts_are_taken_as_asked_for_and_shipped(tier, count, total):
+    assert sum(share_prompts(ANCHORS[tier], count).values()) == total
 
 
 @pytest.mark.slow

@@ -1,5 +1,6 @@
 """A model's own answers to general prompts, as a file for other trainers: the recipe's anchors, or rows to replay."""
 
+import itertools
 from collections import Counter
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
@@ -90,10 +91,21 @@ def _check_target(to: Path, *, replay: bool) -> None:
         raise UserError(f"--to {to}: it exists, and would be replaced; delete it, or name another file")
 
 
+def share_prompts(anchors: cure.Anchors, count: int | None) -> dict[cure.PromptSet, int]:
+    """Return how many of each set to take, by default as the recipe. If one runs out, the others make up `count`."""
+
+    def share(scale: int) -> dict[cure.PromptSet, int]:
+        return {each: min(each.size, max(1, round(each.share * scale))) for each in anchors.tokens}
+
+    if count is None:
+        return share(anchors.least_prompts)
+    wanted = min(count, sum(each.size for each in anchors.tokens))
+    return next(limits for limits in map(share, itertools.count(wanted)) if sum(limits.values()) >= wanted)
+
+
 def _outline_answers(settings: Settings, count: int | None, *, replay: bool) -> Block:
     anchors, sources, graph = cure.ANCHORS[settings.tier], Block(), Block()
-    for prompts in anchors.tokens:
-        limit = min(prompts.size, max(1, round(prompts.share * (count or anchors.least_prompts))))
+    for prompts, limit in share_prompts(anchors, count).items():
         sources[prompts.source] = Entry({"shipped": prompts.shipped, "limit": limit}, prompts.kinds)
         step = cure.outline_answering(settings, prompts) | ({"from": SOURCE} if prompts == anchors.long else {})
         if replay:  # a chat template would close a cut answer, and teach the model to stop there
