@@ -101,8 +101,10 @@ class TrainParams(OpParams):
     shipped prompts. A source that trains on the same file leaves them out with a `limit` of 384 or less."""
     max_drift: Annotated[float | None, Later] = Field(None, gt=0)
     """A drift that rises above this, in nats a token, halves a `learning_rate: auto`, up to three times. A rate that is
-    written as a number gets a warning. Needs `drift_prompts`. With `schedule: until_learnt`, a measured rate also falls
-    as the method's other terms come to outweigh the cross-entropy."""
+    written as a number gets a warning. Needs `drift_prompts`."""
+    damping: Annotated[bool, Later] = True
+    """With `max_drift` and `schedule: until_learnt`, a measured rate falls as the method's other terms come to outweigh
+    the cross-entropy."""
     max_grad_norm: float = Field(1.0, gt=0)
     max_length: int = Field(1024, ge=8)
     """Maximum tokens of prompt and answer together, or of the prompt alone if no response is used; capped at the

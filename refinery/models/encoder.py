@@ -324,6 +324,14 @@ def stored_vectors(store: "Store", name: str, texts: Sequence[str]) -> np.ndarra
     return np.array([found[key] for key in keys], dtype=np.float32) if len(found) == len(set(keys)) else None
 
 
+def list_vocabulary(name: str) -> list[str]:
+    """Return the whole words in lower-case ASCII of a WordPiece encoder; other tokenizers do not mark them alike."""
+    tokenizer, _ = _opened(name)._words or (None, 0)
+    if tokenizer is None or type(tokenizer.model).__name__ != "WordPiece":
+        return []
+    return sorted(token for token in tokenizer.get_vocab() if re.fullmatch("[a-z]{3,}", token))
+
+
 @lru_cache(maxsize=8)
 def _opened(name: str) -> Encoder:
     return Encoder(name)

@@ -8,7 +8,7 @@ Dialogues and long prompts are only repeated.
 
 import re
 from collections import Counter
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from itertools import cycle, islice
 
@@ -24,6 +24,7 @@ from refinery.models.replies import without_thinking
 from refinery.ops._context import Context, settled
 from refinery.ops._row import sampling
 from refinery.ops._table import Table, TableParams, created, derived, kept
+from refinery.ops._variants import make_variants
 from refinery.params import EncoderName, ModelName, Template
 from refinery.records import Example, Message, Outcome, replace_question
 from refinery.templates import render
@@ -69,6 +70,10 @@ class Params(TableParams):
     model: ModelName = "self"
     n: int = Field(8, ge=1, le=64)
     """Further training rows for each row."""
+    variants: int = Field(0, ge=0, le=64)
+    """Further rows beyond `n`, for English questions, that no model writes: words are swapped for near ones from the
+    encoder's vocabulary, or the key words are put into another row's question. Few are good English. One is used if it
+    is nearest to its own row."""
     samples: int = Field(16, ge=1, le=128)
     """Wordings that are written for each row."""
     prompt: Template = PROMPT
@@ -101,7 +106,7 @@ async def apply_all(tables: Sequence[Table], params: Params, ctx: Context) -> It
 
     scores of a row: `usable` (wordings) and `refused` (count of each reason: cut_off, same_words, other_numbers,
     below_threshold, other_question). Reasons of a row: ok, no_wording, not_a_question, and request failures. Reasons of
-    a created row: reworded and held_out, both with `cosine`, and repeated.
+    a created row: reworded and held_out, both with `cosine`, varied and repeated.
     """
     rows = list(tables[0])
     vectors = await ctx.embed(params.encoder, [row.question for row in rows]) if rows else np.empty(0)
@@ -113,11 +118,14 @@ async def apply_all(tables: Sequence[Table], params: Params, ctx: Context) -> It
     results = dict(zip(asked, await ctx.map(reword, asked), strict=True))
     tests = {index: _pick_test(rows[index], each, params) for index, each in results.items()}
     tests = tests if sum(map(bool, tests.values())) >= MIN_TESTED * len(rows) else {}
+    variants = await _vary_questions(rows, results, tests, params, ctx) if params.variants and results else {}
     unasked = RowError("not_a_question")
     return (
         outcome
         for index, row in enumerate(rows)
-        for outcome in _expand_row(row, results.get(index, unasked), tests.get(index, ""), params)
+        for outcome in _expand_row(
+            row, results.get(index, unasked), variants.get(index, []), tests.get(index, ""), params
+        )
     )
 
 
@@ -180,7 +188,30 @@ def _pick_test(row: Example, wordings: _Wordings | RowError, params: Params) -> 
     return next((text for text in faithful if _measure_overlap(text, row.question) < SAME), "")
 
 
-def _expand_row(row: Example, wordings: _Wordings | RowError, test: str, params: Params) -> Iterator[Outcome]:
+async def _vary_questions(
+    rows: Sequence[Example],
+    results: Mapping[int, _Wordings | RowError],
+    tests: Mapping[int, str],
+    params: Params,
+    ctx: Context,
+) -> dict[int, list[str]]:
+    """No variant starts from a held-out wording, or comes near one."""
+
+    def is_unlike_test(index: int, text: str) -> bool:
+        return _measure_overlap(text, tests.get(index, "")) < SAME
+
+    def list_faithful(index: int) -> list[str]:
+        cosines = {} if isinstance(wordings := results[index], RowError) else wordings.cosines
+        near = (text for text, cosine in cosines.items() if cosine >= params.min_test_cosine)
+        return [rows[index].question, *(text for text in near if is_unlike_test(index, text))]
+
+    sources = {index: list_faithful(index) for index in results}
+    return await make_variants(rows, sources, is_unlike_test, params.variants, params.encoder, ctx)
+
+
+def _expand_row(
+    row: Example, wordings: _Wordings | RowError, variants: Sequence[str], test: str, params: Params
+) -> Iterator[Outcome]:
     def ask_as(text: str, number: int, split: str = "train") -> Example:
         return replace(derived(row, "reword", text, number), prompt=replace_question(row.prompt, text), split=split)
 
@@ -191,12 +222,15 @@ def _expand_row(row: Example, wordings: _Wordings | RowError, test: str, params:
         cosines, others = wordings.cosines, [*wordings.cosines, _keep_content_words(row.question)]
         yield kept(row, "ok" if cosines else "no_wording", {"usable": len(cosines), "refused": dict(wordings.refused)})
     trained = [text for text in others if _measure_overlap(text, test) < SAME]
-    for number, text in enumerate(islice(cycle([*trained, row.question]), params.n)):
+    size = params.n + params.variants
+    for number, text in enumerate(islice(cycle([*trained, row.question]), size - len(variants))):
         is_new = text in cosines and number < len(trained)
         scores = {"cosine": cosines[text]} if is_new else {}
         yield created(ask_as(text, number), "reworded" if is_new else "repeated", scores)
+    for number, text in enumerate(variants, size - len(variants)):
+        yield created(ask_as(text, number), "varied", {})
     if test:
-        yield created(ask_as(test, params.n, "test"), "held_out", {"cosine": cosines[test]})
+        yield created(ask_as(test, size, "test"), "held_out", {"cosine": cosines[test]})
 
 
 def _keep_content_words(question: str) -> str:
@@ -206,7 +240,7 @@ def _keep_content_words(question: str) -> str:
 
 
 def most_rows(params: Params, rows: int) -> int:
-    return rows * (1 + params.n + params.hold_out)
+    return rows * (1 + params.n + params.variants + params.hold_out)
 
 
 def requests(params: Params) -> int:

@@ -216,3 +216,9 @@ def test_out_of_memory_halves_the_batch(monkeypatch: pytest.MonkeyPatch) -> None
 
     monkeypatch.setattr(encoder, "_forward_batch", tight)
     assert encoder.encode(texts) == pytest.approx(expected, abs=1e-5)
+
+
+def test_the_vocabulary_has_whole_words_alone(encoder):
+    pieces = (encoder.folder / "vocab.txt").read_text("utf-8").split()
+    whole = {piece for piece in pieces if piece.isascii() and piece.isalpha() and len(piece) > 2}
+    assert module.list_vocabulary(encoder.name) == sorted(whole) and "ferry" in whole

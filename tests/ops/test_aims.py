@@ -2,9 +2,12 @@
 
 import math
 from dataclasses import replace
+from itertools import chain
 
+import numpy as np
 import pytest
 
+from refinery.checks.words import words
 from refinery.errors import RowError
 from refinery.models.interface import Reply
 from refinery.ops import imitate, off_topic, reword
@@ -73,6 +76,51 @@ def test_the_system_prompt_stays_in_the_rows_alone_and_a_dialogue_is_not_reworde
     outcomes, ctx = reword_fare(fake, [system, dialogue], guided=True)
     assert [[turn["role"] for turn in each["messages"]] for each in ctx.requests] == [["user", "assistant"]] * 8
     assert outcomes[1].example.prompt[0] == system.prompt[0] and outcomes[5].reason == "not_a_question"
+
+
+AXES = [("fare", "price", "cost"), ("dogs", "pets"), ("allowed", "permitted"), ("rome",)]
+
+
+class BagOfWords(dict):
+    """Synonyms share an axis, and all else is at right angles to them."""
+
+    def __missing__(self, text):
+        counts = [sum(word in axis for word in words(text)) for axis in AXES]
+        return np.array([*counts, not any(counts)]) / (math.hypot(*counts) or 1)
+
+
+def vary(fake, monkeypatch, rows=(FARE, DOGS), written="", **params):
+    monkeypatch.setattr("refinery.ops._variants.list_vocabulary", lambda _: [*chain(*AXES)])
+    ctx = fake(lambda _, chat, sample: written if "fare" in str(chat) else "", vectors=BagOfWords())
+    outcomes = apply(reword, Rows("faq", rows), ctx=ctx, samples=1, n=1, variants=20, **params)
+    varied = [each.example for each in outcomes if each.reason == "varied"]
+    return outcomes, [{each.question for each in varied if each.parents[0] == row.id} for row in rows]
+
+
+def test_variants_swap_near_words_and_borrow_other_questions(fake, monkeypatch):
+    outcomes, (fare, dogs) = vary(fake, monkeypatch)
+    assert {"What is the price?", "What is the cost?", "Are fare?"} <= fare
+    assert {"Are pets permitted?", "What is the dogs?"} <= dogs
+    assert not {word for text in fare for word in words(text)} & {"dogs", "pets", "allowed", "permitted", "rome"}
+    assert len({each.example.id for each in outcomes}) == len(outcomes) == 2 * 22
+    assert outcomes == vary(fake, monkeypatch)[0]
+
+
+@pytest.mark.parametrize(("answer", "has_variants"), [("It is 9.", False), (FARE.answer, True)])
+def test_a_variant_must_be_nearer_to_its_row_than_to_another_answer(fake, monkeypatch, answer, has_variants):
+    twin = replace(example("twin", "Tell me the cost."), answer=answer)
+    assert bool(vary(fake, monkeypatch, [FARE, twin])[1][0]) == has_variants
+
+
+def test_a_variant_has_the_numbers_of_its_own_question(fake, monkeypatch):
+    _, (fare, dogs) = vary(fake, monkeypatch, [FARE, example("dogs", "Are 2 dogs allowed?")])
+    assert fare and dogs and all("2" in text for text in dogs) and not any("2" in text for text in fare)
+
+
+def test_no_variant_gives_the_held_out_wording_away(fake, monkeypatch):
+    outcomes, (fare, _) = vary(fake, monkeypatch, written="What is the price?", hold_out=True)
+    assert list_questions(outcomes, FARE, "test") == ["What is the price?"]
+    assert "What is the cost?" in fare and "What is the price?" not in fare
 
 
 def test_off_topic_keeps_what_no_answered_question_is_near(fake):

@@ -258,7 +258,9 @@ def test_only_a_measured_rate_is_damped(job, tmp_path, monkeypatch):
     measured = train(job("sft", learning_rate="auto", _store=store, **keys))
     rate = read_manifest(measured)["learning_rate"]
     written = train(job("sft", learning_rate=rate, _store=store, **keys))
-    assert [read_metric(store, each, "learning_rate")[4] for each in (measured, written)] == [rate / 2, rate]
+    undamped = train(job("sft", learning_rate="auto", damping=False, _store=store, **keys))
+    rates = [read_metric(store, each, "learning_rate")[4] for each in (measured, written, undamped)]
+    assert rates == [rate / 2, rate, rate]
 
 
 def test_a_run_that_is_stopped_in_its_cooldown_ends_with_the_same_weights(job, tmp_path):

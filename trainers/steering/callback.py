@@ -80,7 +80,7 @@ class Steering(TrainerCallback):
 
     def on_step_begin(self, args: Any, state: Any, control: Any, **_: Any) -> None:
         share = (schedule_rate(self.pace, state.global_step) if self.rows else 1.0) / 2**self.pace.back_offs
-        if self.rows and self.is_rate_measured and self.params.max_drift is not None:
+        if self.rows and self.is_rate_measured and self.params.max_drift is not None and self.params.damping:
             share *= processes.shared(lambda: damp_rate(self.trainer.watch.recent))
         rates = [share * rate for rate in self.trainer.lr_scheduler.get_last_lr()]
         for group, rate in zip(self.trainer.optimizer.param_groups, rates, strict=True):
