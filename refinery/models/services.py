@@ -118,8 +118,10 @@ class Services:
                 heir._models[name] = model.moved(heir.store, heir.journal)
             else:
                 await model.close()
-        for encoder in (*self._encoders.values(), *self._cross_encoders.values()):
+        for encoder in self._encoders.values():
             encoder.close()
+        for cross_encoder in self._cross_encoders.values():
+            cross_encoder.close()
 
 
 def _embed(encoder: StoredEncoder, rows: list[list[str]]) -> list[np.ndarray]:

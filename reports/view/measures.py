@@ -220,10 +220,11 @@ def read_versions(old: StepVersion, new: StepVersion, row_id: str) -> dict[str, 
     """Return a row's question and reference, and what each version made of it."""
     row = versions.read_row_versions(old, new, row_id)
     beside = rows.marked(*(rows.whole(side.response if side else None) for side in (row.old, row.new)))
-    sides = [
+    sides: list[dict[str, Any]] = [
         {"what": side.what if side else "not in this version", "text": text}
         | {"rejected": rows.whole(side.rejected) if side and side.rejected else None}
-        | {"doubt": rows.word_doubt(side.doubt if side else None)}
         for side, text in ((row.old, beside.raw), (row.new, beside.refined))
     ]
+    for shown, side in zip(sides, (row.old, row.new), strict=True):
+        shown["doubt"] = rows.word_doubt(side.doubt if side else None)
     return {"id": row_id, "question": rows.whole(row.question), "reference": rows.whole(row.reference), "sides": sides}

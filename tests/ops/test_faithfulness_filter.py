@@ -1,9 +1,12 @@
 """Whether a text says what its reference says: the rules, entailment, the judge, and fusion that uses them."""
 
+from pathlib import Path
+
 import pytest
 
 from refinery.errors import RowError
 from refinery.ops import faithfulness_filter, fuse, grounding_filter, rewrite
+from tests.bench.faithfulness import format_filters
 
 QUESTION = "What does the museum's ticket include?"
 REFERENCE = "The ticket costs 12 euros. It includes the garden and is valid for a day."
@@ -198,3 +201,7 @@ def test_fusion_says_when_it_delivers_a_zero_or_judges_prose_by_its_last_word(ru
     note = fuse.advice(fuse.Params(**keys), [outcome])
     assert "1 of 1 chosen texts have a score of 0" in note and "last words" in note and "verify" in note
     assert "last words" not in fuse.advice(fuse.Params(**keys, check="last_word"), [outcome])
+
+
+def test_the_manuals_error_rates_are_the_stored_ones():
+    assert format_filters() in (Path(__file__).parents[2] / "docs" / "refining.md").read_text("utf-8")
