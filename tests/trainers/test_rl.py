@@ -57,12 +57,18 @@ def test_every_option_of_vllm_is_trls() -> None:
 
 @pytest.mark.parametrize(
     ("params", "cure"),
-    [({"top_p": 0.9}, "top_k: 512"), ({"min_p": 0.1}, "top_k: 512"), ({"repetition_penalty": 1.1}, "leave it out")],
+    [
+        ({"top_p": 0.9}, "top_k: 512"),
+        ({"min_p": 0.1}, "top_k: 512"),
+        ({"repetition_penalty": 1.1}, "leave that out"),
+        ({"top_p": 0.9, "top_k": 20}, ""),
+    ],
 )
-def test_sampling_that_biases_vllms_ratio_is_refused(job: JobMaker, params: dict[str, Any], cure: str) -> None:
-    with pytest.raises(UserError, match=cure):
-        rl._check_correction(job("grpo", **SMALL, vllm={}, **params).params)
-    rl._check_correction(job("grpo", **SMALL, vllm={"importance_sampling_correction": False}, **params).params)
+def test_sampling_that_biases_vllms_ratio_trains_without_it(job, tmp_path, monkeypatch, caplog, params, cure):
+    run = _prepare(job("grpo", **SMALL, vllm={}, **params), tmp_path)
+    monkeypatch.setattr(rl.importlib.util, "find_spec", lambda name, *_: name == "vllm" or find_spec(name))
+    assert rl._config(run, 8).vllm_importance_sampling_correction == (not cure)
+    assert cure in caplog.text and ("without vLLM's" in caplog.text) == bool(cure)
 
 
 def test_cispo_is_clipped_where_the_spec_says(trainer: Any) -> None:

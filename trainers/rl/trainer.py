@@ -146,15 +146,19 @@ SAME = (
 """Parameters with the same name in GRPOConfig."""
 
 
-def _check_correction(params: Any) -> None:
-    """Raise UserError for the sampling that biases the ratio of the trained model's probability to vLLM's."""
+def _can_correct(params: Any) -> bool:
+    """Whether to weight tokens by the ratio of the trained model's probability to vLLM's. TRL refuses the sampling that
+    biases it, which a spec may still ask for."""
     if not params.vllm.importance_sampling_correction:
-        return
-    cure = "or set `vllm.importance_sampling_correction: false`"
-    if not params.top_k and (params.top_p < 1 or params.min_p):
-        raise UserError(f"with `vllm`, `top_p` and `min_p` need a bound on the candidates: add `top_k: 512`, {cure}")
-    if params.repetition_penalty != 1:
-        raise UserError(f"with `vllm`, `repetition_penalty` biases the importance weights: leave it out, {cure}")
+        return False
+    biases = {
+        "`top_p` and `min_p` bias it; add `top_k: 512`": not params.top_k and (params.top_p < 1 or params.min_p),
+        "`repetition_penalty` biases it; leave that out": params.repetition_penalty != 1,
+    }
+    causes = [cause for cause, holds in biases.items() if holds]
+    for cause in causes:
+        logging.getLogger("refinery").warning("training without vLLM's importance sampling correction: %s", cause)
+    return not causes
 
 
 def _config(run: Run, limit: int) -> GRPOConfig:
@@ -168,11 +172,11 @@ def _config(run: Run, limit: int) -> GRPOConfig:
     whole = params.steps_per_generation * params.num_iterations
     given["save_steps"] = math.ceil(given["save_steps"] / whole) * whole  # a generation is never resumed half-way
     if params.vllm is not None:
-        _check_correction(params)
         if importlib.util.find_spec("vllm") is None:
             raise UserError(f"`vllm` needs vLLM: {install_command('vllm')}, or remove the key")
         given["generation_kwargs"] = {"stop_token_ids": [run.prepared.ending.token_id]}
         given |= {"use_vllm": True, **{f"vllm_{key}": value for key, value in params.vllm.model_dump().items()}}
+        given["vllm_importance_sampling_correction"] = _can_correct(params)
     if params.beta and run.adapter is None:  # TRL loads a reference model
         given["model_init_kwargs"] = {"revision": run.job.revision, **NO_HUB_KERNELS}
     return GRPOConfig(
