@@ -40,7 +40,7 @@ class Rollouts(DistillationTrainer):
     def __init__(self, *, params: DistillParams, teacher: Teacher, **options: Any):
         super().__init__(teacher_model=teacher.frozen, **options)
         self.params, self.teacher = params, teacher
-        self.teacher_model = self.teacher_models.get(None)
+        self.teacher_model = self.teacher_models.get(None)  # type: ignore[call-overload]
         """The frozen teacher as accelerate has prepared it. TRL keeps a single one under the id None."""
         self._teacher_speaks = self._spoke = False
         """Whether the teacher generates, and whether any model generated in this step."""

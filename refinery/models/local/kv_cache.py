@@ -130,7 +130,8 @@ def roomy(model: Any) -> DynamicCache:
 def name_cache_argument(model: Any) -> str:
     """Return the keyword under which the model takes its cache. transformers 5.24 renamed it, and a model that brings
     its own code may still have the old one."""
-    return _name_cache_argument(type(causal_model(model)))
+    kind: Any = type(causal_model(model))
+    return _name_cache_argument(kind)
 
 
 @functools.cache
