@@ -85,7 +85,9 @@ def format_rivals(runs, arms):
         return [NAMES[arm], str(changes[0].n_seeds), *map(points_interval, changes), *extremes]
 
     head = [f"{title} (n {count_items(each)})" for title, each in columns.items()]
-    return markdown([f"against {NAMES[reference]}", "seeds", *head, "its best skill", "its worst"], map(format_row, rivals))
+    return markdown(
+        [f"against {NAMES[reference]}", "seeds", *head, "its best skill", "its worst"], map(format_row, rivals)
+    )
 
 
 def format_skills(runs, arms):

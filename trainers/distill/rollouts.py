@@ -37,9 +37,10 @@ def like(nested: list[list[Any]], flat: list[Any]) -> list[list[Any]]:
 class Rollouts(DistillationTrainer):
     """TRL's generation, with the student, the teacher or the data as the source."""
 
-    def __init__(self, *, params: DistillParams, teacher: Teacher, **options: Any):
-        super().__init__(teacher_model=teacher.frozen, **options)
-        self.params, self.teacher = params, teacher
+    def __init__(self, *, params: DistillParams, teacher: Teacher, train_dataset: Any = None, **options: Any):
+        no_chats: Any = [{}]  # TRL looks for a chat in the first row, and ours may be an index
+        super().__init__(teacher_model=teacher.frozen, train_dataset=no_chats, **options)
+        self.params, self.teacher, self.train_dataset = params, teacher, train_dataset
         self.teacher_model = self.teacher_models.get(None)  # type: ignore[call-overload]
         """The frozen teacher as accelerate has prepared it. TRL keeps a single one under the id None."""
         self._teacher_speaks = self._spoke = False

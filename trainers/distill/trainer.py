@@ -85,8 +85,8 @@ class ConditionedDistillation(Loop, Rollouts):
         """`rows`: each row's prompt, lead, answer and teacher_prompt as token ids. The data loader yields only indices,
         because it slowly checks whether each number it loads is a tensor. `sft_steps`: the first steps, which train
         only on answers; later steps train only on rollouts (trainers/methods/reinvoke.py)."""
-        super().__init__(train_dataset=rows, **options)  # TRL looks at the first row
-        self.rows, self.how, self.train_dataset = rows, how, range(len(rows))
+        super().__init__(train_dataset=range(len(rows)), **options)
+        self.rows, self.how = rows, how
         self.balancer, self.sft_steps, self.second_rate = balancer, sft_steps, second_rate
         self.gradients_every: int | None = getattr(self.params, "gradients_every", None)
         self.repeats = self.args.gradient_accumulation_steps
