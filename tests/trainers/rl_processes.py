@@ -10,9 +10,9 @@ from trainers.rl.trainer import Grpo
 from trainers.train import train
 
 
-def stored(self: Any, prompt_ids: list[list[int]], *rest: Any) -> tuple[list[list[int]], None]:
+def stored(self: Any, prompt_ids: list[list[int]], *rest: Any) -> tuple[list[list[int]], None, None]:
     """Those of one group differ."""
-    return [rollout(sum(ids) * 7 + place % self.num_generations) for place, ids in enumerate(prompt_ids)], None
+    return [rollout(sum(ids) * 7 + place % self.num_generations) for place, ids in enumerate(prompt_ids)], None, None
 
 
 def work(job: TrainJob) -> None:
