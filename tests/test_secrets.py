@@ -12,7 +12,7 @@ from typing import ClassVar
 import pytest
 
 from refinery.errors import UserError, secrets
-from refinery.plan.doctor_models import _listed
+from refinery.plan.doctor_models import list_served_models
 from refinery.spec.load import load_spec
 from refinery.store.store import Store
 from tests.cli_tools import call
@@ -87,7 +87,7 @@ def test_a_credential_reaches_only_the_server(monkeypatch, entry):
         Path("s.yaml").write_text(SPEC.format(entry=entry.replace("HOST", url.split("/")[2])))
         commands = ["run s.yaml --stage refine", "show s.yaml said", "show s.yaml said --json", "diff s.yaml"]
         done = [call(*command.split()) for command in commands]
-        assert _listed(load_spec("s.yaml").models["self"].urls[0], "") == [{"id": "m"}]
+        assert list_served_models(load_spec("s.yaml").models["self"].urls[0], "") == [{"id": "m"}]
     assert [each.code for each in done] == [0] * 4 and "nothing differs" in done[3].out
     assert len(Echo.heard) >= 4 and all(SECRET in each or basic in each for each in Echo.heard)
     store = Store("runs/s/refinery.duckdb")

@@ -72,7 +72,7 @@ def run(
     gates()
 
 
-def refine(
+def refine_command(
     rows: Annotated[Path, typer.Argument(metavar="FILE", help="The file of rows.", show_default=False)],
     model: Annotated[
         str,

@@ -47,7 +47,8 @@ def test_a_rival_is_compared_with_and_without_admitting_ignorance() -> None:
     runs = deepcopy(RUNS)
     for each in runs:
         each["scores"]["skills_ignorance"] = {"items": "", "right": ("0" if each["method"] == "raft" else "1") * 30}
-    figures = read_row(format_rivals(runs, ["raft", "sft"]), "RAFT")
+    *figures, best, worst = read_row(format_rivals(runs, ["raft", "sft"]), "RAFT")
+    assert best.startswith("maths +70") and worst.startswith("admitting ignorance −100")
     assert list(map(read_value, figures)) == pytest.approx([1, -20, (70 - 10 - 100) / 3, (70 - 10) / 2], abs=0.05)
 
 

@@ -26,7 +26,7 @@ def test_every_step_stands_but_where_its_result_was_wrong(folder: Path, monkeypa
     monkeypatch.chdir(folder)
     steps = {step["name"]: step for step in call("plan", "small.yaml", "--json").json["steps"]}
     assert steps["source"]["status"] == "stands"
-    assert steps["rewritten"]["why"][0].startswith("rewrite version 1 -> 2 (tool results are sent")
+    assert steps["rewritten"]["why"][0].startswith("rewrite version 1 -> 3 (tool results are sent")
     assert steps["close"]["why"] == ["upstream rewritten changed"]
     assert sum(step["requests"] for step in steps.values()) == 0
 
