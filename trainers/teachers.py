@@ -8,6 +8,7 @@ from typing import Any, Literal
 import torch
 
 from refinery import old_names
+from refinery.anchors.divergence import in_mode
 from refinery.models.loading import load
 from refinery.models.local.head import Head, causal_model, check_head, head_of, whole_head
 from trainers.distill.average import AVERAGE, CopiedAverage, WeightAverage
@@ -110,15 +111,9 @@ class Teacher:
             self.average.load(folder)
 
 
-@contextlib.contextmanager
-def evaluating(model: Any) -> Iterator[None]:
+def evaluating(model: Any) -> contextlib.AbstractContextManager[None]:
     """Turn the model's dropout off within the block."""
-    training = model.training
-    model.eval()
-    try:
-        yield
-    finally:
-        model.train(training)
+    return in_mode(model, training=False)
 
 
 old_names.keep(__name__)

@@ -50,7 +50,7 @@ def measure(pairs: Pairs, *, verdicts: Verdicts | None = None, entailment: Entai
     if verdicts is not None:
         rows.append(share_row(FAMILY, "checked", np.array([pair.id in known.checked for pair in changed], dtype=bool)))
     if entailment is not None:
-        unread = [pair for pair in _list_unread(pairs, known) if suits_entailment(pair.texts)][:ENTAILMENT_LIMIT]
+        unread = [pair for pair in _list_unread(changed, known) if suits_entailment(pair.texts)][:ENTAILMENT_LIMIT]
         rows.append(_count_doubts("not_entailed", unread, event_loop.run(_read_all(unread, entailment))))
     return rows
 
@@ -59,7 +59,7 @@ def open_entailment(
     pairs: Pairs, verdicts: Verdicts | None, notes: list[str], store: Store | None = None
 ) -> EntailmentModel | None:
     """Return the cross-encoder if there is something for it to read. Adds to `notes` what it cannot."""
-    suited = [suits_entailment(pair.texts) for pair in _list_unread(pairs, verdicts or Verdicts())]
+    suited = [suits_entailment(pair.texts) for pair in _list_unread(sample_changed(pairs), verdicts or Verdicts())]
     if not all(suited):
         notes.append(f"{suited.count(False):,} changed answers are not in English, so only rules have read them")
     try:
@@ -69,9 +69,9 @@ def open_entailment(
         return None
 
 
-def _list_unread(pairs: Pairs, verdicts: Verdicts) -> list[Pair]:
+def _list_unread(changed: Sequence[Pair], verdicts: Verdicts) -> list[Pair]:
     """The changed answers on which neither a step nor a rule has decided, in the order of their ids' digests."""
-    unchecked = sorted((pair for pair in sample_changed(pairs) if pair.id not in verdicts.checked), key=_shuffle)
+    unchecked = sorted((pair for pair in changed if pair.id not in verdicts.checked), key=_shuffle)
     return [pair for pair in unchecked if (ruled := check_rules(pair.texts)).by == "rules" and not ruled.doubt]
 
 
