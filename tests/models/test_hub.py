@@ -27,10 +27,10 @@ class Client:
         if local_files_only and self.cached is None:
             raise LocalEntryNotFoundError("not here")
         if not local_files_only and self.served is None:
-            import httpx
+            import httpx2
 
             raise HfHubHTTPError(
-                "404 Not Found", response=httpx.Response(404, request=httpx.Request("GET", "http://hub"))
+                "404 Not Found", response=httpx2.Response(404, request=httpx2.Request("GET", "http://hub"))
             )
         return str(self.cached if local_files_only else self.served)
 
