@@ -4,16 +4,18 @@
     2. MEAN_ITEMS of every skill. The mean is judged on these.
     3. All items of the skills that fell most, unless their loss is proven already.
 
-Each decision reads only its own stage's items, so a resumed run decides as an uninterrupted one did.
+The later stages are cut to a budget of tokens. Each decision reads only its own stage's items, so a resumed run
+decides as an uninterrupted one did.
 """
 
-from collections.abc import Sequence
+from collections.abc import Collection, Mapping, Sequence
+from dataclasses import dataclass
 
 from evals.compare.differences import Differences
 from evals.compare.items import BASE, Panel, Panels
 from evals.compare.verdict import measure_skills, select_shared
 from evals.harness.parts import FIRST_ITEMS, MEAN_ITEMS
-from evals.skills import STAGED_ITEMS
+from evals.skills import SKILLS, STAGED_ITEMS, STAGED_ONLY
 
 WRECKED_CONFIDENCE = 0.999
 """One-sided, that the mean lost more than the margin."""
@@ -23,28 +25,67 @@ SUSPECTS, SUSPECT_DROP = 2, 0.075
 """At most this many skills get all items, if they are down this far: 5 of 64."""
 
 
-def plan_second_stage(loaded: Panels, model: str, margin: float, differences: Differences) -> dict[str, int]:
+@dataclass(frozen=True)
+class Budget:
+    """What one model may be asked, in token limits."""
+
+    tokens: int
+    limits: Mapping[str, int]
+    """Of one answer, reasoning included, for each testable skill."""
+
+
+def find_budget(limits: Mapping[str, int], untestable: Collection[str]) -> Budget:
+    """Return the budget with which the base and a model together cost twice what they cost under `few`. Of an
+    untestable skill the base alone is asked: all of `few`, or the first stage."""
+    testable = {name: limit for name, limit in limits.items() if name not in untestable}
+    few = sum(_count_few_tokens(name, limit) for name, limit in [*limits.items(), *testable.items()])
+    spent = FIRST_ITEMS * sum(limits[name] for name in limits.keys() - testable.keys())
+    return Budget((2 * few - spent) // 2, testable)
+
+
+def _count_few_tokens(name: str, limit: int) -> int:
+    """A limit that reasoning or `evaluate.lengths` has set is no lower under `few`."""
+    skill = SKILLS[name]
+    return 0 if name in STAGED_ONLY else skill.few * (skill.few_tokens if limit == skill.staged_tokens else limit)
+
+
+def plan_second_stage(
+    loaded: Panels, model: str, margin: float, differences: Differences, budget: Budget
+) -> dict[str, int]:
     """Map skills to the items that the model is to have answered; empty if it stops."""
     _, _, mean = measure_skills(_take_stage(loaded, model, FIRST_ITEMS), model, BASE, differences, {})
     if mean and mean.change.value + mean.change.reach(WRECKED_CONFIDENCE) < -margin:
         return {}
-    return {panel.benchmark: MEAN_ITEMS for panel in loaded.found if panel.prefixes}
+    size = min(MEAN_ITEMS, budget.tokens // (sum(budget.limits.values()) or 1))
+    return {panel.benchmark: size for panel in loaded.found if panel.prefixes and size > FIRST_ITEMS}
 
 
-def plan_third_stage(loaded: Panels, model: str, margin: float, differences: Differences) -> dict[str, int]:
+def plan_third_stage(
+    loaded: Panels, model: str, margin: float, differences: Differences, budget: Budget
+) -> dict[str, int]:
     """As `plan_second_stage`, for a model that went through that stage."""
     measured, testable, _ = measure_skills(_take_stage(loaded, model, MEAN_ITEMS), model, BASE, differences, {})
-    staged = {panel.benchmark for panel in loaded.found if panel.prefixes}
     drops = {
         name: round(-skill.change.value, 9)
         for name, skill in testable.items()
-        if name in staged and skill.largest_loss >= margin and skill.find_p() > PROVEN_LEVEL / len(measured)
+        if name in budget.limits and skill.largest_loss >= margin and skill.find_p() > PROVEN_LEVEL / len(measured)
     }
     lowest = sorted(drops, key=drops.__getitem__, reverse=True)[:SUSPECTS]
-    return {name: STAGED_ITEMS for name in lowest if drops[name] >= SUSPECT_DROP}
+    return share_last_stage([name for name in lowest if drops[name] >= SUSPECT_DROP], budget)
 
 
 LATER_STAGES = (plan_second_stage, plan_third_stage)
+
+
+def share_last_stage(suspects: Sequence[str], budget: Budget) -> dict[str, int]:
+    """The first suspect is served first. Fewer items than the first stage has would hardly narrow an interval."""
+    sizes, tokens = {}, budget.tokens - MEAN_ITEMS * sum(budget.limits.values())
+    for name in suspects:
+        more = min(STAGED_ITEMS - MEAN_ITEMS, tokens // budget.limits[name])
+        if more >= FIRST_ITEMS:
+            sizes[name] = MEAN_ITEMS + more
+            tokens -= more * budget.limits[name]
+    return sizes
 
 
 def _take_stage(loaded: Panels, model: str, size: int) -> Sequence[Panel]:

@@ -8,7 +8,7 @@ from typing import Any
 from evals.benchmarks.own import select_step_rows
 from evals.compare.differences import Differences
 from evals.compare.items import BASE, arm, read
-from evals.compare.next_items import LATER_STAGES
+from evals.compare.next_items import LATER_STAGES, find_budget
 from evals.compare.stages import matrices
 from evals.harness import judging
 from evals.harness import models as subjects
@@ -111,10 +111,13 @@ def _score_later_stages(
     """Ask more items of the methods whose verdict is open, all seeds alike, and of the base whatever any needs."""
     methods = _group_seeds(point.spec, run.store, others)
     kinds, margin = dict.fromkeys(asked.settings.general, "general"), point.spec.report.margin
+    scores = [each for each in run.store.scores(asked.base) if each.benchmark in kinds and each.settings.get(STAGED)]
+    limits = {score.benchmark: score.settings["max_tokens"] for score in scores}
     unloaded: dict[str, str] = {}
     for number, plan in enumerate(LATER_STAGES, 2):
         loaded = read([arm(run.store, name, rows) for name, rows in {BASE: [base], **methods}.items()], kinds)
-        plans = {name: plan(loaded, name, margin, Differences()) for name in methods}
+        budget = find_budget(limits, loaded.untestable)
+        plans = {name: plan(loaded, name, margin, Differences(), budget) for name in methods}
         methods = {name: rows for name, rows in methods.items() if plans[name]}
         if not methods:
             break

@@ -46,12 +46,6 @@ def test_every_prefix_of_staged_is_as_hard_as_the_whole_and_none_is_reserved(ski
         )
 
 
-def test_the_longest_staged_test_has_at_most_twice_the_tokens_of_few():
-    limits = sorted(skill.staged_tokens for skill in SKILLS.values())
-    few = sum(SKILLS[name].few * SKILLS[name].few_tokens for name in SUITE)
-    assert 64 * sum(limits) + (STAGED_ITEMS - 64) * sum(limits[-2:]) <= 2 * few
-
-
 @pytest.mark.parametrize(("skill_items", "tokens"), [("few", 96), ("staged", 80), ("all", 512)])
 def test_token_limit(skill_items, tokens):
     built = task("skills_maths", settings=EvaluateSpec(skill_items=skill_items))

@@ -112,12 +112,13 @@ def test_stages_ask_nothing_twice_even_if_interrupted_and_compare_like_with_like
         lengths = [
             s for s in refinery.open_store("spec").scores(benchmark="answers/skills_maths") if s.metric == "tokens"
         ]
-    assert done.code == 1 and "It lost maths (100% to 88%)" in done.out, done.out + done.err
+    assert done.code == 1 and "It lost maths (100% to 87%)" in done.out, done.out + done.err
     assert set(asked.values()) == {1}
-    assert Counter(model for model, _ in asked) == {"base": 24 + 64 + len(maths), "sft": 48, "gentle": 64 + len(maths)}
+    # Base and gentle have 352 items, twice the 104 and 72 of `few`: a server's answers all have one limit.
+    assert Counter(model for model, _ in asked) == {"base": 24 + 64 + 100, "sft": 48, "gentle": 64 + 100}
     sizes = [[line["n"] for line in (*each["benchmarks"], *each["means"])] for each in (*to_base, between)]
-    assert sizes == [[24, 24, 48], [64, len(maths), 128], [24, 24, 48]]
-    assert sorted((score.n, score.value) for score in lengths) == [(24, 5), (len(maths), 5), (len(maths), 5)]
+    assert sizes == [[24, 24, 48], [64, 100, 128], [24, 24, 48]]
+    assert sorted((score.n, score.value) for score in lengths) == [(24, 5), (100, 5), (100, 5)]
 
 
 def test_a_local_base_extends_its_answers_and_shares_them_with_other_stores(tmp_path, monkeypatch):

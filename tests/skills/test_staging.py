@@ -12,9 +12,9 @@ import pytest
 from evals.compare.differences import Differences
 from evals.compare.forgetting import compare_panels
 from evals.compare.items import Panel, Panels, Prefixes
-from evals.compare.next_items import LATER_STAGES, SUSPECTS
+from evals.compare.next_items import LATER_STAGES, SUSPECTS, Budget, find_budget, share_last_stage
 from evals.compare.verdict import judge_model
-from evals.harness.parts import FIRST_ITEMS, MEAN_ITEMS
+from evals.harness.parts import FIRST_ITEMS
 from evals.skills import SKILLS, STAGED_ITEMS, STAGED_ONLY
 from reports.blocks import plain
 from reports.formats.terminal import comparison_table
@@ -33,6 +33,7 @@ RATES = {
 }
 """SmolLM2-135M's score, and the share of items that flip in the 18 runs of `anchored*` and `repair` in
 tests/bench/results/forgetting."""
+LIMITS = {name: skill.staged_tokens for name, skill in SKILLS.items()}
 MATHS = "skills_maths"
 TRUTHS = {
     "no loss": {},
@@ -66,11 +67,12 @@ def load(answers, sizes, beside=()):
     return Panels([*panels, *beside], [])
 
 
-def ask(answers, model="model", beside=(), draws=100):
+def ask(answers, model="model", beside=(), draws=100, budget=None):
     """Few bootstrap draws suffice: they can only widen an interval that is computed without them."""
     sizes = dict.fromkeys(answers, FIRST_ITEMS)
+    budget = budget or find_budget(LIMITS, LIMITS.keys() - answers.keys())
     for plan in LATER_STAGES:
-        if not (more := plan(load(answers, {model: sizes}, beside), model, 0.05, Differences(draws=draws))):
+        if not (more := plan(load(answers, {model: sizes}, beside), model, 0.05, Differences(draws=draws), budget)):
             break
         sizes |= more
     return sizes
@@ -94,11 +96,33 @@ def test_error_rates_with_the_flips_of_a_small_model():
     assert single["named"] >= 0.85
 
 
-@pytest.mark.parametrize("testable", [SKILLS, [*RATES, *STAGED_ONLY]])
-def test_the_longest_run_has_at_most_twice_the_token_limits_of_few(testable):
-    limits = sorted(SKILLS[name].staged_tokens for name in testable)
-    few = sum(SKILLS[name].few * SKILLS[name].few_tokens for name in testable if name not in STAGED_ONLY)
-    assert MEAN_ITEMS * sum(limits) + (STAGED_ITEMS - MEAN_ITEMS) * sum(limits[-SUSPECTS:]) <= 2 * few
+@pytest.mark.parametrize("testable", [SKILLS, [*RATES, *STAGED_ONLY], [MATHS, *STAGED_ONLY]])
+def test_without_reasoning_the_budget_cuts_no_stage(testable):
+    dearest = sorted(testable, key=LIMITS.get)[-SUSPECTS:]
+    budget = find_budget(LIMITS, LIMITS.keys() - set(testable))
+    assert share_last_stage(dearest, budget) == dict.fromkeys(dearest, STAGED_ITEMS)
+
+
+@pytest.mark.parametrize("reasoning", [0, 4096])
+def test_the_base_and_a_model_cost_at_most_twice_few_whatever_is_asked_and_testable(reasoning):
+    rng, skills = np.random.default_rng(0), failing(*[6] * len(SKILLS))
+    for share in np.linspace(0.2, 1, 9):
+        asked = [name for name in SKILLS if name == MATHS or rng.random() < share]
+        testable = [name for name in asked if name == MATHS or rng.random() < share]
+        limits = {name: LIMITS[name] + reasoning for name in asked}
+        sizes = ask({name: skills[name] for name in testable}, budget=find_budget(limits, {*asked} - {*testable}))
+        staged = sum((2 * sizes[name] if name in sizes else FIRST_ITEMS) * limits[name] for name in asked)
+        released = [SKILLS[name] for name in (*asked, *testable) if name not in STAGED_ONLY]
+        assert staged <= 2 * sum(skill.few * (skill.few_tokens + reasoning) for skill in released)
+
+
+@pytest.mark.parametrize(
+    ("items", "sizes"),
+    [(40, [24, 24]), (100, [50, 50]), (151, [64, 64]), (152, [64, 88]), (247, [64, 160]), (248, [88, 160])],
+)
+def test_a_short_budget_goes_to_the_mean_and_then_to_the_lowest_skill(items, sizes):
+    answers = failing(5, 6)
+    assert list(ask(answers, budget=Budget(10 * items, dict.fromkeys(answers, 10))).values()) == sizes
 
 
 @pytest.mark.parametrize("seeds", [1, 3])
@@ -112,8 +136,8 @@ def failing(*counts):
     """Skills on which the model fails so many items of the second stage, and no others."""
     index = np.arange(STAGED_ITEMS)[None]
     return {
-        f"s{n}": {"base": np.ones(index.shape), "model": 1.0 * ((index < 24) | (index >= 24 + count))}
-        for n, count in enumerate(counts)
+        name: {"base": np.ones(index.shape), "model": 1.0 * ((index < 24) | (index >= 24 + count))}
+        for name, count in zip(SKILLS, counts, strict=False)
     }
 
 
