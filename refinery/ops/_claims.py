@@ -71,13 +71,13 @@ def split_words(text: str) -> list[str]:
 
 
 def apply_rules(texts: Texts, *, are_alone: bool = True) -> Doubt | None:
-    """Return the first doubt that needs no model. `are_alone`: no model reads the texts afterwards, so lost names and
-    negation count too, at which a model errs less."""
+    """Return the first doubt that needs no model. `are_alone`: no model reads the texts afterwards, so lost names,
+    negation and lost numbers that the question has count too, at which a model errs less."""
     reference, response = texts.reference, texts.response
     old, new, given = split_sentences(reference), split_sentences(response), f"{texts.prompt}\n{reference}"
     if reply := find_reply(texts):
         return reply
-    lost = _find_number(old, response)
+    lost = _find_number(old, response if are_alone else f"{texts.question}\n{response}")
     if added := _find_number(new, given):
         return Doubt("new_number", "contradicted" if lost else "added", *added)
     if lost:
@@ -163,7 +163,7 @@ def list_claims(texts: Texts) -> list[Claim]:
 
 def _list_premises(sentence: str, others: list[str], question: str) -> tuple[str, ...]:
     """The other text's sentences that share most words with this one, in their order; then these after the question,
-    which an answer may repeat or lean on."""
+    which an answer may repeat or lean on; then the closest alone, since a second subject reads as a contradiction."""
     chosen, room = set[str](), PREMISE_WORDS
     for each in _rank(sentence, others):
         room -= count(each)
@@ -171,7 +171,8 @@ def _list_premises(sentence: str, others: list[str], question: str) -> tuple[str
             break
         chosen.add(each)
     premise = strip_markdown(" ".join(each for each in dict.fromkeys(others) if each in chosen))
-    return (premise, f"{question} {premise}") if question else (premise,)
+    closest = [f"{question} {strip_markdown(each)}" for each in _rank(sentence, others)[:1]]
+    return tuple(dict.fromkeys(filter(None, map(str.strip, [premise, f"{question} {premise}", *closest]))))
 
 
 def _rank(sentence: str, others: list[str]) -> list[str]:

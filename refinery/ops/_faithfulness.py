@@ -20,10 +20,11 @@ from refinery.models.replies import said, without_thinking
 from refinery.ops._claims import Doubt, Texts, apply_rules, find_reply, list_claims, split_sentences
 from refinery.ops._context import Context
 from refinery.ops._grades import parse_verdict
+from refinery.ops._options import compare_choice, remove_choice
 from refinery.params import EncoderName, ModelName, OpParams
 from refinery.records import Example
 
-MIN_ENTAILMENT = 0.3
+MIN_ENTAILMENT = 0.5
 SURE = 0.9
 """From this probability on, no further premise is tried for a sentence."""
 PROMPT = """\
@@ -102,6 +103,8 @@ def choose_method(texts: Texts, params: Faithfulness) -> Method:
 
 def check_rules(texts: Texts, *, are_alone: bool = True) -> Checked:
     """Code, JSON and calls must be the same; a calculation may take other steps to the same result."""
+    if doubt := compare_choice(texts):
+        return Checked("rules", doubt)
     form = forms.find_form(texts.reference)
     if form in ("prose", "short", "bare_number") or (form == "worked" and not re.search("=|####", texts.reference)):
         return Checked("rules", apply_rules(texts, are_alone=are_alone))
@@ -131,7 +134,7 @@ async def check_entailment(
     texts: Texts, predict: Callable[[list[TextPair]], Awaitable[np.ndarray]], threshold: float = MIN_ENTAILMENT
 ) -> Checked:
     """A sentence's further premises are tried only while it is not supported. `predict`: see `Context.entail`."""
-    claims = list_claims(texts)
+    claims = list_claims(remove_choice(texts))
     best = np.zeros((len(claims), 2))
     for attempt in range(max((len(claim.premises) for claim in claims), default=0)):
         todo = [i for i, claim in enumerate(claims) if attempt < len(claim.premises) and best[i, 0] < SURE]

@@ -87,7 +87,7 @@ BANNED = (
 FAITHFUL = """\
 Paraphrase the notes as your own reply to the question. Never copy them: choose other words and another sentence \
 structure, and write lists and fragments as full sentences. Keep every fact, name, number and item, and the notes' \
-language. Add nothing. Reply with the paraphrase only.
+language. If the notes choose an option, begin with its letter. Add nothing. Reply with the paraphrase only.
 
 Question: Why is the bridge closed in winter?
 Notes: The bridge is closed in winter because ice forms on the cables.
@@ -104,6 +104,14 @@ A. Iron
 B. Mercury
 Notes: B. Mercury. Ans- B. It melts at -39 C, used in old thermometers
 Paraphrase: The answer is B, mercury. Its melting point is -39 C, and old thermometers made use of it.
+
+Question: Scurvy is caused by a lack of:
+A. Iodine
+B. Zinc
+C. Ascorbic acid
+Notes: C. Ascorbic acid. Needed for collagen synthesis*Early sign is bleeding gums (Ref: Marlow 4/e p12)
+Paraphrase: The answer is C, ascorbic acid. The body needs it to make collagen, and bleeding gums are an early sign \
+(Marlow 4/e, p12).
 
 Question: {{ question }}
 Notes: {{ answer }}

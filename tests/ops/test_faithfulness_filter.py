@@ -70,6 +70,49 @@ def test_a_bare_answer_is_read_with_its_question(check):
     assert outcome.reason == "ok"
 
 
+def test_a_sentence_may_follow_from_the_closest_one_alone(check):
+    def confused(premise, hypothesis):
+        return OPPOSED if "Adults" in premise and "Children" in premise else SURE
+
+    answer = "Adults need a ticket. Children need a badge."
+    assert check("Adults require a ticket. Children require a badge.", confused, answer=answer).reason == "ok"
+
+
+def test_a_number_of_the_question_need_not_be_repeated_where_a_model_reads_on(check):
+    row = {"answer": "Two halls are the crypt and the attic.", "question": "Which are two of the halls of the museum?"}
+    assert check("They are the crypt and the attic.", **row).reason == "ok"
+    assert check("They are the crypt and the attic.", **row, cross_encoder=None).reason == "lost_number"
+
+
+EXAM = {
+    "question": "Which tree keeps its leaves\nin the winter?\nA. Oak\nB. Holly\nC. Birch",
+    "answer": "B. Holly. Ans- B. It has waxy leaves.",
+}
+
+
+@pytest.mark.parametrize(
+    "opening",
+    ["The correct answer is B, holly.", "**B) Holly**:", "Answer: (B)", "The answer is option B, i.e. holly."],
+)
+def test_of_an_exam_answer_only_the_explanation_is_left_to_entailment(check, opening):
+    asked = set()
+    assert check(f"{opening} Its leaves are waxy.", lambda *pair: asked.add(pair) or UNSURE, **EXAM).reason != "ok"
+    assert {hypothesis for _, hypothesis in asked} == {"Its leaves are waxy.", "It has waxy leaves."}
+    assert ("Which tree keeps its leaves in the winter? Holly. It has waxy leaves.", "Its leaves are waxy.") in asked
+    assert check(f"{opening} Its leaves are waxy.", **EXAM).reason == "ok"
+
+
+@pytest.mark.parametrize(
+    ("response", "expected"),
+    [
+        ("Waxy leaves stay. The answer is C.", ("other_option", "contradicted", "The answer is C.")),
+        ("It is holly, whose leaves are waxy.", ("lost_option", "dropped", "B. Holly.")),
+    ],
+)
+def test_an_exam_answer_keeps_its_letter(check, response, expected):
+    assert doubt_of(check(response, **EXAM)) == expected
+
+
 def test_the_first_faithful_candidate_wins(run, row, fake):
     wrong = f"{RIGHT} Lunch is free."
     example = row(REFERENCE, wrong, QUESTION, candidates=(wrong, RIGHT))

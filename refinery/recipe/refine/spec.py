@@ -31,7 +31,7 @@ MAX_ROUGE_L = 0.9
 """Above it a rewrite is a copy with a word or two changed."""
 TRIAL_ROWS = 100
 """A smaller file costs little more than its trial."""
-PROMPT_TOKENS = 256
+PROMPT_TOKENS = 384
 """Of the instruction and its examples."""
 
 
@@ -136,7 +136,7 @@ def _outline_steps(rows: Rows, judge: JudgeOptions, settings: Settings | None, f
     tokens = settings.rewrite_tokens if settings else max(1024, min(4096, round_up(longest / 2, 256)))
     check = outline_check(rows, judge, is_lab=tier == "lab")
     rewrite: dict[str, Any] = {"op": "rewrite", "from": "source", "preset": "faithful", "only_prose": True}
-    rewrite["samples"] = Entry({"gpu": 3, "server": 2}.get(tier, 1), "more give a row more chances to pass")
+    rewrite["samples"] = Entry({"gpu": 3, "lab": 1}.get(tier, 2), "more give a row more chances to pass")
     rewrite |= {"max_tokens": tokens} | ({"prompt": PROMPTS["rewrite"]} if tier == "lab" else {})
     if rows.count > TRIAL_ROWS:
         trial = "If hardly any of 16 rewrites passes, the other rows keep their answers."

@@ -1,0 +1,60 @@
+"""Answers to a question with lettered options: which option they choose, and what they say besides."""
+
+import re
+from dataclasses import dataclass, replace
+
+from refinery.checks.markdown import strip_markdown
+from refinery.checks.texts import LETTERS, choice_letter, letter_places
+from refinery.ops._claims import Doubt, Texts, split_sentences
+
+_OPTION = re.compile(rf"^[ \t]*\(?([{LETTERS}])[.):][ \t]+(\S.*)$", re.MULTILINE)
+_MARKS = r"[\s.,:;*'\"()\-–—]{0,8}"
+_ANNOUNCING = rf"(?i:(?:the\s)?(?:(?:correct|right|best)\s)?(?:answer|ans|option|choice)\b{_MARKS}(?:is\b{_MARKS})?)"
+
+
+@dataclass(frozen=True, slots=True)
+class Choice:
+    stem: str
+    """The question without its options."""
+    letter: str
+    text: str
+
+
+def read_choice(texts: Texts) -> Choice | None:
+    """Return the option that the reference chooses, if the question has options."""
+    found = list(_OPTION.finditer(texts.question))
+    options = {match[1]: match[2].strip().rstrip(".") for match in found}
+    letter = _read_letter(texts.reference) if len(options) > 1 and LETTERS.startswith("".join(options)) else None
+    if letter is None or letter not in options:
+        return None
+    return Choice(" ".join(texts.question[: found[0].start()].split()), letter, options[letter])
+
+
+def compare_choice(texts: Texts) -> Doubt | None:
+    """The letter must stay, since it is what a test of such rows scores."""
+    choice, letter = read_choice(texts), _read_letter(texts.response)
+    if choice is None or letter == choice.letter:
+        return None
+    if letter is None:
+        return Doubt("lost_option", "dropped", _find_sentence(texts.reference, choice.letter), choice.letter)
+    return Doubt("other_option", "contradicted", _find_sentence(texts.response, letter), letter)
+
+
+def remove_choice(texts: Texts) -> Texts:
+    """Return both explanations, under a question that is already answered. To a cross-encoder "The answer is B" follows
+    from nothing."""
+    if (choice := read_choice(texts)) is None:
+        return texts
+    option = rf"{choice.letter}\b{_MARKS}(?:i\.e\.{_MARKS})?(?i:{re.escape(choice.text)}{_MARKS})?"
+    choosing = re.compile(rf"(?:\b(?:{_ANNOUNCING}){{1,2}}|\A{_MARKS}(?!A [a-z])){option}")
+    reference, response = (choosing.sub("", text) for text in (texts.reference, texts.response))
+    return replace(texts, reference=reference, response=response, question=f"{choice.stem} {choice.text}.")
+
+
+def _read_letter(text: str) -> str | None:
+    """Where an explanation names other letters too, as in hepatitis B, the opening decides."""
+    return choice_letter(strip_markdown(text)) or choice_letter(strip_markdown("".join(split_sentences(text)[:1])))
+
+
+def _find_sentence(text: str, letter: str) -> str:
+    return next((each for each in split_sentences(text) if letter_places(each, letter)), "")
