@@ -5,7 +5,7 @@ NEWEST ?= torch transformers trl peft accelerate lm-eval sentence-transformers
 NEWEST_TESTS ?= tests/families tests/trainers tests/models tests/evals tests/gpu
 export PYTHONDONTWRITEBYTECODE =# with bytecode kept, the commands that tests start begin sooner
 
-.PHONY: demo test test-slow test-zero test-vllm test-newest lint generate bench clean
+.PHONY: demo test test-slow test-zero test-vllm test-newest lint generate site bench clean
 
 demo: .venv/demo
 	$(BIN)/refinery init specs/lab_clinic.jsonl --model lab --answer-column remedy --to runs
@@ -42,7 +42,10 @@ lint: .venv/ready
 
 generate: .venv/ready  # what editors and people read of a spec, from the code
 	$(BIN)/refinery schema > specs/refinery.schema.json
-	$(BIN)/refinery schema --markdown > docs/reference.md
+	$(BIN)/python -m refinery.cli.reference docs/reference
+
+site: .venv/ready  # the manual with its search, in build/site
+	$(BIN)/mkdocs build --strict
 
 bench: .venv/ready
 	$(BIN)/python tests/bench/distill_memory.py

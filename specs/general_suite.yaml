@@ -1,7 +1,7 @@
 # Run: refinery run specs/general_suite.yaml
 # yaml-language-server: $schema=refinery.schema.json
 # What plain fine-tuning forgets, on the general suite of SDFT (arXiv 2601.19897): six tasks of lm-eval at the settings
-# that the paper's figures show (docs/reference.md, Benchmarks). lm-eval fetches the data from the hub
+# that the paper's figures show (docs/reference/benchmarks.md). lm-eval fetches the data from the hub
 # once, or reads local files where `data` names them:
 #   refinery run specs/general_suite.yaml --set evaluate.data=/my/benchmarks
 # Hardware: one GPU of 180 GB, or 4 GPUs of 80 GB, for full fine-tuning; one GPU of 24 GB with

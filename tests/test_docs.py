@@ -17,7 +17,7 @@ ROOT = Path(__file__).parent.parent
 README = (ROOT / "README.md").read_text("utf-8")
 TRACKED = subprocess.run(["git", "ls-files", "*.md"], cwd=ROOT, capture_output=True, text=True, check=True).stdout
 PAGES = [name for name in TRACKED.split() if "golden" not in name]
-MANUAL = [name for name in PAGES if not name.startswith("tests/") and name != "docs/reference.md"]
+MANUAL = [name for name in PAGES if not name.startswith(("tests/", "docs/reference/"))]
 
 
 def read_prose(page: Path) -> str:

@@ -12,12 +12,18 @@ from refinery.spec.additions import RECORDS, hook_names
 from refinery.spec.spec import Spec
 
 ROOT = Path(__file__).parents[2]
-REFERENCE = ROOT / "docs" / "reference.md"
+REFERENCE = ROOT / "docs" / "reference"
 TEXT = reference.markdown()
 
 
 def test_the_committed_reference_is_current() -> None:
-    assert REFERENCE.read_text("utf-8") == TEXT, "run `make generate`"
+    committed = {path.name: path.read_text("utf-8") for path in REFERENCE.iterdir()}
+    assert committed == reference.format_pages(), "run `make generate`"
+
+
+def test_the_pages_hold_every_table_of_the_whole() -> None:
+    rows = [line for page in reference.format_pages().values() for line in page.splitlines() if line.startswith("|")]
+    assert rows == [line for line in TEXT.splitlines() if line.startswith("|")]
 
 
 def section(heading: str) -> str:

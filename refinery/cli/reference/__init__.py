@@ -2,7 +2,7 @@
 
 Every section, operation, method, benchmark, report section and measure, with every parameter's type, default and
 meaning, taken from docstrings, the string literals under fields, and the diagnostics' `MEANINGS`. `refinery schema
---markdown` prints it, `make generate` writes docs/reference.md.
+--markdown` prints it, `make generate` writes it into docs/reference/, a page for each chapter.
 """
 
 import ast
@@ -67,30 +67,53 @@ operations may add variables of their own. An unknown variable is an error. `${N
 variable NAME, `${NAME:-value}` has a default; API keys must be given this way."""
 
 
+MADE = "<!-- Made by `make generate`; what is written here is lost. -->"
+
+
 def markdown() -> str:
     """The whole reference, the same every time."""
-    body = [line for heading, blocks in _chapters() for line in (f"## {heading}", "", *blocks)]
+    body = [line for _, heading, blocks in _chapters() for line in (f"## {heading}", "", *blocks)]
     headings = [line for line in _outside_code(body) if re.match(r"#{2,3} ", line)]
     contents = []
     for line in headings:
         marks, _, title = line.partition(" ")
         contents.append(f"{'  ' * (len(marks) - 2)}- [{title}](#{anchor(title)})")
-    made = "<!-- Made by `make generate`; what is written here is lost. -->"
-    text = "\n".join(["# Reference", "", made, "", INTRODUCTION, "", *contents, "", *body])
-    return re.sub(r"\n{3,}", "\n\n", text).rstrip() + "\n"
+    return _join(["# Reference", "", MADE, "", INTRODUCTION, "", *contents, "", *body])
 
 
-def _chapters() -> Iterator[tuple[str, list[str]]]:
-    yield "Sections of a spec", [line for heading, model in PARTS for line in _section(heading, model)]
-    yield "Operations", [line for name in catalog.names(catalog.OPS) for line in _choice(catalog.OPS, name)]
-    yield "Rules that compare answers", _rules()
-    yield "Training methods", _methods()
-    yield "Benchmarks", _benchmarks()
-    yield "Sections of the report", _report_sections()
-    yield "Diagnostics", _diagnostics()
-    yield "Commands", _commands()
-    yield "Python API", _python_api()
-    yield "Hooks", _hooks()
+def format_pages() -> dict[str, str]:
+    """Map file names to the chapters and their index. They lie one folder below the pages that they link to."""
+    pages, contents = {}, []
+    for name, heading, blocks in _chapters():
+        titles = [line[4:] for line in _outside_code(blocks) if line.startswith("### ")]
+        links = ", ".join(f"[{title}]({name}.md#{anchor(title)})" for title in titles)
+        contents += [f"## [{heading}]({name}.md)", "", links, ""]
+        raised = [line[1:] if line.removeprefix("### ") in titles and line[0] == "#" else line for line in blocks]
+        pages[f"{name}.md"] = _link_upwards(_join([f"# {heading}", "", MADE, "", *raised]))
+    return {"README.md": _join(["# Reference", "", MADE, "", _link_upwards(INTRODUCTION), "", *contents]), **pages}
+
+
+def _link_upwards(text: str) -> str:
+    return re.sub(r"\]\((?=[\w./]+\.(?:md|json)[#)])", "](../", text)
+
+
+def _join(lines: Iterable[str]) -> str:
+    return re.sub(r"\n{3,}", "\n\n", "\n".join(lines)).rstrip() + "\n"
+
+
+def _chapters() -> Iterator[tuple[str, str, list[str]]]:
+    """Yield (page's name, heading, lines)."""
+    yield "spec", "Sections of a spec", [line for heading, model in PARTS for line in _section(heading, model)]
+    operations = catalog.names(catalog.OPS)
+    yield "operations", "Operations", [line for name in operations for line in _choice(catalog.OPS, name)]
+    yield "checks", "Rules that compare answers", _rules()
+    yield "methods", "Training methods", _methods()
+    yield "benchmarks", "Benchmarks", _benchmarks()
+    yield "report", "Sections of the report", _report_sections()
+    yield "diagnostics", "Diagnostics", _diagnostics()
+    yield "commands", "Commands", _commands()
+    yield "python", "Python API", _python_api()
+    yield "hooks", "Hooks", _hooks()
 
 
 def _outside_code(lines: Iterable[str]) -> Iterator[str]:
