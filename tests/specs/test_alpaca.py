@@ -81,6 +81,21 @@ class Known:
         return np.array([self.vectors[text.strip()] for text in texts])
 
 
+def leak(text: str, given: str) -> str | None:
+    """Why a text gives the reference away: it opens by agreeing, or has a phrase that question and reference lack."""
+
+    def flat(t: str) -> str:
+        return f" {' '.join(re.findall(r'[a-z0-9_]+', t.lower()))} "
+
+    if any(f" {phrase} " in flat(text) and f" {phrase} " not in flat(given) for phrase in BANNED):
+        return "banned_phrase"
+    return "speaks_to_reference" if re.match(r"I (\w+ )?agree\b", text) else None
+
+
+def encode(self, texts: list[str]) -> np.ndarray:
+        return np.array([self.vectors[text.strip()] for text in texts])
+
+
 def leak(text: str, given: str) -> bool:
     """A phrase that gives the reference away, where question and reference do not hold it themselves."""
 
@@ -132,7 +147,7 @@ def test_funnel(refined):
     assert not [c for *_, leaked, c in rows if abs(c - 0.8) < 1e-5 and not leaked]  # none that rounding could move
     rewritten, close = Counter(), Counter()
     for a, b, leaked, c in rows:
-        rewritten[("fell_back", "banned_phrase") if leaked else ("kept" if a == b else "changed", "ok")] += 1
+        rewritten[("fell_back", leaked) if leaked else ("kept" if a == b else "changed", "ok")] += 1
         passed = ("kept", "ok") if c >= 0.8 else ("fell_back", "below_threshold")
         close[("fell_back", "fell_back_earlier") if leaked else passed] += 1
     assert results["rewritten"].counts == rewritten
