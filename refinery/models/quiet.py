@@ -18,6 +18,10 @@ _download_listeners: list[DownloadListener] = []
 
 # On CPUs with bfloat16, importing bitsandbytes (as peft does) asks for an inference kernel that Refinery never uses.
 getLogger("bitsandbytes.backends.cpu.ops").addFilter(lambda record: "kernels-community" not in str(record.msg))
+# SmolLM3's tokenizer asks for a clean-up that would spoil its text. transformers rightly ignores that, at length.
+getLogger("transformers.tokenization_utils_tokenizers").addFilter(
+    lambda record: "Ignoring clean_up_tokenization_spaces" not in str(record.msg)
+)
 
 
 @contextlib.contextmanager
