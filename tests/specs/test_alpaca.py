@@ -92,19 +92,6 @@ def leak(text: str, given: str) -> str | None:
     return "speaks_to_reference" if re.match(r"I (\w+ )?agree\b", text) else None
 
 
-def encode(self, texts: list[str]) -> np.ndarray:
-        return np.array([self.vectors[text.strip()] for text in texts])
-
-
-def leak(text: str, given: str) -> bool:
-    """A phrase that gives the reference away, where question and reference do not hold it themselves."""
-
-    def flat(t: str) -> str:
-        return f" {' '.join(re.findall(r'[a-z0-9_]+', t.lower()))} "
-
-    return any(f" {phrase} " in flat(text) and f" {phrase} " not in flat(given) for phrase in BANNED)
-
-
 def encode(texts: list[str]) -> np.ndarray:
     """sentence-transformers for what fits its window; the rest by plain transformers, mean-pooled window by window."""
     import torch
