@@ -207,14 +207,16 @@ def _show_closing(out: Console, closing: Closing) -> None:
 
 
 def _show_comparison(out: Console, data: ReportData, *, briefly: bool) -> None:
-    """`briefly`: only the notes, since a verdict follows with its own table."""
+    """`briefly`: a verdict follows with its own table. Weights from elsewhere keep their line of means, which scripts
+    read, and which alone shows the candidate of a repair that was not chosen."""
     from reports.formats import terminal
     from reports.sections.summary import few, in_a_sentence, nothing_to_lose
 
     notes = [*data.notes, *nothing_to_lose(data)]
     if data.comparison is not None:
-        if not briefly:
+        if not briefly or data.spec.checkpoints:
             out.print(terminal.terminal_table(data.comparison))
+        if not briefly:
             if beside := terminal.apart(data.comparison):
                 out.print()
                 terminal.draw(out, beside)
