@@ -40,12 +40,21 @@ def compare_choice(texts: Texts) -> Doubt | None:
     return Doubt("other_option", "contradicted", _find_sentence(texts.response, letter), letter)
 
 
+def restore_choice(texts: Texts) -> str:
+    """Return the response, after the reference's option if it names none."""
+    if (choice := read_choice(texts)) is None or _read_letter(texts.response):
+        return texts.response
+    return f"{choice.letter}. {choice.text}. {texts.response}"
+
+
 def remove_choice(texts: Texts) -> Texts:
     """Return both explanations, under a question that is already answered. To a cross-encoder "The answer is B" follows
     from nothing."""
     if (choice := read_choice(texts)) is None:
         return texts
-    option = rf"{choice.letter}\b{_MARKS}(?:i\.e\.{_MARKS})?(?i:{re.escape(choice.text)}{_MARKS})?"
+    letter = rf"(?:{choice.letter}\b|{choice.letter.lower()}(?=[.)]))"
+    named = rf"(?i:(?:the\s)?{re.escape(choice.text)})(?![\w'’]| [a-z])"  # unless it is a sentence's subject
+    option = rf"{letter}{_MARKS}(?:i\.e\.{_MARKS})?(?:{named}{_MARKS})?"
     choosing = re.compile(rf"(?:\b(?:{_ANNOUNCING}){{1,2}}|\A{_MARKS}(?!A [a-z])){option}")
     reference, response = (choosing.sub("", text) for text in (texts.reference, texts.response))
     return replace(texts, reference=reference, response=response, question=f"{choice.stem} {choice.text}.")

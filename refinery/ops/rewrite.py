@@ -10,7 +10,7 @@ Unless `banned` replaces that list, a text that speaks to the reference in other
 `preset` selects a prompting method. It sets the prompt, the banned phrases, and the paper's system prompt,
 prefill and temperature; a key that is set explicitly overrides it. All wording is ours.
 
-    faithful         ours, for prose: a paraphrase after three examples, so that a writer adds and drops less
+    faithful         ours, for prose: a paraphrase after four examples, so that a writer adds and drops less
     raft             RAFT (arXiv:2606.00147) Eq 1; its prompt is not public
     sdft2024_using   self-distillation (arXiv:2402.13669) of instruction data: the reference as a guide
     sdft2024_refer   the same for tool calls, where the reference is referred to
@@ -32,7 +32,9 @@ from pydantic import Field, model_validator
 
 from refinery.checks import forms, language, programs
 from refinery.errors import RowError
+from refinery.ops._claims import Texts
 from refinery.ops._context import Context
+from refinery.ops._options import restore_choice
 from refinery.ops._row import (
     LEAK_CHANGES,
     WRITER_CHANGES,
@@ -224,7 +226,12 @@ PRESETS: dict[str, dict[str, Any]] = {
     },
     "paraphrase": {"prompt": PARAPHRASE},
     "dart": {"prompt": DART, "samples": 4, "temperature": 0.7, "top_p": 1.0, "banned": DART_BANNED},
-    "faithful": {"prompt": FAITHFUL, "temperature": 0.5, "banned": (*BANNED, "the notes", "paraphrase")},
+    "faithful": {
+        "prompt": FAITHFUL,
+        "temperature": 0.5,
+        "banned": (*BANNED, "the notes", "paraphrase"),
+        "keep_option": True,
+    },
 }
 
 
@@ -242,6 +249,8 @@ class Params(WriterParams):
     """Candidates for each row, with sample indices 0 to samples - 1. The usable ones become `candidates`."""
     only_prose: Annotated[bool, Later] = False
     """A row keeps its answer, as not_prose, if that holds code, a call or JSON, or if it is a translation."""
+    keep_option: Annotated[bool, Later] = False
+    """If the question has lettered options and a text names none, the reference's goes before it: "B. Holly."."""
     trial: Annotated[Trial | None, Later] = None
     """Rewrite 16 rows first. If hardly any rewrite is usable, no more are requested, and every row keeps its answer as
     trial_failed."""
@@ -298,6 +307,8 @@ async def _rewrite(example: Example, params: Params, ctx: Context) -> Outcome:
     texts = [sample for sample in samples if isinstance(sample, str)]
     if not texts:
         raise next(sample for sample in samples if isinstance(sample, RowError))
+    if params.keep_option:
+        texts = [restore_choice(Texts(example.answer, text, example.question)) for text in texts]
     return settle(example, texts[0], texts, {"valid": len(texts), "refused": refusals(samples)})
 
 

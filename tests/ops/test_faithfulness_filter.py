@@ -113,6 +113,21 @@ def test_an_exam_answer_keeps_its_letter(check, response, expected):
     assert doubt_of(check(response, **EXAM)) == expected
 
 
+def test_an_option_that_is_a_sentences_subject_stays_in_it(check):
+    outcome = check(
+        "B. Holly drops its leaves.", doubting("drops"), **EXAM | {"answer": "B. Holly. Ans. b. It is waxy."}
+    )
+    assert doubt_of(outcome) == ("not_entailed", "added", "Holly drops its leaves.")
+
+
+def test_the_faithful_rewrite_puts_a_missing_option_back_and_leaves_a_wrong_one(run, row, fake):
+    replies = ["Its leaves are waxy.", "The answer is B.", "The answer is C."]
+    example, ctx = row(EXAM["answer"], EXAM["answer"], EXAM["question"]), fake(lambda _, __, sample: replies[sample])
+    outcome = run(rewrite, example, ctx, preset="faithful", samples=3)
+    assert outcome.example.candidates == ("B. Holly. Its leaves are waxy.", *replies[1:])
+    assert run(rewrite, example, ctx).example.response == replies[0]
+
+
 def test_the_first_faithful_candidate_wins(run, row, fake):
     wrong = f"{RIGHT} Lunch is free."
     example = row(REFERENCE, wrong, QUESTION, candidates=(wrong, RIGHT))
