@@ -25,10 +25,8 @@ RESULTS = Path(__file__).parent / "results" / "writers.json"
 MAX_WORDS = 60
 """Of a question with its answer, so that a model of 3B gets through the rows on one core."""
 MIN_ANSWER_WORDS = 8
-FRESH = slice(300, 330)
-"""Of each shuffled set. The prompt and the rules were chosen on earlier rows."""
-BATCH_SIZE = 40
-"""Keeps a model of 3B within 18 GiB. A row's text does not depend on it."""
+TAKEN = slice(200, 230)
+"""Of each shuffled set. The prompt and the thresholds were chosen on earlier rows, `keep_option` on these."""
 REFINED = """SELECT r.position, r.reference, r.response, o.scores FROM current_rows r
              JOIN current_outcomes o USING (step, id)
              WHERE step = 'likeliest' AND r.response <> r.reference ORDER BY 1"""
@@ -59,7 +57,7 @@ def draw_rows():
             if MIN_ANSWER_WORDS <= len(row["answer"].split()) <= MAX_WORDS - len(row["question"].split())
         ]
         random.Random(0).shuffle(rows)
-        drawn += rows[FRESH]
+        drawn += rows[TAKEN]
     return drawn
 
 
@@ -77,7 +75,7 @@ def measure_writer(model, folder):
     folder.mkdir(parents=True, exist_ok=True)
     with chdir(folder):
         Path("rows.jsonl").write_text("".join(json.dumps(row) + "\n" for row in draw_rows()), "utf-8")
-        refined = refine_file("rows.jsonl", model, overrides=[f"models.self.batch_size={BATCH_SIZE}"])
+        refined = refine_file("rows.jsonl", model)
         rows = Store(refined.spec.store_path, read_only=True).query(REFINED)
     return {"rows": refined.counts.of, "reasons": refined.reasons, "refined": list(map(describe_row, rows))}
 
