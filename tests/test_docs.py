@@ -10,7 +10,7 @@ import pytest
 from refinery import cli
 from refinery.checks import agrees
 from refinery.spec import load_spec
-from tests.bench import aims, families, forgetting_tables, one_command
+from tests.bench import aims, families, forgetting_tables, one_command, own_trainer
 from tests.bench.forgetting_scores import load_runs
 
 ROOT = Path(__file__).parent.parent
@@ -85,6 +85,10 @@ def test_the_real_models_tables_and_answers_are_those_of_the_stored_scores() -> 
 def test_the_one_commands_times_are_those_that_were_stored() -> None:
     page = (ROOT / "docs" / "benchmarks.md").read_text("utf-8")
     assert all(table in page for table in one_command.format_tables())
+
+
+def test_the_callbacks_table_is_that_of_the_stored_scores() -> None:
+    assert own_trainer.format_table() in (ROOT / "docs" / "own_trainer.md").read_text("utf-8")
 
 
 def test_make_targets_exist() -> None:

@@ -1,6 +1,7 @@
 """Credentials reach the server and nothing else; control characters and markup in data are printed as text."""
 
 import base64
+import io
 import json
 import re
 import subprocess
@@ -12,6 +13,7 @@ from typing import ClassVar
 import pytest
 
 from refinery.errors import UserError, secrets
+from refinery.errors.terminal import masked_output
 from refinery.plan.doctor_models import list_served_models
 from refinery.spec.load import load_spec
 from refinery.store.store import Store
@@ -170,3 +172,11 @@ def test_control_characters_and_markup_in_rows_and_names_are_printed_as_text():
     assert "␛[2Jgone \ufffd1m [/bold] :smile: \ufffdright" in done["show few"].out
     assert "␛]0;[/red]" in done["plan"].out and "[blue]/s.duckdb" in done["status"].out
     assert json.dumps(answer) in json.dumps(done["show few --json"].json)
+
+
+def test_a_letter_that_the_locale_lacks_is_printed_as_an_escape(monkeypatch):
+    written = io.BytesIO()
+    monkeypatch.setattr(sys, "stdout", io.TextIOWrapper(written, "cp1252", write_through=True))
+    with masked_output():
+        print("Zoë → Łódź")
+    assert written.getvalue().decode("cp1252") == "Zoë \\u2192 \\u0141ód\\u017a\n"

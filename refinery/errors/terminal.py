@@ -35,7 +35,11 @@ class _MaskedStream:
         self._stream = stream
 
     def write(self, text: str) -> int:
-        self._stream.write(mask_known(text) if isinstance(text, str) else text)
+        masked = mask_known(text) if isinstance(text, str) else text
+        try:
+            self._stream.write(masked)
+        except UnicodeEncodeError:  # a locale that lacks a letter of the user's rows
+            self._stream.write(masked.encode(self.encoding, "backslashreplace").decode(self.encoding))
         return len(text)
 
     def __getattr__(self, name: str) -> Any:
