@@ -77,10 +77,9 @@ def apply_rules(texts: Texts, *, are_alone: bool = True) -> Doubt | None:
     old, new, given = split_sentences(reference), split_sentences(response), f"{texts.prompt}\n{reference}"
     if reply := find_reply(texts):
         return reply
-    lost = _find_number(old, response if are_alone else f"{texts.question}\n{response}")
     if added := _find_number(new, given):
-        return Doubt("new_number", "contradicted" if lost else "added", *added)
-    if lost:
+        return Doubt("new_number", "contradicted" if _find_number(old, response) else "added", *added)
+    if lost := _find_number(old, response if are_alone else f"{texts.question}\n{response}"):
         return Doubt("lost_number", "dropped", *lost)
     if added := _find_name(response, new, given):
         return Doubt("new_name", "added", *added)
