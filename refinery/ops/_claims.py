@@ -163,14 +163,14 @@ def list_claims(texts: Texts) -> list[Claim]:
 def _list_premises(sentence: str, others: list[str], question: str) -> tuple[str, ...]:
     """The other text's sentences that share most words with this one, in their order; then these after the question,
     which an answer may repeat or lean on; then the closest alone, since a second subject reads as a contradiction."""
-    chosen, room = set[str](), PREMISE_WORDS
-    for each in _rank(sentence, others):
+    ranked, chosen, room = _rank(sentence, others), set[str](), PREMISE_WORDS
+    for each in ranked:
         room -= count(each)
         if chosen and room < 0:
             break
         chosen.add(each)
     premise = strip_markdown(" ".join(each for each in dict.fromkeys(others) if each in chosen))
-    closest = [f"{question} {strip_markdown(each)}" for each in _rank(sentence, others)[:1]]
+    closest = [f"{question} {strip_markdown(each)}" for each in ranked[:1]]
     return tuple(dict.fromkeys(filter(None, map(str.strip, [premise, f"{question} {premise}", *closest]))))
 
 

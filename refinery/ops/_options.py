@@ -32,8 +32,7 @@ def read_choice(texts: Texts) -> Choice | None:
 
 def compare_choice(texts: Texts) -> Doubt | None:
     """The letter must stay, since it is what a test of such rows scores."""
-    choice, letter = read_choice(texts), _read_letter(texts.response)
-    if choice is None or letter == choice.letter:
+    if (choice := read_choice(texts)) is None or (letter := _read_letter(texts.response)) == choice.letter:
         return None
     if letter is None:
         return Doubt("lost_option", "dropped", _find_sentence(texts.reference, choice.letter), choice.letter)
