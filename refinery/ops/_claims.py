@@ -21,6 +21,13 @@ _SENTENCE_END = re.compile(
     r"(?<!\b[A-Z]\.)(?<!\b(?:Mr|Ms|Dr|St|Mt|vs|Jr|al)\.)(?<!\bMrs\.)(?<!\b[a-z]\.[a-z]\.)"
     r"(?:(?<=[.!?])|(?<=[.!?][\"”')]))\s+(?![a-z\s])|(?<=[。！？])|\n"
 )
+_CLAUSE_END = re.compile(
+    r"[,;:]\s|[;*•()]|\s[-–—]\s|(?<=[a-z]{2})\.?(?=[A-Z][a-z])|\b(?:and|but|which|while|because)\b"
+)
+"""Also where two sentences run together, as in text that has lost its line breaks."""
+CLAUSE_WORDS, CLAUSE_SHARE = 2, 2 / 3
+"""A clause is read by itself if the other text lacks this many of its content words, and this share of them."""
+_FIRST_PERSON = re.compile(r"\b(?:I(?= [a-z]|['’])|[Mm]y)\b")
 _NEGATION = re.compile(r"\b(?:no|not|never|none|nothing|nobody|neither|nor|cannot)\b|n['’]t\b", re.IGNORECASE)
 _YES_OR_NO = re.compile(r"\W*(yes|no|true|false)(?:[^\w\s]|$)", re.IGNORECASE)
 
@@ -46,7 +53,7 @@ class Doubt:
     sentence: str
     """As it stands in the reference if it was dropped, else in the response; "" if none is known."""
     detail: str = ""
-    """The number, name or phrase that a rule found."""
+    """The number, name or phrase that a rule found, or the clause that does not follow."""
 
     @property
     def label(self) -> str:
@@ -77,6 +84,8 @@ def apply_rules(texts: Texts, *, are_alone: bool = True) -> Doubt | None:
     old, new, given = split_sentences(reference), split_sentences(response), f"{texts.prompt}\n{reference}"
     if reply := find_reply(texts):
         return reply
+    if asking := _find_askers_voice(texts, new):
+        return Doubt("speaks_as_asker", "added", asking)
     if added := _find_number(new, given):
         return Doubt("new_number", "contradicted" if _find_number(old, response) else "added", *added)
     if lost := _find_number(old, response if are_alone else f"{texts.question}\n{response}"):
@@ -97,6 +106,12 @@ def find_reply(texts: Texts) -> Doubt | None:
         return None
     sentence = next((each for each in split_sentences(texts.response) if phrase in each), "")
     return Doubt("speaks_to_reference", "added", sentence, phrase)
+
+
+def _find_askers_voice(texts: Texts, sentences: list[str]) -> str | None:
+    """Return the first sentence that takes over the question's "I" or "my"."""
+    is_askers = _FIRST_PERSON.search(texts.question) and not _FIRST_PERSON.search(texts.reference)
+    return next(filter(_FIRST_PERSON.search, sentences), None) if is_askers else None
 
 
 def _find_number(sentences: list[str], other: str) -> tuple[str, str] | None:
@@ -139,10 +154,16 @@ class Claim:
     """What it is if none does."""
     sentence: str
     premises: tuple[str, ...]
+    clause: str = ""
+    """The part of the sentence that must follow, if not the whole."""
+
+    @property
+    def hypothesis(self) -> str:
+        return strip_markdown(self.clause or self.sentence)
 
 
 def list_claims(texts: Texts) -> list[Claim]:
-    """Return the sentences of either text that the other does not have word for word."""
+    """Return the sentences of either text that the other does not have word for word, and their unmatched clauses."""
     question = texts.question.strip().partition("\n")[0]  # what follows is a passage, or options that are wrong
     question = question if count(question) <= QUESTION_WORDS else ""
     sides: dict[Change, tuple[str, str]] = {
@@ -151,13 +172,26 @@ def list_claims(texts: Texts) -> list[Claim]:
     }
     claims = []
     for change, (own, other) in sides.items():
-        others = split_sentences(other)
+        others, stems = split_sentences(other), _read_stems(f"{question} {other}")
         same, running = {tuple(words(each)) for each in others}, tuple(words(other))
         for sentence in split_sentences(own):
             said = tuple(words(sentence))
             if said not in same and not (len(said) <= FRAGMENT_WORDS and is_within(said, running)):
-                claims.append(Claim(change, sentence, _list_premises(sentence, others, question)))
+                premises, clauses = _list_premises(sentence, others, question), _list_unmatched(sentence, stems)
+                claims += [Claim(change, sentence, premises, clause) for clause in ("", *clauses)]
     return claims
+
+
+def _list_unmatched(sentence: str, known: set[str]) -> list[str]:
+    """Return the clauses that have few of the `known` stems. The cross-encoder passes a long sentence if most of it
+    follows."""
+    clauses = {clause.strip(): _read_stems(clause) for clause in _CLAUSE_END.split(strip_markdown(sentence))}
+    unmatched = (
+        clause
+        for clause, stems in clauses.items()
+        if len(stems - known) >= max(CLAUSE_WORDS, CLAUSE_SHARE * len(stems))
+    )
+    return list(unmatched) if len(clauses) > 1 else []
 
 
 def _list_premises(sentence: str, others: list[str], question: str) -> tuple[str, ...]:

@@ -12,7 +12,6 @@ from pydantic import Field
 
 from refinery.checks import agrees, forms
 from refinery.checks.language import is_english
-from refinery.checks.markdown import strip_markdown
 from refinery.checks.words import count
 from refinery.errors import RowError
 from refinery.models.local.entailment import DEFAULT, TextPair
@@ -138,7 +137,7 @@ async def check_entailment(
     best = np.zeros((len(claims), 2))
     for attempt in range(max((len(claim.premises) for claim in claims), default=0)):
         todo = [i for i, claim in enumerate(claims) if attempt < len(claim.premises) and best[i, 0] < SURE]
-        pairs = [(claims[i].premises[attempt], strip_markdown(claims[i].sentence)) for i in todo]
+        pairs = [(claims[i].premises[attempt], claims[i].hypothesis) for i in todo]
         if todo:
             best[todo] = np.maximum(best[todo], await predict(pairs))
     lowest = round(float(best[:, 0].min(initial=1.0)), 4)
@@ -147,7 +146,7 @@ async def check_entailment(
     failing = [i for i in np.argsort(best[:, 0]) if round(float(best[i, 0]), 4) < threshold]
     opposed = [i for i in failing if best[i, 1] > 0.5 and claims[i].change == "added"]
     claim = claims[(opposed or failing)[0]]
-    doubt = Doubt("not_entailed", "contradicted" if opposed else claim.change, claim.sentence)
+    doubt = Doubt("not_entailed", "contradicted" if opposed else claim.change, claim.sentence, claim.clause)
     return Checked("entailment", doubt, lowest)
 
 

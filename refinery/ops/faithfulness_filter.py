@@ -1,9 +1,9 @@
 """Keep a text only if it says what its reference says, and store which sentence was added, dropped or contradicted.
 
-Rules come first: no words about the unseen reference, the same numbers however they are written, no new name, the same
-letter if the question has options. Then a cross-encoder checks that every sentence of either text follows from the
-other. It suits short English answers; with a `judge`, that model reads the long ones and those in other languages.
-docs/refining.md has the error rates.
+Rules come first: no words about the unseen reference or in the asker's voice, the same numbers however they are
+written, no new name, the same letter if the question has options. Then a cross-encoder checks that every sentence of
+either text follows from the other, and every clause whose words the other lacks. It suits short English answers; with a
+`judge`, that model reads the long ones and those in other languages. docs/refining.md has the error rates.
 
 JSON, code, calls and calculations are compared by the rule for their kind instead, as in check_answer.
 """
@@ -20,7 +20,7 @@ from refinery.ops._faithfulness import Checked, Faithfulness, check_text
 from refinery.ops._row import Fallback, Judgements, RowParams, Threshold, candidates_of, give_up, sift, unable
 from refinery.records import Example, Outcome
 
-VERSION = 1
+VERSION = 2
 EACH_CANDIDATE = True
 THRESHOLDS = {"min_entailment": Threshold("$.entailment", "not_entailed")}
 
@@ -34,9 +34,9 @@ async def apply(example: Example, params: Params, ctx: Context) -> Outcome:
 
     scores, per candidate: `checked_by` (rules, kind, entailment or judge), `entailment` (of its least supported
     sentence), `doubts` (null, or `change`, `sentence` and `detail`), `reasons`; and `winner`. Reasons:
-    speaks_to_reference, new_number, lost_number, new_name, lost_option, other_option; disagrees; not_entailed;
-    judged_unfaithful, unknown_verdict; where no model reads the text, lost_name and changed_negation, then unchecked,
-    or rules_only for a row that passes.
+    speaks_to_reference, speaks_as_asker, new_number, lost_number, new_name, lost_option, other_option; disagrees;
+    not_entailed; judged_unfaithful, unknown_verdict; where no model reads the text, lost_name and changed_negation,
+    then unchecked, or rules_only for a row that passes.
     """
     results = await settled(check_text(example, text, params, ctx) for text in candidates_of(example))
     checked = [Checked("rules") if isinstance(each, RowError) else each for each in results]

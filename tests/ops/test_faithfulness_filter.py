@@ -62,6 +62,34 @@ def test_entailment_names_what_was_added_dropped_or_contradicted(check):
     assert doubt_of(opposed) == ("not_entailed", "contradicted", "The garden is extra.")
 
 
+@pytest.mark.parametrize("joint", [", and ", "; ", " * "])
+def test_a_clause_whose_words_the_other_text_lacks_must_follow_by_itself(check, joint):
+    def passes_what_mostly_follows(premise, hypothesis):
+        return UNSURE if hypothesis.startswith("lockers") else SURE
+
+    short, long = "The ticket includes the garden.", f"The ticket includes the garden{joint}lockers need coins."
+    dropped = check("The garden is included in the ticket.", passes_what_mostly_follows, answer=long)
+    assert doubt_of(dropped) == ("not_entailed", "dropped", long)
+    assert dropped.scores["doubts"][0]["detail"] == "lockers need coins."
+    assert doubt_of(check(long, passes_what_mostly_follows, answer=short))[:2] == ("not_entailed", "added")
+    assert (
+        check("Coins go in lockers, as the garden is in the ticket.", passes_what_mostly_follows, answer=long).reason
+        == "ok"
+    )
+
+
+@pytest.mark.parametrize(
+    ("question", "answer", "reason"),
+    [
+        ("Where do I leave my coat?", "Coats go in the lockers.", "speaks_as_asker"),
+        ("Where do I leave my coat?", "I would use the lockers.", "ok"),
+        ("Where do coats go?", "Coats go in the lockers.", "ok"),
+    ],
+)
+def test_a_response_may_not_take_over_the_askers_voice(check, question, answer, reason):
+    assert check("I leave my coat in the lockers.", answer=answer, question=question).reason == reason
+
+
 def test_a_bare_answer_is_read_with_its_question(check):
     def needs_question(premise, hypothesis):
         return SURE if "capital" in premise else UNSURE
