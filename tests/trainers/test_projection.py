@@ -1,5 +1,8 @@
 """Gradient projection, against numpy's SVD and the written-out product."""
 
+from contextlib import nullcontext
+from unittest.mock import Mock
+
 import numpy as np
 import pytest
 import torch
@@ -7,6 +10,7 @@ from peft import LoraConfig, get_peft_model
 from transformers import AutoModelForCausalLM
 
 from refinery.lab import BASE, items
+from refinery.models.local import linears
 from tests.trainers import split_processes, together, two_processes
 from tests.trainers.conftest import gap
 from tests.trainers.test_steering import REMEDIES, UNTIL_LEARNT, WATCHED, ask, read_manifest
@@ -45,16 +49,25 @@ def test_three_quarters_of_a_layer_stay_free(model):
     assert rank == width // 4
 
 
-def test_the_gradient_loses_its_part_along_the_directions(model):
+@pytest.mark.parametrize("tokens", [20, 200])
+@pytest.mark.parametrize("are_ours", [[False], [True], [True, True], [True, False]])
+def test_the_gradient_loses_its_part_along_the_directions(model, monkeypatch, tokens, are_ours):
     def take_gradient():
         model.zero_grad()
-        model(ids := torch.arange(200, 220)[None], labels=ids).loss.backward()
+        losses = []
+        for start, is_ours in enumerate(are_ours):
+            with linears.with_onednn(model) if is_ours else nullcontext():
+                losses.append(model(ids := torch.arange(start, start + tokens)[None], labels=ids).loss)
+        sum(losses).backward()
         return model.get_submodule(LAYER).weight.grad
 
-    plain, directions = take_gradient(), projection.find_directions(model, PAIRS, 8)
-    projection.project_gradients(model, directions)
-    basis = directions[LAYER]
+    monkeypatch.setattr(linears, "LARGE", 1)
+    plain, basis = take_gradient(), projection.find_directions(model, PAIRS, 8)[LAYER]
+    projection.project_gradients(model, {LAYER: basis})
+    monkeypatch.setattr(projection, "project_away", spy := Mock(wraps=projection.project_away))
     torch.testing.assert_close(take_gradient(), plain @ (torch.eye(len(basis)) - basis @ basis.T))
+    if all(are_ours) and linears._has_onednn():
+        assert [len(call.args[1]) for call in spy.call_args_list] == [min(tokens, len(plain))] * len(are_ours)
 
 
 def test_an_adapter_starts_and_stays_blind_to_the_directions(model):

@@ -1,7 +1,6 @@
 """Gradient projection (refinery/anchors/projection.py) in Refinery's own trainers, whose weights may be sharded."""
 
 from collections.abc import Mapping, Sequence
-from functools import partial
 from typing import Any
 
 import torch
@@ -27,20 +26,42 @@ def find_directions(model: Any, pairs: Sequence[Pair], rank: int) -> dict[str, T
         return measure_directions(layers, forward, pairs, rank)
 
 
+class _Projection:
+    """Of one layer. Gᵀ X (I − U Uᵀ) costs less from the side of X while there are fewer tokens than outputs, but only
+    our own product (refinery/models/local/linears.py) offers that side. After any other, the whole gradient is
+    projected."""
+
+    def __init__(self, basis: Tensor):
+        self.basis, self.passes, self.projected_passes = basis, 0, 0
+        self.hooked: Any = WeakIdKeyDictionary()
+
+    def hook_weight(self, layer: Linear, _: Any) -> None:
+        """Sharding swaps a layer's weight, which is whole during its forward pass."""
+        self.passes += torch.is_grad_enabled()
+        if layer.weight.requires_grad and layer.weight not in self.hooked:
+            self.hooked[layer.weight] = layer.weight.register_hook(self.project_sum)
+
+    def differentiate_weight(self, gradient: Tensor, states: Tensor) -> Tensor:
+        self.projected_passes += 1
+        if len(states) < gradient.shape[1]:
+            return gradient.T @ project_away(self.basis, states)
+        return project_away(self.basis, gradient.T @ states)
+
+    def project_sum(self, gradient: Tensor) -> Tensor | None:
+        is_projected = 0 < self.projected_passes == self.passes
+        self.passes = self.projected_passes = 0
+        return None if is_projected else project_away(self.basis, gradient)
+
+
 def project_gradients(model: Any, directions: Mapping[str, Tensor]) -> None:
     """From now on, project the gradient of these layers or, with LoRA, of their A. Call it before the weights are
     sharded, and while B is zero."""
-    hooked: Any = WeakIdKeyDictionary()
-
-    def hook_weight(basis: Tensor, layer: Linear, _: Any) -> None:
-        """Sharding swaps a layer's weight, which is whole during its forward pass."""
-        if layer.weight.requires_grad and layer.weight not in hooked:
-            hooked[layer.weight] = layer.weight.register_hook(partial(project_away, basis))
-
     for name, basis in directions.items():
         layer = model.get_submodule(name)
         adapters = list(getattr(layer, "lora_A", {}).values())
         for adapter in adapters:
             adapter.weight.data.copy_(project_away(basis, adapter.weight.data))
         for trained in adapters or [layer]:
-            trained.register_forward_pre_hook(partial(hook_weight, basis))
+            projection = _Projection(basis)
+            trained.differentiate_weight = projection.differentiate_weight
+            trained.register_forward_pre_hook(projection.hook_weight)

@@ -83,7 +83,8 @@ def _forward(linear: Linear, packed: Tensor | None, states: Tensor) -> Tensor:
         return Linear.forward(linear, states)
     if not torch.is_grad_enabled():
         return _multiply(states, linear.weight if packed is None else packed, linear.bias)
-    product: Tensor = _Product.apply(states, linear.weight)  # type: ignore[no-untyped-call]
+    differentiate = getattr(linear, "differentiate_weight", _differentiate_weight)  # trainers/sft/projection.py sets it
+    product: Tensor = _Product.apply(states, linear.weight, differentiate)  # type: ignore[no-untyped-call]
     return product if linear.bias is None else product + linear.bias
 
 
@@ -98,16 +99,22 @@ def _multiply(states: Tensor, weight: Tensor, bias: Tensor | None = None) -> Ten
     return product
 
 
+def _differentiate_weight(gradient: Tensor, states: Tensor) -> Tensor:
+    """`gradient`: (tokens, outputs). `states`: (tokens, inputs)."""
+    return gradient.T @ states
+
+
 class _Product(torch.autograd.Function):
     """The operator has no gradient of its own."""
 
     @staticmethod
-    def forward(ctx: Any, states: Tensor, weight: Tensor) -> Tensor:
+    def forward(ctx: Any, states: Tensor, weight: Tensor, differentiate: Callable[[Tensor, Tensor], Tensor]) -> Tensor:
+        ctx.differentiate = differentiate
         ctx.save_for_backward(states if weight.requires_grad else None, weight)
         return _multiply(states, weight)
 
     @staticmethod
-    def backward(ctx: Any, *gradients: Tensor) -> tuple[Tensor, Tensor | None]:
+    def backward(ctx: Any, *gradients: Tensor) -> tuple[Tensor, Tensor | None, None]:
         (states, weight), (gradient,) = ctx.saved_tensors, gradients
-        of_weight = None if states is None else gradient.flatten(0, -2).T @ states.flatten(0, -2)
-        return _multiply(gradient, weight.T), of_weight
+        of_weight = None if states is None else ctx.differentiate(gradient.flatten(0, -2), states.flatten(0, -2))
+        return _multiply(gradient, weight.T), of_weight, None
