@@ -17,22 +17,20 @@ from lm_eval.models.utils import handle_stop_sequences, normalize_gen_kwargs, po
 from tqdm import tqdm
 
 from evals.harness.greedy import decode_stream
+from refinery import old_names
 from refinery.models.interface import Sampling
 from refinery.models.local import decoding, fast_paths
 from refinery.models.local.devices import CACHE_SHARE, find_host_memory, is_out_of_memory, release_memory
 from refinery.models.local.dimensions import Dimensions
-from refinery.models.local.head import Room, head_of
 from refinery.models.local.kv_cache import rope_switch
+from refinery.models.local.likelihood import can_score_unpadded, score_unpadded
 from refinery.models.local.meter import report_tokens
-from refinery.models.local.passes import states
 from refinery.models.local.reasoning import decode_reply, hides_markers
 from refinery.models.tokens import render_prompt
 from refinery.records import Message
 
 AT_ONCE = 1 << 14
 """Tokens scored before the results are passed to the cache hook."""
-LOGITS = 1 << 25
-"""Logits that are held at a time (128 MB)."""
 BATCH_LOGITS = 1 << 30
 """Logits of one of lm-eval's batches, which holds them for every position, twice: 4 GiB in bfloat16."""
 BATCH_TOKENS = {"loglikelihood": 1 << 14, "generate": 1 << 16}
@@ -73,8 +71,7 @@ class InProcess(HFLM):
 
     def _loglikelihood_tokens(self, requests: list[Choice], disable_tqdm: bool = False, **options: Any) -> Any:
         fits = all(context and len(context) + len(text) <= self.max_length for _, context, text in requests)
-        is_exact = self._by_passes and self.model.dtype == torch.float32
-        if not requests or not fits or not is_exact or not fast_paths.allows(self.model, "chunked_logits"):
+        if not (requests and fits and self._by_passes and can_score_unpadded(self.model)):
             return self._padded_likelihoods(requests, **options)
         found: dict[int, tuple[float, bool]] = {}
         order = sorted(range(len(requests)), key=lambda place: requests[place][1])  # a question's choices side by side
@@ -139,22 +136,10 @@ class InProcess(HFLM):
                 self._budgets[kind] = len(batch) * width // 2
                 release_memory()
 
-    @torch.no_grad()
     def _likelihoods(self, asked: list[Choice]) -> list[tuple[float, bool]]:
         """The log-likelihood of each continuation, and whether it is the greedy one."""
-        texts = [text for _, _, text in asked]
-        contexts, share = [context for _, context, _ in asked], fast_paths.allows(self.model, "shared_prefixes")
-        hidden = states(self.model, contexts, texts, [0] * len(asked), 0, together=share, share_prefix=share)
-        targets, head, room = torch.tensor([token for text in texts for token in text]), head_of(self.model), Room()
-        logp, greedy = [], []
-        for rows in torch.arange(len(targets)).split(max(1, LOGITS // len(head.weight))):
-            logits = head.cap(head.project(hidden[rows], room, "logits"))
-            own = logits.gather(1, targets[rows, None])[:, 0]
-            logp.append(own - logits.logsumexp(-1))
-            greedy.append(logits.argmax(-1) == targets[rows])
-        sizes = [len(text) for text in texts]
-        parts = zip(torch.cat(logp).split(sizes), torch.cat(greedy).split(sizes), strict=True)
-        return [(float(values.sum()), bool(equal.all())) for values, equal in parts]
+        scores = score_unpadded(self.model, [context for _, context, _ in asked], [text for _, _, text in asked])
+        return [(float(each.logprobs.sum()), bool(each.is_greedy.all())) for each in scores]
 
     def generate_until(self, requests: list[Any], disable_tqdm: bool = False) -> list[str]:
         """Generate with Refinery's decoder if all requests are plain greedy decoding; otherwise with lm-eval's. A
@@ -242,3 +227,6 @@ class InProcess(HFLM):
         if answer != self._text:
             return False, len(self.tok_encode(answer, add_special_tokens=False))
         return self._length >= self._room, self._length
+
+
+old_names.keep(__name__)

@@ -20,6 +20,7 @@ from refinery.models.local import fast_paths
 from refinery.models.local.batch import Batch, left_padded, padded_logits, positions
 from refinery.models.local.devices import is_out_of_memory, release_memory
 from refinery.models.local.kv_cache import can_join, rope_switch, split_at_rope_switch
+from refinery.models.local.likelihood import can_score_unpadded, score_unpadded
 from refinery.models.local.meter import report_tokens
 from refinery.models.local.passes import pays
 from refinery.models.local.reasoning import decode_plain, decode_reply, rewrite_reasoning
@@ -217,6 +218,8 @@ def _going(stays: Sequence[bool]) -> list[int]:
 @torch.inference_mode()
 def score(model: Any, pairs: list[tuple[list[int], list[int]]], pad: int = 0) -> list[list[float]]:
     """Log-probabilities, in nats, of each token of `target` after `prompt`, for (prompt, target) token ids."""
+    if pairs and all(map(all, pairs)) and can_score_unpadded(model):
+        return [each.logprobs.tolist() for each in score_unpadded(model, *zip(*pairs, strict=True))]
     texts, padded = [[*prompt, *target] for prompt, target in pairs], fast_paths.allows(model, "left_padding")
     batches = split_at_rope_switch(model, list(map(len, texts))) if padded else [[row] for row in range(len(texts))]
     logprobs: list[list[float]] = [[] for _ in pairs]
