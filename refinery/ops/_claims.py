@@ -86,6 +86,8 @@ def apply_rules(texts: Texts, *, are_alone: bool = True) -> Doubt | None:
         return reply
     if asking := _find_askers_voice(texts, new):
         return Doubt("speaks_as_asker", "added", asking)
+    if echo := _find_echo(texts, old, new):
+        return Doubt("repeats_question", "added", echo)
     if added := _find_number(new, given):
         return Doubt("new_number", "contradicted" if _find_number(old, response) else "added", *added)
     if lost := _find_number(old, response if are_alone else f"{texts.question}\n{response}"):
@@ -112,6 +114,18 @@ def _find_askers_voice(texts: Texts, sentences: list[str]) -> str | None:
     """Return the first sentence that takes over the question's "I" or "my"."""
     is_askers = _FIRST_PERSON.search(texts.question) and not _FIRST_PERSON.search(texts.reference)
     return next(filter(_FIRST_PERSON.search, sentences), None) if is_askers else None
+
+
+def _find_echo(texts: Texts, old: list[str], new: list[str]) -> str | None:
+    """Return the first sentence that the question's first line has too. A later line may be a passage to quote from."""
+    asked = {tuple(words(each)) for each in split_sentences(texts.question.strip().partition("\n")[0])}
+    echoes = {each for each in asked - {tuple(words(each)) for each in old} if len(each) > FRAGMENT_WORDS}
+    return next((each for each in new if tuple(words(each)) in echoes), None)
+
+
+def count_lost_words(texts: Texts) -> int:
+    """Return how many of the reference's content words are in neither the response nor the question."""
+    return len(_read_stems(texts.reference) - _read_stems(f"{texts.question} {texts.response}"))
 
 
 def _find_number(sentences: list[str], other: str) -> tuple[str, str] | None:

@@ -11,13 +11,24 @@ JSON, code, calls and calculations are compared by the rule for their kind inste
 from collections import Counter
 from collections.abc import Iterable
 from dataclasses import asdict
-from typing import Any
+from typing import Any, Literal
 
 from refinery.checks.words import count
 from refinery.errors import RowError
+from refinery.ops._claims import count_lost_words
 from refinery.ops._context import Context, settled
-from refinery.ops._faithfulness import Checked, Faithfulness, check_text
-from refinery.ops._row import Fallback, Judgements, RowParams, Threshold, candidates_of, give_up, sift, unable
+from refinery.ops._faithfulness import SURE, Checked, Faithfulness, check_text, read_texts
+from refinery.ops._row import (
+    NOT_CLOSEST,
+    Fallback,
+    Judgements,
+    RowParams,
+    Threshold,
+    candidates_of,
+    give_up,
+    sift,
+    unable,
+)
 from refinery.records import Example, Outcome
 
 VERSION = 2
@@ -27,6 +38,10 @@ THRESHOLDS = {"min_entailment": Threshold("$.entailment", "not_entailed")}
 
 class Params(Faithfulness, RowParams):
     fallback: Fallback = "answer"
+    keep: Literal["all", "closest"] = "all"
+    """Which of a row's faithful candidates stay. closest: those that entailment is sure of, if any, and of these the
+    ones that lose the fewest of the reference's words. Use it before a choice by likelihood, which favours the text
+    that has left out what was surprising."""
 
 
 async def apply(example: Example, params: Params, ctx: Context) -> Outcome:
@@ -34,9 +49,9 @@ async def apply(example: Example, params: Params, ctx: Context) -> Outcome:
 
     scores, per candidate: `checked_by` (rules, kind, entailment or judge), `entailment` (of its least supported
     sentence), `doubts` (null, or `change`, `sentence` and `detail`), `reasons`; and `winner`. Reasons:
-    speaks_to_reference, speaks_as_asker, new_number, lost_number, new_name, lost_option, other_option; disagrees;
-    not_entailed; judged_unfaithful, unknown_verdict; where no model reads the text, lost_name and changed_negation,
-    then unchecked, or rules_only for a row that passes.
+    speaks_to_reference, speaks_as_asker, repeats_question, new_number, lost_number, new_name, lost_option,
+    other_option; disagrees; not_entailed; judged_unfaithful, unknown_verdict; where no model reads the text, lost_name
+    and changed_negation, then unchecked, or rules_only for a row that passes. Of a candidate alone: not_closest.
     """
     results = await settled(check_text(example, text, params, ctx) for text in candidates_of(example))
     checked = [Checked("rules") if isinstance(each, RowError) else each for each in results]
@@ -47,12 +62,24 @@ async def apply(example: Example, params: Params, ctx: Context) -> Outcome:
         "doubts": [each.doubt and asdict(each.doubt) for each in checked],
     }
     if None in reasons:
+        if params.keep == "closest":
+            reasons = _reject_farther(example, checked, reasons)
         reason = "rules_only" if checked[reasons.index(None)].is_unchecked else "ok"
         return sift(example, reasons, scores, params.fallback, reason)
     scores |= {"reasons": reasons, "winner": None}
     if isinstance(first := results[0], RowError):
         return unable(example, params.on_error, first.reason, scores, first.detail)
     return give_up(example, params.fallback, reasons[0] or "", scores, str(first.doubt or ""))
+
+
+def _reject_farther(example: Example, checked: list[Checked], reasons: list[str | None]) -> list[str | None]:
+    distances = [
+        ((each.entailment or 0) < SURE, count_lost_words(read_texts(example, text)))
+        for each, text in zip(checked, candidates_of(example), strict=True)
+    ]
+    ranked = list(zip(distances, reasons, strict=True))
+    least = min(distance for distance, reason in ranked if reason is None)
+    return [reason or (NOT_CLOSEST if distance > least else None) for distance, reason in ranked]
 
 
 def advice(params: Params, outcomes: Iterable[Outcome]) -> str | None:
@@ -76,8 +103,8 @@ def requests(params: Params) -> int:
 
 def judgements(params: Params) -> Judgements:
     """Return the function that `pairs` uses to read judgements from the scores."""
-    unknown = ("unchecked", "unknown_verdict")
-    return lambda scores: [None if reason in unknown else float(reason is None) for reason in scores["reasons"]]
+    by_reason = {None: 1.0, NOT_CLOSEST: 1.0, "unchecked": None, "unknown_verdict": None}
+    return lambda scores: [by_reason.get(reason, 0.0) for reason in scores["reasons"]]
 
 
 def checks(params: Params) -> bool:

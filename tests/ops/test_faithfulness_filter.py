@@ -90,6 +90,14 @@ def test_a_response_may_not_take_over_the_askers_voice(check, question, answer, 
     assert check("I leave my coat in the lockers.", answer=answer, question=question).reason == reason
 
 
+def test_a_response_may_quote_a_passage_but_not_repeat_the_request(check):
+    request, passage = "Name what the ticket includes.", "It includes the garden and is valid."
+    row = {"question": f"{request}\n{passage}", "answer": "The garden."}
+    assert doubt_of(check(f"{request} The garden.", **row)) == ("repeats_question", "added", request)
+    assert check(passage, **row).reason == "ok"
+    assert check(f"{request} It is the garden.", **row | {"answer": f"{request} The garden."}).reason == "ok"
+
+
 def test_a_bare_answer_is_read_with_its_question(check):
     def needs_question(premise, hypothesis):
         return SURE if "capital" in premise else UNSURE
@@ -154,6 +162,18 @@ def test_the_faithful_rewrite_puts_a_missing_option_back_and_leaves_a_wrong_one(
     outcome = run(rewrite, example, ctx, preset="faithful", samples=3)
     assert outcome.example.candidates == ("B. Holly. Its leaves are waxy.", *replies[1:])
     assert run(rewrite, example, ctx).example.response == replies[0]
+
+
+def test_the_closest_candidates_are_the_sure_ones_that_lose_the_fewest_words(run, row, fake):
+    whole, reordered = "Visitors get a heated, roofed terrace.", "A roofed and heated terrace is for visitors."
+    texts = ("Visitors get a terrace.", whole, f"Perhaps {whole.lower()}", reordered, f"{whole} It has 9 seats.")
+    example = row("The terrace for visitors is roofed and heated.", texts[0], QUESTION, candidates=texts)
+    ctx = fake(entailments=doubting("Perhaps", (0.6, 0.0)))
+    assert run(faithfulness_filter, example, ctx).example.candidates == texts[:4]
+    outcome = run(faithfulness_filter, example, ctx, keep="closest")
+    assert outcome.example.candidates == (whole, reordered)
+    assert outcome.scores["reasons"] == ["not_closest", None, "not_closest", None, "new_number"]
+    assert faithfulness_filter.judgements(faithfulness_filter.Params())(outcome.scores) == [1, 1, 1, 1, 0]
 
 
 def test_the_first_faithful_candidate_wins(run, row, fake):

@@ -141,10 +141,11 @@ def _outline_steps(rows: Rows, judge: JudgeOptions, settings: Settings | None, f
     if rows.count > TRIAL_ROWS:
         trial = "If hardly any of 16 rewrites passes, the other rows keep their answers."
         rewrite["trial"] = Entry({"faithfulness_filter": check}, trial)
+    faithful = {"op": "faithfulness_filter", "from": "reworded", "keep": "closest", **check}
     graph = Block(
         rewritten=Block(rewrite),
         reworded=Entry({"op": "lexical_filter", "from": "rewritten", "max_rouge_l": MAX_ROUGE_L}, "no mere copies"),
-        faithful=Entry({"op": "faithfulness_filter", "from": "reworded", **check}, "it says what its reference says"),
+        faithful=Entry(faithful, "it says what its reference says"),
     )
     if fuse:
         fusion = {"op": "fuse", "from": "faithful", "preset": "faithful", "verify": check, "max_tokens": tokens}
