@@ -46,6 +46,14 @@ def test_other_methods_train(job: JobMaker, tmp_path: Path, name: str, method: s
         assert manifest(folder)["final"]["loss"] == pytest.approx(0.6931, abs=1e-3)
 
 
+@pytest.mark.parametrize(("name", "has_experts"), [("Granite 4", False), ("Granite 4 H", True)])
+def test_only_a_model_with_experts_has_a_router_loss(
+    job: JobMaker, tmp_path: Path, name: str, has_experts: bool
+) -> None:
+    run = _prepare(job("sft", _model=family(name, tmp_path)), tmp_path)
+    assert _trainer(run, tmp_path, None)[0].aux_loss_enabled == has_experts
+
+
 @pytest.mark.parametrize(("name", "lora"), [("Qwen3-MoE", False), ("Gemma 3", False), ("Qwen3.5-MoE", True)])
 def test_resumed_run_ends_with_the_same_weights(job: JobMaker, tmp_path: Path, name: str, lora: bool) -> None:
     params = {"_model": family(name, tmp_path), "save_every": 1, "lora": lora}

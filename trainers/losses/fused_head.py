@@ -65,12 +65,17 @@ def _fused_agrees(probe: Probe, temperature: float, router_loss: bool) -> bool:
     output = probe.model(input_ids=ids, labels=ids, fused_lm_head=True, **options)
     expected = _from_logits(probe.model, {"input_ids": ids, "labels": ids}, temperature)
     assert expected.log_probs is not None
-    return probe.agrees(output.log_probs, expected.log_probs) and (not router_loss or torch.is_tensor(output.aux_loss))
+    return probe.agrees(output.log_probs, expected.log_probs) and (not router_loss or _is_router_loss(output.aux_loss))
 
 
 def _has_router_loss(probe: Probe) -> bool:
     ids = torch.tensor(probe.rows[1:2], device=probe.device)
-    return torch.is_tensor(probe.model(input_ids=ids, output_router_logits=True).aux_loss)
+    return _is_router_loss(probe.model(input_ids=ids, output_router_logits=True).aux_loss)
+
+
+def _is_router_loss(value: Any) -> bool:
+    """A model of such a family that has no experts gives 0, and would take the slower padded path for nothing."""
+    return torch.is_tensor(value) and bool(value != 0)
 
 
 def _replace_fused(model: Any, compute: Callable[[Forward, dict[str, Any]], Any]) -> None:
