@@ -3,6 +3,7 @@
 Each function returns a part of a spec, which finetune.py or repair.py merges with the parts about the rows.
 """
 
+import math
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from typing import Any
@@ -57,6 +58,17 @@ EXERCISES = PromptSet(
     reason="These are right or wrong only at their end.",
 )
 
+QUESTIONS = PromptSet(
+    source="questions",
+    step="own_replies",
+    shipped="question_prompts",
+    size=96,
+    share=0.6,
+    kinds="short questions, of which half cannot be answered",
+    reason="A model that learns facts would answer every such question in the same sure voice.",
+)
+"""Further anchors beside facts, cut as short as OPENINGS."""
+
 
 @dataclass(frozen=True)
 class Anchors:
@@ -82,6 +94,8 @@ HOLDING = {"mu": 3, "adam_beta1": 0.5, "max_drift": 0.15}
 """The divergence pulls like a spring, and with the usual momentum of 0.9 the weights swing past the base."""
 PROTECTING = {"protected_rank": 128, "max_grad_norm": 1000}
 """Clipping at the usual 1 gives every gradient one size, so that steps would not shrink once the task is learnt."""
+ANCHOR_TOKENS = 56
+"""Of an average anchor on a CPU, without the beginning that all prompts share."""
 BASELINE = "the baseline: plain fine-tuning"
 WEIGH = 0.5
 """Two points of general skill are worth one of the task."""
@@ -98,17 +112,27 @@ def count_kl_rows(settings: Settings) -> int:
     return max(1, int(settings.batch_size * ANCHORS[settings.tier].per_row))
 
 
+def fit_kl_rows(settings: Settings, batch_size: int) -> int:
+    """On a CPU, short rows get half as many: a step would otherwise take three times as long as plain SFT's."""
+    usual = count_kl_rows(settings)
+    are_short = batch_size * settings.row_tokens < usual * ANCHOR_TOKENS
+    return math.ceil(usual / 2) if settings.tier == "cpu" and are_short else usual
+
+
 def count_anchors(settings: Settings, prompts: PromptSet, steps: float) -> int:
     """New anchors for each of `steps`, as far as the shipped prompts go."""
     wanted = max(ANCHORS[settings.tier].least_prompts, steps * count_kl_rows(settings))
     return min(prompts.size, round(prompts.share * wanted))
 
 
-def outline_finetuning(settings: Settings, data: str | None, params: dict[str, Any], *, baseline: bool) -> Block:
+def outline_finetuning(
+    settings: Settings, data: str | None, params: dict[str, Any], *, baseline: bool, has_facts: bool
+) -> Block:
     """`data`: the step whose rows the recipe learns; None for the baseline's. `params`: those that go with them."""
     rows = {"data": data, **params} if data else {}
     anchored = {"method": "lwf", **rows, "prompts": _anchor_step(settings), "answers": "stored"}
-    anchored_with = {"kl_rows": count_kl_rows(settings), **HOLDING, **PROTECTING}
+    kl_rows = fit_kl_rows(settings, params.get("batch_size", settings.batch_size))
+    anchored_with = {"kl_rows": kl_rows, **HOLDING, **PROTECTING}
     reason = "The recipe: SFT, plus the KL divergence from the base model along its own answers to general prompts."
     reason += " kl_rows: such prompts per step; mu: the weight of their divergence;"
     reason += " adam_beta1: less momentum drifts less; max_drift: where it backs off;"
@@ -130,7 +154,7 @@ def outline_finetuning(settings: Settings, data: str | None, params: dict[str, A
     )
     choice += " skill, both on items that the final test does not use."
     select = Block(among=Entry(["anchored", "sft"] if baseline else ["anchored"], choice), weigh=WEIGH)
-    anchors = _outline_anchors(settings, settings.steps * settings.min_epochs / settings.epochs)
+    anchors = _outline_anchors(settings, settings.steps * settings.min_epochs / settings.epochs, has_facts=has_facts)
     return merge_blocks(anchors, Block(train=Block(methods=methods, select=select)))
 
 
@@ -175,17 +199,17 @@ def _anchor_step(settings: Settings) -> str:
 def outline_answering(settings: Settings, prompts: PromptSet) -> dict[str, Any]:
     """Return the step in which the base model answers these prompts."""
     anchors = ANCHORS[settings.tier]
-    tokens = anchors.tokens[prompts]
+    tokens = anchors.tokens[OPENINGS if prompts == QUESTIONS else prompts]
     step = {"op": "generate", "from": prompts.source, "max_tokens": tokens, "cut_off": "keep", "on_error": "drop"}
     if prompts == anchors.long:
         return step | {"max_tokens": tokens + settings.reasoning_tokens, **settings.keep_reasoning()}
     return step | {"thinking": "keep"}
 
 
-def _outline_anchors(settings: Settings, steps: float, *, is_source: bool = False) -> Block:
+def _outline_anchors(settings: Settings, steps: float, *, is_source: bool = False, has_facts: bool = False) -> Block:
     """`is_source`: there are no other rows, so the general prompts are the spec's `source`."""
     anchors, sources, graph, outline = ANCHORS[settings.tier], Block(), Block(), Block()
-    for prompts in anchors.tokens:
+    for prompts in [*anchors.tokens, *[QUESTIONS] * (has_facts and settings.tier != "lab")]:
         source = {"shipped": prompts.shipped, "limit": count_anchors(settings, prompts, steps)}
         step = outline_answering(settings, prompts)
         if prompts == anchors.long and is_source:

@@ -149,7 +149,9 @@ def outline_spec(
     data = MIXED if earlier else training.data
     if training.is_anchored:
         refined = None if data == cleaning.last_step else data
-        recipe = cure.outline_finetuning(settings, refined, training.params, baseline=baseline)
+        recipe = cure.outline_finetuning(
+            settings, refined, training.params, baseline=baseline, has_facts=rows.aim.has_facts
+        )
     else:
         recipe = cure.outline_unanchored(training.data, data, training.params, baseline=baseline)
     until_learnt = Block(schedule=Entry("until_learnt", "ends once the task is learnt; epochs is its budget"))

@@ -17,6 +17,7 @@ from refinery.records import Example
 from refinery.spec.spec import Spec
 from refinery.templates import render
 from trainers import data
+from trainers.memory.forecast import count_own_tokens
 from trainers.memory.inference import Inference
 
 Tier = Literal["lab", "cpu", "gpu"]
@@ -61,11 +62,14 @@ class Settings:
     """The budget: training ends sooner if the task is learnt."""
     min_epochs: int
     batch_size: int
+    is_batch_size_given: bool
     steps: int
     """Optimiser steps of `epochs` over the training rows."""
     context: int
     """The most tokens that a row may have."""
     longest_row: int
+    row_tokens: float
+    """Of an average row, without the beginning that all share: what it costs a CPU's step."""
     answer_tokens: int
     """Token limit of an answer to a domain prompt."""
     rewrite_tokens: int
@@ -160,9 +164,11 @@ def choose_settings(
         epochs=epochs,
         min_epochs=min_epochs,
         batch_size=batch_size,
+        is_batch_size_given="batch_size" in defaults,
         steps=math.ceil(count * epochs / batch_size),
         context=context,
         longest_row=max(max(row.tokens, len(row.prompt) + answer_tokens) for row in prepared.rows),
+        row_tokens=lengths.row,
         answer_tokens=min(answer_tokens, context // 2),
         rewrite_tokens=min(rewrite_tokens, context // 2),
         too_long=lengths.too_long,
@@ -178,6 +184,7 @@ class _Lengths:
     samples: float
     """Training samples in one epoch."""
     too_long: int
+    row: float = math.inf
 
 
 def _thin_out(sample: list[Example]) -> list[Example]:
@@ -209,7 +216,8 @@ def _measure_rows(rows: Rows | None, sample: list[Example], tokenizer: Any, cont
         return _Lengths(replace(prepared, rows=pieces), answer, samples, 0)
     share, longest_left_out = min(1, len(fitting) / len(sample)), len(longest) + len(fitting) - len(prepared.rows)
     too_long = max(round((1 - share) * rows.count), longest_left_out) if prepared.dropped["too_long"] else 0
-    return _Lengths(prepared, answer, max(1, share * rows.count_trained_answers()), too_long)
+    samples = max(1, share * rows.count_trained_answers())
+    return _Lengths(prepared, answer, samples, too_long, count_own_tokens(fitting))
 
 
 def round_up(value: float, step: int) -> int:

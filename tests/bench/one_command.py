@@ -1,6 +1,7 @@
 """How long the one command takes from a file to its verdict, with SmolLM2-135M, and its generation beside llama-server.
 
     python -m tests.bench.one_command short FOLDER intents.csv       # 240 messages, with --instruction
+    python -m tests.bench.one_command intents FOLDER intents.csv     # 100 of them as the test: `families smol-intents`
     python -m tests.bench.one_command prose FOLDER                   # 200 rows of Dolly, of 400 characters at most
     python -m tests.bench.one_command repair FOLDER intents.csv      # of the plain SFT that `short` left in FOLDER
     python -m tests.bench.one_command generation FOLDER              # needs llama-server on the PATH
@@ -22,6 +23,7 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from types import SimpleNamespace
 
+from tests.bench.families import write_rows
 from tests.bench.forgetting import write_dolly
 from tests.bench.forgetting_tables import markdown
 
@@ -32,10 +34,11 @@ FEW = ["--set", "evaluate.skill_items=few"]
 TUNED = "../short/runs/short/models/sft-seed0"
 COMMANDS = {
     "short": ["run", "short.csv", "--model", MODEL, *INSTRUCTION, *FEW],
+    "intents": ["run", "smol-intents-train.jsonl", "--model", MODEL, *INSTRUCTION, *FEW],
     "prose": ["run", "prose.json", "--model", MODEL, "--aim", "task", *FEW],
     "repair": ["repair", TUNED, "--base", MODEL, "--rows", "short.csv", *INSTRUCTION, *FEW],
 }
-TITLES = {"short": "240 short rows", "prose": "200 rows of prose", "repair": "`repair`"}
+TITLES = {"intents": "240 short rows", "prose": "200 rows of prose", "repair": "`repair`"}
 STAGES = ("refine", "train", "evaluate")
 BATCH = 160
 
@@ -45,6 +48,8 @@ def time_command(name, folder, rows):
     folder.mkdir()  # and one that resumes would be timed too short
     if name == "prose":
         write_dolly(folder / "prose.json")
+    elif name == "intents":
+        write_rows("smol-intents", "intents", folder, rows)
     else:
         shutil.copyfile(rows, folder / "short.csv")
     hub = os.environ.get("HF_HOME", str(Path(os.environ.get("XDG_CACHE_HOME", Path.home() / ".cache"), "huggingface")))

@@ -168,6 +168,40 @@ def test_knowledge_is_learnt_and_tested_in_other_words():
     assert spec.graph["reworded"].params.hold_out and spec.graph["reworded"].params.guided
 
 
+GERMAN_FAQ = [
+    {
+        "question": f"Wann fährt die Fähre von Steg {n} zur Insel?",
+        "answer": f"Wir legen dort an jedem Tag um {n} Uhr ab.",
+    }
+    for n in range(40)
+]
+
+
+@pytest.mark.parametrize(
+    ("rows", "options", "variants", "batch_size", "epochs"),
+    [
+        (FAQ, {}, 24, 16, 1.5),
+        (FAQ[:10], {}, 24, 16, 3),
+        (FAQ, {"overrides": ["train.defaults.batch_size=4"]}, 24, 4, 1.5),
+        (GERMAN_FAQ, {"aim": "knowledge"}, 0, 8, 3),
+        (SCOPE, {}, 0, 8, 3),
+        ([{"question": f"Where is firm{n}?", "answer": f"Town{n}"} for n in range(60)], {}, 0, 8, 3),
+    ],
+)
+def test_only_an_english_faq_is_varied_by_rule(rows, options, variants, batch_size, epochs):
+    spec = init(rows, **options)
+    params = spec.train.methods[spec.train.select.among[0]].params
+    assert (spec.graph["reworded"].params.variants, params.batch_size, params.epochs) == (variants, batch_size, epochs)
+    assert params.damping == (not variants)
+
+
+@pytest.mark.parametrize(("rows", "is_anchored"), [(FAQ, True), (labelled(), False)])
+def test_facts_are_learnt_beside_short_questions_that_they_do_not_answer(rows, is_anchored):
+    spec = init(rows)
+    assert ("own_replies" in spec.graph["anchors"].upstream) == is_anchored
+    assert ("question_prompts" in {source.shipped for source in spec.sources.values()}) == is_anchored
+
+
 def test_without_an_encoder_facts_are_learnt_as_they_are_asked(monkeypatch):
     monkeypatch.setattr("refinery.recipe.aims.training.find_spec", lambda _: None)
     spec = init(FAQ, log=(said := []).append)

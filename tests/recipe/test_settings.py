@@ -17,6 +17,7 @@ from tests.cli_tools import call
 from tests.recipe.test_writing import labelled, worked, write_rows
 from tests.tiny import tiny_model
 from tests.trainers.conftest import make_examples
+from trainers.data import Row
 from trainers.memory import forecast
 from trainers.memory.check import pending_methods
 
@@ -51,7 +52,20 @@ def test_the_manuals_table(title, machine, monkeypatch):
         written[step] = f"{spec.sources[source].limit} × {spec.graph[step].params.max_tokens}" if has_step else ""
     assert read_column(title) == written | {"max_steps": str(repaired["max_steps"])}
     assert all(baseline[key] == recipe[key] for key in shared)
-    assert all(repaired[key] == recipe[key] for key in (*holding, "learning_rate"))
+    assert all(repaired[key] == recipe[key] for key in (*holding[1:], "learning_rate"))
+    assert repaired["kl_rows"] == (4 if title == "CPU" else 8)
+
+
+@pytest.mark.parametrize(("tokens", "kl_rows"), [(5, 2), (27, 2), (28, 4), (500, 4)])
+def test_on_a_cpu_short_rows_get_fewer_anchors(tokens, kl_rows, monkeypatch):
+    monkeypatch.setattr("refinery.recipe.settings.count_own_tokens", lambda rows: tokens)
+    spec = refinery.init(write_rows("rows.jsonl", labelled()), str(tiny_model()))
+    assert spec.train.methods["anchored"].params.kl_rows == kl_rows
+
+
+def test_a_rows_own_tokens_are_those_after_the_shared_beginning():
+    rows = [Row("a", [1, 2, 3, 9], [4], []), Row("b", [1, 2, 5, 6, 9], [7, 8], [])]
+    assert forecast.count_own_tokens(rows) == (3 + 5) / 2
 
 
 @pytest.mark.parametrize(

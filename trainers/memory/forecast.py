@@ -73,7 +73,7 @@ def forecast_run(spec: Spec, pending: Sequence[Pending], machine: Machine) -> Ru
     sizes = {each.name: _count_rows(spec, each.method.data, splits["train"]) for each in pending}
     trained = [(each, Counter({**splits, "train": sizes.get(each.job.name, splits["train"])})) for each in workloads]
     usual, most = (seeds * sum(_count_training(*each, whole=whole) for each in trained) for whole in (False, True))
-    task_item = fmean(len(row.prompt) + DECODED * len(row.answer) for row in rows) - _count_shared(rows)
+    task_item = count_own_tokens(rows) + (DECODED - 1) * fmean(len(row.answer) for row in rows)
     models = 1 + len(spec.checkpoints) + seeds * len(pending)
     scoring = models * (_count_general(spec) + task_item * (splits["validation"] + (splits["test"] or 100)))
     rest, token = scoring + _count_refining(spec, splits["train"], task_item), time_token(model)
@@ -98,11 +98,11 @@ def time_token(model: Any) -> float:
     return float(per_weight * model.num_parameters() * (1 + OVERHEAD / sizes.hidden))
 
 
-def _count_shared(rows: Sequence[data.Row]) -> int:
-    """The beginning that all prompts share is computed once."""
+def count_own_tokens(rows: Sequence[data.Row]) -> float:
+    """Return an average row's tokens without the beginning that all prompts share, which is computed once."""
     from refinery.models.local.kv_cache import beginning
 
-    return beginning([row.prompt for row in rows])
+    return fmean(row.tokens for row in rows) - beginning([row.prompt for row in rows])
 
 
 def _count_rows(spec: Spec, name: str, own_rows: int) -> int:
@@ -121,7 +121,7 @@ def _count_training(workload: Workload, splits: Counter[Any], *, whole: bool) ->
     if params.schedule == "until_learnt" and not whole:
         slowness = max(1.0, (USUAL_SIZE / workload.model.num_parameters()) ** (1 / 3))
         steps = min(steps, max(USUAL_STEPS * slowness, params.min_epochs * splits["train"] / params.batch_size))
-    row = fmean(each.tokens for each in rows) - _count_shared(rows)
+    row = count_own_tokens(rows)
     anchors = workload.course.other_lengths.get("prompts", [0])
     anchor_tokens = (getattr(params, "kl_rows", None) or params.batch_size) * ANSWER_SHARE * fmean(anchors)
     trained, update = (BACKWARD - 1, 0) if params.lora else (BACKWARD, OPTIMISER)

@@ -19,10 +19,11 @@ from refinery.recipe.settings import Settings, round_up
 from trainers.data import spread
 
 REWORDED = "reworded"
-WORDINGS = 8
-"""Further rows for each fact."""
+WORDINGS, VARIANTS = 8, 24
+"""Further rows for each fact: those that a model writes, and those that rules make of an English FAQ."""
+VARIED_EPOCHS, VARIED_BATCH_SIZE = 1.5, 16
 MOST_SEEN = 27
-"""The budget: how often a fact is trained on, in all its wordings."""
+"""The budget without variants: how often a fact is trained on, in all its wordings."""
 EXAMPLES = 3
 """Rows in view of the model that imitates them."""
 OFF_TOPIC = 160
@@ -71,12 +72,25 @@ def _plan_rewording(rows: Rows, settings: Settings, writer: ModelOptions, data: 
     questions = [row.question for row in rows.scan.sample if can_reword(row)]
     is_guided = not (writer.url or settings.reasoning_tokens) and is_english(questions)
     tokens = round_up((2 if is_guided else 6) * max(map(estimate_words, questions)), 8) + settings.reasoning_tokens
-    step = {"op": "reword", "from": data, "n": WORDINGS, "guided": is_guided, "hold_out": not rows.test}
+    # a short fact hangs on a name, which no near word can stand for
+    is_faq = rows.aim.name == "knowledge" and rows.kind != "facts" and settings.tier != "lab"
+    variants = VARIANTS if is_faq and is_english(questions) else 0
+    step = {"op": "reword", "from": data, "n": WORDINGS} | ({"variants": variants} if variants else {})
+    step |= {"guided": is_guided, "hold_out": not rows.test}
     step |= {"max_tokens": 1024 if writer.url else max(24, tokens), **choose_encoder(rows, questions)}
     step |= {"model": "writer"} if writer.model else {}
     reason = "Each question in other words, so that its fact is known however it is asked for."
-    params = {"epochs": math.ceil(max(MOST_SEEN, settings.epochs) / (1 + WORDINGS)), "min_epochs": 1}
+    epochs = math.ceil(max(MOST_SEEN, settings.epochs) / (1 + WORDINGS))
+    params = _pace_variants(settings) if variants else {"epochs": epochs, "min_epochs": 1}
     return Training(REWORDED, Block(graph=Block({REWORDED: Entry(step, reason)})), params, rewords=True)
+
+
+def _pace_variants(settings: Settings) -> dict[str, Any]:
+    """Damping would lower the rate before the facts are told apart: a token or two of each answer decide that, and they
+    are a small share of the loss. Larger steps need fewer anchors in all."""
+    epochs = max(VARIED_EPOCHS, math.ceil(settings.epochs / (1 + WORDINGS + VARIANTS)))
+    larger = {} if settings.is_batch_size_given else {"batch_size": max(VARIED_BATCH_SIZE, settings.batch_size)}
+    return {"epochs": epochs, "min_epochs": 1, **larger, "damping": False}
 
 
 def _plan_scope(rows: Rows, settings: Settings, inside: Training) -> Training:
