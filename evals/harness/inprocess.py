@@ -17,9 +17,8 @@ from lm_eval.models.utils import handle_stop_sequences, normalize_gen_kwargs, po
 from tqdm import tqdm
 
 from evals.harness.greedy import decode_stream
-from refinery import old_names
 from refinery.models.interface import Sampling
-from refinery.models.local import decoding, fast_paths
+from refinery.models.local import decoding, fast_paths, likelihood
 from refinery.models.local.devices import CACHE_SHARE, find_host_memory, is_out_of_memory, release_memory
 from refinery.models.local.dimensions import Dimensions
 from refinery.models.local.kv_cache import rope_switch
@@ -31,6 +30,8 @@ from refinery.records import Message
 
 AT_ONCE = 1 << 14
 """Tokens scored before the results are passed to the cache hook."""
+LOGITS = likelihood.LOGITS
+"""A released name."""
 BATCH_LOGITS = 1 << 30
 """Logits of one of lm-eval's batches, which holds them for every position, twice: 4 GiB in bfloat16."""
 BATCH_TOKENS = {"loglikelihood": 1 << 14, "generate": 1 << 16}
@@ -227,6 +228,3 @@ class InProcess(HFLM):
         if answer != self._text:
             return False, len(self.tok_encode(answer, add_special_tokens=False))
         return self._length >= self._room, self._length
-
-
-old_names.keep(__name__)
