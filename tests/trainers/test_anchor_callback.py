@@ -67,8 +67,8 @@ def finish(trainer, **options):
     return {name: weight.detach().clone() for name, weight in trainer.model.named_parameters()}
 
 
-def assert_same(weights, expected):
-    torch.testing.assert_close(weights, expected, atol=2e-5, rtol=0)
+def assert_same(weights, expected, atol=2e-5):
+    torch.testing.assert_close(weights, expected, atol=atol, rtol=0)
 
 
 def write_out_kl(model, base, pairs):
@@ -214,8 +214,16 @@ def test_two_processes_end_like_one(tmp_path, anchors):
     ended = together.run(train_a_share, anchors, 2)
     assert ended.codes == [0, 0], ended.said
     expected = finish(alone := make_trainer(tmp_path, AnchorCallback(anchors, kl_rows=3)))
+    assert (
+        max(
+            (expected[name] - start).abs().max()
+            for name, start in load_model().state_dict().items()
+            if name in expected
+        )
+        > 0.01
+    )
     for rank in (0, 1):
-        assert_same(load_file(tmp_path / f"{rank}.safetensors"), expected)
+        assert_same(load_file(tmp_path / f"{rank}.safetensors"), expected, atol=2e-4)  # sums in another order
         logged = json.loads((tmp_path / f"{rank}.log").read_text())
         assert all(
             logged[key] == pytest.approx(alone.state.log_history[3][key], 1e-3) for key in ("drift", "anchor_kl")
