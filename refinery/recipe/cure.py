@@ -5,7 +5,7 @@ Each function returns a part of a spec, which finetune.py or repair.py merges wi
 
 import math
 from collections.abc import Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from typing import Any
 
 from evals.harness.parts import STAGED
@@ -67,7 +67,6 @@ QUESTIONS = PromptSet(
     kinds="short questions, of which half cannot be answered",
     reason="A model that learns facts would answer every such question in the same sure voice.",
 )
-"""Further anchors beside facts, cut as short as OPENINGS."""
 
 
 @dataclass(frozen=True)
@@ -79,6 +78,8 @@ class Anchors:
     per_row: float
     """Prompts in a step, for each of its training rows."""
     repair_steps: int
+    beside_facts: dict[PromptSet, int] = field(default_factory=dict)
+    """The same as `tokens`, for further prompts where the rows are facts."""
 
     @property
     def long(self) -> PromptSet:
@@ -87,15 +88,27 @@ class Anchors:
 
 ANCHORS: dict[Tier, Anchors] = {
     "lab": Anchors({replace(LONG, shipped="lab_prompts", share=1): 96}, least_prompts=384, per_row=1, repair_steps=200),
-    "cpu": Anchors({LONG: 96, OPENINGS: 16, EXERCISES: 40}, least_prompts=160, per_row=0.5, repair_steps=60),
-    "gpu": Anchors({LONG: 160, OPENINGS: 24, EXERCISES: 64}, least_prompts=600, per_row=1, repair_steps=200),
+    "cpu": Anchors(
+        {LONG: 96, OPENINGS: 16, EXERCISES: 40},
+        least_prompts=160,
+        per_row=0.5,
+        repair_steps=60,
+        beside_facts={QUESTIONS: 16},
+    ),
+    "gpu": Anchors(
+        {LONG: 160, OPENINGS: 24, EXERCISES: 64},
+        least_prompts=600,
+        per_row=1,
+        repair_steps=200,
+        beside_facts={QUESTIONS: 24},
+    ),
 }
 HOLDING = {"mu": 3, "adam_beta1": 0.5, "max_drift": 0.15}
 """The divergence pulls like a spring, and with the usual momentum of 0.9 the weights swing past the base."""
 PROTECTING = {"protected_rank": 128, "max_grad_norm": 1000}
 """Clipping at the usual 1 gives every gradient one size, so that steps would not shrink once the task is learnt."""
-ANCHOR_TOKENS = 56
-"""Of an average anchor on a CPU, without the beginning that all prompts share."""
+ANCHOR_COST = 76
+"""Tokens of training rows that take a CPU as long as one anchor, whose 56 also pass through the base model."""
 BASELINE = "the baseline: plain fine-tuning"
 WEIGH = 0.5
 """Two points of general skill are worth one of the task."""
@@ -113,10 +126,10 @@ def count_kl_rows(settings: Settings) -> int:
 
 
 def fit_kl_rows(settings: Settings, batch_size: int) -> int:
-    """On a CPU, short rows get half as many: a step would otherwise take three times as long as plain SFT's."""
+    """On a CPU, short rows get as few as half: a step would otherwise take three times as long as plain SFT's."""
     usual = count_kl_rows(settings)
-    are_short = batch_size * settings.row_tokens < usual * ANCHOR_TOKENS
-    return math.ceil(usual / 2) if settings.tier == "cpu" and are_short else usual
+    affordable = int(min(usual, batch_size * settings.row_tokens / ANCHOR_COST))
+    return max(math.ceil(usual / 2), affordable) if settings.tier == "cpu" else usual
 
 
 def count_anchors(settings: Settings, prompts: PromptSet, steps: float) -> int:
@@ -199,7 +212,7 @@ def _anchor_step(settings: Settings) -> str:
 def outline_answering(settings: Settings, prompts: PromptSet) -> dict[str, Any]:
     """Return the step in which the base model answers these prompts."""
     anchors = ANCHORS[settings.tier]
-    tokens = anchors.tokens[OPENINGS if prompts == QUESTIONS else prompts]
+    tokens = (anchors.tokens | anchors.beside_facts)[prompts]
     step = {"op": "generate", "from": prompts.source, "max_tokens": tokens, "cut_off": "keep", "on_error": "drop"}
     if prompts == anchors.long:
         return step | {"max_tokens": tokens + settings.reasoning_tokens, **settings.keep_reasoning()}
@@ -209,7 +222,7 @@ def outline_answering(settings: Settings, prompts: PromptSet) -> dict[str, Any]:
 def _outline_anchors(settings: Settings, steps: float, *, is_source: bool = False, has_facts: bool = False) -> Block:
     """`is_source`: there are no other rows, so the general prompts are the spec's `source`."""
     anchors, sources, graph, outline = ANCHORS[settings.tier], Block(), Block(), Block()
-    for prompts in [*anchors.tokens, *[QUESTIONS] * (has_facts and settings.tier != "lab")]:
+    for prompts in anchors.tokens | (anchors.beside_facts if has_facts else {}):
         source = {"shipped": prompts.shipped, "limit": count_anchors(settings, prompts, steps)}
         step = outline_answering(settings, prompts)
         if prompts == anchors.long and is_source:

@@ -56,7 +56,7 @@ def test_the_manuals_table(title, machine, monkeypatch):
     assert repaired["kl_rows"] == (4 if title == "CPU" else 8)
 
 
-@pytest.mark.parametrize(("tokens", "kl_rows"), [(5, 2), (27, 2), (28, 4), (500, 4)])
+@pytest.mark.parametrize(("tokens", "kl_rows"), [(5, 2), (28, 2), (29, 3), (37, 3), (38, 4), (500, 4)])
 def test_on_a_cpu_short_rows_get_fewer_anchors(tokens, kl_rows, monkeypatch):
     monkeypatch.setattr("refinery.recipe.settings.count_own_tokens", lambda rows: tokens)
     spec = refinery.init(write_rows("rows.jsonl", labelled()), str(tiny_model()))
