@@ -10,7 +10,7 @@ import re
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
-from itertools import cycle, islice
+from itertools import chain, cycle, islice
 
 import numpy as np
 from pydantic import Field
@@ -24,7 +24,7 @@ from refinery.models.replies import without_thinking
 from refinery.ops._context import Context, settled
 from refinery.ops._row import sampling
 from refinery.ops._table import Table, TableParams, created, derived, kept
-from refinery.ops._variants import make_variants
+from refinery.ops._variants import make_variants, swap_key_words
 from refinery.params import EncoderName, ModelName, Template
 from refinery.records import Example, Message, Outcome, replace_question
 from refinery.templates import render
@@ -83,6 +83,9 @@ class Params(TableParams):
     hold_out: bool = False
     """Put one wording of each row into the test split, the one with the fewest of the question's words, and train on
     none that is much the same. Nothing is held out unless half of the rows have one."""
+    swap_key_word: bool = False
+    """In an English wording that is held out, replace the key word by a near one that the row is not trained with. A
+    small model's wordings are otherwise much easier than people's."""
     encoder: EncoderName = "all-MiniLM-L6-v2"
     min_cosine: float = Field(0.5, ge=-1, le=1)
     """Between a wording and its question."""
@@ -119,14 +122,16 @@ async def apply_all(tables: Sequence[Table], params: Params, ctx: Context) -> It
     tests = {index: _pick_test(rows[index], each, params) for index, each in results.items()}
     tests = tests if sum(map(bool, tests.values())) >= MIN_TESTED * len(rows) else {}
     variants = await _vary_questions(rows, results, tests, params, ctx) if params.variants and results else {}
-    unasked = RowError("not_a_question")
-    return (
-        outcome
-        for index, row in enumerate(rows)
-        for outcome in _expand_row(
-            row, results.get(index, unasked), variants.get(index, []), tests.get(index, ""), params
-        )
-    )
+    held_out = await _word_tests(rows, results, variants, tests, vectors, params, ctx)
+
+    def expand(index: int) -> Iterator[Outcome]:
+        row, wordings = rows[index], results.get(index, RowError("not_a_question"))
+        yield from _expand_row(row, wordings, variants.get(index, []), tests.get(index, ""), params)
+        if index in held_out:
+            text, cosine = held_out[index]
+            yield created(_ask_as(row, text, params.n + params.variants, "test"), "held_out", {"cosine": cosine})
+
+    return chain.from_iterable(map(expand, range(len(rows))))
 
 
 def can_reword(row: Example) -> bool:
@@ -209,12 +214,35 @@ async def _vary_questions(
     return await make_variants(rows, sources, is_unlike_test, params.variants, params.encoder, ctx)
 
 
+async def _word_tests(
+    rows: Sequence[Example],
+    results: Mapping[int, _Wordings | RowError],
+    variants: Mapping[int, Sequence[str]],
+    tests: Mapping[int, str],
+    vectors: np.ndarray,
+    params: Params,
+    ctx: Context,
+) -> dict[int, tuple[str, float]]:
+    """Return each test as it is asked, and its cosine with the question."""
+    asked = {index: text for index, text in tests.items() if text}
+    if not asked:
+        return {}
+    if params.swap_key_word:
+        written = {index: each.cosines for index, each in results.items() if isinstance(each, _Wordings)}
+        trained = {index: [rows[index].question, *written[index], *variants.get(index, [])] for index in asked}
+        asked = await swap_key_words(rows, asked, trained, params.encoder, ctx)
+    embedded = zip(asked.items(), await ctx.embed(params.encoder, [*asked.values()]), strict=True)
+    return {index: (text, round(float(vector @ vectors[index]), 6)) for (index, text), vector in embedded}
+
+
+def _ask_as(row: Example, text: str, number: int, split: str = "train") -> Example:
+    return replace(derived(row, "reword", text, number), prompt=replace_question(row.prompt, text), split=split)
+
+
 def _expand_row(
     row: Example, wordings: _Wordings | RowError, variants: Sequence[str], test: str, params: Params
 ) -> Iterator[Outcome]:
-    def ask_as(text: str, number: int, split: str = "train") -> Example:
-        return replace(derived(row, "reword", text, number), prompt=replace_question(row.prompt, text), split=split)
-
+    """Yield the row and its further training rows."""
     if isinstance(wordings, RowError):
         cosines, others = {}, []
         yield replace(kept(row, wordings.reason), detail=wordings.detail, transient=wordings.transient)
@@ -226,11 +254,9 @@ def _expand_row(
     for number, text in enumerate(islice(cycle([*trained, row.question]), size - len(variants))):
         is_new = text in cosines and number < len(trained)
         scores = {"cosine": cosines[text]} if is_new else {}
-        yield created(ask_as(text, number), "reworded" if is_new else "repeated", scores)
+        yield created(_ask_as(row, text, number), "reworded" if is_new else "repeated", scores)
     for number, text in enumerate(variants, size - len(variants)):
-        yield created(ask_as(text, number), "varied", {})
-    if test:
-        yield created(ask_as(test, size, "test"), "held_out", {"cosine": cosines[test]})
+        yield created(_ask_as(row, text, number), "varied", {})
 
 
 def _keep_content_words(question: str) -> str:

@@ -29,6 +29,9 @@ RECALL_STEPS = 100
 MOST_EPOCHS = dict.fromkeys(["prose", "numbers", "translations", "decisions"], 4)
 """Long answers are soon learnt by heart: on 150 rows of Dolly the validation loss is no lower after 2.5 epochs than
 after half of them."""
+LARGE_WRITER = 1e9
+"""Parameters from which writing a text takes longer than checking it with the large cross-encoder. Below them, a
+model's wordings of a question are tested with another key word."""
 MAX_LENGTH = 8192
 DOCUMENT_TOKENS = 1024
 """Longer documents continue in further rows."""

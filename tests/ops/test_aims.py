@@ -123,6 +123,24 @@ def test_no_variant_gives_the_held_out_wording_away(fake, monkeypatch):
     assert "What is the cost?" in fare and "What is the price?" not in fare
 
 
+@pytest.mark.parametrize(
+    ("written", "asked"),
+    [
+        (["Tell me the Fare.", "What is the price?"], "Tell me the cost."),
+        (["Tell me the Fare.", "What is the price?", "What is the cost?"], "Tell me the Fare."),
+    ],
+)
+def test_a_test_gets_a_key_word_that_its_row_is_not_trained_with_if_there_is_one(fake, monkeypatch, written, asked):
+    monkeypatch.setattr("refinery.ops._variants.list_vocabulary", lambda _: [*chain(*AXES)])
+    ctx = fake(lambda _, chat, sample: written[sample] if "fare" in str(chat) else "", vectors=BagOfWords())
+    plain, swapped = (
+        apply(reword, Rows("faq", [FARE, DOGS]), ctx=ctx, samples=len(written), hold_out=True, swap_key_word=swap)
+        for swap in (False, True)
+    )
+    assert [list_questions(each, FARE, "test") for each in (plain, swapped)] == [written[:1], [asked]]
+    assert list_questions(plain, FARE) == list_questions(swapped, FARE)
+
+
 def test_off_topic_keeps_what_no_answered_question_is_near(fake):
     prompts = Rows("general", [example("rome", "Where is Rome?"), example("cost", "What is the cost?")])
     rows = Rows("faq", [FARE, example("declined", "Where is Rome?", "Nur Fragen zur Fähre, bitte!")])

@@ -193,6 +193,14 @@ def test_only_an_english_faq_is_varied_by_rule(rows, options, variants, batch_si
     params = spec.train.methods[spec.train.select.among[0]].params
     assert (spec.graph["reworded"].params.variants, params.batch_size, params.epochs) == (variants, batch_size, epochs)
     assert params.damping == (not variants)
+    assert spec.graph["reworded"].params.swap_key_word == bool(variants)
+
+
+def test_the_wordings_of_a_larger_or_another_writer_are_tested_as_they_are(monkeypatch):
+    assert not init(FAQ, writer="strong", writer_url="http://127.0.0.1:9/v1").graph["reworded"].params.swap_key_word
+    Path("train.yaml").unlink()
+    monkeypatch.setattr("refinery.recipe.aims.training.LARGE_WRITER", 1)
+    assert not init(FAQ).graph["reworded"].params.swap_key_word
 
 
 @pytest.mark.parametrize(("rows", "is_anchored"), [(FAQ, True), (labelled(), False)])

@@ -15,7 +15,7 @@ from refinery.recipe import cure
 from refinery.recipe.outline import Block, Entry, merge_blocks
 from refinery.recipe.rows import Rows
 from refinery.recipe.sections import ModelOptions, choose_encoder
-from refinery.recipe.settings import Settings, round_up
+from refinery.recipe.settings import LARGE_WRITER, Settings, round_up
 from trainers.data import spread
 
 REWORDED = "reworded"
@@ -70,19 +70,25 @@ def _has_questions(rows: Rows) -> bool:
 
 def _plan_rewording(rows: Rows, settings: Settings, writer: ModelOptions, data: str) -> Training:
     questions = [row.question for row in rows.scan.sample if can_reword(row)]
-    is_guided = not (writer.url or settings.reasoning_tokens) and is_english(questions)
+    are_english = is_english(questions)
+    is_guided = are_english and not (writer.url or settings.reasoning_tokens)
     tokens = round_up((2 if is_guided else 6) * max(map(estimate_words, questions)), 8) + settings.reasoning_tokens
     # a short fact hangs on a name, which no near word can stand for
     is_faq = rows.aim.name == "knowledge" and rows.kind != "facts" and settings.tier != "lab"
-    variants = VARIANTS if is_faq and is_english(questions) else 0
+    variants = VARIANTS if is_faq and are_english else 0
     step = {"op": "reword", "from": data, "n": WORDINGS} | ({"variants": variants} if variants else {})
     step |= {"guided": is_guided, "hold_out": not rows.test}
+    is_writer_small = not writer.model and settings.parameters < LARGE_WRITER
+    step |= {"swap_key_word": True} if variants and is_writer_small and not rows.test else {}
     step |= {"max_tokens": 1024 if writer.url else max(24, tokens), **choose_encoder(rows, questions)}
     step |= {"model": "writer"} if writer.model else {}
     reason = "Each question in other words, so that its fact is known however it is asked for."
-    epochs = math.ceil(max(MOST_SEEN, settings.epochs) / (1 + WORDINGS))
-    params = _pace_variants(settings) if variants else {"epochs": epochs, "min_epochs": 1}
+    params = _pace_variants(settings) if variants else _pace_wordings(settings)
     return Training(REWORDED, Block(graph=Block({REWORDED: Entry(step, reason)})), params, rewords=True)
+
+
+def _pace_wordings(settings: Settings) -> dict[str, Any]:
+    return {"epochs": math.ceil(max(MOST_SEEN, settings.epochs) / (1 + WORDINGS)), "min_epochs": 1}
 
 
 def _pace_variants(settings: Settings) -> dict[str, Any]:
