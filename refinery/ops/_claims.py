@@ -22,9 +22,9 @@ _SENTENCE_END = re.compile(
     r"(?:(?<=[.!?])|(?<=[.!?][\"”')]))\s+(?![a-z\s])|(?<=[。！？])|\n"
 )
 _CLAUSE_END = re.compile(
-    r"[,;:]\s|[;*•()]|\s[-–—]\s|(?<=[a-z]{2})\.?(?=[A-Z][a-z])|\b(?:and|but|which|while|because)\b"
+    r"[,;:]\s|[;*•()]|\s[-–—]\s|(?:(?<=[a-z]{2})\.|(?<=[a-z]{5}))(?=[A-Z][a-z])|\b(?:and|but|which|while|because)\b"
 )
-"""Also where two sentences run together, as in text that has lost its line breaks."""
+"""Also where two sentences run together, as in text that has lost its line breaks; not within MacBook or PowerPoint."""
 CLAUSE_WORDS, CLAUSE_SHARE = 2, 2 / 3
 """A clause is read by itself if the other text lacks this many of its content words, and this share of them."""
 _FIRST_PERSON = re.compile(r"\b(?:I(?= [a-z]|['’])|[Mm]y)\b")
@@ -42,6 +42,11 @@ class Texts:
     question: str = ""
     prompt: str = ""
     """The whole conversation, whose numbers and names a response may use."""
+
+    @property
+    def request(self) -> str:
+        """The question's first line. What follows is a passage to quote from, or options that are wrong."""
+        return self.question.strip().partition("\n")[0]
 
 
 @dataclass(frozen=True, slots=True)
@@ -117,10 +122,15 @@ def _find_askers_voice(texts: Texts, sentences: list[str]) -> str | None:
 
 
 def _find_echo(texts: Texts, old: list[str], new: list[str]) -> str | None:
-    """Return the first sentence that the question's first line has too. A later line may be a passage to quote from."""
-    asked = {tuple(words(each)) for each in split_sentences(texts.question.strip().partition("\n")[0])}
+    """Return the first sentence that the request has too, or that asks again in mostly the request's words."""
+
+    def asks_again(sentence: str) -> bool:
+        stems, is_asking = _read_stems(sentence), sentence.endswith("?") and "?" not in texts.reference
+        return is_asking and len(stems & _read_stems(texts.request)) > len(stems) / 2
+
+    asked = {tuple(words(each)) for each in split_sentences(texts.request)}
     echoes = {each for each in asked - {tuple(words(each)) for each in old} if len(each) > FRAGMENT_WORDS}
-    return next((each for each in new if tuple(words(each)) in echoes), None)
+    return next((each for each in new if tuple(words(each)) in echoes or asks_again(each)), None)
 
 
 def count_lost_words(texts: Texts) -> int:
@@ -178,8 +188,7 @@ class Claim:
 
 def list_claims(texts: Texts) -> list[Claim]:
     """Return the sentences of either text that the other does not have word for word, and their unmatched clauses."""
-    question = texts.question.strip().partition("\n")[0]  # what follows is a passage, or options that are wrong
-    question = question if count(question) <= QUESTION_WORDS else ""
+    question = texts.request if count(texts.request) <= QUESTION_WORDS else ""
     sides: dict[Change, tuple[str, str]] = {
         "added": (texts.response, texts.reference),
         "dropped": (texts.reference, texts.response),

@@ -53,6 +53,9 @@ class Faithfulness(OpParams):
     cross_encoder: EncoderName | None = DEFAULT
     """A model for natural language inference, which reads English rows. null leaves all rows to the judge, or to the
     rules alone."""
+    second_cross_encoder: EncoderName | None = None
+    """One that must agree. It reads only the texts that the first passes, so a sweep below `min_entailment` counts too
+    many."""
     min_entailment: float = Field(MIN_ENTAILMENT, ge=0, le=1)
     """Every sentence of either text must follow from the other text with this probability."""
     judge: ModelName | None = None
@@ -123,10 +126,19 @@ async def check_text(example: Example, response: str, params: Faithfulness, ctx:
     if (ruled := check_rules(texts, are_alone=method == "rules")).doubt or ruled.by == "kind":
         return ruled
     if method == "entailment":
-        return await check_entailment(texts, partial(ctx.entail, params.cross_encoder or ""), params.min_entailment)
+        return await _ask_cross_encoders(texts, params, ctx)
     if method == "judge":
         return Checked("judge", await _ask_judge(texts, params, ctx))
     return Checked("rules", is_unchecked=params.cross_encoder is not None)
+
+
+async def _ask_cross_encoders(texts: Texts, params: Faithfulness, ctx: Context) -> Checked:
+    """Return the reading with the lowest entailment."""
+    readings: list[Checked] = []
+    for name in filter(None, (params.cross_encoder, params.second_cross_encoder)):
+        if not any(each.doubt for each in readings):
+            readings.append(await check_entailment(texts, partial(ctx.entail, name), params.min_entailment))
+    return min(readings, key=lambda each: each.entailment or 0)
 
 
 async def check_entailment(

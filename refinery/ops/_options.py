@@ -18,21 +18,26 @@ class Choice:
     """The question without its options."""
     letter: str
     text: str
+    letters: str
+    """Of all options."""
 
 
 def read_choice(texts: Texts) -> Choice | None:
     """Return the option that the reference chooses, if the question has options."""
     found = list(_OPTION.finditer(texts.question))
     options = {match[1]: match[2].strip().rstrip(".") for match in found}
-    letter = _read_letter(texts.reference) if len(options) > 1 and LETTERS.startswith("".join(options)) else None
-    if letter is None or letter not in options:
+    letters = "".join(options)
+    letter = _read_letter(texts.reference, letters) if len(letters) > 1 and LETTERS.startswith(letters) else None
+    if letter is None:
         return None
-    return Choice(" ".join(texts.question[: found[0].start()].split()), letter, options[letter])
+    return Choice(" ".join(texts.question[: found[0].start()].split()), letter, options[letter], letters)
 
 
 def compare_choice(texts: Texts) -> Doubt | None:
     """The letter must stay, since it is what a test of such rows scores."""
-    if (choice := read_choice(texts)) is None or (letter := _read_letter(texts.response)) == choice.letter:
+    if (choice := read_choice(texts)) is None or (
+        letter := _read_letter(texts.response, choice.letters)
+    ) == choice.letter:
         return None
     if letter is None:
         return Doubt("lost_option", "dropped", _find_sentence(texts.reference, choice.letter), choice.letter)
@@ -41,7 +46,7 @@ def compare_choice(texts: Texts) -> Doubt | None:
 
 def restore_choice(texts: Texts) -> str:
     """Return the response, after the reference's option if it names none."""
-    if (choice := read_choice(texts)) is None or _read_letter(texts.response):
+    if (choice := read_choice(texts)) is None or _read_letter(texts.response, choice.letters):
         return texts.response
     return f"{choice.letter}. {choice.text}. {texts.response}"
 
@@ -51,7 +56,7 @@ def remove_choice(texts: Texts) -> Texts:
     from nothing."""
     if (choice := read_choice(texts)) is None:
         return texts
-    letter = rf"(?:{choice.letter}\b|{choice.letter.lower()}(?=[.)]))"
+    letter = rf"(?:{choice.letter}\b|{choice.letter.lower()}(?=[.)']))"
     named = rf"(?i:(?:the\s)?{re.escape(choice.text)})(?![\w'’]| [a-z])"  # unless it is a sentence's subject
     option = rf"{letter}{_MARKS}(?:i\.e\.{_MARKS})?(?:{named}{_MARKS})?"
     choosing = re.compile(rf"(?:\b(?:{_ANNOUNCING}){{1,2}}|\A{_MARKS}(?!A [a-z])){option}")
@@ -59,9 +64,11 @@ def remove_choice(texts: Texts) -> Texts:
     return replace(texts, reference=reference, response=response, question=f"{choice.stem} {choice.text}.")
 
 
-def _read_letter(text: str) -> str | None:
+def _read_letter(text: str, letters: str) -> str | None:
     """Where an explanation names other letters too, as in hepatitis B, the opening decides."""
-    return choice_letter(strip_markdown(text)) or choice_letter(strip_markdown("".join(split_sentences(text)[:1])))
+    text = re.sub(r"° ?[CF]\b", "°", text)
+    opening = "".join(split_sentences(text)[:1])
+    return choice_letter(strip_markdown(text), letters) or choice_letter(strip_markdown(opening), letters)
 
 
 def _find_sentence(text: str, letter: str) -> str:

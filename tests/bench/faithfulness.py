@@ -1,6 +1,6 @@
 """How often each filter errs on the pairs of SummEdits, which people labelled, and what it costs.
 
-python -m tests.bench.faithfulness    # three minutes on one core; reads the folder in REFINERY_DATA
+python -m tests.bench.faithfulness    # twelve minutes on one core; reads the folder in REFINERY_DATA
 """
 
 import hashlib
@@ -15,6 +15,7 @@ import numpy as np
 
 from refinery.diagnostics._numbers import wilson
 from refinery.models import event_loop
+from refinery.models.local.entailment import LARGE
 from refinery.models.services import Services
 from refinery.ops import Context, Example, faithfulness_filter, grounding_filter, semantic_filter
 from refinery.store.journal import Journal
@@ -28,6 +29,7 @@ FILTERS: dict[str, tuple[Any, dict[str, Any]]] = {
     "`grounding_filter` with all `keeps`": (grounding_filter, {"keeps": ["names", "numbers", "negation"]}),
     "`faithfulness_filter`, rules alone": (faithfulness_filter, {"cross_encoder": None}),
     "`faithfulness_filter`": (faithfulness_filter, {}),
+    "and the large one as `second_cross_encoder`": (faithfulness_filter, {"second_cross_encoder": LARGE}),
 }
 
 

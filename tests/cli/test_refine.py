@@ -15,8 +15,12 @@ from refinery.data.formats.write_back import write_back
 from refinery.data.settings import SourceSpec
 from refinery.errors import UserError
 from refinery.models.local.entailment import EntailmentModel
+from refinery.recipe.options import RowOptions
+from refinery.recipe.refine.spec import write_refining_spec
+from refinery.recipe.sections import JudgeOptions, ModelOptions
 from tests.cli_tools import call
 from tests.models.server import saying
+from tests.tiny import tiny_model
 
 ROWS = [
     {"id": n, "question": f"When does the bus to stop {n} leave?", "answer": f"The bus leaves at {n} from the square."}
@@ -90,6 +94,16 @@ def test_a_limit_is_said_and_the_unread_rows_stay(writer: list[str]) -> None:
     assert "only the first 1 rows" in call("refine", "bus.jsonl", *writer, "--set", "source.limit=1").err
     assert read_lines("bus_refined.jsonl")[1:] == ROWS[1:]
     assert "`limit`" not in call("refine", "bus.jsonl", *writer, "--set", "source.limit=6").err
+
+
+@pytest.mark.parametrize(("is_local", "is_large"), [(False, True), (True, False), (True, True)])
+def test_only_a_large_local_writer_is_checked_twice(writer, monkeypatch, is_local, is_large):
+    monkeypatch.setattr("refinery.recipe.refine.spec.LARGE_WRITER", 1 if is_large else 1e9)
+    model = ModelOptions(str(tiny_model())) if is_local else ModelOptions(writer[1], writer[3])
+    graph = write_refining_spec("bus.jsonl", model, JudgeOptions(), RowOptions(), [], fuse=True, log=print).graph
+    readers = {graph["faithful"].params.second_cross_encoder, graph["fused"].params.verify.second_cross_encoder}
+    expected = ({"cross-encoder/nli-deberta-v3-large"}, 3) if is_local and is_large else ({None}, 2)
+    assert (readers, graph["rewritten"].params.samples) == expected
 
 
 def test_refine_refuses_before_any_request() -> None:

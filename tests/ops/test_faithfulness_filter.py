@@ -2,6 +2,7 @@
 
 from pathlib import Path
 
+import numpy as np
 import pytest
 
 from refinery.errors import RowError
@@ -98,6 +99,23 @@ def test_a_response_may_quote_a_passage_but_not_repeat_the_request(check):
     assert check(f"{request} It is the garden.", **row | {"answer": f"{request} The garden."}).reason == "ok"
 
 
+def test_a_request_in_other_words_is_repeated_too(check):
+    row, again = {"question": "Which hall holds the organ", "answer": "The crypt."}, "Which of the halls has the organ?"
+    assert doubt_of(check(f"{again} The crypt.", **row)) == ("repeats_question", "added", again)
+    assert check("The crypt holds the organ.", **row).reason == "ok"
+    assert check("Would you believe it? The crypt.", **row).reason == "ok"
+    assert check(f"{again} The crypt.", **row | {"answer": "The organ? The crypt."}).reason == "ok"
+
+
+@pytest.mark.parametrize(("joined", "is_cut"), [("MacBook", False), ("PowerPoint", False), ("galleryTickets", True)])
+def test_a_capital_inside_a_word_ends_a_clause_only_after_a_long_word(check, joined, is_cut):
+    asked = set()
+    check(
+        f"The {joined} cost plenty.", lambda _, said: asked.add(said) or SURE, answer=f"The {joined.lower()} is dear."
+    )
+    assert any(said.endswith("cost plenty.") and not said.startswith("The") for said in asked) == is_cut
+
+
 def test_a_bare_answer_is_read_with_its_question(check):
     def needs_question(premise, hypothesis):
         return SURE if "capital" in premise else UNSURE
@@ -164,6 +182,12 @@ def test_the_faithful_rewrite_puts_a_missing_option_back_and_leaves_a_wrong_one(
     assert run(rewrite, example, ctx).example.response == replies[0]
 
 
+@pytest.mark.parametrize("reply", ["It stands -20°C.", "E. coli does it no harm."])
+def test_a_unit_or_a_letter_that_no_option_has_is_no_choice(run, row, fake, reply):
+    example = row(EXAM["answer"], EXAM["answer"], EXAM["question"])
+    assert run(rewrite, example, fake(lambda *_: reply), preset="faithful").example.response == f"B. Holly. {reply}"
+
+
 def test_the_closest_candidates_are_the_sure_ones_that_lose_the_fewest_words(run, row, fake):
     whole, reordered = "Visitors get a heated, roofed terrace.", "A roofed and heated terrace is for visitors."
     texts = ("Visitors get a terrace.", whole, f"Perhaps {whole.lower()}", reordered, f"{whole} It has 9 seats.")
@@ -174,6 +198,30 @@ def test_the_closest_candidates_are_the_sure_ones_that_lose_the_fewest_words(run
     assert outcome.example.candidates == (whole, reordered)
     assert outcome.scores["reasons"] == ["not_closest", None, "not_closest", None, "new_number"]
     assert faithfulness_filter.judgements(faithfulness_filter.Params())(outcome.scores) == [1, 1, 1, 1, 0]
+
+
+@pytest.mark.parametrize(
+    ("first", "second", "reason", "entailment", "readers"),
+    [
+        (0.95, 0.7, "ok", 0.7, {"small", "large"}),
+        (0.7, 0.95, "ok", 0.7, {"small", "large"}),
+        (0.95, 0.2, "not_entailed", 0.2, {"small", "large"}),
+        (0.2, 0.1, "not_entailed", 0.2, {"small"}),
+    ],
+)
+def test_a_second_cross_encoder_must_agree_and_reads_only_what_passed(
+    run, row, fake, first, second, reason, entailment, readers
+):
+    ctx, asked = fake(), set()
+
+    async def entail(name, pairs):
+        asked.add(name)
+        return np.array([[{"small": first, "large": second}[name], 0.0]] * len(pairs))
+
+    ctx.entail = entail
+    names = {"cross_encoder": "small", "second_cross_encoder": "large"}
+    outcome = run(faithfulness_filter, row(REFERENCE, RIGHT, QUESTION), ctx, **names)
+    assert (outcome.reason, outcome.scores["entailment"], asked) == (reason, [entailment], readers)
 
 
 def test_the_first_faithful_candidate_wins(run, row, fake):

@@ -75,3 +75,23 @@ def test_a_sweep_says_what_the_op_would_do(fake, run, rows, tmp_path, op, params
     candidates = {row.id: row.candidates or (row.response,) for row in rows}
     assert all(near["candidate"] in candidates[near["id"]] for near in [*below, *above])
     assert gate.passed(others[0]) != gate.passed(others[-1])
+
+
+def test_a_candidate_that_gave_way_to_a_closer_one_still_counts_in_a_sweep(fake, run, tmp_path):
+    texts = ("Visitors get a heated, roofed terrace.", "Visitors get a terrace.")
+    row = Example(
+        "e",
+        [{"role": "user", "content": "What is there?"}],
+        "The terrace for visitors is roofed and heated.",
+        texts[0],
+        texts,
+    )
+    ctx = fake(entailments=lambda *pair: (0.92 if texts[0] in pair else 0.98, 0.0))
+    op, store = module(OPS, "faithfulness_filter"), Store(tmp_path / "s.duckdb")
+    outcome = run(op, row, ctx, keep="closest")
+    assert outcome.scores["reasons"] == [None, "not_closest"]
+    store.start_step("gate", "r", "gate", "faithfulness_filter", 1, op.Params().model_dump(mode="json"), ["texts"], {})
+    store.add_outcomes("gate", [(0, outcome)])
+    (gate,) = find_gates(store, [store.step("gate")])
+    assert (gate.passed(0.95), gate.passed(0.99)) == (1, 0)
+    assert run(op, row, ctx, keep="closest", min_entailment=0.95).example.response == texts[1]

@@ -19,6 +19,8 @@ if TYPE_CHECKING:  # it loads duckdb, and a spec is checked without it
     from refinery.store.store import Store
 
 DEFAULT = "cross-encoder/nli-deberta-v3-small"
+LARGE = "cross-encoder/nli-deberta-v3-large"
+"""It takes six times as long and errs about as often, but on other texts."""
 LABELS = ("entailment", "contradiction")
 """The columns of a result."""
 BATCH, BATCH_GPU = 8, 64

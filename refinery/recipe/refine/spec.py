@@ -9,6 +9,7 @@ from typing import Any
 from refinery.errors import UserError
 from refinery.lab import PROMPTS
 from refinery.models.local.devices import find_machine, format_bytes, using_device
+from refinery.models.local.entailment import LARGE
 from refinery.models.weights import no_weights
 from refinery.plan.doctor_models import list_served_models
 from refinery.recipe import sections
@@ -20,7 +21,7 @@ from refinery.recipe.outline import Block, Entry, merge_blocks
 from refinery.recipe.rewriting import are_english, find_obstacle, outline_check
 from refinery.recipe.rows import Rows, survey_rows
 from refinery.recipe.sections import JudgeOptions, ModelOptions
-from refinery.recipe.settings import Settings, choose_settings, load_base, round_up
+from refinery.recipe.settings import LARGE_WRITER, Settings, choose_settings, load_base, round_up
 from refinery.recipe.spec_file import format_command, is_written, load_written, name_after, write_spec
 from refinery.spec.load import load_spec
 from refinery.spec.spec import Spec
@@ -135,8 +136,12 @@ def _outline_steps(rows: Rows, judge: JudgeOptions, settings: Settings | None, f
     longest = max(len(row.answer) for row in rows.scan.longest)
     tokens = settings.rewrite_tokens if settings else max(1024, min(4096, round_up(longest / 2, 256)))
     check = outline_check(rows, judge, is_lab=tier == "lab")
+    is_large = settings is not None and settings.parameters >= LARGE_WRITER
+    check |= {"second_cross_encoder": LARGE} if is_large else {}
     rewrite: dict[str, Any] = {"op": "rewrite", "from": "source", "preset": "faithful", "only_prose": True}
-    rewrite["samples"] = Entry({"gpu": 3, "lab": 1}.get(tier, 2), "more give a row more chances to pass")
+    rewrite["samples"] = Entry(
+        3 if is_large else {"gpu": 3, "lab": 1}.get(tier, 2), "more give a row more chances to pass"
+    )
     rewrite |= {"max_tokens": tokens} | ({"prompt": PROMPTS["rewrite"]} if tier == "lab" else {})
     if rows.count > TRIAL_ROWS:
         trial = "If hardly any of 16 rewrites passes, the other rows keep their answers."
