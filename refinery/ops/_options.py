@@ -28,16 +28,16 @@ def read_choice(texts: Texts) -> Choice | None:
     options = {match[1]: match[2].strip().rstrip(".") for match in found}
     letters = "".join(options)
     letter = _read_letter(texts.reference, letters) if len(letters) > 1 and LETTERS.startswith(letters) else None
-    if letter is None:
+    if letter is None or letter not in options:
         return None
     return Choice(" ".join(texts.question[: found[0].start()].split()), letter, options[letter], letters)
 
 
 def compare_choice(texts: Texts) -> Doubt | None:
     """The letter must stay, since it is what a test of such rows scores."""
-    if (choice := read_choice(texts)) is None or (
-        letter := _read_letter(texts.response, choice.letters)
-    ) == choice.letter:
+    if (choice := read_choice(texts)) is None:
+        return None
+    if (letter := _read_letter(texts.response, choice.letters)) == choice.letter:
         return None
     if letter is None:
         return Doubt("lost_option", "dropped", _find_sentence(texts.reference, choice.letter), choice.letter)

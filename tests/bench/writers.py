@@ -25,8 +25,9 @@ RESULTS = Path(__file__).parent / "results" / "writers.json"
 MAX_WORDS = 60
 """Of a question with its answer, so that a model of 3B gets through the rows on one core."""
 MIN_ANSWER_WORDS = 8
-TAKEN = slice(230, 260)
-"""Of each shuffled set. The prompt and the rules were chosen on rows before 230 and from 300 on."""
+TAKEN = slice(260, 290)
+"""Of each shuffled set. The prompt and the rules were chosen on rows before 260 and from 300 on. Granite's stored
+result is of rows 230 to 260, before any was chosen on them."""
 REFINED = """SELECT r.position, r.reference, r.response, o.scores FROM current_rows r
              JOIN current_outcomes o USING (step, id)
              WHERE step = 'likeliest' AND r.response <> r.reference ORDER BY 1"""

@@ -167,6 +167,11 @@ def test_an_exam_answer_keeps_its_letter(check, response, expected):
     assert doubt_of(check(response, **EXAM)) == expected
 
 
+def test_a_quoted_letter_announces_the_option_too(check):
+    row = EXAM | {"answer": "B. Holly. Ans. is 'b' i.e., Holly. It has waxy leaves."}
+    assert check("B. Holly. Its leaves are waxy.", doubting("Ans"), **row).reason == "ok"
+
+
 def test_an_option_that_is_a_sentences_subject_stays_in_it(check):
     outcome = check(
         "B. Holly drops its leaves.", doubting("drops"), **EXAM | {"answer": "B. Holly. Ans. b. It is waxy."}

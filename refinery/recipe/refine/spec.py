@@ -137,11 +137,10 @@ def _outline_steps(rows: Rows, judge: JudgeOptions, settings: Settings | None, f
     tokens = settings.rewrite_tokens if settings else max(1024, min(4096, round_up(longest / 2, 256)))
     check = outline_check(rows, judge, is_lab=tier == "lab")
     is_large = settings is not None and settings.parameters >= LARGE_WRITER
-    check |= {"second_cross_encoder": LARGE} if is_large else {}
+    check |= {"second_cross_encoder": LARGE} if is_large and are_english(rows) else {}
     rewrite: dict[str, Any] = {"op": "rewrite", "from": "source", "preset": "faithful", "only_prose": True}
-    rewrite["samples"] = Entry(
-        3 if is_large else {"gpu": 3, "lab": 1}.get(tier, 2), "more give a row more chances to pass"
-    )
+    samples = 3 if is_large else {"gpu": 3, "lab": 1}.get(tier, 2)
+    rewrite["samples"] = Entry(samples, "more give a row more chances to pass")
     rewrite |= {"max_tokens": tokens} | ({"prompt": PROMPTS["rewrite"]} if tier == "lab" else {})
     if rows.count > TRIAL_ROWS:
         trial = "If hardly any of 16 rewrites passes, the other rows keep their answers."
