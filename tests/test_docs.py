@@ -10,7 +10,7 @@ import pytest
 from refinery import cli
 from refinery.checks import agrees
 from refinery.spec import load_spec
-from tests.bench import aims, families, forgetting_tables, one_command, own_trainer, writers
+from tests.bench import aims, families, forgetting_tables, one_command, own_trainer, step_cost, writers
 from tests.bench.forgetting_scores import load_runs
 
 ROOT = Path(__file__).parent.parent
@@ -87,7 +87,9 @@ def test_the_one_commands_times_are_those_that_were_stored() -> None:
     assert all(table in page for table in one_command.format_tables())
 
 
-@pytest.mark.parametrize(("bench", "page"), [(own_trainer, "own_trainer.md"), (writers, "refining.md")])
+@pytest.mark.parametrize(
+    ("bench", "page"), [(own_trainer, "own_trainer.md"), (step_cost, "benchmarks.md"), (writers, "refining.md")]
+)
 def test_a_benchs_table_is_that_of_its_stored_results(bench, page: str) -> None:
     assert bench.format_table() in (ROOT / "docs" / page).read_text("utf-8")
 

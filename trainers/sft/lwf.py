@@ -22,6 +22,9 @@ from trainers.teachers import Teacher
 from trainers.watch.base_model import general_prompts, original, sample
 from trainers.weights.initial import check_vocabulary, load_base
 
+GROUP = 16
+"""Pairs that the frozen model reads at once on a CPU: each pass repeats the prompts' shared beginning."""
+
 
 class LwfTrainer(SupervisedTrainer):
     """Each optimiser step adds `rows` of the `pairs`, drawn in their own shuffled passes and spread over the step's
@@ -90,9 +93,10 @@ class LwfTrainer(SupervisedTrainer):
 
     @cached_property
     def _groups(self) -> dict[int, list[Pair]]:
-        """Each pair's group, by its `id`: the pairs of the step in which it is first drawn."""
+        """Each pair's group, by its `id`: the pairs of a few steps in a row, where they are first drawn."""
         used = [self.pairs[place] for place in dict.fromkeys(self.kl_places)]
-        groups = (used[start : start + self.rows] for start in range(0, len(used), self.rows))
+        size = self.rows * max(1, GROUP // self.rows)
+        groups = (used[start : start + size] for start in range(0, len(used), size))
         return {id(pair): group for group in groups for pair in group}
 
 
