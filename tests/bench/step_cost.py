@@ -5,7 +5,7 @@
     python -m tests.bench.step_cost                                    # the table in docs/benchmarks.md
 
 Two processes take turns after every step, so that a machine whose speed varies slows both alike. The steps are a run's
-first, in which the base model still has to read every anchor.
+first, in which no anchor is drawn again.
 """
 
 import json

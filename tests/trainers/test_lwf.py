@@ -1,5 +1,6 @@
 """Learning without forgetting: the divergence of full distributions, along what the model said before training."""
 
+import shutil
 from dataclasses import replace
 from typing import Any
 
@@ -7,12 +8,15 @@ import pytest
 import torch
 from transformers import AutoModelForCausalLM, AutoTokenizer
 
+from refinery.models.local import passes
 from refinery.models.local.head import Head, head_of
 from refinery.models.local.packing import states
 from refinery.records import Example
 from tests.tiny import tiny_model
 from tests.trainers.conftest import JobMaker
-from trainers.losses.chunked import distillation
+from tests.trainers.test_distill import build
+from trainers.job import directory
+from trainers.losses.chunked import HeadGradient, distillation, told_cross_entropy
 from trainers.losses.divergences import Divergence
 from trainers.losses.trl_divergence import distil_with_trl
 from trainers.train import train
@@ -111,3 +115,37 @@ def test_without_fast_paths_trl_computes_the_divergences_that_it_has(
     monkeypatch.setattr(ChunkedDivergenceFunction, "apply", lambda *given: calls.append(1) or apply(*given))
     train(replace(job(method, max_steps=1, _extra={"prompts": GENERAL}, **params), fast_paths=fast_paths))
     assert bool(calls) == by_trl
+
+
+@pytest.mark.parametrize("softcap", [None, 4.0])
+def test_two_losses_that_share_the_heads_gradient_get_autograds(softcap):
+    torch.manual_seed(0)
+    leaves = hidden, weight, bias = [torch.randn(*shape, requires_grad=True) for shape in ((9, 8), (30, 8), (30,))]
+    head, targets, shared = Head(weight, bias, 0.5, softcap), torch.tensor([3, 1, 4, 1]), HeadGradient()
+    teacher, teacher_head = torch.randn(5, 6), Head(torch.randn(30, 6), None)
+    loss = told_cross_entropy(hidden[:4], head, targets, torch.ones(4), shared)[0]
+    kl = distillation(hidden[4:], head, teacher, teacher_head, Divergence(), None, torch.full((5,), 3.0), shared).value
+
+    logits = 0.5 * (hidden @ weight.T + bias)
+    log_p = (softcap * (logits / softcap).tanh() if softcap else logits).log_softmax(-1)
+    plain_kl = torch.nn.functional.kl_div(log_p[4:], (teacher @ teacher_head.weight.T).softmax(-1), reduction="sum")
+    sums = loss.sum() + 3 * kl.sum(), -log_p[range(4), targets].sum() + 3 * plain_kl
+    torch.testing.assert_close(*(torch.autograd.grad(each / 7, leaves) for each in sums))
+
+
+@pytest.mark.parametrize("micro_batch_size", [4, 2])
+def test_the_recipes_one_pass_has_the_gradient_of_two_padded_ones(job, monkeypatch, micro_batch_size):
+    stored = {"prompts": "general", "answers": "stored", "_extra": {"prompts": GENERAL}, "kl_rows": 2, "mu": 3}
+    gradients = []
+    for work in (1.0, 1e30):
+        monkeypatch.setattr(passes, "WORK", work)
+        one = job("lwf", max_steps=1, batch_size=4, micro_batch_size=micro_batch_size, **stored)
+        shutil.rmtree(directory(one), ignore_errors=True)
+        trainer, _ = build(one)
+        trainer.model.load_state_dict(model(1).state_dict())  # at the base, the divergence has no gradient
+        head = trainer.model.get_output_embeddings().weight
+        gradients.append(parts := [])
+        head.register_hook(lambda gradient, parts=parts: parts.append(gradient.clone()))
+        trainer.train()
+    assert len(gradients[0]) == 4 // micro_batch_size
+    torch.testing.assert_close(*gradients, atol=1e-5, rtol=1e-4)

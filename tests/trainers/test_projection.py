@@ -11,6 +11,7 @@ from transformers import AutoModelForCausalLM
 
 from refinery.lab import BASE, items
 from refinery.models.local import linears
+from refinery.store.store import Store
 from tests.trainers import split_processes, together, two_processes
 from tests.trainers.conftest import gap
 from tests.trainers.test_steering import REMEDIES, UNTIL_LEARNT, WATCHED, ask, read_manifest
@@ -68,6 +69,37 @@ def test_the_gradient_loses_its_part_along_the_directions(model, monkeypatch, to
     torch.testing.assert_close(take_gradient(), plain @ (torch.eye(len(basis)) - basis @ basis.T))
     if all(are_ours) and linears._has_onednn():
         assert [len(call.args[1]) for call in spy.call_args_list] == [min(tokens, len(plain))] * len(are_ours)
+
+
+@pytest.mark.skipif(not linears._has_onednn(), reason="only our own product offers the inputs' side")
+def test_layers_that_read_one_tensor_have_it_projected_once(model, monkeypatch):
+    def take_gradients(start):
+        model.zero_grad()
+        with linears.with_onednn(model):
+            model(ids := torch.arange(start, start + 20)[None], labels=ids).loss.backward()
+        return {name: model.get_submodule(name).weight.grad for name in directions}
+
+    monkeypatch.setattr(linears, "LARGE", 1)
+    directions = projection.find_directions(model, PAIRS, 8)
+    plain = [take_gradients(start) for start in (0, 50)]
+    projection.project_gradients(model, directions)
+    monkeypatch.setattr(projection, "project_away", spy := Mock(wraps=projection.project_away))
+    for start, gradients in zip((0, 50), plain, strict=True):
+        expected = {name: each - each @ directions[name] @ directions[name].T for name, each in gradients.items()}
+        torch.testing.assert_close(take_gradients(start), expected)
+    assert spy.call_count == 2 * 4 * model.config.num_hidden_layers
+
+
+def test_the_states_that_come_with_the_directions_give_the_same_divergence(job, tmp_path, monkeypatch):
+    monkeypatch.setattr("refinery.anchors.projection.TOKENS", 20)
+    keys = {**ANCHORED, "_model": str(BASE), "_examples": REMEDIES, "protected_rank": 4, "learning_rate": 1e-2}
+    logged = []
+    for work in (1.0, 1e30):
+        monkeypatch.setattr("refinery.models.local.passes.WORK", work)
+        store = Store(tmp_path / f"{work}.duckdb")
+        folder = train(job("lwf", max_steps=4, _out=tmp_path / str(work), _store=store, **keys))
+        logged.append([row["value"] for row in store.training_metrics(folder.name) if row["name"] == "kl_loss"])
+    assert logged[0][-1] > 1e-3 and logged[0] == pytest.approx(logged[1], rel=1e-2, abs=1e-5)
 
 
 def test_an_adapter_starts_and_stays_blind_to_the_directions(model):

@@ -1,7 +1,7 @@
 """Losses that never hold all logits at once: hidden states go through the output head in chunks of rows."""
 
 from collections.abc import Callable
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from functools import partial
 from typing import Any, NamedTuple
 
@@ -46,6 +46,14 @@ Solved = tuple[tuple[Tensor, ...], Tensor | Sparse]
 """Those (n,) tensors, and the closed-form (n, V) gradient of the first with respect to the logits."""
 
 
+@dataclass
+class HeadGradient:
+    """One (V, H) gradient for several losses that are summed: each further one would be zeroed, scaled and added.
+    The losses' `scales` must be in the proportion of that sum, and the first's not all 0."""
+
+    weight: Tensor | None = None
+
+
 def by_chunks(
     hidden: Tensor,
     head: Head,
@@ -53,6 +61,7 @@ def by_chunks(
     scales: Tensor | None = None,
     by_hand: Callable[[Tensor, slice], Solved] | None = None,
     room: Room | None = None,
+    shared: HeadGradient | None = None,
 ) -> tuple[Tensor, ...]:
     """Apply `per_chunk` to all rows and return its outputs, each (N,).
 
@@ -64,7 +73,7 @@ def by_chunks(
     """
     given = None if scales is None else scales.detach()
     by_hand = None if head.softcap is not None else by_hand
-    options = _Options(head, per_chunk, by_hand, torch.is_grad_enabled(), room or Room())
+    options = _Options(head, per_chunk, by_hand, torch.is_grad_enabled(), room or Room(), shared)
     return _Chunked.apply(hidden, head.weight, head.bias, given, options)  # type: ignore[no-any-return]
 
 
@@ -87,6 +96,7 @@ class _Options(NamedTuple):
     wanted: bool
     """Whether there will be a backward pass."""
     room: Room
+    shared: HeadGradient | None
 
     def product(self, head: Head, states: Tensor, *, alone: bool) -> Tensor:
         """Return the chunk's logits before the softcap; in a new tensor if autograd will keep them."""
@@ -97,9 +107,14 @@ class _Gradients:
     """Gradient accumulators for one pass: (N, H) for the hidden states, each row times `scales` if given; (V, H) for
     the head and (V,) for its bias, times `scales`. Gradients that are not needed are None."""
 
-    def __init__(self, tensors: tuple[Any, ...], needed: tuple[bool, ...]):
+    def __init__(self, tensors: tuple[Any, ...], needed: tuple[bool, ...], shared: HeadGradient | None = None):
+        shared = shared or HeadGradient()
+        needed = (needed[0], needed[1] and shared.weight is None, needed[2])
         made = [torch.zeros_like(t) if n and t is not None else None for t, n in zip(tensors, needed, strict=True)]
-        self.hidden, self.weight, self.bias = made
+        self.hidden, self.own_weight, self.bias = made
+        if self.own_weight is not None:
+            shared.weight = self.own_weight.data  # autograd would refuse a saved tensor that a later loss has added to
+        self.weight = shared.weight
 
     def add(self, head: Head, states: Tensor, rows: slice, gradient: Tensor | Sparse) -> None:
         """Accumulate `gradient` (n, V), taken with respect to these rows' logits before the softcap."""
@@ -147,10 +162,10 @@ class _Chunked(torch.autograd.Function):
     def forward(
         ctx: Any, hidden: Tensor, weight: Tensor, bias: Tensor | None, scales: Tensor | None, options: _Options
     ) -> tuple[Tensor, ...]:
-        ctx.dtype, ctx.options = dtype_of(hidden), options
+        ctx.dtype, ctx.options = dtype_of(hidden), options._replace(shared=None)  # or it outlives the backward pass
         needed = ctx.needs_input_grad[:3]
         at_once = options.wanted and any(needed) and (scales is not None or not any(needed[1:]))
-        found = _Gradients((hidden, weight, bias), needed) if at_once else None
+        found = _Gradients((hidden, weight, bias), needed, options.shared) if at_once else None
         head, parts = options.head.frozen(ctx.dtype), []
         with torch.autocast(hidden.device.type, enabled=False):
             for rows in _slices(hidden, weight):
@@ -167,7 +182,7 @@ class _Chunked(torch.autograd.Function):
         if found is None:
             ctx.save_for_backward(hidden, weight, bias)
         else:
-            ctx.save_for_backward(found.hidden, found.weight, found.bias, scales)
+            ctx.save_for_backward(found.hidden, found.own_weight, found.bias, scales)
         ctx.at_once = at_once
         outputs = tuple(torch.cat(column) for column in zip(*parts, strict=True))
         ctx.mark_non_differentiable(*outputs[1:])
@@ -220,7 +235,7 @@ def _again(ctx: Any, out: Tensor) -> tuple[Tensor | None, ...]:
             _, gradient = _with_gradient(ctx.options, head, states, rows)
             found.add(head, states, rows, _scaled(gradient, out[rows]))
     ctx.options.room.clear()
-    return found.hidden, found.weight, found.bias
+    return found.hidden, found.own_weight, found.bias
 
 
 def _slices(hidden: Tensor, weight: Tensor) -> list[slice]:
@@ -267,6 +282,7 @@ def _cross_entropy(
     scales: Tensor | None,
     temperature: float,
     told: Callable[[Tensor, Tensor, slice], tuple[Tensor, ...]] | None = None,
+    shared: HeadGradient | None = None,
 ) -> tuple[Tensor, ...]:
     """Return the cross-entropy, plus whatever `told` computes from each chunk's logits and softmax."""
     head, left = head.at(temperature)
@@ -284,16 +300,18 @@ def _cross_entropy(
         return (value[:, 0], *more), p.scatter_add_(-1, chosen, torch.full_like(value, -1.0))
 
     room = Room()
-    return by_chunks(hidden, head, per_chunk, scales, by_hand if left == 1.0 else None, room)
+    return by_chunks(hidden, head, per_chunk, scales, by_hand if left == 1.0 else None, room, shared)
 
 
-def told_cross_entropy(hidden: Tensor, head: Head, targets: Tensor, scales: Tensor) -> tuple[Tensor, ...]:
+def told_cross_entropy(
+    hidden: Tensor, head: Head, targets: Tensor, scales: Tensor, shared: HeadGradient | None = None
+) -> tuple[Tensor, ...]:
     """Return `cross_entropy` and, without gradient, the entropy and whether the target is the top token; each (N,)."""
 
     def told(logits: Tensor, p: Tensor, rows: slice) -> tuple[Tensor, ...]:
         return log_total(logits, p)[:, 0] - dots(p, logits), (logits.argmax(-1) == targets[rows]).float()
 
-    return _cross_entropy(hidden, head, targets, scales, 1.0, told)
+    return _cross_entropy(hidden, head, targets, scales, 1.0, told, shared)
 
 
 @torch.no_grad()
@@ -310,6 +328,7 @@ def distillation(
     how: Divergence,
     tokens: Tensor | None = None,
     scales: Tensor | None = None,
+    shared: HeadGradient | None = None,
 ) -> TokenDivergence:
     """Compute `divergence` from hidden states. `hidden` (N, H) and `teacher_hidden` (N, H of the teacher) cover the
     same positions; `tokens` (N,) are the next token ids, for the sampled estimator. Gradients go to `hidden` and
@@ -341,4 +360,4 @@ def distillation(
         return (value, coverage, student_coverage, spread if cold is None else cold), found
 
     ready = solvable(how, words)
-    return TokenDivergence(*by_chunks(hidden, head, per_chunk, scales, by_hand if ready else None, room))
+    return TokenDivergence(*by_chunks(hidden, head, per_chunk, scales, by_hand if ready else None, room, shared))

@@ -12,8 +12,8 @@ from refinery.models.local.head import head_of
 from refinery.models.local.packing import Pair, states
 from trainers import processes
 from trainers.data import order, prepare
-from trainers.job import Run
-from trainers.losses.chunked import distillation
+from trainers.job import Run, get_compute_dtype
+from trainers.losses.chunked import HeadGradient, distillation
 from trainers.losses.divergences import Divergence
 from trainers.losses.trl_divergence import distil_with_trl, takes_trl_divergence
 from trainers.sft.projection import find_directions, project_gradients
@@ -38,7 +38,7 @@ class LwfTrainer(SupervisedTrainer):
     _at: tuple[int, int] = (-1, 0)
 
     @cached_property
-    def _reference_states(self) -> dict[int, Tensor]:
+    def reference_states(self) -> dict[int, Tensor]:
         """The frozen model's hidden states, by `id` of the pair."""
         return {}
 
@@ -49,23 +49,27 @@ class LwfTrainer(SupervisedTrainer):
         part = self._at[1] + 1 if self._at[0] == step else 0
         self._at = (step, part)
         window = [self.pairs[place] for place in self.kl_places[step * self.rows : (step + 1) * self.rows]]
-        own = window[part::parts]
+        own, tokens = window[part::parts], sum(len(answer) for _, answer in window)
         loss: Tensor
         if self._padded(model, inputs) or num_items_in_batch is None:
             loss, hidden = super().compute_loss(model, inputs, num_items_in_batch=num_items_in_batch), None
+            shared, scale = None, 1.0
         else:
-            loss, hidden = self._unpadded_loss(model, inputs, num_items_in_batch, own)
+            shared, scale = HeadGradient(), self.mu * float(num_items_in_batch) / max(1, tokens)
+            loss, hidden = self._unpadded_loss(model, inputs, num_items_in_batch, own, shared)
         kl = loss.new_zeros(())
         if own:
             inner = self.accelerator.unwrap_model(model)
-            tokens = sum(len(answer) for _, answer in window)
-            kl = _ForwardRedirection()(model, inner, self._kl, inner, own, hidden) / tokens
+            kl = _ForwardRedirection()(model, inner, self._kl, inner, own, hidden, shared, scale) / tokens
         self._metrics["train"]["sft_loss"].append(self.accelerator.gather(loss.detach()).mean().item() * parts)
         self._metrics["train"]["kl_loss"].append(kl.item() * parts)
         return loss + self.mu * kl
 
-    def _kl(self, model: Any, pairs: list[Pair], hidden: Tensor | None = None) -> Tensor:
-        """`hidden`: the model's states along the answers, if they are computed already."""
+    def _kl(
+        self, model: Any, pairs: list[Pair], hidden: Tensor | None, shared: HeadGradient | None, scale: float
+    ) -> Tensor:
+        """`hidden`: the model's states along the answers, if they are computed already. `scale`: what one of their
+        tokens weighs in `shared`."""
         tokenizer: Any = self.processing_class
         pad = tokenizer.pad_token_id
         tokens = sum(len(prompt) + len(answer) for prompt, answer in pairs)
@@ -78,23 +82,25 @@ class LwfTrainer(SupervisedTrainer):
                 hidden = states_unpadded(model, pairs) if unpadded else states(model, pairs, pad)[0]
             if takes_trl_divergence(model, Divergence()):
                 return distil_with_trl(hidden, head_of(model), reference, head_before, Divergence()).value.sum()
-            alike = torch.ones(len(hidden), device=hidden.device)
-            return distillation(hidden, head_of(model), reference, head_before, Divergence(), scales=alike).value.sum()
+            scales = torch.full((len(hidden),), scale, device=hidden.device)
+            found = distillation(hidden, head_of(model), reference, head_before, Divergence(), None, scales, shared)
+            return found.value.sum()
 
     def _recall_states(self, original: Any, pairs: list[Pair]) -> Tensor:
         """Compute each pair once, with a fixed group of others: its rounding then does not depend on where a run
         resumed."""
         for pair in pairs:
-            if id(pair) not in self._reference_states:
+            if id(pair) not in self.reference_states:
                 group = self._groups[id(pair)]
                 parts = states_unpadded(original, group).split([len(answer) for _, answer in group])
-                self._reference_states.update(zip(map(id, group), parts, strict=True))
-        return torch.cat([self._reference_states[id(pair)] for pair in pairs])
+                self.reference_states.update(zip(map(id, group), parts, strict=True))
+        return torch.cat([self.reference_states[id(pair)] for pair in pairs])
 
     @cached_property
     def _groups(self) -> dict[int, list[Pair]]:
-        """Each pair's group, by its `id`: the pairs of a few steps in a row, where they are first drawn."""
-        used = [self.pairs[place] for place in dict.fromkeys(self.kl_places)]
+        """Each unread pair's group, by its `id`: the pairs of a few steps in a row, where they are first drawn."""
+        drawn = (self.pairs[place] for place in dict.fromkeys(self.kl_places))
+        used = [pair for pair in drawn if id(pair) not in self.reference_states]
         size = self.rows * max(1, GROUP // self.rows)
         groups = (used[start : start + size] for start in range(0, len(used), size))
         return {id(pair): group for group in groups for pair in group}
@@ -109,18 +115,25 @@ def lwf(run: Run) -> LwfTrainer:
     else:
         before = original(run)
     pairs = _stored_pairs(run) if params.answers == "stored" else _sampled_pairs(run, before)
-    directions: dict[str, Tensor] = {}
-    if params.protected_rank:
-        shuffled = [pairs[place] for place in order(len(pairs), len(pairs), 0)]
-        directions = processes.shared(lambda: find_directions(run.model, shuffled, params.protected_rank))
-        run.notes["protected_layers"] = len(directions)
+    directions, known_states = _read_general_inputs(run, pairs) if params.protected_rank else ({}, {})
     trainer = supervised(run, LwfTrainer)
     project_gradients(run.model, directions)
     trainer.before, trainer.pairs, trainer.mu = before, pairs, params.mu
+    trainer.reference_states.update(known_states)
     trainer.rows = params.kl_rows or params.batch_size
     trainer.kl_places = order(len(pairs), run.arguments["max_steps"] * trainer.rows, run.job.seed)
     run.notes |= {"kl_prompts": len(pairs), "kl_tokens": sum(len(answer) for _, answer in pairs)}
     return trainer
+
+
+def _read_general_inputs(run: Run, pairs: list[Pair]) -> tuple[dict[str, Tensor], dict[int, Tensor]]:
+    """Return the directions, and the hidden states that the same passes give, by `id` of the pair. The model is still
+    the base, but only in float32 does it round as its frozen copy does."""
+    shuffled, hidden = [pairs[place] for place in order(len(pairs), len(pairs), 0)], list[Tensor]()
+    wanted = hidden if get_compute_dtype(run) == "float32" else None
+    directions = processes.shared(lambda: find_directions(run.model, shuffled, run.job.params.protected_rank, wanted))
+    run.notes["protected_layers"] = len(directions)
+    return directions, dict(zip(map(id, shuffled), hidden, strict=False))
 
 
 def _stored_pairs(run: Run) -> list[Pair]:

@@ -1,5 +1,6 @@
 """Gradient projection (refinery/anchors/projection.py) in Refinery's own trainers, whose weights may be sharded."""
 
+from collections import Counter
 from collections.abc import Mapping, Sequence
 from typing import Any
 
@@ -15,24 +16,45 @@ from refinery.models.local.packing import Pair
 from trainers.teachers import evaluating
 
 
-def find_directions(model: Any, pairs: Sequence[Pair], rank: int) -> dict[str, Tensor]:
-    """Return (width, rank) directions on the host, by the name of each linear layer that the first `pairs` reach."""
+def find_directions(
+    model: Any, pairs: Sequence[Pair], rank: int, states: list[Tensor] | None = None
+) -> dict[str, Tensor]:
+    """Return (width, rank) directions on the host, by the name of each linear layer that the first `pairs` reach.
+    `states` receives the hidden states along the answers of those pairs."""
 
     def forward(ids: list[int]) -> None:
-        backbone(model)(input_ids=torch.tensor([ids], device=model.device), use_cache=False)
+        output = backbone(model)(input_ids=torch.tensor([ids], device=model.device), use_cache=False)
+        if states is not None:
+            prompt, _ = pairs[len(states)]
+            states.append(output.last_hidden_state[0, len(prompt) - 1 :].clone())
 
     layers = {name: layer for name, layer in model.named_modules() if isinstance(layer, Linear)}
     with evaluating(model), with_onednn(model):
         return measure_directions(layers, forward, pairs, rank)
 
 
+class _LastInputs:
+    """Queries, keys and values read one tensor, as do an MLP's first layers, and their gradients come in a row."""
+
+    key: tuple[Any, ...] = ()
+    tensors: tuple[Tensor, ...] = ()
+    """The inputs, held so that no others get their address, and their projection."""
+
+    def project(self, basis: Tensor, states: Tensor) -> Tensor:
+        key = id(basis), states.data_ptr(), states.shape, states.stride()
+        if key != self.key:
+            self.key, self.tensors = key, (states.detach(), project_away(basis, states))
+        return self.tensors[1]
+
+
 class _Projection:
     """Of one layer. Gᵀ X (I − U Uᵀ) costs less from the side of X while there are fewer tokens than outputs, but only
     our own product (refinery/models/local/linears.py) offers that side. After any other, the whole gradient is
-    projected."""
+    projected. `outputs`: of all layers that read this X."""
 
-    def __init__(self, basis: Tensor):
-        self.basis, self.passes, self.projected_passes = basis, 0, 0
+    def __init__(self, basis: Tensor, outputs: int, last: _LastInputs):
+        self.basis, self.outputs, self.last = basis, outputs, last
+        self.passes = self.projected_passes = 0
         self.hooked: Any = WeakIdKeyDictionary()
 
     def hook_weight(self, layer: Linear, _: Any) -> None:
@@ -43,8 +65,8 @@ class _Projection:
 
     def differentiate_weight(self, gradient: Tensor, states: Tensor) -> Tensor:
         self.projected_passes += 1
-        if len(states) < gradient.shape[1]:
-            return gradient.T @ project_away(self.basis, states)
+        if len(states) < self.outputs:
+            return gradient.T @ self.last.project(self.basis, states)
         return project_away(self.basis, gradient.T @ states)
 
     def project_sum(self, gradient: Tensor) -> Tensor | None:
@@ -56,12 +78,16 @@ class _Projection:
 def project_gradients(model: Any, directions: Mapping[str, Tensor]) -> None:
     """From now on, project the gradient of these layers or, with LoRA, of their A. Call it before the weights are
     sharded, and while B is zero."""
+    bases, outputs, last = dict[Any, Tensor](), Counter[int](), _LastInputs()
     for name, basis in directions.items():
         layer = model.get_submodule(name)
         adapters = list(getattr(layer, "lora_A", {}).values())
         for adapter in adapters:
             adapter.weight.data.copy_(project_away(basis, adapter.weight.data))
         for trained in adapters or [layer]:
-            projection = _Projection(basis)
-            trained.differentiate_weight = projection.differentiate_weight
-            trained.register_forward_pre_hook(projection.hook_weight)
+            bases[trained] = basis
+            outputs[id(basis)] += trained.out_features
+    for trained, basis in bases.items():
+        projection = _Projection(basis, outputs[id(basis)], last)
+        trained.differentiate_weight = projection.differentiate_weight
+        trained.register_forward_pre_hook(projection.hook_weight)

@@ -15,7 +15,7 @@ from refinery.models.local.head import Head, backbone, causal_model, check_head,
 from refinery.models.local.kv_cache import rope_switch
 from refinery.models.local.packing import Pair, states
 from trainers.job import Run
-from trainers.losses.chunked import told_cross_entropy
+from trainers.losses.chunked import HeadGradient, told_cross_entropy
 from trainers.processes import split
 from trainers.sft.packing import IGNORED, Packing, unpacked
 from trainers.watch.loop import Loop
@@ -42,15 +42,20 @@ class SupervisedTrainer(Loop, SFTTrainer):
         return self._unpadded_loss(model, inputs, num_items_in_batch)[0]
 
     def _unpadded_loss(
-        self, model: Any, inputs: dict[str, Any], num_items_in_batch: Any, others: Sequence[Pair] = ()
+        self,
+        model: Any,
+        inputs: dict[str, Any],
+        num_items_in_batch: Any,
+        others: Sequence[Pair] = (),
+        shared: HeadGradient | None = None,
     ) -> tuple[Tensor, Tensor]:
         """Return the loss, and the hidden states of `others` from the same pass: a second one would write another
-        gradient of all weights."""
+        gradient of all weights. In `shared`, a token has the scale 1."""
         pairs = _pairs(inputs)
         targets = torch.tensor([token for _, answer in pairs for token in answer])
         with self.accelerator.autocast():  # accelerate wraps only the model's own forward pass, which is not called
             hidden, of_others = states_unpadded(model, [*pairs, *others]).tensor_split([len(targets)])
-            loss, entropy, right = told_cross_entropy(hidden, head_of(model), targets, torch.ones(len(targets)))
+            loss, entropy, right = told_cross_entropy(hidden, head_of(model), targets, torch.ones(len(targets)), shared)
         self._metrics["train"]["entropy"].append(entropy.mean().item())
         self._metrics["train"]["mean_token_accuracy"].append(right.mean().item())
         return loss.sum() / num_items_in_batch, of_others
