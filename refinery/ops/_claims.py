@@ -27,6 +27,8 @@ _CLAUSE_END = re.compile(
 """Also where two sentences run together, as in text that has lost its line breaks; not within MacBook or PowerPoint."""
 CLAUSE_WORDS, CLAUSE_SHARE = 2, 2 / 3
 """A clause is read by itself if the other text lacks this many of its content words, and this share of them."""
+_NUMBERING = re.compile(r"(?<![\w.,])(\d{1,2})[.)](?!\d)")
+_ORDER = re.compile(r"(?:^|, )(?:please )?((?:classify|categori[sz]e|identify|tell me|give me|list|name) \w+)", re.I)
 _FIRST_PERSON = re.compile(r"\b(?:I(?= [a-z]|['’])|[Mm]y)\b")
 _NEGATION = re.compile(r"\b(?:no|not|never|none|nothing|nobody|neither|nor|cannot)\b|n['’]t\b", re.IGNORECASE)
 _YES_OR_NO = re.compile(r"\W*(yes|no|true|false)(?:[^\w\s]|$)", re.IGNORECASE)
@@ -93,18 +95,26 @@ def apply_rules(texts: Texts, *, are_alone: bool = True) -> Doubt | None:
         return Doubt("speaks_as_asker", "added", asking)
     if echo := _find_echo(texts, old, new):
         return Doubt("repeats_question", "added", echo)
-    if added := _find_number(new, given):
+    counted = _list_numbering(reference) + _list_numbering(response)
+    if added := _find_number(new, f"{given}\n{counted}"):
         return Doubt("new_number", "contradicted" if _find_number(old, response) else "added", *added)
-    if lost := _find_number(old, response if are_alone else f"{texts.question}\n{response}"):
+    if lost := _find_number(old, "\n".join([response, counted, "" if are_alone else texts.question])):
         return Doubt("lost_number", "dropped", *lost)
     if added := _find_name(response, new, given):
         return Doubt("new_name", "added", *added)
     if are_alone and (lost := _find_name(reference, old, f"{texts.question}\n{response}")):
         return Doubt("lost_name", "dropped", *lost)
     if are_alone and changes_negation(texts):
-        denying = next(filter(_NEGATION.search, new), None) or _rank(next(filter(_NEGATION.search, old), ""), new)[:1]
+        denied = next(filter(_NEGATION.search, old), "")
+        denying = next(filter(_NEGATION.search, new), None) or rank_sentences(denied, new)[:1]
         return Doubt("changed_negation", "contradicted", "".join(denying))
     return None
+
+
+def _list_numbering(text: str) -> str:
+    """Return the numbers that only count a list's items, wherever these stand: "1) salt, 2) oil"."""
+    found = [int(number) for number in _NUMBERING.findall(text)]
+    return "".join(f"{number}; " for number in found) if len(found) > 1 and found == [*range(1, len(found) + 1)] else ""
 
 
 def find_reply(texts: Texts) -> Doubt | None:
@@ -122,20 +132,26 @@ def _find_askers_voice(texts: Texts, sentences: list[str]) -> str | None:
 
 
 def _find_echo(texts: Texts, old: list[str], new: list[str]) -> str | None:
-    """Return the first sentence that the request has too, or that asks again in mostly the request's words."""
+    """Return the first sentence that the request has too, that gives its order, or that asks again in mostly its
+    words."""
 
     def asks_again(sentence: str) -> bool:
-        stems, is_asking = _read_stems(sentence), sentence.endswith("?") and "?" not in texts.reference
-        return is_asking and len(stems & _read_stems(texts.request)) > len(stems) / 2
+        stems, is_asking = read_stems(sentence), sentence.endswith("?") and "?" not in texts.reference
+        return is_asking and len(stems & read_stems(texts.request)) > len(stems) / 2
 
+    def read_orders(*sentences: str) -> set[str]:
+        return {order.lower() for each in sentences for order in _ORDER.findall(each)}
+
+    orders = read_orders(*split_sentences(texts.request)) - read_orders(*old)
     asked = {tuple(words(each)) for each in split_sentences(texts.request)}
     echoes = {each for each in asked - {tuple(words(each)) for each in old} if len(each) > FRAGMENT_WORDS}
-    return next((each for each in new if tuple(words(each)) in echoes or asks_again(each)), None)
+    repeating = (each for each in new if tuple(words(each)) in echoes or asks_again(each) or orders & read_orders(each))
+    return next(repeating, None)
 
 
-def count_lost_words(texts: Texts) -> int:
-    """Return how many of the reference's content words are in neither the response nor the question."""
-    return len(_read_stems(texts.reference) - _read_stems(f"{texts.question} {texts.response}"))
+def count_changed_words(texts: Texts) -> int:
+    """Return how many content words only one of the two texts has, apart from the question's."""
+    return len((read_stems(texts.reference) ^ read_stems(texts.response)) - read_stems(texts.question))
 
 
 def _find_number(sentences: list[str], other: str) -> tuple[str, str] | None:
@@ -195,7 +211,7 @@ def list_claims(texts: Texts) -> list[Claim]:
     }
     claims = []
     for change, (own, other) in sides.items():
-        others, stems = split_sentences(other), _read_stems(f"{question} {other}")
+        others, stems = split_sentences(other), read_stems(f"{question} {other}")
         same, running = {tuple(words(each)) for each in others}, tuple(words(other))
         for sentence in split_sentences(own):
             said = tuple(words(sentence))
@@ -208,7 +224,7 @@ def list_claims(texts: Texts) -> list[Claim]:
 def _list_unmatched(sentence: str, known: set[str]) -> list[str]:
     """Return the clauses that have few of the `known` stems. The cross-encoder passes a long sentence if most of it
     follows."""
-    clauses = {clause.strip(): _read_stems(clause) for clause in _CLAUSE_END.split(strip_markdown(sentence))}
+    clauses = {clause.strip(): read_stems(clause) for clause in _CLAUSE_END.split(strip_markdown(sentence))}
     unmatched = (
         clause
         for clause, stems in clauses.items()
@@ -220,7 +236,7 @@ def _list_unmatched(sentence: str, known: set[str]) -> list[str]:
 def _list_premises(sentence: str, others: list[str], question: str) -> tuple[str, ...]:
     """The other text's sentences that share most words with this one, in their order; then these after the question,
     which an answer may repeat or lean on; then the closest alone, since a second subject reads as a contradiction."""
-    ranked, chosen, room = _rank(sentence, others), set[str](), PREMISE_WORDS
+    ranked, chosen, room = rank_sentences(sentence, others), set[str](), PREMISE_WORDS
     for each in ranked:
         room -= count(each)
         if chosen and room < 0:
@@ -231,10 +247,10 @@ def _list_premises(sentence: str, others: list[str], question: str) -> tuple[str
     return tuple(dict.fromkeys(filter(None, map(str.strip, [premise, f"{question} {premise}", *closest]))))
 
 
-def _rank(sentence: str, others: list[str]) -> list[str]:
-    stems = _read_stems(sentence)
-    return sorted(others, key=lambda other: -len(stems & _read_stems(other)))
+def rank_sentences(sentence: str, others: list[str]) -> list[str]:
+    stems = read_stems(sentence)
+    return sorted(others, key=lambda other: -len(stems & read_stems(other)))
 
 
-def _read_stems(text: str) -> set[str]:
+def read_stems(text: str) -> set[str]:
     return {word[:STEM] for word in words(text) if word not in names.FUNCTION_WORDS}

@@ -19,6 +19,7 @@ from refinery.models.replies import said, without_thinking
 from refinery.ops._claims import Doubt, Texts, apply_rules, find_reply, list_claims, split_sentences
 from refinery.ops._context import Context
 from refinery.ops._grades import parse_verdict
+from refinery.ops._omissions import find_omission
 from refinery.ops._options import compare_choice, remove_choice
 from refinery.params import EncoderName, ModelName, OpParams
 from refinery.records import Example
@@ -136,8 +137,9 @@ async def _ask_cross_encoders(texts: Texts, params: Faithfulness, ctx: Context) 
     """Return the reading with the lowest entailment."""
     readings: list[Checked] = []
     for name in filter(None, (params.cross_encoder, params.second_cross_encoder)):
-        if not any(each.doubt for each in readings):
-            readings.append(await check_entailment(texts, partial(ctx.entail, name), params.min_entailment))
+        readings.append(await check_entailment(texts, partial(ctx.entail, name), params.min_entailment))
+        if readings[-1].doubt:
+            break
     return min(readings, key=lambda each: each.entailment or 0)
 
 
@@ -145,7 +147,10 @@ async def check_entailment(
     texts: Texts, predict: Callable[[list[TextPair]], Awaitable[np.ndarray]], threshold: float = MIN_ENTAILMENT
 ) -> Checked:
     """A sentence's further premises are tried only while it is not supported. `predict`: see `Context.entail`."""
-    claims = list_claims(remove_choice(texts))
+    explanations = remove_choice(texts)
+    if omission := find_omission(explanations):
+        return Checked("rules", omission)
+    claims = list_claims(explanations)
     best = np.zeros((len(claims), 2))
     for attempt in range(max((len(claim.premises) for claim in claims), default=0)):
         todo = [i for i, claim in enumerate(claims) if attempt < len(claim.premises) and best[i, 0] < SURE]

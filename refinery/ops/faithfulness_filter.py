@@ -2,8 +2,9 @@
 
 Rules come first: no words about the unseen reference or in the asker's voice, the same numbers however they are
 written, no new name, the same letter if the question has options. Then a cross-encoder checks that every sentence of
-either text follows from the other, and every clause whose words the other lacks. It suits short English answers; with a
-`judge`, that model reads the long ones and those in other languages. docs/refining.md has the error rates.
+either text follows from the other, and every clause whose words the other lacks; rules look for the items and hedges
+whose loss it overlooks. It suits short English answers; with a `judge`, that model reads the long ones and those in
+other languages. docs/refining.md has the error rates.
 
 JSON, code, calls and calculations are compared by the rule for their kind instead, as in check_answer.
 """
@@ -15,7 +16,7 @@ from typing import Any, Literal
 
 from refinery.checks.words import count
 from refinery.errors import RowError
-from refinery.ops._claims import count_lost_words
+from refinery.ops._claims import count_changed_words
 from refinery.ops._context import Context, settled
 from refinery.ops._faithfulness import SURE, Checked, Faithfulness, check_text, read_texts
 from refinery.ops._row import (
@@ -31,7 +32,7 @@ from refinery.ops._row import (
 )
 from refinery.records import Example, Outcome
 
-VERSION = 3
+VERSION = 4
 EACH_CANDIDATE = True
 THRESHOLDS = {"min_entailment": Threshold("$.entailment", "not_entailed")}
 
@@ -40,8 +41,8 @@ class Params(Faithfulness, RowParams):
     fallback: Fallback = "answer"
     keep: Literal["all", "closest"] = "all"
     """Which of a row's faithful candidates stay. closest: those that entailment is sure of, if any, and of these the
-    ones that lose the fewest of the reference's words. Use it before a choice by likelihood, which favours the text
-    that has left out what was surprising."""
+    ones that lose and add the fewest words. Use it before a choice by likelihood, which favours the text that
+    has left out what was surprising."""
 
 
 async def apply(example: Example, params: Params, ctx: Context) -> Outcome:
@@ -50,8 +51,9 @@ async def apply(example: Example, params: Params, ctx: Context) -> Outcome:
     scores, per candidate: `checked_by` (rules, kind, entailment or judge), `entailment` (of its least supported
     sentence), `doubts` (null, or `change`, `sentence` and `detail`), `reasons`; and `winner`. Reasons:
     speaks_to_reference, speaks_as_asker, repeats_question, new_number, lost_number, new_name, lost_option,
-    other_option; disagrees; not_entailed; judged_unfaithful, unknown_verdict; where no model reads the text, lost_name
-    and changed_negation, then unchecked, or rules_only for a row that passes. Of a candidate alone: not_closest.
+    other_option; disagrees; lost_item, lost_hedge, lost_words, not_entailed; judged_unfaithful, unknown_verdict; where
+    no model reads the text, lost_name and changed_negation, then unchecked, or rules_only for a row that passes. Of a
+    candidate alone: not_closest.
     """
     results = await settled(check_text(example, text, params, ctx) for text in candidates_of(example))
     checked = [Checked("rules") if isinstance(each, RowError) else each for each in results]
@@ -74,7 +76,7 @@ async def apply(example: Example, params: Params, ctx: Context) -> Outcome:
 
 def _reject_farther(example: Example, checked: list[Checked], reasons: list[str | None]) -> list[str | None]:
     distances = [
-        ((each.entailment or 0) < SURE, count_lost_words(read_texts(example, text)))
+        ((each.entailment or 0) < SURE, count_changed_words(read_texts(example, text)))
         for each, text in zip(checked, candidates_of(example), strict=True)
     ]
     ranked = list(zip(distances, reasons, strict=True))

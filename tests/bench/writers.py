@@ -22,12 +22,12 @@ from refinery.recipe.refine.refine_file import refine_file
 from refinery.store.store import Store
 
 RESULTS = Path(__file__).parent / "results" / "writers.json"
-MAX_WORDS = 60
-"""Of a question with its answer, so that a model of 3B gets through the rows on one core."""
+WORDS = (range(61), range(61, 67))
+"""Of a question with its answer, so that a model of 3B gets through the rows on a CPU. The longer ones come last."""
 MIN_ANSWER_WORDS = 8
-TAKEN = slice(260, 290)
-"""Of each shuffled set. The prompt and the rules were chosen on rows before 260 and from 300 on. Granite's stored
-result is of rows 230 to 260, before any was chosen on them."""
+TAKEN = (*range(290, 300), *range(360, 380))
+"""Of each shuffled set. The prompt and the rules were chosen on the other rows before 360. Granite's stored result is
+of rows 230 to 260, with the rules before any was chosen on them."""
 REFINED = """SELECT r.position, r.reference, r.response, o.scores FROM current_rows r
              JOIN current_outcomes o USING (step, id)
              WHERE step = 'likeliest' AND r.response <> r.reference ORDER BY 1"""
@@ -53,12 +53,14 @@ def draw_rows():
     drawn = []
     for read in (read_dolly, read_medmcqa):
         rows = [
-            row
-            for row in read(Path(os.environ["REFINERY_DATA"]))
-            if MIN_ANSWER_WORDS <= len(row["answer"].split()) <= MAX_WORDS - len(row["question"].split())
+            row for row in read(Path(os.environ["REFINERY_DATA"])) if len(row["answer"].split()) >= MIN_ANSWER_WORDS
         ]
-        random.Random(0).shuffle(rows)
-        drawn += rows[TAKEN]
+        shuffled = []
+        for lengths in WORDS:
+            fitting = [row for row in rows if len(f"{row['question']} {row['answer']}".split()) in lengths]
+            random.Random(0).shuffle(fitting)
+            shuffled += fitting
+        drawn += [shuffled[place] for place in TAKEN]
     return drawn
 
 

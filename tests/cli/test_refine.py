@@ -104,6 +104,8 @@ def test_only_a_large_local_writer_is_checked_twice(writer, monkeypatch, is_loca
     readers = {graph["faithful"].params.second_cross_encoder, graph["fused"].params.verify.second_cross_encoder}
     expected = ({"cross-encoder/nli-deberta-v3-large"}, 3) if is_local and is_large else ({None}, 2)
     assert (readers, graph["rewritten"].params.samples) == expected
+    revision = graph["rewritten"].params.revise
+    assert {revision and revision.second_cross_encoder} == readers
 
 
 def test_refine_refuses_before_any_request() -> None:

@@ -57,7 +57,7 @@ def test_a_rule_names_the_sentence(check, first, expected):
 def test_entailment_names_what_was_added_dropped_or_contradicted(check):
     added = check(f"{RIGHT} Lunch is free.", doubting("Lunch"))
     assert doubt_of(added) == ("not_entailed", "added", "Lunch is free.")
-    dropped = check("The ticket is 12 euros.", doubting("garden"))
+    dropped = check("The ticket for a day costs 12 euros.", doubting("garden"))
     assert doubt_of(dropped) == ("not_entailed", "dropped", "It includes the garden and is valid for a day.")
     opposed = check("The ticket is 12 euros. The garden is extra.", doubting("garden", OPPOSED))
     assert doubt_of(opposed) == ("not_entailed", "contradicted", "The garden is extra.")
@@ -105,6 +105,49 @@ def test_a_request_in_other_words_is_repeated_too(check):
     assert check("The crypt holds the organ.", **row).reason == "ok"
     assert check("Would you believe it? The crypt.", **row).reason == "ok"
     assert check(f"{again} The crypt.", **row | {"answer": "The organ? The crypt."}).reason == "ok"
+
+
+def test_an_order_that_is_handed_back_is_repeated_too(check):
+    row = {"question": "For a long walk, classify these things by use.", "answer": "Rope and salt."}
+    order = "If you walk far, classify these: rope and salt."
+    assert doubt_of(check(order, **row)) == ("repeats_question", "added", order)
+    assert check("I would classify these as rope and salt.", **row).reason == "ok"
+
+
+BAG, RAIN = "Pack rope, salt, and a tin cup.", "The path is steep. It is sometimes closed."
+BIRDS = "Gulls nest here.PuffinsRazorbillsFulmarsGannetsShags"
+
+
+@pytest.mark.parametrize(
+    ("answer", "response", "reason", "detail"),
+    [
+        (BAG, "You need to pack a tin cup and rope.", "lost_item", "salt"),
+        (BAG, "You need to pack a cup, salt and rope.", "ok", None),
+        ("Pack rope and salt.", "You need to pack rope and seasoning.", "ok", None),
+        (RAIN, "It is often closed, and you can see that the path is steep.", "lost_hedge", "sometimes"),
+        (RAIN, "The steep path may be closed.", "ok", None),
+        (RAIN, "The steep path is occasionally closed.", "ok", None),
+        (BIRDS, "This is where gulls nest.", "lost_words", ""),
+        ("Lads shout loudly during cold evenings.", "Boys yell noisily on chilly nights.", "ok", None),
+    ],
+)
+def test_rules_find_the_losses_that_entailment_overlooks(check, answer, response, reason, detail):
+    outcome = check(response, answer=answer, question="What should I know about the walk?")
+    doubt = outcome.scores["doubts"][0]
+    assert (outcome.reason, doubt and doubt["detail"]) == (reason, detail)
+
+
+@pytest.mark.parametrize(
+    ("answer", "response", "reason"),
+    [
+        ("1.Rope\n2.Salt", "You need rope and salt.", "ok"),
+        ("Rope and salt.", "You need: 1) rope, 2) salt.", "ok"),
+        ("Rope, then salt at gate 2.", "You need rope, then salt at the gate.", "lost_number"),
+        ("Rope at gate 3. Salt at gate 2.", "You need rope and salt at the gates.", "lost_number"),
+    ],
+)
+def test_numbers_that_only_count_items_are_no_facts(check, answer, response, reason):
+    assert check(response, answer=answer, question="What do we need for the walk?").reason == reason
 
 
 @pytest.mark.parametrize(("joined", "is_cut"), [("MacBook", False), ("PowerPoint", False), ("galleryTickets", True)])
@@ -193,16 +236,17 @@ def test_a_unit_or_a_letter_that_no_option_has_is_no_choice(run, row, fake, repl
     assert run(rewrite, example, fake(lambda *_: reply), preset="faithful").example.response == f"B. Holly. {reply}"
 
 
-def test_the_closest_candidates_are_the_sure_ones_that_lose_the_fewest_words(run, row, fake):
-    whole, reordered = "Visitors get a heated, roofed terrace.", "A roofed and heated terrace is for visitors."
-    texts = ("Visitors get a terrace.", whole, f"Perhaps {whole.lower()}", reordered, f"{whole} It has 9 seats.")
+def test_the_closest_candidates_are_the_sure_ones_that_lose_and_add_the_fewest_words(run, row, fake):
+    whole, reordered = "The visitors' terrace is heated and roofed.", "A roofed and heated terrace is for visitors."
+    texts = ("The terrace is for visitors.", whole, f"Perhaps {whole.lower()}", reordered, f"{whole} It has 9 seats.")
+    texts += ("A large, roofed and heated terrace is for visitors.",)
     example = row("The terrace for visitors is roofed and heated.", texts[0], QUESTION, candidates=texts)
     ctx = fake(entailments=doubting("Perhaps", (0.6, 0.0)))
-    assert run(faithfulness_filter, example, ctx).example.candidates == texts[:4]
+    assert run(faithfulness_filter, example, ctx).example.candidates == (*texts[:4], texts[5])
     outcome = run(faithfulness_filter, example, ctx, keep="closest")
     assert outcome.example.candidates == (whole, reordered)
-    assert outcome.scores["reasons"] == ["not_closest", None, "not_closest", None, "new_number"]
-    assert faithfulness_filter.judgements(faithfulness_filter.Params())(outcome.scores) == [1, 1, 1, 1, 0]
+    assert outcome.scores["reasons"] == ["not_closest", None, "not_closest", None, "new_number", "not_closest"]
+    assert faithfulness_filter.judgements(faithfulness_filter.Params())(outcome.scores) == [1, 1, 1, 1, 0, 1]
 
 
 @pytest.mark.parametrize(

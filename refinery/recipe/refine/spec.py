@@ -142,6 +142,9 @@ def _outline_steps(rows: Rows, judge: JudgeOptions, settings: Settings | None, f
     samples = 3 if is_large else {"gpu": 3, "lab": 1}.get(tier, 2)
     rewrite["samples"] = Entry(samples, "more give a row more chances to pass")
     rewrite |= {"max_tokens": tokens} | ({"prompt": PROMPTS["rewrite"]} if tier == "lab" else {})
+    if is_large and are_english(rows):
+        reason = "A row with no usable rewrite is written again, with what was wrong in view."
+        rewrite["revise"] = Entry({"max_rouge_l": MAX_ROUGE_L, **check}, reason)
     if rows.count > TRIAL_ROWS:
         trial = "If hardly any of 16 rewrites passes, the other rows keep their answers."
         rewrite["trial"] = Entry({"faithfulness_filter": check}, trial)
