@@ -233,7 +233,7 @@ class Runner:
     # ---- progress
 
     def _table_progress(self, done: int) -> None:
-        self.state.done = done
+        self.state.done = min(done, self.state.total)  # the rows that a step creates have outcomes too
         self._tell()
 
     async def _beat(self) -> None:

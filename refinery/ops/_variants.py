@@ -2,6 +2,7 @@
 
     swapped   "Is smoking permitted?" → "Is tobacco allowed?": words give way to their neighbours in the encoder
     crossed   "Can I bring a kayak?" → "Can I smoking a permitted?": the key words stand in another row's question
+    related   "Can I bring a kayak?" → "We have a canoe. Is paddle fine?": words near the whole row stand in a statement
 
 Few are good English. They teach that the key words choose the answer, and that the sentence around them does not.
 """
@@ -28,11 +29,27 @@ TEST_NEIGHBOURS, MIN_TEST_WORD_COSINE = 40, 0.45
 """Training has taken the nearest."""
 MIN_COSINE, MIN_LEAD = 0.4, 0.04
 """Between a variant and its row, and over every row with another answer."""
-SWAPPED_SHARE = 0.45
+RELATED_WORDS, MIN_RELATED_COSINE = 24, 0.3
+SWAPPED_SHARE, RELATED_SHARE = 0.3, 0.4
 SWAP_CHANCE, CROSSED_SWAP_CHANCE = 0.5, 0.35
 """For each content word."""
 TRIES = 3
 """Candidates for each variant that is wanted."""
+STATEMENTS = (
+    "I would like {} {}.",
+    "I need {} for my {}.",
+    "I want to {} the {}. How?",
+    "I'm {} and want {}.",
+    "I have a problem with {} {}.",
+    "We have a {}. Is {} fine?",
+    "We're {} with {}, any advice?",
+    "My {} is {}. What now?",
+    "Tell me about your {} and {}.",
+    "What's the {} {}?",
+    "Any {} for {}?",
+    "Who deals with {} {}?",
+)
+"""People say what they want, and a FAQ only asks."""
 _WORD = re.compile(r"(?<![\w'’])[A-Za-z]{3,}(?![\w'’])")
 
 
@@ -45,16 +62,12 @@ class _Lexicon:
     """The nearest first."""
 
     @classmethod
-    async def embed(cls, texts: Iterable[str], encoder: str, ctx: Context, neighbours: int, min_cosine: float) -> Self:
+    async def embed(cls, texts: Iterable[str], topics: "Topics", neighbours: int, min_cosine: float) -> Self:
         used = sorted({word.lower() for text in texts for word in _WORD.findall(text)} - FUNCTION_WORDS)
-        vocabulary = [word for word in list_vocabulary(encoder) if word not in FUNCTION_WORDS]
-        vectors = dict(zip(used, await ctx.embed(encoder, used), strict=True))
-        candidates = await ctx.embed(encoder, vocabulary)
+        vectors = dict(zip(used, await topics.embed_texts(used), strict=True))
 
         def find_neighbours(word: str) -> list[str]:
-            cosines = candidates @ vectors[word]
-            near = sorted(np.flatnonzero(cosines >= min_cosine), key=lambda index: -cosines[index])
-            return [vocabulary[index] for index in near if vocabulary[index] != word][:neighbours]
+            return [near for near in topics.list_near_words(vectors[word], min_cosine) if near != word][:neighbours]
 
         return cls(vectors, {word: find_neighbours(word) for word in used})
 
@@ -68,13 +81,16 @@ class _Lexicon:
 
 
 @dataclass(frozen=True)
-class _Topics:
+class Topics:
     """What each row is about. The answer tells that of a short question."""
 
     rows: Sequence[Example]
     vectors: np.ndarray
     answers: np.ndarray
     """Equal numbers for equal answers."""
+    words: np.ndarray
+    """The content words of the encoder's vocabulary."""
+    word_vectors: np.ndarray
     embed_texts: Callable[[list[str]], Awaitable[np.ndarray]]
 
     @classmethod
@@ -83,7 +99,29 @@ class _Topics:
         sums = questions + await ctx.embed(encoder, [f"{row.question} {row.answer}" for row in rows])
         vectors = sums / np.maximum(np.linalg.norm(sums, axis=1, keepdims=True), 1e-9)
         answers = np.unique([row.answer for row in rows], return_inverse=True)[1]
-        return cls(rows, vectors, answers, partial(ctx.embed, encoder))
+        words = [word for word in list_vocabulary(encoder) if word not in FUNCTION_WORDS]
+        embed_texts = partial(ctx.embed, encoder)
+        return cls(rows, vectors, answers, np.array(words), await embed_texts(words), embed_texts)
+
+    def list_near_words(self, vector: np.ndarray, min_cosine: float) -> list[str]:
+        """The nearest first."""
+        return [*map(str, self.words[self._rank_words(vector, min_cosine)])]
+
+    def list_related_words(self, index: int) -> list[str]:
+        """Return the words that are nearest to this row, and nearer than to any other."""
+        near = self._rank_words(self.vectors[index], MIN_RELATED_COSINE)
+        leading = near[self._leads(index, self.word_vectors[near] @ self.vectors.T)]
+        return [*map(str, self.words[leading[:RELATED_WORDS]])]
+
+    def _rank_words(self, vector: np.ndarray, min_cosine: float) -> np.ndarray:
+        cosines = self.word_vectors @ vector
+        near = np.flatnonzero(cosines >= min_cosine)
+        return near[np.argsort(-cosines[near], kind="stable")]
+
+    def _leads(self, index: int, cosines: np.ndarray) -> np.ndarray:
+        """`cosines`: (texts, rows)."""
+        rivals = cosines[:, self.answers != self.answers[index]].max(axis=1, initial=-1)
+        return np.greater_equal(cosines[:, index], rivals + MIN_LEAD)
 
     async def keep_fitting(self, index: int, texts: Iterable[str]) -> dict[str, float]:
         """Return the texts that ask for this row and no other, each with its cosine."""
@@ -92,22 +130,17 @@ class _Topics:
         if not texts:
             return {}
         cosines = await self.embed_texts(texts) @ self.vectors.T
-        rivals = cosines[:, self.answers != self.answers[index]].max(axis=1, initial=-1)
-        measured = zip(texts, cosines[:, index], np.maximum(MIN_COSINE, rivals + MIN_LEAD), strict=True)
-        return {text: float(cosine) for text, cosine, least in measured if cosine >= least}
+        measured = zip(texts, cosines[:, index], self._leads(index, cosines), strict=True)
+        return {text: float(cosine) for text, cosine, leads in measured if leads and cosine >= MIN_COSINE}
 
 
 async def make_variants(
-    rows: Sequence[Example],
-    wordings: Mapping[int, Sequence[str]],
-    is_allowed: Callable[[int, str], bool],
-    count: int,
-    encoder: str,
-    ctx: Context,
+    topics: Topics, wordings: Mapping[int, Sequence[str]], is_allowed: Callable[[int, str], bool], count: int
 ) -> dict[int, list[str]]:
     """Return up to `count` variants for each index in `wordings`, which holds the texts to start from."""
-    lexicon = await _Lexicon.embed(chain(*wordings.values()), encoder, ctx, NEIGHBOURS, MIN_WORD_COSINE)
-    topics, indices = await _Topics.embed(rows, encoder, ctx), list(wordings)
+    lexicon = await _Lexicon.embed(chain(*wordings.values()), topics, NEIGHBOURS, MIN_WORD_COSINE)
+    rows, indices = topics.rows, list(wordings)
+    related = {index: topics.list_related_words(index) for index in indices}
 
     def swap(index: int, draw: random.Random) -> str:
         text = draw.choice([rows[index].question, *wordings[index]])
@@ -123,10 +156,17 @@ async def make_variants(
         filled = _WORD.sub(lambda word: fillers.get(word[0].lower(), word[0]), frame)
         return re.sub(r" +(?=[ ?.,!]|$)", "", filled).strip()
 
+    def relate(index: int, draw: random.Random) -> str:
+        keys = lexicon.rank_key_words(rows[index].question, topics.vectors[index])[:2]
+        pool = [*related[index], *keys]
+        return draw.choice(STATEMENTS).format(*draw.sample(pool, 2)) if len(pool) > 1 else rows[index].question
+
+    makers = ((swap, SWAPPED_SHARE), (relate, SWAPPED_SHARE + RELATED_SHARE), (cross, 1.0))
     variants = {}
     for index in indices:
         draw, picked = random.Random(rows[index].question), list[str]()
-        for make, wanted in ((swap, round(SWAPPED_SHARE * count)), (cross, count)):
+        for make, share in makers:
+            wanted = round(share * count)
             made = [make(index, draw) for _ in range(TRIES * (wanted - len(picked)))]
             new = (text for text in made if text not in (*picked, *wordings[index]) and is_allowed(index, text))
             picked += await topics.keep_fitting(index, new)
@@ -136,12 +176,12 @@ async def make_variants(
 
 
 async def swap_key_words(
-    rows: Sequence[Example], tests: Mapping[int, str], trained: Mapping[int, Sequence[str]], encoder: str, ctx: Context
+    topics: Topics, tests: Mapping[int, str], trained: Mapping[int, Sequence[str]]
 ) -> dict[int, str]:
     """Return the tests, each with its key word replaced by a near one that no `trained` question of its row has, if one
     fits. A small writer keeps the key word in all its wordings, and people do not."""
-    lexicon = await _Lexicon.embed(tests.values(), encoder, ctx, TEST_NEIGHBOURS, MIN_TEST_WORD_COSINE)
-    topics, swapped = await _Topics.embed(rows, encoder, ctx), dict(tests)
+    lexicon = await _Lexicon.embed(tests.values(), topics, TEST_NEIGHBOURS, MIN_TEST_WORD_COSINE)
+    swapped = dict(tests)
     for index, test in tests.items():
         for key in lexicon.rank_key_words(test, topics.vectors[index])[:1]:
             seen = {word[:STEM].lower() for text in (key, *trained[index]) for word in _WORD.findall(text)}

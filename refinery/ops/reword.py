@@ -24,12 +24,13 @@ from refinery.models.replies import without_thinking
 from refinery.ops._context import Context, settled
 from refinery.ops._row import sampling
 from refinery.ops._table import Table, TableParams, created, derived, kept
-from refinery.ops._variants import make_variants, swap_key_words
+from refinery.ops._variants import Topics, make_variants, swap_key_words
 from refinery.params import EncoderName, ModelName, Template
 from refinery.records import Example, Message, Outcome, replace_question
 from refinery.templates import render
 
-VERSION = 1
+VERSION = 2
+CHANGES = {2: "variants also use words that are near the whole row"}
 THRESHOLDS = dict.fromkeys(["min_cosine", "min_test_cosine"], "wordings that were refused are only counted")
 MAX_WORDS = 40
 SAME = 0.75
@@ -72,8 +73,8 @@ class Params(TableParams):
     """Further training rows for each row."""
     variants: int = Field(0, ge=0, le=64)
     """Further rows beyond `n`, for English questions, that no model writes: words are swapped for near ones from the
-    encoder's vocabulary, or the key words are put into another row's question. Few are good English. One is used if it
-    is nearest to its own row."""
+    encoder's vocabulary, the key words are put into another row's question, or words near the whole row into a
+    statement. Few are good English. One is used if it is nearest to its own row."""
     samples: int = Field(16, ge=1, le=128)
     """Wordings that are written for each row."""
     prompt: Template = PROMPT
@@ -121,8 +122,13 @@ async def apply_all(tables: Sequence[Table], params: Params, ctx: Context) -> It
     results = dict(zip(asked, await ctx.map(reword, asked), strict=True))
     tests = {index: _pick_test(rows[index], each, params) for index, each in results.items()}
     tests = tests if sum(map(bool, tests.values())) >= MIN_TESTED * len(rows) else {}
-    variants = await _vary_questions(rows, results, tests, params, ctx) if params.variants and results else {}
-    held_out = await _word_tests(rows, results, variants, tests, vectors, params, ctx)
+    variants: dict[int, list[str]] = {}
+    held_out = {index: (test, _list_usable(results[index])[test]) for index, test in tests.items() if test}
+    if results and (params.variants or (params.swap_key_word and held_out)):
+        topics = await Topics.embed(rows, params.encoder, ctx)
+        variants = await _vary_questions(topics, results, tests, params) if params.variants else {}
+        if params.swap_key_word and held_out:
+            held_out = await _swap_tests(topics, results, variants, tests, vectors)
 
     def expand(index: int) -> Iterator[Outcome]:
         row, wordings = rows[index], results.get(index, RowError("not_a_question"))
@@ -186,52 +192,48 @@ def _measure_overlap(first: str, second: str) -> float:
     return len(one & other) / max(1, len(one | other))
 
 
+def _list_usable(wordings: _Wordings | RowError) -> dict[str, float]:
+    return {} if isinstance(wordings, RowError) else wordings.cosines
+
+
+def _list_faithful(wordings: _Wordings | RowError, params: Params) -> list[str]:
+    return [text for text, cosine in _list_usable(wordings).items() if cosine >= params.min_test_cosine]
+
+
 def _pick_test(row: Example, wordings: _Wordings | RowError, params: Params) -> str:
-    if not params.hold_out or isinstance(wordings, RowError):
-        return ""
-    faithful = (text for text, cosine in wordings.cosines.items() if cosine >= params.min_test_cosine)
+    faithful = _list_faithful(wordings, params) if params.hold_out else []
     return next((text for text in faithful if _measure_overlap(text, row.question) < SAME), "")
 
 
 async def _vary_questions(
-    rows: Sequence[Example],
-    results: Mapping[int, _Wordings | RowError],
-    tests: Mapping[int, str],
-    params: Params,
-    ctx: Context,
+    topics: Topics, results: Mapping[int, _Wordings | RowError], tests: Mapping[int, str], params: Params
 ) -> dict[int, list[str]]:
     """No variant starts from a held-out wording, or comes near one."""
 
     def is_unlike_test(index: int, text: str) -> bool:
         return _measure_overlap(text, tests.get(index, "")) < SAME
 
-    def list_faithful(index: int) -> list[str]:
-        cosines = {} if isinstance(wordings := results[index], RowError) else wordings.cosines
-        near = (text for text, cosine in cosines.items() if cosine >= params.min_test_cosine)
-        return [rows[index].question, *(text for text in near if is_unlike_test(index, text))]
+    def list_sources(index: int) -> list[str]:
+        unlike = (text for text in _list_faithful(results[index], params) if is_unlike_test(index, text))
+        return [topics.rows[index].question, *unlike]
 
-    sources = {index: list_faithful(index) for index in results}
-    return await make_variants(rows, sources, is_unlike_test, params.variants, params.encoder, ctx)
+    return await make_variants(
+        topics, {index: list_sources(index) for index in results}, is_unlike_test, params.variants
+    )
 
 
-async def _word_tests(
-    rows: Sequence[Example],
+async def _swap_tests(
+    topics: Topics,
     results: Mapping[int, _Wordings | RowError],
     variants: Mapping[int, Sequence[str]],
     tests: Mapping[int, str],
     vectors: np.ndarray,
-    params: Params,
-    ctx: Context,
 ) -> dict[int, tuple[str, float]]:
-    """Return each test as it is asked, and its cosine with the question."""
+    """Return each test with another key word, and its cosine with the question."""
     asked = {index: text for index, text in tests.items() if text}
-    if not asked:
-        return {}
-    if params.swap_key_word:
-        written = {index: each.cosines for index, each in results.items() if isinstance(each, _Wordings)}
-        trained = {index: [rows[index].question, *written[index], *variants.get(index, [])] for index in asked}
-        asked = await swap_key_words(rows, asked, trained, params.encoder, ctx)
-    embedded = zip(asked.items(), await ctx.embed(params.encoder, [*asked.values()]), strict=True)
+    trained = {i: [topics.rows[i].question, *_list_usable(results[i]), *variants.get(i, [])] for i in asked}
+    swapped = await swap_key_words(topics, asked, trained)
+    embedded = zip(swapped.items(), await topics.embed_texts([*swapped.values()]), strict=True)
     return {index: (text, round(float(vector @ vectors[index]), 6)) for (index, text), vector in embedded}
 
 

@@ -139,9 +139,16 @@ def count_anchors(settings: Settings, prompts: PromptSet, steps: float) -> int:
 
 
 def outline_finetuning(
-    settings: Settings, data: str | None, params: dict[str, Any], *, baseline: bool, has_facts: bool
+    settings: Settings,
+    data: str | None,
+    params: dict[str, Any],
+    *,
+    baseline: bool,
+    has_facts: bool,
+    steps: float | None,
 ) -> Block:
-    """`data`: the step whose rows the recipe learns; None for the baseline's. `params`: those that go with them."""
+    """`data`: the step whose rows the recipe learns; None for the baseline's. `params` and `steps`: those that go
+    with them."""
     rows = {"data": data, **params} if data else {}
     anchored = {"method": "lwf", **rows, "prompts": _anchor_step(settings), "answers": "stored"}
     kl_rows = fit_kl_rows(settings, params.get("batch_size", settings.batch_size))
@@ -167,7 +174,9 @@ def outline_finetuning(
     )
     choice += " skill, both on items that the final test does not use."
     select = Block(among=Entry(["anchored", "sft"] if baseline else ["anchored"], choice), weigh=WEIGH)
-    anchors = _outline_anchors(settings, settings.steps * settings.min_epochs / settings.epochs, has_facts=has_facts)
+    anchors = _outline_anchors(
+        settings, steps or settings.steps * settings.min_epochs / settings.epochs, has_facts=has_facts
+    )
     return merge_blocks(anchors, Block(train=Block(methods=methods, select=select)))
 
 

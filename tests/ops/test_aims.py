@@ -106,6 +106,13 @@ def test_variants_swap_near_words_and_borrow_other_questions(fake, monkeypatch):
     assert outcomes == vary(fake, monkeypatch)[0]
 
 
+def test_variants_state_a_wish_with_the_words_that_are_near_their_row_alone(fake, monkeypatch):
+    monkeypatch.setattr("refinery.ops._variants.STATEMENTS", ["I want {} {}."])
+    _, varied = vary(fake, monkeypatch)
+    fare, dogs = ({word for text in texts if "I want" in text for word in words(text)[2:]} for texts in varied)
+    assert fare == {"fare", "price", "cost"} and {"pets", "permitted"} <= dogs and not dogs & fare
+
+
 @pytest.mark.parametrize(("answer", "has_variants"), [("It is 9.", False), (FARE.answer, True)])
 def test_a_variant_must_be_nearer_to_its_row_than_to_another_answer(fake, monkeypatch, answer, has_variants):
     twin = replace(example("twin", "Tell me the cost."), answer=answer)

@@ -180,9 +180,9 @@ GERMAN_FAQ = [
 @pytest.mark.parametrize(
     ("rows", "options", "variants", "batch_size", "epochs"),
     [
-        (FAQ, {}, 24, 16, 1.5),
-        (FAQ[:10], {}, 24, 16, 3),
-        (FAQ, {"overrides": ["train.defaults.batch_size=4"]}, 24, 4, 1.5),
+        (FAQ, {}, 40, 16, 1),
+        (FAQ[:10], {}, 40, 16, 2),
+        (FAQ, {"overrides": ["train.defaults.batch_size=4"]}, 40, 4, 1),
         (GERMAN_FAQ, {"aim": "knowledge"}, 0, 8, 3),
         (SCOPE, {}, 0, 8, 3),
         ([{"question": f"Where is firm{n}?", "answer": f"Town{n}"} for n in range(60)], {}, 0, 8, 3),
@@ -194,6 +194,12 @@ def test_only_an_english_faq_is_varied_by_rule(rows, options, variants, batch_si
     assert (spec.graph["reworded"].params.variants, params.batch_size, params.epochs) == (variants, batch_size, epochs)
     assert params.damping == (not variants)
     assert spec.graph["reworded"].params.swap_key_word == bool(variants)
+
+
+def test_a_faq_has_new_anchors_for_the_steps_of_its_variants():
+    spec = init(FAQ)
+    drawn = len(FAQ) * (1 + 8 + 40) / 16 * spec.train.methods["anchored"].params.kl_rows
+    assert spec.sources["rehearsal"].limit == round(0.45 * drawn) > 72
 
 
 def test_the_wordings_of_a_larger_or_another_writer_are_tested_as_they_are(monkeypatch):

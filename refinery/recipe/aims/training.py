@@ -19,9 +19,9 @@ from refinery.recipe.settings import LARGE_WRITER, Settings, round_up
 from trainers.data import spread
 
 REWORDED = "reworded"
-WORDINGS, VARIANTS = 8, 24
+WORDINGS, VARIANTS = 8, 40
 """Further rows for each fact: those that a model writes, and those that rules make of an English FAQ."""
-VARIED_EPOCHS, VARIED_BATCH_SIZE = 1.5, 16
+VARIED_BATCH_SIZE = 16
 MOST_SEEN = 27
 """The budget without variants: how often a fact is trained on, in all its wordings."""
 EXAMPLES = 3
@@ -40,6 +40,8 @@ class Training:
     is_anchored: bool = True
     """False where the base's own answers would teach the opposite."""
     rewords: bool = False
+    steps: float | None = None
+    """Those that are taken at least, if they are far more than the file's own rows would take."""
 
 
 def check_writer(writer: ModelOptions, rows: Rows, *, rewrites: bool) -> None:
@@ -84,7 +86,9 @@ def _plan_rewording(rows: Rows, settings: Settings, writer: ModelOptions, data: 
     step |= {"model": "writer"} if writer.model else {}
     reason = "Each question in other words, so that its fact is known however it is asked for."
     params = _pace_variants(settings) if variants else _pace_wordings(settings)
-    return Training(REWORDED, Block(graph=Block({REWORDED: Entry(step, reason)})), params, rewords=True)
+    made = rows.count_in("train") * (1 + WORDINGS + variants)
+    steps = made / params.get("batch_size", settings.batch_size) if variants else None
+    return Training(REWORDED, Block(graph=Block({REWORDED: Entry(step, reason)})), params, rewords=True, steps=steps)
 
 
 def _pace_wordings(settings: Settings) -> dict[str, Any]:
@@ -94,7 +98,7 @@ def _pace_wordings(settings: Settings) -> dict[str, Any]:
 def _pace_variants(settings: Settings) -> dict[str, Any]:
     """Damping would lower the rate before the facts are told apart: a token or two of each answer decide that, and they
     are a small share of the loss. Larger steps need fewer anchors in all."""
-    epochs = max(VARIED_EPOCHS, math.ceil(settings.epochs / (1 + WORDINGS + VARIANTS)))
+    epochs = math.ceil(settings.epochs / (1 + WORDINGS + VARIANTS))
     larger = {} if settings.is_batch_size_given else {"batch_size": max(VARIED_BATCH_SIZE, settings.batch_size)}
     return {"epochs": epochs, "min_epochs": 1, **larger, "damping": False}
 
