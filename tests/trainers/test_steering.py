@@ -242,6 +242,12 @@ def test_with_few_validation_rows_the_training_loss_decides(answer_loss, ending,
     assert (pace.ending, pace.last_step) == (ending, last_step)
 
 
+@pytest.mark.parametrize(("best_at", "ending"), [(48, "budget"), (40, "budget"), (32, "fitted")])
+def test_a_low_training_loss_does_not_end_a_run_whose_validation_still_rises(best_at, ending):
+    pace = after_fit(plan_pace(200), best_at, TaskFit(0.4, 0.9, 20), 0)
+    assert after_fit(pace, 48, TaskFit(0.3, 0.9, 20), 0, 0.2).ending == ending
+
+
 def test_the_rate_rises_holds_and_falls_and_readings_thin_out():
     assert [4 * schedule_rate(Pace(9, 6), step) for step in range(9)] == [1, 2, 3, 4, 4, 4, 3, 2, 1]
     assert [step for step in range(110, 170) if is_reading_due(step)] == [112, 120, 128, 144, 160]

@@ -11,6 +11,8 @@ ENOUGH_ROWS = 20
 """The task is learnt once all rows are answered token for token. Fewer rows cannot show that."""
 FITTED = 0.25
 """With a training loss below this, in nats an answer, the rows have little left to teach."""
+RISING = 0.2
+"""Rare cases are still learnt at such a loss, so a run goes on if its best exact share lies in this last part of it."""
 GAIN = 0.02
 """A loss counts as better if it is below the best by this share."""
 INTERVAL = 8
@@ -47,6 +49,7 @@ class Pace:
     drift: float | None = None
     """At the last reading."""
     back_offs: int = 0
+    best_exact_at: int = 0
 
 
 def plan_pace(budget: int) -> Pace:
@@ -80,11 +83,13 @@ def after_fit(pace: Pace, step: int, fit: TaskFit, min_steps: int, answer_loss: 
     if pace.best_loss is None or fit.loss < (1 - GAIN) * pace.best_loss:
         pace = replace(pace, best_loss=fit.loss, improved_at=step)
     if fit.exact > pace.best_exact:
-        pace = replace(pace, best_exact=fit.exact, improved_at=step)
+        pace = replace(pace, best_exact=fit.exact, best_exact_at=step, improved_at=step)
     last_step = min(pace.last_step, step + max(INTERVAL, math.ceil(COOLDOWN * step)))
+    has_enough_rows = fit.rows >= ENOUGH_ROWS
+    is_rising = has_enough_rows and step - pace.best_exact_at < RISING * step
     reasons: dict[Ending, bool] = {
-        "learnt": fit.exact == 1 and fit.rows >= ENOUGH_ROWS,
-        "fitted": answer_loss < FITTED,
+        "learnt": has_enough_rows and fit.exact == 1,
+        "fitted": answer_loss < FITTED and not is_rising,
         "stalled": step - pace.improved_at >= max(2 * INTERVAL, step / 4),
     }
     ending = next((name for name, holds in reasons.items() if holds), None)
