@@ -137,12 +137,13 @@ def _outline_steps(rows: Rows, judge: JudgeOptions, settings: Settings | None, f
     tokens = settings.rewrite_tokens if settings else max(1024, min(4096, round_up(longest / 2, 256)))
     check = outline_check(rows, judge, is_lab=tier == "lab")
     is_large = settings is not None and settings.parameters >= LARGE_WRITER
-    check |= {"second_cross_encoder": LARGE} if is_large and are_english(rows) else {}
+    checks_twice = is_large and are_english(rows)
+    check |= {"second_cross_encoder": LARGE} if checks_twice else {}
     rewrite: dict[str, Any] = {"op": "rewrite", "from": "source", "preset": "faithful", "only_prose": True}
     samples = 3 if is_large else {"gpu": 3, "lab": 1}.get(tier, 2)
     rewrite["samples"] = Entry(samples, "more give a row more chances to pass")
     rewrite |= {"max_tokens": tokens} | ({"prompt": PROMPTS["rewrite"]} if tier == "lab" else {})
-    if is_large and are_english(rows):
+    if checks_twice:
         reason = "A row with no usable rewrite is written again, with what was wrong in view."
         rewrite["revise"] = Entry({"max_rouge_l": MAX_ROUGE_L, **check}, reason)
     if rows.count > TRIAL_ROWS:
