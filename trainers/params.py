@@ -114,6 +114,9 @@ class TrainParams(OpParams):
     with the preceding turns."""
     lora: LoraParams | None = Field(None, json_schema_extra=or_switch)
     """None trains every weight; true takes the defaults, false is none."""
+    freeze_layers: Annotated[float, Later] = Field(0.0, ge=0, lt=1)
+    """Freeze this share of the decoder's layers, from the input on, and with them the embeddings and the head. The
+    backward pass ends above them. Not with `lora`."""
     dtype: Dtype = "auto"
     """The compute dtype. auto is bfloat16 on a GPU that supports it, else float32. float16, with loss scaling, is for
     NVIDIA cards without bfloat16, such as the T4. Trained weights and optimiser state are in float32."""
@@ -167,6 +170,7 @@ class TrainParams(OpParams):
             raise ValueError(f"batch_size {rows} is not a multiple of micro_batch_size {micro}")
         where = "on this method, which learns from more than given answers: say packing: false for it"
         self.refuse_unused(not self.PACKS, where, "packing")
+        self.refuse_unused(self.lora is not None, "with lora: remove one of the two", "freeze_layers")
         self.refuse_unused(self.drift_prompts is None, "without drift_prompts", "max_drift")
         return self
 

@@ -4,7 +4,8 @@
     crossed   "Can I bring a kayak?" → "Can I smoking a permitted?": the key words stand in another row's question
     related   "Can I bring a kayak?" → "We have a canoe. Is paddle fine?": words near the whole row stand in a statement
 
-Few are good English. They teach that the key words choose the answer, and that the sentence around them does not.
+Most then get a word of the file's other rows: "Is tobacco allowed on the boat?". Few are good English. They teach that
+the key words choose the answer, and that the sentence around them does not.
 """
 
 import random
@@ -12,7 +13,8 @@ import re
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from functools import partial
-from itertools import chain
+from itertools import chain, pairwise
+from os.path import commonprefix
 from typing import Self
 
 import numpy as np
@@ -50,6 +52,19 @@ STATEMENTS = (
     "Who deals with {} {}?",
 )
 """People say what they want, and a FAQ only asks."""
+DISTRACTED_SHARE = 0.7
+COMMON_WORDS = 40
+"""Those that are nearest to the file as a whole. Half of the distractors are among them."""
+DISTRACTIONS = (
+    "{text} on the {word}{mark}",
+    "{text} for my {word}{mark}",
+    "{text} with {word}{mark}",
+    "{text}{mark} Is that OK for {word}?",
+    "About the {word}: {text}{mark}",
+    "We are {word} soon. {text}{mark}",
+)
+"""A word that only one row has would choose that row's answer, as "boat" does in a ferry's FAQ."""
+OPENING_WORDS = 1
 _WORD = re.compile(r"(?<![\w'’])[A-Za-z]{3,}(?![\w'’])")
 
 
@@ -172,7 +187,42 @@ async def make_variants(
             picked += await topics.keep_fitting(index, new)
             del picked[wanted:]
         variants[index] = picked
-    return variants
+    return await _add_distractors(topics, variants, is_allowed)
+
+
+async def _add_distractors(
+    topics: Topics, variants: Mapping[int, Sequence[str]], is_allowed: Callable[[int, str], bool]
+) -> dict[int, list[str]]:
+    """A variant that would then ask for another row stays as it is."""
+    common = topics.list_near_words(topics.vectors.mean(axis=0), 0)[:COMMON_WORDS]
+    used = [word for text in chain(*variants.values()) for word in _WORD.findall(text.lower())]
+    pools = [pool for pool in (common, [word for word in used if word not in FUNCTION_WORDS]) if pool]
+
+    def distract(text: str, draw: random.Random) -> str:
+        if not pools or draw.random() >= DISTRACTED_SHARE:
+            return text
+        bare, word = text.rstrip("?.!"), draw.choice(draw.choice(pools))
+        return draw.choice(DISTRACTIONS).format(text=bare, word=word, mark=text[len(bare) :])
+
+    distracted = {}
+    for index, texts in variants.items():
+        draw = random.Random(topics.rows[index].answer)
+        made = {text: distract(text, draw) for text in texts}
+        fitting = await topics.keep_fitting(index, (new for new in made.values() if is_allowed(index, new)))
+        distracted[index] = [new if new in fitting else text for text, new in made.items()]
+    return distracted
+
+
+def find_openings(answers: Iterable[str]) -> dict[str, str]:
+    """Return the start of each answer: the first word that sets it apart from all others, and OPENING_WORDS more. The
+    question decides no more than that, and the rest follows from it."""
+    parts = sorted((re.findall(r"\s*\S+", answer), answer) for answer in set(answers))
+    shared = [0, *(len(commonprefix([one, other])) for (one, _), (other, _) in pairwise(parts)), 0]
+    openings = {}
+    for (own, answer), before, after in zip(parts, shared, shared[1:], strict=False):
+        length = max(before, after) + 1 + OPENING_WORDS
+        openings[answer] = "".join(own[:length]) if length < len(own) else answer
+    return openings
 
 
 async def swap_key_words(

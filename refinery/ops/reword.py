@@ -24,19 +24,24 @@ from refinery.models.replies import without_thinking
 from refinery.ops._context import Context, settled
 from refinery.ops._row import sampling
 from refinery.ops._table import Table, TableParams, created, derived, kept
-from refinery.ops._variants import Topics, make_variants, swap_key_words
+from refinery.ops._variants import Topics, find_openings, make_variants, swap_key_words
 from refinery.params import EncoderName, ModelName, Template
-from refinery.records import Example, Message, Outcome, replace_question
+from refinery.records import UNFINISHED, Example, Message, Outcome, replace_question
 from refinery.templates import render
 
-VERSION = 2
-CHANGES = {2: "variants also use words that are near the whole row"}
+VERSION = 3
+CHANGES = {
+    2: "variants also use words that are near the whole row",
+    3: "variants have words of other rows in them, and most only the start of their answer",
+}
 THRESHOLDS = dict.fromkeys(["min_cosine", "min_test_cosine"], "wordings that were refused are only counted")
 MAX_WORDS = 40
 SAME = 0.75
 """Two wordings that share this much of their words (Jaccard) are one, for a test."""
 MIN_TESTED = 0.5
 """A test of fewer rows than this share would stand for the easy ones alone."""
+WHOLE_EVERY = 4
+"""One variant in so many has the whole answer, which must not go astray after an odd question."""
 
 PROMPT = """\
 Ask this as another person might, in different words and in the same language. Reply with the question alone.
@@ -74,7 +79,8 @@ class Params(TableParams):
     variants: int = Field(0, ge=0, le=64)
     """Further rows beyond `n`, for English questions, that no model writes: words are swapped for near ones from the
     encoder's vocabulary, the key words are put into another row's question, or words near the whole row into a
-    statement. Few are good English. One is used if it is nearest to its own row."""
+    statement. Few are good English. One is used if it is nearest to its own row. Three in four get only the start of
+    their answer, marked as unfinished: up to the word after the first that sets it apart from the other answers."""
     samples: int = Field(16, ge=1, le=128)
     """Wordings that are written for each row."""
     prompt: Template = PROMPT
@@ -124,18 +130,23 @@ async def apply_all(tables: Sequence[Table], params: Params, ctx: Context) -> It
     tests = tests if sum(map(bool, tests.values())) >= MIN_TESTED * len(rows) else {}
     variants: dict[int, list[str]] = {}
     held_out = {index: (test, _list_usable(results[index])[test]) for index, test in tests.items() if test}
-    if results and (params.variants or (params.swap_key_word and held_out)):
+    swaps_tests = params.swap_key_word and bool(held_out)
+    if results and (params.variants or swaps_tests):
         topics = await Topics.embed(rows, params.encoder, ctx)
         variants = await _vary_questions(topics, results, tests, params) if params.variants else {}
-        if params.swap_key_word and held_out:
-            held_out = await _swap_tests(topics, results, variants, tests, vectors)
+        held_out = await _swap_tests(topics, results, variants, tests, vectors) if swaps_tests else held_out
+    openings = find_openings(row.response for row in rows)
 
     def expand(index: int) -> Iterator[Outcome]:
         row, wordings = rows[index], results.get(index, RowError("not_a_question"))
-        yield from _expand_row(row, wordings, variants.get(index, []), tests.get(index, ""), params)
+        varied, size = variants.get(index, []), params.n + params.variants
+        yield from _expand_row(row, wordings, tests.get(index, ""), size - len(varied))
+        for number, text in enumerate(varied, size - len(varied)):
+            answered = _cut_response(row, openings[row.response]) if number % WHOLE_EVERY else row
+            yield created(_ask_as(answered, text, number), "varied", {})
         if index in held_out:
             text, cosine = held_out[index]
-            yield created(_ask_as(row, text, params.n + params.variants, "test"), "held_out", {"cosine": cosine})
+            yield created(_ask_as(row, text, size, "test"), "held_out", {"cosine": cosine})
 
     return chain.from_iterable(map(expand, range(len(rows))))
 
@@ -241,10 +252,12 @@ def _ask_as(row: Example, text: str, number: int, split: str = "train") -> Examp
     return replace(derived(row, "reword", text, number), prompt=replace_question(row.prompt, text), split=split)
 
 
-def _expand_row(
-    row: Example, wordings: _Wordings | RowError, variants: Sequence[str], test: str, params: Params
-) -> Iterator[Outcome]:
-    """Yield the row and its further training rows."""
+def _cut_response(row: Example, opening: str) -> Example:
+    return row if opening == row.response else replace(row, response=opening, meta={**row.meta, UNFINISHED: True})
+
+
+def _expand_row(row: Example, wordings: _Wordings | RowError, test: str, count: int) -> Iterator[Outcome]:
+    """Yield the row and `count` further training rows."""
     if isinstance(wordings, RowError):
         cosines, others = {}, []
         yield replace(kept(row, wordings.reason), detail=wordings.detail, transient=wordings.transient)
@@ -252,13 +265,10 @@ def _expand_row(
         cosines, others = wordings.cosines, [*wordings.cosines, _keep_content_words(row.question)]
         yield kept(row, "ok" if cosines else "no_wording", {"usable": len(cosines), "refused": dict(wordings.refused)})
     trained = [text for text in others if _measure_overlap(text, test) < SAME]
-    size = params.n + params.variants
-    for number, text in enumerate(islice(cycle([*trained, row.question]), size - len(variants))):
+    for number, text in enumerate(islice(cycle([*trained, row.question]), count)):
         is_new = text in cosines and number < len(trained)
         scores = {"cosine": cosines[text]} if is_new else {}
         yield created(_ask_as(row, text, number), "reworded" if is_new else "repeated", scores)
-    for number, text in enumerate(variants, size - len(variants)):
-        yield created(_ask_as(row, text, number), "varied", {})
 
 
 def _keep_content_words(question: str) -> str:

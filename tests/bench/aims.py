@@ -1,6 +1,7 @@
 """The one command, with no setting given, on a file of each aim. The rows in rows/ are invented and model-written.
 
     python -m tests.bench.aims smol-ferry FOLDER [--no-baseline] [--set KEY=VALUE]   # resumes after any stop
+    python -m tests.bench.aims smol-ferry NEW_FOLDER --timed         # on idle cores, with no answers cached
     python -m tests.bench.aims smol-second FOLDER                    # after `families smol-sql FOLDER`
     python -m tests.bench.aims --tables                                              # the one in docs/results.md
 
@@ -13,6 +14,7 @@ import csv
 import json
 import os
 import re
+import time
 from contextlib import chdir
 from pathlib import Path
 
@@ -27,6 +29,7 @@ from reports.numbers import points_interval
 from tests.bench.families import KEPT, MODELS
 from tests.bench.forgetting_scores import estimate_change, estimate_score, to_panels
 from tests.bench.forgetting_tables import PAGE, markdown
+from tests.bench.one_command import isolate_cache
 
 ROWS, RESULTS = Path(__file__).parent / "rows", Path(__file__).parent / "results" / "aims"
 DECLINE = "Sorry, I can only answer questions about the Skerry Line ferry."
@@ -68,10 +71,13 @@ def write_rows(path, rows, column):
     Path(path).write_text("".join(f"{line}\n" for line in lines), "utf-8")
 
 
-def run_piece(piece, folder, overrides, *, baseline):
+def run_piece(piece, folder, overrides, *, baseline, timed):
     family, name = piece.split("-")
     model = "runs/smol-sql-train/model" if name == "second" else MODELS[family]
-    folder.mkdir(parents=True, exist_ok=True)
+    folder.mkdir(parents=True, exist_ok=not timed)
+    if timed:
+        os.environ |= isolate_cache(folder.absolute() / "cache")
+    start = time.monotonic()
     with chdir(folder):
         write_rows(f"{piece}.jsonl", rows := read_rows(name), "question")
         spec = refinery.init(f"{piece}.jsonl", model, baseline=baseline)
@@ -81,7 +87,7 @@ def run_piece(piece, folder, overrides, *, baseline):
             overrides = [ours, f"evaluate.other={json.dumps([*spec.evaluate.other, 'ours'])}", *overrides]
         spec = refinery.init(f"{piece}.jsonl", model, baseline=baseline, overrides=overrides)
         refinery.run(spec)
-        save_piece(piece, spec, rows)
+        save_piece(piece, spec, rows, round(time.monotonic() - start) if timed else None)
 
 
 def count_facts(store, checkpoint, benchmark, rows):
@@ -96,7 +102,7 @@ def count_facts(store, checkpoint, benchmark, rows):
     return "".join(str(int(all(has(fact, each["response"]) for fact in facts[each["target"]]))) for each in answers)
 
 
-def save_piece(piece, spec, rows):
+def save_piece(piece, spec, rows, seconds):
     """Each test has the marks of the base and of the delivered model, on the items that both were asked."""
     data = gather(Store(spec.store_path, read_only=True), spec)
     method = read_choice(data.store, spec).method
@@ -108,6 +114,7 @@ def save_piece(piece, spec, rows):
         fingerprints = (data.arms[arm][0]["fingerprint"] for arm in arms)
         marks[f"counted {name}"] = [count_facts(data.store, each, name, rows) for each in fingerprints]
     result = {key: checkpoint["manifest"][key] for key in KEPT} | {"skill_items": spec.evaluate.skill_items}
+    result |= {"seconds": seconds} if seconds else {}
     RESULTS.mkdir(exist_ok=True)
     (RESULTS / f"{piece}.json").write_text(json.dumps(result | {"marks": marks}) + "\n", "utf-8")
     print(markdown(HEADER, list(format_rows(piece))))
@@ -122,7 +129,8 @@ def format_rows(piece):
             for arm, right in zip((BASE, "tuned"), marks, strict=True)
         ]
         tests[TESTS.get(name, SKILL_ROW)] += to_panels(runs)
-    yield [f"**{PIECES[piece]}**, {result['steps']} steps", "", "", "", ""]
+    minutes = f", {result['seconds'] / 60:.1f} minutes in all" if "seconds" in result else ""
+    yield [f"**{PIECES[piece]}**, {result['steps']} steps{minutes}", "", "", "", ""]
     for title, panels in (each for each in tests.items() if each[1]):
         scores = (f"{estimate_score(panels, arm).value:.0%}" for arm in (BASE, "tuned"))
         change = points_interval(estimate_change(panels, "tuned", BASE))
@@ -139,11 +147,11 @@ def main():
     parser.add_argument("piece", choices=PIECES, nargs="?")
     parser.add_argument("folder", type=Path, nargs="?", default=Path("runs"))
     parser.add_argument("--set", action="append", default=[])
-    for switch in ("--tables", "--no-baseline"):
+    for switch in ("--tables", "--no-baseline", "--timed"):
         parser.add_argument(switch, action="store_true")
     options = parser.parse_args()
     if options.piece:
-        run_piece(options.piece, options.folder, options.set, baseline=not options.no_baseline)
+        run_piece(options.piece, options.folder, options.set, baseline=not options.no_baseline, timed=options.timed)
     if options.tables:
         PAGE.write_text(fill_table(PAGE.read_text("utf-8")), "utf-8")
 

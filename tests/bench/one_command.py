@@ -43,6 +43,12 @@ STAGES = ("refine", "train", "evaluate")
 BATCH = 160
 
 
+def isolate_cache(cache):
+    """Return the variables with which no answers are cached, and the models still are."""
+    hub = os.environ.get("HF_HOME", str(Path(os.environ.get("XDG_CACHE_HOME", Path.home() / ".cache"), "huggingface")))
+    return {"XDG_CACHE_HOME": str(cache), "HF_HOME": hub}
+
+
 def time_command(name, folder, rows):
     folder /= name  # runs that lie side by side share their answers
     folder.mkdir()  # and one that resumes would be timed too short
@@ -52,8 +58,7 @@ def time_command(name, folder, rows):
         write_rows("smol-intents", "intents", folder, rows)
     else:
         shutil.copyfile(rows, folder / "short.csv")
-    hub = os.environ.get("HF_HOME", str(Path(os.environ.get("XDG_CACHE_HOME", Path.home() / ".cache"), "huggingface")))
-    environment = os.environ | {"XDG_CACHE_HOME": str(folder / f"{name}-cache"), "HF_HOME": hub}
+    environment = os.environ | isolate_cache(folder / f"{name}-cache")
     log, start = folder / f"{name}.log", time.monotonic()
     with log.open("w") as output:
         command = [sys.executable, "-m", "refinery", *COMMANDS[name]]

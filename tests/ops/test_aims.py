@@ -11,6 +11,8 @@ from refinery.checks.words import words
 from refinery.errors import RowError
 from refinery.models.interface import Reply
 from refinery.ops import imitate, off_topic, reword
+from refinery.ops._variants import find_openings
+from refinery.records import UNFINISHED
 from tests.ops.tables import Rows, apply, example
 
 FARE, DOGS = example("fare", "What is the fare?"), example("dogs", "Are dogs allowed?")
@@ -89,7 +91,8 @@ class BagOfWords(dict):
         return np.array([*counts, not any(counts)]) / (math.hypot(*counts) or 1)
 
 
-def vary(fake, monkeypatch, rows=(FARE, DOGS), written="", **params):
+def vary(fake, monkeypatch, rows=(FARE, DOGS), written="", distracted=0, **params):
+    monkeypatch.setattr("refinery.ops._variants.DISTRACTED_SHARE", distracted)
     monkeypatch.setattr("refinery.ops._variants.list_vocabulary", lambda _: [*chain(*AXES)])
     ctx = fake(lambda _, chat, sample: written if "fare" in str(chat) else "", vectors=BagOfWords())
     outcomes = apply(reword, Rows("faq", rows), ctx=ctx, samples=1, n=1, variants=20, **params)
@@ -111,6 +114,29 @@ def test_variants_state_a_wish_with_the_words_that_are_near_their_row_alone(fake
     _, varied = vary(fake, monkeypatch)
     fare, dogs = ({word for text in texts if "I want" in text for word in words(text)[2:]} for texts in varied)
     assert fare == {"fare", "price", "cost"} and {"pets", "permitted"} <= dogs and not dogs & fare
+
+
+def test_a_variant_gets_another_rows_word_only_while_it_still_asks_for_its_own(fake, monkeypatch):
+    _, (fare, dogs) = vary(fake, monkeypatch, distracted=1)
+    for texts, own, other in ((fare, FARE, DOGS), (dogs, DOGS, FARE)):
+        cosines = np.array(
+            [[BagOfWords()[text] @ BagOfWords()[row.question] for row in (own, other)] for text in texts]
+        )
+        assert (cosines[:, 0] > cosines[:, 1]).all() and cosines[:, 1].any()
+
+
+def test_only_variants_have_their_answers_cut_and_a_whole_answer_is_not_unfinished(fake, monkeypatch):
+    rows = [example("fare", FARE.question, "It is 9 pounds."), example("dogs", DOGS.question, "Yes, all.")]
+    outcomes, _ = vary(fake, monkeypatch, rows)
+    found = {(each.reason == "varied", each.example.response, UNFINISHED in each.example.meta) for each in outcomes}
+    whole = {(is_varied, row.answer, False) for row in rows for is_varied in (False, True)}
+    assert found == {(True, "It is", True), *whole}
+
+
+def test_an_opening_tells_its_answer_from_all_others():
+    openings = {"The bus leaves at 9 daily.": "The bus leaves at", "The bus costs\n2 euros.": "The bus costs\n2"}
+    openings |= {"The bus": "The bus", "No, not today.": "No, not", "": ""}
+    assert find_openings([*openings, "No, not today."]) == openings
 
 
 @pytest.mark.parametrize(("answer", "has_variants"), [("It is 9.", False), (FARE.answer, True)])

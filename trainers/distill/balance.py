@@ -8,7 +8,7 @@ from typing import Any, Literal
 import torch
 from torch import Tensor
 
-from refinery.models.local.head import causal_model
+from refinery.models.local.head import find_layers
 from trainers.losses.chunked import gradient_at
 
 LARGE = 100.0
@@ -101,11 +101,8 @@ class Balancer:
 
 
 def last_layer(model: Any) -> list[torch.nn.Parameter]:
-    """The trained parameters of the last layer of the language model's longest stack, adapters included."""
-    stacks = [
-        module for module in causal_model(model).get_decoder().modules() if isinstance(module, torch.nn.ModuleList)
-    ]
-    return [p for p in max(stacks, key=len)[-1].parameters() if p.requires_grad]
+    """The trained parameters of the decoder's last layer, adapters included."""
+    return [p for p in find_layers(model)[-1].parameters() if p.requires_grad]
 
 
 def gradients(trainer: Any, batch: dict[str, Any], weights: list[torch.nn.Parameter]) -> tuple[Tensor, Tensor]:

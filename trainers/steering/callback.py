@@ -127,7 +127,8 @@ class Steering(TrainerCallback):
         return fmean(losses or [math.inf]) * fmean(len(row.answer) for row in self.rows)
 
     def _read_fit(self, step: int) -> None:
-        if not self.rows:
+        is_end_fixed = self.min_steps >= self.run.course.steps
+        if not self.rows or (is_end_fixed and step < self.pace.last_step):  # a reading costs as much as two steps
             return
         fit = self._measure(measure_fit, self.rows)
         self.logs |= {"eval_loss": fit.loss, "eval_exact_match": fit.exact}

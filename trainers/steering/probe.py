@@ -19,7 +19,7 @@ from trainers.steering.rate import RateTrial, choose_rate, guess_rate
 VERSION = 1
 STEPS, READ_ROWS = 3, 16
 FOLDER = "rates"
-SHARED = {"batch_size", "max_length", "lora", "optimizer", "dtype", "weight_decay", "drift_prompts"}
+SHARED = {"batch_size", "max_length", "lora", "freeze_layers", "optimizer", "dtype", "weight_decay", "drift_prompts"}
 """The job's parameters that a trial's result depends on."""
 
 

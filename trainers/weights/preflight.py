@@ -11,6 +11,7 @@ from trainers import processes
 from trainers.folder import STATE
 from trainers.job import Run
 from trainers.weights.checkpoint import base_folder, make_savable, write_checkpoint
+from trainers.weights.freezing import freeze_layers
 from trainers.weights.lora import lora_coverage
 from trainers.weights.rounding import remember_weights
 from trainers.weights.saving import get_save_dtype
@@ -37,6 +38,8 @@ def preflight(run: Run, folder: Path) -> None:
             tower.requires_grad_(False)
         names = ", ".join(name.rpartition(".")[2] for name in towers)
         lines.append(f"only the language model is trained; the checkpoint keeps {names} unchanged")
+    if run.job.params.freeze_layers:
+        freeze_layers(model, run.job.params.freeze_layers)
     if run.adapter is not None:
         share, line = lora_coverage(run.job, model, run.adapter)
         run.notes["lora_coverage"] = round(share, 4)

@@ -110,6 +110,12 @@ def other_modalities(model: Any) -> dict[str, Any]:
     }
 
 
+def find_layers(model: Any) -> Any:
+    """Return the decoder's layers: the language model's longest stack of modules."""
+    modules = causal_model(model).get_decoder().modules()
+    return max((module for module in modules if isinstance(module, torch.nn.ModuleList)), key=len)
+
+
 def head_of(model: Any) -> Head:
     """The model's output head, with its architecture's logit scaling and softcap."""
     model = causal_model(model)

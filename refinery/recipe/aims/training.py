@@ -22,6 +22,8 @@ REWORDED = "reworded"
 WORDINGS, VARIANTS = 8, 40
 """Further rows for each fact: those that a model writes, and those that rules make of an English FAQ."""
 VARIED_BATCH_SIZE = 16
+FROZEN_SHARE = 0.5
+"""Of the layers, over variants. Those above learn a FAQ as well, in less time and with less drift."""
 MOST_SEEN = 27
 """The budget without variants: how often a fact is trained on, in all its wordings."""
 EXAMPLES = 3
@@ -85,22 +87,23 @@ def _plan_rewording(rows: Rows, settings: Settings, writer: ModelOptions, data: 
     step |= {"max_tokens": 1024 if writer.url else max(24, tokens), **choose_encoder(rows, questions)}
     step |= {"model": "writer"} if writer.model else {}
     reason = "Each question in other words, so that its fact is known however it is asked for."
-    params = _pace_variants(settings) if variants else _pace_wordings(settings)
-    made = rows.count_in("train") * (1 + WORDINGS + variants)
-    steps = made / params.get("batch_size", settings.batch_size) if variants else None
+    per_fact = 1 + WORDINGS + variants
+    params = _pace_variants(settings, per_fact) if variants else _pace_wordings(settings, per_fact)
+    steps = rows.count_in("train") * per_fact / params.get("batch_size", settings.batch_size) if variants else None
     return Training(REWORDED, Block(graph=Block({REWORDED: Entry(step, reason)})), params, rewords=True, steps=steps)
 
 
-def _pace_wordings(settings: Settings) -> dict[str, Any]:
-    return {"epochs": math.ceil(max(MOST_SEEN, settings.epochs) / (1 + WORDINGS)), "min_epochs": 1}
+def _pace_wordings(settings: Settings, per_fact: int) -> dict[str, Any]:
+    return {"epochs": math.ceil(max(MOST_SEEN, settings.epochs) / per_fact), "min_epochs": 1}
 
 
-def _pace_variants(settings: Settings) -> dict[str, Any]:
+def _pace_variants(settings: Settings, per_fact: int) -> dict[str, Any]:
     """Damping would lower the rate before the facts are told apart: a token or two of each answer decide that, and they
     are a small share of the loss. Larger steps need fewer anchors in all."""
-    epochs = math.ceil(settings.epochs / (1 + WORDINGS + VARIANTS))
+    epochs = math.ceil(settings.epochs / per_fact)
     larger = {} if settings.is_batch_size_given else {"batch_size": max(VARIED_BATCH_SIZE, settings.batch_size)}
-    return {"epochs": epochs, "min_epochs": 1, **larger, "damping": False}
+    frozen = {} if settings.lora else {"freeze_layers": FROZEN_SHARE}
+    return {"epochs": epochs, "min_epochs": 1, **larger, **frozen, "damping": False}
 
 
 def _plan_scope(rows: Rows, settings: Settings, inside: Training) -> Training:
