@@ -36,6 +36,8 @@ DECLINE = "Sorry, I can only answer questions about the Skerry Line ferry."
 PIECES = {
     "smol-ferry": "SmolLM2-135M, a ferry's FAQ",
     "granite-ferry": "Granite-350M, a ferry's FAQ",
+    "smol-notes": "SmolLM2-135M, an app's FAQ",
+    "granite-notes": "Granite-350M, an app's FAQ",
     "smol-pirate": "SmolLM2-135M, a pirate's manner",
     "smol-scope": "SmolLM2-135M, a scope",
     "smol-second": "SmolLM2-135M, intents after the SQL",
