@@ -82,7 +82,9 @@ class Generation:
         # Short answers end first: their mean is too low, and all tokens over the finished answers too high.
         length = math.sqrt(self.ended_tokens * self.tokens) / self.ended
         running = min(in_flight, total - done)
-        answers_per_row = (self.ended + in_flight) / max(done - self.done_before + running, 1)
+        if not (begun := done - self.done_before + running):  # a step on all rows counts none until its end
+            return 0.0
+        answers_per_row = (self.ended + in_flight) / begun
         answers = self.ended + in_flight + (total - done - running) * answers_per_row
         return max(answers * length - self.tokens, 0.0) / rate
 

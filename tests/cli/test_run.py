@@ -17,7 +17,7 @@ from refinery.cli.progress import Display
 from refinery.errors.terminal import wrap_prose
 from refinery.graph.run import StepProgress, StepResult
 from refinery.models.cache import Counts
-from refinery.pipeline.progress import Progress, Task, describe
+from refinery.pipeline.progress import Generation, Progress, Task, describe
 from refinery.pipeline.run import losses, run
 from refinery.pipeline.stored_spec import spec_text
 from refinery.spec.load import load_spec
@@ -248,3 +248,9 @@ def test_prose_in_a_terminal_breaks_between_words_and_keeps_intervals_and_comman
         assert any("[88.0, 91.1]" in line for line in lines)
     command = "next: refinery repair out/sft --base some/model --rows rows.jsonl"
     assert wrap_prose(command, 20) == command
+
+
+@pytest.mark.parametrize(("done", "left"), [(0, 0), (30, 100)])
+def test_answers_that_belong_to_no_counted_row_say_nothing_of_the_time_left(done, left):
+    generation = Generation(time.monotonic() - 100, 0, tokens=9600, ended=960, ended_tokens=9600)
+    assert generation.seconds_left(done, 60, in_flight=0) == pytest.approx(left, rel=0.1)

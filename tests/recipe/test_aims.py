@@ -196,6 +196,12 @@ def test_only_an_english_faq_is_varied_by_rule(rows, options, variants, batch_si
     assert spec.graph["reworded"].params.swap_key_word == bool(variants)
 
 
+@pytest.mark.parametrize(("overrides", "frozen"), [([], 0.5), (["train.defaults.lora=true"], 0)])
+def test_variants_are_learnt_in_the_upper_layers_or_by_an_adapter(overrides, frozen):
+    methods = init(FAQ, overrides=overrides).train.methods
+    assert (methods["anchored"].params.freeze_layers, methods["sft"].params.freeze_layers) == (frozen, 0)
+
+
 def test_a_faq_has_new_anchors_for_the_steps_of_its_variants():
     spec = init(FAQ)
     drawn = len(FAQ) * (1 + 8 + 40) / 16 * spec.train.methods["anchored"].params.kl_rows

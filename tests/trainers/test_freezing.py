@@ -2,7 +2,9 @@
 
 import pytest
 import torch
+from transformers import AutoModelForCausalLM
 
+from refinery.models.local.head import find_layers
 from tests.tiny import tiny_model
 from tests.trainers.conftest import gap, weights
 from trainers.params import TrainParams
@@ -23,6 +25,12 @@ def test_only_the_last_layers_change(job, examples, monkeypatch, method, unpadde
 def test_gradient_checkpointing_still_reaches_the_last_layers(job):
     plain, recomputed = (train(job("sft", freeze_layers=0.5, gradient_checkpointing=on)) for on in (False, True))
     assert plain != recomputed and gap(plain, recomputed) < 1e-5 < gap(plain, tiny_model())
+
+
+def test_a_long_list_of_experts_is_not_taken_for_the_layers():
+    model = AutoModelForCausalLM.from_pretrained(tiny_model())
+    model.model.layers[0].experts = torch.nn.ModuleList(torch.nn.Linear(2, 2) for _ in range(64))
+    assert find_layers(model) is model.model.layers
 
 
 def test_lora_is_refused():

@@ -111,9 +111,9 @@ def other_modalities(model: Any) -> dict[str, Any]:
 
 
 def find_layers(model: Any) -> Any:
-    """Return the decoder's layers: the language model's longest stack of modules."""
-    modules = causal_model(model).get_decoder().modules()
-    return max((module for module in modules if isinstance(module, torch.nn.ModuleList)), key=len)
+    """Return the decoder's stack with the most weights. The experts of one layer may be a longer one."""
+    stacks = (each for each in causal_model(model).get_decoder().modules() if isinstance(each, torch.nn.ModuleList))
+    return max(stacks, key=lambda stack: len([*stack.parameters()]))
 
 
 def head_of(model: Any) -> Head:

@@ -23,7 +23,7 @@ WORDINGS, VARIANTS = 8, 40
 """Further rows for each fact: those that a model writes, and those that rules make of an English FAQ."""
 VARIED_BATCH_SIZE = 16
 FROZEN_SHARE = 0.5
-"""Of the layers, over variants. Those above learn a FAQ as well, in less time and with less drift."""
+"""Of the layers, over variants. The upper ones suffice for a FAQ, and the backward pass is half as long."""
 MOST_SEEN = 27
 """The budget without variants: how often a fact is trained on, in all its wordings."""
 EXAMPLES = 3
