@@ -134,8 +134,8 @@ async def apply_all(tables: Sequence[Table], params: Params, ctx: Context) -> It
     if results and (params.variants or swaps_tests):
         topics = await Topics.embed(rows, params.encoder, ctx)
         variants = await _vary_questions(topics, results, tests, params) if params.variants else {}
-        held_out = await _swap_tests(topics, results, variants, tests, vectors) if swaps_tests else held_out
-    openings = find_openings(row.response for row in rows)
+        held_out = await _swap_tests(topics, results, variants, held_out, vectors) if swaps_tests else held_out
+    openings = find_openings(row.response for row in rows) if variants else {}
 
     def expand(index: int) -> Iterator[Outcome]:
         row, wordings = rows[index], results.get(index, RowError("not_a_question"))
@@ -237,11 +237,11 @@ async def _swap_tests(
     topics: Topics,
     results: Mapping[int, _Wordings | RowError],
     variants: Mapping[int, Sequence[str]],
-    tests: Mapping[int, str],
+    held_out: Mapping[int, tuple[str, float]],
     vectors: np.ndarray,
 ) -> dict[int, tuple[str, float]]:
     """Return each test with another key word, and its cosine with the question."""
-    asked = {index: text for index, text in tests.items() if text}
+    asked = {index: text for index, (text, _) in held_out.items()}
     trained = {i: [topics.rows[i].question, *_list_usable(results[i]), *variants.get(i, [])] for i in asked}
     swapped = await swap_key_words(topics, asked, trained)
     embedded = zip(swapped.items(), await topics.embed_texts([*swapped.values()]), strict=True)

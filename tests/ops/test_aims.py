@@ -145,8 +145,9 @@ def test_a_variant_must_be_nearer_to_its_row_than_to_another_answer(fake, monkey
     assert bool(vary(fake, monkeypatch, [FARE, twin])[1][0]) == has_variants
 
 
-def test_a_variant_has_the_numbers_of_its_own_question(fake, monkeypatch):
-    _, (fare, dogs) = vary(fake, monkeypatch, [FARE, example("dogs", "Are 2 dogs allowed?")])
+@pytest.mark.parametrize("distracted", [0, 1])
+def test_a_variant_has_the_numbers_of_its_own_question(fake, monkeypatch, distracted):
+    _, (fare, dogs) = vary(fake, monkeypatch, [FARE, example("dogs", "Are 2 dogs allowed?")], distracted=distracted)
     assert fare and dogs and all("2" in text for text in dogs) and not any("2" in text for text in fare)
 
 
