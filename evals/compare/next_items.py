@@ -1,7 +1,7 @@
 """How many items of each skill a model is asked under `skill_items: staged`.
 
     1. FIRST_ITEMS of every skill. A wrecked model stops here.
-    2. MEAN_ITEMS of every skill. The mean is judged on these.
+    2. MEAN_ITEMS of every skill. The mean is judged on these, and a wrecked model stops here too.
     3. All items of the skills that fell most, unless their loss is proven already.
 
 The later stages are cut to a budget of tokens. Each decision reads only its own stage's items, so a resumed run
@@ -11,7 +11,7 @@ decides as an uninterrupted one did.
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
 
-from evals.compare.differences import Differences
+from evals.compare.differences import Difference, Differences
 from evals.compare.items import BASE, Panel, Panels
 from evals.compare.verdict import measure_skills, select_shared
 from evals.harness.parts import FIRST_ITEMS, MEAN_ITEMS
@@ -54,7 +54,7 @@ def plan_second_stage(
 ) -> dict[str, int]:
     """Map skills to the items that the model is to have answered; empty if it stops."""
     _, _, mean = measure_skills(_take_stage(loaded, model, FIRST_ITEMS), model, BASE, differences, {})
-    if mean and mean.change.value + mean.change.reach(WRECKED_CONFIDENCE) < -margin:
+    if _is_wrecked(mean, margin):
         return {}
     size = min(MEAN_ITEMS, budget.tokens // (sum(budget.limits.values()) or 1))
     return {panel.benchmark: size for panel in loaded.found if panel.prefixes and size > FIRST_ITEMS}
@@ -64,7 +64,9 @@ def plan_third_stage(
     loaded: Panels, model: str, margin: float, differences: Differences, budget: Budget
 ) -> dict[str, int]:
     """As `plan_second_stage`, for a model that went through that stage."""
-    measured, testable, _ = measure_skills(_take_stage(loaded, model, MEAN_ITEMS), model, BASE, differences, {})
+    measured, testable, mean = measure_skills(_take_stage(loaded, model, MEAN_ITEMS), model, BASE, differences, {})
+    if _is_wrecked(mean, margin):
+        return {}
     drops = {
         name: round(-skill.change.value, 9)
         for name, skill in testable.items()
@@ -86,6 +88,10 @@ def share_last_stage(suspects: Sequence[str], budget: Budget) -> dict[str, int]:
             sizes[name] = MEAN_ITEMS + more
             tokens -= more * budget.limits[name]
     return sizes
+
+
+def _is_wrecked(mean: Difference | None, margin: float) -> bool:
+    return mean is not None and mean.change.value + mean.change.reach(WRECKED_CONFIDENCE) < -margin
 
 
 def _take_stage(loaded: Panels, model: str, size: int) -> Sequence[Panel]:

@@ -18,6 +18,7 @@ Shipped = Literal[
     "rehearsal_prompts",
     "exercise_prompts",
     "question_prompts",
+    "sum_prompts",
     "lab_prompts",
     "test_prompts",
     "unanswered_prompts",
@@ -138,9 +139,9 @@ class SourceSpec(StoredSection):
     rehearsal_prompts: 480 more: short messages, dialogues, system prompts, tools, constraints, requests to decline and
     questions that cannot be answered; a quarter with `enable_thinking` on. exercise_prompts: 140 with short answers:
     small functions, sums, constraints, given texts, facts, and tools that may not fit. question_prompts: 96 short
-    questions like a FAQ's, of which half cannot be answered. test_prompts: 60 everyday requests, and
-    unanswered_prompts: 12 questions to a business; both are for tests alone. lab_prompts: the same for the lab's
-    models, from their general skills."""
+    questions like a FAQ's, of which half cannot be answered. sum_prompts: 240 small sums, made by rule, that ask for
+    the result alone. test_prompts: 60 everyday requests, and unanswered_prompts: 12 questions to a business; both are
+    for tests alone. lab_prompts: the same for the lab's models, from their general skills."""
     layout: Annotated[Layout, Later] = "auto"
     """For a file whose content does not show it. headerless: a table whose first line is a row; its columns are
     column1, column2, ... text: each paragraph, or each line if there are no blank ones, is a row with the column

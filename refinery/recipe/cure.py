@@ -67,6 +67,15 @@ QUESTIONS = PromptSet(
     kinds="short questions, of which half cannot be answered",
     reason="A model that learns facts would answer every such question in the same sure voice.",
 )
+SUMS = PromptSet(
+    source="sums",
+    step="own_results",
+    shipped="sum_prompts",
+    size=240,
+    share=1 / 3,
+    kinds="small sums that ask for the result alone",
+    reason="Facts are full of numbers, and a small model that learns them would no longer get its sums right.",
+)
 
 
 @dataclass(frozen=True)
@@ -93,14 +102,14 @@ ANCHORS: dict[Tier, Anchors] = {
         least_prompts=160,
         per_row=0.5,
         repair_steps=60,
-        beside_facts={QUESTIONS: 16},
+        beside_facts={QUESTIONS: 16, SUMS: 16},
     ),
     "gpu": Anchors(
         {LONG: 160, OPENINGS: 24, EXERCISES: 64},
         least_prompts=600,
         per_row=1,
         repair_steps=200,
-        beside_facts={QUESTIONS: 24},
+        beside_facts={QUESTIONS: 24, SUMS: 24},
     ),
 }
 HOLDING = {"mu": 3, "adam_beta1": 0.5, "max_drift": 0.15}
@@ -145,6 +154,7 @@ def outline_finetuning(
     *,
     baseline: bool,
     has_facts: bool,
+    is_reworded: bool,
     steps: float | None,
 ) -> Block:
     """`data`: the step whose rows the recipe learns; None for the baseline's. `params` and `steps`: those that go
@@ -174,6 +184,8 @@ def outline_finetuning(
     )
     choice += " skill, both on items that the final test does not use."
     select = Block(among=Entry(["anchored", "sft"] if baseline else ["anchored"], choice), weigh=WEIGH)
+    if is_reworded:  # no row is left to validate on, so the choice would not see that the baseline knows one wording
+        select = Block(among=Entry(["anchored"], "its weights go to runs/NAME/model"))
     anchors = _outline_anchors(
         settings, steps or settings.steps * settings.min_epochs / settings.epochs, has_facts=has_facts
     )
@@ -231,7 +243,9 @@ def outline_answering(settings: Settings, prompts: PromptSet) -> dict[str, Any]:
 def _outline_anchors(settings: Settings, steps: float, *, is_source: bool = False, has_facts: bool = False) -> Block:
     """`is_source`: there are no other rows, so the general prompts are the spec's `source`."""
     anchors, sources, graph, outline = ANCHORS[settings.tier], Block(), Block(), Block()
-    for prompts in anchors.tokens | (anchors.beside_facts if has_facts else {}):
+    sets = anchors.tokens | (anchors.beside_facts if has_facts else {})
+    steps /= 1 + SUMS.share * (SUMS in sets)  # the sums take the place of other anchors
+    for prompts in sets:
         source = {"shipped": prompts.shipped, "limit": count_anchors(settings, prompts, steps)}
         step = outline_answering(settings, prompts)
         if prompts == anchors.long and is_source:

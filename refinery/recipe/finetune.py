@@ -150,7 +150,13 @@ def outline_spec(
     if training.is_anchored:
         refined = None if data == cleaning.last_step else data
         recipe = cure.outline_finetuning(
-            settings, refined, training.params, baseline=baseline, has_facts=rows.aim.has_facts, steps=training.steps
+            settings,
+            refined,
+            training.params,
+            baseline=baseline,
+            has_facts=rows.aim.has_facts,
+            is_reworded=training.rewords,
+            steps=training.steps,
         )
     else:
         recipe = cure.outline_unanchored(training.data, data, training.params, baseline=baseline)

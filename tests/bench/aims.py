@@ -82,14 +82,16 @@ def run_piece(piece, folder, overrides, *, baseline, timed):
     start = time.monotonic()
     with chdir(folder):
         write_rows(f"{piece}.jsonl", rows := read_rows(name), "question")
-        spec = refinery.init(f"{piece}.jsonl", model, baseline=baseline)
-        if "reworded" in rows[0]:
+        refinery.init(f"{piece}.jsonl", model, baseline=baseline)  # settings are chosen without the overrides
+        spec = refinery.init(f"{piece}.jsonl", model, baseline=baseline, overrides=overrides)
+        refinery.run(spec)
+        seconds = round(time.monotonic() - start) if timed else None
+        if "reworded" in rows[0]:  # no part of the command, and so of its time
             write_rows(f"{piece}-ours.jsonl", rows, "reworded")
             ours = f"evaluate.own.ours={{path: {piece}-ours.jsonl, check: key_facts}}"
             overrides = [ours, f"evaluate.other={json.dumps([*spec.evaluate.other, 'ours'])}", *overrides]
-        spec = refinery.init(f"{piece}.jsonl", model, baseline=baseline, overrides=overrides)
-        refinery.run(spec)
-        save_piece(piece, spec, rows, round(time.monotonic() - start) if timed else None)
+            refinery.run(spec := refinery.init(f"{piece}.jsonl", model, baseline=baseline, overrides=overrides))
+        save_piece(piece, spec, rows, seconds)
 
 
 def count_facts(store, checkpoint, benchmark, rows):

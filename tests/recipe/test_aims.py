@@ -205,7 +205,13 @@ def test_variants_are_learnt_in_the_upper_layers_or_by_an_adapter(overrides, fro
 def test_a_faq_has_new_anchors_for_the_steps_of_its_variants():
     spec = init(FAQ)
     drawn = len(FAQ) * (1 + 8 + 40) / 16 * spec.train.methods["anchored"].params.kl_rows
-    assert spec.sources["rehearsal"].limit == round(0.45 * drawn) > 72
+    assert spec.sources["sums"].limit == round(drawn / 4)
+    assert spec.sources["rehearsal"].limit == round(0.45 * drawn * 3 / 4) > 72
+
+
+def test_a_baseline_that_knows_one_wording_is_shown_and_never_delivered():
+    train = init(FAQ).train
+    assert list(train.methods) == ["sft", "anchored"] and train.select.among == ["anchored"]
 
 
 def test_the_wordings_of_a_larger_or_another_writer_are_tested_as_they_are(monkeypatch):
@@ -216,10 +222,11 @@ def test_the_wordings_of_a_larger_or_another_writer_are_tested_as_they_are(monke
 
 
 @pytest.mark.parametrize(("rows", "is_anchored"), [(FAQ, True), (labelled(), False)])
-def test_facts_are_learnt_beside_short_questions_that_they_do_not_answer(rows, is_anchored):
+def test_facts_are_learnt_beside_sums_and_short_questions_that_they_do_not_answer(rows, is_anchored):
     spec = init(rows)
-    assert ("own_replies" in spec.graph["anchors"].upstream) == is_anchored
-    assert ("question_prompts" in {source.shipped for source in spec.sources.values()}) == is_anchored
+    shipped = {source.shipped for source in spec.sources.values()}
+    for step, prompts in {"own_replies": "question_prompts", "own_results": "sum_prompts"}.items():
+        assert (step in spec.graph["anchors"].upstream) == (prompts in shipped) == is_anchored
 
 
 def test_without_an_encoder_facts_are_learnt_as_they_are_asked(monkeypatch):

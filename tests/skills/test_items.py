@@ -1,7 +1,9 @@
 """Which items each value of `skill_items` asks."""
 
 import json
+import re
 from collections import Counter
+from operator import add, mul, sub, truediv
 from pathlib import Path
 
 import pytest
@@ -72,6 +74,18 @@ def test_no_item_shares_eight_words_with_a_rehearsed_prompt():
     rehearsed = set().union(*(phrases(row.get("messages") or [{"content": row["question"]}]) for row in rows))
     asked = set().union(*(phrases(item["messages"]) for skill in SKILLS for item in list_items(skill)))
     assert len(rows) > 1000 and asked & rehearsed == set()
+
+
+def test_no_rehearsed_sum_is_an_item_in_other_words():
+    signs = {"plus": "+", "minus": "-", "times": "*", "x": "*", "half of": "0.5 *"}
+    asked = {
+        (frozenset(re.findall(r"\d+", each["question"])), each["reference"]) for each in list_items("skills_maths")
+    }
+    for line in (PROMPTS / "sum_prompts.jsonl").read_text("utf-8").splitlines():
+        text = json.loads(line)["question"].split(": ")[1]
+        left, sign, right = re.sub("|".join(signs), lambda word: signs[word[0]], text).split()
+        result = {"+": add, "-": sub, "*": mul, "/": truediv}[sign](float(left), float(right))
+        assert (frozenset(re.findall(r"\d+", text)), f"{result:.0f}") not in asked
 
 
 def test_make_problems_goes_on_without_a_kind_that_is_used_up(monkeypatch):

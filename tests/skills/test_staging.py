@@ -143,10 +143,14 @@ def failing(*counts):
 
 @pytest.mark.parametrize(
     ("lost", "sizes"),
-    [((0, 4, 5), [64, 64, 160]), ((7, 5, 6), [160, 64, 160]), ((30, 5, 6), [64, 160, 160])],
+    [((0, 4, 5), [64, 64, 160]), ((7, 5, 6), [160, 64, 160]), ((30, 5, 6, 0, 0, 0, 0, 0), [64, 160, 160, *[64] * 5])],
 )
 def test_the_last_stage_goes_to_the_two_lowest_skills_that_are_still_open(lost, sizes):
     assert list(ask(failing(*lost)).values()) == sizes
+
+
+def test_a_model_that_the_second_stage_shows_wrecked_stops_there():
+    assert list(ask(failing(30, 30, 5, 6)).values()) == [64] * 4
 
 
 def test_the_mean_has_the_second_stage_and_all_of_another_benchmark():
