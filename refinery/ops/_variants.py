@@ -13,7 +13,7 @@ import re
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from functools import partial
-from itertools import chain, pairwise, takewhile
+from itertools import chain
 from typing import Self
 
 import numpy as np
@@ -63,7 +63,6 @@ DISTRACTIONS = (
     "We are {word} soon. {text}{mark}",
 )
 """A word that only one row has would choose that row's answer, as "boat" does in a ferry's FAQ."""
-OPENING_WORDS = 1
 _WORD = re.compile(r"(?<![\w'’])[A-Za-z]{3,}(?![\w'’])")
 
 
@@ -210,22 +209,6 @@ async def _add_distractors(
         fitting = await topics.keep_fitting(index, (new for new in made.values() if is_allowed(index, new)))
         distracted[index] = [new if new in fitting else text for text, new in made.items()]
     return distracted
-
-
-def find_openings(answers: Iterable[str]) -> dict[str, str]:
-    """Return the start of each answer: the first word that sets it apart from all others, and OPENING_WORDS more. The
-    question decides no more than that, and the rest follows from it."""
-    parts = sorted((re.findall(r"\s*\S+", answer), answer) for answer in set(answers))
-    shared = [0, *(_count_shared(one, other) for (one, _), (other, _) in pairwise(parts)), 0]
-    openings = {}
-    for (own, answer), before, after in zip(parts, shared, shared[1:], strict=False):
-        length = max(before, after) + 1 + OPENING_WORDS
-        openings[answer] = "".join(own[:length]) if length < len(own) else answer
-    return openings
-
-
-def _count_shared(one: Sequence[str], other: Sequence[str]) -> int:
-    return sum(takewhile(bool, map(str.__eq__, one, other)))
 
 
 async def swap_key_words(

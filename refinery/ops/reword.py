@@ -22,9 +22,10 @@ from refinery.errors import RowError
 from refinery.models.interface import Reply
 from refinery.models.replies import without_thinking
 from refinery.ops._context import Context, settled
+from refinery.ops._openings import find_openings
 from refinery.ops._row import sampling
 from refinery.ops._table import Table, TableParams, created, derived, kept
-from refinery.ops._variants import Topics, find_openings, make_variants, swap_key_words
+from refinery.ops._variants import Topics, make_variants, swap_key_words
 from refinery.params import EncoderName, ModelName, Template
 from refinery.records import UNFINISHED, Example, Message, Outcome, replace_question
 from refinery.templates import render

@@ -11,7 +11,7 @@ from refinery.checks.words import words
 from refinery.errors import RowError
 from refinery.models.interface import Reply
 from refinery.ops import imitate, off_topic, reword
-from refinery.ops._variants import find_openings
+from refinery.ops._openings import find_openings
 from refinery.records import UNFINISHED
 from tests.ops.tables import Rows, apply, example
 
@@ -155,6 +155,14 @@ def test_no_variant_gives_the_held_out_wording_away(fake, monkeypatch):
     outcomes, (fare, _) = vary(fake, monkeypatch, written="What is the price?", hold_out=True)
     assert list_questions(outcomes, FARE, "test") == ["What is the price?"]
     assert "What is the cost?" in fare and "What is the price?" not in fare
+
+
+def test_no_distractor_turns_a_variant_into_the_held_out_wording(fake, monkeypatch):
+    monkeypatch.setattr("refinery.ops._variants.DISTRACTIONS", ["{text} for us then{mark}"])
+    test = "What is the price for us then?"
+    outcomes, (fare, _) = vary(fake, monkeypatch, written=test, distracted=1, hold_out=True)
+    assert list_questions(outcomes, FARE, "test") == [test]
+    assert "What is the price?" in fare and test not in fare and any("for us then" in text for text in fare)
 
 
 @pytest.mark.parametrize(
