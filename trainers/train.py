@@ -181,7 +181,7 @@ def _with_measured_rate(workload: Workload, tokenizer: Any, chosen: Fitting, fol
     probe = probe_rate(workload.changed(chosen.changes), tokenizer, load)
     if params.optimizer != "adamw":
         _forget_embeddings()
-    rate = scale_rate(probe.trials, params.rate_factor, lora=params.lora is not None)
+    rate = scale_rate(probe.trials, params.rate_factor, lora=params.lora is not None, frozen=params.freeze_layers > 0)
     say(str(probe))
     if rate != probe.rate:
         say(f"{workload.job.name} takes {rate / probe.rate:.2g} times that rate, {rate:.1e}")

@@ -121,6 +121,11 @@ def test_a_methods_factor_stays_near_what_was_tried(loss, drift, factor, rate):
     assert scale_rate([RateTrial(1e-4, 4, loss, drift)], factor) == rate
 
 
+@pytest.mark.parametrize(("drift", "rate"), [(0.1, 2e-4), (0.2, 1.5e-4)])
+def test_frozen_layers_raise_the_cap_only_above_the_rate_of_the_expected_drift(drift, rate):
+    assert scale_rate([RateTrial(1e-4, 4, 1, drift)], 2.5, frozen=True) == rate
+
+
 def test_an_adapter_takes_the_whole_factor():
     assert scale_rate([RateTrial(1e-4, 4, 1, 0.1)], 2.5, lora=True) == 2.5e-4
 

@@ -25,6 +25,8 @@ NEAR = 2.5
 UNTRIED = 1.5
 """No method's factor takes full weights further than this above the last trial's rate, or the one at which DRIFT
 is expected. An adapter hardly drifts less at the lower rate, and learns less."""
+UNTRIED_FROZEN = 2.0
+"""The same above the rate at which DRIFT is expected, where layers are frozen."""
 LEAP = 4.0
 MAX_TRIALS = 4
 
@@ -63,9 +65,10 @@ def choose_rate(trials: Sequence[RateTrial]) -> NextRate:
     return NextRate(round_rate(factor * last.rate), 1 / NEAR <= factor <= NEAR)
 
 
-def scale_rate(trials: Sequence[RateTrial], factor: float, *, lora: bool = False) -> float:
+def scale_rate(trials: Sequence[RateTrial], factor: float, *, lora: bool = False, frozen: bool = False) -> float:
     """Return the rate of a method whose steps do more or less than the trials' plain ones."""
-    highest = math.inf if lora else UNTRIED * trials[-1].rate * max(1.0, _correct_for_drift(trials[-1]))
+    by_drift = (UNTRIED_FROZEN if frozen else UNTRIED) * _correct_for_drift(trials[-1])
+    highest = math.inf if lora else trials[-1].rate * max(UNTRIED, by_drift)
     return round_rate(min(factor * choose_rate(trials).rate, highest))
 
 
