@@ -38,6 +38,8 @@ PIECES = {
     "granite-ferry": "Granite-350M, a ferry's FAQ",
     "smol-notes": "SmolLM2-135M, an app's FAQ",
     "granite-notes": "Granite-350M, an app's FAQ",
+    "smol-garden": "SmolLM2-135M, an allotment site's FAQ",
+    "granite-garden": "Granite-350M, an allotment site's FAQ",
     "smol-pirate": "SmolLM2-135M, a pirate's manner",
     "smol-scope": "SmolLM2-135M, a scope",
     "smol-second": "SmolLM2-135M, intents after the SQL",
