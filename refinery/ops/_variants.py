@@ -181,8 +181,10 @@ async def make_variants(
         for make, share in makers:
             wanted = round(share * count)
             made = [make(index, draw) for _ in range(TRIES * (wanted - len(picked)))]
-            new = (text for text in made if text not in (*picked, *wordings[index]) and is_allowed(index, text))
-            picked += await topics.keep_fitting(index, new)
+            new = [text for text in dict.fromkeys(made) if text not in (*picked, *wordings[index])]
+            new, enough = [text for text in new if is_allowed(index, text)], len(made) // 2
+            for part in (new[:enough], new[enough:]):  # embedding is the dear part, and half mostly suffices
+                picked += await topics.keep_fitting(index, part if len(picked) < wanted else ())
             del picked[wanted:]
         variants[index] = picked
     return await _add_distractors(topics, variants, is_allowed)

@@ -109,12 +109,13 @@ def _score_later_stages(
     point: Point, run: RunContext, asked: "Subjects", base: Row, others: Sequence[Row]
 ) -> dict[str, str]:
     """Ask more items of the methods whose verdict is open, all seeds alike, and of the base whatever any needs."""
-    methods = _group_seeds(point.spec, run.store, others)
+    grouped = _group_seeds(point.spec, run.store, others)
+    methods = {name: rows for name, rows in grouped.items() if not _is_control(point.spec, name)}
     kinds, margin = dict.fromkeys(asked.settings.general, "general"), point.spec.report.margin
     scores = [each for each in run.store.scores(asked.base) if each.benchmark in kinds and each.settings.get(STAGED)]
     limits = {score.benchmark: score.settings["max_tokens"] for score in scores}
     unloaded: dict[str, str] = {}
-    for number, plan in enumerate(LATER_STAGES, 2):
+    for number, plan in enumerate(LATER_STAGES if methods else (), 2):
         loaded = read([arm(run.store, name, rows) for name, rows in {BASE: [base], **methods}.items()], kinds)
         budget = find_budget(limits, loaded.untestable)
         plans = {name: plan(loaded, name, margin, Differences(), budget) for name in methods}
@@ -126,6 +127,13 @@ def _score_later_stages(
         work += [each for name, rows in methods.items() for each in _assign(rows, list(plans[name]), plans[name])]
         unloaded |= _score(point, run, asked, work, f"skills, stage {number}")
     return unloaded
+
+
+def _is_control(spec: Spec, name: str) -> bool:
+    """Whether it is a trained baseline that is only shown beside the methods that may be delivered."""
+    if spec.train is None or not spec.train.select.among or name not in spec.train.methods:
+        return False
+    return name == (spec.report.baseline or spec.compared[0]) and name not in spec.train.select.among
 
 
 def _group_seeds(spec: Spec, store: Store, rows: Sequence[Row]) -> dict[str, list[Row]]:

@@ -89,8 +89,8 @@ def test_the_cache_keeps_to_its_share_of_a_small_host(monkeypatch: pytest.Monkey
     asked = [SimpleNamespace(args=(f"{number} " + "river town " * 20, settings)) for number in range(8)]
     view, sizes = kv_cache.Layer._view, []
 
-    def record(layer: Any, end: int) -> None:
-        view(layer, end)
+    def record(layer: Any, rows: int, end: int) -> None:
+        view(layer, rows, end)
         sizes.append(layer.keys.nbytes + layer.values.nbytes)
 
     def measure_cache() -> int:
@@ -104,3 +104,18 @@ def test_the_cache_keeps_to_its_share_of_a_small_host(monkeypatch: pytest.Monkey
     whole = measure_cache()
     monkeypatch.setattr(inprocess, "find_host_memory", lambda: whole / 2 / inprocess.CACHE_SHARE)
     assert whole / 4 < measure_cache() <= whole / 2
+
+
+@pytest.mark.parametrize(("rows", "width", "is_in_place"), [(2, 3, True), (1, 5, True), (3, 3, False), (1, 6, False)])
+def test_rows_join_a_cache_in_the_slots_that_others_have_left(rows, width, is_in_place):
+    old, new, token = torch.randn(4, 2, 5, 3), torch.randn(rows, 2, width, 3), torch.randn(2 + rows, 2, 1, 3)
+    layer, other = kv_cache.Layer(), kv_cache.Layer()
+    address = layer.update(old, -old)[0].data_ptr()
+    other.update(new, -new)
+    layer.select([0, 3])
+    layer.join(other)
+    keys, values = layer.update(token, -token)
+    padded = [torch.nn.functional.pad(part, (0, 0, max(5, width) - part.shape[2], 0)) for part in (old[[0, 3]], new)]
+    expected = torch.cat([torch.cat(padded), token], dim=2)
+    assert torch.equal(keys, expected) and torch.equal(values, -expected)
+    assert (keys.data_ptr() == address) == is_in_place

@@ -121,6 +121,28 @@ def test_stages_ask_nothing_twice_even_if_interrupted_and_compare_like_with_like
     assert sorted((score.n, score.value) for score in lengths) == [(24, 5), (100, 5), (100, 5)]
 
 
+CONTROLLED = """
+model: lab
+source: {{lab: clinic, limit: 20}}
+train:
+  defaults: {{max_steps: 1, learning_rate: 1e-9}}
+  methods: {{control: {{method: sft}}, recipe: {{method: sft, batch_size: 2}}}}
+  select: {{among: {}}}
+evaluate: {{domain: [], general: [skills_harmless], skill_items: staged, lengths: {{skills_harmless: 4}}, movement: 0}}
+"""
+
+
+@pytest.mark.parametrize(("among", "items"), [("[recipe]", [24, 60]), ("[control]", [60, 60])])
+def test_a_baseline_that_cannot_be_delivered_ends_at_the_first_stage(tmp_path, monkeypatch, among, items):
+    monkeypatch.setattr("evals.benchmarks.skill_suite.passes_skill", lambda *_, **__: True)  # the lab's model has none
+    with working_in(tmp_path):
+        Path("spec.yaml").write_text(CONTROLLED.format(among))
+        done = call("run", "spec.yaml")
+        assert done.code == 0, done.err
+        to_base = call("compare", "spec.yaml", "--json").json["comparisons"]
+    assert [each["benchmarks"][0]["n"] for each in to_base] == items  # 60: twice the 30 of `few`
+
+
 def test_a_local_base_extends_its_answers_and_shares_them_with_other_stores(tmp_path, monkeypatch):
     generated, generate = [], InProcess.generate_until
     monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path / "cache"))

@@ -85,7 +85,7 @@ class Decoder:
         return [*self._active, *self._waiting]
 
     def count_room(self, batch_size: int) -> int:
-        """Return how many rows to add now. Joining copies the cache, so it waits for a quarter of the slots."""
+        """Return how many rows to add now. Joining may copy the cache, so it waits for a quarter of the slots."""
         free = batch_size - len(self.rows)
         return free if not self.rows or (self.joins and free >= max(1, batch_size // 4)) else 0
 

@@ -24,22 +24,23 @@ class Layer(DynamicLayer):
     """A cache layer that writes new tokens in place; transformers copies all keys for each token (`torch.cat`)."""
 
     _buffer: torch.Tensor | None = None
-    """(2, rows, heads, columns, size): `keys` and `values` are views of its first columns."""
+    """(2, slots, heads, columns, size): `keys` and `values` are views of its first `_rows` slots and first columns."""
+    _rows = 0
 
     def update(
         self, key_states: torch.Tensor, value_states: torch.Tensor, *args: Any, **options: Any
     ) -> tuple[torch.Tensor, torch.Tensor]:
         start = self.get_seq_length()
-        end = start + key_states.shape[-2]
+        rows, heads, tokens, size = key_states.shape
+        end = start + tokens
         if self._buffer is None or end > self._buffer.shape[-2]:
             self.is_initialized, self.dtype, self.device = True, key_states.dtype, key_states.device
-            rows, heads, _, size = key_states.shape
             larger = key_states.new_zeros(2, rows, heads, end + ROOM, size)  # masked entries must not be NaN
             if self._buffer is not None:
-                larger[..., :start, :] = self._buffer[..., :start, :]
+                larger[..., :start, :] = self._buffer[:, :rows, :, :start]
             self._buffer = larger
-        self._buffer[0, ..., start:end, :], self._buffer[1, ..., start:end, :] = key_states, value_states
-        self._view(end)
+        self._buffer[0, :rows, :, start:end], self._buffer[1, :rows, :, start:end] = key_states, value_states
+        self._view(rows, end)
         return self.keys, self.values  # type: ignore[return-value]
 
     def put(self, row: int, keys: torch.Tensor, values: torch.Tensor, rows: int, width: int) -> None:
@@ -48,12 +49,12 @@ class Layer(DynamicLayer):
         if self._buffer is None:
             self.is_initialized, self.dtype, self.device = True, keys.dtype, keys.device
             self._buffer = keys.new_zeros(2, rows, heads, width + ROOM, size)
-            self._view(width)
+            self._view(rows, width)
         self._buffer[:, row, :, width - tokens : width] = torch.stack([keys, values])
 
-    def _view(self, end: int) -> None:
+    def _view(self, rows: int, end: int) -> None:
         assert self._buffer is not None
-        self.keys, self.values = self._buffer[0, ..., :end, :], self._buffer[1, ..., :end, :]
+        self._rows, self.keys, self.values = rows, self._buffer[0, :rows, :, :end], self._buffer[1, :rows, :, :end]
 
     def select(self, rows: Sequence[int]) -> None:
         """Keep these rows in this order. If each stays or fills a dropped row's slot, only moved rows are copied."""
@@ -63,29 +64,32 @@ class Layer(DynamicLayer):
             for place, row in enumerate(rows):
                 if row != place:
                     self._buffer[:, place, :, :end] = self._buffer[:, row, :, :end]
-            self._buffer = self._buffer[:, : len(rows)]
         else:
             self._buffer = self._buffer[:, list(rows)]
-        self._view(end)
+        self._view(len(rows), end)
 
     def forget(self, columns: int) -> None:
         """Drop the first columns, which are padding in all rows."""
         assert self._buffer is not None
         end = self.get_seq_length()
         self._buffer = self._buffer[..., columns:, :]
-        self._view(end - columns)
+        self._view(self._rows, end - columns)
 
     def join(self, other: "Layer") -> None:
-        """Append the rows of `other`, left-padding both to the same width."""
+        """Append the rows of `other`, left-padding both to the same width. If they fit the slots of rows that have
+        left, only they are copied."""
         assert self._buffer is not None and other._buffer is not None
         ends = self.get_seq_length(), other.get_seq_length()
-        end, rows = max(ends), self._buffer.shape[1]
-        _, more, heads, _, size = other._buffer.shape
-        larger = self._buffer.new_zeros(2, rows + more, heads, end + ROOM, size)
-        larger[:, :rows, :, end - ends[0] : end] = self._buffer[..., : ends[0], :]
-        larger[:, rows:, :, end - ends[1] : end] = other._buffer[..., : ends[1], :]
-        self._buffer = larger
-        self._view(end)
+        end, rows, total = max(ends), self._rows, self._rows + other._rows
+        _, slots, heads, _, size = self._buffer.shape
+        if total <= slots and end == ends[0]:
+            self._buffer[:, rows:total, :, : end - ends[1]] = 0
+        else:
+            larger = self._buffer.new_zeros(2, total, heads, end + ROOM, size)
+            larger[:, :rows, :, end - ends[0] : end] = self._buffer[:, :rows, :, : ends[0]]
+            self._buffer = larger
+        self._buffer[:, rows:total, :, end - ends[1] : end] = other._buffer[:, : other._rows, :, : ends[1]]
+        self._view(total, end)
 
 
 def can_join(model: Any) -> bool:
