@@ -27,6 +27,10 @@ _CLAUSE_END = re.compile(
 """Also where two sentences run together, as in text that has lost its line breaks; not within MacBook or PowerPoint."""
 CLAUSE_WORDS, CLAUSE_SHARE = 2, 2 / 3
 """A clause is read by itself if the other text lacks this many of its content words, and this share of them."""
+_RUN_TOGETHER = re.compile(r"(?<=[a-z]{4})(?=[A-Z])|(?<=[A-Z]{2})(?=[A-Z][a-z]{2})")
+_OPENERS = frozenset(["according", "inside", "outside", "within", "during", "unlike", "among", "despite"])
+"""Before a name, or after a bracket, their capital would make them one."""
+_FILLER = re.compile(r"\bit(?:['’]s| is) (?:also )?(?:important to note|worth noting) that ", re.IGNORECASE)
 _NUMBERING = re.compile(r"(?<![\w.,])(\d{1,2})[.)](?!\d)")
 _ORDER = re.compile(r"(?:^|, )(?:please )?((?:classify|categori[sz]e|identify|tell me|give me|list|name) \w+)", re.I)
 _FIRST_PERSON = re.compile(r"\b(?:I(?= [a-z]|['’])|[Mm]y)\b")
@@ -79,6 +83,11 @@ def split_sentences(text: str) -> list[str]:
 def split_words(text: str) -> list[str]:
     """Split at every mark, so that "Paris-based" and "Paris's" both hold Paris."""
     return words(re.sub(r"['’&.\-_/]", " ", text))
+
+
+def part_words(text: str) -> str:
+    """Words run together in a text that has lost its line breaks: "yearsNOF", "IIIRef"."""
+    return _RUN_TOGETHER.sub(" ", text)
 
 
 # --- rules
@@ -149,9 +158,11 @@ def _find_echo(texts: Texts, old: list[str], new: list[str]) -> str | None:
     return next(repeating, None)
 
 
-def count_changed_words(texts: Texts) -> int:
-    """Return how many content words only one of the two texts has, apart from the question's."""
-    return len((read_stems(texts.reference) ^ read_stems(texts.response)) - read_stems(texts.question))
+def count_changed_words(texts: Texts) -> tuple[int, int]:
+    """Return how many content words the response has lost, and how many it has added, apart from the question's. The
+    lost ones come first, since entailment overlooks a loss more often."""
+    had, has, asked = map(read_stems, (texts.reference, texts.response, texts.question))
+    return len(had - has - asked), len(has - had - asked)
 
 
 def _find_number(sentences: list[str], other: str) -> tuple[str, str] | None:
@@ -166,9 +177,10 @@ def _find_number(sentences: list[str], other: str) -> tuple[str, str] | None:
 def _find_name(text: str, sentences: list[str], other: str) -> tuple[str, str] | None:
     """Return the first sentence with a name that the other text lacks, and that word of it. Quotation marks alone make
     no name here."""
-    known = {word[:STEM] for word in split_words(other) + words(other.replace(".", ""))}
+    known = {word[:STEM] for word in split_words(f"{other} {part_words(other)}") + words(other.replace(".", ""))}
     plain = re.sub(r'["“”«»„]', " ", strip_markdown(strip_list_marks(text)))
     named = {word for name in names.read(plain) for word in split_words(" ".join(name))} - names.FUNCTION_WORDS
+    named -= _OPENERS
     unknown = {word for word in named if word.isalpha() and known.isdisjoint((word[:STEM], word.removesuffix("s")))}
     found = ((each, word) for each in sentences for word in split_words(each) if word in unknown and len(word) > 1)
     return next(found, None)
@@ -199,7 +211,8 @@ class Claim:
 
     @property
     def hypothesis(self) -> str:
-        return strip_markdown(self.clause or self.sentence)
+        """No premise entails that something is worth noting."""
+        return _FILLER.sub("", strip_markdown(self.clause or self.sentence))
 
 
 def list_claims(texts: Texts) -> list[Claim]:
@@ -224,7 +237,8 @@ def list_claims(texts: Texts) -> list[Claim]:
 def _list_unmatched(sentence: str, known: set[str]) -> list[str]:
     """Return the clauses that have few of the `known` stems. The cross-encoder passes a long sentence if most of it
     follows."""
-    clauses = {clause.strip(): read_stems(clause) for clause in _CLAUSE_END.split(strip_markdown(sentence))}
+    plain = _FILLER.sub("", strip_markdown(sentence))
+    clauses = {clause.strip(): read_stems(clause) for clause in _CLAUSE_END.split(plain)}
     unmatched = (
         clause
         for clause, stems in clauses.items()

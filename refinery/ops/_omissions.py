@@ -3,13 +3,12 @@
 import re
 
 from refinery.checks.words import count
-from refinery.ops._claims import Doubt, Texts, rank_sentences, read_stems, split_sentences, split_words
+from refinery.ops._claims import Doubt, Texts, part_words, rank_sentences, read_stems, split_sentences, split_words
 
 LEAST_ITEMS, ITEM_WORDS = 3, 3
 """Of a list within a sentence."""
 LOST_WORDS, LOST_SHARE = 4, 1 / 3
 """Too much is lost if the response lacks this many content words more than it brings, and this share of them all."""
-_RUN_TOGETHER = re.compile(r"(?<=[a-z]{5})(?=[A-Z])")
 _ITEM_END = re.compile(r"[,;:]\s|\b(?:and|or)\b")
 _RARELY = re.compile(r"\b(?:sometimes|occasional(?:ly)?|rare(?:ly)?|seldom|at times|in some cases)\b", re.IGNORECASE)
 _PERHAPS = re.compile(r"\b(?:may|might|can|could|possibl[ey]|some|not always|uncommon|infrequent\w*)\b", re.IGNORECASE)
@@ -45,5 +44,4 @@ def _list_items(sentence: str) -> list[str]:
 
 
 def _read_parted_stems(text: str) -> set[str]:
-    """Words run together in a text that has lost its line breaks."""
-    return read_stems(" ".join(split_words(_RUN_TOGETHER.sub(" ", text))))
+    return read_stems(" ".join(split_words(part_words(text))))

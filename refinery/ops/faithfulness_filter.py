@@ -32,7 +32,7 @@ from refinery.ops._row import (
 )
 from refinery.records import Example, Outcome
 
-VERSION = 4
+VERSION = 5
 EACH_CANDIDATE = True
 THRESHOLDS = {"min_entailment": Threshold("$.entailment", "not_entailed")}
 
@@ -41,8 +41,8 @@ class Params(Faithfulness, RowParams):
     fallback: Fallback = "answer"
     keep: Literal["all", "closest"] = "all"
     """Which of a row's faithful candidates stay. closest: those that entailment is sure of, if any, and of these the
-    ones that lose and add the fewest words. Use it before a choice by likelihood, which favours the text that
-    has left out what was surprising."""
+    ones that lose the fewest words, and then add the fewest. Use it before a choice by likelihood, which favours the
+    text that has left out what was surprising."""
 
 
 async def apply(example: Example, params: Params, ctx: Context) -> Outcome:

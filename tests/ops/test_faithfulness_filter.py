@@ -54,6 +54,24 @@ def test_a_rule_names_the_sentence(check, first, expected):
     assert doubt_of(outcome) == expected and outcome.example.response == REFERENCE and expected[2] in outcome.detail
 
 
+@pytest.mark.parametrize(
+    ("answer", "response"),
+    [
+        ("Tours run on SundaysKMT staff lead them.", "On Sundays, KMT staff lead the tours."),
+        ("See the hall of Otto IIIRef: Baedeker.", "See the hall of Otto III (Ref: Baedeker)."),
+        ("The garden is in Ghent.", "Inside Ghent is the garden."),
+    ],
+)
+def test_a_word_that_ran_into_another_or_opens_a_sentence_is_no_new_name(check, answer, response):
+    assert check(response, answer=answer).reason == "ok"
+
+
+def test_that_a_fact_is_worth_noting_is_no_claim(check):
+    response = RIGHT.replace("It is valid", "However, it's important to note that it is valid")
+    assert check(response, doubting("important")).reason == "ok"
+    assert check(response, doubting("valid")).reason == "not_entailed"
+
+
 def test_entailment_names_what_was_added_dropped_or_contradicted(check):
     added = check(f"{RIGHT} Lunch is free.", doubting("Lunch"))
     assert doubt_of(added) == ("not_entailed", "added", "Lunch is free.")
@@ -247,6 +265,13 @@ def test_the_closest_candidates_are_the_sure_ones_that_lose_and_add_the_fewest_w
     assert outcome.example.candidates == (whole, reordered)
     assert outcome.scores["reasons"] == ["not_closest", None, "not_closest", None, "new_number", "not_closest"]
     assert faithfulness_filter.judgements(faithfulness_filter.Params())(outcome.scores) == [1, 1, 1, 1, 0, 1]
+
+
+def test_a_lost_word_is_farther_than_added_ones(run, row, fake):
+    texts = ("The terrace is roofed.", "The terrace is both roofed and heated, as one might well hope.")
+    example = row("The terrace is roofed and heated.", texts[0], QUESTION, candidates=texts)
+    outcome = run(faithfulness_filter, example, fake(entailments=lambda *_: SURE), keep="closest")
+    assert outcome.example.candidates == texts[1:]
 
 
 @pytest.mark.parametrize(
