@@ -211,8 +211,12 @@ class Claim:
 
     @property
     def hypothesis(self) -> str:
-        """No premise entails that something is worth noting."""
-        return _FILLER.sub("", strip_markdown(self.clause or self.sentence))
+        return _read_statement(self.clause or self.sentence)
+
+
+def _read_statement(text: str) -> str:
+    """No premise entails that something is worth noting."""
+    return _FILLER.sub("", strip_markdown(text))
 
 
 def list_claims(texts: Texts) -> list[Claim]:
@@ -237,8 +241,7 @@ def list_claims(texts: Texts) -> list[Claim]:
 def _list_unmatched(sentence: str, known: set[str]) -> list[str]:
     """Return the clauses that have few of the `known` stems. The cross-encoder passes a long sentence if most of it
     follows."""
-    plain = _FILLER.sub("", strip_markdown(sentence))
-    clauses = {clause.strip(): read_stems(clause) for clause in _CLAUSE_END.split(plain)}
+    clauses = {clause.strip(): read_stems(clause) for clause in _CLAUSE_END.split(_read_statement(sentence))}
     unmatched = (
         clause
         for clause, stems in clauses.items()
