@@ -119,7 +119,7 @@ def save_piece(piece, spec, rows, seconds):
     for name in ("recall", "ours") if "facts" in rows[0] else ():
         fingerprints = (data.arms[arm][0]["fingerprint"] for arm in arms)
         marks[f"counted {name}"] = [count_facts(data.store, each, name, rows) for each in fingerprints]
-    result = {key: checkpoint["manifest"][key] for key in KEPT} | {"skill_items": spec.evaluate.skill_items}
+    result = {key: checkpoint["manifest"].get(key) for key in KEPT} | {"skill_items": spec.evaluate.skill_items}
     result |= {"seconds": seconds} if seconds else {}
     RESULTS.mkdir(exist_ok=True)
     (RESULTS / f"{piece}.json").write_text(json.dumps(result | {"marks": marks}) + "\n", "utf-8")

@@ -50,6 +50,13 @@ def test_three_quarters_of_a_layer_stay_free(model):
     assert rank == width // 4
 
 
+def test_frozen_layers_can_be_skipped_and_the_others_keep_their_directions(model):
+    model.model.layers[0].requires_grad_(False)
+    every, trained = (projection.find_directions(model, PAIRS, 8, skip_frozen=skips) for skips in (False, True))
+    assert set(trained) == {name for name in every if ".layers.0." not in name} != set(every)
+    assert torch.equal(trained[LAYER], every[LAYER])
+
+
 @pytest.mark.parametrize("tokens", [20, 200])
 @pytest.mark.parametrize("are_ours", [[False], [True], [True, True], [True, False]])
 def test_the_gradient_loses_its_part_along_the_directions(model, monkeypatch, tokens, are_ours):

@@ -131,7 +131,8 @@ def _read_general_inputs(run: Run, pairs: list[Pair]) -> tuple[dict[str, Tensor]
     the base, but only in float32 does it round as its frozen copy does."""
     shuffled, hidden = [pairs[place] for place in order(len(pairs), len(pairs), 0)], list[Tensor]()
     wanted = hidden if get_compute_dtype(run) == "float32" else None
-    directions = processes.shared(lambda: find_directions(run.model, shuffled, run.job.params.protected_rank, wanted))
+    rank, freezes = run.job.params.protected_rank, run.job.params.freeze_layers > 0
+    directions = processes.shared(lambda: find_directions(run.model, shuffled, rank, wanted, skip_frozen=freezes))
     run.notes["protected_layers"] = len(directions)
     return directions, dict(zip(map(id, shuffled), hidden, strict=False))
 

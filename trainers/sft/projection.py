@@ -17,10 +17,11 @@ from trainers.teachers import evaluating
 
 
 def find_directions(
-    model: Any, pairs: Sequence[Pair], rank: int, states: list[Tensor] | None = None
+    model: Any, pairs: Sequence[Pair], rank: int, states: list[Tensor] | None = None, *, skip_frozen: bool = False
 ) -> dict[str, Tensor]:
     """Return (width, rank) directions on the host, by the name of each linear layer that the first `pairs` reach.
-    `states` receives the hidden states along the answers of those pairs."""
+    `states` receives the hidden states along the answers of those pairs. `skip_frozen` is not for a model that
+    is yet to get its adapter."""
 
     def forward(ids: list[int]) -> None:
         output = backbone(model)(input_ids=torch.tensor([ids], device=model.device), use_cache=False)
@@ -29,6 +30,7 @@ def find_directions(
             states.append(output.last_hidden_state[0, len(prompt) - 1 :].clone())
 
     layers = {name: layer for name, layer in model.named_modules() if isinstance(layer, Linear)}
+    layers = {name: layer for name, layer in layers.items() if layer.weight.requires_grad or not skip_frozen}
     with evaluating(model), with_onednn(model):
         return measure_directions(layers, forward, pairs, rank)
 
