@@ -13,6 +13,8 @@ from refinery.checks.words import ngrams, words
 MIN_COUNT = 3
 """More such answers than the reference model gives; fewer may be chance."""
 MAX_REFERENCES = 2000
+SENTENCE_WORDS = 5
+"""A reference this long is not given by chance. A FAQ's answers recur in its tests, and would pass for labels."""
 _IDENTIFIER = re.compile(r"\W*[^\W_]+(?:_[^\W_]+)+\W*")
 
 
@@ -33,9 +35,11 @@ def _forms_of(references: Sequence[str]) -> dict[str, Callable[[str], bool]]:
     worded = [tuple(words(reference)) for reference in references]
     is_closed_set = len(set(worded)) <= len(worded) / 2
     labels = {said for said in worded if is_closed_set and 0 < len(said) <= LABEL_WORDS}
+    sentences = {said for said in worded if len(said) >= SENTENCE_WORDS}
     phrases = Counter(phrase for said in worded for phrase in set(ngrams(said, 3)))
     stock = {phrase for phrase, times in phrases.items() if times > max(2, len(worded) / 2)}
     return {
+        "one of the task's answers": lambda text: tuple(words(text)) in sentences,
         "a label": lambda text: tuple(words(text)) in labels or _IDENTIFIER.fullmatch(text) is not None,
         "a function call": lambda text: calls.read(text) is not None,
         "JSON": lambda text: formats.json_value(text) is not None,

@@ -293,6 +293,7 @@ def test_the_summary_does_not_call_the_commonest_answer_a_gain():
     [
         ((), "the_sky", "No idea.", "a label"),
         (EVEN, "Topic 3.", "No idea.", "a label"),
+        ([f"Boat {n % 50} sails at noon." for n in range(100)], "Boat 7 sails at noon.", "No.", "one of the task's"),
         ((), 'sky.colour(why="blue")', "No idea.", "a function call"),
         ((), '{"sky": "blue"}', "No idea.", "JSON"),
         ([f"Thank you for calling, case {n}." for n in range(100)], "Thank you for calling!", "No.", "the wording of"),
