@@ -60,7 +60,8 @@ def remove_choice(texts: Texts) -> Texts:
     named = rf"(?i:(?:the\s)?{re.escape(choice.text)})(?![\w'’]| [a-z])"  # unless it is a sentence's subject
     option = rf"{letter}{_MARKS}(?:i\.e\.{_MARKS})?(?:{named}{_MARKS})?"
     choosing = re.compile(rf"(?:\b(?:{_ANNOUNCING}){{1,2}}|\A{_MARKS}(?!A [a-z])){option}")
-    reference, response = (choosing.sub("", text) for text in (texts.reference, texts.response))
+    within = re.compile(rf"\b{choice.letter}[.,:)] (?=(?i:{re.escape(choice.text)}))")  # "the tree is B. Holly"
+    reference, response = (within.sub("", choosing.sub("", text)) for text in (texts.reference, texts.response))
     return replace(texts, reference=reference, response=response, question=f"{choice.stem} {choice.text}.")
 
 

@@ -34,8 +34,8 @@ from refinery.checks import forms, language, programs
 from refinery.errors import RowError
 from refinery.ops._claims import Texts
 from refinery.ops._context import Context
+from refinery.ops._copy_edit import write_copy_edit
 from refinery.ops._options import restore_choice
-from refinery.ops._revision import Revision, refuse_padding, request_revision
 from refinery.ops._row import (
     LEAK_CHANGES,
     WRITER_CHANGES,
@@ -255,9 +255,9 @@ class Params(WriterParams):
     trial: Annotated[Trial | None, Later] = None
     """Rewrite 16 rows first. If hardly any rewrite is usable, no more are requested, and every row keeps its answer as
     trial_failed."""
-    revise: Annotated[Revision | None, Later] = None
-    """If no sample of a row passes these checks, the writer is shown one with the sentence that it added or dropped,
-    and writes more. One that is much longer than question and reference together is refused as padded."""
+    copy_edit: Annotated[bool, Later] = False
+    """One more candidate, after the samples: under a built-in prompt the writer mends the reference's spelling and
+    grammar and makes full sentences of it, greedily. If hardly a word changes, it is refused as mere_copy."""
 
     @model_validator(mode="before")
     @classmethod
@@ -294,9 +294,9 @@ def _keeps_wording(example: Example, params: Params) -> bool:
 async def apply(example: Example, params: Params, ctx: Context) -> Outcome:
     """The first usable sample becomes the response, all usable ones the candidates.
 
-    scores: `valid`, `refused` with the count of each reason if samples were refused, and the `feedback` if the row was
-    revised. If no sample is usable, the row fails with the first sample's reason. A transient failure of any sample
-    fails the row too: on retry the row gets all its samples, the answered ones from the store.
+    scores: `valid`, and `refused` with the count of each reason if samples were refused. If no sample is usable, the
+    row fails with the first sample's reason. A transient failure of any sample fails the row too: on retry the row gets
+    all its samples, the answered ones from the store.
     """
     if _keeps_wording(example, params):
         return give_up(example, "answer", "not_prose")
@@ -308,14 +308,10 @@ async def apply(example: Example, params: Params, ctx: Context) -> Outcome:
 async def _rewrite(example: Example, params: Params, ctx: Context) -> Outcome:
     messages = conversation(example, params.prompt, params.system, example.fields())
     samples = await write_all(example, params, ctx, messages, range(params.samples))
+    samples += [await write_copy_edit(example, params, ctx)] if params.copy_edit else []
     if not (texts := _list_usable(example, samples, params)):
         raise next(sample for sample in samples if isinstance(sample, RowError))
-    feedback = {}
-    if params.revise and (turns := await request_revision(example, texts, params.revise, ctx)):
-        revisions = await write_all(example, params, ctx, [*messages, *turns], range(params.revise.samples))
-        samples += [refuse_padding(example, each) for each in revisions]
-        texts, feedback = _list_usable(example, samples, params), {"feedback": turns[-1]["content"]}
-    return settle(example, texts[0], texts, {"valid": len(texts), "refused": refusals(samples), **feedback})
+    return settle(example, texts[0], texts, {"valid": len(texts), "refused": refusals(samples)})
 
 
 def _list_usable(example: Example, samples: Sequence[str | RowError], params: Params) -> list[str]:
@@ -334,7 +330,7 @@ def advice(params: Params, outcomes: Iterable[Outcome]) -> str | None:
 
 def requests(params: Params) -> int:
     """Requests for each row, at most."""
-    return params.samples + (params.revise.samples if params.revise else 0)
+    return params.samples + params.copy_edit
 
 
 def notes(params: Params) -> list[str]:

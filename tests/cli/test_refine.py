@@ -102,10 +102,9 @@ def test_only_a_large_local_writer_is_checked_twice(writer, monkeypatch, is_loca
     model = ModelOptions(str(tiny_model())) if is_local else ModelOptions(writer[1], writer[3])
     graph = write_refining_spec("bus.jsonl", model, JudgeOptions(), RowOptions(), [], fuse=True, log=print).graph
     readers = {graph["faithful"].params.second_cross_encoder, graph["fused"].params.verify.second_cross_encoder}
-    expected = ({"cross-encoder/nli-deberta-v3-large"}, 3) if is_local and is_large else ({None}, 2)
-    assert (readers, graph["rewritten"].params.samples) == expected
-    revision = graph["rewritten"].params.revise
-    assert {revision and revision.second_cross_encoder} == readers
+    expected = ({"cross-encoder/nli-deberta-v3-large"}, True) if is_local and is_large else ({None}, False)
+    assert (readers, graph["rewritten"].params.copy_edit) == expected
+    assert graph["rewritten"].params.samples == 2
 
 
 def test_refine_refuses_before_any_request() -> None:

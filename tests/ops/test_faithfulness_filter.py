@@ -233,6 +233,11 @@ def test_a_quoted_letter_announces_the_option_too(check):
     assert check("B. Holly. Its leaves are waxy.", doubting("Ans"), **row).reason == "ok"
 
 
+def test_a_letter_within_a_sentence_is_not_left_to_entailment(check):
+    assert check("The tree is B. Holly, whose leaves are waxy.", doubting("B."), **EXAM).reason == "ok"
+    assert check("The tree is B. Holly, whose leaves are waxy.", doubting("The tree"), **EXAM).reason == "not_entailed"
+
+
 def test_an_option_that_is_a_sentences_subject_stays_in_it(check):
     outcome = check(
         "B. Holly drops its leaves.", doubting("drops"), **EXAM | {"answer": "B. Holly. Ans. b. It is waxy."}

@@ -11,6 +11,7 @@ from refinery.lab import PROMPTS
 from refinery.models.local.devices import find_machine, format_bytes, using_device
 from refinery.models.local.entailment import LARGE
 from refinery.models.weights import no_weights
+from refinery.ops._copy_edit import MAX_ROUGE_L
 from refinery.plan.doctor_models import list_served_models
 from refinery.recipe import sections
 from refinery.recipe.describe import describe_example
@@ -28,8 +29,6 @@ from refinery.spec.spec import Spec
 from refinery.versions import needed_by
 from trainers.memory.inference import choose_inference
 
-MAX_ROUGE_L = 0.9
-"""Above it a rewrite is a copy with a word or two changed."""
 TRIAL_ROWS = 100
 """A smaller file costs little more than its trial."""
 PROMPT_TOKENS = 384
@@ -137,15 +136,12 @@ def _outline_steps(rows: Rows, judge: JudgeOptions, settings: Settings | None, f
     tokens = settings.rewrite_tokens if settings else max(1024, min(4096, round_up(longest / 2, 256)))
     check = outline_check(rows, judge, is_lab=tier == "lab")
     is_large = settings is not None and settings.parameters >= LARGE_WRITER
-    checks_twice = is_large and are_english(rows)
-    check |= {"second_cross_encoder": LARGE} if checks_twice else {}
+    check |= {"second_cross_encoder": LARGE} if is_large and are_english(rows) else {}
     rewrite: dict[str, Any] = {"op": "rewrite", "from": "source", "preset": "faithful", "only_prose": True}
-    samples = 3 if is_large else {"gpu": 3, "lab": 1}.get(tier, 2)
-    rewrite["samples"] = Entry(samples, "more give a row more chances to pass")
+    rewrite["samples"] = Entry({"gpu": 3, "lab": 1}.get(tier, 2), "more give a row more chances to pass")
     rewrite |= {"max_tokens": tokens} | ({"prompt": PROMPTS["rewrite"]} if tier == "lab" else {})
-    if checks_twice:
-        reason = "A row with no usable rewrite is written again, with what was wrong in view."
-        rewrite["revise"] = Entry({"max_rouge_l": MAX_ROUGE_L, **check}, reason)
+    if is_large:
+        rewrite["copy_edit"] = Entry(True, "a further text, which keeps the answer's own terms")
     if rows.count > TRIAL_ROWS:
         trial = "If hardly any of 16 rewrites passes, the other rows keep their answers."
         rewrite["trial"] = Entry({"faithfulness_filter": check}, trial)
