@@ -30,7 +30,11 @@ CLAUSE_WORDS, CLAUSE_SHARE = 2, 2 / 3
 _RUN_TOGETHER = re.compile(r"(?<=[a-z]{4})(?=[A-Z])|(?<=[A-Z]{2})(?=[A-Z][a-z]{2})")
 _OPENERS = frozenset(["according", "inside", "outside", "within", "during", "unlike", "among", "despite"])
 """Before a name, or after a bracket, their capital would make them one."""
-_FILLER = re.compile(r"\bit(?:['’]s| is) (?:also )?(?:important to note|worth noting) that ", re.IGNORECASE)
+_FILLER = re.compile(
+    r"\bit(?:['’]s| is) (?:also )?(?:important to note|worth noting) that |, on the other hand,"
+    r"|^(?:on the other hand|additionally|in addition|furthermore|moreover|of course), ",
+    re.IGNORECASE,
+)
 _NUMBERING = re.compile(r"(?<![\w.,])(\d{1,2})[.)](?!\d)")
 _ORDER = re.compile(r"(?:^|, )(?:please )?((?:classify|categori[sz]e|identify|tell me|give me|list|name) \w+)", re.I)
 _FIRST_PERSON = re.compile(r"\b(?:I(?= [a-z]|['’])|[Mm]y)\b")

@@ -1,15 +1,10 @@
 """A rewrite in its reference's own terms. A paraphrase of terse or garbled notes has to guess what they mean."""
 
-from refinery.checks.words import rouge_l, words
 from refinery.errors import RowError
-from refinery.ops._claims import Texts
 from refinery.ops._context import Context
-from refinery.ops._options import remove_choice
 from refinery.ops._row import WriterParams, conversation, write_all
 from refinery.records import Example
 
-MAX_ROUGE_L = 0.9
-"""Above it a rewrite is a copy with a word or two changed."""
 PROMPT = """\
 Edit the notes into a clean reply to the question. Mend spelling and grammar, and turn fragments and lists into full \
 sentences. Keep the notes' terms, their order and their language, and every fact, name, number and item. If the notes \
@@ -38,11 +33,7 @@ Edited:"""
 
 
 async def write_copy_edit(example: Example, params: WriterParams, ctx: Context) -> str | RowError:
-    """Return the greedy text, or its failure. "The answer is B" before a copied explanation makes no new text."""
+    """Return the greedy text, or its failure."""
     messages = conversation(example, PROMPT, params.system, example.fields())
     (edited,) = await write_all(example, params.model_copy(update={"temperature": 0.0}), ctx, messages, [0])
-    if isinstance(edited, RowError):
-        return edited
-    explanations = remove_choice(Texts(example.answer, edited, example.question))
-    is_copy = rouge_l(words(explanations.reference), words(explanations.response)) > MAX_ROUGE_L
-    return RowError("mere_copy") if is_copy else edited
+    return edited

@@ -32,7 +32,7 @@ from refinery.ops._row import (
 )
 from refinery.records import Example, Outcome
 
-VERSION = 6
+VERSION = 7
 EACH_CANDIDATE = True
 THRESHOLDS = {"min_entailment": Threshold("$.entailment", "not_entailed")}
 

@@ -7,7 +7,7 @@ the other measures are those of the ngram diagnostics, so that a threshold can b
 import asyncio
 from collections.abc import Sequence
 from functools import partial
-from typing import Any
+from typing import Annotated, Any
 
 from pydantic import Field, model_validator
 
@@ -17,9 +17,11 @@ from refinery.checks.phrases import begins, holds
 from refinery.checks.refusals import declines as refuses
 from refinery.checks.words import copied, repeated, rouge_l, words
 from refinery.errors import RowError
+from refinery.ops._claims import Texts
 from refinery.ops._context import Context
+from refinery.ops._copies import is_mere_copy
 from refinery.ops._row import Fallback, RowParams, Threshold, candidates_of, dialogue_texts, ordered, sift, within
-from refinery.params import Template
+from refinery.params import Later, Template
 from refinery.records import Example, Outcome
 from refinery.templates import render
 
@@ -53,6 +55,9 @@ class Params(RowParams):
     on rows that no step has rewritten."""
     refusals: bool = False
     """true refuses texts that open with "I'm sorry, but I can't" and the like."""
+    mere_copies: Annotated[bool, Later] = False
+    """true refuses the reference with a word or two changed (ROUGE-L over 0.9), or whole after a lead-in. How an option
+    is announced does not count."""
     against: Template = "{{ answer }}"
     """What ROUGE-L and copying are measured against."""
     min_rouge_l: float | None = Field(None, ge=0, le=1)
@@ -71,7 +76,8 @@ class Params(RowParams):
 
     @model_validator(mode="after")
     def _asks_something(self) -> "Params":
-        rules = ("banned", "banned_starts", "banned_patterns", "required", "required_patterns", "refusals")
+        banning = ("banned", "banned_starts", "banned_patterns", "refusals", "mere_copies")
+        rules = (*banning, "required", "required_patterns")
         bounds = ("min_rouge_l", "max_rouge_l", "max_copied", "max_repetition")
         if not any(getattr(self, name) for name in rules) and all(getattr(self, name) is None for name in bounds):
             raise ValueError(f"no rule is given: set at least one of {', '.join((*rules, *bounds))}")
@@ -91,8 +97,8 @@ async def apply(example: Example, params: Params, ctx: Context) -> Outcome:
     scores: `reasons` (for every candidate None, or the first rule it breaks), `found` (the phrase or pattern that it
     breaks, else None), `winner`, and, if their bounds are set, `rouge_l`, `copied_4` and `rep_4` of every candidate:
     None if a text has fewer than four words, which passes. Reasons, in this order: banned_phrase, banned_start,
-    banned_pattern, refusal, missing_phrase, missing_pattern, rouge_low, rouge_high, copied, repetitive. A pattern that
-    takes more than a second on a text fails the row as pattern_timed_out.
+    banned_pattern, refusal, missing_phrase, missing_pattern, mere_copy, rouge_low, rouge_high, copied, repetitive. A
+    pattern that takes more than a second on a text fails the row as pattern_timed_out.
     """
     candidates = candidates_of(example)
     reference = render(params.against, example.fields())
@@ -163,6 +169,8 @@ def _broken(example: Example, params: Params, text: str) -> tuple[str | None, st
     for pattern in params.required_patterns:
         if not _matches(pattern, text):
             return "missing_pattern", pattern
+    if params.mere_copies and is_mere_copy(Texts(example.answer, text, example.question)):
+        return "mere_copy", None
     return None, None
 
 

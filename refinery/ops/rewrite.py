@@ -32,6 +32,7 @@ from pydantic import Field, model_validator
 
 from refinery.checks import forms, language, programs
 from refinery.errors import RowError
+from refinery.ops._additions import cut_additions
 from refinery.ops._claims import Texts
 from refinery.ops._context import Context
 from refinery.ops._copy_edit import write_copy_edit
@@ -257,7 +258,10 @@ class Params(WriterParams):
     trial_failed."""
     copy_edit: Annotated[bool, Later] = False
     """One more candidate, after the samples: under a built-in prompt the writer mends the reference's spelling and
-    grammar and makes full sentences of it, greedily. If hardly a word changes, it is refused as mere_copy."""
+    grammar and makes full sentences of it, greedily."""
+    cut_additions: Annotated[bool, Later] = False
+    """If a text has nearly all of the reference's words and adds a remark, a gloss or a sentence, it is also a
+    candidate without that. Check the candidates afterwards."""
 
     @model_validator(mode="before")
     @classmethod
@@ -311,7 +315,13 @@ async def _rewrite(example: Example, params: Params, ctx: Context) -> Outcome:
     samples += [await write_copy_edit(example, params, ctx)] if params.copy_edit else []
     if not (texts := _list_usable(example, samples, params)):
         raise next(sample for sample in samples if isinstance(sample, RowError))
-    return settle(example, texts[0], texts, {"valid": len(texts), "refused": refusals(samples)})
+    candidates = [*texts, *_list_shortened(example, texts)] if params.cut_additions else texts
+    return settle(example, texts[0], candidates, {"valid": len(texts), "refused": refusals(samples)})
+
+
+def _list_shortened(example: Example, texts: Sequence[str]) -> list[str]:
+    shortened = dict.fromkeys(cut_additions(Texts(example.answer, text, example.question)) for text in texts)
+    return [text for text in shortened if text not in texts]
 
 
 def _list_usable(example: Example, samples: Sequence[str | RowError], params: Params) -> list[str]:

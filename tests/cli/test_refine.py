@@ -79,7 +79,7 @@ def test_refine_writes_the_file_with_only_checked_answers(writer: list[str]) -> 
     assert done.code == 0 and read_lines("bus_refined.jsonl") == expected
     assert "3 of 6 rows refined" in done.out and "contradicted (new number: 11)" in done.out
     again = call("refine", "bus.jsonl", *writer, "--json")
-    assert again.json["reasons"] == {"new_number": 1, "not_entailed": 1, "rouge_high": 1}
+    assert again.json["reasons"] == {"new_number": 1, "not_entailed": 1, "mere_copy": 1}
     assert [row["is_delivered"] for row in again.json["rows_to_read"]] == [True] * 3 + [False] * 2
     assert "rewritten: 6 rows" in again.err and again.err.count("up to date") == 4
 
@@ -102,9 +102,10 @@ def test_only_a_large_local_writer_is_checked_twice(writer, monkeypatch, is_loca
     model = ModelOptions(str(tiny_model())) if is_local else ModelOptions(writer[1], writer[3])
     graph = write_refining_spec("bus.jsonl", model, JudgeOptions(), RowOptions(), [], fuse=True, log=print).graph
     readers = {graph["faithful"].params.second_cross_encoder, graph["fused"].params.verify.second_cross_encoder}
-    expected = ({"cross-encoder/nli-deberta-v3-large"}, True) if is_local and is_large else ({None}, False)
-    assert (readers, graph["rewritten"].params.copy_edit) == expected
-    assert graph["rewritten"].params.samples == 2
+    rewrite = graph["rewritten"].params
+    large, other = ({"cross-encoder/nli-deberta-v3-large"}, 3, True, True), ({None}, 2, False, False)
+    expected = large if is_local and is_large else other
+    assert (readers, rewrite.samples, rewrite.copy_edit, rewrite.cut_additions) == expected
 
 
 def test_refine_refuses_before_any_request() -> None:

@@ -72,6 +72,11 @@ def test_that_a_fact_is_worth_noting_is_no_claim(check):
     assert check(response, doubting("valid")).reason == "not_entailed"
 
 
+@pytest.mark.parametrize("joined", ["On the other hand, it is valid", "It is, on the other hand, valid"])
+def test_words_that_join_sentences_are_no_claim(check, joined):
+    assert check(RIGHT.replace("It is valid", joined), doubting("hand")).reason == "ok"
+
+
 def test_entailment_names_what_was_added_dropped_or_contradicted(check):
     added = check(f"{RIGHT} Lunch is free.", doubting("Lunch"))
     assert doubt_of(added) == ("not_entailed", "added", "Lunch is free.")

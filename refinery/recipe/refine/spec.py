@@ -11,7 +11,6 @@ from refinery.lab import PROMPTS
 from refinery.models.local.devices import find_machine, format_bytes, using_device
 from refinery.models.local.entailment import LARGE
 from refinery.models.weights import no_weights
-from refinery.ops._copy_edit import MAX_ROUGE_L
 from refinery.plan.doctor_models import list_served_models
 from refinery.recipe import sections
 from refinery.recipe.describe import describe_example
@@ -138,17 +137,19 @@ def _outline_steps(rows: Rows, judge: JudgeOptions, settings: Settings | None, f
     is_large = settings is not None and settings.parameters >= LARGE_WRITER
     check |= {"second_cross_encoder": LARGE} if is_large and are_english(rows) else {}
     rewrite: dict[str, Any] = {"op": "rewrite", "from": "source", "preset": "faithful", "only_prose": True}
-    rewrite["samples"] = Entry({"gpu": 3, "lab": 1}.get(tier, 2), "more give a row more chances to pass")
+    samples = 3 if is_large else {"gpu": 3, "lab": 1}.get(tier, 2)
+    rewrite["samples"] = Entry(samples, "more give a row more chances to pass")
     rewrite |= {"max_tokens": tokens} | ({"prompt": PROMPTS["rewrite"]} if tier == "lab" else {})
     if is_large:
         rewrite["copy_edit"] = Entry(True, "a further text, which keeps the answer's own terms")
+        rewrite["cut_additions"] = Entry(True, "and each text without what the writer has added")
     if rows.count > TRIAL_ROWS:
         trial = "If hardly any of 16 rewrites passes, the other rows keep their answers."
         rewrite["trial"] = Entry({"faithfulness_filter": check}, trial)
     faithful = {"op": "faithfulness_filter", "from": "reworded", "keep": "closest", **check}
     graph = Block(
         rewritten=Block(rewrite),
-        reworded=Entry({"op": "lexical_filter", "from": "rewritten", "max_rouge_l": MAX_ROUGE_L}, "no mere copies"),
+        reworded=Entry({"op": "lexical_filter", "from": "rewritten", "mere_copies": True}, "they teach no new style"),
         faithful=Entry(faithful, "it says what its reference says"),
     )
     if fuse:

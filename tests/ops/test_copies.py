@@ -1,0 +1,34 @@
+"""`lexical_filter` with `mere_copies`."""
+
+import pytest
+
+from refinery.ops import lexical_filter
+
+LONG = (
+    "The old bridge over the river is closed in winter, because ice forms on its cables and may fall on the cars below."
+)
+EXAM = "Which tree stays green?\nA. Oak\nB. Holly"
+
+
+@pytest.mark.parametrize(
+    ("question", "reference", "text", "reason"),
+    [
+        ("Why?", LONG, LONG.replace("old", "ancient").replace("closed", "shut"), "mere_copy"),
+        ("When?", "The shop opens at nine.", "The store opens at nine.", "mere_copy"),
+        ("When?", "The shop opens at nine.", "At nine the store opens.", None),
+        (
+            "Which?",
+            "Trees:\n- oak\n- ash\n- elm\n- yew",
+            "Here are some trees:\n- oak\n- ash\n- elm\n- yew",
+            "mere_copy",
+        ),
+        ("Where?", "Leeds", "She was born in Leeds.", None),
+        (EXAM, "B. Holly. waxy leaves", "The answer is B, holly. Waxy leaves.", "mere_copy"),
+        (EXAM, "B. Holly. waxy leaves", "The answer is B, holly. Its leaves are waxy.", None),
+        (EXAM, "B. Holly", "B. Holly.", "mere_copy"),
+        (EXAM, "B. Holly", "The answer is B, holly.", None),
+    ],
+)
+def test_a_copy_is_told_from_a_rewrite(run, row, fake, question, reference, text, reason):
+    outcome = run(lexical_filter, row(reference, response=text, question=question), fake(), mere_copies=True)
+    assert outcome.scores["reasons"] == [reason]
