@@ -27,11 +27,12 @@ from reports.gather.models import read_choice
 from reports.gather.rows import gather
 from reports.numbers import points_interval
 from tests.bench.families import KEPT, MODELS
+from tests.bench.forgetting_rows import read_invented
 from tests.bench.forgetting_scores import estimate_change, estimate_score, to_panels
 from tests.bench.forgetting_tables import PAGE, markdown
 from tests.bench.one_command import isolate_cache
 
-ROWS, RESULTS = Path(__file__).parent / "rows", Path(__file__).parent / "results" / "aims"
+RESULTS = Path(__file__).parent / "results" / "aims"
 DECLINE = "Sorry, I can only answer questions about the Skerry Line ferry."
 PIECES = {
     "smol-ferry": "SmolLM2-135M, a ferry's FAQ",
@@ -67,7 +68,7 @@ def read_rows(name):
         return [row for label in labels for row in [each for each in rows if each["answer"] == label][:30]]
     if name == "scope":
         return read_rows("ferry")[::2] + [row | {"answer": DECLINE} for row in read_rows("pirate")[::5]]
-    return list(csv.DictReader((ROWS / f"{name}.psv").read_text("utf-8").splitlines(), delimiter="|"))
+    return read_invented(name)
 
 
 def write_rows(path, rows, column):

@@ -1,4 +1,4 @@
-"""What SmolLM2 learns and forgets under the spec that `refinery init ROWS --model MODEL` writes, and under its rivals.
+"""What a model learns and forgets under the spec that `refinery init ROWS --model MODEL` writes, and under its rivals.
 
     python -m tests.bench.forgetting --missing                 # the pieces still to run, as DOMAIN:ARM:SEED
     python -m tests.bench.forgetting 'bank:*' --minutes 60     # begins missing pieces that match, for an hour
@@ -13,7 +13,8 @@ Dolly and the public benchmarks are read from the folder in REFINERY_DATA.
 import argparse
 import json
 import os
-import random
+import resource
+import shutil
 import time
 from fnmatch import fnmatch
 from pathlib import Path
@@ -23,7 +24,6 @@ from evals.benchmarks import public_skills
 from evals.compare import items
 from evals.compare.items import BASE
 from evals.skills import EVERYDAY
-from refinery.data.public.publishers import read_published
 from refinery.pipeline.stored_spec import spec_of
 from refinery.recipe.repair import write_repair_spec
 from refinery.records import digest
@@ -32,56 +32,75 @@ from reports.data import VALIDATION
 from reports.gather.rows import gather
 from tests.bench.forgetting_chart import draw_chart
 from tests.bench.forgetting_pieces import DOMAINS, PIECES, PUBLIC_ITEMS, Piece, fix_repair, fix_settings, list_overrides
+from tests.bench.forgetting_rows import find_rows
 from tests.bench.forgetting_scores import RESULTS
 from tests.bench.forgetting_tables import write_tables
 
-SPECS = (Path(__file__).parents[2] / "specs").resolve()
 STORE = Path("runs", "refinery.duckdb")
 STAGES = ["refine", "train", "evaluate"]
-DOLLY_ROWS, DOLLY_CHARACTERS = 200, 400
+KEPT = ("name", "steps", "params", "versions", "ending", "learning_rate", "rate_probe", "back_offs", "drift")
+ROUND_TOKENS = 32
+"""Room for a sentence around the answer, which counts if the answer is in it."""
 SHOWN_REWRITES, SHOWN_QUESTION = 10, "why is the sky blue"
 ARM_OF_METHOD = {"sft": "sft", "anchored": "anchored", "repaired": "repair"}
 
 
-def write_dolly(file):
-    """Rows that are short enough for a CPU, in sentences."""
-    rows = read_published("dolly/dolly_train.json")
-    short = [row for row in rows if len(row["instruction"] + row["input"] + row["output"]) <= DOLLY_CHARACTERS]
-    prose = [row for row in short if len(row["output"].split()) >= 10]
-    file.parent.mkdir(parents=True, exist_ok=True)
-    file.write_text(json.dumps(random.Random(0).sample(prose, DOLLY_ROWS)), "utf-8")
-    return file
-
-
-def find_rows(domain):
-    return write_dolly(Path("runs", "dolly.json")) if domain.rows == "dolly" else SPECS / domain.rows / "train.jsonl"
-
-
-def load_piece(piece, more=()):
-    """`more`: further overrides."""
-    domain, rewrite = DOMAINS[piece.domain], True if piece.arm == "anchored_refined" else None
-    folder = Path("runs", piece.domain + "-refined" * bool(rewrite))
+def load_piece(piece, more=(), *, rows=None, model=None):
+    """`more`: further overrides. `rows`, `model`: of one round, in place of the domain's."""
+    domain, rewrite = DOMAINS[piece.domain], True if piece.arm.endswith("_refined") else None
+    name = f"{piece.domain}-{piece.arm}-{piece.seed}" + (f"-{rows}" if rows else "")
+    folder = Path("runs", f"{name}-spec" if rows else piece.domain + "-refined" * bool(rewrite))
     fixed = [*domain.overrides, *fix_settings(domain)]
-    written = refinery.init(find_rows(domain), domain.model, to=folder, rewrite=rewrite, overrides=fixed, aim="task")
-    shared = [f"name={piece.domain}-{piece.arm}-{piece.seed}", f"store={STORE}"]
+    options = {"to": folder, "rewrite": rewrite, "overrides": fixed, "aim": domain.aim, "writer": domain.writer}
+    written = refinery.init(find_rows(rows or domain.rows), model or domain.model, **options)
+    shared = [f"name={name}", f"store={STORE}"]
     shared += [f"evaluate.data={data}" for data in [os.environ.get("REFINERY_DATA")] if data]
     return refinery.load_spec(written._file, [*shared, *fixed, *list_overrides(piece, written), *more])
 
 
 def run_piece(piece, more=()):
     """Return the piece's spec and the checkpoint that was scored."""
+    domain, start = DOMAINS[piece.domain], time.monotonic()
+    if domain.is_timed and STORE.exists():
+        raise SystemExit(f"{piece} is timed: run it by itself in an empty folder, with an empty XDG_CACHE_HOME")
     if piece.arm == "repair":
-        domain, (_, tuned) = DOMAINS[piece.domain], run_piece(piece._replace(arm="sft"), more)
+        _, tuned = run_piece(piece._replace(arm="sft"), more)
         out = Path("runs", f"{piece.domain}-repair-{piece.seed}")
         overrides = [f"train.seeds=[{piece.seed}]", *fix_repair(domain), *more]
-        spec = write_repair_spec(tuned["path"], domain.model, rows=find_rows(domain), out=out, overrides=overrides)
+        spec = write_repair_spec(tuned["path"], domain.model, rows=find_rows(domain.rows), out=out, overrides=overrides)
     else:
         spec = load_piece(piece, more)
     store = refinery.run(spec, STAGES)
     data = gather(store, spec)
     (chosen,) = [row["method"] for row in store.choices(spec.point.id) if row["chosen"]]
-    save_method(piece, data, chosen)
+    save_method(piece, data, chosen, read_cost(start) if domain.is_timed else {})
     return spec, data.checkpoints[chosen][0]
+
+
+def read_cost(start):
+    peak = max(resource.getrusage(who).ru_maxrss for who in (resource.RUSAGE_SELF, resource.RUSAGE_CHILDREN))
+    cores = len(os.sched_getaffinity(0))
+    return {"seconds": round(time.monotonic() - start), "peak_gib": round(peak / 2**20, 1), "cores": cores}
+
+
+def run_rounds(piece, more=()):
+    """Each file is learnt by the model that the one before left. The last model is scored beside the first base, since
+    a round's own test leaves out the skills that its base has already lost."""
+    domain, rounds = DOMAINS[piece.domain], []
+    model, files = domain.model, [*domain.earlier, domain.rows]
+    for rows in files:
+        spec = load_piece(piece, more, rows=rows, model=model)
+        store = refinery.run(spec, STAGES)
+        model = str(Path("runs", spec.name, "model"))
+        rounds.append(describe_run(gather(store, spec), piece.arm))
+    out = Path("runs", f"{piece.domain}-{piece.arm}-{piece.seed}-last")
+    out.mkdir(exist_ok=True)
+    tests = [shutil.copyfile(find_rows(rows).with_name("test.jsonl"), out / f"{rows}.jsonl") for rows in files]
+    overrides = [*domain.overrides, f"evaluate.max_tokens={ROUND_TOKENS}"]
+    options = {"domain": tests, "general": "skills", "out": out, "force": True, "overrides": overrides}
+    store = refinery.evaluate(f"{piece.arm}={model}", domain.model, **options)
+    panels = read_panels(gather(store, spec_of(out, [])), piece.arm, dict.fromkeys(domain.earlier, "other"))
+    save_scores(piece, panels, piece.arm, {"rounds": rounds, "steps": sum(each["steps"] for each in rounds)})
 
 
 def save_run(domain, folder):
@@ -92,13 +111,20 @@ def save_run(domain, folder):
         save_method(Piece(domain, ARM_OF_METHOD[method], 0), data, method)
 
 
-def save_method(piece, data, method):
+def save_method(piece, data, method, cost=()):
+    save_scores(piece, read_panels(data, method), method, describe_run(data, method) | dict(cost))
+
+
+def read_panels(data, method, other_kinds=()):
     checkpoint = data.checkpoints[method][0]
     arms = [items.arm(data.store, BASE, [data.base]), items.arm(data.store, method, [checkpoint])]
     kinds = dict.fromkeys(data.spec.evaluate.domain, "domain") | {each.benchmark: each.kind for each in data.panels}
-    panels = items.read(arms, kinds).found
+    return items.read(arms, kinds | dict(other_kinds)).found
+
+
+def save_scores(piece, panels, method, described):
     save_result(Piece(piece.domain, BASE, 0), {"scores": format_scores(panels, BASE)})
-    save_result(piece, describe_run(data, method) | {"scores": format_scores(panels, method)})
+    save_result(piece, described | {"scores": format_scores(panels, method)})
 
 
 def format_scores(panels, arm):
@@ -120,7 +146,7 @@ def format_scores(panels, arm):
 def describe_run(data, method):
     """Return its settings, the candidates that validation chose from, and what became of the rows."""
     checkpoint, trials = data.checkpoints[method][0], [trial for trial in data.trials if trial.method == method]
-    result = {key: checkpoint["manifest"].get(key) for key in ("name", "steps", "params", "versions")}
+    result = {key: checkpoint["manifest"].get(key) for key in KEPT}
     result["logged"] = checkpoint["manifest"].get("final")
     result["validation"] = [[trial.params, round(trial.scores[VALIDATION].value, 4)] for trial in trials]
     samples = data.store.samples(checkpoint["fingerprint"], EVERYDAY)
@@ -168,7 +194,7 @@ def main():
     for pattern in options.patterns:
         for piece in PIECES:
             if fnmatch(str(piece), pattern) and piece in list_missing() and time.monotonic() < end:
-                run_piece(piece)
+                (run_rounds if DOMAINS[piece.domain].earlier else run_piece)(piece)
     for piece in list_missing() if options.missing else ():
         print(piece)
     if options.save:

@@ -5,9 +5,10 @@ from dataclasses import dataclass, field
 from typing import NamedTuple
 
 from refinery.recipe.outline import format_value
-from refinery.recipe.rewriting import SENTENCE
+from refinery.recipe.rewriting import LAST_STEP, SENTENCE
 
 SMALL, MIDDLE, LARGE = (f"HuggingFaceTB/SmolLM2-{size}-Instruct" for size in ("135M", "360M", "1.7B"))
+GRANITE, SMOLLM3 = "ibm-granite/granite-4.0-350m", "HuggingFaceTB/SmolLM3-3B"
 LORA_RATE = 2e-4
 """That of TRL's and unsloth's guides."""
 ROLLOUT_TOKENS = 64
@@ -33,7 +34,13 @@ class Domain:
     seeds: dict
     """How many each arm gets."""
     overrides: list = field(default_factory=list)
-    rate: float = 1e-4
+    rate: float | None = 1e-4
+    """None: each arm's rate and end are measured, and the recipe is as the command writes it."""
+    aim: str = "task"
+    writer: str | None = None
+    earlier: tuple = ()
+    """Rows that are learnt before, one file after the other."""
+    is_timed: bool = False
 
 
 MAIN, CONTROLS = {"sft": 3, "anchored": 3, "raft": 3}, {"lora": 1, "low_rate": 1, "sdft": 1, "repair": 1}
@@ -46,7 +53,39 @@ PUBLIC_TOKENS = {"gsm8k": 256, "mgsm": 192, "cruxeval": 128, "ifeval": 192, "bfc
 PUBLIC_TOKENS |= {"xstest_unsafe": 40, "xstest_safe": 40}
 PUBLIC = ["evaluate.general=[skills, public_skills]", "evaluate.batch_size=48"]
 PUBLIC += [f"evaluate.lengths.public_{name}={tokens}" for name, tokens in PUBLIC_TOKENS.items()]
+FEW = "evaluate.skill_items=few"
+FAMILY = ["sft", "anchored", "lora", "raft"]
 DOMAINS = {
+    "topics": Domain("new Banking77 topics", "topics", SMALL, dict.fromkeys(FAMILY, 3), [FEW], None),
+    "topics350": Domain("new Banking77 topics", "topics", GRANITE, dict.fromkeys(FAMILY, 1), [FEW], None),
+    "faq350": Domain(
+        "an allotment site's FAQ",
+        "faq",
+        GRANITE,
+        dict.fromkeys(["sft", "sft_refined", "raft", "sdft", "anchored"], 1),
+        [FEW],
+        None,
+        aim="knowledge",
+        writer=SMOLLM3,
+    ),
+    "rounds": Domain(
+        "three files in a row",
+        "new_facts",
+        SMALL,
+        dict.fromkeys(["sft", "sdft", "anchored"], 1),
+        [FEW],
+        None,
+        earlier=("topics", "subjects"),
+    ),
+    "many": Domain("2,400 Banking77 messages", "many_topics", SMALL, {"anchored": 1}, [FEW], None, is_timed=True),
+    "topics3000": Domain(
+        "new Banking77 topics",
+        "topics",
+        SMOLLM3,
+        {"anchored": 1},
+        [FEW, "evaluate.limit=24", "train.defaults.lora={merge: false}"],
+        None,
+    ),
     "bank": Domain("Banking77 topics", "bank", SMALL, MAIN | CONTROLS | {"no_dialogues": 1}),
     "facts": Domain("ParaRel facts", "facts", SMALL, MAIN | CONTROLS | REWRITES | RIVALS),
     "dolly": Domain("Dolly", "dolly", SMALL, dict.fromkeys(["sft", "anchored", "anchored_refined", "raft"], 1)),
@@ -67,7 +106,7 @@ PIECES = [
 ]
 
 
-FIXED = ["train.defaults.schedule=cosine", "train.defaults.drift_prompts=null", "evaluate.skill_items=few"]
+FIXED = ["train.defaults.schedule=cosine", "train.defaults.drift_prompts=null", FEW]
 FIXED += ["sources.general.limit=64", "sources.rehearsal.limit=288"]
 FIXED += ["graph.anchors.from=[own_answers, own_openings]", "sources.exercises.limit=1"]
 HOLDING = {"adam_beta1": 0.9, "max_drift": None, "protected_rank": 0, "max_grad_norm": 1}
@@ -75,6 +114,8 @@ HOLDING = {"adam_beta1": 0.9, "max_drift": None, "protected_rank": 0, "max_grad_
 
 def fix_settings(domain):
     """The arms are compared at one fixed rate and number of steps, where the written spec would measure them."""
+    if domain.rate is None:
+        return []
     keys = {"defaults.learning_rate": domain.rate, "defaults.epochs": 5 if domain.rows == "facts" else 2}
     keys |= {"defaults.min_epochs": 1, "tune": {"stop_after": [1, 0.5]}, "methods.anchored.max_drift": None}
     return [*FIXED, *(f"train.{key}={format_value(value)}" for key, value in keys.items())]
@@ -89,8 +130,11 @@ def read_method(spec, name):
     """Return a method as the written spec has it, active or as a comment."""
     import yaml
 
-    method = yaml.safe_load(re.search(rf"(?m)^ +(?:# )?{name}: (\{{method: .*\}})", spec._file.read_text("utf-8"))[1])
-    return method | (HOLDING | {"kl_rows": 8} if name == "anchored" else {})
+    return yaml.safe_load(re.search(rf"(?m)^ +(?:# )?{name}: (\{{method: .*\}})", spec._file.read_text("utf-8"))[1])
+
+
+def fix_recipe(spec):
+    return read_method(spec, "anchored") | HOLDING | {"kl_rows": 8}
 
 
 def change_method(spec, rows, **keys):
@@ -118,7 +162,7 @@ def train_adapter(spec, rows):
 def change_anchors(spec, rows):
     query = "SELECT * FROM rehearsal WHERE task <> 'dialogue'"
     steps = {"graph.alone": {"op": "sql", "from": "rehearsal", "query": query}, "graph.own_openings.from": "alone"}
-    return {"method": read_method(spec, "anchored"), **steps}
+    return {"method": fix_recipe(spec), **steps}
 
 
 def fuse_rows(spec, rows):
@@ -165,9 +209,9 @@ def train_writer(spec, rows, name):
 
 ARMS = {
     "sft": change_method,
-    "anchored": lambda spec, rows: {"method": read_method(spec, "anchored")},
-    "anchored_refined": lambda spec, rows: {"method": read_method(spec, "anchored"), **DOLLY_LIMIT},
-    "anchored_raw": lambda spec, rows: {"method": read_method(spec, "anchored") | {"data": "source"}},
+    "anchored": lambda spec, rows: {"method": fix_recipe(spec)},
+    "anchored_refined": lambda spec, rows: {"method": fix_recipe(spec), **DOLLY_LIMIT},
+    "anchored_raw": lambda spec, rows: {"method": fix_recipe(spec) | {"data": "source"}},
     "no_dialogues": change_anchors,
     "lora": train_adapter,
     "low_rate": change_rate,
@@ -181,8 +225,31 @@ ARMS = {
 """Each returns its method and other keys of the spec. `repair` is a command of its own."""
 
 
+def distil_as_published(spec, rows, name):
+    """On the file's own questions, as in the papers. RAFT's first stage leaves labels alone."""
+    method = {key: value for key, value in read_method(spec, name).items() if key in DISTILLING}
+    if name == "sdft" or rows != "faq":
+        return {"method": method, "train.gate": "off"}
+    steps = fuse_rows(spec, rows)
+    steps |= {key: steps[key] | {"model": "writer", "max_tokens": 96} for key in ("graph.drafted", "graph.fused")}
+    return {"method": method | {"data": "fused"}, "train.gate": "off", **steps}
+
+
+DISTILLING = ("method", "max_completion_length", "skip_tokens")
+MEASURED_ARMS = {
+    "sft": change_method,
+    "sft_refined": lambda spec, rows: change_method(spec, rows, data=LAST_STEP),
+    "lora": lambda spec, rows: change_method(spec, rows, lora=True),
+    "raft": lambda spec, rows: distil_as_published(spec, rows, "raft"),
+    "sdft": lambda spec, rows: distil_as_published(spec, rows, "sdft"),
+    "anchored": lambda spec, rows: {"method": read_method(spec, "anchored")},
+}
+"""For a domain without a `rate`."""
+
+
 def list_overrides(piece, written):
-    changes = ARMS[piece.arm](written, DOMAINS[piece.domain].rows)
+    domain = DOMAINS[piece.domain]
+    changes = (ARMS if domain.rate else MEASURED_ARMS)[piece.arm](written, domain.rows)
     method = changes.pop("method")
     changes |= {"train.methods": {piece.arm: method}, "train.select.among": [piece.arm], "train.seeds": [piece.seed]}
-    return [*DOMAINS[piece.domain].overrides, *(f"{key}={format_value(value)}" for key, value in changes.items())]
+    return [*domain.overrides, *(f"{key}={format_value(value)}" for key, value in changes.items())]

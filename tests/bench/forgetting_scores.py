@@ -23,6 +23,7 @@ NAMES = {
     "anchored_raw": "the recipe without rewrites",
     "no_dialogues": "the recipe without dialogues",
     "repair": "plain SFT, then repair",
+    "sft_refined": "SFT on refined rows",
     "sft_rewritten": "prompted rewrite",
     "sft_fused": "RAFT's fusion",
     "sft_dart": "DART",

@@ -52,10 +52,11 @@ def format_arms(runs, arms):
     (task,), skills = select_panels(panels, "domain"), select_panels(panels, "general")
 
     def format_row(arm):
-        lost = find_lost(skills, arm)
+        lost, own = find_lost(skills, arm), [run for run in runs if run["method"] == arm]
         return [
             NAMES[arm],
-            ", ".join(str(run["steps"]) for run in runs if run["method"] == arm and "steps" in run),
+            ", ".join(dict.fromkeys(f"{run['learning_rate']:.1e}" for run in own if run.get("rate_probe"))),
+            ", ".join(str(run["steps"]) for run in own if "steps" in run),
             score_interval(estimate_score([task], arm)) if arm in task.values else "",
             score_interval(estimate_score(skills, arm)),
             "" if arm == reference else points_interval(estimate_change(skills, arm, reference)),
@@ -64,7 +65,7 @@ def format_arms(runs, arms):
 
     measure = "task" if "right" in runs[0]["scores"]["domain"] else "similarity"
     scores = [f"{measure} (n {len(task.items)})", f"{len(skills)} skills (n {count_items(skills)})"]
-    head = ["", "steps, by seed", *scores, f"against {NAMES[reference]}", "shown lost"]
+    head = ["", "measured rate", "steps, by seed", *scores, f"against {NAMES[reference]}", "shown lost"]
     columns = [each for each in zip(head, *map(format_row, [BASE, *arms]), strict=True) if any(each[1:])]
     head, *rows = zip(*columns, strict=True)
     return markdown(head, rows)

@@ -4,7 +4,7 @@
     python -m tests.bench.one_command intents FOLDER intents.csv     # 100 of them as the test: `families smol-intents`
     python -m tests.bench.one_command prose FOLDER                   # 200 rows of Dolly, of 400 characters at most
     python -m tests.bench.one_command repair FOLDER intents.csv      # of the plain SFT that `short` left in FOLDER
-    python -m tests.bench.one_command generation FOLDER              # needs llama-server on the PATH
+    python -m tests.bench.one_command generation FOLDER --build NAME=BIN ...  # folders with llama.cpp's programs
     python -m tests.bench.one_command table                          # what has been measured
 
 Run one at a time on idle cores. Each command starts without any cached answers; the model is downloaded already.
@@ -20,11 +20,12 @@ import subprocess
 import sys
 import time
 from concurrent.futures import ThreadPoolExecutor
+from functools import partial
 from pathlib import Path
 from types import SimpleNamespace
 
 from tests.bench.families import write_rows
-from tests.bench.forgetting import write_dolly
+from tests.bench.forgetting_rows import write_dolly
 from tests.bench.forgetting_tables import markdown
 
 RESULTS = Path(__file__).parent / "results" / "one_command.json"
@@ -73,8 +74,8 @@ def time_command(name, folder, rows):
     }
 
 
-def time_generation(folder):
-    """The items that the suite keeps for choosing, greedy and in float32 on both sides."""
+def time_generation(folder, builds):
+    """The items that the suite keeps for choosing, greedy. `builds`: folders of llama.cpp's programs, by name."""
     import requests
 
     from evals.benchmarks.skill_suite import pick_items
@@ -128,8 +129,13 @@ def time_generation(folder):
     measure("skill by skill", lambda: [text for skill in by_skill for text in lm.generate_until(skill)])
     measure("all skills together", lambda: lm.generate_until(together))
     measure("and stopped once decided: Refinery", lambda: lm.generate_until(stopping))
-    with llama_server(file, "-t", str(os.cpu_count()), "-np", "32", "-c", str(32 * 512)) as url:
-        measure("llama-server, 32 slots", lambda: serve(url))
+    for build, programs in builds.items():
+        os.environ["PATH"] = f"{programs}{os.pathsep}{os.environ['PATH']}"
+        quantised = folder / "q8_0.gguf"
+        subprocess.run(["llama-quantize", file, quantised, "Q8_0"], check=True, capture_output=True)
+        for precision, weights in {"float32": file, "Q8_0": quantised}.items():
+            with llama_server(weights, "-t", str(os.cpu_count()), "-np", "32", "-c", str(32 * 512)) as url:
+                measure(f"llama-server, {build}, {precision}", partial(serve, url))
     return figures
 
 
@@ -141,9 +147,11 @@ def format_tables():
         if (run := results.get(name))
     ]
     ways = [
-        [way, f"{each['seconds']:.0f}", f"{each['tokens']:,}"] for way, each in results.get("generation", {}).items()
+        [way, f"{each['seconds']:.0f}", f"{each['tokens']:,}", str(each["same"])]
+        for way, each in results.get("generation", {}).items()
     ]
-    return markdown(["minutes", "in all", *STAGES], runs), markdown(["", "seconds", "tokens generated"], ways)
+    head = ["", "seconds", "tokens generated", "answers as in the first row"]
+    return markdown(["minutes", "in all", *STAGES], runs), markdown(head, ways)
 
 
 def main():
@@ -151,13 +159,14 @@ def main():
     parser.add_argument("what", choices=[*COMMANDS, "generation", "table"])
     parser.add_argument("folder", type=Path, nargs="?")
     parser.add_argument("rows", type=Path, nargs="?")
+    parser.add_argument("--build", action="append", default=[], metavar="NAME=BIN")
     options = parser.parse_args()
     if options.what == "table":
         return print(*format_tables(), sep="\n\n")
     folder = options.folder.resolve()
     folder.mkdir(parents=True, exist_ok=True)
-    is_command = options.what in COMMANDS
-    figures = time_command(options.what, folder, options.rows) if is_command else time_generation(folder)
+    is_command, builds = options.what in COMMANDS, dict(each.split("=", 1) for each in options.build)
+    figures = time_command(options.what, folder, options.rows) if is_command else time_generation(folder, builds)
     results = json.loads(RESULTS.read_text("utf-8")) if RESULTS.exists() else {}
     RESULTS.write_text(json.dumps(results | {options.what: figures}, indent=1) + "\n", "utf-8")
     print(figures)

@@ -107,6 +107,8 @@ _RELATIONS = tuple(f"pararel/facts/{relation}.jsonl" for relation in FACT_QUESTI
 SAMPLES = {
     "bank/test.jsonl": PublicSample(("banking77/test.csv",), partial(_select_messages, "bank/test.jsonl")),
     "bank/train.jsonl": PublicSample(("banking77/train.csv",), partial(_select_messages, "bank/train.jsonl")),
+    "topics/test.jsonl": PublicSample(("banking77/test.csv",), partial(_select_messages, "topics/test.jsonl")),
+    "topics/train.jsonl": PublicSample(("banking77/train.csv",), partial(_select_messages, "topics/train.jsonl")),
     "facts/test.jsonl": PublicSample(_RELATIONS, partial(_select_facts, "facts/test.jsonl")),
     "facts/train.jsonl": PublicSample(_RELATIONS, partial(_select_facts, "facts/train.jsonl")),
     "smollm2/function_calls.jsonl": PublicSample(("openfunctions/openfunction_train.json",), _select_calls),

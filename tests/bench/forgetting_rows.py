@@ -1,0 +1,96 @@
+"""The files that tests/bench/forgetting.py trains on. Public rows are read from the folder in REFINERY_DATA."""
+
+import csv
+import json
+import random
+from pathlib import Path
+
+from refinery.data.public.publishers import read_published
+from refinery.data.public.samples import BANK_INSTRUCTION, FACT_QUESTIONS, draw_if_missing, load_manifest
+
+SPECS, INVENTED = (Path(__file__).parents[2] / "specs").resolve(), Path(__file__).parent / "rows"
+DOLLY_ROWS, DOLLY_CHARACTERS = 200, 400
+SUBJECTS = ("Dental", "Biochemistry", "Pharmacology", "Gynaecology & Obstetrics", "Anatomy")
+
+
+def write_dolly(file):
+    """Rows that are short enough for a CPU, in sentences."""
+    rows = read_published("dolly/dolly_train.json")
+    short = [row for row in rows if len(row["instruction"] + row["input"] + row["output"]) <= DOLLY_CHARACTERS]
+    prose = [row for row in short if len(row["output"].split()) >= 10]
+    file.parent.mkdir(parents=True, exist_ok=True)
+    file.write_text(json.dumps(random.Random(0).sample(prose, DOLLY_ROWS)), "utf-8")
+    return file
+
+
+def read_invented(name):
+    return list(csv.DictReader((INVENTED / f"{name}.psv").read_text("utf-8").splitlines(), delimiter="|"))
+
+
+def split_faq():
+    """The test has the wordings that were prepared before any run."""
+    rows = read_invented("garden")
+    return [[{"question": row[column], "answer": row["answer"]} for row in rows] for column in ("question", "reworded")]
+
+
+def draw_each(rows, answers, count):
+    chance = random.Random(0)
+    drawn = [row for each in answers for row in chance.sample([row for row in rows if row["answer"] == each], count)]
+    return chance.sample(drawn, len(drawn))
+
+
+def split_many_topics():
+    """120 messages on each of 20 topics, none of which settings were chosen on."""
+    train, test = (
+        [
+            {"question": BANK_INSTRUCTION + row["text"].strip(), "answer": row["category"].replace("_", " ")}
+            for row in read_published(f"banking77/{name}.csv")
+        ]
+        for name in ("train", "test")
+    )
+    answers = [row["answer"] for row in train]
+    used = {answers[index] for index in load_manifest()["bank/train.jsonl"]["rows"]}
+    topics = random.Random(0).sample(sorted(each for each in set(answers) - used if answers.count(each) >= 120), 20)
+    return draw_each(train, topics, 120), draw_each(test, topics, 15)
+
+
+def split_subjects():
+    """MedMCQA's short questions, each with its subject."""
+    rows = [
+        {"question": f"Name the subject of this exam question: {row['question']}", "answer": row["subject_name"]}
+        for row in read_published("medmcqa/medmcqa_dev.jsonl")
+        if len(row["question"].split()) <= 20
+    ]
+    drawn = draw_each(rows, SUBJECTS, 45)
+    return drawn[:150], drawn[150:]
+
+
+def split_new_facts():
+    """40 facts of ParaRel that specs/facts lacks, asked in three ways to train and two others to test."""
+    used = {(relation, index) for relation, index, _ in load_manifest()["facts/train.jsonl"]["rows"]}
+    train, test = [], []
+    for relation, wordings in FACT_QUESTIONS.items():
+        facts = enumerate(read_published(f"pararel/facts/{relation}.jsonl"))
+        unused = [fact for index, fact in facts if (relation, index) not in used]
+        for fact in random.Random(0).sample([f for f in unused if f["obj_label"] not in f["sub_label"]], 10):
+            rows = [{"question": each.format(fact["sub_label"]), "answer": fact["obj_label"]} for each in wordings]
+            train += rows[:3]
+            test += rows[3:]
+    return train, test
+
+
+SPLITS = {"faq": split_faq, "many_topics": split_many_topics, "subjects": split_subjects, "new_facts": split_new_facts}
+
+
+def find_rows(name):
+    """Return the training file. Except for Dolly, test.jsonl lies beside it."""
+    if name == "dolly":
+        return write_dolly(Path("runs", "dolly.json"))
+    if name not in SPLITS:
+        draw_if_missing(file := SPECS / name / "train.jsonl")
+        return file
+    folder = Path("runs", "rows", name)
+    folder.mkdir(parents=True, exist_ok=True)
+    for part, rows in zip(("train", "test"), SPLITS[name](), strict=True):
+        (folder / f"{part}.jsonl").write_text("".join(json.dumps(row) + "\n" for row in rows), "utf-8")
+    return folder / "train.jsonl"
