@@ -12,7 +12,7 @@ from pydantic import Field
 
 from refinery.checks import agrees, forms
 from refinery.checks.language import is_english
-from refinery.checks.words import count
+from refinery.checks.words import count, words
 from refinery.errors import RowError
 from refinery.models.local.entailment import DEFAULT, TextPair
 from refinery.models.replies import said, without_thinking
@@ -92,9 +92,11 @@ def read_texts(example: Example, response: str) -> Texts:
 
 
 def suits_entailment(texts: Texts) -> bool:
-    """A terse question and answer have too few words to tell their language by."""
+    """A terse question and answer have too few words to tell their language by, and a list of names has none."""
     given = [texts.question, texts.reference]
-    return is_english(given) or (all(map(str.isascii, given)) and is_english([*given, texts.response]))
+    names = set(words(texts.reference)) if texts.reference.istitle() else set()
+    telling = [" ".join(word for word in words(text) if word not in names) for text in (*given, texts.response)]
+    return is_english(given) or (all(map(str.isascii, given)) and is_english(telling))
 
 
 def choose_method(texts: Texts, params: Faithfulness) -> Method:

@@ -32,7 +32,6 @@ from pydantic import Field, model_validator
 
 from refinery.checks import forms, language, programs
 from refinery.errors import RowError
-from refinery.ops._additions import cut_additions
 from refinery.ops._claims import Texts
 from refinery.ops._context import Context
 from refinery.ops._copy_edit import write_copy_edit
@@ -259,9 +258,6 @@ class Params(WriterParams):
     copy_edit: Annotated[bool, Later] = False
     """One more candidate, after the samples: under a built-in prompt the writer mends the reference's spelling and
     grammar and makes full sentences of it, greedily."""
-    cut_additions: Annotated[bool, Later] = False
-    """If a text has nearly all of the reference's words and adds a remark, a gloss or a sentence, it is also a
-    candidate without that. Check the candidates afterwards."""
 
     @model_validator(mode="before")
     @classmethod
@@ -315,13 +311,7 @@ async def _rewrite(example: Example, params: Params, ctx: Context) -> Outcome:
     samples += [await write_copy_edit(example, params, ctx)] if params.copy_edit else []
     if not (texts := _list_usable(example, samples, params)):
         raise next(sample for sample in samples if isinstance(sample, RowError))
-    candidates = [*texts, *_list_shortened(example, texts)] if params.cut_additions else texts
-    return settle(example, texts[0], candidates, {"valid": len(texts), "refused": refusals(samples)})
-
-
-def _list_shortened(example: Example, texts: Sequence[str]) -> list[str]:
-    shortened = dict.fromkeys(cut_additions(Texts(example.answer, text, example.question)) for text in texts)
-    return [text for text in shortened if text not in texts]
+    return settle(example, texts[0], texts, {"valid": len(texts), "refused": refusals(samples)})
 
 
 def _list_usable(example: Example, samples: Sequence[str | RowError], params: Params) -> list[str]:

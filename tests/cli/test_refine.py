@@ -103,9 +103,9 @@ def test_only_a_large_local_writer_is_checked_twice(writer, monkeypatch, is_loca
     graph = write_refining_spec("bus.jsonl", model, JudgeOptions(), RowOptions(), [], fuse=True, log=print).graph
     readers = {graph["faithful"].params.second_cross_encoder, graph["fused"].params.verify.second_cross_encoder}
     rewrite = graph["rewritten"].params
-    large, other = ({"cross-encoder/nli-deberta-v3-large"}, 3, True, True), ({None}, 2, False, False)
+    large, other = ({"cross-encoder/nli-deberta-v3-large"}, 3, True), ({None}, 2, False)
     expected = large if is_local and is_large else other
-    assert (readers, rewrite.samples, rewrite.copy_edit, rewrite.cut_additions) == expected
+    assert (readers, rewrite.samples, rewrite.copy_edit) == expected
 
 
 def test_refine_refuses_before_any_request() -> None:

@@ -329,6 +329,24 @@ def test_other_kinds_of_answer_go_by_their_own_rule(check, answer, response, rea
     assert (outcome.reason, outcome.scores["checked_by"]) == (reason, ["kind"])
 
 
+@pytest.mark.parametrize(
+    ("question", "opening", "last", "reason"),
+    [
+        ("Name great painters.", "Great painters include", "and", "ok"),
+        ("Nenne Maler.", "Maler sind", "und", "unchecked"),
+    ],
+)
+def test_a_list_of_names_is_in_the_language_of_the_words_around_it(check, question, opening, last, reason):
+    names = "Claude Monet, Berthe Morisot, Paul Klee, Otto Dix, Frida Kahlo, Egon Schiele,"
+    outcome = check(f"{opening} {names} {last} Emil Nolde.", answer=f"{names} Emil Nolde", question=question)
+    assert outcome.reason == reason
+
+
+def test_an_option_is_set_aside_though_the_next_sentence_ran_into_it(check):
+    row = EXAM | {"answer": "B. Holly. Ans- B. HollyIt has waxy leaves."}
+    assert check("B. Holly. Its leaves are waxy.", doubting("HollyIt"), **row).reason == "ok"
+
+
 def test_another_language_is_unchecked_without_a_judge(check):
     response = "Samt Garten kostet eine Karte 12 Euro."
     rejected, passed = check(response, None, **GERMAN), check(response, None, **GERMAN, unchecked="pass")

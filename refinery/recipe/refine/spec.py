@@ -142,7 +142,6 @@ def _outline_steps(rows: Rows, judge: JudgeOptions, settings: Settings | None, f
     rewrite |= {"max_tokens": tokens} | ({"prompt": PROMPTS["rewrite"]} if tier == "lab" else {})
     if is_large:
         rewrite["copy_edit"] = Entry(True, "a further text, which keeps the answer's own terms")
-        rewrite["cut_additions"] = Entry(True, "and each text without what the writer has added")
     if rows.count > TRIAL_ROWS:
         trial = "If hardly any of 16 rewrites passes, the other rows keep their answers."
         rewrite["trial"] = Entry({"faithfulness_filter": check}, trial)
