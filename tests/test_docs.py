@@ -77,9 +77,13 @@ def test_the_real_models_tables_and_answers_are_those_of_the_stored_scores() -> 
     assert forgetting_tables.fill_tables(page) == page, "python -m tests.bench.forgetting --tables"
     assert families.MARKED.search(page) and families.fill_table(page) == page, "python -m tests.bench.families --tables"
     assert aims.MARKED.search(page) and aims.fill_table(page) == page, "python -m tests.bench.aims --tables"
-    answers, shown = {run["method"]: run.get("answer") for run in load_runs("intents")}, " ".join(README.split())
+    runs = [run for run in load_runs("topics") if run["seed"] == 0]
+    answers, shown = {run["method"]: run.get("answer") for run in runs}, " ".join(README.split())
     for method in ("sft", "anchored"):
         assert f"`{' '.join(answers[method].split())[:60]}" in shown
+    rights = {run["method"]: run["scores"]["domain"]["right"] for run in runs}
+    shares = " ".join(f"{rights[arm].count('1') / 150:.0%}" for arm in ("base", "sft", "anchored"))
+    assert f"the task {len(rights['base'])} {shares}" in shown
 
 
 def test_the_one_commands_times_are_those_that_were_stored() -> None:

@@ -53,7 +53,7 @@ def load_piece(piece, more=(), *, rows=None, model=None):
     fixed = [*domain.overrides, *fix_settings(domain)]
     options = {"to": folder, "rewrite": rewrite, "overrides": fixed, "aim": domain.aim, "writer": domain.writer}
     written = refinery.init(find_rows(rows or domain.rows), model or domain.model, **options)
-    shared = [f"name={name}", f"store={STORE}"]
+    shared = [f"name={name}", f"store={Path('runs', name, STORE.name) if rows else STORE}"]  # model/ lies beside it
     shared += [f"evaluate.data={data}" for data in [os.environ.get("REFINERY_DATA")] if data]
     return refinery.load_spec(written._file, [*shared, *fixed, *list_overrides(piece, written), *more])
 
