@@ -23,7 +23,7 @@ def draw_domain(axes, domain):
     axes.set(ylim=(0, 100), xlim=(-0.5, len(panels) - 0.5), ylabel="% passed, 95% interval")
     axes.set_title(f"{SHOWN[domain]} learns to name the topic of a message", loc="left", fontsize=11)
     labels = [name_panel(panel).replace(" ", "\n") for panel in panels]
-    axes.set_xticks(range(len(panels)), labels, fontsize=8)
+    axes.set_xticks(range(len(panels)), labels, fontsize=7.5)
     axes.axvline(0.5, color="#444444", linewidth=0.6, linestyle=":")
     axes.spines[["top", "right"]].set_visible(False)
 
@@ -32,5 +32,6 @@ def draw_chart():
     figure = Figure(figsize=(9, 5.4), dpi=110, layout="constrained")
     for axes, domain in zip(figure.subplots(len(SHOWN)), SHOWN, strict=True):
         draw_domain(axes, domain)
-    figure.legend(*figure.axes[0].get_legend_handles_labels(), loc="outside upper center", ncols=len(COLOURS), frameon=False)
+    legend = figure.axes[0].get_legend_handles_labels()
+    figure.legend(*legend, loc="outside upper center", ncols=len(COLOURS), frameon=False)
     figure.savefig(PAGE.with_name("forgetting.png"), metadata={"Software": None})
