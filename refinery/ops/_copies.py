@@ -1,7 +1,7 @@
 """Whether a rewrite is its reference again."""
 
 from refinery.checks.texts import is_within
-from refinery.checks.words import rouge_l, words
+from refinery.checks.words import common_subsequence, rouge_l, words
 from refinery.ops._claims import Texts
 from refinery.ops._options import remove_choice
 
@@ -15,8 +15,6 @@ def is_mere_copy(texts: Texts) -> bool:
     old, new = words(explanations.reference), words(explanations.response)
     if not old or not new:
         return words(texts.reference) == words(texts.response)
-    overlap = rouge_l(old, new)
-    shared = round(overlap * (len(old) + len(new)) / 2)
-    is_reworded = len(new) - shared > 1
+    is_reworded = len(new) - common_subsequence(old, new) > 1
     is_framed = is_within(tuple(old), tuple(new)) and len(old) > len(new) / 2
-    return overlap > MAX_ROUGE_L or not is_reworded or is_framed
+    return not is_reworded or is_framed or rouge_l(old, new) > MAX_ROUGE_L

@@ -94,9 +94,11 @@ def read_texts(example: Example, response: str) -> Texts:
 def suits_entailment(texts: Texts) -> bool:
     """A terse question and answer have too few words to tell their language by, and a list of names has none."""
     given = [texts.question, texts.reference]
+    if is_english(given):
+        return True
     names = set(words(texts.reference)) if texts.reference.istitle() else set()
     telling = [" ".join(word for word in words(text) if word not in names) for text in (*given, texts.response)]
-    return is_english(given) or (all(map(str.isascii, given)) and is_english(telling))
+    return all(map(str.isascii, given)) and is_english(telling)
 
 
 def choose_method(texts: Texts, params: Faithfulness) -> Method:

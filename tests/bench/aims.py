@@ -26,7 +26,8 @@ from refinery.store.store import Store
 from reports.gather.models import read_choice
 from reports.gather.rows import gather
 from reports.numbers import points_interval
-from tests.bench.families import KEPT, MODELS
+from tests.bench.families import MODELS
+from tests.bench.forgetting import KEPT
 from tests.bench.forgetting_rows import read_invented
 from tests.bench.forgetting_scores import estimate_change, estimate_score, to_panels
 from tests.bench.forgetting_tables import PAGE, markdown

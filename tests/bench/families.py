@@ -25,7 +25,7 @@ from refinery.pipeline.stored_spec import spec_of
 from refinery.store.store import Store
 from reports.gather.rows import gather
 from reports.numbers import points_interval, score_interval
-from tests.bench.forgetting import format_scores
+from tests.bench.forgetting import KEPT, format_scores
 from tests.bench.forgetting_scores import NAMES, estimate_change, estimate_score, select_panels, to_panels
 from tests.bench.forgetting_tables import PAGE, markdown
 from tests.bench.sql_rows import make_rows
@@ -41,7 +41,6 @@ PIECES = {
 }
 TEST_ROWS = {"sql": 120, "intents": 100}
 INSTRUCTIONS = {"intents": "Name the intent of this message:"}
-KEPT = ("steps", "ending", "learning_rate", "rate_probe", "back_offs", "drift", "params", "versions")
 MARKED = re.compile(r"(?<=<!-- families -->\n).*?(?=<!-- end -->)", re.DOTALL)
 
 

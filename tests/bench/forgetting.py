@@ -38,7 +38,7 @@ from tests.bench.forgetting_tables import write_tables
 
 STORE = Path("runs", "refinery.duckdb")
 STAGES = ["refine", "train", "evaluate"]
-KEPT = ("name", "steps", "params", "versions", "ending", "learning_rate", "rate_probe", "back_offs", "drift")
+KEPT = ("steps", "ending", "learning_rate", "rate_probe", "back_offs", "drift", "params", "versions")
 ROUND_TOKENS = 32
 """Room for a sentence around the answer, which counts if the answer is in it."""
 SHOWN_REWRITES, SHOWN_QUESTION = 10, "why is the sky blue"
@@ -146,7 +146,7 @@ def format_scores(panels, arm):
 def describe_run(data, method):
     """Return its settings, the candidates that validation chose from, and what became of the rows."""
     checkpoint, trials = data.checkpoints[method][0], [trial for trial in data.trials if trial.method == method]
-    result = {key: checkpoint["manifest"].get(key) for key in KEPT}
+    result = {key: checkpoint["manifest"].get(key) for key in ("name", *KEPT)}
     result["logged"] = checkpoint["manifest"].get("final")
     result["validation"] = [[trial.params, round(trial.scores[VALIDATION].value, 4)] for trial in trials]
     samples = data.store.samples(checkpoint["fingerprint"], EVERYDAY)
