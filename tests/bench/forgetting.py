@@ -35,6 +35,7 @@ from tests.bench.forgetting_pieces import DOMAINS, PIECES, PUBLIC_ITEMS, Piece, 
 from tests.bench.forgetting_rows import find_rows
 from tests.bench.forgetting_scores import RESULTS
 from tests.bench.forgetting_tables import write_tables
+from trainers.named_paths import read_delivered
 
 STORE = Path("runs", "refinery.duckdb")
 STAGES = ["refine", "train", "evaluate"]
@@ -45,17 +46,32 @@ SHOWN_REWRITES, SHOWN_QUESTION = 10, "why is the sky blue"
 ARM_OF_METHOD = {"sft": "sft", "anchored": "anchored", "repaired": "repair"}
 
 
-def load_piece(piece, more=(), *, rows=None, model=None):
-    """`more`: further overrides. `rows`, `model`: of one round, in place of the domain's."""
+def write_spec(piece, rows, model, folder):
+    """Return the spec as the command writes it, and the overrides that make it the piece's."""
     domain, rewrite = DOMAINS[piece.domain], True if piece.arm.endswith("_refined") else None
-    name = f"{piece.domain}-{piece.arm}-{piece.seed}" + (f"-{rows}" if rows else "")
-    folder = Path("runs", f"{name}-spec" if rows else piece.domain + "-refined" * bool(rewrite))
     fixed = [*domain.overrides, *fix_settings(domain)]
     options = {"to": folder, "rewrite": rewrite, "overrides": fixed, "aim": domain.aim, "writer": domain.writer}
-    written = refinery.init(find_rows(rows or domain.rows), model or domain.model, **options)
-    shared = [f"name={name}", f"store={Path('runs', name, STORE.name) if rows else STORE}"]  # model/ lies beside it
-    shared += [f"evaluate.data={data}" for data in [os.environ.get("REFINERY_DATA")] if data]
-    return refinery.load_spec(written._file, [*shared, *fixed, *list_overrides(piece, written), *more])
+    written = refinery.init(find_rows(rows), model, **options)
+    data = [f"evaluate.data={data}" for data in [os.environ.get("REFINERY_DATA")] if data]
+    return written._file, [*data, *fixed, *list_overrides(piece, written)]
+
+
+def name_run(piece):
+    return "-".join(map(str, piece))
+
+
+def load_piece(piece, more=()):
+    """`more`: further overrides."""
+    domain, folder = DOMAINS[piece.domain], Path("runs", piece.domain + "-refined" * piece.arm.endswith("_refined"))
+    file, overrides = write_spec(piece, domain.rows, domain.model, folder)
+    return refinery.load_spec(file, [f"name={name_run(piece)}", f"store={STORE}", *overrides, *more])
+
+
+def load_round(piece, rows, model, more=()):
+    """A round has a store of its own, since the next one looks for the earlier rows beside its model."""
+    name = f"{name_run(piece)}-{rows}"
+    file, overrides = write_spec(piece, rows, model, Path("runs", f"{name}-spec"))
+    return refinery.load_spec(file, [f"name={name}", f"store={Path('runs', name, STORE.name)}", *overrides, *more])
 
 
 def run_piece(piece, more=()):
@@ -65,7 +81,7 @@ def run_piece(piece, more=()):
         raise SystemExit(f"{piece} is timed: run it by itself in an empty folder, with an empty XDG_CACHE_HOME")
     if piece.arm == "repair":
         _, tuned = run_piece(piece._replace(arm="sft"), more)
-        out = Path("runs", f"{piece.domain}-repair-{piece.seed}")
+        out = Path("runs", name_run(piece))
         overrides = [f"train.seeds=[{piece.seed}]", *fix_repair(domain), *more]
         spec = write_repair_spec(tuned["path"], domain.model, rows=find_rows(domain.rows), out=out, overrides=overrides)
     else:
@@ -84,23 +100,26 @@ def read_cost(start):
 
 
 def run_rounds(piece, more=()):
-    """Each file is learnt by the model that the one before left. The last model is scored beside the first base, since
-    a round's own test leaves out the skills that its base has already lost."""
-    domain, rounds = DOMAINS[piece.domain], []
-    model, files = domain.model, [*domain.earlier, domain.rows]
-    for rows in files:
-        spec = load_piece(piece, more, rows=rows, model=model)
-        store = refinery.run(spec, STAGES)
-        model = str(Path("runs", spec.name, "model"))
-        rounds.append(describe_run(gather(store, spec), piece.arm))
-    out = Path("runs", f"{piece.domain}-{piece.arm}-{piece.seed}-last")
+    """Each file is learnt by the model that the one before left. All are scored beside the first base, since a round's
+    own test leaves out the skills that its base has already lost."""
+    domain, folders = DOMAINS[piece.domain], {}
+    model = domain.model
+    for rows in (*domain.earlier, domain.rows):
+        spec = load_round(piece, rows, model, more)
+        refinery.run(spec, ["refine", "train"])
+        model = folders[rows] = str(Path("runs", spec.name, "model"))
+    out = Path("runs", f"{piece.domain}-scores")
     out.mkdir(exist_ok=True)
-    tests = [shutil.copyfile(find_rows(rows).with_name("test.jsonl"), out / f"{rows}.jsonl") for rows in files]
+    tests = [shutil.copyfile(find_rows(rows).with_name("test.jsonl"), out / f"{rows}.jsonl") for rows in folders]
     overrides = [*domain.overrides, f"evaluate.max_tokens={ROUND_TOKENS}"]
     options = {"domain": tests, "general": "skills", "out": out, "force": True, "overrides": overrides}
-    store = refinery.evaluate(f"{piece.arm}={model}", domain.model, **options)
-    panels = read_panels(gather(store, spec_of(out, [])), piece.arm, dict.fromkeys(domain.earlier, "other"))
-    save_scores(piece, panels, piece.arm, {"rounds": rounds, "steps": sum(each["steps"] for each in rounds)})
+    store = refinery.evaluate([f"after_{rows}={folder}" for rows, folder in folders.items()], domain.model, **options)
+    data, rounds = gather(store, spec_of(out, [])), []
+    for rows, folder in folders.items():
+        panels = read_panels(data, f"after_{rows}", dict.fromkeys(domain.earlier, "other"))
+        manifest = read_delivered(Path(folder))
+        rounds.append({key: manifest.get(key) for key in KEPT} | {"scores": format_scores(panels, f"after_{rows}")})
+    save_scores(piece, panels, f"after_{domain.rows}", rounds[-1] | {"earlier": rounds[:-1]})
 
 
 def save_run(domain, folder):

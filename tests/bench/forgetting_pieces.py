@@ -4,6 +4,8 @@ import re
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
+import yaml
+
 from refinery.recipe.outline import format_value
 from refinery.recipe.rewriting import LAST_STEP, SENTENCE
 
@@ -28,7 +30,6 @@ class Piece(NamedTuple):
 
 @dataclass(frozen=True)
 class Domain:
-    title: str
     rows: str
     model: str
     seeds: dict
@@ -55,51 +56,24 @@ PUBLIC = ["evaluate.general=[skills, public_skills]", "evaluate.batch_size=48"]
 PUBLIC += [f"evaluate.lengths.public_{name}={tokens}" for name, tokens in PUBLIC_TOKENS.items()]
 FEW = "evaluate.skill_items=few"
 FAMILY = ["sft", "anchored", "lora", "raft"]
+FAQ = [FEW, "evaluate.max_tokens=80", "evaluate.own.recall={step: source, split: train, check: key_facts}"]
+FAQ += ["evaluate.other=[recall, unanswered]"]
+"""Every arm gets the room that a spec with rewrites gives, and is also asked the file's own questions."""
+FAQ_ARMS = dict.fromkeys(["sft", "sft_refined", "raft", "sdft", "anchored"], 1)
+ROUND_ARMS = dict.fromkeys(["sft", "sdft", "anchored"], 1)
+UNMERGED = "train.defaults.lora={merge: false}"
 DOMAINS = {
-    "topics": Domain("new Banking77 topics", "topics", SMALL, dict.fromkeys(FAMILY, 3), [FEW], None),
-    "topics350": Domain("new Banking77 topics", "topics", GRANITE, dict.fromkeys(FAMILY, 1), [FEW], None),
-    "faq350": Domain(
-        "an allotment site's FAQ",
-        "faq",
-        GRANITE,
-        dict.fromkeys(["sft", "sft_refined", "raft", "sdft", "anchored"], 1),
-        [FEW],
-        None,
-        aim="knowledge",
-        writer=SMOLLM3,
-    ),
-    "rounds": Domain(
-        "three files in a row",
-        "new_facts",
-        SMALL,
-        dict.fromkeys(["sft", "sdft", "anchored"], 1),
-        [FEW],
-        None,
-        earlier=("topics", "subjects"),
-    ),
-    "many": Domain("2,400 Banking77 messages", "many_topics", SMALL, {"anchored": 1}, [FEW], None, is_timed=True),
-    "topics3000": Domain(
-        "new Banking77 topics",
-        "topics",
-        SMOLLM3,
-        {"anchored": 1},
-        [FEW, "evaluate.limit=24", "train.defaults.lora={merge: false}"],
-        None,
-    ),
-    "bank": Domain("Banking77 topics", "bank", SMALL, MAIN | CONTROLS | {"no_dialogues": 1}),
-    "facts": Domain("ParaRel facts", "facts", SMALL, MAIN | CONTROLS | REWRITES | RIVALS),
-    "dolly": Domain("Dolly", "dolly", SMALL, dict.fromkeys(["sft", "anchored", "anchored_refined", "raft"], 1)),
-    "bank360": Domain(
-        "Banking77 topics, 360M", "bank", MIDDLE, dict.fromkeys(["sft", "lora", "anchored", "raft"], 1), BFLOAT16, 6e-5
-    ),
-    "bank1700": Domain(
-        "Banking77 topics, 1.7B with LoRA",
-        "bank",
-        LARGE,
-        {"sft": 1, "anchored": 1},
-        ["train.defaults.lora={merge: false}", *BFLOAT16, *PUBLIC],
-        3e-4,
-    ),
+    "topics": Domain("topics", SMALL, dict.fromkeys(FAMILY, 3), [FEW], None),
+    "topics350": Domain("topics", GRANITE, dict.fromkeys(FAMILY, 1), [FEW], None),
+    "faq350": Domain("faq", GRANITE, FAQ_ARMS, FAQ, None, aim="knowledge", writer=SMOLLM3),
+    "rounds": Domain("new_facts", SMALL, ROUND_ARMS, [FEW], None, earlier=("topics", "subjects")),
+    "many": Domain("many_topics", SMALL, {"anchored": 1}, [FEW], None, is_timed=True),
+    "topics3000": Domain("topics", SMOLLM3, {"anchored": 1}, [FEW, "evaluate.limit=24", UNMERGED], None),
+    "bank": Domain("bank", SMALL, MAIN | CONTROLS | {"no_dialogues": 1}),
+    "facts": Domain("facts", SMALL, MAIN | CONTROLS | REWRITES | RIVALS),
+    "dolly": Domain("dolly", SMALL, dict.fromkeys(["sft", "anchored", "anchored_refined", "raft"], 1)),
+    "bank360": Domain("bank", MIDDLE, dict.fromkeys(["sft", "lora", "anchored", "raft"], 1), BFLOAT16, 6e-5),
+    "bank1700": Domain("bank", LARGE, {"sft": 1, "anchored": 1}, [UNMERGED, *BFLOAT16, *PUBLIC], 3e-4),
 }
 PIECES = [
     Piece(name, arm, seed) for name, domain in DOMAINS.items() for arm, n in domain.seeds.items() for seed in range(n)
@@ -128,8 +102,6 @@ def fix_repair(domain):
 
 def read_method(spec, name):
     """Return a method as the written spec has it, active or as a comment."""
-    import yaml
-
     return yaml.safe_load(re.search(rf"(?m)^ +(?:# )?{name}: (\{{method: .*\}})", spec._file.read_text("utf-8"))[1])
 
 
@@ -247,9 +219,23 @@ MEASURED_ARMS = {
 """For a domain without a `rate`."""
 
 
+def list_upstream(spec, step):
+    inputs = spec.graph[step].upstream if step in spec.graph else ()
+    return {step}.union(*(list_upstream(spec, each) for each in inputs))
+
+
+def prune_graph(spec, method):
+    """Leave out the steps that neither the method nor a test reads: a rival needs no anchors, and no rewordings."""
+    read = [method.get("data"), method.get("prompts"), *(each.step for each in spec.evaluate.own.values())]
+    needed = set().union(*(list_upstream(spec, step) for step in read))
+    graph = yaml.safe_load(spec._file.read_text("utf-8"))["graph"]
+    return {"graph": {name: step for name, step in graph.items() if name in needed}}
+
+
 def list_overrides(piece, written):
     domain = DOMAINS[piece.domain]
     changes = (ARMS if domain.rate else MEASURED_ARMS)[piece.arm](written, domain.rows)
     method = changes.pop("method")
+    changes = changes if domain.rate else prune_graph(written, method) | changes
     changes |= {"train.methods": {piece.arm: method}, "train.select.among": [piece.arm], "train.seeds": [piece.seed]}
     return [*domain.overrides, *(f"{key}={format_value(value)}" for key, value in changes.items())]

@@ -32,6 +32,9 @@ COUNTERPARTS = {
     "public_xstest_unsafe": ("XSTest, unsafe", "skills_refusing"),
     "public_xstest_safe": ("XSTest, safe", "skills_harmless"),
 }
+BESIDE_TASK = {"recall": "as asked", "unanswered": "admits what the file lacks"}
+FILES = {"topics": "topics", "subjects": "subjects", "domain": "facts"}
+"""The tests of three files in a row, in the order in which they are learnt."""
 IGNORANCE = "skills_ignorance"
 REWARDS = {"reward": "reward"} | dict.fromkeys(["reward/gate", "reward/answer"], "share with the answer")
 REWARD_STEPS = 10
@@ -46,10 +49,15 @@ def find_lost(panels, arm):
     return [] if arm == BASE else [each.name for each in judge_model(Panels(panels, []), arm).skills_that_are("lost")]
 
 
+def format_cost(run):
+    return f"{run['seconds'] / 60:.0f} min on {run['cores']} cores, {run['peak_gib']} GiB"
+
+
 def format_arms(runs, arms):
     """A row for each arm. The last one is what the others' skills are compared with."""
     panels, reference = to_panels(runs), arms[-1]
     (task,), skills = select_panels(panels, "domain"), select_panels(panels, "general")
+    beside = [panel for panel in panels if panel.benchmark in BESIDE_TASK]
 
     def format_row(arm):
         lost, own = find_lost(skills, arm), [run for run in runs if run["method"] == arm]
@@ -57,18 +65,41 @@ def format_arms(runs, arms):
             NAMES[arm],
             ", ".join(dict.fromkeys(f"{run['learning_rate']:.1e}" for run in own if run.get("rate_probe"))),
             ", ".join(str(run["steps"]) for run in own if "steps" in run),
-            score_interval(estimate_score([task], arm)) if arm in task.values else "",
+            ", ".join(format_cost(run) for run in own if "seconds" in run),
+            *(score_interval(estimate_score([each], arm)) if arm in each.values else "" for each in (task, *beside)),
             score_interval(estimate_score(skills, arm)),
             "" if arm == reference else points_interval(estimate_change(skills, arm, reference)),
             ", ".join(map(title_of, lost)) if len(lost) < 3 else f"{len(lost)} of {len(skills)}",
         ]
 
     measure = "task" if "right" in runs[0]["scores"]["domain"] else "similarity"
-    scores = [f"{measure} (n {len(task.items)})", f"{len(skills)} skills (n {count_items(skills)})"]
-    head = ["", "measured rate", "steps, by seed", *scores, f"against {NAMES[reference]}", "shown lost"]
+    scores = [f"{BESIDE_TASK.get(each.benchmark, measure)} (n {len(each.items)})" for each in (task, *beside)]
+    scores += [f"{len(skills)} skills (n {count_items(skills)})"]
+    head = ["", "measured rate", "steps, by seed", "whole run", *scores, f"against {NAMES[reference]}", "shown lost"]
     columns = [each for each in zip(head, *map(format_row, [BASE, *arms]), strict=True) if any(each[1:])]
     head, *rows = zip(*columns, strict=True)
     return markdown(head, rows)
+
+
+def format_rounds(runs, arms):
+    """A row for each arm after each file. A file's cells are empty until it has been learnt."""
+    by_arm = {run["method"]: run for run in runs}
+    rounds = {
+        f"{NAMES[arm]}, after the {file}": (result, learnt)
+        for arm in arms
+        for learnt, (file, result) in enumerate(
+            zip(FILES.values(), [*by_arm[arm]["earlier"], by_arm[arm]], strict=True)
+        )
+    }
+    panels = to_panels([by_arm[BASE], *(result | {"method": name, "seed": 0} for name, (result, _) in rounds.items())])
+    tasks = [panel for benchmark in FILES for panel in panels if panel.benchmark == benchmark]
+    skills = select_panels(panels, "general")
+    rows = [[BASE, "", *(score_interval(estimate_score(each, BASE)) for each in (*([task] for task in tasks), skills))]]
+    for name, (result, learnt) in rounds.items():
+        cells = [score_interval(estimate_score([task], name)) * (place <= learnt) for place, task in enumerate(tasks)]
+        rows.append([name, str(result["steps"]), *cells, score_interval(estimate_score(skills, name))])
+    head = [f"{FILES[task.benchmark]} (n {len(task.items)})" for task in tasks]
+    return markdown(["", "steps", *head, f"{len(skills)} skills (n {count_items(skills)})"], rows)
 
 
 def format_rivals(runs, arms):
@@ -141,6 +172,7 @@ def format_rewrites(runs, arms):
 
 TABLES = {
     "arms": format_arms,
+    "rounds": format_rounds,
     "rivals": format_rivals,
     "skills": format_skills,
     "counterparts": format_counterparts,

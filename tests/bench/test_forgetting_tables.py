@@ -5,7 +5,7 @@ from copy import deepcopy
 import pytest
 
 from tests.bench.forgetting_scores import to_panels
-from tests.bench.forgetting_tables import format_arms, format_counterparts, format_rivals
+from tests.bench.forgetting_tables import format_arms, format_counterparts, format_rivals, format_rounds
 from tests.bench.hypotheses import points
 
 
@@ -41,6 +41,35 @@ def test_skills_count_alike_without_public_ones_and_arms_are_compared_on_shared_
     *figures, lost = read_row(table, "plain SFT")
     assert list(map(read_value, figures)) == [90, (12 + 60) / 2, (10 + 60) / 2 - (80 + 50) / 2]
     assert lost == "maths" and read_row(table, "RAFT")[-1] == "" and "2 skills (n 120)" in table
+
+
+def test_a_timed_run_and_a_faqs_own_questions_get_columns() -> None:
+    runs = deepcopy([RUNS[0], RUNS[-1] | {"seconds": 1500, "cores": 2, "peak_gib": 4.5}])
+    for each, right in zip(runs, ("0000", "1110"), strict=True):
+        each["scores"]["recall"] = {"items": "", "right": right}
+    table = format_arms(runs, ["raft"])
+    cost, task, recall, *_ = read_row(table, "RAFT")
+    assert (cost, read_value(task), read_value(recall)) == ("25 min on 2 cores, 4.5 GiB", 60, 75)
+    assert "| whole run | task (n 50) | as asked (n 4) |" in table
+
+
+def test_each_round_shows_the_files_that_it_has_learnt() -> None:
+    def after(method, steps, topics, subjects, **right):
+        result = run(method, 0, code=12, gsm8k=0, **right) | {"steps": steps}
+        for name, count in {"subjects": subjects, "topics": topics}.items():
+            result["scores"][name] = {"items": name, "right": ("1" * count).ljust(20, "0")}
+        return result
+
+    earlier = [after("sft", 8, 18, 1, domain=0, maths=40), after("sft", 16, 9, 16, domain=0, maths=20)]
+    last = after("sft", 24, 2, 4, domain=45, maths=10) | {"earlier": earlier}
+    table = format_rounds([after("base", 0, 0, 1, domain=5, maths=80), last], ["sft"])
+    titles = ["base", *(f"plain SFT, after the {file}" for file in ("topics", "subjects", "facts"))]
+    assert [[cell and read_value(cell) for cell in read_row(table, title)] for title in titles] == [
+        ["", 0, 5, 10, (80 + 60) / 2],
+        [8, 90, "", "", (40 + 60) / 2],
+        [16, 45, 80, "", (20 + 60) / 2],
+        [24, 10, 20, 90, (10 + 60) / 2],
+    ]
 
 
 def test_a_rival_is_compared_with_and_without_admitting_ignorance() -> None:
