@@ -2,11 +2,14 @@
 
 from collections.abc import Sequence
 from dataclasses import dataclass
+from functools import cached_property
 from typing import Any
 
 from refinery.checks.language import is_english
 from refinery.errors import UserError
+from refinery.models import weights
 from refinery.models.encoder import MULTILINGUAL
+from refinery.models.files.chat_template import template_in
 from refinery.recipe.cure import ANCHORS, count_anchor_tokens
 from refinery.recipe.outline import Block, Entry, Variable
 from refinery.recipe.rows import Rows
@@ -59,7 +62,19 @@ class ModelOptions:
         if self.url:
             server = {"base_url": self.url, "api_key": Variable("OPENAI_API_KEY")}
             return Block({name: {"backend": "openai", "model": self.model, **server}})
+        if self.can_skip_thinking:
+            direct = {"model": self.model, "chat_template_kwargs": {"enable_thinking": False}}
+            return Block({name: Entry(direct, "reasoning would use up the tokens for its answer")})
         return Block({name: {"model": self.model}} if self.model else {})
+
+    @cached_property
+    def can_skip_thinking(self) -> bool:
+        """Whether a local model's chat template has that switch."""
+        try:
+            place = weights.folder(self.model, fetch=True, weights=False) if self.model else None
+        except UserError:  # the spec may be meant for another machine, and its run reports a missing model
+            return False
+        return place is not None and "enable_thinking" in template_in(place)
 
 
 class JudgeOptions(ModelOptions):

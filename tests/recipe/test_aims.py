@@ -2,6 +2,7 @@
 
 import json
 import re
+import shutil
 from pathlib import Path
 
 import pytest
@@ -11,11 +12,13 @@ from evals.benchmarks import own
 from refinery.checks.manner import Manner, shows_manner
 from refinery.checks.structures import compare_fields
 from refinery.errors import UserError
+from refinery.models import tokens
 from refinery.recipe.options import RowOptions
 from refinery.recipe.rows import survey_rows
 from refinery.spec.sections import EvaluateSpec
 from tests.bench.aims import DECLINE, read_rows
 from tests.cli_tools import call
+from tests.families.test_reasoning import CHATML, tokenizer_with
 from tests.models.server import saying
 from tests.ops.tables import example
 from tests.recipe.test_writing import labelled, write_rows
@@ -219,6 +222,15 @@ def test_the_wordings_of_a_larger_or_another_writer_are_tested_as_they_are(monke
     Path("train.yaml").unlink()
     monkeypatch.setattr("refinery.recipe.aims.training.LARGE_WRITER", 1)
     assert not init(FAQ).graph["reworded"].params.swap_key_word
+
+
+@pytest.mark.parametrize("role", ["writer", "judge"])
+@pytest.mark.parametrize("family", ["qwen3", "qwen2_5"])
+def test_a_further_model_is_asked_to_answer_without_thinking(role, family):
+    folder = shutil.copytree(tiny_model(), "further")
+    Path(folder, "chat_template.jinja").write_text(tokenizer_with(family, CHATML).chat_template)
+    entry = init(FAQ, **{role: "./further"}).models[role]
+    assert tokens.skips_thoughts(tokens.load(entry.model, entry, role)) == (family == "qwen3")
 
 
 @pytest.mark.parametrize(("rows", "is_anchored"), [(FAQ, True), (labelled(), False)])
