@@ -13,6 +13,7 @@ Dolly and the public benchmarks are read from the folder in REFINERY_DATA.
 import argparse
 import json
 import os
+import re
 import resource
 import shutil
 import time
@@ -95,8 +96,9 @@ def run_piece(piece, more=()):
 
 def read_cost(start):
     peak = max(resource.getrusage(who).ru_maxrss for who in (resource.RUSAGE_SELF, resource.RUSAGE_CHILDREN))
-    cores = len(os.sched_getaffinity(0))
-    return {"seconds": round(time.monotonic() - start), "peak_gib": round(peak / 2**20, 1), "cores": cores}
+    processor = re.search(r"model name\s*: (.*)", Path("/proc/cpuinfo").read_text("utf-8"))
+    machine = {"cores": len(os.sched_getaffinity(0)), "processor": processor and processor[1]}
+    return {"seconds": round(time.monotonic() - start), "peak_gib": round(peak / 2**20, 1), **machine}
 
 
 def run_rounds(piece, more=()):

@@ -62,13 +62,15 @@ FAQ += ["evaluate.other=[recall, unanswered]"]
 FAQ_ARMS = dict.fromkeys(["sft", "sft_refined", "raft", "sdft", "anchored"], 1)
 ROUND_ARMS = dict.fromkeys(["sft", "sdft", "anchored"], 1)
 UNMERGED = "train.defaults.lora={merge: false}"
+FEWER = [FEW, "evaluate.limit=24", "evaluate.lengths.skills_thinking=1024"]
+"""On a CPU, one answer of the 3B that thinks to the usual limit takes an hour."""
 DOMAINS = {
     "topics": Domain("topics", SMALL, dict.fromkeys(FAMILY, 3), [FEW], None),
     "topics350": Domain("topics", GRANITE, dict.fromkeys(FAMILY, 1), [FEW], None),
     "faq350": Domain("faq", GRANITE, FAQ_ARMS, FAQ, None, aim="knowledge", writer=SMOLLM3),
     "rounds": Domain("new_facts", SMALL, ROUND_ARMS, [FEW], None, earlier=("topics", "subjects")),
     "many": Domain("many_topics", SMALL, {"anchored": 1}, [FEW], None, is_timed=True),
-    "topics3000": Domain("topics", SMOLLM3, {"anchored": 1}, [FEW, "evaluate.limit=24", UNMERGED], None),
+    "topics3000": Domain("topics", SMOLLM3, {"anchored": 1}, [*FEWER, UNMERGED], None),
     "bank": Domain("bank", SMALL, MAIN | CONTROLS | {"no_dialogues": 1}),
     "facts": Domain("facts", SMALL, MAIN | CONTROLS | REWRITES | RIVALS),
     "dolly": Domain("dolly", SMALL, dict.fromkeys(["sft", "anchored", "anchored_refined", "raft"], 1)),

@@ -6,7 +6,7 @@ import random
 from pathlib import Path
 
 from refinery.data.public.publishers import read_published
-from refinery.data.public.samples import BANK_INSTRUCTION, FACT_QUESTIONS, draw_if_missing, load_manifest
+from refinery.data.public.samples import FACT_QUESTIONS, draw_if_missing, format_messages, load_manifest
 
 SPECS, INVENTED = (Path(__file__).parents[2] / "specs").resolve(), Path(__file__).parent / "rows"
 DOLLY_ROWS, DOLLY_CHARACTERS = 200, 400
@@ -41,13 +41,7 @@ def draw_each(rows, answers, count):
 
 def split_many_topics():
     """120 messages on each of 20 topics, none of which settings were chosen on."""
-    train, test = (
-        [
-            {"question": BANK_INSTRUCTION + row["text"].strip(), "answer": row["category"].replace("_", " ")}
-            for row in read_published(f"banking77/{name}.csv")
-        ]
-        for name in ("train", "test")
-    )
+    train, test = (format_messages(read_published(f"banking77/{name}.csv")) for name in ("train", "test"))
     answers = [row["answer"] for row in train]
     used = {answers[index] for index in load_manifest()["bank/train.jsonl"]["rows"]}
     topics = random.Random(0).sample(sorted(each for each in set(answers) - used if answers.count(each) >= 120), 20)

@@ -54,12 +54,16 @@ def _keep_columns(columns: tuple[str, ...], rows: Rows) -> Rows:
     return [{column: row[column] for column in columns} for row in rows]
 
 
-def _select_messages(name: str, rows: Rows) -> Rows:
-    chosen = [rows[index] for index in load_manifest()[name]["rows"]]
+def format_messages(rows: Rows) -> Rows:
+    """Return Banking77's rows as questions and answers."""
     return [
         {"question": BANK_INSTRUCTION + row["text"].strip(), "answer": row["category"].replace("_", " ")}
-        for row in chosen
+        for row in rows
     ]
+
+
+def _select_messages(name: str, rows: Rows) -> Rows:
+    return format_messages([rows[index] for index in load_manifest()[name]["rows"]])
 
 
 def _select_facts(name: str, *relations: Rows) -> Rows:
