@@ -70,6 +70,8 @@ class Generation:
     ended: int = 0
     """Finished answers."""
     ended_tokens: int = 0
+    most_begun: int = 0
+    """Rows that were done or running at some time. A step on all rows counts none as done until its end."""
 
     def rate(self) -> float:
         """Tokens per second; 0 in the first second."""
@@ -81,11 +83,11 @@ class Generation:
             return 0.0
         # Short answers end first: their mean is too low, and all tokens over the finished answers too high.
         length = math.sqrt(self.ended_tokens * self.tokens) / self.ended
-        running = min(in_flight, total - done)
-        if not (begun := done - self.done_before + running):  # a step on all rows counts none until its end
+        self.most_begun = max(self.most_begun, min(done + in_flight, total))
+        if not (begun := self.most_begun - self.done_before):
             return 0.0
         answers_per_row = (self.ended + in_flight) / begun
-        answers = self.ended + in_flight + (total - done - running) * answers_per_row
+        answers = self.ended + in_flight + (total - self.most_begun) * answers_per_row
         return max(answers * length - self.tokens, 0.0) / rate
 
 

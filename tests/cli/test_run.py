@@ -254,3 +254,11 @@ def test_prose_in_a_terminal_breaks_between_words_and_keeps_intervals_and_comman
 def test_answers_that_belong_to_no_counted_row_say_nothing_of_the_time_left(done, left):
     generation = Generation(time.monotonic() - 100, 0, tokens=9600, ended=960, ended_tokens=9600)
     assert generation.seconds_left(done, 60, in_flight=0) == pytest.approx(left, rel=0.1)
+
+
+def test_the_time_left_falls_to_the_end_of_a_step_that_asks_for_all_its_rows_at_once():
+    generation = Generation(0, 0)
+    for ended in (100, 900, 947):  # of 16 answers for each of 60 rows, at one a second
+        generation.started, generation.ended = time.monotonic() - ended, ended
+        generation.tokens = generation.ended_tokens = 10 * ended
+        assert generation.seconds_left(0, 60, in_flight=960 - ended) == pytest.approx(960 - ended, rel=0.01)
