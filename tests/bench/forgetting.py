@@ -140,6 +140,7 @@ def read_panels(data, method, other_kinds=()):
     checkpoint = data.checkpoints[method][0]
     arms = [items.arm(data.store, BASE, [data.base]), items.arm(data.store, method, [checkpoint])]
     kinds = dict.fromkeys(data.spec.evaluate.domain, "domain") | {each.benchmark: each.kind for each in data.panels}
+    kinds |= dict.fromkeys(data.spec.evaluate.other, "other")
     return items.read(arms, kinds | dict(other_kinds)).found
 
 
