@@ -70,24 +70,21 @@ class Generation:
     ended: int = 0
     """Finished answers."""
     ended_tokens: int = 0
-    most_begun: int = 0
-    """Rows that were done or running at some time. A step on all rows counts none as done until its end."""
 
     def rate(self) -> float:
         """Tokens per second; 0 in the first second."""
         return self.tokens / passed if (passed := time.monotonic() - self.started) >= 1 else 0.0
 
-    def seconds_left(self, done: int, total: int, in_flight: int) -> float:
+    def seconds_left(self, begun: int, total: int, in_flight: int) -> float:
         """Estimate from tokens, since a batch's answers advance together and end in a burst; 0 if unknown."""
         if not self.ended or self.ended_tokens < ENDED_SHARE * self.tokens or not (rate := self.rate()):
             return 0.0
         # Short answers end first: their mean is too low, and all tokens over the finished answers too high.
         length = math.sqrt(self.ended_tokens * self.tokens) / self.ended
-        self.most_begun = max(self.most_begun, min(done + in_flight, total))
-        if not (begun := self.most_begun - self.done_before):
+        if begun == self.done_before:
             return 0.0
-        answers_per_row = (self.ended + in_flight) / begun
-        answers = self.ended + in_flight + (total - self.most_begun) * answers_per_row
+        answers_per_row = (self.ended + in_flight) / (begun - self.done_before)
+        answers = self.ended + in_flight + (total - begun) * answers_per_row
         return max(answers * length - self.tokens, 0.0) / rate
 
 
@@ -106,13 +103,16 @@ class Task:
     generation: Generation | None = None
     in_flight: int = 0
     may_end_early: bool = False
+    begun: int = 0
+    """Rows that were done or running at some time. A step on all rows counts none as done until its end."""
 
-    def note(self, done: int, total: int, spent: int = 0) -> None:
+    def note(self, done: int, total: int, spent: int = 0, in_flight: int = 0) -> None:
         now = time.monotonic()
         if done < self.done:  # a new task under the same name, such as the next benchmark
-            self.started, self.ended, self.generation = now, None, None
+            self.started, self.ended, self.generation, self.begun = now, None, None, 0
             self.samples.clear()
-        self.done, self.total = done, total
+        self.done, self.total, self.in_flight = done, total, in_flight
+        self.begun = min(max(self.begun, done + in_flight), total)
         self.ended = (self.ended or now) if done >= total else None
         new = not self.samples or self.samples[-1][1:] != (done, spent)
         if new and (not self.samples or now - self.samples[-1][0] > 0.2 or done >= total):
@@ -136,7 +136,7 @@ class Task:
         rows, _ = self.rates()
         generated = [f"{self.generation.tokens:,} tokens"] if self.generation and self.ended is None else []
         if self.generation and generated and self.unit:
-            rate, left = self.generation.rate(), self.generation.seconds_left(self.done, self.total, self.in_flight)
+            rate, left = self.generation.rate(), self.generation.seconds_left(self.begun, self.total, self.in_flight)
             generated += [f"{tokens(rate)} tokens/s"] if rate else []
             return ", ".join(generated + ([f"{seconds(left)} left"] if left else []))
         words = [f"{_rate(rows)} {self.unit}/s"] if rows and self.unit else generated
@@ -261,8 +261,8 @@ class Progress:
         with self.lock:
             task = self.tasks.setdefault(name, Task(name, unit=unit, may_end_early=name in self.budgeted))
             was_done = task.ended is not None
-            task.note(done, total, spent)
-            task.notes, task.in_flight = [note for note in notes if note], in_flight
+            task.note(done, total, spent, in_flight)
+            task.notes = [note for note in notes if note]
             self._current = self._current if unit == MEGABYTES else task
             if spent and task.notes and not task.generation and (speed := task.rates()[1]):
                 task.notes[-1] += f", {tokens(speed)} tokens/s"

@@ -257,8 +257,9 @@ def test_answers_that_belong_to_no_counted_row_say_nothing_of_the_time_left(done
 
 
 def test_the_time_left_falls_to_the_end_of_a_step_that_asks_for_all_its_rows_at_once():
-    generation = Generation(0, 0)
+    task = Task("reworded", generation=(generation := Generation(0, 0)))
     for ended in (100, 900, 947):  # of 16 answers for each of 60 rows, at one a second
         generation.started, generation.ended = time.monotonic() - ended, ended
         generation.tokens = generation.ended_tokens = 10 * ended
-        assert generation.seconds_left(0, 60, in_flight=960 - ended) == pytest.approx(960 - ended, rel=0.01)
+        task.note(0, 60, in_flight=960 - ended)
+        assert generation.seconds_left(task.begun, 60, task.in_flight) == pytest.approx(960 - ended, rel=0.01)
