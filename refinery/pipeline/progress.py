@@ -31,6 +31,8 @@ SILENT_SECONDS = 30.0
 """After this long without a line, log what is running; the wait doubles for each further line."""
 WINDOW_SECONDS = 20.0
 """Rates are averaged over this many recent seconds."""
+WINDOW_STEPS = 64
+"""And over this many steps of a run that ends by itself, since it pauses after every few to read its rows."""
 SILENCE = 4.0
 """Report no rate once the elapsed time exceeds this multiple of the time span in which progress arrived."""
 ENDED_SHARE = 0.25
@@ -117,7 +119,8 @@ class Task:
         new = not self.samples or self.samples[-1][1:] != (done, spent)
         if new and (not self.samples or now - self.samples[-1][0] > 0.2 or done >= total):
             self.samples.append((now, done, spent))
-        while len(self.samples) > 2 and now - self.samples[1][0] > WINDOW_SECONDS:
+        fewest = WINDOW_STEPS if self.may_end_early else 2
+        while len(self.samples) > fewest and now - self.samples[1][0] > WINDOW_SECONDS:
             self.samples.popleft()
 
     def rates(self) -> tuple[float, float]:

@@ -19,7 +19,7 @@ from refinery.graph.run import StepProgress
 from refinery.models.cache import Counts
 from refinery.models.local import meter
 from refinery.models.quiet import late_bar
-from refinery.pipeline.progress import Progress
+from refinery.pipeline.progress import Progress, Task
 from tests.tiny import tiny_model
 
 
@@ -66,6 +66,17 @@ def test_time_left_is_near_the_truth_while_a_batch_is_generated(clock: list[floa
             meter.report_tokens(width, ended)
             state.done += len(ended)
     assert len(errors) > 10 and max(errors) < 1.2 * (end - 100)
+
+
+def test_time_left_holds_steady_through_the_pauses_of_a_slow_training_run(clock: list[float]) -> None:
+    """Steps of 10 seconds, and 40 more after every eighth: 15 on average."""
+    task = Task("train", may_end_early=True)
+    for step in range(1, 121):
+        clock[0] += 10 + 40 * (step % 8 == 0)
+        task.note(step, 150)
+        if step > 16:
+            (minutes, rest), *_ = re.findall(r"up to (\d+) min (\d+) s left", task.pace())
+            assert 60 * int(minutes) + int(rest) == pytest.approx(15 * (150 - step), rel=0.15)
 
 
 def test_a_log_counts_tokens_and_has_a_line_every_half_minute_at_most(clock: list[float]) -> None:
