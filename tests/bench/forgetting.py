@@ -2,7 +2,6 @@
 
     python -m tests.bench.forgetting --missing                 # the pieces still to run, as DOMAIN:ARM:SEED
     python -m tests.bench.forgetting 'bank:*' --minutes 60     # begins missing pieces that match, for an hour
-    python -m tests.bench.forgetting --save bare runs/intents  # the scores of a run that was made by hand
     python -m tests.bench.forgetting --tables                  # docs/results.md and README's chart
 
 A piece resumes after any stop. Its per-item scores go into results/forgetting/. The pieces that are run from one folder
@@ -28,7 +27,6 @@ from evals.skills import EVERYDAY
 from refinery.pipeline.stored_spec import spec_of
 from refinery.recipe.repair import write_repair_spec
 from refinery.records import digest
-from refinery.store.store import Store
 from reports.data import VALIDATION
 from reports.gather.rows import gather
 from tests.bench.forgetting_chart import draw_chart
@@ -44,7 +42,6 @@ KEPT = ("steps", "ending", "learning_rate", "rate_probe", "back_offs", "drift", 
 ROUND_TOKENS = 32
 """Room for a sentence around the answer, which counts if the answer is in it."""
 SHOWN_REWRITES, SHOWN_QUESTION = 10, "why is the sky blue"
-ARM_OF_METHOD = {"sft": "sft", "anchored": "anchored", "repaired": "repair"}
 
 
 def write_spec(piece, rows, model, folder):
@@ -124,14 +121,6 @@ def run_rounds(piece, more=()):
     save_scores(piece, panels, f"after_{domain.rows}", rounds[-1] | {"earlier": rounds[:-1]})
 
 
-def save_run(domain, folder):
-    """Keep the scores of a run of the one command, or of `repair`."""
-    spec = spec_of(Path(folder), [])
-    data = gather(Store(spec.store_path, read_only=True), spec)
-    for method in data.checkpoints.keys() & ARM_OF_METHOD.keys():
-        save_method(Piece(domain, ARM_OF_METHOD[method], 0), data, method)
-
-
 def save_method(piece, data, method, cost=()):
     save_scores(piece, read_panels(data, method), method, describe_run(data, method) | dict(cost))
 
@@ -208,7 +197,6 @@ def main():
     parser.add_argument("patterns", nargs="*")
     parser.add_argument("--missing", action="store_true")
     parser.add_argument("--minutes", type=float, default=float("inf"))
-    parser.add_argument("--save", nargs=2, metavar=("DOMAIN", "RUN"))
     parser.add_argument("--tables", action="store_true")
     options = parser.parse_args()
     public_skills.SIZE = PUBLIC_ITEMS  # `evaluate.limit` would also shorten the task and our own skills
@@ -219,8 +207,6 @@ def main():
                 (run_rounds if DOMAINS[piece.domain].earlier else run_piece)(piece)
     for piece in list_missing() if options.missing else ():
         print(piece)
-    if options.save:
-        save_run(*options.save)
     if options.tables:
         write_tables()
         draw_chart()

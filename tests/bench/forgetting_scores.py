@@ -17,7 +17,6 @@ NAMES = {
     "lora": "LoRA",
     "sdft": "SDFT",
     "raft": "RAFT",
-    "long": "long anchors only",
     "anchored": "the recipe",
     "anchored_refined": "the recipe on refined rows",
     "anchored_raw": "the recipe without rewrites",

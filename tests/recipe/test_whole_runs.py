@@ -16,6 +16,8 @@ from transformers import AutoModelForCausalLM, AutoTokenizer
 import refinery
 from refinery.lab import BASE, items, score
 from refinery.models.encoder import Encoder
+from refinery.pipeline.stored_spec import spec_of
+from reports.gather.rows import gather
 from tests.bench import forgetting
 from tests.cli_tools import call, working_in
 
@@ -97,7 +99,9 @@ def test_the_verdict_ends_the_run_and_opens_the_report(trained):
 
 def test_the_bench_saves_the_items_behind_the_stored_scores(trained, tmp_path, monkeypatch):
     monkeypatch.setattr(forgetting, "RESULTS", tmp_path)
-    forgetting.save_run("lab", "runs/lab_clinic")
+    data = gather(refinery.open_store("lab_clinic"), spec_of(Path("runs/lab_clinic"), []))
+    for method in ("sft", "anchored"):
+        forgetting.save_method(forgetting.Piece("lab", method, 0), data, method)
     assert {path.name for path in tmp_path.iterdir()} == {f"lab.{arm}.0.json" for arm in ("base", "sft", "anchored")}
     saved = json.loads((tmp_path / "lab.sft.0.json").read_text())["scores"]
     tuned = json.loads(Path(TUNED, "manifest.json").read_text())["fingerprint"]
