@@ -304,6 +304,20 @@ def test_validation_rows_decide_the_end_and_belong_to_the_identity(job):
     assert "0 of 1 validation rows" in lines[-1] and fingerprint(plain) != fingerprint(validated)
 
 
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("method", "epochs", "is_warned"), [("sdft", 40, True), ("sdft", 16, False), ("sft", 40, False)]
+)
+def test_a_stall_by_a_loss_that_the_method_does_not_minimise_is_doubted_if_it_cut_the_run_short(
+    job, method, epochs, is_warned
+):
+    keys = UNTIL_LEARNT | {"epochs": epochs} | ({"max_completion_length": 1} if method == "sdft" else {})
+    lines = []
+    folder = train(job(method, _examples=REMEDIES, learning_rate=1e-9, **keys), say=lines.append)
+    assert (read_manifest(folder)["ending"], read_manifest(folder)["steps"]) == ("stalled", 32)
+    assert any("may still have been learning; `schedule: cosine`" in line for line in lines) == is_warned
+
+
 def test_momentum_begins_to_count_at_the_second_step(job):
     one, two = ([train(job("sft", max_steps=steps, adam_beta1=beta)) for beta in (0.5, 0.9)] for steps in (1, 2))
     assert gap(*one) < 1e-6 < 1e-4 < gap(*two)

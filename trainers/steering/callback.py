@@ -33,6 +33,10 @@ ENDINGS = {
     "stalled": "it has stopped improving",
     "budget": "the budget is spent",
 }
+MAY_STILL_LEARN = (
+    "the end was judged by the references' loss, which this method does not minimise, so it may still have been "
+    "learning; `schedule: cosine` runs all its epochs"
+)
 
 
 class Steering(TrainerCallback):
@@ -132,11 +136,14 @@ class Steering(TrainerCallback):
             return
         fit = self._measure(measure_fit, self.rows)
         self.logs |= {"eval_loss": fit.loss, "eval_exact_match": fit.exact}
-        self.pace = after_fit(self.pace, step, fit, self.min_steps, processes.shared(self._average_answer_loss))
+        answer_loss = processes.shared(self._average_answer_loss)
+        self.pace = after_fit(self.pace, step, fit, self.min_steps, answer_loss)
         if step == self.pace.last_step:
             exact = f"{round(fit.exact * len(self.rows))} of {len(self.rows)} {self.split} rows exact"
             steps = f"{step:,} of at most {self.run.course.steps:,} steps"
             self.say(f"{self.label}: {ENDINGS[self.pace.ending]} after {steps} ({exact}, loss {fit.loss:.2f})")
+            if self.pace.ending == "stalled" and math.isinf(answer_loss) and step < self.run.course.steps:
+                self.say(f"warning: {self.label}: {MAY_STILL_LEARN}")
 
 
 def _pick_rows(run: Run) -> tuple[str, list[data.Row]]:
