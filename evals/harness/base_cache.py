@@ -1,4 +1,4 @@
-"""A base model's answers to general benchmarks, shared by all specs of a machine.
+"""A base model's answers to general benchmarks, shared by the specs of a machine that evaluate alike.
 
 The cache holds the answers as evals/harness/resume.py saves them, not the scores: each store still gets its own rows,
 scored by the current code. A file is named by the digest of the weights and of the evaluation's fingerprint. It lives
