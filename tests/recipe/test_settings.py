@@ -20,6 +20,7 @@ from tests.trainers.conftest import make_examples
 from trainers.data import Row
 from trainers.memory import forecast
 from trainers.memory.check import pending_methods
+from trainers.memory.estimate import Footprint
 
 PAGE = (Path(__file__).parents[2] / "docs" / "recipe.md").read_text("utf-8")
 CPU, GPU = (Machine(device, 24 * 2**30) for device in ("cpu", "cuda"))
@@ -115,3 +116,15 @@ def test_the_forecast_counts_seeds_and_budget_and_needs_a_cpu(monkeypatch):
     short = foresee("train.defaults.max_steps=5")
     assert short.seconds == short.most_seconds < one.seconds < one.most_seconds
     assert "budget" in str(one) and "budget" not in str(short) and foresee(machine=GPU) is None
+
+
+def test_the_forecast_counts_a_second_copy_only_of_the_weights_that_are_packed(monkeypatch):
+    refinery.init(write_rows("rows.jsonl", labelled(40)), "lab")
+    spec = refinery.load_spec("rows.yaml")
+
+    def foresee(gib):
+        monkeypatch.setattr(forecast, "estimate_inference", lambda *_, **__: Footprint(gib * 2**30, 0, 0, 0))
+        memory = forecast.forecast_run(spec, pending_methods(spec, None, ["train"]), CPU).memory
+        return (memory - forecast.LIBRARIES) / forecast.HEAP / 2**30
+
+    assert [foresee(1), foresee(12)] == pytest.approx([1 + 1, 12 + 24 / 16])

@@ -155,9 +155,12 @@ def _count_refining(spec: Spec, rows: int, task_item: float) -> float:
 
 
 def _estimate_peak(spec: Spec, workloads: Sequence[Workload], machine: Machine) -> int:
-    """Generation keeps a packed copy of the weights, and its KV cache is copied as it grows."""
+    """Generation keeps a packed copy of the weights that there is room for, and its KV cache is copied as it grows."""
+    from refinery.models.local.linears import PACKED_SHARE
+
     training = max(chosen.memory for each in workloads if (chosen := choose_settings(each, machine)))
     batch_size = spec.evaluate.batch_size if spec.evaluate else 1
     inference = estimate_inference(workloads[0].model, batch_size, workloads[0].job.params.max_length, narrow=False)
-    generation = 2 * inference.weights + min(1.5 * inference.activations, CACHE_SHARE * machine.memory)
+    packed = min(inference.weights, PACKED_SHARE * machine.memory)
+    generation = inference.weights + packed + min(1.5 * inference.activations, CACHE_SHARE * machine.memory)
     return round(LIBRARIES + HEAP * max(training, generation))
