@@ -15,7 +15,7 @@ from typing import Any
 from evals.skills import SKILLS, SUITE
 from refinery.data.sources import read_source
 from refinery.lab.benchmarks import SKILL_ITEMS
-from refinery.models.local.devices import CACHE_SHARE, Machine, format_bytes
+from refinery.models.local.devices import CACHE_SHARE, PACKED_SHARE, Machine, format_bytes
 from refinery.models.local.dimensions import Dimensions
 from refinery.spec import catalog
 from refinery.spec.spec import Spec
@@ -156,8 +156,6 @@ def _count_refining(spec: Spec, rows: int, task_item: float) -> float:
 
 def _estimate_peak(spec: Spec, workloads: Sequence[Workload], machine: Machine) -> int:
     """Generation keeps a packed copy of the weights that there is room for, and its KV cache is copied as it grows."""
-    from refinery.models.local.linears import PACKED_SHARE
-
     training = max(chosen.memory for each in workloads if (chosen := choose_settings(each, machine)))
     batch_size = spec.evaluate.batch_size if spec.evaluate else 1
     inference = estimate_inference(workloads[0].model, batch_size, workloads[0].job.params.max_length, narrow=False)

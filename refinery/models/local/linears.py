@@ -12,12 +12,10 @@ import torch
 from torch import Tensor
 from torch.nn import Linear, Parameter
 
-from refinery.models.local.devices import find_host_memory
+from refinery.models.local.devices import PACKED_SHARE, find_host_memory
 
 LARGE = 100_000
 """Weights from which the product takes longer than the call."""
-PACKED_SHARE = 1 / 16
-"""Of the host's memory: the packed copies must fit into what the memory estimates leave spare."""
 PACKED_FOR_ROWS = 64
 TURNED = range(4, 49)
 """Row counts for which `_turned` is faster."""
