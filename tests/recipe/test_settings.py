@@ -118,13 +118,15 @@ def test_the_forecast_counts_seeds_and_budget_and_needs_a_cpu(monkeypatch):
     assert "budget" in str(one) and "budget" not in str(short) and foresee(machine=GPU) is None
 
 
-def test_the_forecast_counts_a_second_copy_only_of_the_weights_that_are_packed(monkeypatch):
+def test_the_forecast_counts_the_weights_once_and_gaps_only_beside_them(monkeypatch):
     refinery.init(write_rows("rows.jsonl", labelled(40)), "lab")
     spec = refinery.load_spec("rows.yaml")
 
     def foresee(gib):
         monkeypatch.setattr(forecast, "estimate_inference", lambda *_, **__: Footprint(gib * 2**30, 0, 0, 0))
         memory = forecast.forecast_run(spec, pending_methods(spec, None, ["train"]), CPU).memory
-        return (memory - forecast.LIBRARIES) / forecast.HEAP / 2**30
+        return (memory - forecast.LIBRARIES) / 2**30
 
-    assert [foresee(1), foresee(12)] == pytest.approx([1 + 1, 12 + 24 / 16])
+    packed_copies = {1: 1, 12: 24 / 16}
+    for weights, packed in packed_copies.items():
+        assert foresee(weights) == pytest.approx(weights + forecast.HEAP * packed)

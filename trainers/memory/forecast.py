@@ -36,7 +36,7 @@ PRODUCTS, OVERHEAD = 0.7, 250
 """A wide model's pass takes this share of the timed product; one of this width takes as long again beside it."""
 START_SECONDS = 40
 HEAP = 1.4
-"""Freed tensors leave gaps in the heap that later ones do not fit."""
+"""Freed tensors leave gaps in the heap that later ones do not fit. The weights are never freed."""
 LIBRARIES = 2**30
 """Bytes of torch, transformers and the rest."""
 
@@ -161,4 +161,4 @@ def _estimate_peak(spec: Spec, workloads: Sequence[Workload], machine: Machine) 
     inference = estimate_inference(workloads[0].model, batch_size, workloads[0].job.params.max_length, narrow=False)
     packed = min(inference.weights, PACKED_SHARE * machine.memory)
     generation = inference.weights + packed + min(1.5 * inference.activations, CACHE_SHARE * machine.memory)
-    return round(LIBRARIES + HEAP * max(training, generation))
+    return round(LIBRARIES + inference.weights + HEAP * (max(training, generation) - inference.weights))
