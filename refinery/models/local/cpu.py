@@ -16,7 +16,7 @@ SPINS = "2000"
 the cores, every small operation then waits for a whole time slice of the scheduler."""
 IDLE_SPINS = "20000"
 """Where nothing else runs. These outlast the Python between two operations, so a thread need not be woken for each."""
-LOAD = Path("/proc/loadavg")
+LOAD, PAGES = Path("/proc/loadavg"), Path("/proc/self/statm")
 
 LARGE = 20_000_000
 """Parameters from which a model's gradients and activations are too large for malloc to reuse by default."""
@@ -45,6 +45,13 @@ def trim_heap() -> None:
     """Return the heap's free pages to the system: the next model's weights are mapped beside them, not into them."""
     if reuse_freed_memory.cache_info().currsize and platform.libc_ver()[0] == "glibc":
         ctypes.CDLL(None).malloc_trim(0)
+
+
+def trim_heap_above(limit: float) -> None:
+    """Trim if this process holds more than `limit` bytes. Below that, pages that need no zeroing are worth keeping."""
+    with suppress(OSError):
+        if int(PAGES.read_text("ascii").split()[1]) * os.sysconf("SC_PAGE_SIZE") > limit:
+            trim_heap()
 
 
 @cache

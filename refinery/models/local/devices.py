@@ -21,6 +21,8 @@ CACHE_SHARE = 0.25
 """Of the host's memory, for a batch's KV cache on a CPU. There the kernel ends a process that runs out."""
 PACKED_SHARE = 1 / 16
 """Of the host's memory, for packed copies of weights: they must fit into what the memory estimates leave spare."""
+CROWDED_SHARE = 0.8
+"""Of the host's memory. Above it, decoding gives back the gaps that a growing KV cache leaves in the heap."""
 NO_FLOAT16 = ("gemma2", "gemma3", "glm4")
 """Beginnings of the model types whose activations overflow in float16; vLLM refuses it for them too."""
 
