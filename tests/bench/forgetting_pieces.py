@@ -62,8 +62,9 @@ FAQ += ["evaluate.other=[recall, unanswered]"]
 FAQ_ARMS = dict.fromkeys(["sft", "sft_refined", "raft", "sdft", "anchored"], 1)
 ROUND_ARMS = dict.fromkeys(["sft", "sdft", "anchored"], 1)
 UNMERGED = "train.defaults.lora={merge: false}"
-FEWER = [FEW, "evaluate.limit=24", "evaluate.lengths.skills_thinking=1024"]
-"""On a CPU, one answer of the 3B that thinks to the usual limit takes an hour."""
+FEWER = [FEW, "evaluate.limit=24", "evaluate.lengths.skills_thinking=1024", "evaluate.lengths.skills_code=192"]
+"""On a CPU, one answer of the 3B that thinks to the usual limit takes an hour. Its docstrings use up the usual limit of
+a function."""
 DOMAINS = {
     "topics": Domain("topics", SMALL, dict.fromkeys(FAMILY, 3), [FEW], None),
     "topics350": Domain("topics", GRANITE, dict.fromkeys(FAMILY, 1), [FEW], None),

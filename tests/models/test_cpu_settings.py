@@ -45,5 +45,6 @@ print(re.search(r"VmRSS:\\s*(\\d+) kB", open("/proc/self/status").read())[1])
 @pytest.mark.skipif(platform.libc_ver()[0] != "glibc", reason="only glibc's malloc is set")
 @pytest.mark.parametrize(("limit", "is_kept"), [(2**29, True), (2**28, False)])
 def test_freed_memory_goes_back_to_the_system_only_above_the_limit(limit, is_kept):
-    resident = subprocess.check_output([sys.executable, "-c", FREES_A_BLOCK, str(limit)], env={})
+    untuned = {name: value for name, value in os.environ.items() if not name.startswith(("MALLOC_", "GLIBC_"))}
+    resident = subprocess.check_output([sys.executable, "-c", FREES_A_BLOCK, str(limit)], env=untuned)
     assert (int(resident) * 1024 > 2**28) == is_kept
