@@ -203,6 +203,10 @@ def describe_untested(verdict: ModelVerdict) -> list[str]:
     sentences = []
     if untestable := [title_of(skill.name) for skill in verdict.skills_that_are("not testable")]:
         sentences.append(f"Not testable, since {_name(verdict.reference)} is near the floor: {', '.join(untestable)}.")
+    if cut := [skill for skill in verdict.skills if skill.cut_at]:
+        limits = _list([f"{title_of(skill.name)} ({skill.cut_at:,} tokens)" for skill in cut])
+        cure = f"--set evaluate.lengths.{cut[0].name}={3 * cut[0].cut_at} gives more room"
+        sentences.append(f"Most of the base's answers were cut off at the limit in {limits}; {cure}.")
     if verdict.not_compared:
         sentences.append(f"Not compared: {', '.join(verdict.not_compared)}.")
     return sentences

@@ -15,7 +15,7 @@ import numpy as np
 
 from evals.compare.comparable import alike, counting, grouped, judge
 from evals.harness.parts import MEAN_ITEMS, STAGED, whole
-from evals.skills import EVERYDAY, SKILLS, find_untestable
+from evals.skills import EVERYDAY, SKILLS, find_untestable, is_near_floor
 from refinery.errors import UserError
 from refinery.models.replies import without_thinking
 from refinery.records import Score
@@ -191,6 +191,8 @@ class Panels:
     """The skills of the suite that the base alone was asked, each with its score; they are not among `kinds`."""
     falling: Sequence[Panel] = ()
     """Those that `rising` took out of `found`."""
+    cut_at: Mapping[str, int] = field(default_factory=dict)
+    """The token limit of each untestable skill on which it has ended most of the base's answers."""
 
     def rising(self) -> "Panels":
         """Drop the benchmarks where lower is better, since their ratios do not show what was lost."""
@@ -263,7 +265,8 @@ def read(
     if twice := [name for name in names if names.count(name) > 1]:
         raise UserError(f"two models are called {twice[0]}, and nothing tells them apart")
     scores = scores or scores_of(arms)
-    untestable = _find_untestable(arms[0], kinds)
+    of_base = _read_base_scores(arms[0], kinds)
+    untestable = find_untestable({s.benchmark: s.value for s in of_base if kinds.get(s.benchmark) == "general"})
     kinds = {name: kind for name, kind in kinds.items() if name not in untestable}
     known = {name for each in scores.values() for name in each if name == whole(name) and name not in untestable}
     beside = {name: MOVEMENT if is_movement(name) else "other" for name in sorted(known - set(kinds)) if others}
@@ -282,19 +285,22 @@ def read(
         found.append(panel)
         notes += [f"{name}: {benchmark} left out: {why}" for name, why in panel.refused.items()]
     notes += grouped((panel.benchmark, words) for panel in found for words in panel.warnings)
-    return Panels(found, notes, refused, kinds, untestable)
+    return Panels(found, notes, refused, kinds, untestable, cut_at=_find_cutting_limits(of_base, untestable))
 
 
-def _find_untestable(first: Arm, kinds: Mapping[str, str]) -> dict[str, float]:
+def _read_base_scores(first: Arm, kinds: Mapping[str, str]) -> list[Score]:
     """Go by the base of the first arm's store, also where two other models are compared."""
     if not first.runs or not any(kinds.get(name) == "general" for name in SKILLS):
-        return {}
+        return []
     store, checkpoint = first.runs[0].store, first.runs[0].checkpoint
     bases = [row["fingerprint"] for row in store.checkpoints() if row["role"] == "base"]
-    scores = store.scores(checkpoint if checkpoint in bases else bases[-1]) if bases else []
-    return find_untestable(
-        {score.benchmark: score.value for score in scores if kinds.get(score.benchmark) == "general"}
-    )
+    return store.scores(checkpoint if checkpoint in bases else bases[-1]) if bases else []
+
+
+def _find_cutting_limits(scores: Sequence[Score], untestable: Mapping[str, float]) -> dict[str, int]:
+    cuts = {score.benchmark: score for score in scores if score.metric == "cut"}
+    low = {name: cuts.get(f"{ANSWERS}/{name}") for name, score in untestable.items() if is_near_floor(score)}
+    return {name: cut.settings.get("max_tokens") or 0 for name, cut in low.items() if cut and cut.value > 0.5}
 
 
 Scores = Mapping[Run, Mapping[str, list[Score]]]

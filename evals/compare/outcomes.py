@@ -32,6 +32,8 @@ class SkillResult:
     low: float = math.nan
     high: float = math.nan
     """The 95% interval of `after` minus `before`."""
+    cut_at: int = 0
+    """Of a skill that is not testable: its token limit, if that has ended most of the base's answers."""
 
 
 @dataclass(frozen=True, slots=True)

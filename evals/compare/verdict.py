@@ -29,7 +29,8 @@ def judge_model(
     domain, general = (select_shared(loaded, kind, model, reference) for kind in ("domain", "general"))
     measured, testable, mean = measure_skills(general, model, reference, differences, unpaired)
     skills = judge_skills(measured, testable, margin)
-    skills += [SkillResult(name, "not testable", score) for name, score in loaded.untestable.items()]
+    for name, score in loaded.untestable.items():
+        skills.append(SkillResult(name, "not testable", score, cut_at=loaded.cut_at.get(name, 0)))
     overall = judge_mean(mean, testable, skills, margin) if skills else None
     compared = {*group_by_benchmark(general), *unpaired}
     not_compared = tuple(name for name, kind in loaded.kinds.items() if kind == "general" and name not in compared)

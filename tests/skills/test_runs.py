@@ -71,6 +71,20 @@ def test_every_way_to_ask_gives_one_verdict_and_untestable_skills_are_not_asked(
     assert {each["name"]: each["outcome"] for each in as_json["comparisons"][0]["outcomes"]["skills"]} == outcomes
 
 
+def test_the_verdict_says_when_a_token_limit_made_a_skill_untestable(tmp_path):
+    wordy = {item["question"] for skill in ("skills_code", "skills_maths") for item in pick_items(skill)}
+    with (
+        working_in(tmp_path),
+        saying(lambda asked: REFERENCES.get(asked, ("", "Hm."))[1], cut=wordy.__contains__) as url,
+    ):
+        skills = "[skills_code, skills_maths, skills_writing]"
+        Path("spec.yaml").write_text(SERVED.format(base=url, tuned=url).replace("[skills]", skills))
+        run = call("run", "spec.yaml", "--set", "evaluate.lengths.skills_code=50")
+    said = " ".join(run.out.split())
+    assert "near the floor: writing, code." in said, run.err
+    assert "cut off at the limit in code (50 tokens); --set evaluate.lengths.skills_code=150 gives more room." in said
+
+
 STAGED = """
 model: lab
 models:
