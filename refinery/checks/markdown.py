@@ -30,5 +30,9 @@ def strip_markdown(text: str) -> str:
     return text
 
 
+def read_list_marks(text: str) -> list[str]:
+    return [match[0].strip() for match in _LIST_MARK.finditer(text)]
+
+
 def strip_list_marks(text: str) -> str:
     return _LIST_MARK.sub("", text)

@@ -16,7 +16,7 @@ from refinery.ops._faithfulness import check_entailment, check_rules, suits_enta
 from refinery.records import digest
 from refinery.store.store import Store
 
-VERSION = 2
+VERSION = 3
 NEEDS, USES, LIBRARIES = (), ("verdicts", "entailment"), ()
 
 FAMILY = "faithfulness"

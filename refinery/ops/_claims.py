@@ -17,14 +17,13 @@ FRAGMENT_WORDS = 4
 """An item of a list, a heading or a bare answer is no statement that could follow from anything."""
 STEM = 4
 """Letters by which words are compared, so that Italian is no news after Italy."""
-_SENTENCE_END = re.compile(
+SENTENCE_END = re.compile(
     r"(?<!\b[A-Z]\.)(?<!\b(?:Mr|Ms|Dr|St|Mt|vs|Jr|al)\.)(?<!\bMrs\.)(?<!\b[a-z]\.[a-z]\.)"
     r"(?:(?<=[.!?])|(?<=[.!?][\"”')]))\s+(?![a-z\s])|(?<=[。！？])|\n"
+    r"|(?:(?<=[a-z]{3}\.)|(?<=\)\.)|(?<=\)))(?=[A-Z][a-z])"  # in text that has lost its line breaks
 )
-_CLAUSE_END = re.compile(
-    r"[,;:]\s|[;*•()]|\s[-–—]\s|(?:(?<=[a-z]{2})\.|(?<=[a-z]{5}))(?=[A-Z][a-z])|\b(?:and|but|which|while|because)\b"
-)
-"""Also where two sentences run together, as in text that has lost its line breaks; not within MacBook or PowerPoint."""
+_CLAUSE_END = re.compile(r"[,;:]\s|[;*•()]|\s[-–—]\s|(?<=[a-z]{5})(?=[A-Z][a-z])|\b(?:and|but|which|while|because)\b")
+"""Also where two lines run together; not within MacBook or PowerPoint."""
 CLAUSE_WORDS, CLAUSE_SHARE = 2, 2 / 3
 """A clause is read by itself if the other text lacks this many of its content words, and this share of them."""
 _RUN_TOGETHER = re.compile(r"(?<=[a-z]{4})(?=[A-Z])|(?<=[A-Z]{2})(?=[A-Z][a-z]{2})")
@@ -81,7 +80,7 @@ class Doubt:
 
 def split_sentences(text: str) -> list[str]:
     """Return sentences and lines as they stand in the text, without the marks of lists."""
-    return [part.strip() for part in _SENTENCE_END.split(strip_list_marks(text)) if words(part)]
+    return [part.strip() for part in SENTENCE_END.split(strip_list_marks(text)) if words(part)]
 
 
 def split_words(text: str) -> list[str]:
@@ -171,7 +170,8 @@ def count_changed_words(texts: Texts) -> tuple[int, int]:
 
 def _find_number(sentences: list[str], other: str) -> tuple[str, str] | None:
     """Return the first sentence with a number that the other text lacks, and that number."""
-    known = numbers.read_implied(other)
+    parted = re.sub(r"(?<=[a-z])(?=-?[0-9])", " ", other)  # p238 is page 238
+    known = numbers.read_implied(other) | numbers.read_implied(parted)
     for sentence in sentences:
         if unknown := numbers.read_stated(sentence) - known:
             return sentence, f"{float(value):.12g}" if abs(value := min(unknown)) < 10**300 else "a long one"
@@ -275,3 +275,8 @@ def rank_sentences(sentence: str, others: list[str]) -> list[str]:
 
 def read_stems(text: str) -> set[str]:
     return {word[:STEM] for word in words(text) if word not in names.FUNCTION_WORDS}
+
+
+def read_parted_stems(text: str) -> set[str]:
+    """Also of words that are joined by a mark, or have run together."""
+    return read_stems(" ".join(split_words(part_words(text))))

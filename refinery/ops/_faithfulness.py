@@ -19,7 +19,7 @@ from refinery.models.replies import said, without_thinking
 from refinery.ops._claims import Doubt, Texts, apply_rules, find_reply, list_claims, split_sentences
 from refinery.ops._context import Context
 from refinery.ops._grades import parse_verdict
-from refinery.ops._omissions import find_omission
+from refinery.ops._omissions import find_omission, find_shortening
 from refinery.ops._options import compare_choice, remove_choice
 from refinery.params import EncoderName, ModelName, OpParams
 from refinery.records import Example
@@ -59,6 +59,9 @@ class Faithfulness(OpParams):
     many."""
     min_entailment: float = Field(MIN_ENTAILMENT, ge=0, le=1)
     """Every sentence of either text must follow from the other text with this probability."""
+    max_lost_words: int | None = Field(None, ge=0)
+    """Where entailment reads the text: the content words that a sentence may lose with no others in their place. If it
+    is set, no abbreviation may be lost either."""
     judge: ModelName | None = None
     """A model that reads the rows that entailment does not suit: long ones, and those in other languages."""
     max_words: int = Field(60, ge=0)
@@ -139,6 +142,8 @@ async def check_text(example: Example, response: str, params: Faithfulness, ctx:
 
 async def _ask_cross_encoders(texts: Texts, params: Faithfulness, ctx: Context) -> Checked:
     """Return the reading with the lowest entailment."""
+    if params.max_lost_words is not None and (lost := find_shortening(remove_choice(texts), params.max_lost_words)):
+        return Checked("rules", lost)
     readings: list[Checked] = []
     for name in filter(None, (params.cross_encoder, params.second_cross_encoder)):
         readings.append(await check_entailment(texts, partial(ctx.entail, name), params.min_entailment))

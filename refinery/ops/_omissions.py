@@ -3,13 +3,15 @@
 import re
 
 from refinery.checks.words import count
-from refinery.ops._claims import Doubt, Texts, part_words, rank_sentences, read_stems, split_sentences, split_words
+from refinery.ops._alignment import align_sentences
+from refinery.ops._claims import Doubt, Texts, rank_sentences, read_parted_stems, read_stems, split_sentences
 
 LEAST_ITEMS, ITEM_WORDS = 3, 3
 """Of a list within a sentence."""
 LOST_WORDS, LOST_SHARE = 4, 1 / 3
 """Too much is lost if the response lacks this many content words more than it brings, and this share of them all."""
 _ITEM_END = re.compile(r"[,;:]\s|\b(?:and|or)\b")
+_ABBREVIATION = re.compile(r"\b[A-Z]{3,}\b")
 _RARELY = re.compile(r"\b(?:sometimes|occasional(?:ly)?|rare(?:ly)?|seldom|at times|in some cases)\b", re.IGNORECASE)
 _PERHAPS = re.compile(r"\b(?:may|might|can|could|possibl[ey]|some|not always|uncommon|infrequent\w*)\b", re.IGNORECASE)
 
@@ -18,16 +20,33 @@ def find_omission(texts: Texts) -> Doubt | None:
     """Return the first item of a list that is gone, or a "sometimes", or else the sentence that lost most words."""
     old = split_sentences(texts.reference)
     clauses = [clause for each in split_sentences(texts.response) for clause in _ITEM_END.split(each)]
-    had, has, asked = map(_read_parted_stems, (texts.reference, texts.response, texts.question))
+    had, has, asked = map(read_parted_stems, (texts.reference, texts.response, texts.question))
     for sentence in old:
-        if item := next((each for each in _list_items(sentence) if has.isdisjoint(_read_parted_stems(each))), None):
+        if item := next((each for each in _list_items(sentence) if has.isdisjoint(read_parted_stems(each))), None):
             return Doubt("lost_item", "dropped", sentence, item)
         hedge = None if _RARELY.search(texts.response) else _RARELY.search(sentence)
         if hedge and not _PERHAPS.search("".join(rank_sentences(_read_hedged(sentence, hedge), clauses)[:1])):
             return Doubt("lost_hedge", "dropped", sentence, hedge[0])
     lost, brought = had - has - asked, has - had - asked
     if len(lost) - len(brought) >= LOST_WORDS and len(lost) >= LOST_SHARE * len(had):
-        return Doubt("lost_words", "dropped", max(old, key=lambda each: len(_read_parted_stems(each) & lost)))
+        return Doubt("lost_words", "dropped", max(old, key=lambda each: len(read_parted_stems(each) & lost)))
+    return None
+
+
+def find_shortening(texts: Texts, max_lost_words: int) -> Doubt | None:
+    """Return the first passage that has lost an abbreviation, or too many content words with no others in their
+    place."""
+    had, has, asked = map(read_parted_stems, (texts.reference, texts.response, texts.question))
+    initials = "".join(word[0] for word in re.findall(r"\w+", texts.response)).upper()
+    for passage in align_sentences(texts):
+        lost = read_parted_stems(passage.reference) - has - asked
+        old = sorted(split_sentences(passage.reference), key=lambda each: -len(read_parted_stems(each) & lost))
+        for sentence in old:
+            gone = (each for each in _ABBREVIATION.findall(sentence) if read_stems(each) & lost)
+            if name := next((each for each in gone if each not in initials), None):
+                return Doubt("lost_name", "dropped", sentence, name)
+        if len(lost) - len(read_parted_stems(passage.response) - had - asked) > max_lost_words:
+            return Doubt("lost_words", "dropped", old[0])
     return None
 
 
@@ -39,9 +58,5 @@ def _read_hedged(sentence: str, hedge: re.Match[str]) -> str:
 
 def _list_items(sentence: str) -> list[str]:
     parts = (part.strip(" .") for part in _ITEM_END.split(sentence))
-    items = [part for part in parts if count(part) <= ITEM_WORDS and _read_parted_stems(part)]
+    items = [part for part in parts if count(part) <= ITEM_WORDS and read_parted_stems(part)]
     return items if len(items) >= LEAST_ITEMS else []
-
-
-def _read_parted_stems(text: str) -> set[str]:
-    return read_stems(" ".join(split_words(part_words(text))))

@@ -21,6 +21,9 @@ class Choice:
     letters: str
     """Of all options."""
 
+    def lead(self, explanation: str) -> str:
+        return f"{self.letter}. {self.text}. {explanation}"
+
 
 def read_choice(texts: Texts) -> Choice | None:
     """Return the option that the reference chooses, if the question has options."""
@@ -48,7 +51,7 @@ def restore_choice(texts: Texts) -> str:
     """Return the response, after the reference's option if it names none."""
     if (choice := read_choice(texts)) is None or _read_letter(texts.response, choice.letters):
         return texts.response
-    return f"{choice.letter}. {choice.text}. {texts.response}"
+    return choice.lead(texts.response)
 
 
 def remove_choice(texts: Texts) -> Texts:
@@ -59,7 +62,7 @@ def remove_choice(texts: Texts) -> Texts:
     letter = rf"(?:{choice.letter}\b|{choice.letter.lower()}(?=[.)']))"
     # unless it is a sentence's subject; the next sentence may have run into it
     named = rf"(?i:(?:the\s)?{re.escape(choice.text)})(?:(?=[A-Z][a-z])|(?![\w'’]| [a-z]))"
-    option = rf"{letter}{_MARKS}(?:i\.e\.{_MARKS})?(?:{named}{_MARKS})?"
+    option = rf"{letter}{_MARKS}(?:i\.e\.{_MARKS})?(?:{named}{_MARKS})?(?<!\()"
     choosing = re.compile(rf"(?:\b(?:{_ANNOUNCING}){{1,2}}|\A{_MARKS}(?!A [a-z])){option}")
     within = re.compile(rf"\b{choice.letter}[.,:)] (?=(?i:{re.escape(choice.text)}))")  # "the tree is B. Holly"
     reference, response = (within.sub("", choosing.sub("", text)) for text in (texts.reference, texts.response))

@@ -25,10 +25,12 @@ RESULTS = Path(__file__).parent / "results" / "writers.json"
 WORDS = (range(61), range(61, 67))
 """Of a question with its answer, so that a model of 3B gets through the rows on a CPU. The longer ones come last."""
 MIN_ANSWER_WORDS = 8
-TAKEN = range(410, 440)
+TAKEN = range(440, 470)
 """Of each shuffled set. The prompts and the rules were chosen on the rows before. Granite's stored result is
 of rows 230 to 260, with the rules before any was chosen on them."""
-REFINED = """SELECT r.position, r.reference, r.response, o.scores FROM current_rows r
+REFINED = """SELECT r.position, r.reference, r.response, o.scores, r.id IN (
+                 SELECT id FROM current_outcomes WHERE step = 'restored' AND reason = 'ok'
+             ) AS is_restored FROM current_rows r
              JOIN current_outcomes o USING (step, id)
              WHERE step = 'likeliest' AND r.response <> r.reference ORDER BY 1"""
 
@@ -70,6 +72,7 @@ def describe_row(row):
     return {
         "place": row["position"],
         "loss": [round(-math.log(picks[index]), 3) for index in (0, chosen)],
+        "restored": row["is_restored"],
         "rouge_l": round(rouge_l(words(row["reference"]), words(row["response"])), 3),
     }
 

@@ -90,6 +90,18 @@ def test_a_spoilt_fusion_gives_way_to_the_checked_rewrite(writer: list[str]) -> 
     assert answers[0] == "From the square, the bus leaves at 4." and answers[4].startswith("It is at 8")
 
 
+def test_refine_counts_the_rows_that_got_a_sentence_back(writer: list[str]) -> None:
+    rest = "Tickets are sold on board. Every dog must be kept on a short lead."
+    write_lines("bus.jsonl", [row | {"answer": f"{row['answer']} {rest}"} for row in ROWS[:2]])
+    other = "They sell tickets on board. Keep every dog on a short lead."
+    with saying(lambda prompt: f"{reword(prompt)} {other}") as url:
+        assert "1 of 2 rows refined" in call("refine", "bus.jsonl", *writer[:3], url).out
+        steps = ["graph.restored={op: restore_sentences, from: reworded}", "graph.faithful.from=restored"]
+        done = call("refine", "bus.jsonl", *writer[:3], url, "--set", steps[0], "--set", steps[1])
+    assert read_lines("bus_refined.jsonl")[1]["answer"] == f"{ROWS[1]['answer']} {other}"
+    assert "2 of 2 rows refined" in done.out and "1 of the refined rows had a doubtful sentence" in done.out + done.err
+
+
 def test_a_limit_is_said_and_the_unread_rows_stay(writer: list[str]) -> None:
     assert "only the first 1 rows" in call("refine", "bus.jsonl", *writer, "--set", "source.limit=1").err
     assert read_lines("bus_refined.jsonl")[1:] == ROWS[1:]
@@ -106,6 +118,8 @@ def test_only_a_large_local_writer_is_checked_twice(writer, monkeypatch, is_loca
     large, other = ({"cross-encoder/nli-deberta-v3-large"}, 3, True), ({None}, 2, False)
     expected = large if is_local and is_large else other
     assert (readers, rewrite.samples, rewrite.copy_edit) == expected
+    assert graph["faithful"].upstream == ["restored" if expected == large else "reworded"]
+    assert graph["faithful"].params.max_lost_words == (1 if expected == large else None)
 
 
 def test_refine_refuses_before_any_request() -> None:

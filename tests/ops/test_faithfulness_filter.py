@@ -160,6 +160,40 @@ def test_rules_find_the_losses_that_entailment_overlooks(check, answer, response
     assert (outcome.reason, doubt and doubt["detail"]) == (reason, detail)
 
 
+FERRY = "The ferry leaves from the northern pier at dawn. Buy tickets from the NLB beforehand."
+
+
+@pytest.mark.parametrize(
+    ("first", "second", "expected"),
+    [
+        ("At dawn the ferry leaves from the pier.", "Buy NLB tickets beforehand.", ("ok", None)),
+        ("The ferry leaves from the pier.", "Buy NLB tickets beforehand.", ("lost_words", "")),
+        ("The ferry leaves the upper pier early.", "Buy NLB tickets beforehand.", ("ok", None)),
+        ("The ferry leaves from the pier.", "Do try hard to buy NLB tickets beforehand.", ("lost_words", "")),
+        ("The ferry to the island leaves from the pier.", "Buy NLB tickets beforehand.", ("lost_words", "")),
+        ("At dawn the ferry leaves the northern pier.", "Buy tickets beforehand.", ("lost_name", "NLB")),
+        ("At dawn the ferry leaves the northern pier.", "Buy new lake board tickets beforehand.", ("ok", None)),
+    ],
+)
+def test_a_sentence_may_lose_only_so_many_words_with_none_in_their_place(check, first, second, expected):
+    row = {"answer": FERRY, "question": "How do I get to the island?"}
+    outcome = check(f"{first} {second}", **row, max_lost_words=1)
+    doubt = outcome.scores["doubts"][0]
+    assert (outcome.reason, doubt and doubt["detail"]) == expected
+    assert check(f"{first} {second}", **row).reason == "ok"
+
+
+def test_digits_that_ran_into_a_word_are_no_new_number(check):
+    assert check("The map is on page 238.", answer="The map is on p238.").reason == "ok"
+    assert check("The map is on page 239.", answer="The map is on p238.").reason == "new_number"
+
+
+@pytest.mark.parametrize("first", ["Gulls nest here.", "Gulls nest here (in spring)"])
+def test_sentences_that_ran_together_are_read_apart(check, first):
+    outcome = check("Here gulls nest in spring, and seals swim.", doubting("Seals"), answer=f"{first}Seals swim by.")
+    assert doubt_of(outcome) == ("not_entailed", "dropped", "Seals swim by.")
+
+
 @pytest.mark.parametrize(
     ("answer", "response", "reason"),
     [

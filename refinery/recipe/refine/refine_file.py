@@ -93,7 +93,9 @@ def refine_file(
     assert spec.source is not None
     written = write_back(spec.source, _list_answers(store, history.named(point.steps, SOURCE), last.step), target)
     reasons, passing = _count_reasons(store, last.lineage)
+    restored = _count_restored(store, last.lineage)
     notes = {
+        "of the refined rows had a doubtful sentence, which was taken out or is the reference's": restored,
         f"new answers are in the column {APART}, since the old ones are not one column's text": written.apart,
         f"rows of {rows} cannot be read, and are not in {target}": written.unreadable,
         "rewrites are not in English, and only rules checked them; --judge names a model that reads them": passing,
@@ -135,6 +137,15 @@ def _count_reasons(store: Store, steps: Sequence[Row]) -> tuple[dict[str, int], 
                 reasons[part["reason"]] += part["rows"]
             rules_only += part["rows"] * (part["reason"] == "rules_only")
     return dict(reasons.most_common()), rules_only
+
+
+def _count_restored(store: Store, steps: Sequence[Row]) -> int:
+    """Count the rows that are delivered as `restore_sentences` has mended them."""
+    restoring = (step["fingerprint"] for step in steps if step["op"] == "restore_sentences")
+    outcomes = (outcome for step in restoring for _, outcome in store.stream(step))
+    mended = {each.example_id: each.example.response for each in outcomes if each.example and "mended" in each.scores}
+    delivered = store.picked("outcomes", "example_id", list(mended), "step = ?", steps[-1]["fingerprint"])
+    return sum(row["response"] == mended[row["example_id"]] for row in delivered)
 
 
 def _choose_rows(store: Store, steps: Sequence[Row]) -> list[RowToRead]:

@@ -135,7 +135,8 @@ def _outline_steps(rows: Rows, judge: JudgeOptions, settings: Settings | None, f
     tokens = settings.rewrite_tokens if settings else max(1024, min(4096, round_up(longest / 2, 256)))
     check = outline_check(rows, judge, is_lab=tier == "lab")
     is_large = settings is not None and settings.parameters >= LARGE_WRITER
-    check |= {"second_cross_encoder": LARGE} if is_large and are_english(rows) else {}
+    is_strict = is_large and are_english(rows)
+    check |= {"second_cross_encoder": LARGE, "max_lost_words": 1} if is_strict else {}
     rewrite: dict[str, Any] = {"op": "rewrite", "from": "source", "preset": "faithful", "only_prose": True}
     samples = 3 if is_large else {"gpu": 3, "lab": 1}.get(tier, 2)
     rewrite["samples"] = Entry(samples, "more give a row more chances to pass")
@@ -145,12 +146,15 @@ def _outline_steps(rows: Rows, judge: JudgeOptions, settings: Settings | None, f
     if rows.count > TRIAL_ROWS:
         trial = "If hardly any of 16 rewrites passes, the other rows keep their answers."
         rewrite["trial"] = Entry({"faithfulness_filter": check}, trial)
-    faithful = {"op": "faithfulness_filter", "from": "reworded", "keep": "closest", **check}
     graph = Block(
         rewritten=Block(rewrite),
         reworded=Entry({"op": "lexical_filter", "from": "rewritten", "mere_copies": True}, "they teach no new style"),
-        faithful=Entry(faithful, "it says what its reference says"),
     )
+    if is_strict:
+        restore = {"op": "restore_sentences", "from": "reworded", **check}
+        graph["restored"] = Entry(restore, "If no rewrite passes, a doubtful sentence gives way to the reference's.")
+    faithful = {"op": "faithfulness_filter", "from": list(graph)[-1], "keep": "closest", **check}
+    graph["faithful"] = Entry(faithful, "it says what its reference says")
     if fuse:
         fusion = {"op": "fuse", "from": "faithful", "preset": "faithful", "verify": check, "max_tokens": tokens}
         fusion |= {"prompt": PROMPTS["fuse"]} if tier == "lab" else {}
