@@ -34,6 +34,7 @@ _FILLER = re.compile(
     r"|^(?:on the other hand|additionally|in addition|furthermore|moreover|of course), ",
     re.IGNORECASE,
 )
+_LABELLED = re.compile(r"(\w+(?: \w+){0,2}): ([^\W\d]+(?: [^\W\d]+){0,3})")
 _NUMBERING = re.compile(r"(?<![\w.,])(\d{1,2})[.)](?!\d)")
 _ORDER = re.compile(r"(?:^|, )(?:please )?((?:classify|categori[sz]e|identify|tell me|give me|list|name) \w+)", re.I)
 _FIRST_PERSON = re.compile(r"\b(?:I(?= [a-z]|['’])|[Mm]y)\b")
@@ -180,10 +181,12 @@ def _find_number(sentences: list[str], other: str) -> tuple[str, str] | None:
 
 def _find_name(text: str, sentences: list[str], other: str) -> tuple[str, str] | None:
     """Return the first sentence with a name that the other text lacks, and that word of it. Quotation marks alone make
-    no name here."""
+    no name here, and United States is not new after US."""
     known = {word[:STEM] for word in split_words(f"{other} {part_words(other)}") + words(other.replace(".", ""))}
     plain = re.sub(r'["“”«»„]', " ", strip_markdown(strip_list_marks(text)))
-    named = {word for name in names.read(plain) for word in split_words(" ".join(name))} - names.FUNCTION_WORDS
+    short = set(re.findall(r"\b[A-Z]{2,}\b", other))
+    new = (name for name in names.read(plain) if "".join(word[0] for word in name).upper() not in short)
+    named = {word for name in new for word in split_words(" ".join(name))} - names.FUNCTION_WORDS
     named -= _OPENERS
     unknown = {word for word in named if word.isalpha() and known.isdisjoint((word[:STEM], word.removesuffix("s")))}
     found = ((each, word) for each in sentences for word in split_words(each) if word in unknown and len(word) > 1)
@@ -220,7 +223,13 @@ class Claim:
 
 def _read_statement(text: str) -> str:
     """No premise entails that something is worth noting."""
-    return _FILLER.sub("", strip_markdown(text))
+    return _FILLER.sub("", _read_label(text))
+
+
+def _read_label(sentence: str) -> str:
+    """The cross-encoder takes "Plum: Fruit" for no statement."""
+    plain = strip_markdown(sentence)
+    return f"{match[1]} is {match[2].lower()}." if (match := _LABELLED.fullmatch(plain)) else plain
 
 
 def list_claims(texts: Texts) -> list[Claim]:
@@ -263,8 +272,8 @@ def _list_premises(sentence: str, others: list[str], question: str) -> tuple[str
         if chosen and room < 0:
             break
         chosen.add(each)
-    premise = strip_markdown(" ".join(each for each in dict.fromkeys(others) if each in chosen))
-    closest = [f"{question} {strip_markdown(each)}" for each in ranked[:1]]
+    premise = " ".join(_read_label(each) for each in dict.fromkeys(others) if each in chosen)
+    closest = [f"{question} {_read_label(each)}" for each in ranked[:1]]
     return tuple(dict.fromkeys(filter(None, map(str.strip, [premise, f"{question} {premise}", *closest]))))
 
 

@@ -38,12 +38,12 @@ def find_shortening(texts: Texts, max_lost_words: int) -> Doubt | None:
     place."""
     had, has, asked = map(read_parted_stems, (texts.reference, texts.response, texts.question))
     initials = "".join(word[0] for word in re.findall(r"\w+", texts.response)).upper()
+    kept = f"{texts.question} {texts.response} {initials}"
     for passage in align_sentences(texts):
         lost = read_parted_stems(passage.reference) - has - asked
         old = sorted(split_sentences(passage.reference), key=lambda each: -len(read_parted_stems(each) & lost))
         for sentence in old:
-            gone = (each for each in _ABBREVIATION.findall(sentence) if read_stems(each) & lost)
-            if name := next((each for each in gone if each not in initials), None):
+            if name := next((each for each in _ABBREVIATION.findall(sentence) if each not in kept), None):
                 return Doubt("lost_name", "dropped", sentence, name)
         if len(lost) - len(read_parted_stems(passage.response) - had - asked) > max_lost_words:
             return Doubt("lost_words", "dropped", old[0])

@@ -32,7 +32,7 @@ from refinery.ops._row import (
 )
 from refinery.records import Example, Outcome
 
-VERSION = 8
+VERSION = 9
 EACH_CANDIDATE = True
 THRESHOLDS = {"min_entailment": Threshold("$.entailment", "not_entailed")}
 

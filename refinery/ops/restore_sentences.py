@@ -24,7 +24,7 @@ from refinery.ops._options import compare_choice, read_choice, remove_choice
 from refinery.ops._row import RowParams, candidates_of, settle
 from refinery.records import Example, Outcome
 
-VERSION = 1
+VERSION = 2
 EACH_CANDIDATE = True
 
 

@@ -1,6 +1,6 @@
 """How often each filter errs on the pairs of SummEdits, which people labelled, and what it costs.
 
-python -m tests.bench.faithfulness    # twelve minutes on one core; reads the folder in REFINERY_DATA
+python -m tests.bench.faithfulness    # a quarter of an hour on one core; reads the folder in REFINERY_DATA
 """
 
 import hashlib
@@ -18,6 +18,7 @@ from refinery.models import event_loop
 from refinery.models.local.entailment import LARGE
 from refinery.models.services import Services
 from refinery.ops import Context, Example, faithfulness_filter, grounding_filter, semantic_filter
+from refinery.recipe.refine.spec import STRICT
 from refinery.store.journal import Journal
 from refinery.store.store import Store
 
@@ -30,7 +31,7 @@ FILTERS: dict[str, tuple[Any, dict[str, Any]]] = {
     "`faithfulness_filter`, rules alone": (faithfulness_filter, {"cross_encoder": None}),
     "`faithfulness_filter`": (faithfulness_filter, {}),
     "and the large one as `second_cross_encoder`": (faithfulness_filter, {"second_cross_encoder": LARGE}),
-    "and `max_lost_words: 1`": (faithfulness_filter, {"second_cross_encoder": LARGE, "max_lost_words": 1}),
+    "and `min_entailment: 0.9`, `max_lost_words: 1`": (faithfulness_filter, STRICT),
 }
 
 

@@ -172,6 +172,7 @@ FERRY = "The ferry leaves from the northern pier at dawn. Buy tickets from the N
         ("The ferry leaves from the pier.", "Do try hard to buy NLB tickets beforehand.", ("lost_words", "")),
         ("The ferry to the island leaves from the pier.", "Buy NLB tickets beforehand.", ("lost_words", "")),
         ("At dawn the ferry leaves the northern pier.", "Buy tickets beforehand.", ("lost_name", "NLB")),
+        ("At dawn the ferry leaves the northern pier.", "Buy nlb tickets beforehand.", ("lost_name", "NLB")),
         ("At dawn the ferry leaves the northern pier.", "Buy new lake board tickets beforehand.", ("ok", None)),
     ],
 )
@@ -181,6 +182,18 @@ def test_a_sentence_may_lose_only_so_many_words_with_none_in_their_place(check, 
     doubt = outcome.scores["doubts"][0]
     assert (outcome.reason, doubt and doubt["detail"]) == expected
     assert check(f"{first} {second}", **row).reason == "ok"
+
+
+def test_a_label_after_a_colon_is_read_as_a_sentence(check):
+    asked, row = set(), {"answer": "Plum: Fruit\nPecan: Nut", "question": "Which of these is a fruit, and which a nut?"}
+    check("A plum is a fruit, and a pecan a nut.", lambda *pair: asked.add(pair) or SURE, **row)
+    assert ("Plum is fruit. Pecan is nut.", "A plum is a fruit, and a pecan a nut.") in asked
+    assert {said for _, said in asked} >= {"Plum is fruit.", "Pecan is nut."}
+
+
+@pytest.mark.parametrize(("name", "reason"), [("United States", "ok"), ("United Kingdom", "new_name")])
+def test_an_abbreviation_may_be_spelt_out(check, name, reason):
+    assert check(f"We ship it to the {name}.", answer="It is shipped to the US.").reason == reason
 
 
 def test_digits_that_ran_into_a_word_are_no_new_number(check):

@@ -32,6 +32,8 @@ TRIAL_ROWS = 100
 """A smaller file costs little more than its trial."""
 PROMPT_TOKENS = 384
 """Of the instruction and its examples."""
+STRICT = {"second_cross_encoder": LARGE, "min_entailment": 0.9, "max_lost_words": 1}
+"""For a writer that gets enough rows through all the same."""
 
 
 def name_spec(rows: str) -> Path:
@@ -136,7 +138,7 @@ def _outline_steps(rows: Rows, judge: JudgeOptions, settings: Settings | None, f
     check = outline_check(rows, judge, is_lab=tier == "lab")
     is_large = settings is not None and settings.parameters >= LARGE_WRITER
     is_strict = is_large and are_english(rows)
-    check |= {"second_cross_encoder": LARGE, "max_lost_words": 1} if is_strict else {}
+    check |= STRICT if is_strict else {}
     rewrite: dict[str, Any] = {"op": "rewrite", "from": "source", "preset": "faithful", "only_prose": True}
     samples = 3 if is_large else {"gpu": 3, "lab": 1}.get(tier, 2)
     rewrite["samples"] = Entry(samples, "more give a row more chances to pass")
