@@ -135,10 +135,10 @@ def _outline_steps(rows: Rows, judge: JudgeOptions, settings: Settings | None, f
     tier = settings.tier if settings else "server"
     longest = max(len(row.answer) for row in rows.scan.longest)
     tokens = settings.rewrite_tokens if settings else max(1024, min(4096, round_up(longest / 2, 256)))
-    check = outline_check(rows, judge, is_lab=tier == "lab")
+    plain_check = outline_check(rows, judge, is_lab=tier == "lab")
     is_large = settings is not None and settings.parameters >= LARGE_WRITER
     is_strict = is_large and are_english(rows)
-    check |= STRICT if is_strict else {}
+    check = plain_check | (STRICT if is_strict else {})
     rewrite: dict[str, Any] = {"op": "rewrite", "from": "source", "preset": "faithful", "only_prose": True}
     samples = 3 if is_large else {"gpu": 3, "lab": 1}.get(tier, 2)
     rewrite["samples"] = Entry(samples, "more give a row more chances to pass")
@@ -147,7 +147,7 @@ def _outline_steps(rows: Rows, judge: JudgeOptions, settings: Settings | None, f
         rewrite["copy_edit"] = Entry(True, "a further text, which keeps the answer's own terms")
     if rows.count > TRIAL_ROWS:
         trial = "If hardly any of 16 rewrites passes, the other rows keep their answers."
-        rewrite["trial"] = Entry({"faithfulness_filter": check}, trial)
+        rewrite["trial"] = Entry({"faithfulness_filter": plain_check}, trial)  # a trial restores no sentence
     graph = Block(
         rewritten=Block(rewrite),
         reworded=Entry({"op": "lexical_filter", "from": "rewritten", "mere_copies": True}, "they teach no new style"),
