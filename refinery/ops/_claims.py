@@ -172,7 +172,7 @@ def count_changed_words(texts: Texts) -> tuple[int, int]:
 def _find_number(sentences: list[str], other: str) -> tuple[str, str] | None:
     """Return the first sentence with a number that the other text lacks, and that number."""
     parted = re.sub(r"(?<=[a-z])(?=-?[0-9])", " ", other)  # p238 is page 238
-    known = numbers.read_implied(other) | numbers.read_implied(parted)
+    known = {number for text in {other, parted} for number in numbers.read_implied(text)}
     for sentence in sentences:
         if unknown := numbers.read_stated(sentence) - known:
             return sentence, f"{float(value):.12g}" if abs(value := min(unknown)) < 10**300 else "a long one"

@@ -134,7 +134,8 @@ async def check_text(example: Example, response: str, params: Faithfulness, ctx:
     if (ruled := check_rules(texts, are_alone=method == "rules")).doubt or ruled.by == "kind":
         return ruled
     if method == "entailment":
-        return await _ask_cross_encoders(texts, params, ctx)
+        lost = None if params.max_lost_words is None else find_shortening(remove_choice(texts), params.max_lost_words)
+        return Checked("rules", lost) if lost else await _ask_cross_encoders(texts, params, ctx)
     if method == "judge":
         return Checked("judge", await _ask_judge(texts, params, ctx))
     return Checked("rules", is_unchecked=params.cross_encoder is not None)
@@ -142,8 +143,6 @@ async def check_text(example: Example, response: str, params: Faithfulness, ctx:
 
 async def _ask_cross_encoders(texts: Texts, params: Faithfulness, ctx: Context) -> Checked:
     """Return the reading with the lowest entailment."""
-    if params.max_lost_words is not None and (lost := find_shortening(remove_choice(texts), params.max_lost_words)):
-        return Checked("rules", lost)
     readings: list[Checked] = []
     for name in filter(None, (params.cross_encoder, params.second_cross_encoder)):
         readings.append(await check_entailment(texts, partial(ctx.entail, name), params.min_entailment))
