@@ -12,11 +12,11 @@ from refinery.errors import UserError
 from refinery.models import event_loop
 from refinery.models.local.entailment import EntailmentModel, TextPair
 from refinery.ops._claims import Doubt
-from refinery.ops._faithfulness import check_entailment, check_rules, suits_entailment
+from refinery.ops._faithfulness import CHECK_VERSION, check_entailment, check_rules, suits_entailment
 from refinery.records import digest
 from refinery.store.store import Store
 
-VERSION = 3
+VERSION = 3 + CHECK_VERSION
 NEEDS, USES, LIBRARIES = (), ("verdicts", "entailment"), ()
 
 FAMILY = "faithfulness"

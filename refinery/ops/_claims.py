@@ -22,8 +22,10 @@ SENTENCE_END = re.compile(
     r"(?:(?<=[.!?])|(?<=[.!?][\"”')]))\s+(?![a-z\s])|(?<=[。！？])|\n"
     r"|(?:(?<=[a-z]{3}\.)|(?<=\)\.)|(?<=\)))(?=[A-Z][a-z])"  # in text that has lost its line breaks
 )
-_CLAUSE_END = re.compile(r"[,;:]\s|[;*•()]|\s[-–—]\s|(?<=[a-z]{5})(?=[A-Z][a-z])|\b(?:and|but|which|while|because)\b")
-"""Also where two lines run together; not within MacBook or PowerPoint."""
+_CLAUSE_END = re.compile(
+    r"[,;:]\s|[;*•()]|\s[-–—]\s|(?:(?<=[a-z]{2})\.|(?<=[a-z]{5}))(?=[A-Z][a-z])|\b(?:and|but|which|while|because)\b"
+)
+"""Also where two lines run together and no sentence is sure to end, as in "is.The"; not within MacBook."""
 CLAUSE_WORDS, CLAUSE_SHARE = 2, 2 / 3
 """A clause is read by itself if the other text lacks this many of its content words, and this share of them."""
 _RUN_TOGETHER = re.compile(r"(?<=[a-z]{4})(?=[A-Z])|(?<=[A-Z]{2})(?=[A-Z][a-z]{2})")

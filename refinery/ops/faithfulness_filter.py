@@ -18,7 +18,7 @@ from refinery.checks.words import count
 from refinery.errors import RowError
 from refinery.ops._claims import count_changed_words
 from refinery.ops._context import Context, settled
-from refinery.ops._faithfulness import SURE, Checked, Faithfulness, check_text, read_texts
+from refinery.ops._faithfulness import CHECK_VERSION, SURE, Checked, Faithfulness, check_text, read_texts
 from refinery.ops._row import (
     NOT_CLOSEST,
     Fallback,
@@ -32,7 +32,7 @@ from refinery.ops._row import (
 )
 from refinery.records import Example, Outcome
 
-VERSION = 9
+VERSION = 9 + CHECK_VERSION
 EACH_CANDIDATE = True
 THRESHOLDS = {"min_entailment": Threshold("$.entailment", "not_entailed")}
 

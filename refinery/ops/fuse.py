@@ -31,7 +31,7 @@ from refinery.errors import RowError
 from refinery.ops import _judges, rewrite
 from refinery.ops._context import Context
 from refinery.ops._cosines import cosines
-from refinery.ops._faithfulness import Faithfulness, check_text
+from refinery.ops._faithfulness import CHECK_VERSION, Faithfulness, check_text
 from refinery.ops._judges import Judge, ModelJudge, Rule, judge_all
 from refinery.ops._row import (
     JUDGE_CHANGES,
@@ -200,7 +200,8 @@ class Params(WriterParams):
 
 
 def version(params: Params) -> int:
-    return _judges.version(VERSION if params.refuses_leaks else 2, params)
+    own = _judges.version(VERSION if params.refuses_leaks else 2, params)
+    return own + CHECK_VERSION if params.verify else own
 
 
 async def apply(example: Example, params: Params, ctx: Context) -> Outcome:

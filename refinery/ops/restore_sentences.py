@@ -19,12 +19,12 @@ from refinery.ops._alignment import Passage, align_sentences
 from refinery.ops._claims import Doubt, Texts, count_changed_words
 from refinery.ops._context import Context, settled
 from refinery.ops._copies import is_mere_copy
-from refinery.ops._faithfulness import Checked, Faithfulness, check_text, read_texts
+from refinery.ops._faithfulness import CHECK_VERSION, Checked, Faithfulness, check_text, read_texts
 from refinery.ops._options import compare_choice, read_choice, remove_choice
 from refinery.ops._row import RowParams, candidates_of, settle
 from refinery.records import Example, Outcome
 
-VERSION = 2
+VERSION = 2 + CHECK_VERSION
 EACH_CANDIDATE = True
 
 

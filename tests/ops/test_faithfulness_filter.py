@@ -220,8 +220,10 @@ def test_numbers_that_only_count_items_are_no_facts(check, answer, response, rea
     assert check(response, answer=answer, question="What do we need for the walk?").reason == reason
 
 
-@pytest.mark.parametrize(("joined", "is_cut"), [("MacBook", False), ("PowerPoint", False), ("galleryTickets", True)])
-def test_a_capital_inside_a_word_ends_a_clause_only_after_a_long_word(check, joined, is_cut):
+@pytest.mark.parametrize(
+    ("joined", "is_cut"), [("MacBook", False), ("PowerPoint", False), ("galleryTickets", True), ("ox.Tickets", True)]
+)
+def test_a_capital_inside_a_word_ends_a_clause_only_after_a_long_word_or_a_full_stop(check, joined, is_cut):
     asked = set()
     check(
         f"The {joined} cost plenty.", lambda _, said: asked.add(said) or SURE, answer=f"The {joined.lower()} is dear."

@@ -80,3 +80,11 @@ def test_a_step_counts_how_its_check_reads_as_part_of_its_version():
         found = {rule: catalog.version(op, module.Params(**{key: rule})) - module.VERSION for rule in rules}
         assert found == {"last_word": 0, "number": 2}
     assert catalog.version("mix", SimpleNamespace(kind="number")) == 1
+
+
+def test_a_fusion_runs_again_after_a_change_of_the_rules_only_if_it_verifies(monkeypatch):
+    fuse = catalog.module(catalog.OPS, "fuse")
+    steps = fuse.Params(), fuse.Params(verify={})
+    before = [catalog.version("fuse", params) for params in steps]
+    monkeypatch.setattr(fuse, "CHECK_VERSION", fuse.CHECK_VERSION + 1)
+    assert [catalog.version("fuse", params) != old for params, old in zip(steps, before, strict=True)] == [False, True]
