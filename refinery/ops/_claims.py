@@ -18,9 +18,10 @@ FRAGMENT_WORDS = 4
 STEM = 4
 """Letters by which words are compared, so that Italian is no news after Italy."""
 SENTENCE_END = re.compile(
-    r"(?<!\b[A-Z]\.)(?<!\b(?:Mr|Ms|Dr|St|Mt|vs|Jr|al)\.)(?<!\bMrs\.)(?<!\b[a-z]\.[a-z]\.)"
+    r"(?<!\b[A-Z]\.)(?<!\b(?:Mr|Ms|Dr|St|Mt|vs|Jr|al)\.)(?<!\b(?:Mrs|Ref)\.)(?<!\b[a-z]\.[a-z]\.)"
     r"(?:(?<=[.!?])|(?<=[.!?][\"”')]))\s+(?![a-z\s])|(?<=[。！？])|\n"
     r"|(?:(?<=[a-z]{3}\.)|(?<=\)\.)|(?<=\)))(?=[A-Z][a-z])"  # in text that has lost its line breaks
+    r"|(?<=[a-z]{3}\.)(?=\([A-Z])"
 )
 _CLAUSE_END = re.compile(
     r"[,;:]\s|[;*•()]|\s[-–—]\s|(?:(?<=[a-z]{2})\.|(?<=[a-z]{5}))(?=[A-Z][a-z])|\b(?:and|but|which|while|because)\b"
@@ -37,6 +38,9 @@ _FILLER = re.compile(
     re.IGNORECASE,
 )
 _LABELLED = re.compile(r"(\w+(?: \w+){0,2}): ([^\W\d]+(?: [^\W\d]+){0,3})")
+_CITING = re.compile(r"\W*(?:Ref|Reference|Source)s?(?:\.?:|\.| (?=[A-Z]))(.*\d.*)")
+_PROSE_WORD = re.compile(r"\b(?!(?:and|the|vol|page|edition|chapter)s?\b)[a-z]{3,}")
+"""A citation that has one may have run into a statement."""
 _NUMBERING = re.compile(r"(?<![\w.,])(\d{1,2})[.)](?!\d)")
 _ORDER = re.compile(r"(?:^|, )(?:please )?((?:classify|categori[sz]e|identify|tell me|give me|list|name) \w+)", re.I)
 _FIRST_PERSON = re.compile(r"\b(?:I(?= [a-z]|['’])|[Mm]y)\b")
@@ -235,7 +239,8 @@ def _read_label(sentence: str) -> str:
 
 
 def list_claims(texts: Texts) -> list[Claim]:
-    """Return the sentences of either text that the other does not have word for word, and their unmatched clauses."""
+    """Return the sentences of either text whose words do not show that the other has them, and their unmatched
+    clauses."""
     question = texts.request if count(texts.request) <= QUESTION_WORDS else ""
     sides: dict[Change, tuple[str, str]] = {
         "added": (texts.response, texts.reference),
@@ -247,10 +252,29 @@ def list_claims(texts: Texts) -> list[Claim]:
         same, running = {tuple(words(each)) for each in others}, tuple(words(other))
         for sentence in split_sentences(own):
             said = tuple(words(sentence))
-            if said not in same and not (len(said) <= FRAGMENT_WORDS and is_within(said, running)):
+            is_repeated = said in same or (len(said) <= FRAGMENT_WORDS and is_within(said, running))
+            if not (is_repeated or _keeps_label(sentence, others) or _keeps_citation(sentence, other)):
                 premises, clauses = _list_premises(sentence, others, question), _list_unmatched(sentence, stems)
                 claims += [Claim(change, sentence, premises, clause) for clause in ("", *clauses)]
     return claims
+
+
+def _keeps_label(sentence: str, others: list[str]) -> bool:
+    """Whether one clause has both sides of "Oyster: Water", whose verb a cross-encoder would have to guess."""
+    if not _LABELLED.fullmatch(label := strip_markdown(sentence)):
+        return False
+    clauses = (clause for each in others for clause in _CLAUSE_END.split(each))
+    agreeing = (clause for clause in clauses if bool(_NEGATION.search(clause)) == bool(_NEGATION.search(label)))
+    needed = {word.removesuffix("s") for word in words(label)}
+    return any(needed <= {word.removesuffix("s") for word in words(clause)} for clause in agreeing)
+
+
+def _keeps_citation(sentence: str, other: str) -> bool:
+    """Nothing entails "(Ref: Marlow 4/e p12)", so it holds if the other text has its names and digits."""
+    if not (cited := _CITING.fullmatch(sentence)) or _PROSE_WORD.search(cited[1]):
+        return False
+    has_names = set(filter(str.isalpha, read_parted_stems(cited[1]))) <= read_parted_stems(other)
+    return has_names and set(re.findall(r"\d+", cited[1])) <= set(re.findall(r"\d+", other))
 
 
 def _list_unmatched(sentence: str, known: set[str]) -> list[str]:

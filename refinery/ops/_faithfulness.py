@@ -24,7 +24,7 @@ from refinery.ops._options import compare_choice, remove_choice
 from refinery.params import EncoderName, ModelName, OpParams
 from refinery.records import Example
 
-CHECK_VERSION = 1
+CHECK_VERSION = 2
 """Part of the version of every step that runs the check, so that none keeps the decisions of older rules."""
 MIN_ENTAILMENT = 0.5
 SURE = 0.9

@@ -12,6 +12,10 @@ LOST_WORDS, LOST_SHARE = 4, 1 / 3
 """Too much is lost if the response lacks this many content words more than it brings, and this share of them all."""
 _ITEM_END = re.compile(r"[,;:]\s|\b(?:and|or)\b")
 _ABBREVIATION = re.compile(r"\b[A-Z]{3,}\b")
+_CAPITALISED = re.compile(r"\b[A-Z]{3,}(?:['’]?S? [A-Z]{2,}){2,}\b|\b[A-Z]{7,}\b")
+"""A heading or title, whose words are no abbreviations."""
+_ASIDE = re.compile(r"\b(?:namely|for (?:example|instance)|from above|etc)\b|\bRef\b", re.IGNORECASE)
+"""Neither an item nor a fact."""
 _RARELY = re.compile(r"\b(?:sometimes|occasional(?:ly)?|rare(?:ly)?|seldom|at times|in some cases)\b", re.IGNORECASE)
 _PERHAPS = re.compile(r"\b(?:may|might|can|could|possibl[ey]|some|not always|uncommon|infrequent\w*)\b", re.IGNORECASE)
 
@@ -20,7 +24,7 @@ def find_omission(texts: Texts) -> Doubt | None:
     """Return the first item of a list that is gone, or a "sometimes", or else the sentence that lost most words."""
     old = split_sentences(texts.reference)
     clauses = [clause for each in split_sentences(texts.response) for clause in _ITEM_END.split(each)]
-    had, has, asked = map(read_parted_stems, (texts.reference, texts.response, texts.question))
+    had, has, asked = map(_read_content, (texts.reference, texts.response, texts.question))
     for sentence in old:
         if item := next((each for each in _list_items(sentence) if has.isdisjoint(read_parted_stems(each))), None):
             return Doubt("lost_item", "dropped", sentence, item)
@@ -36,18 +40,23 @@ def find_omission(texts: Texts) -> Doubt | None:
 def find_shortening(texts: Texts, max_lost_words: int) -> Doubt | None:
     """Return the first passage that has lost an abbreviation, or too many content words with no others in their
     place."""
-    had, has, asked = map(read_parted_stems, (texts.reference, texts.response, texts.question))
+    had, has, asked = map(_read_content, (texts.reference, texts.response, texts.question))
     initials = "".join(word[0] for word in re.findall(r"\w+", texts.response)).upper()
     kept = f"{texts.question} {texts.response} {initials}"
     for passage in align_sentences(texts):
-        lost = read_parted_stems(passage.reference) - has - asked
+        lost = _read_content(passage.reference) - has - asked
         old = sorted(split_sentences(passage.reference), key=lambda each: -len(read_parted_stems(each) & lost))
         for sentence in old:
-            if name := next((each for each in _ABBREVIATION.findall(sentence) if each not in kept), None):
+            abbreviations = _ABBREVIATION.findall(_CAPITALISED.sub(" ", sentence))
+            if name := next((each for each in abbreviations if each not in kept), None):
                 return Doubt("lost_name", "dropped", sentence, name)
-        if len(lost) - len(read_parted_stems(passage.response) - had - asked) > max_lost_words:
+        if len(lost) - len(_read_content(passage.response) - had - asked) > max_lost_words:
             return Doubt("lost_words", "dropped", old[0])
     return None
+
+
+def _read_content(text: str) -> set[str]:
+    return read_parted_stems(_ASIDE.sub(" ", text))
 
 
 def _read_hedged(sentence: str, hedge: re.Match[str]) -> str:
@@ -58,5 +67,5 @@ def _read_hedged(sentence: str, hedge: re.Match[str]) -> str:
 
 def _list_items(sentence: str) -> list[str]:
     parts = (part.strip(" .") for part in _ITEM_END.split(sentence))
-    items = [part for part in parts if count(part) <= ITEM_WORDS and read_parted_stems(part)]
+    items = [part for part in parts if count(part) <= ITEM_WORDS and _read_content(part)]
     return items if len(items) >= LEAST_ITEMS else []

@@ -186,9 +186,59 @@ def test_a_sentence_may_lose_only_so_many_words_with_none_in_their_place(check, 
 
 def test_a_label_after_a_colon_is_read_as_a_sentence(check):
     asked, row = set(), {"answer": "Plum: Fruit\nPecan: Nut", "question": "Which of these is a fruit, and which a nut?"}
-    check("A plum is a fruit, and a pecan a nut.", lambda *pair: asked.add(pair) or SURE, **row)
-    assert ("Plum is fruit. Pecan is nut.", "A plum is a fruit, and a pecan a nut.") in asked
+    response = "A plum and a pecan are a fruit and a nut."
+    check(response, lambda *pair: asked.add(pair) or SURE, **row)
+    assert ("Plum is fruit. Pecan is nut.", response) in asked
     assert {said for _, said in asked} >= {"Plum is fruit.", "Pecan is nut."}
+
+
+@pytest.mark.parametrize(
+    ("response", "reason"),
+    [
+        ("Crabs live in water, and moles on land.", "ok"),
+        ("Crabs live on land, and moles in water.", "not_entailed"),
+        ("Crabs do not live in water, and moles live on land.", "not_entailed"),
+    ],
+)
+def test_a_label_holds_if_one_clause_has_both_its_sides(check, response, reason):
+    row = {"answer": "Crab: Water\nMole: Land", "question": "Where does each of these live: crab, mole?"}
+    assert check(response, doubting("Crab is water"), **row).reason == reason
+
+
+@pytest.mark.parametrize(
+    ("cited", "ending", "reason"),
+    [
+        ("(Ref. Marlow 4/e page 12)", "as Marlow has it (4/e page 12)", "ok"),
+        ("Source: Marlow 4/e p12", "see Marlow 4/e p12", "ok"),
+        ("Source: Marlow 4/e p12", "see Marlow 4/e p13", "not_entailed"),
+        ("Source: Marlow Atlas 4/e p12", "see Marlow 4/e p12", "not_entailed"),
+        ("Source: Marlow 4/e p12 gulls nest", "gulls nest, see Marlow 4/e p12", "not_entailed"),
+    ],
+)
+def test_a_citation_holds_if_its_names_and_numbers_stay(check, cited, ending, reason):
+    def entail(premise, said):
+        return UNSURE if said.startswith(("(Ref", "Marlow", "Source")) else SURE
+
+    outcome = check(f"By the pier seals swim, {ending}.", entail, answer=f"Seals swim by the pier. {cited}")
+    assert outcome.reason == reason
+
+
+@pytest.mark.parametrize(
+    ("answer", "response"),
+    [
+        ("Bring some food. Namely, bread, cheese, and figs.", "Take some food: bread, cheese and figs."),
+        ("Here are the picks from above that we grow: figs.", "The ones that we grow are figs."),
+        ("GREY SEAL PUP A grey seal pup is white.", "The pup of a grey seal is white."),
+        ("The map is in the BAEDEKER.", "You find the map in the Baedeker."),
+    ],
+)
+def test_an_aside_or_a_heading_in_capitals_may_be_lost(check, answer, response):
+    assert check(response, answer=answer, max_lost_words=1).reason == "ok"
+
+
+def test_a_bracket_that_ran_into_a_full_stop_is_read_apart(check):
+    outcome = check("Here gulls nest, and seals too.", doubting("Seals"), answer="Gulls nest here.(Seals do too.)")
+    assert doubt_of(outcome) == ("not_entailed", "dropped", "(Seals do too.)")
 
 
 @pytest.mark.parametrize(("name", "reason"), [("United States", "ok"), ("United Kingdom", "new_name")])
@@ -280,6 +330,11 @@ def test_of_an_exam_answer_only_the_explanation_is_left_to_entailment(check, ope
 )
 def test_an_exam_answer_keeps_its_letter(check, response, expected):
     assert doubt_of(check(response, **EXAM)) == expected
+
+
+def test_an_option_is_set_aside_in_its_plural_too(check):
+    row = EXAM | {"answer": "A. Oak. It has waxy leaves."}
+    assert check("The answer is A, oaks. Its leaves are waxy.", doubting("oaks"), **row).reason == "ok"
 
 
 def test_a_quoted_letter_announces_the_option_too(check):

@@ -140,7 +140,7 @@ def _outline_steps(rows: Rows, judge: JudgeOptions, settings: Settings | None, f
     is_strict = is_large and are_english(rows)
     check = plain_check | (STRICT if is_strict else {})
     rewrite: dict[str, Any] = {"op": "rewrite", "from": "source", "preset": "faithful", "only_prose": True}
-    samples = 3 if is_large else {"gpu": 3, "lab": 1}.get(tier, 2)
+    samples = 4 if is_large else {"gpu": 3, "lab": 1}.get(tier, 2)
     rewrite["samples"] = Entry(samples, "more give a row more chances to pass")
     rewrite |= {"max_tokens": tokens} | ({"prompt": PROMPTS["rewrite"]} if tier == "lab" else {})
     if is_large:
