@@ -26,8 +26,8 @@ WORDS = (range(61), range(61, 67), range(67, 73))
 """Of a question with its answer, so that a model of 3B gets through the rows on a CPU. The longer ones come last."""
 MIN_ANSWER_WORDS = 8
 TAKEN = range(500, 530)
-"""Of each shuffled set. The prompts and the rules were chosen on the rows before. The stored results are of rows
-440 to 470 (the 3B) and 230 to 260 (Granite), with the rules before any was chosen on them."""
+"""Of each shuffled set. The prompts and the rules were chosen on the rows before. Granite's stored result is of rows
+230 to 260, with the rules before any was chosen on them."""
 REFINED = """SELECT r.position, r.reference, r.response, o.scores, r.id IN (
                  SELECT id FROM current_outcomes WHERE step = 'restored' AND reason = 'ok'
              ) AS is_restored FROM current_rows r

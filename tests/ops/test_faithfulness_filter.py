@@ -8,6 +8,7 @@ import pytest
 from refinery.errors import RowError
 from refinery.ops import faithfulness_filter, fuse, grounding_filter, rewrite
 from tests.bench.faithfulness import format_filters
+from tests.bench.writers import format_table
 
 QUESTION = "What does the museum's ticket include?"
 REFERENCE = "The ticket costs 12 euros. It includes the garden and is valid for a day."
@@ -563,5 +564,6 @@ def test_fusion_says_when_it_delivers_a_zero_or_judges_prose_by_its_last_word(ru
     assert "last words" not in fuse.advice(fuse.Params(**keys, check="last_word"), [outcome])
 
 
-def test_the_manuals_error_rates_are_the_stored_ones():
-    assert format_filters() in (Path(__file__).parents[2] / "docs" / "refining.md").read_text("utf-8")
+@pytest.mark.parametrize("format_lines", [format_filters, format_table])
+def test_the_manuals_error_rates_are_the_stored_ones(format_lines):
+    assert format_lines() in (Path(__file__).parents[2] / "docs" / "refining.md").read_text("utf-8")
