@@ -25,7 +25,8 @@ from refinery.params import EncoderName, ModelName, OpParams
 from refinery.records import Example
 
 CHECK_VERSION = 2
-"""Part of the version of every step that runs the check, so that none keeps the decisions of older rules."""
+"""Part of the version of the steps that deliver checked text, so that none keeps the decisions of older rules. A
+rewrite's trial does not count it."""
 MIN_ENTAILMENT = 0.5
 SURE = 0.9
 """From this probability on, no further premise is tried for a sentence."""

@@ -14,7 +14,7 @@ _ITEM_END = re.compile(r"[,;:]\s|\b(?:and|or)\b")
 _ABBREVIATION = re.compile(r"\b[A-Z]{3,}\b")
 _CAPITALISED = re.compile(r"\b[A-Z]{3,}(?:['’]?S? [A-Z]{2,}){2,}\b|\b[A-Z]{7,}\b")
 """A heading or title, whose words are no abbreviations."""
-_ASIDE = re.compile(r"\b(?:namely|for (?:example|instance)|from above|etc)\b|\bRef\b", re.IGNORECASE)
+_ASIDE = re.compile(r"\b(?:namely|for (?:example|instance)|from above|etc|ref)\b", re.IGNORECASE)
 """Neither an item nor a fact."""
 _RARELY = re.compile(r"\b(?:sometimes|occasional(?:ly)?|rare(?:ly)?|seldom|at times|in some cases)\b", re.IGNORECASE)
 _PERHAPS = re.compile(r"\b(?:may|might|can|could|possibl[ey]|some|not always|uncommon|infrequent\w*)\b", re.IGNORECASE)
