@@ -13,7 +13,8 @@ _ENGLISH = frozenset(
 ENGLISH_SHARE = 0.07
 """English texts have 15 to 35% of these words, others under 3%."""
 _TRANSLATE = re.compile(
-    r"\b(?:translat(?:e|ion)|übersetz|tradu[cizk]|vertaal|переве[дс]|перевод)|翻[译譯訳]|訳して|번역"
+    r"\btranslate|(?<!\bin )(?<!\bduring )\btranslation(?!al)"  # not that of a film's title, or of a cell's RNA
+    r"|\b(?:übersetz|tradu[cizk]|vertaal|переве[дс]|перевод)|翻[译譯訳]|訳して|번역"
     r"|\b(?:in|into|to) (?:French|German|Spanish|Italian|Chinese|Japanese|Russian|Portuguese|English)\s*[:?]",
     re.IGNORECASE,
 )

@@ -21,12 +21,12 @@ from refinery.ops._context import Context
 from refinery.ops._grades import parse_verdict
 from refinery.ops._omissions import find_omission, find_shortening
 from refinery.ops._options import compare_choice, remove_choice
+from refinery.ops._terms import find_changed_term
 from refinery.params import EncoderName, ModelName, OpParams
 from refinery.records import Example
 
 CHECK_VERSION = 2
-"""Part of the version of the steps that deliver checked text, so that none keeps the decisions of older rules. A
-rewrite's trial does not count it."""
+"""Part of the version of the steps that run the check, so that none keeps the decisions of older rules."""
 MIN_ENTAILMENT = 0.5
 SURE = 0.9
 """From this probability on, no further premise is tried for a sentence."""
@@ -65,6 +65,9 @@ class Faithfulness(OpParams):
     max_lost_words: int | None = Field(None, ge=0)
     """Where entailment reads the text: the content words that a sentence may lose with no others in their place. If it
     is set, no abbreviation may be lost either."""
+    keep_terms: bool = False
+    """Where entailment reads the text: no word that `cross_encoder` has no token for may be added or lost, such as a
+    rare name or a technical term. A typo may be mended."""
     judge: ModelName | None = None
     """A model that reads the rows that entailment does not suit: long ones, and those in other languages."""
     max_words: int = Field(60, ge=0)
@@ -137,11 +140,19 @@ async def check_text(example: Example, response: str, params: Faithfulness, ctx:
     if (ruled := check_rules(texts, are_alone=method == "rules")).doubt or ruled.by == "kind":
         return ruled
     if method == "entailment":
-        lost = None if params.max_lost_words is None else find_shortening(remove_choice(texts), params.max_lost_words)
-        return Checked("rules", lost) if lost else await _ask_cross_encoders(texts, params, ctx)
+        doubt = await _compare_words(remove_choice(texts), params, ctx)
+        return Checked("rules", doubt) if doubt else await _ask_cross_encoders(texts, params, ctx)
     if method == "judge":
         return Checked("judge", await _ask_judge(texts, params, ctx))
     return Checked("rules", is_unchecked=params.cross_encoder is not None)
+
+
+async def _compare_words(texts: Texts, params: Faithfulness, ctx: Context) -> Doubt | None:
+    """The optional rules, for what a cross-encoder overlooks."""
+    assert params.cross_encoder is not None
+    if params.max_lost_words is not None and (lost := find_shortening(texts, params.max_lost_words)):
+        return lost
+    return find_changed_term(texts, await ctx.read_vocabulary(params.cross_encoder)) if params.keep_terms else None
 
 
 async def _ask_cross_encoders(texts: Texts, params: Faithfulness, ctx: Context) -> Checked:

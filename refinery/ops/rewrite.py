@@ -35,6 +35,7 @@ from refinery.errors import RowError
 from refinery.ops._claims import Texts
 from refinery.ops._context import Context
 from refinery.ops._copy_edit import write_copy_edit
+from refinery.ops._faithfulness import CHECK_VERSION
 from refinery.ops._options import restore_choice
 from refinery.ops._row import (
     LEAK_CHANGES,
@@ -270,7 +271,8 @@ class Params(WriterParams):
 
 
 def version(params: Params) -> int:
-    return VERSION if params.refuses_leaks else 2
+    own = VERSION if params.refuses_leaks else 2
+    return own + CHECK_VERSION if params.trial and params.trial.faithfulness_filter else own
 
 
 def needs_all(params: Params) -> bool:

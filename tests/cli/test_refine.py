@@ -119,8 +119,9 @@ def test_only_a_large_local_writer_is_checked_twice(writer, monkeypatch, is_loca
     expected = large if is_local and is_large else other
     assert (readers, rewrite.samples, rewrite.copy_edit) == expected
     assert graph["faithful"].upstream == ["restored" if expected == large else "reworded"]
-    bounds = graph["faithful"].params.min_entailment, graph["faithful"].params.max_lost_words
-    assert bounds == ((0.9, 1) if expected == large else (0.5, None))
+    check = graph["faithful"].params
+    bounds = check.min_entailment, check.max_lost_words, check.keep_terms
+    assert bounds == ((0.9, 1, True) if expected == large else (0.5, None, False))
 
 
 def test_refine_refuses_before_any_request() -> None:

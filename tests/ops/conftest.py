@@ -23,6 +23,7 @@ class FakeContext:
     requests: list = field(default_factory=list)
     scored: list = field(default_factory=list)
     prepared: object = None
+    vocabulary: object = ()
 
     async def ask(self, model, messages, *, sample=0, **sampling):
         self.requests.append({"model": model, "messages": messages, "sample": sample, **sampling})
@@ -44,6 +45,9 @@ class FakeContext:
 
     async def entail(self, cross_encoder, pairs):
         return np.array([self.entailments(*pair) for pair in pairs], dtype=np.float32)
+
+    async def read_vocabulary(self, cross_encoder):
+        return self.vocabulary
 
     async def count_tokens(self, model, texts):
         return [len(text) // 2 for text in texts]

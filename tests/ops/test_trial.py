@@ -41,8 +41,19 @@ def test_rewriting_goes_on_only_after_a_usable_trial(fake, row, run, reply, faul
         ("How?", "Like this:\nSELECT a FROM t", "not_prose"),
         ("How?", "reset(device=3)", "not_prose"),
         ("Translate into German: Good night.", "Gute Nacht.", "not_prose"),
+        ("Give a German translation of: Good night.", "Gute Nacht.", "not_prose"),
+        ("Where is Lost in Translation set?", "It is set in Tokyo.", "ok"),
+        ("What does a ribosome do during translation?", "It joins amino acids.", "ok"),
+        ("What is translational motion?", "It is motion without turning.", "ok"),
     ],
 )
 def test_only_prose_leaves_code_calls_and_translations(fake, row, run, question, answer, reason):
     outcome = run(rewrite, row(answer, question=question), fake(lambda *_: "Other words."), only_prose=True)
     assert outcome.reason == reason and (outcome.example.response == answer) == (reason != "ok")
+
+
+@pytest.mark.parametrize(("keys", "change"), [({}, 0), (TRIAL, 0), ({"trial": {"faithfulness_filter": {}}}, 1)])
+def test_new_rules_of_the_check_outdate_only_a_trial_that_runs_it(monkeypatch, keys, change):
+    before = rewrite.version(rewrite.Params(**keys))
+    monkeypatch.setattr(rewrite, "CHECK_VERSION", rewrite.CHECK_VERSION + 1)
+    assert rewrite.version(rewrite.Params(**keys)) == before + change

@@ -29,13 +29,32 @@ TextPair = tuple[str, str]
 """(premise, hypothesis)."""
 
 
+class Vocabulary:
+    """The words that are one token to a cross-encoder, in lower case or with a capital. Its weights are not loaded."""
+
+    def __init__(self, name: str):
+        _check_installed()
+        from transformers import AutoTokenizer
+
+        with quiet():
+            self._tokenizer: Any = AutoTokenizer.from_pretrained(resolve(name))
+
+    def __contains__(self, word: object) -> bool:
+        forms = f" {word}", f" {word}".title()  # a byte-level tokenizer marks a word's start by the space
+        return any(len(self._tokenizer.tokenize(form)) == 1 for form in forms)
+
+
+def _check_installed() -> None:
+    if find_spec("sentence_transformers") is None:
+        raise NotInstalled(f"entailment needs sentence-transformers: {install_command('embed')}")
+
+
 class EntailmentModel:
     """`name` is a hub id or a folder. With a `store`, each pair is computed once: its probabilities are kept as a
     vector beside the embeddings. Raises UserError if the model is missing or was not trained for NLI."""
 
     def __init__(self, name: str = DEFAULT, store: "Store | None" = None):
-        if find_spec("sentence_transformers") is None:
-            raise NotInstalled(f"entailment needs sentence-transformers: {install_command('embed')}")
+        _check_installed()
         self.name, self.store, self.folder = name, store, resolve(name)
         labels = settings_in(self.folder / "config.json").get("id2label", {})
         self._columns = {str(label).lower(): int(index) for index, label in labels.items()}

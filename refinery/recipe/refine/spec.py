@@ -32,7 +32,7 @@ TRIAL_ROWS = 100
 """A smaller file costs little more than its trial."""
 PROMPT_TOKENS = 384
 """Of the instruction and its examples."""
-STRICT = {"second_cross_encoder": LARGE, "min_entailment": 0.9, "max_lost_words": 1}
+STRICT = {"second_cross_encoder": LARGE, "min_entailment": 0.9, "max_lost_words": 1, "keep_terms": True}
 """For a writer that gets enough rows through all the same."""
 
 
