@@ -35,6 +35,8 @@ WINDOW_STEPS = 64
 """And over this many steps of a run that ends by itself, since it pauses after every few to read its rows."""
 SILENCE = 4.0
 """Report no rate once the elapsed time exceeds this multiple of the time span in which progress arrived."""
+BURST_SECONDS = 1.0
+"""A batch's rows end within this time, and its first row alone says nothing of the rate."""
 ENDED_SHARE = 0.25
 """Share of the generated tokens that must be in finished answers before their length is estimated."""
 MEGABYTES = "MB"
@@ -130,7 +132,8 @@ class Task:
         (start, rows, spent), (last, *now) = self.samples[0], self.samples[-1]
         passed = (self.ended or time.monotonic()) - start
         passed = max(passed, last - start)
-        if passed > SILENCE * (last - start):
+        is_burst_starting = now[0] - rows == 1 and self.in_flight > 1 and time.monotonic() - last < BURST_SECONDS
+        if is_burst_starting or passed > SILENCE * (last - start):
             return 0.0, 0.0
         return ((now[0] - rows) / passed, (now[1] - spent) / passed) if passed > 0 else (0.0, 0.0)
 

@@ -79,6 +79,18 @@ def test_time_left_holds_steady_through_the_pauses_of_a_slow_training_run(clock:
             assert 60 * int(minutes) + int(rest) == pytest.approx(15 * (150 - step), rel=0.15)
 
 
+@pytest.mark.parametrize(("done", "left"), [(20, "10 min 4 s left"), (1, "4 h 56 min left")])
+def test_no_time_left_is_told_from_the_first_row_of_a_batch(clock: list[float], done: int, left: str) -> None:
+    task = Task("likeliest", unit="rows")
+    task.note(0, 60, in_flight=60)
+    clock[0] += 300
+    task.note(1, 60, in_flight=59)
+    assert task.pace() == ""
+    clock[0] += 2
+    task.note(done, 60, in_flight=60 - done)
+    assert task.pace().endswith(left)
+
+
 def test_a_log_counts_tokens_and_has_a_line_every_half_minute_at_most(clock: list[float]) -> None:
     lines: list[tuple[float, str]] = []
     progress = Progress(lambda line: lines.append((clock[0] - 100, line)))
