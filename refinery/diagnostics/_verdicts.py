@@ -51,7 +51,8 @@ def _read_verdicts(store: Store, step: str, pairs: Sequence[Pair]) -> Verdicts:
             continue
         for row in store.picked("outcomes", "example_id", list(delivered), "step = ? AND NOT fell_back", fingerprint):
             row_id, scores = row["example_id"], row["scores"] or {}
-            if row["response"] != delivered[row_id]:
+            passed = row["candidates"] if op == "faithfulness_filter" else None  # a later step may pick any of them
+            if delivered[row_id] not in (row["response"], *(passed or ())):
                 continue
             by = scores["checked_by"][scores["winner"]] if "doubts" in scores else scores.get("checked_by")
             if by not in (None, "rules"):

@@ -6,6 +6,8 @@ from refinery.ops._claims import Texts
 from refinery.ops._options import remove_choice
 
 MAX_ROUGE_L = 0.9
+MAX_SAME_LETTERS = 0.96
+"""ROUGE-L over letters, above which texts differ by a hyphen, an article or a mended typo."""
 
 
 def is_mere_copy(texts: Texts) -> bool:
@@ -16,5 +18,11 @@ def is_mere_copy(texts: Texts) -> bool:
     if not old or not new:
         return words(texts.reference) == words(texts.response)
     is_reworded = len(new) - common_subsequence(old, new) > 1
-    is_framed = is_within(tuple(old), tuple(new)) and len(old) > len(new) / 2
+    is_framed = len(old) > len(new) / 2 and _holds_copy(new, old)
     return not is_reworded or is_framed or rouge_l(old, new) > MAX_ROUGE_L
+
+
+def _holds_copy(new: list[str], old: list[str]) -> bool:
+    """Word for word anywhere, or nearly so after a lead-in."""
+    letters = "".join(old)
+    return is_within(tuple(old), tuple(new)) or rouge_l(letters, "".join(new)[-len(letters) :]) > MAX_SAME_LETTERS

@@ -19,13 +19,14 @@ from refinery.models.replies import said, without_thinking
 from refinery.ops._claims import Doubt, Texts, apply_rules, find_reply, list_claims, split_sentences
 from refinery.ops._context import Context
 from refinery.ops._grades import parse_verdict
+from refinery.ops._lists import find_moved_item
 from refinery.ops._omissions import find_omission, find_shortening
 from refinery.ops._options import compare_choice, remove_choice
 from refinery.ops._terms import find_changed_term
 from refinery.params import EncoderName, ModelName, OpParams
 from refinery.records import Example
 
-CHECK_VERSION = 2
+CHECK_VERSION = 3
 """Part of the version of the steps that run the check, so that none keeps the decisions of older rules."""
 MIN_ENTAILMENT = 0.5
 SURE = 0.9
@@ -170,8 +171,8 @@ async def check_entailment(
 ) -> Checked:
     """A sentence's further premises are tried only while it is not supported. `predict`: see `Context.entail`."""
     explanations = remove_choice(texts)
-    if omission := find_omission(explanations):
-        return Checked("rules", omission)
+    if overlooked := find_omission(explanations) or find_moved_item(explanations):
+        return Checked("rules", overlooked)
     claims = list_claims(explanations)
     best = np.zeros((len(claims), 2))
     for attempt in range(max((len(claim.premises) for claim in claims), default=0)):

@@ -7,6 +7,7 @@ from collections.abc import Container, Iterator
 from itertools import pairwise
 
 from refinery.checks.words import common_subsequence, rouge_l
+from refinery.ops._alignment import align_sentences
 from refinery.ops._claims import Doubt, Texts, part_words, split_sentences
 
 TERM_LETTERS = 5
@@ -17,15 +18,17 @@ _ENDING = re.compile(r"(?<=\w{4})(?:ing|ly|ed|e?s|e)$")
 
 
 def find_changed_term(texts: Texts, vocabulary: Container[str]) -> Doubt | None:
-    """Return the first term that the response has made up or misspelt, or else the first that it has lost."""
+    """Return the first term that the response has made up or misspelt, or else the first that a passage has lost."""
     had = _list_spellings(texts.reference)
     for sentence, term in _list_missing_terms(texts.response, f"{texts.prompt} {texts.reference}", vocabulary):
         if not any(_mends_typo(word, term, vocabulary) for word in had):
             return Doubt("new_term", "added", sentence, term)
-    has = _list_spellings(texts.response)
-    for sentence, term in _list_missing_terms(texts.reference, f"{texts.request} {texts.response}", vocabulary):
-        if not any(_mends_typo(term, word, vocabulary) for word in has):
-            return Doubt("lost_term", "dropped", sentence, term)
+    for passage in align_sentences(texts):
+        said = passage.response or texts.response  # a sentence that only repeats another may go
+        has = _list_spellings(said)
+        for sentence, term in _list_missing_terms(passage.reference, f"{texts.request} {said}", vocabulary):
+            if not any(_mends_typo(term, word, vocabulary) for word in has):
+                return Doubt("lost_term", "dropped", sentence, term)
     return None
 
 

@@ -25,10 +25,11 @@ from refinery.params import Later, Template
 from refinery.records import Example, Outcome
 from refinery.templates import render
 
-VERSION = 4
+VERSION = 5
 CHANGES = {
     3: "raw rows do not excuse themselves, and earlier turns count as given",
     4: "`refusals` knows more wordings, and reads through Markdown",
+    5: "`mere_copies` sees through hyphens and mended typos",
 }
 THRESHOLDS = {
     "min_rouge_l": Threshold("$.rouge_l", "rouge_low"),
@@ -118,6 +119,10 @@ async def apply(example: Example, params: Params, ctx: Context) -> Outcome:
 def raw_defaults(params: Params) -> dict[str, Any]:
     """A raw row's reference is its text, and would excuse whatever is in it."""
     return {"unless_given": False} if params.bans else {}
+
+
+def version(params: Params) -> int:
+    return VERSION if params.mere_copies else 4
 
 
 def libraries(params: Params) -> list[str]:

@@ -102,6 +102,18 @@ def test_refine_counts_the_rows_that_got_a_sentence_back(writer: list[str]) -> N
     assert "2 of 2 rows refined" in done.out and "1 of the refined rows had a doubtful sentence" in done.out + done.err
 
 
+def test_a_text_counts_as_checked_though_a_later_step_picked_it() -> None:
+    """The filter's own response is the first sample, and the longer copy edit is delivered."""
+    with saying(lambda prompt: reword(prompt).replace("From", "Right from" if "Edited:" in prompt else "From")) as url:
+        keys = ["rewritten.copy_edit=true", "faithful.keep=all"]
+        keys += ["picked={op: select, from: faithful, by: length, prefer: longest}"]
+        overrides = [f"--set=graph.{key}" for key in keys]
+        call("refine", "bus.jsonl", "--model", "writer", "--model-url", url, *overrides)
+    assert read_lines("bus_refined.jsonl")[0]["answer"].startswith("Right from")
+    (found,) = call("diagnose", "bus_refine.yaml", "--steps", "source", "picked", *overrides, "--json").json
+    assert [(each["value"], each["n"]) for each in found["measures"] if each["name"] == "checked"] == [(1, 3)]
+
+
 def test_a_limit_is_said_and_the_unread_rows_stay(writer: list[str]) -> None:
     assert "only the first 1 rows" in call("refine", "bus.jsonl", *writer, "--set", "source.limit=1").err
     assert read_lines("bus_refined.jsonl")[1:] == ROWS[1:]
@@ -120,8 +132,8 @@ def test_only_a_large_local_writer_is_checked_twice(writer, monkeypatch, is_loca
     assert (readers, rewrite.samples, rewrite.copy_edit) == expected
     assert graph["faithful"].upstream == ["restored" if expected == large else "reworded"]
     check = graph["faithful"].params
-    bounds = check.min_entailment, check.max_lost_words, check.keep_terms
-    assert bounds == ((0.9, 1, True) if expected == large else (0.5, None, False))
+    bounds = check.min_entailment, check.max_lost_words, check.keep_terms, check.likelier_under
+    assert bounds == ((0.9, 1, True, "self") if expected == large else (0.5, None, False, None))
 
 
 def test_refine_refuses_before_any_request() -> None:

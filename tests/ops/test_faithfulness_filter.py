@@ -161,6 +161,28 @@ def test_rules_find_the_losses_that_entailment_overlooks(check, answer, response
     assert (outcome.reason, doubt and doubt["detail"]) == (reason, detail)
 
 
+SORTED = "Fruit: plum, fig, and the sloe\nNuts: pecan, acorn"
+
+
+@pytest.mark.parametrize(
+    ("answer", "response", "moved"),
+    [
+        (SORTED, "The fruit are plum, fig and sloe. The nuts are pecan and acorn.", None),
+        (SORTED, "The fruit are plum and fig. The nuts are pecan, acorn, and the sloe.", "sloe"),
+        (SORTED, "The fruit are acorn, plum, fig and sloe. The pecan is among the nuts.", "acorn"),
+        (SORTED, "The fruit are plum, fig, sloe, and pecan and acorn are nuts.", None),
+        (SORTED, f"We have plum, fig, sloe, pecan and acorn.\n{SORTED}", None),
+        (f"{SORTED}, fig", "The fruit are plum, sloe and fig. The nuts are pecan, fig and acorn.", None),
+        ("Early: red plum, fig\nLate: red plum, plum", "Early are red plum and fig. Late are plum, red plum.", None),
+        ("Skin: red\nFlesh: soft\nStone: flat", "Skin and flesh are red and soft. The stone is flat.", None),
+    ],
+)
+def test_an_item_must_stay_under_its_label(check, answer, response, moved):
+    outcome = check(response, answer=answer, question="What are these?")
+    (doubt,) = outcome.scores["doubts"]
+    assert (outcome.reason, doubt and doubt["detail"]) == ("moved_item" if moved else "ok", moved)
+
+
 FERRY = "The ferry leaves from the northern pier at dawn. Buy tickets from the NLB beforehand."
 
 
@@ -380,6 +402,35 @@ def test_the_closest_candidates_are_the_sure_ones_that_lose_and_add_the_fewest_w
     assert outcome.example.candidates == (whole, reordered)
     assert outcome.scores["reasons"] == ["not_closest", None, "not_closest", None, "new_number", "not_closest"]
     assert faithfulness_filter.judgements(faithfulness_filter.Params())(outcome.scores) == [1, 1, 1, 1, 0, 1]
+
+
+@pytest.mark.parametrize(
+    ("of_reference", "of_near", "winner", "scored"),
+    [
+        (-4, -3, 2, 2),
+        (-3, -3, 1, 3),
+        (-1, -3, 2, 3),
+        (RowError("too_long"), -3, 2, 1),
+        (-4, RowError("too_long"), 1, 3),
+    ],
+)
+def test_the_closest_gives_way_if_only_a_farther_one_lowers_the_loss(
+    run, row, fake, of_reference, of_near, winner, scored
+):
+    reference = "The terrace is roofed and heated."
+    texts = ("It has 9 seats.", "The fine terrace is heated and roofed.", "The terrace is heated and roofed.")
+    means = dict(zip((reference, *texts), (of_reference, -0.1, -2, of_near), strict=True))
+    ctx = fake(entailments=lambda *_: SURE, likelihoods=lambda model, messages, text: means[text])
+    example = row(reference, texts[0], QUESTION, candidates=texts)
+    outcome = run(faithfulness_filter, example, ctx, keep="closest", likelier_under="writer")
+    assert (outcome.example.response, outcome.scores["winner"]) == (texts[winner], winner)
+    assert [model for model, *_ in ctx.scored] == ["writer"] * scored
+
+
+def test_likelier_under_needs_a_choice_and_a_model_that_scores():
+    with pytest.raises(ValueError, match="keep: closest"):
+        faithfulness_filter.Params(likelier_under="self")
+    assert faithfulness_filter.scored_by(faithfulness_filter.Params(keep="closest", likelier_under="self")) == ["self"]
 
 
 def test_a_lost_word_is_farther_than_added_ones(run, row, fake):

@@ -56,6 +56,16 @@ def test_a_term_of_the_question_may_come_and_go(run, row, ctx, old, new):
     assert run(faithfulness_filter, example, ctx, keep_terms=True).reason == "ok"
 
 
+@pytest.mark.parametrize(
+    ("second", "reason"),
+    [("At low tide the bladderwrack is dry.", "ok"), ("At low tide the sand is dry.", "lost_term")],
+)
+def test_a_term_must_stay_in_each_of_its_sentences(run, row, ctx, second, reason):
+    reference = "The shore is covered in bladderwrack. The bladderwrack is dry at low tide."
+    example = row(reference, f"Bladderwrack covers the shore. {second}", QUESTION)
+    assert run(faithfulness_filter, example, ctx, keep_terms=True).reason == reason
+
+
 def test_the_sentence_with_a_spoilt_term_is_restored(run, row, ctx):
     first, reworded = "The shore is covered in a large green carpet.", "A large green carpet covers the shore."
     example = row(f"{first} It is wet bladderwrack.", f"{reworded} That is wet bladerwrack.", QUESTION)

@@ -156,6 +156,7 @@ def _outline_steps(rows: Rows, judge: JudgeOptions, settings: Settings | None, f
         restore = {"op": "restore_sentences", "from": "reworded", **check}
         graph["restored"] = Entry(restore, "If no rewrite passes, a doubtful sentence gives way to the reference's.")
     faithful = {"op": "faithfulness_filter", "from": list(graph)[-1], "keep": "closest", **check}
+    faithful |= {"likelier_under": "self"} if is_strict else {}
     graph["faithful"] = Entry(faithful, "it says what its reference says")
     if fuse:
         fusion = {"op": "fuse", "from": "faithful", "preset": "faithful", "verify": check, "max_tokens": tokens}
