@@ -25,7 +25,7 @@ RESULTS = Path(__file__).parent / "results" / "writers.json"
 WORDS = (range(61), range(61, 67), range(67, 73))
 """Of a question with its answer, so that a model of 3B gets through the rows on a CPU. The longer ones come last."""
 MIN_ANSWER_WORDS = 8
-TAKEN = range(500, 530)
+TAKEN = range(560, 590)
 """Of each shuffled set. The prompts and the rules were chosen on the rows before. Granite's stored result is of rows
 230 to 260, with the rules before any was chosen on them."""
 REFINED = """SELECT r.position, r.reference, r.response, o.scores, r.id IN (
