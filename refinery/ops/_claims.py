@@ -169,10 +169,10 @@ def _find_echo(texts: Texts, old: list[str], new: list[str]) -> str | None:
 
 
 def count_changed_words(texts: Texts) -> tuple[int, int]:
-    """Return how many content words the response has lost, and how many it has added, apart from the question's. The
+    """Return how many content words the response has lost, and how many it has added apart from the question's. The
     lost ones come first, since entailment overlooks a loss more often."""
     had, has, asked = map(read_stems, (texts.reference, texts.response, texts.question))
-    return len(had - has - asked), len(has - had - asked)
+    return len(had - has), len(has - had - asked)
 
 
 def _find_number(sentences: list[str], other: str) -> tuple[str, str] | None:
@@ -249,10 +249,10 @@ def list_claims(texts: Texts) -> list[Claim]:
     claims = []
     for change, (own, other) in sides.items():
         others, stems = split_sentences(other), read_stems(f"{question} {other}")
-        same, running = {tuple(words(each)) for each in others}, tuple(words(other))
+        same, running = {tuple(words(each)) for each in others}, _read_singulars(other)
         for sentence in split_sentences(own):
-            said = tuple(words(sentence))
-            is_repeated = said in same or (len(said) <= FRAGMENT_WORDS and is_within(said, running))
+            said, singulars = tuple(words(sentence)), _read_singulars(sentence)
+            is_repeated = said in same or (len(said) <= FRAGMENT_WORDS and is_within(singulars, running))
             if not (is_repeated or _keeps_label(sentence, others) or _keeps_citation(sentence, other)):
                 premises, clauses = _list_premises(sentence, others, question), _list_unmatched(sentence, stems)
                 claims += [Claim(change, sentence, premises, clause) for clause in ("", *clauses)]
@@ -265,8 +265,11 @@ def _keeps_label(sentence: str, others: list[str]) -> bool:
         return False
     clauses = (clause for each in others for clause in _CLAUSE_END.split(each))
     agreeing = (clause for clause in clauses if bool(_NEGATION.search(clause)) == bool(_NEGATION.search(label)))
-    needed = {word.removesuffix("s") for word in words(label)}
-    return any(needed <= {word.removesuffix("s") for word in words(clause)} for clause in agreeing)
+    return any(set(_read_singulars(label)) <= set(_read_singulars(clause)) for clause in agreeing)
+
+
+def _read_singulars(text: str) -> tuple[str, ...]:
+    return tuple(word.removesuffix("s") for word in words(text))
 
 
 def _keeps_citation(sentence: str, other: str) -> bool:

@@ -20,13 +20,13 @@ from refinery.ops._claims import Doubt, Texts, apply_rules, find_reply, list_cla
 from refinery.ops._context import Context
 from refinery.ops._grades import parse_verdict
 from refinery.ops._lists import find_moved_item
-from refinery.ops._omissions import find_omission, find_shortening
+from refinery.ops._omissions import find_cut_phrase, find_omission, find_shortening
 from refinery.ops._options import compare_choice, remove_choice
 from refinery.ops._terms import find_changed_term
 from refinery.params import EncoderName, ModelName, OpParams
 from refinery.records import Example
 
-CHECK_VERSION = 3
+CHECK_VERSION = 4
 """Part of the version of the steps that run the check, so that none keeps the decisions of older rules."""
 MIN_ENTAILMENT = 0.5
 SURE = 0.9
@@ -66,6 +66,9 @@ class Faithfulness(OpParams):
     max_lost_words: int | None = Field(None, ge=0)
     """Where entailment reads the text: the content words that a sentence may lose with no others in their place. If it
     is set, no abbreviation may be lost either."""
+    keep_phrases: bool = False
+    """Where entailment reads the text: no content word may be cut out between words that stay, as in "the ripe plums"
+    to "the plums", nor a "may" be lost."""
     keep_terms: bool = False
     """Where entailment reads the text: no word that `cross_encoder` has no token for may be added or lost, such as a
     rare name or a technical term. A typo may be mended."""
@@ -153,6 +156,8 @@ async def _compare_words(texts: Texts, params: Faithfulness, ctx: Context) -> Do
     assert params.cross_encoder is not None
     if params.max_lost_words is not None and (lost := find_shortening(texts, params.max_lost_words)):
         return lost
+    if params.keep_phrases and (cut := find_cut_phrase(texts)):
+        return cut
     return find_changed_term(texts, await ctx.read_vocabulary(params.cross_encoder)) if params.keep_terms else None
 
 

@@ -2,9 +2,20 @@
 
 import re
 
-from refinery.checks.words import count
+from refinery.checks.markdown import strip_list_marks
+from refinery.checks.words import count, words
 from refinery.ops._alignment import align_sentences
-from refinery.ops._claims import Doubt, Texts, rank_sentences, read_parted_stems, read_stems, split_sentences
+from refinery.ops._claims import (
+    Doubt,
+    Texts,
+    rank_sentences,
+    read_parted_stems,
+    read_stems,
+    split_sentences,
+    split_words,
+)
+from refinery.ops._phrases import list_replacements
+from refinery.ops._spelling import find_respellings
 
 LEAST_ITEMS, ITEM_WORDS = 3, 3
 """Of a list within a sentence."""
@@ -16,7 +27,10 @@ _CAPITALISED = re.compile(r"\b[A-Z]{3,}(?:['’]?S? [A-Z]{2,}){2,}\b|\b[A-Z]{7,}
 """A heading or title, whose words are no abbreviations."""
 _ASIDE = re.compile(r"\b(?:namely|for (?:example|instance)|from above|etc|ref)\b", re.IGNORECASE)
 """Neither an item nor a fact."""
+_PARTICLES = frozenset(["up", "out", "s"])
+"""They count with the word before them."""
 _RARELY = re.compile(r"\b(?:sometimes|occasional(?:ly)?|rare(?:ly)?|seldom|at times|in some cases)\b", re.IGNORECASE)
+_MAY = re.compile(r"\b(?:may|might)\b")
 _PERHAPS = re.compile(r"\b(?:may|might|can|could|possibl[ey]|some|not always|uncommon|infrequent\w*)\b", re.IGNORECASE)
 
 
@@ -43,20 +57,38 @@ def find_shortening(texts: Texts, max_lost_words: int) -> Doubt | None:
     had, has, asked = map(_read_content, (texts.reference, texts.response, texts.question))
     initials = "".join(word[0] for word in re.findall(r"\w+", texts.response)).upper()
     kept = f"{texts.question} {texts.response} {initials}"
+    respelt = find_respellings(split_words(texts.reference), split_words(texts.response))
+    has |= read_stems(" ".join(respelt)) | _PARTICLES
+    had |= read_stems(" ".join(respelt.values()))
+    spelt = set(re.findall(r"\b[a-z]+\b", texts.reference))  # DOSE is no abbreviation in a text that has "dose"
     for passage in align_sentences(texts):
         lost = _read_content(passage.reference) - has - asked
         old = sorted(split_sentences(passage.reference), key=lambda each: -len(read_parted_stems(each) & lost))
         for sentence in old:
             abbreviations = _ABBREVIATION.findall(_CAPITALISED.sub(" ", sentence))
-            if name := next((each for each in abbreviations if each not in kept), None):
+            if name := next((each for each in abbreviations if each not in kept and each.lower() not in spelt), None):
                 return Doubt("lost_name", "dropped", sentence, name)
         if len(lost) - len(_read_content(passage.response) - had - asked) > max_lost_words:
             return Doubt("lost_words", "dropped", old[0])
     return None
 
 
+def find_cut_phrase(texts: Texts) -> Doubt | None:
+    """Return the first phrase that is cut out between words that stay, if it is an item or its words are gone; or a
+    "may" that has become a certainty."""
+    has = _read_content(f"{texts.request}\n{texts.response}")
+    for passage in align_sentences(texts):
+        cut = (each.reference.strip(" ,\n") for each in list_replacements(passage) if not words(each.response))
+        lost = [phrase for phrase in cut if _read_content(phrase) - has or "and" in words(phrase)]
+        lost += [] if _PERHAPS.search(passage.response) else _MAY.findall(passage.reference)
+        if lost:
+            sentence = max(split_sentences(passage.reference), key=lambda each: lost[0] in each)
+            return Doubt("lost_phrase", "dropped", sentence, lost[0])
+    return None
+
+
 def _read_content(text: str) -> set[str]:
-    return read_parted_stems(_ASIDE.sub(" ", text))
+    return read_parted_stems(_ASIDE.sub(" ", strip_list_marks(text)))
 
 
 def _read_hedged(sentence: str, hedge: re.Match[str]) -> str:

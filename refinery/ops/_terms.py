@@ -8,12 +8,12 @@ from itertools import pairwise
 
 from refinery.checks.words import common_subsequence, rouge_l
 from refinery.ops._alignment import align_sentences
-from refinery.ops._claims import Doubt, Texts, part_words, split_sentences
+from refinery.ops._claims import Doubt, Texts, part_words, read_parted_stems, split_sentences
+from refinery.ops._spelling import MIN_LIKENESS
 
 TERM_LETTERS = 5
 """A shorter word is mostly an abbreviation, which may be spelt out."""
-MIN_LIKENESS = 0.8
-"""ROUGE-L over letters, between a typo and the word that mends it."""
+_PRONOUN = re.compile(r"\b(?:it|this|these|they|them|he|she)\b", re.IGNORECASE)
 _ENDING = re.compile(r"(?<=\w{4})(?:ing|ly|ed|e?s|e)$")
 
 
@@ -23,10 +23,14 @@ def find_changed_term(texts: Texts, vocabulary: Container[str]) -> Doubt | None:
     for sentence, term in _list_missing_terms(texts.response, f"{texts.prompt} {texts.reference}", vocabulary):
         if not any(_mends_typo(word, term, vocabulary) for word in had):
             return Doubt("new_term", "added", sentence, term)
+    given = read_parted_stems(f"{texts.request} {texts.reference}")
     for passage in align_sentences(texts):
         said = passage.response or texts.response  # a sentence that only repeats another may go
         has = _list_spellings(said)
-        for sentence, term in _list_missing_terms(passage.reference, f"{texts.request} {said}", vocabulary):
+        # A pronoun may stand for a term of the question, but a new word may be a wrong guess at it.
+        has_pronoun = len(_PRONOUN.findall(passage.response)) > len(_PRONOUN.findall(passage.reference))
+        asked = texts.request if has_pronoun or read_parted_stems(passage.response) <= given else ""
+        for sentence, term in _list_missing_terms(passage.reference, f"{asked} {said}", vocabulary):
             if not any(_mends_typo(term, word, vocabulary) for word in has):
                 return Doubt("lost_term", "dropped", sentence, term)
     return None

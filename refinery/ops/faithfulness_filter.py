@@ -63,7 +63,7 @@ async def apply(example: Example, params: Params, ctx: Context) -> Outcome:
     scores, per candidate: `checked_by` (rules, kind, entailment or judge), `entailment` (of its least supported
     sentence), `doubts` (null, or `change`, `sentence` and `detail`), `reasons`; and `winner`. Reasons:
     speaks_to_reference, speaks_as_asker, repeats_question, new_number, lost_number, new_name, lost_option,
-    other_option; disagrees; lost_item, moved_item, lost_hedge, lost_words, lost_name, new_term, lost_term,
+    other_option; disagrees; lost_item, moved_item, lost_hedge, lost_words, lost_name, lost_phrase, new_term, lost_term,
     not_entailed; judged_unfaithful, unknown_verdict; where no model reads the text, lost_name and changed_negation,
     then unchecked, or rules_only for a row that passes. Of a candidate alone: not_closest.
     """

@@ -131,7 +131,9 @@ def test_only_a_large_local_writer_is_checked_twice(writer, monkeypatch, is_loca
     expected = large if is_local and is_large else other
     assert (readers, rewrite.samples, rewrite.copy_edit) == expected
     assert graph["faithful"].upstream == ["restored" if expected == large else "reworded"]
+    assert graph["reworded"].upstream == ["closer" if expected == large else "rewritten"]
     check = graph["faithful"].params
+    assert check.keep_phrases == (expected == large)
     bounds = check.min_entailment, check.max_lost_words, check.keep_terms, check.likelier_under
     assert bounds == ((0.9, 1, True, "self") if expected == large else (0.5, None, False, None))
 

@@ -259,6 +259,25 @@ def test_an_aside_or_a_heading_in_capitals_may_be_lost(check, answer, response):
     assert check(response, answer=answer, max_lost_words=1).reason == "ok"
 
 
+@pytest.mark.parametrize(
+    ("answer", "response"),
+    [
+        ("1) Fresh bread\n2) Hard cheese\n3) Dried figs", "There are fresh bread, hard cheese and dried figs."),
+        ("We keep them upto 3 years, or 6 yrs.", "For up to 3 years, or 6 years, we keep them."),
+        ("The DOSE is low. The dose is fixed.", "The dose is low and fixed."),
+        ("We fill up the jar and hand out the figs.", "We fill the jar and hand you the figs."),
+    ],
+)
+def test_a_list_mark_a_spelling_or_a_particle_is_no_lost_word(check, answer, response):
+    assert check(response, answer=answer, max_lost_words=0).reason == "ok"
+
+
+@pytest.mark.parametrize(("item", "reason"), [("hard cheeses", "ok"), ("hard cakes", "not_entailed")])
+def test_an_item_holds_in_the_plural(check, item, reason):
+    outcome = check(f"There are figs and {item}.", doubting("Hard cheese"), answer="- Fig\n- Hard cheese")
+    assert outcome.reason == reason
+
+
 def test_a_bracket_that_ran_into_a_full_stop_is_read_apart(check):
     outcome = check("Here gulls nest, and seals too.", doubting("Seals"), answer="Gulls nest here.(Seals do too.)")
     assert doubt_of(outcome) == ("not_entailed", "dropped", "(Seals do too.)")

@@ -56,6 +56,12 @@ def test_a_term_of_the_question_may_come_and_go(run, row, ctx, old, new):
     assert run(faithfulness_filter, example, ctx, keep_terms=True).reason == "ok"
 
 
+@pytest.mark.parametrize(("new", "reason"), [("algae", "lost_term"), ("this seaweed", "ok"), ("some", "ok")])
+def test_no_new_word_may_stand_for_a_term_of_the_question(run, row, ctx, new, reason):
+    example = row("The shore is covered in bladderwrack.", f"The shore has {new}.", "Where is the bladderwrack?")
+    assert run(faithfulness_filter, example, ctx, keep_terms=True).reason == reason
+
+
 @pytest.mark.parametrize(
     ("second", "reason"),
     [("At low tide the bladderwrack is dry.", "ok"), ("At low tide the sand is dry.", "lost_term")],

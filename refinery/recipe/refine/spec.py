@@ -32,7 +32,13 @@ TRIAL_ROWS = 100
 """A smaller file costs little more than its trial."""
 PROMPT_TOKENS = 384
 """Of the instruction and its examples."""
-STRICT = {"second_cross_encoder": LARGE, "min_entailment": 0.9, "max_lost_words": 1, "keep_terms": True}
+STRICT = {
+    "second_cross_encoder": LARGE,
+    "min_entailment": 0.9,
+    "max_lost_words": 1,
+    "keep_phrases": True,
+    "keep_terms": True,
+}
 """For a writer that gets enough rows through all the same."""
 
 
@@ -148,10 +154,11 @@ def _outline_steps(rows: Rows, judge: JudgeOptions, settings: Settings | None, f
     if rows.count > TRIAL_ROWS:
         trial = "If hardly any of 16 rewrites passes, the other rows keep their answers."
         rewrite["trial"] = Entry({"faithfulness_filter": plain_check}, trial)  # a trial restores no sentence
-    graph = Block(
-        rewritten=Block(rewrite),
-        reworded=Entry({"op": "lexical_filter", "from": "rewritten", "mere_copies": True}, "they teach no new style"),
-    )
+    graph = Block(rewritten=Block(rewrite))
+    if is_strict:
+        graph["closer"] = Entry({"op": "restore_words", "from": "rewritten"}, "also with the reference's own words")
+    reworded = {"op": "lexical_filter", "from": list(graph)[-1], "mere_copies": True}
+    graph["reworded"] = Entry(reworded, "they teach no new style")
     if is_strict:
         restore = {"op": "restore_sentences", "from": "reworded", **check}
         graph["restored"] = Entry(restore, "If no rewrite passes, a doubtful sentence gives way to the reference's.")
