@@ -2,7 +2,7 @@ site_name: Refinery
 site_description: Fine-tune a chat model without making it forget, and measure what it gained and lost.
 docs_dir: docs/site # the pages come from the hook, under their paths in the repository
 site_dir: build/site
-exclude_docs: "hooks.py"
+exclude_docs: "hooks.*" # and its bytecode
 hooks: [docs/site/hooks.py]
 use_directory_urls: false
 
