@@ -26,7 +26,7 @@ from refinery.ops._terms import find_changed_term
 from refinery.params import EncoderName, ModelName, OpParams
 from refinery.records import Example
 
-CHECK_VERSION = 4
+CHECK_VERSION = 5
 """Part of the version of the steps that run the check, so that none keeps the decisions of older rules."""
 MIN_ENTAILMENT = 0.5
 SURE = 0.9
@@ -68,7 +68,7 @@ class Faithfulness(OpParams):
     is set, no abbreviation may be lost either."""
     keep_phrases: bool = False
     """Where entailment reads the text: no content word may be cut out between words that stay, as in "the ripe plums"
-    to "the plums", nor a "may" be lost."""
+    to "the plums", nor a clause or a "may" be lost, nor "many" become "some"."""
     keep_terms: bool = False
     """Where entailment reads the text: no word that `cross_encoder` has no token for may be added or lost, such as a
     rare name or a technical term. A typo may be mended."""

@@ -3,8 +3,8 @@
 import re
 
 from refinery.checks.markdown import strip_list_marks
-from refinery.checks.words import count, words
-from refinery.ops._alignment import align_sentences
+from refinery.checks.words import common_subsequence, count, words
+from refinery.ops._alignment import Passage, align_sentences
 from refinery.ops._claims import (
     Doubt,
     Texts,
@@ -14,7 +14,7 @@ from refinery.ops._claims import (
     split_sentences,
     split_words,
 )
-from refinery.ops._phrases import list_replacements
+from refinery.ops._phrases import list_lost_clauses, list_replacements
 from refinery.ops._spelling import find_respellings
 
 LEAST_ITEMS, ITEM_WORDS = 3, 3
@@ -74,17 +74,28 @@ def find_shortening(texts: Texts, max_lost_words: int) -> Doubt | None:
 
 
 def find_cut_phrase(texts: Texts) -> Doubt | None:
-    """Return the first phrase that is cut out between words that stay, if it is an item or its words are gone; or a
-    "may" that has become a certainty."""
+    """Return the first phrase, clause or qualifier that a passage has lost."""
     has = _read_content(f"{texts.request}\n{texts.response}")
     for passage in align_sentences(texts):
-        cut = (each.reference.strip(" ,\n") for each in list_replacements(passage) if not words(each.response))
-        lost = [phrase for phrase in cut if _read_content(phrase) - has or "and" in words(phrase)]
-        lost += [] if _PERHAPS.search(passage.response) else _MAY.findall(passage.reference)
-        if lost:
-            sentence = max(split_sentences(passage.reference), key=lambda each: lost[0] in each)
+        if lost := [*_list_cut_phrases(passage, has), *list_lost_clauses(passage), *_list_lost_qualifiers(passage)]:
+            sentences, phrase = split_sentences(passage.reference), split_words(lost[0])
+            sentence = max(sentences, key=lambda each: common_subsequence(phrase, split_words(each)), default="")
             return Doubt("lost_phrase", "dropped", sentence, lost[0])
     return None
+
+
+def _list_cut_phrases(passage: Passage, has: set[str]) -> list[str]:
+    """Those between words that stay. An item counts even if its stems are among those that the response `has`."""
+    cut = (each.reference.strip(" ,\n") for each in list_replacements(passage) if not words(each.response))
+    return [phrase for phrase in cut if _read_content(phrase) - has or "and" in words(phrase)]
+
+
+def _list_lost_qualifiers(passage: Passage) -> list[str]:
+    """A "may" that has become a certainty, and a "many" that has become "some"."""
+    old, new = set(words(passage.reference)), set(words(passage.response))
+    hedges = [] if _PERHAPS.search(passage.response) else _MAY.findall(passage.reference)
+    amounts = sorted((old - new) & {"many", "most"}) if "some" in new - old else []
+    return hedges + amounts
 
 
 def _read_content(text: str) -> set[str]:

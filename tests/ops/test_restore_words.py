@@ -68,6 +68,12 @@ def test_the_restored_text_is_the_closest_although_the_question_has_the_word(run
         ("eats the ripe plums there", "eats the plums there once ripe", None),
         ("eats the ripe figs or the ripe plums there", "eats the ripe figs or the plums there", None),
         ("has long toes with spots on its back and toes", "has long toes with spots on its back", "and toes"),
+        ("sings by the pond when warm rain falls", "sings loudly, all night long, by the pond", "when warm rain falls"),
+        ("sings by the pond when warm rain falls", "sings by the pond in mild showers", None),
+        ("can jump and bite but is shy", "can jump but it is shy", "and bite"),
+        ("eats many flies", "eats some flies", "many"),
+        ("eats many flies", "eats numerous flies", None),
+        ("eats many flies and some ants", "eats some ants and lots of flies", None),
         ("may bite", "does bite", "may"),
         ("may bite", "can bite", None),
         ("bites in May", "does bite in May", None),
@@ -78,3 +84,11 @@ def test_no_phrase_may_be_cut_out(run, row, ctx, old, new, lost):
     doubt = lost and {"reason": "lost_phrase", "change": "dropped", "sentence": f"The frog {old}.", "detail": lost}
     assert run(faithfulness_filter, example, ctx, keep_phrases=True).scores["doubts"] == [doubt]
     assert run(faithfulness_filter, example, ctx).reason == "ok"
+
+
+def test_a_copied_sentence_does_not_stand_for_a_clause_whose_words_it_has(run, row, ctx):
+    copied = "For example, deep calls warn young rival males off."
+    reference = f"Frogs make calls. Calls warn rival males and carry far. {copied}"
+    example = row(reference, f"Frogs make calls, which carry far. {copied}", QUESTION)
+    (doubt,) = run(faithfulness_filter, example, ctx, keep_phrases=True).scores["doubts"]
+    assert (doubt["reason"], doubt["sentence"]) == ("lost_phrase", "Calls warn rival males and carry far.")
