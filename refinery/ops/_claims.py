@@ -264,8 +264,9 @@ def _keeps_label(sentence: str, others: list[str]) -> bool:
     if not _LABELLED.fullmatch(label := strip_markdown(sentence)):
         return False
     clauses = (clause for each in others for clause in _CLAUSE_END.split(each))
-    agreeing = (clause for clause in clauses if bool(_NEGATION.search(clause)) == bool(_NEGATION.search(label)))
-    return any(set(_read_singulars(label)) <= set(_read_singulars(clause)) for clause in agreeing)
+    is_negated, singulars = bool(_NEGATION.search(label)), set(_read_singulars(label))
+    agreeing = (clause for clause in clauses if bool(_NEGATION.search(clause)) == is_negated)
+    return any(singulars.issubset(_read_singulars(clause)) for clause in agreeing)
 
 
 def _read_singulars(text: str) -> tuple[str, ...]:

@@ -16,6 +16,7 @@ from refinery.checks.words import count, words
 from refinery.errors import RowError
 from refinery.models.local.entailment import DEFAULT, TextPair
 from refinery.models.replies import said, without_thinking
+from refinery.ops._alignment import align_sentences
 from refinery.ops._claims import Doubt, Texts, apply_rules, find_reply, list_claims, split_sentences
 from refinery.ops._context import Context
 from refinery.ops._grades import parse_verdict
@@ -26,7 +27,7 @@ from refinery.ops._terms import find_changed_term
 from refinery.params import EncoderName, ModelName, OpParams
 from refinery.records import Example
 
-CHECK_VERSION = 5
+CHECK_VERSION = 6
 """Part of the version of the steps that run the check, so that none keeps the decisions of older rules."""
 MIN_ENTAILMENT = 0.5
 SURE = 0.9
@@ -154,11 +155,16 @@ async def check_text(example: Example, response: str, params: Faithfulness, ctx:
 async def _compare_words(texts: Texts, params: Faithfulness, ctx: Context) -> Doubt | None:
     """The optional rules, for what a cross-encoder overlooks."""
     assert params.cross_encoder is not None
-    if params.max_lost_words is not None and (lost := find_shortening(texts, params.max_lost_words)):
+    if params.max_lost_words is None and not (params.keep_phrases or params.keep_terms):
+        return None
+    passages = align_sentences(texts)
+    if params.max_lost_words is not None and (lost := find_shortening(texts, passages, params.max_lost_words)):
         return lost
-    if params.keep_phrases and (cut := find_cut_phrase(texts)):
+    if params.keep_phrases and (cut := find_cut_phrase(texts, passages)):
         return cut
-    return find_changed_term(texts, await ctx.read_vocabulary(params.cross_encoder)) if params.keep_terms else None
+    if params.keep_terms:
+        return find_changed_term(texts, passages, await ctx.read_vocabulary(params.cross_encoder))
+    return None
 
 
 async def _ask_cross_encoders(texts: Texts, params: Faithfulness, ctx: Context) -> Checked:

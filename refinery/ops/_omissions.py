@@ -1,10 +1,11 @@
 """What an English response has left out where a cross-encoder sees no loss, since the rest of the sentence follows."""
 
 import re
+from collections.abc import Sequence
 
 from refinery.checks.markdown import strip_list_marks
 from refinery.checks.words import common_subsequence, count, words
-from refinery.ops._alignment import Passage, align_sentences
+from refinery.ops._alignment import Passage
 from refinery.ops._claims import (
     Doubt,
     Texts,
@@ -51,7 +52,7 @@ def find_omission(texts: Texts) -> Doubt | None:
     return None
 
 
-def find_shortening(texts: Texts, max_lost_words: int) -> Doubt | None:
+def find_shortening(texts: Texts, passages: Sequence[Passage], max_lost_words: int) -> Doubt | None:
     """Return the first passage that has lost an abbreviation, or too many content words with no others in their
     place."""
     had, has, asked = map(_read_content, (texts.reference, texts.response, texts.question))
@@ -61,7 +62,7 @@ def find_shortening(texts: Texts, max_lost_words: int) -> Doubt | None:
     has |= read_stems(" ".join(respelt)) | _PARTICLES
     had |= read_stems(" ".join(respelt.values()))
     spelt = set(re.findall(r"\b[a-z]+\b", texts.reference))  # DOSE is no abbreviation in a text that has "dose"
-    for passage in align_sentences(texts):
+    for passage in passages:
         lost = _read_content(passage.reference) - has - asked
         old = sorted(split_sentences(passage.reference), key=lambda each: -len(read_parted_stems(each) & lost))
         for sentence in old:
@@ -73,10 +74,10 @@ def find_shortening(texts: Texts, max_lost_words: int) -> Doubt | None:
     return None
 
 
-def find_cut_phrase(texts: Texts) -> Doubt | None:
+def find_cut_phrase(texts: Texts, passages: Sequence[Passage]) -> Doubt | None:
     """Return the first phrase, clause or qualifier that a passage has lost."""
     has = _read_content(f"{texts.request}\n{texts.response}")
-    for passage in align_sentences(texts):
+    for passage in passages:
         if lost := [*_list_cut_phrases(passage, has), *list_lost_clauses(passage), *_list_lost_qualifiers(passage)]:
             sentences, phrase = split_sentences(passage.reference), split_words(lost[0])
             sentence = max(sentences, key=lambda each: common_subsequence(phrase, split_words(each)), default="")

@@ -16,8 +16,6 @@ PHRASE_WORDS = 4
 """A longer change has mostly rebuilt its sentence."""
 CLAUSE_WORDS = 3
 """The content words that a stretch must lose, beyond those that it brings, to have lost a statement."""
-MAX_TOKENS = 400
-"""Of a passage, whose comparison takes quadratic time. A longer one has reordered a dozen sentences."""
 _TOKEN = re.compile(r"\w+(?:['’]\w+)?|[^\w\s,]")
 
 
@@ -36,10 +34,8 @@ class Replacement:
 def list_replacements(passage: Passage) -> Iterator[Replacement]:
     """Yield those that lose a content word, and move none within the passage."""
     old, new = list(_TOKEN.finditer(passage.reference)), list(_TOKEN.finditer(passage.response))
-    if max(len(old), len(new)) > MAX_TOKENS:
-        return
     had, has = [each[0].lower() for each in old], [each[0].lower() for each in new]
-    blocks = SequenceMatcher(None, had, has, autojunk=False).get_matching_blocks()[:-1]
+    blocks = SequenceMatcher(None, had, has).get_matching_blocks()[:-1]
     lost, brought = _compare_stems(passage.reference, passage.response)
     for left, right in pairwise(each for each in blocks if each.size > 1 or had[each.a] not in FUNCTION_WORDS):
         i, j = left.a + left.size, left.b + left.size
@@ -57,10 +53,10 @@ def list_lost_clauses(passage: Passage) -> Iterator[str]:
     copied = set(sides[0]) & set(sides[1])
     reference, response = (" ".join(each for each in side if each not in copied) for side in sides)
     old, new = split_words(part_words(reference)), split_words(part_words(response))
-    if not new or max(len(old), len(new)) > MAX_TOKENS:  # a whole sentence may only have repeated another
+    if not new:  # a whole sentence may only have repeated another
         return
     had, has = read_parted_stems(reference), read_parted_stems(response)
-    for _, i, k, j, m in SequenceMatcher(None, old, new, autojunk=False).get_opcodes():
+    for _, i, k, j, m in SequenceMatcher(None, old, new).get_opcodes():
         clause = " ".join(old[i:k])
         lost = {stem for stem in read_stems(clause) - has if len(stem) > 1}
         brought = read_stems(" ".join(new[j:m])) - had

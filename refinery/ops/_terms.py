@@ -3,11 +3,11 @@ looks like it, so they are compared by their letters."""
 
 import re
 import unicodedata
-from collections.abc import Container, Iterator
+from collections.abc import Container, Iterator, Sequence
 from itertools import pairwise
 
 from refinery.checks.words import common_subsequence, rouge_l
-from refinery.ops._alignment import align_sentences
+from refinery.ops._alignment import Passage
 from refinery.ops._claims import Doubt, Texts, part_words, read_parted_stems, split_sentences
 from refinery.ops._spelling import MIN_LIKENESS
 
@@ -17,14 +17,14 @@ _PRONOUN = re.compile(r"\b(?:it|this|these|they|them|he|she)\b", re.IGNORECASE)
 _ENDING = re.compile(r"(?<=\w{4})(?:ing|ly|ed|e?s|e)$")
 
 
-def find_changed_term(texts: Texts, vocabulary: Container[str]) -> Doubt | None:
+def find_changed_term(texts: Texts, passages: Sequence[Passage], vocabulary: Container[str]) -> Doubt | None:
     """Return the first term that the response has made up or misspelt, or else the first that a passage has lost."""
     had = _list_spellings(texts.reference)
     for sentence, term in _list_missing_terms(texts.response, f"{texts.prompt} {texts.reference}", vocabulary):
         if not any(_mends_typo(word, term, vocabulary) for word in had):
             return Doubt("new_term", "added", sentence, term)
     given = read_parted_stems(f"{texts.request} {texts.reference}")
-    for passage in align_sentences(texts):
+    for passage in passages:
         said = passage.response or texts.response  # a sentence that only repeats another may go
         has = _list_spellings(said)
         # A pronoun may stand for a term of the question, but a new word may be a wrong guess at it.

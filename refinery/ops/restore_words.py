@@ -18,7 +18,7 @@ from refinery.ops._row import RowParams, candidates_of, settle
 from refinery.ops._spelling import find_respellings
 from refinery.records import Example, Outcome
 
-VERSION = 1
+VERSION = 2
 MIN_CONTEXT = 2
 """The unchanged tokens on either side of a phrase that was shortened."""
 _PLAIN = re.compile(r"(?:[^\W\d]|[ ,'’])*")

@@ -309,8 +309,9 @@ async def apply(example: Example, params: Params, ctx: Context) -> Outcome:
 
 async def _rewrite(example: Example, params: Params, ctx: Context) -> Outcome:
     messages = conversation(example, params.prompt, params.system, example.fields())
-    samples = await write_all(example, params, ctx, messages, range(params.samples))
-    samples += [await write_copy_edit(example, params, ctx)] if params.copy_edit else []
+    # A row's second requests queue behind all rows' first ones, so the fewer go first and rows finish early.
+    edits = [await write_copy_edit(example, params, ctx)] if params.copy_edit else []
+    samples = await write_all(example, params, ctx, messages, range(params.samples)) + edits
     if not (texts := _list_usable(example, samples, params)):
         raise next(sample for sample in samples if isinstance(sample, RowError))
     return settle(example, texts[0], texts, {"valid": len(texts), "refused": refusals(samples)})

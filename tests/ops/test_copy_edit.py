@@ -22,4 +22,4 @@ def test_the_edit_follows_the_samples_and_either_may_fail(run, row, fake, sample
     outcome = run(rewrite, row(REFERENCE), ctx, copy_edit=True)
     assert (list(outcome.example.candidates), outcome.scores["refused"]) == (candidates, refused)
     assert len(ctx.requests) == rewrite.requests(rewrite.Params(copy_edit=True)) == 2
-    assert sorted(request["temperature"] for request in ctx.requests) == [0, rewrite.Params().temperature]
+    assert [request["temperature"] for request in ctx.requests] == [0, rewrite.Params().temperature]

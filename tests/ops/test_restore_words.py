@@ -1,5 +1,7 @@
 """`restore_words`, and the phrases that `keep_phrases` looks for."""
 
+from itertools import product
+
 import pytest
 
 from refinery.ops import faithfulness_filter, restore_words
@@ -92,3 +94,12 @@ def test_a_copied_sentence_does_not_stand_for_a_clause_whose_words_it_has(run, r
     example = row(reference, f"Frogs make calls, which carry far. {copied}", QUESTION)
     (doubt,) = run(faithfulness_filter, example, ctx, keep_phrases=True).scores["doubts"]
     assert (doubt["reason"], doubt["sentence"]) == ("lost_phrase", "Calls warn rival males and carry far.")
+
+
+def test_a_passage_of_a_thousand_words_is_read_like_a_short_one(run, row, ctx):
+    food = " with the ".join("".join(letters) for letters in product("bdgkm", "aeiou", "lprz", "aiou"))
+    reference = f"The frog eats {food} beside ripe plums there."
+    swapped, cut = reference.replace("ripe", "sweet"), reference.replace("ripe ", "")
+    assert run(restore_words, row(reference, swapped, QUESTION), ctx).example.response == reference
+    (doubt,) = run(faithfulness_filter, row(reference, cut, QUESTION), ctx, keep_phrases=True).scores["doubts"]
+    assert doubt["detail"] == "ripe"
