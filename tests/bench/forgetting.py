@@ -16,8 +16,10 @@ import re
 import resource
 import shutil
 import time
+from datetime import date
 from fnmatch import fnmatch
 from pathlib import Path
+from unittest.mock import patch
 
 import refinery
 from evals.benchmarks import public_skills
@@ -41,6 +43,8 @@ STAGES = ["refine", "train", "evaluate"]
 KEPT = ("steps", "ending", "learning_rate", "rate_probe", "back_offs", "drift", "params", "versions")
 ROUND_TOKENS = 32
 """Room for a sentence around the answer, which counts if the answer is in it."""
+TEMPLATE_DATE = date(2027, 1, 1)
+"""SmolLM3's chat template writes the date, and a piece that resumes days later must get the same prompts."""
 SHOWN_REWRITES, SHOWN_QUESTION = 10, "why is the sky blue"
 
 
@@ -204,7 +208,8 @@ def main():
     for pattern in options.patterns:
         for piece in PIECES:
             if fnmatch(str(piece), pattern) and piece in list_missing() and time.monotonic() < end:
-                (run_rounds if DOMAINS[piece.domain].earlier else run_piece)(piece)
+                with patch("transformers.utils.chat_template_utils.datetime", now=lambda: TEMPLATE_DATE):
+                    (run_rounds if DOMAINS[piece.domain].earlier else run_piece)(piece)
     for piece in list_missing() if options.missing else ():
         print(piece)
     if options.tables:
