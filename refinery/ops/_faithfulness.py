@@ -16,18 +16,19 @@ from refinery.checks.words import count, words
 from refinery.errors import RowError
 from refinery.models.local.entailment import DEFAULT, TextPair
 from refinery.models.replies import said, without_thinking
-from refinery.ops._alignment import align_sentences
-from refinery.ops._claims import Doubt, Texts, apply_rules, find_reply, list_claims, split_sentences
+from refinery.ops._alignment import Passage, align_sentences
+from refinery.ops._bounds import find_changed_bound
+from refinery.ops._claims import Claim, Doubt, Texts, apply_rules, find_reply, list_claims, split_sentences
 from refinery.ops._context import Context
 from refinery.ops._grades import parse_verdict
-from refinery.ops._lists import find_moved_item
+from refinery.ops._lists import find_borrowed_item, find_moved_item
 from refinery.ops._omissions import find_cut_phrase, find_omission, find_shortening
 from refinery.ops._options import compare_choice, remove_choice
 from refinery.ops._terms import find_changed_term
 from refinery.params import EncoderName, ModelName, OpParams
 from refinery.records import Example
 
-CHECK_VERSION = 6
+CHECK_VERSION = 7
 """Part of the version of the steps that run the check, so that none keeps the decisions of older rules."""
 MIN_ENTAILMENT = 0.5
 SURE = 0.9
@@ -51,6 +52,8 @@ _NAMED = re.compile(r"\b(added|dropped|contradicted)\b[*_ ]*:?(.*)", re.IGNORECA
 
 Method = Literal["rules", "kind", "entailment", "judge"]
 """kind: the rule for an answer of that kind, such as JSON."""
+Predict = Callable[[list[TextPair]], Awaitable[np.ndarray]]
+"""See `Context.entail`."""
 
 
 class Faithfulness(OpParams):
@@ -145,46 +148,53 @@ async def check_text(example: Example, response: str, params: Faithfulness, ctx:
     if (ruled := check_rules(texts, are_alone=method == "rules")).doubt or ruled.by == "kind":
         return ruled
     if method == "entailment":
-        doubt = await _compare_words(remove_choice(texts), params, ctx)
-        return Checked("rules", doubt) if doubt else await _ask_cross_encoders(texts, params, ctx)
+        explanations = remove_choice(texts)
+        doubt = await _compare_words(explanations, params, ctx)
+        return Checked("rules", doubt) if doubt else await _ask_cross_encoders(explanations, params, ctx)
     if method == "judge":
         return Checked("judge", await _ask_judge(texts, params, ctx))
     return Checked("rules", is_unchecked=params.cross_encoder is not None)
 
 
 async def _compare_words(texts: Texts, params: Faithfulness, ctx: Context) -> Doubt | None:
-    """The optional rules, for what a cross-encoder overlooks."""
+    """The optional rules come first."""
     assert params.cross_encoder is not None
-    if params.max_lost_words is None and not (params.keep_phrases or params.keep_terms):
-        return None
     passages = align_sentences(texts)
     if params.max_lost_words is not None and (lost := find_shortening(texts, passages, params.max_lost_words)):
         return lost
     if params.keep_phrases and (cut := find_cut_phrase(texts, passages)):
         return cut
-    if params.keep_terms:
-        return find_changed_term(texts, passages, await ctx.read_vocabulary(params.cross_encoder))
-    return None
+    vocabulary = await ctx.read_vocabulary(params.cross_encoder) if params.keep_terms else None
+    if vocabulary is not None and (term := find_changed_term(texts, passages, vocabulary)):
+        return term
+    return _find_overlooked(texts, passages)
+
+
+def _find_overlooked(texts: Texts, passages: Sequence[Passage]) -> Doubt | None:
+    """Return a change that a cross-encoder may pass."""
+    return find_omission(texts) or find_moved_item(texts) or find_borrowed_item(passages) or find_changed_bound(texts)
 
 
 async def _ask_cross_encoders(texts: Texts, params: Faithfulness, ctx: Context) -> Checked:
     """Return the reading with the lowest entailment."""
-    readings: list[Checked] = []
+    claims, readings = list_claims(texts), list[Checked]()
     for name in filter(None, (params.cross_encoder, params.second_cross_encoder)):
-        readings.append(await check_entailment(texts, partial(ctx.entail, name), params.min_entailment))
+        readings.append(await _check_claims(claims, partial(ctx.entail, name), params.min_entailment))
         if readings[-1].doubt:
             break
     return min(readings, key=lambda each: each.entailment or 0)
 
 
-async def check_entailment(
-    texts: Texts, predict: Callable[[list[TextPair]], Awaitable[np.ndarray]], threshold: float = MIN_ENTAILMENT
-) -> Checked:
-    """A sentence's further premises are tried only while it is not supported. `predict`: see `Context.entail`."""
+async def check_entailment(texts: Texts, predict: Predict) -> Checked:
+    """As a step with the default keys does."""
     explanations = remove_choice(texts)
-    if overlooked := find_omission(explanations) or find_moved_item(explanations):
+    if overlooked := _find_overlooked(explanations, align_sentences(explanations)):
         return Checked("rules", overlooked)
-    claims = list_claims(explanations)
+    return await _check_claims(list_claims(explanations), predict, MIN_ENTAILMENT)
+
+
+async def _check_claims(claims: Sequence[Claim], predict: Predict, threshold: float) -> Checked:
+    """A sentence's further premises are tried only while it is not supported."""
     best = np.zeros((len(claims), 2))
     for attempt in range(max((len(claim.premises) for claim in claims), default=0)):
         todo = [i for i, claim in enumerate(claims) if attempt < len(claim.premises) and best[i, 0] < SURE]

@@ -1,8 +1,11 @@
 """Items that are sorted under labels. A cross-encoder sees that each is there, but not under which label."""
 
 import re
-from itertools import islice
+from collections.abc import Sequence
+from itertools import islice, pairwise
 
+from refinery.checks.names import FUNCTION_WORDS
+from refinery.ops._alignment import Passage
 from refinery.ops._claims import Doubt, Texts, split_sentences, split_words
 
 _LABELLED_LIST = re.compile(r"[^:,]+: ([^:]+)")
@@ -22,6 +25,26 @@ def find_moved_item(texts: Texts) -> Doubt | None:
         if (moved := items - closest) and items != known:
             return Doubt("moved_item", "contradicted", sentence, min(moved))
     return None
+
+
+def find_borrowed_item(passages: Sequence[Passage]) -> Doubt | None:
+    """Return an item that has joined a list of one passage, though the reference has it in another: "Plum, pecan, fig
+    and pear are fruit. Pecan is a nut"."""
+    whole = _join_words(" ".join(each.reference for each in passages))
+    for passage in passages:
+        own, said = _join_words(passage.reference), _join_words(passage.response)
+        listed = {item for each in split_sentences(passage.reference) for item in _split_items(each)[1:]}
+        listed = {item for item in listed if said.count(f" {item} ") == 1}  # else a list of them all may lead in
+        for sentence in split_sentences(passage.response):
+            items = [item for item in _split_items(sentence) if item and item not in FUNCTION_WORDS]
+            beside = (item for pair in pairwise(items) if not listed.isdisjoint(pair) for item in pair)
+            if item := next((each for each in beside if f" {each} " not in own and f" {each} " in whole), None):
+                return Doubt("moved_item", "contradicted", sentence, item)
+    return None
+
+
+def _join_words(text: str) -> str:
+    return f" {' '.join(split_words(text))} "
 
 
 def _read_labelled_lists(reference: str) -> list[set[str]]:

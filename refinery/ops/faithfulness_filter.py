@@ -63,9 +63,10 @@ async def apply(example: Example, params: Params, ctx: Context) -> Outcome:
     scores, per candidate: `checked_by` (rules, kind, entailment or judge), `entailment` (of its least supported
     sentence), `doubts` (null, or `change`, `sentence` and `detail`), `reasons`; and `winner`. Reasons:
     speaks_to_reference, speaks_as_asker, repeats_question, new_number, lost_number, new_name, lost_option,
-    other_option; disagrees; lost_item, moved_item, lost_hedge, lost_words, lost_name, lost_phrase, new_term, lost_term,
-    not_entailed; judged_unfaithful, unknown_verdict; where no model reads the text, lost_name and changed_negation,
-    then unchecked, or rules_only for a row that passes. Of a candidate alone: not_closest.
+    other_option; disagrees; lost_item, moved_item, new_bound, lost_bound, lost_hedge, lost_words, lost_name,
+    lost_phrase, new_term, lost_term, not_entailed; judged_unfaithful, unknown_verdict; where no model reads the text,
+    lost_name and changed_negation, then unchecked, or rules_only for a row that passes. Of a candidate alone:
+    not_closest.
     """
     results = await settled(check_text(example, text, params, ctx) for text in candidates_of(example))
     checked = [Checked("rules") if isinstance(each, RowError) else each for each in results]

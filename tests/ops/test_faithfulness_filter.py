@@ -162,6 +162,7 @@ def test_rules_find_the_losses_that_entailment_overlooks(check, answer, response
 
 
 SORTED = "Fruit: plum, fig, and the sloe\nNuts: pecan, acorn"
+PROSE = "Plum, fig, sloe and pear are soft fruit. Pecan and acorn have hard shells."
 
 
 @pytest.mark.parametrize(
@@ -175,12 +176,43 @@ SORTED = "Fruit: plum, fig, and the sloe\nNuts: pecan, acorn"
         (f"{SORTED}, fig", "The fruit are plum, sloe and fig. The nuts are pecan, fig and acorn.", None),
         ("Early: red plum, fig\nLate: red plum, plum", "Early are red plum and fig. Late are plum, red plum.", None),
         ("Skin: red\nFlesh: soft\nStone: flat", "Skin and flesh are red and soft. The stone is flat.", None),
+        (PROSE, PROSE.replace("fig,", "fig, pecan,"), "pecan"),
+        (PROSE, "Plum, acorn, fig, sloe and pear are soft fruit. Pecan has hard shells.", "acorn"),
+        (PROSE, "Soft fruit are plum, fig, sloe, and pear, and pecan and acorn have hard shells.", None),
+        (PROSE, "Acorn and pecan have hard shells. Pear, sloe, fig and plum are soft fruit.", None),
+        (PROSE, f"We have plum, fig, pecan, sloe, acorn and pear. {PROSE}", None),
+        ("Plum, fig and sloe are ripe. Pear is ripe.", "Plum, pear, fig and sloe are ripe.", None),
     ],
 )
 def test_an_item_must_stay_under_its_label(check, answer, response, moved):
     outcome = check(response, answer=answer, question="What are these?")
     (doubt,) = outcome.scores["doubts"]
     assert (outcome.reason, doubt and doubt["detail"]) == ("moved_item" if moved else "ok", moved)
+
+
+@pytest.mark.parametrize(
+    ("old", "new", "reason", "detail"),
+    [
+        ("40 stalls", "more than 40 stalls", "new_bound", "more than 40"),
+        ("forty stalls", "at least 40 stalls", "new_bound", "at least 40"),
+        ("stalls for up to $1,500", "stalls for $1500", "lost_bound", "up to $1,500"),
+        ("over 40 stalls", "more than 40 stalls", "ok", None),
+        ("40+ stalls", "at least 40 stalls", "ok", None),
+        ("at least 40 stalls", "40 stalls or more", "ok", None),
+        ("20 to 40 stalls", "from 20 up to 40 stalls", "ok", None),
+        ("stalls that add up to 40", "stalls that total 40", "ok", None),
+        ("at most 40 stalls", "a limit on the number of stalls, which is 40", "ok", None),
+    ],
+)
+def test_a_number_may_not_gain_or_lose_a_bound(check, old, new, reason, detail):
+    outcome = check(f"This market has {new}.", answer=f"The market has {old}.", question="How big is it?")
+    (doubt,) = outcome.scores["doubts"]
+    assert (outcome.reason, doubt and doubt["detail"]) == (reason, detail)
+
+
+def test_the_bound_that_is_asked_about_may_be_repeated(check):
+    response, question = "No, it has 40 stalls, not more than 40.", "Has it more than 40 stalls?"
+    assert check(response, answer="No, it has 40 stalls.", question=question).reason == "ok"
 
 
 FERRY = "The ferry leaves from the northern pier at dawn. Buy tickets from the NLB beforehand."
