@@ -162,8 +162,9 @@ def test_onednn_gives_the_logits_of_the_plain_model(monkeypatch: pytest.MonkeyPa
 
 
 @pytest.mark.skipif(not linears._has_onednn(), reason="needs an x86 CPU")
-@pytest.mark.parametrize("checkpointing", [False, True])
-def test_onednn_gives_the_gradients_of_the_plain_model(monkeypatch: pytest.MonkeyPatch, checkpointing: bool) -> None:
+@pytest.mark.parametrize(("checkpointing", "is_intel"), [(False, False), (False, True), (True, False)])
+def test_onednn_gives_the_gradients_of_the_plain_model(monkeypatch, checkpointing, is_intel):
+    monkeypatch.setattr(linears, "_is_intel", lambda: is_intel)
     monkeypatch.setattr(linears, "LARGE", 1)
     model = AutoModelForCausalLM.from_pretrained(tiny_model(), dtype=torch.float32, attention_bias=True).train()
     model.model.layers[0].mlp.requires_grad_(False)  # as under LoRA
@@ -174,8 +175,21 @@ def test_onednn_gives_the_gradients_of_the_plain_model(monkeypatch: pytest.Monke
     with torch.profiler.profile() as profile:
         ours = passes.states(model, PROMPTS[:1], [[20, 21]], [0], 0)
     assert ("_Product" in {event.key for event in profile.key_averages()}) != checkpointing
-    gradients = [torch.autograd.grad(states.sin().mean(), trained) for states in (ours, plain)]
+    with torch.profiler.profile() as profile:
+        gradients = [torch.autograd.grad(states.sin().mean(), trained) for states in (ours, plain)]
     torch.testing.assert_close(*gradients, atol=1e-5, rtol=1e-3)
+    operators = {event.key for event in profile.key_averages()}
+    assert ("mkldnn::_linear_pointwise" in operators) != (checkpointing or is_intel)
+
+
+@pytest.mark.parametrize("vendor", ["GenuineIntel", "AuthenticAMD"])
+def test_the_vendor_is_read_as_linux_or_windows_names_it(monkeypatch, tmp_path, vendor):
+    monkeypatch.setattr(linears, "CPU_INFO", tmp_path / "cpuinfo")
+    monkeypatch.setattr("platform.processor", lambda: f"Family 6 Model 85, {vendor}")
+    on_windows = linears._is_intel.__wrapped__()
+    monkeypatch.setattr("platform.processor", str)
+    linears.CPU_INFO.write_text(f"vendor_id\t: {vendor}\n", "utf-8")
+    assert on_windows == linears._is_intel.__wrapped__() == (vendor == "GenuineIntel")
 
 
 @pytest.mark.skipif(not linears._has_onednn(), reason="needs an x86 CPU")

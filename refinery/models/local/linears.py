@@ -3,9 +3,11 @@
 torch multiplies float32 with MKL, which on an AMD processor takes up to twice as long for a few rows.
 """
 
+import platform
 from collections.abc import Callable, Iterator, Mapping
-from contextlib import AbstractContextManager, contextmanager
+from contextlib import AbstractContextManager, contextmanager, suppress
 from functools import cache, partial
+from pathlib import Path
 from typing import Any
 
 import torch
@@ -14,6 +16,7 @@ from torch.nn import Linear, Parameter
 
 from refinery.models.local.devices import PACKED_SHARE, find_host_memory
 
+CPU_INFO = Path("/proc/cpuinfo")
 LARGE = 100_000
 """Weights from which the product takes longer than the call."""
 PACKED_FOR_ROWS = 64
@@ -60,6 +63,14 @@ def pack_weights(model: Any) -> dict[Linear, Tensor]:
 def _has_onednn() -> bool:
     has_operators = all(hasattr(torch.ops.mkldnn, name) for name in ("_linear_pointwise", "_reorder_linear_weight"))
     return has_operators and torch.backends.cpu.get_cpu_capability().startswith("AVX")
+
+
+@cache
+def _is_intel() -> bool:
+    """There MKL is as fast as oneDNN, and up to twice as fast with a transposed weight."""
+    with suppress(OSError):
+        return "GenuineIntel" in CPU_INFO.read_text("utf-8")
+    return "GenuineIntel" in platform.processor()
 
 
 def _find_linears(model: Any) -> list[Linear]:
@@ -115,4 +126,4 @@ class _Product(torch.autograd.Function):
     def backward(ctx: Any, *gradients: Tensor) -> tuple[Tensor, Tensor | None, None]:
         (states, weight), (gradient,) = ctx.saved_tensors, gradients
         of_weight = None if states is None else ctx.differentiate(gradient.flatten(0, -2), states.flatten(0, -2))
-        return _multiply(gradient, weight.T), of_weight, None
+        return gradient @ weight if _is_intel() else _multiply(gradient, weight.T), of_weight, None
