@@ -2,10 +2,11 @@
 
 import re
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from itertools import pairwise
 
 from refinery.ops._claims import SENTENCE_END, Texts, read_parted_stems
+from refinery.ops._options import compare_choice, read_choice
 
 LINKING_SHARE = 1 / 3
 """Of a sentence's content words, which one of the other text must have to stand for it."""
@@ -22,7 +23,7 @@ class Passage:
 def align_sentences(texts: Texts) -> list[Passage]:
     """Return both texts in passages. Sentences that were merged, split or reordered share one, and so do those between
     two passages that have too few words in common to be paired."""
-    old, new = _cut_sentences(texts.reference, texts.response), _cut_sentences(texts.response, texts.response)
+    old, new = cut_sentences(texts.reference, texts.response), cut_sentences(texts.response, texts.response)
     had, has = list(map(read_parted_stems, old)), list(map(read_parted_stems, new))
     asked = read_parted_stems(texts.request)  # a sentence that restates the question stands for none
     links = [*_link_sentences(had, has), *((i, j) for j, i in _link_sentences([each - asked for each in has], had))]
@@ -47,7 +48,7 @@ def _link_sentences(own: Sequence[set[str]], others: Sequence[set[str]]) -> Iter
             yield place, best
 
 
-def _cut_sentences(text: str, response: str) -> list[str]:
+def cut_sentences(text: str, response: str) -> list[str]:
     """Return pieces that add up to the text. What has no letter, such as "2.", belongs to the next one."""
     sentences, start = [], 0
     for end in (match.end() for match in SENTENCE_END.finditer(text)):
@@ -57,3 +58,19 @@ def _cut_sentences(text: str, response: str) -> list[str]:
             sentences.append(text[start:end])
             start = end
     return [*sentences, text[start:]] if text[start:] else sentences
+
+
+def join_passages(passages: Sequence[Passage], texts: Texts) -> Texts:
+    """Return the text, after the option that was set aside."""
+    gap = "\n" if "\n" in texts.response.strip() else " "
+    parts = (_end_passage(each.response, gap) for each in passages if each.response)
+    joined = replace(texts, response="".join(parts).strip())
+    choice = read_choice(texts) if compare_choice(joined) else None
+    return replace(joined, response=choice.lead(joined.response)) if choice else joined
+
+
+def _end_passage(text: str, gap: str) -> str:
+    """A text's last sentence has no white space after it, nor has one that ran into the next."""
+    if text[-1].isspace() or text[-1] in "。！？":
+        return text
+    return text + (gap if text[-1] in ".!?" else "\n")

@@ -39,7 +39,8 @@ def _find_bound(sentences: list[str], others: list[str]) -> tuple[str, str] | No
     bare, bounded = set[Fraction](), set[Fraction]()
     for parts in map(str.split, others):
         for place, part in enumerate(parts):
-            around = " ".join(parts[max(0, place - WORDS_BEFORE) : place + 1 + WORDS_AFTER])
-            (bounded if _MAY_BOUND.search(around) else bare).update(read_stated(part))
+            if stated := read_stated(part):
+                around = " ".join(parts[max(0, place - WORDS_BEFORE) : place + 1 + WORDS_AFTER])
+                (bounded if _MAY_BOUND.search(around) else bare).update(stated)
     bare -= bounded
     return next(((sentence, bound) for sentence, bound in bounds if read_stated(bound) & bare), None)

@@ -3,7 +3,7 @@
 import difflib
 import re
 from collections.abc import Awaitable, Callable, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import partial
 from typing import Any, Literal
 
@@ -22,13 +22,13 @@ from refinery.ops._claims import Claim, Doubt, Texts, apply_rules, find_reply, l
 from refinery.ops._context import Context
 from refinery.ops._grades import parse_verdict
 from refinery.ops._lists import find_borrowed_item, find_moved_item
-from refinery.ops._omissions import find_cut_phrase, find_omission, find_shortening
+from refinery.ops._omissions import find_omission
 from refinery.ops._options import compare_choice, remove_choice
-from refinery.ops._terms import find_changed_term
+from refinery.ops._word_changes import WordChanges, compare_words
 from refinery.params import EncoderName, ModelName, OpParams
 from refinery.records import Example
 
-CHECK_VERSION = 7
+CHECK_VERSION = 8
 """Part of the version of the steps that run the check, so that none keeps the decisions of older rules."""
 MIN_ENTAILMENT = 0.5
 SURE = 0.9
@@ -67,15 +67,10 @@ class Faithfulness(OpParams):
     many."""
     min_entailment: float = Field(MIN_ENTAILMENT, ge=0, le=1)
     """Every sentence of either text must follow from the other text with this probability."""
-    max_lost_words: int | None = Field(None, ge=0)
-    """Where entailment reads the text: the content words that a sentence may lose with no others in their place. If it
-    is set, no abbreviation may be lost either."""
-    keep_phrases: bool = False
-    """Where entailment reads the text: no content word may be cut out between words that stay, as in "the ripe plums"
-    to "the plums", nor a clause or a "may" be lost, nor "many" become "some"."""
-    keep_terms: bool = False
-    """Where entailment reads the text: no word that `cross_encoder` has no token for may be added or lost, such as a
-    rare name or a technical term. A typo may be mended."""
+    word_encoder: EncoderName | None = None
+    """With one, such as all-MiniLM-L6-v2, a sentence that entailment reads must also keep its content words. An
+    everyday word may give way to one that this encoder finds alike, one may be added, and a typo may be mended. Names,
+    qualifiers, and terms that `cross_encoder` has no token for must stay."""
     judge: ModelName | None = None
     """A model that reads the rows that entailment does not suit: long ones, and those in other languages."""
     max_words: int = Field(60, ge=0)
@@ -95,6 +90,8 @@ class Checked:
     """That of the least supported sentence."""
     is_unchecked: bool = False
     """A model should have read it, but none can."""
+    distance: float = 0.0
+    """Of its words from the reference's, under `word_encoder`."""
 
     def find_reason(self, params: Faithfulness) -> str | None:
         """Return why the text is rejected, or None."""
@@ -115,7 +112,9 @@ def suits_entailment(texts: Texts) -> bool:
         return True
     names = set(words(texts.reference)) if texts.reference.istitle() else set()
     telling = [" ".join(word for word in words(text) if word not in names) for text in (*given, texts.response)]
-    return all(map(str.isascii, given)) and is_english(telling)
+    order = texts.request.partition(": ")[0]  # "Sort the following into two groups", before a list of nouns
+    is_sorted = is_english([order]) and set(words(texts.reference)) <= set(words(texts.request))
+    return all(map(str.isascii, given)) and (is_sorted or is_english(telling))
 
 
 def choose_method(texts: Texts, params: Faithfulness) -> Method:
@@ -125,12 +124,18 @@ def choose_method(texts: Texts, params: Faithfulness) -> Method:
     return "entailment" if is_readable else "rules"
 
 
+def find_checked_form(reference: str) -> forms.Form | None:
+    """Return its form if that has a rule of its own, and None if its sentences are read."""
+    form = forms.find_form(reference)
+    is_prose = form in ("prose", "short", "bare_number") or (form == "worked" and not re.search("=|####", reference))
+    return None if is_prose else form
+
+
 def check_rules(texts: Texts, *, are_alone: bool = True) -> Checked:
     """Code, JSON and calls must be the same; a calculation may take other steps to the same result."""
     if doubt := compare_choice(texts):
         return Checked("rules", doubt)
-    form = forms.find_form(texts.reference)
-    if form in ("prose", "short", "bare_number") or (form == "worked" and not re.search("=|####", texts.reference)):
+    if (form := find_checked_form(texts.reference)) is None:
         return Checked("rules", apply_rules(texts, are_alone=are_alone))
     if agrees(forms.RULES[form], texts.response, texts.reference):
         return Checked("kind", find_reply(texts))
@@ -148,26 +153,31 @@ async def check_text(example: Example, response: str, params: Faithfulness, ctx:
     if (ruled := check_rules(texts, are_alone=method == "rules")).doubt or ruled.by == "kind":
         return ruled
     if method == "entailment":
-        explanations = remove_choice(texts)
-        doubt = await _compare_words(explanations, params, ctx)
-        return Checked("rules", doubt) if doubt else await _ask_cross_encoders(explanations, params, ctx)
+        return await _check_english(remove_choice(texts), params, ctx)
     if method == "judge":
         return Checked("judge", await _ask_judge(texts, params, ctx))
     return Checked("rules", is_unchecked=params.cross_encoder is not None)
 
 
-async def _compare_words(texts: Texts, params: Faithfulness, ctx: Context) -> Doubt | None:
-    """The optional rules come first."""
-    assert params.cross_encoder is not None
+async def _check_english(texts: Texts, params: Faithfulness, ctx: Context) -> Checked:
     passages = align_sentences(texts)
-    if params.max_lost_words is not None and (lost := find_shortening(texts, passages, params.max_lost_words)):
-        return lost
-    if params.keep_phrases and (cut := find_cut_phrase(texts, passages)):
-        return cut
-    vocabulary = await ctx.read_vocabulary(params.cross_encoder) if params.keep_terms else None
-    if vocabulary is not None and (term := find_changed_term(texts, passages, vocabulary)):
-        return term
-    return _find_overlooked(texts, passages)
+    changes = await _compare_passages(passages, texts.request, params, ctx)
+    if doubt := next((each.doubt for each in changes if each.doubt), None) or _find_overlooked(texts, passages):
+        return Checked("rules", doubt)
+    return replace(await _ask_cross_encoders(texts, params, ctx), distance=sum(each.distance for each in changes))
+
+
+async def _compare_passages(
+    passages: Sequence[Passage], request: str, params: Faithfulness, ctx: Context
+) -> list[WordChanges]:
+    if not (params.word_encoder and params.cross_encoder):
+        return []
+    vocabulary, embed = await ctx.read_vocabulary(params.cross_encoder), partial(ctx.embed, params.word_encoder)
+    first = next((place for place, each in enumerate(passages) if each.reference), 0)
+    return [
+        await compare_words(each, request, vocabulary, embed, is_opening=place <= first)
+        for place, each in enumerate(passages)
+    ]
 
 
 def _find_overlooked(texts: Texts, passages: Sequence[Passage]) -> Doubt | None:

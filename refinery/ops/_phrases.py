@@ -1,4 +1,4 @@
-"""The phrases that a response has replaced or cut between words that it has kept. A cross-encoder passes a
+"""The phrases that a response has replaced, cut or added between words that it has kept. A cross-encoder passes a
 sentence if most of it follows, so it takes "native" for "endemic"."""
 
 import re
@@ -10,12 +10,14 @@ from itertools import pairwise
 
 from refinery.checks.names import FUNCTION_WORDS
 from refinery.ops._alignment import Passage
-from refinery.ops._claims import STEM, part_words, read_parted_stems, read_stems, split_sentences, split_words
+from refinery.ops._claims import STEM, part_words, split_words
 
 PHRASE_WORDS = 4
 """A longer change has mostly rebuilt its sentence."""
-CLAUSE_WORDS = 3
-"""The content words that a stretch must lose, beyond those that it brings, to have lost a statement."""
+MIN_CONTEXT = 2
+"""The unchanged tokens on either side, for a phrase to fit back in."""
+_PLAIN = re.compile(r"(?:[^\W\d]|[ ,'’])*")
+_SYNTAX = re.compile(r"ing\b|\b(?:which|that|who|and|is|are|was|were)\b")
 _TOKEN = re.compile(r"\w+(?:['’]\w+)?|[^\w\s,]")
 
 
@@ -30,9 +32,18 @@ class Replacement:
     context: int
     """The tokens of the shorter stretch."""
 
+    @property
+    def is_reversible(self) -> bool:
+        """Not if it has a number, a mark whose partner may stand elsewhere, or builds its clause otherwise."""
+        is_rebuilt = set(_SYNTAX.findall(self.response)) != set(_SYNTAX.findall(self.reference))
+        return _PLAIN.fullmatch(self.reference + self.response) is not None and not is_rebuilt
+
+    def revert(self, response: str) -> str:
+        return response[: self.start] + self.reference + response[self.start + len(self.response) :]
+
 
 def list_replacements(passage: Passage) -> Iterator[Replacement]:
-    """Yield those that lose a content word, and move none within the passage."""
+    """Yield those that lose or bring a content word, and move none within the passage."""
     old, new = list(_TOKEN.finditer(passage.reference)), list(_TOKEN.finditer(passage.response))
     had, has = [each[0].lower() for each in old], [each[0].lower() for each in new]
     blocks = SequenceMatcher(None, had, has).get_matching_blocks()[:-1]
@@ -42,27 +53,8 @@ def list_replacements(passage: Passage) -> Iterator[Replacement]:
         reference = passage.reference[old[i - 1].end() : old[right.a].start()]
         response = passage.response[new[j - 1].end() : new[right.b].start()]
         gone, come = _compare_stems(reference, response)
-        if gone and gone <= lost and come <= brought and max(right.a - i, right.b - j) <= PHRASE_WORDS:
+        if (gone or come) and gone <= lost and come <= brought and max(right.a - i, right.b - j) <= PHRASE_WORDS:
             yield Replacement(reference, response, new[j - 1].end(), min(left.size, right.size))
-
-
-def list_lost_clauses(passage: Passage) -> Iterator[str]:
-    """Yield each stretch of the reference that is gone from its passage. New words elsewhere do not make up for it, nor
-    does a question or another sentence that has its words."""
-    sides = split_sentences(passage.reference), split_sentences(passage.response)
-    copied = set(sides[0]) & set(sides[1])
-    reference, response = (" ".join(each for each in side if each not in copied) for side in sides)
-    old, new = split_words(part_words(reference)), split_words(part_words(response))
-    if not new:  # a whole sentence may only have repeated another
-        return
-    had, has = read_parted_stems(reference), read_parted_stems(response)
-    for _, i, k, j, m in SequenceMatcher(None, old, new).get_opcodes():
-        clause = " ".join(old[i:k])
-        lost = {stem for stem in read_stems(clause) - has if len(stem) > 1}
-        brought = read_stems(" ".join(new[j:m])) - had
-        is_cut_conjunct = clause.startswith("and ") and j == m and bool(lost)
-        if is_cut_conjunct or len(lost) - len(brought) >= CLAUSE_WORDS:
-            yield clause
 
 
 def _compare_stems(reference: str, response: str) -> tuple[Counter[str], Counter[str]]:

@@ -45,8 +45,9 @@ class Params(Faithfulness, RowParams):
     fallback: Fallback = "answer"
     keep: Literal["all", "closest"] = "all"
     """Which of a row's faithful candidates stay. closest: those that entailment is sure of, if any, and of these the
-    ones that lose the fewest words, and then add the fewest. Use it before a choice by likelihood, which favours the
-    text that has left out what was surprising."""
+    ones that lose the fewest words, and then add the fewest; with `word_encoder`, how unlike the changed words are
+    counts first. Use it before a choice by likelihood, which favours the text that has left out what was
+    surprising."""
     likelier_under: ModelName | None = None
     """With `keep: closest`: only the closest candidate that has a lower loss than the reference under this model stays,
     if there is one."""
@@ -63,10 +64,9 @@ async def apply(example: Example, params: Params, ctx: Context) -> Outcome:
     scores, per candidate: `checked_by` (rules, kind, entailment or judge), `entailment` (of its least supported
     sentence), `doubts` (null, or `change`, `sentence` and `detail`), `reasons`; and `winner`. Reasons:
     speaks_to_reference, speaks_as_asker, repeats_question, new_number, lost_number, new_name, lost_option,
-    other_option; disagrees; lost_item, moved_item, new_bound, lost_bound, lost_hedge, lost_words, lost_name,
-    lost_phrase, new_term, lost_term, not_entailed; judged_unfaithful, unknown_verdict; where no model reads the text,
-    lost_name and changed_negation, then unchecked, or rules_only for a row that passes. Of a candidate alone:
-    not_closest.
+    other_option; disagrees; lost_item, moved_item, new_bound, lost_bound, lost_hedge, lost_words, lost_word, new_word,
+    turned_comparison, not_entailed; judged_unfaithful, unknown_verdict; where no model reads the text, lost_name and
+    changed_negation, then unchecked, or rules_only for a row that passes. Of a candidate alone: not_closest.
     """
     results = await settled(check_text(example, text, params, ctx) for text in candidates_of(example))
     checked = [Checked("rules") if isinstance(each, RowError) else each for each in results]
@@ -91,8 +91,8 @@ async def _reject_farther(
     example: Example, checked: list[Checked], reasons: list[str | None], params: Params, ctx: Context
 ) -> list[str | None]:
     distances = {
-        index: ((checked[index].entailment or 0) < SURE, count_changed_words(read_texts(example, text)))
-        for index, text in enumerate(candidates_of(example))
+        index: ((each.entailment or 0) < SURE, each.distance, count_changed_words(read_texts(example, text)))
+        for index, (text, each) in enumerate(zip(candidates_of(example), checked, strict=True))
         if reasons[index] is None
     }
     ranked = sorted(distances, key=distances.__getitem__)

@@ -15,12 +15,12 @@ from refinery.checks.markdown import read_list_marks
 from refinery.checks.words import common_subsequence, count, words
 from refinery.errors import RowError
 from refinery.models.replies import without_thinking
-from refinery.ops._alignment import Passage, align_sentences
-from refinery.ops._claims import Doubt, Texts, count_changed_words
+from refinery.ops._alignment import Passage, align_sentences, join_passages
+from refinery.ops._claims import Doubt, count_changed_words
 from refinery.ops._context import Context, settled
 from refinery.ops._copies import is_mere_copy
 from refinery.ops._faithfulness import CHECK_VERSION, Checked, Faithfulness, check_text, read_texts
-from refinery.ops._options import compare_choice, read_choice, remove_choice
+from refinery.ops._options import remove_choice
 from refinery.ops._row import RowParams, candidates_of, settle
 from refinery.records import Example, Outcome
 
@@ -75,7 +75,7 @@ async def _mend_text(
         if read_list_marks(doubted.reference) != read_list_marks(doubted.response):
             return None  # a list would have items of two kinds, or a gap in its numbers
         passages[place] = replace(doubted, response=doubted.reference)
-        mended = _join_passages(passages, texts)
+        mended = join_passages(passages, texts)
         put_back = sum(count(each.reference) for each in restored)
         if put_back > params.max_restored * count(explanations.reference) or is_mere_copy(mended):
             return None
@@ -93,22 +93,6 @@ def _find_doubted(passages: Sequence[Passage], doubt: Doubt | None) -> int | Non
     shared = [common_subsequence(said, words(side)) for side in sides]
     holding = (place for place, length in enumerate(shared) if length == max(shared) > 0)
     return next((place for place in holding if passages[place].response != passages[place].reference), None)
-
-
-def _join_passages(passages: Sequence[Passage], texts: Texts) -> Texts:
-    """Return the mended text, after the option that was set aside."""
-    gap = "\n" if "\n" in texts.response.strip() else " "
-    parts = (_end_passage(each.response, gap) for each in passages if each.response)
-    joined = replace(texts, response="".join(parts).strip())
-    choice = read_choice(texts) if compare_choice(joined) else None
-    return replace(joined, response=choice.lead(joined.response)) if choice else joined
-
-
-def _end_passage(text: str, gap: str) -> str:
-    """A text's last sentence has no white space after it, nor has one that ran into the next."""
-    if text[-1].isspace() or text[-1] in "。！？":
-        return text
-    return text + (gap if text[-1] in ".!?" else "\n")
 
 
 def requests(params: Params) -> int:

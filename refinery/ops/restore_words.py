@@ -1,29 +1,23 @@
-"""Offer each English rewrite again with its reference's own words, where it has swapped them for another.
+"""Offer each English rewrite again with its reference's own words, where it has swapped or added one.
 
 A writer's slips are often of that kind, "native" for "endemic", and entailment overlooks them. The new text keeps how
-the rewrite has built its sentences, and the spellings that it has mended. This step goes before `faithfulness_filter`,
-whose `keep: closest` prefers that text. No model writes anything.
+the rewrite has built its sentences, its everyday synonyms, and the spellings that it has mended. This step goes before
+`faithfulness_filter`, whose `keep: closest` prefers that text. No model writes anything.
 """
-
-import re
 
 from refinery.checks.words import words
 from refinery.ops._alignment import Passage, align_sentences
 from refinery.ops._claims import Texts, read_stems, split_words
+from refinery.ops._content_words import read_senses
 from refinery.ops._context import Context
 from refinery.ops._faithfulness import read_texts, suits_entailment
 from refinery.ops._options import remove_choice
-from refinery.ops._phrases import Replacement, list_replacements
+from refinery.ops._phrases import MIN_CONTEXT, Replacement, list_replacements
 from refinery.ops._row import RowParams, candidates_of, settle
 from refinery.ops._spelling import find_respellings
 from refinery.records import Example, Outcome
 
-VERSION = 2
-MIN_CONTEXT = 2
-"""The unchanged tokens on either side of a phrase that was shortened."""
-_PLAIN = re.compile(r"(?:[^\W\d]|[ ,'’])*")
-"""Without a number, or a mark whose partner may stand elsewhere."""
-_PARTICIPLE = re.compile(r"ing\b")
+VERSION = 3
 
 
 class Params(RowParams):
@@ -54,16 +48,18 @@ def _restore_text(text: str, texts: Texts) -> str:
 def _restore_passage(passage: Passage) -> str:
     text = passage.response
     for each in reversed(list(filter(_fits_back, list_replacements(passage)))):
-        text = text[: each.start] + each.reference + text[each.start + len(each.response) :]
+        text = each.revert(text)
     return text
 
 
 def _fits_back(replacement: Replacement) -> bool:
-    """Only in the place of one content word. With more or none, the grammar around them has often changed."""
+    """Only in the place of one content word, or of a guess at an abbreviation. With more words or none, the grammar
+    around them has often changed."""
     old, new = replacement.reference, replacement.response
-    is_plain = _PLAIN.fullmatch(old + new) is not None
-    is_rebuilt = bool(_PARTICIPLE.search(new)) != bool(_PARTICIPLE.search(old))
     is_mended = bool(find_respellings(split_words(old), split_words(new)))
     is_one_word = len(words(new)) == len(read_stems(new)) == 1
+    is_spelt_out = old.isupper() and bool(read_stems(new))
     is_in_place = len(words(old)) == 1 or replacement.context >= MIN_CONTEXT
-    return is_one_word and is_in_place and is_plain and not is_rebuilt and not is_mended
+    is_synonym = read_senses(old) == read_senses(new)
+    fits = (is_one_word or is_spelt_out) and is_in_place and replacement.is_reversible
+    return fits and not is_mended and not is_synonym

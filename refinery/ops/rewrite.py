@@ -32,8 +32,9 @@ from pydantic import Field, model_validator
 
 from refinery.checks import forms, language, programs
 from refinery.errors import RowError
+from refinery.ops._by_sentence import MAX_SENTENCES, write_by_sentence
 from refinery.ops._claims import Texts
-from refinery.ops._context import Context
+from refinery.ops._context import Context, settled
 from refinery.ops._copy_edit import write_copy_edit
 from refinery.ops._faithfulness import CHECK_VERSION
 from refinery.ops._options import restore_choice
@@ -259,6 +260,9 @@ class Params(WriterParams):
     copy_edit: Annotated[bool, Later] = False
     """One more candidate, after the samples: under a built-in prompt the writer mends the reference's spelling and
     grammar and makes full sentences of it, greedily."""
+    by_sentence: Annotated[int, Later] = Field(0, ge=0, le=64)
+    """Further candidates, for which the writer rebuilds each sentence of six words or more by itself, under a built-in
+    English prompt; of a long answer, the 24 longest. It does not see the question, so check what it adds."""
 
     @model_validator(mode="before")
     @classmethod
@@ -312,6 +316,7 @@ async def _rewrite(example: Example, params: Params, ctx: Context) -> Outcome:
     # A row's second requests queue behind all rows' first ones, so the fewer go first and rows finish early.
     edits = [await write_copy_edit(example, params, ctx)] if params.copy_edit else []
     samples = await write_all(example, params, ctx, messages, range(params.samples)) + edits
+    samples += await settled(write_by_sentence(example, params, ctx, index) for index in range(params.by_sentence))
     if not (texts := _list_usable(example, samples, params)):
         raise next(sample for sample in samples if isinstance(sample, RowError))
     return settle(example, texts[0], texts, {"valid": len(texts), "refused": refusals(samples)})
@@ -333,7 +338,7 @@ def advice(params: Params, outcomes: Iterable[Outcome]) -> str | None:
 
 def requests(params: Params) -> int:
     """Requests for each row, at most."""
-    return params.samples + params.copy_edit
+    return params.samples + params.copy_edit + params.by_sentence * MAX_SENTENCES
 
 
 def notes(params: Params) -> list[str]:

@@ -31,7 +31,7 @@ FILTERS: dict[str, tuple[Any, dict[str, Any]]] = {
     "`faithfulness_filter`, rules alone": (faithfulness_filter, {"cross_encoder": None}),
     "`faithfulness_filter`": (faithfulness_filter, {}),
     "and the large one as `second_cross_encoder`": (faithfulness_filter, {"second_cross_encoder": LARGE}),
-    "and `min_entailment: 0.9`, `max_lost_words: 1`, `keep_phrases`, `keep_terms`": (faithfulness_filter, STRICT),
+    "and `min_entailment: 0.9`, `word_encoder`": (faithfulness_filter, STRICT),
 }
 
 

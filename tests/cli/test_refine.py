@@ -127,15 +127,15 @@ def test_only_a_large_local_writer_is_checked_twice(writer, monkeypatch, is_loca
     graph = write_refining_spec("bus.jsonl", model, JudgeOptions(), RowOptions(), [], fuse=True, log=print).graph
     readers = {graph["faithful"].params.second_cross_encoder, graph["fused"].params.verify.second_cross_encoder}
     rewrite = graph["rewritten"].params
-    large, other = ({"cross-encoder/nli-deberta-v3-large"}, 4, True), ({None}, 2, False)
+    large, other = ({"cross-encoder/nli-deberta-v3-large"}, 1, True), ({None}, 2, False)
     expected = large if is_local and is_large else other
     assert (readers, rewrite.samples, rewrite.copy_edit) == expected
     assert graph["faithful"].upstream == ["restored" if expected == large else "reworded"]
-    assert graph["reworded"].upstream == ["closer" if expected == large else "rewritten"]
+    assert graph["reworded"].upstream == ["spliced" if expected == large else "rewritten"]
     check = graph["faithful"].params
-    assert check.keep_phrases == (expected == large)
-    bounds = check.min_entailment, check.max_lost_words, check.keep_terms, check.likelier_under
-    assert bounds == ((0.9, 1, True, "self") if expected == large else (0.5, None, False, None))
+    assert rewrite.by_sentence == (3 if expected == large else 0)
+    bounds = check.min_entailment, check.word_encoder, check.likelier_under
+    assert bounds == ((0.9, "all-MiniLM-L6-v2", "self") if expected == large else (0.5, None, None))
 
 
 def test_refine_refuses_before_any_request() -> None:

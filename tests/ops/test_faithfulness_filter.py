@@ -215,30 +215,6 @@ def test_the_bound_that_is_asked_about_may_be_repeated(check):
     assert check(response, answer="No, it has 40 stalls.", question=question).reason == "ok"
 
 
-FERRY = "The ferry leaves from the northern pier at dawn. Buy tickets from the NLB beforehand."
-
-
-@pytest.mark.parametrize(
-    ("first", "second", "expected"),
-    [
-        ("At dawn the ferry leaves from the pier.", "Buy NLB tickets beforehand.", ("ok", None)),
-        ("The ferry leaves from the pier.", "Buy NLB tickets beforehand.", ("lost_words", "")),
-        ("The ferry leaves the upper pier early.", "Buy NLB tickets beforehand.", ("ok", None)),
-        ("The ferry leaves from the pier.", "Do try hard to buy NLB tickets beforehand.", ("lost_words", "")),
-        ("The ferry to the island leaves from the pier.", "Buy NLB tickets beforehand.", ("lost_words", "")),
-        ("At dawn the ferry leaves the northern pier.", "Buy tickets beforehand.", ("lost_name", "NLB")),
-        ("At dawn the ferry leaves the northern pier.", "Buy nlb tickets beforehand.", ("lost_name", "NLB")),
-        ("At dawn the ferry leaves the northern pier.", "Buy new lake board tickets beforehand.", ("ok", None)),
-    ],
-)
-def test_a_sentence_may_lose_only_so_many_words_with_none_in_their_place(check, first, second, expected):
-    row = {"answer": FERRY, "question": "How do I get to the island?"}
-    outcome = check(f"{first} {second}", **row, max_lost_words=1)
-    doubt = outcome.scores["doubts"][0]
-    assert (outcome.reason, doubt and doubt["detail"]) == expected
-    assert check(f"{first} {second}", **row).reason == "ok"
-
-
 def test_a_label_after_a_colon_is_read_as_a_sentence(check):
     asked, row = set(), {"answer": "Plum: Fruit\nPecan: Nut", "question": "Which of these is a fruit, and which a nut?"}
     response = "A plum and a pecan are a fruit and a nut."
@@ -288,7 +264,7 @@ def test_a_citation_holds_if_its_names_and_numbers_stay(check, cited, ending, re
     ],
 )
 def test_an_aside_or_a_heading_in_capitals_may_be_lost(check, answer, response):
-    assert check(response, answer=answer, max_lost_words=1).reason == "ok"
+    assert check(response, answer=answer).reason == "ok"
 
 
 @pytest.mark.parametrize(
@@ -301,7 +277,7 @@ def test_an_aside_or_a_heading_in_capitals_may_be_lost(check, answer, response):
     ],
 )
 def test_a_list_mark_a_spelling_or_a_particle_is_no_lost_word(check, answer, response):
-    assert check(response, answer=answer, max_lost_words=0).reason == "ok"
+    assert check(response, answer=answer).reason == "ok"
 
 
 @pytest.mark.parametrize(("item", "reason"), [("hard cheeses", "ok"), ("hard cakes", "not_entailed")])

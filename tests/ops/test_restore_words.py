@@ -1,4 +1,4 @@
-"""`restore_words`, and the phrases that `keep_phrases` looks for."""
+"""`restore_words`."""
 
 from itertools import product
 
@@ -24,6 +24,9 @@ def ctx(fake):
         ("is endemic to the island", "is found close to the island", False),
         ("is on the rocky western island", "is on the western island", False),
         ("eats what the heron has left", "eats what the one has left", False),
+        ("is a large one on the island", "is a big one on the island", False),
+        ("is on the IUCN list", "is on the island conservation list", True),
+        ("is on the island", "is on the sunny island", True),
         ("is endemc to the island", "is endemic to the island", False),
         ("lives for ten yrs on the island", "lives for ten years on the island", False),
         ("sits and hunts on the island", "sits and feeding on the island", False),
@@ -62,44 +65,10 @@ def test_the_restored_text_is_the_closest_although_the_question_has_the_word(run
     assert run(faithfulness_filter, example, ctx, keep="closest").example.candidates == texts[1:]
 
 
-@pytest.mark.parametrize(
-    ("old", "new", "lost"),
-    [
-        ("eats the ripe plums there", "eats the plums there", "ripe"),
-        ("eats the ripe plums there", "eats the mature plums there", None),
-        ("eats the ripe plums there", "eats the plums there once ripe", None),
-        ("eats the ripe figs or the ripe plums there", "eats the ripe figs or the plums there", None),
-        ("has long toes with spots on its back and toes", "has long toes with spots on its back", "and toes"),
-        ("sings by the pond when warm rain falls", "sings loudly, all night long, by the pond", "when warm rain falls"),
-        ("sings by the pond when warm rain falls", "sings by the pond in mild showers", None),
-        ("can jump and bite but is shy", "can jump but it is shy", "and bite"),
-        ("eats many flies", "eats some flies", "many"),
-        ("eats many flies", "eats numerous flies", None),
-        ("eats many flies and some ants", "eats some ants and lots of flies", None),
-        ("may bite", "does bite", "may"),
-        ("may bite", "can bite", None),
-        ("bites in May", "does bite in May", None),
-    ],
-)
-def test_no_phrase_may_be_cut_out(run, row, ctx, old, new, lost):
-    example = row(f"It is small. The frog {old}.", f"It is small. Also, the frog {new}.", QUESTION)
-    doubt = lost and {"reason": "lost_phrase", "change": "dropped", "sentence": f"The frog {old}.", "detail": lost}
-    assert run(faithfulness_filter, example, ctx, keep_phrases=True).scores["doubts"] == [doubt]
-    assert run(faithfulness_filter, example, ctx).reason == "ok"
-
-
-def test_a_copied_sentence_does_not_stand_for_a_clause_whose_words_it_has(run, row, ctx):
-    copied = "For example, deep calls warn young rival males off."
-    reference = f"Frogs make calls. Calls warn rival males and carry far. {copied}"
-    example = row(reference, f"Frogs make calls, which carry far. {copied}", QUESTION)
-    (doubt,) = run(faithfulness_filter, example, ctx, keep_phrases=True).scores["doubts"]
-    assert (doubt["reason"], doubt["sentence"]) == ("lost_phrase", "Calls warn rival males and carry far.")
-
-
 def test_a_passage_of_a_thousand_words_is_read_like_a_short_one(run, row, ctx):
     food = " with the ".join("".join(letters) for letters in product("bdgkm", "aeiou", "lprz", "aiou"))
     reference = f"The frog eats {food} beside ripe plums there."
     swapped, cut = reference.replace("ripe", "sweet"), reference.replace("ripe ", "")
     assert run(restore_words, row(reference, swapped, QUESTION), ctx).example.response == reference
-    (doubt,) = run(faithfulness_filter, row(reference, cut, QUESTION), ctx, keep_phrases=True).scores["doubts"]
+    (doubt,) = run(faithfulness_filter, row(reference, cut, QUESTION), ctx, word_encoder="words").scores["doubts"]
     assert doubt["detail"] == "ripe"

@@ -11,6 +11,7 @@ from refinery.lab import PROMPTS
 from refinery.models.local.devices import find_machine, format_bytes, using_device
 from refinery.models.local.entailment import LARGE
 from refinery.models.weights import no_weights
+from refinery.ops._word_changes import ENCODER
 from refinery.plan.doctor_models import list_served_models
 from refinery.recipe import sections
 from refinery.recipe.describe import describe_example
@@ -32,13 +33,7 @@ TRIAL_ROWS = 100
 """A smaller file costs little more than its trial."""
 PROMPT_TOKENS = 384
 """Of the instruction and its examples."""
-STRICT = {
-    "second_cross_encoder": LARGE,
-    "min_entailment": 0.9,
-    "max_lost_words": 1,
-    "keep_phrases": True,
-    "keep_terms": True,
-}
+STRICT = {"second_cross_encoder": LARGE, "min_entailment": 0.9, "word_encoder": ENCODER}
 """For a writer that gets enough rows through all the same."""
 
 
@@ -147,16 +142,20 @@ def _outline_steps(rows: Rows, judge: JudgeOptions, settings: Settings | None, f
     check = plain_check | (STRICT if is_strict else {})
     rewrite: dict[str, Any] = {"op": "rewrite", "from": "source", "preset": "faithful", "only_prose": True}
     samples = 4 if is_large else {"gpu": 3, "lab": 1}.get(tier, 2)
-    rewrite["samples"] = Entry(samples, "more give a row more chances to pass")
+    rewrite["samples"] = Entry(1 if is_strict else samples, "more give a row more chances to pass")
     rewrite |= {"max_tokens": tokens} | ({"prompt": PROMPTS["rewrite"]} if tier == "lab" else {})
     if is_large:
         rewrite["copy_edit"] = Entry(True, "a further text, which keeps the answer's own terms")
+    if is_strict:
+        rewrite["by_sentence"] = Entry(3, "further texts, written a sentence at a time")
+        rewrite["temperature"] = Entry(0.7, "so that they differ")
     if rows.count > TRIAL_ROWS:
         trial = "If hardly any of 16 rewrites passes, the other rows keep their answers."
         rewrite["trial"] = Entry({"faithfulness_filter": plain_check}, trial)  # a trial restores no sentence
     graph = Block(rewritten=Block(rewrite))
     if is_strict:
         graph["closer"] = Entry({"op": "restore_words", "from": "rewritten"}, "also with the reference's own words")
+        graph["spliced"] = Entry({"op": "splice_sentences", "from": "closer"}, "the best sentences of all rewrites")
     reworded = {"op": "lexical_filter", "from": list(graph)[-1], "mere_copies": True}
     graph["reworded"] = Entry(reworded, "they teach no new style")
     if is_strict:

@@ -1,0 +1,73 @@
+"""`rewrite` with `by_sentence`."""
+
+import pytest
+
+from refinery.ops import rewrite
+from tests.ops.test_copy_edit import CUT_OFF
+from tests.ops.test_faithfulness_filter import EXAM
+
+GARDEN, CAFE = "The garden always shuts at dusk.", "The cafe serves warm soup daily."
+WHOLE = "B. All in one."
+
+
+@pytest.fixture
+def write(run, row, fake):
+    """Gives the further texts, and why any was refused. By default the writer shouts."""
+
+    def go(answer, question="What is there?", reword=str.upper):
+        def reply(model, chat, sample):
+            _, found, draft = chat[-1]["content"].rpartition("Draft: ")
+            return reword(draft.removesuffix("\nRewrite:")) if found else WHOLE
+
+        ctx = fake(reply)
+        outcome = run(rewrite, row(answer, answer, question), ctx, by_sentence=1)
+        assert len(ctx.requests) <= rewrite.requests(rewrite.Params(by_sentence=1))
+        assert outcome.example.candidates[0] == WHOLE
+        return list(outcome.example.candidates[1:]), outcome.scores["refused"]
+
+    return go
+
+
+@pytest.mark.parametrize("layout", ["{} {}", "{}\n\n{}", "1. {}\n2. {}", "- {}\n- {}"])
+def test_the_layout_stays(write, layout):
+    assert write(layout.format(GARDEN, CAFE)) == ([layout.format(GARDEN, CAFE).upper()], {})
+
+
+@pytest.mark.parametrize(
+    "fragment",
+    [
+        "Too short to stand.",
+        "The price (for a whole day out).",
+        "A line that breaks off in the",
+        "and one that goes on from it.",
+        "Lowers the cost of a whole day.",
+        "Ref: Marlow, Gardens of the North, page 12.",
+        "A bracket (that is never closed at all.",
+    ],
+)
+def test_a_fragment_is_not_sent(write, fragment):
+    assert write(f"{GARDEN}\n{fragment}") == ([f"{GARDEN.upper()}\n{fragment}"], {})
+    assert write(f"Notes\n{fragment}") == ([], {"no_sentence": 1})
+
+
+def test_a_paragraph_needs_no_last_full_stop_and_keeps_its_option(write):
+    assert write(f"B. Holly. {GARDEN[:-1]}", EXAM["question"])[0] == [f"B. Holly. {GARDEN[:-1].upper()}"]
+
+
+def test_a_sentence_stays_if_its_rewrite_is_refused(write):
+    assert write(f"{GARDEN} {CAFE}", reword={GARDEN: CUT_OFF, CAFE: "Soup."}.get) == ([f"{GARDEN} Soup."], {})
+    assert write(GARDEN, reword=lambda _: CUT_OFF) == ([], {"cut_off": 1})
+
+
+def test_the_writer_may_not_guess_what_a_pronoun_stands_for(write):
+    sentence = "If it is wet, stay inside today."
+    assert write(sentence, reword=lambda text: text.replace("it", "the dog"))[0] == [sentence]
+
+
+def test_of_a_long_answer_the_longest_sentences_are_sent(write):
+    long = " ".join(f"The bus from stop {number} leaves at dawn." for number in range(24))
+    assert write(f"{GARDEN} {long}")[0] == [f"{GARDEN} {long.upper()}"]
+
+
+def test_a_calculation_is_not_sent(write):
+    assert write(f"{GARDEN}\n3 * 4 = 12\n#### 12") == ([], {"no_sentence": 1})
