@@ -17,7 +17,10 @@ MIN_WORDS = 6
 """Of a shorter one, a writer makes up the rest."""
 MAX_SENTENCES = 24
 _FULL_STOP = re.compile(r"[.!?][\"”')]?$")
-_FRAGMENT = re.compile(r"^[(a-z]|^Ref(?:erence)?\b|^(?!This)\w{3,}s (?:the|an?|in \w+ing) |[:,;]$")
+_FRAGMENT = re.compile(
+    r"^[(a-z]|^Ref(?:erence)?\b|[:,;]$"
+    r"|^(?!This)\w{3,}s (?:the|an?|in \w+ing) |^(?:Found|Seen|\w+ed) (?:in|by|as|for|with) [^,]*$"
+)
 """An aside, a citation, a line that goes on or leads on, or one without its subject: "Lowers the cost"."""
 PROMPT = """\
 Rewrite the draft as fluent, well-formed prose. Never copy it: build the sentence differently, but out of the same key \

@@ -19,6 +19,7 @@ STEM = 4
 """Letters by which words are compared, so that Italian is no news after Italy."""
 SENTENCE_END = re.compile(
     r"(?<!\b[A-Z]\.)(?<!\b(?:Mr|Ms|Dr|St|Mt|vs|Jr|al)\.)(?<!\b(?:Mrs|Ref)\.)(?<!\b[a-z]\.[a-z]\.)"
+    r"(?<![Aa]pprox\.)"
     r"(?:(?<=[.!?])|(?<=[.!?][\"”')]))\s+(?![a-z\s])|(?<=[。！？])|\n"
     r"|(?:(?<=[a-z]{3}\.)|(?<=\)\.)|(?<=\)))(?=[A-Z][a-z])"  # in text that has lost its line breaks
     r"|(?<=[a-z]{3}\.)(?=\([A-Z])"

@@ -72,6 +72,7 @@ def remove_choice(texts: Texts) -> Texts:
 def _read_letter(text: str, letters: str) -> str | None:
     """Where an explanation names other letters too, as in hepatitis B, the opening decides."""
     text = re.sub(r"° ?[CF]\b", "°", text)
+    text = re.sub(r"\bA (?=\d+[- ](?:year|month|week|day)s?[- ]old)", "", text)  # an article
     opening = "".join(split_sentences(text)[:1])
     return choice_letter(strip_markdown(text), letters) or choice_letter(strip_markdown(opening), letters)
 

@@ -21,7 +21,7 @@ receive, would, based
 """They and their synonyms often come and go as a sentence is rebuilt."""
 QUALIFIERS = """
 not, never, always, all, many, most, some, few, more, less, least, only, may, must, usually, often, sometimes, rarely,
-before, after, until, if, unless, except, best, main, increase, decrease
+before, after, until, if, unless, except, best, main, increase, decrease, likely
 """
 """No word but a synonym stands for one of these, and none may be added."""
 SYNONYMS = """
@@ -49,6 +49,7 @@ very, highly, extremely, really
 completely, entirely, fully, totally, whole
 before, prior to
 until, till
+likely, probably
 little, slightly
 previously, formerly
 now, currently

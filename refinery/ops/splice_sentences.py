@@ -18,7 +18,7 @@ from refinery.models.local.entailment import DEFAULT
 from refinery.ops._alignment import Passage, align_sentences, cut_sentences, join_passages
 from refinery.ops._claims import Texts, apply_rules
 from refinery.ops._context import Context
-from refinery.ops._faithfulness import find_checked_form, read_texts, suits_entailment
+from refinery.ops._faithfulness import CHECK_VERSION, find_checked_form, read_texts, suits_entailment
 from refinery.ops._options import compare_choice, remove_choice
 from refinery.ops._phrases import MIN_CONTEXT, Replacement, list_replacements
 from refinery.ops._row import RowParams, candidates_of, settle
@@ -26,7 +26,7 @@ from refinery.ops._word_changes import ENCODER, WordChanges, compare_words
 from refinery.params import EncoderName
 from refinery.records import Example, Outcome
 
-VERSION = 1
+VERSION = 1 + CHECK_VERSION
 PRICES = (32, 12, 5, 1)
 """The reworded words that one changed content word must be worth, from the most cautious text to the freest."""
 MAX_REVERTED = 3

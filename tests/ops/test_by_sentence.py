@@ -40,6 +40,7 @@ def test_the_layout_stays(write, layout):
         "The price (for a whole day out).",
         "A line that breaks off in the",
         "and one that goes on from it.",
+        "Found in most gardens of the north.",
         "Lowers the cost of a whole day.",
         "Ref: Marlow, Gardens of the North, page 12.",
         "A bracket (that is never closed at all.",
@@ -71,3 +72,8 @@ def test_of_a_long_answer_the_longest_sentences_are_sent(write):
 
 def test_a_calculation_is_not_sent(write):
     assert write(f"{GARDEN}\n3 * 4 = 12\n#### 12") == ([], {"no_sentence": 1})
+
+
+def test_an_abbreviation_ends_no_sentence(write):
+    sentence = "The walk to the garden takes approx. 5 minutes."
+    assert write(sentence)[0] == [sentence.upper()]

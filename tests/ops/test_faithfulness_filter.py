@@ -645,3 +645,8 @@ def test_fusion_says_when_it_delivers_a_zero_or_judges_prose_by_its_last_word(ru
 @pytest.mark.parametrize("format_lines", [format_filters, format_table])
 def test_the_manuals_error_rates_are_the_stored_ones(format_lines):
     assert format_lines() in (Path(__file__).parents[2] / "docs" / "refining.md").read_text("utf-8")
+
+
+def test_the_article_before_an_age_is_no_option(check):
+    row = {"question": "Which tree is it?\nA. Oak\nB. Holly", "answer": "A. Oak. A 60-year-old tree bears acorns."}
+    assert check("Oak: A 60-year-old tree bears acorns.", **row).reason == "lost_option"

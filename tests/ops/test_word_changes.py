@@ -91,6 +91,7 @@ def test_a_term_must_stay_unless_it_is_a_typo_that_is_mended(doubt, old, new, ex
         ("eats flies", "usually eats flies", "+usually"),
         ("finds ants sweeter than flies", "finds flies sweeter than ants", "<flies"),
         ("finds ants sweeter than flies", "finds that ants are sweeter than the flies", None),
+        ("would bite", "would likely bite", "+likely"),
         ("may bite", "does bite", "-may"),
         ("can't bite", "is unable to bite", None),
         ("does not bite, and does not sing", "does not bite, and does sing", "-not"),
