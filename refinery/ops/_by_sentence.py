@@ -1,15 +1,16 @@
 """A rewrite made a sentence at a time. A writer that sees no other sentence can neither skip one nor mix two up."""
 
 import re
+from collections.abc import Mapping, Sequence
 from dataclasses import replace
 
 from refinery.checks.markdown import strip_list_marks
 from refinery.checks.words import count, words
 from refinery.errors import RowError
-from refinery.ops._alignment import cut_sentences
+from refinery.ops._alignment import Passage, cut_sentences, join_passages
 from refinery.ops._context import Context, settled
 from refinery.ops._faithfulness import find_checked_form, read_texts
-from refinery.ops._options import read_choice, remove_choice
+from refinery.ops._options import remove_choice
 from refinery.ops._row import WriterParams, conversation, write
 from refinery.records import Example
 
@@ -42,27 +43,43 @@ Draft: {{ answer }}
 Rewrite:"""
 
 
-async def write_by_sentence(example: Example, params: WriterParams, ctx: Context, sample: int) -> str:
-    """A sentence whose rewrite is refused stays. Raises the first RowError if all are."""
-    texts = read_texts(example, "")
-    if find_checked_form(texts.reference):  # a calculation's result would be copied, and its steps go unchecked
-        raise RowError("no_sentence")
-    pieces = cut_sentences(remove_choice(texts).reference, "")
+async def write_by_sentence(
+    example: Example, params: WriterParams, ctx: Context, samples: int, drafts: Sequence[str]
+) -> list[str | RowError]:
+    """`drafts` are whole rewrites, which tell "torch.Tensor" from two sentences that have run together."""
+    texts = read_texts(example, example.answer)
+    pieces = cut_sentences(remove_choice(texts).reference, " ".join(drafts) or texts.reference)
     sentences = [strip_list_marks(piece).strip() for piece in pieces]
-    is_paragraph = "\n" not in texts.reference.strip()  # whose last sentence may lack its full stop
-    ended = [each for each in dict.fromkeys(sentences) if is_paragraph or _FULL_STOP.search(each)]
-    chosen = sorted(filter(_stands_alone, ended), key=count, reverse=True)[:MAX_SENTENCES]
     alone = replace(example, prompt=[{"role": "user", "content": example.question}])
-    chats = (conversation(alone, PROMPT, params.system, {**example.fields(), "answer": each}) for each in chosen)
+    chats = {
+        each: conversation(alone, PROMPT, params.system, {**example.fields(), "answer": each})
+        for each in _choose_sentences(sentences, texts.reference)
+    }
     plain = params.model_copy(update={"prefill": None, "thinking": "drop"})
-    replies = await settled(write(example, plain, ctx, chat, sample) for chat in chats)
-    rewrites = {old: new for old, new in zip(chosen, replies, strict=True) if isinstance(new, str)}
+
+    async def write_sample(sample: int) -> str:
+        replies = await settled(write(example, plain, ctx, chat, sample) for chat in chats.values())
+        rewrites = _keep_usable(dict(zip(chats, replies, strict=True)))
+        parts = (piece.replace(old, rewrites.get(old, old)) for piece, old in zip(pieces, sentences, strict=True))
+        return join_passages(list(map(Passage, pieces, parts)), texts).response
+
+    return await settled(map(write_sample, range(samples)))
+
+
+def _choose_sentences(sentences: Sequence[str], reference: str) -> list[str]:
+    if find_checked_form(reference):  # a calculation's result would be copied, and its steps go unchecked
+        return []
+    is_paragraph = "\n" not in reference.strip()  # whose last sentence may lack its full stop
+    ended = [each for each in dict.fromkeys(sentences) if is_paragraph or _FULL_STOP.search(each)]
+    return sorted(filter(_stands_alone, ended), key=count, reverse=True)[:MAX_SENTENCES]
+
+
+def _keep_usable(replies: Mapping[str, str | RowError]) -> dict[str, str]:
+    """Raises the first RowError if every sentence's rewrite is refused."""
+    rewrites = {old: new for old, new in replies.items() if isinstance(new, str)}
     if not rewrites:
-        raise next((each for each in replies if isinstance(each, RowError)), RowError("no_sentence"))
-    rewrites = {old: new for old, new in rewrites.items() if not _guesses_noun(old, new)}
-    parts = (piece.replace(old, rewrites.get(old, old)) for piece, old in zip(pieces, sentences, strict=True))
-    text = "".join(part if part[-1].isspace() else f"{part} " for part in parts).strip()
-    return choice.lead(text) if (choice := read_choice(texts)) else text
+        raise next((each for each in replies.values() if isinstance(each, RowError)), RowError("no_sentence"))
+    return {old: new for old, new in rewrites.items() if not _guesses_noun(old, new)}
 
 
 def _stands_alone(sentence: str) -> bool:

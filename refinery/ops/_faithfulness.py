@@ -28,7 +28,7 @@ from refinery.ops._word_changes import WordChanges, compare_words
 from refinery.params import EncoderName, ModelName, OpParams
 from refinery.records import Example
 
-CHECK_VERSION = 9
+CHECK_VERSION = 10
 """Part of the version of the steps that run the check, so that none keeps the decisions of older rules."""
 MIN_ENTAILMENT = 0.5
 SURE = 0.9
@@ -162,22 +162,26 @@ async def check_text(example: Example, response: str, params: Faithfulness, ctx:
 async def _check_english(texts: Texts, params: Faithfulness, ctx: Context) -> Checked:
     passages = align_sentences(texts)
     changes = await _compare_passages(passages, texts.request, params, ctx)
-    if doubt := next((each.doubt for each in changes if each.doubt), None) or _find_overlooked(texts, passages):
+    if doubt := changes.doubt or _find_overlooked(texts, passages):
         return Checked("rules", doubt)
-    return replace(await _ask_cross_encoders(texts, params, ctx), distance=sum(each.distance for each in changes))
+    return replace(await _ask_cross_encoders(texts, params, ctx), distance=changes.distance)
 
 
 async def _compare_passages(
     passages: Sequence[Passage], request: str, params: Faithfulness, ctx: Context
-) -> list[WordChanges]:
+) -> WordChanges:
+    """Return the first passage's that has a doubt, or else their sum."""
+    distance = 0.0
     if not (params.word_encoder and params.cross_encoder):
-        return []
+        return WordChanges(distance, None)
     vocabulary, embed = await ctx.read_vocabulary(params.cross_encoder), partial(ctx.embed, params.word_encoder)
     first = next((place for place, each in enumerate(passages) if each.reference), 0)
-    return [
-        await compare_words(each, request, vocabulary, embed, is_opening=place <= first)
-        for place, each in enumerate(passages)
-    ]
+    for place, passage in enumerate(passages):
+        changes = await compare_words(passage, request, vocabulary, embed, is_opening=place <= first)
+        if changes.doubt:
+            return changes
+        distance += changes.distance
+    return WordChanges(distance, None)
 
 
 def _find_overlooked(texts: Texts, passages: Sequence[Passage]) -> Doubt | None:

@@ -26,6 +26,7 @@ MAX_LOST = 2
 MAX_NEW = 1
 """Everyday words that it may gain."""
 _NAME = re.compile(r"(?<=[a-z,] )[A-Z]\w*|\b[A-Z]{2,}\b")
+_HEADING = re.compile(r"^(?:[A-Z]{2,}\W+){2,}")
 
 Embed = Callable[[list[str]], Awaitable[np.ndarray]]
 
@@ -43,39 +44,71 @@ class Swap(NamedTuple):
     cosine: float
 
 
+@dataclass(frozen=True, slots=True)
+class Allowance:
+    """The senses that a passage may treat more or less freely than others."""
+
+    asked: set[str]
+    """The request's, apart from those that it lists: these are to be sorted or chosen from."""
+    fixed: set[str]
+    """Nothing may stand for them."""
+    repeated: set[str]
+    """The response still has them elsewhere."""
+    vocabulary: Container[str]
+
+    def is_everyday(self, word: Word) -> bool:
+        is_plain = not re.search(r"[^a-z ]", word.sense)
+        return is_plain and word.sense not in self.fixed and is_known(word.said, self.vocabulary)
+
+
 async def compare_words(
     passage: Passage, request: str, vocabulary: Container[str], embed: Embed, *, is_opening: bool
 ) -> WordChanges:
-    """A word that `vocabulary` lacks is a term or a typo. The opening may take up the request's words, apart from
-    those that it lists: these are to be sorted or chosen from."""
+    """A word that `vocabulary` lacks is a term or a typo. The opening may take up the request's words."""
     old, new = split_plain_words(passage.reference), split_plain_words(passage.response)
     old, new = part_compounds(old, new), part_compounds(new, old)
     had, has = read_words(mend_typos(old, new, vocabulary)), read_words(new)
-    listed, qualifiers, light = _read_listed(request), read_table(QUALIFIERS), read_table(LIGHT)
-    asked = {word.sense for word in read_words(mend_typos(split_plain_words(request), new, vocabulary))}
-    asked -= {"", "not", *listed, *_read_own_conjuncts(passage.response, passage.reference)}
-    fixed = listed | qualifiers | _read_matches(_NAME, f"{passage.reference}\n{passage.response}")
-
-    def is_everyday(word: Word) -> bool:
-        return word.sense not in fixed and not re.search(r"[^a-z ]", word.sense) and is_known(word.said, vocabulary)
+    allowed = _read_allowance(passage, request, new, has, vocabulary)
 
     lost, brought = _subtract_words(had, has), _subtract_words(has, had)
-    substitutes = [word for word in brought if is_everyday(word) and word.sense not in asked]
-    swaps = await _pair_words([*filter(is_everyday, lost)], substitutes, embed)
-    repeated = {word.sense for word in has} - qualifiers - _read_own_conjuncts(passage.reference, passage.response)
-    may_go, may_come = {"", *repeated & asked}, {"", *(asked if is_opening else ()), *(word.sense for word in had)}
+    substitutes = [word for word in brought if allowed.is_everyday(word) and word.sense not in allowed.asked]
+    swaps = await _pair_words([*filter(allowed.is_everyday, lost)], substitutes, embed)
+    may_go = {"", *allowed.repeated & (allowed.asked | _read_matches(_HEADING, passage.reference))}
+    may_come = {"", *(allowed.asked if is_opening else ()), *(word.sense for word in had)}
     lost = [word for word in _subtract_words(lost, [each.old for each in swaps]) if word.sense not in may_go]
     brought = [word for word in _subtract_words(brought, [each.new for each in swaps]) if word.sense not in may_come]
-    telling = [word for word in brought if word.sense not in light]
-
-    dropped = [word for word in lost if word.sense not in repeated and word.sense not in light] + lost[MAX_LOST:]
-    added = [word for word in telling if not is_everyday(word)] + telling[MAX_NEW:]
     return WordChanges(
-        sum(1 - each.cosine for each in swaps) + (len(lost) + len(brought) + len(telling)) / 2,
-        _doubt_first(dropped, "lost_word", "dropped", passage.reference)
-        or _doubt_first(added, "new_word", "added", passage.response)
+        sum(1 - each.cosine for each in swaps) + (len(lost) + len(brought) + len(_drop_light(brought))) / 2,
+        _doubt_first(_list_dropped(lost, allowed), "lost_word", "dropped", passage.reference)
+        or _doubt_first(_list_added(brought, allowed), "new_word", "added", passage.response)
         or _doubt_first(_list_turned(old, new), "turned_comparison", "contradicted", passage.response),
     )
+
+
+def _read_allowance(
+    passage: Passage, request: str, new: list[str], has: list[Word], vocabulary: Container[str]
+) -> Allowance:
+    listed, qualifiers = _read_listed(request), read_table(QUALIFIERS)
+    asked = {word.sense for word in read_words(mend_typos(split_plain_words(request), new, vocabulary))}
+    return Allowance(
+        asked=asked - {"", "not", *listed, *_read_own_conjuncts(passage.response, passage.reference)},
+        fixed=listed | qualifiers | _read_matches(_NAME, f"{passage.reference}\n{passage.response}"),
+        repeated={word.sense for word in has} - qualifiers - _read_own_conjuncts(passage.reference, passage.response),
+        vocabulary=vocabulary,
+    )
+
+
+def _list_dropped(lost: list[Word], allowed: Allowance) -> list[Word]:
+    return [word for word in _drop_light(lost) if word.sense not in allowed.repeated] + lost[MAX_LOST:]
+
+
+def _list_added(brought: list[Word], allowed: Allowance) -> list[Word]:
+    telling = _drop_light(brought)
+    return [word for word in telling if not allowed.is_everyday(word)] + telling[MAX_NEW:]
+
+
+def _drop_light(words: list[Word]) -> list[Word]:
+    return [word for word in words if word.sense not in read_table(LIGHT)]
 
 
 def _subtract_words(words: Sequence[Word], others: Sequence[Word]) -> list[Word]:

@@ -34,7 +34,7 @@ from refinery.checks import forms, language, programs
 from refinery.errors import RowError
 from refinery.ops._by_sentence import MAX_SENTENCES, write_by_sentence
 from refinery.ops._claims import Texts
-from refinery.ops._context import Context, settled
+from refinery.ops._context import Context
 from refinery.ops._copy_edit import write_copy_edit
 from refinery.ops._faithfulness import CHECK_VERSION
 from refinery.ops._options import restore_choice
@@ -316,7 +316,9 @@ async def _rewrite(example: Example, params: Params, ctx: Context) -> Outcome:
     # A row's second requests queue behind all rows' first ones, so the fewer go first and rows finish early.
     edits = [await write_copy_edit(example, params, ctx)] if params.copy_edit else []
     samples = await write_all(example, params, ctx, messages, range(params.samples)) + edits
-    samples += await settled(write_by_sentence(example, params, ctx, index) for index in range(params.by_sentence))
+    if params.by_sentence:
+        drafts = [sample for sample in samples if isinstance(sample, str)]
+        samples += await write_by_sentence(example, params, ctx, params.by_sentence, drafts)
     if not (texts := _list_usable(example, samples, params)):
         raise next(sample for sample in samples if isinstance(sample, RowError))
     return settle(example, texts[0], texts, {"valid": len(texts), "refused": refusals(samples)})

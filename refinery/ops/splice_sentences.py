@@ -92,11 +92,11 @@ async def _cut_pieces(texts: Texts, params: Params, ctx: Context) -> list[Piece]
     for passage in align_sentences(texts):
         if not (old := passage.reference):
             continue
-        new, changes = await _revert_doubted(passage, partial(compare, is_opening=start == 0))
-        doubt = changes.doubt or apply_rules(replace(texts, reference=old, response=new), are_alone=False)
-        if not doubt and _fits_in(passage, start):
-            spaced = Passage(old, new.strip() + old[len(old.rstrip()) :])
-            pieces.append(Piece(start, spaced, _measure_rewording(spaced), changes.distance))
+        if _fits_in(passage, start):
+            new, changes = await _revert_doubted(passage, partial(compare, is_opening=start == 0))
+            if not (changes.doubt or apply_rules(replace(texts, reference=old, response=new), are_alone=False)):
+                spaced = Passage(old, new.strip() + old[len(old.rstrip()) :])
+                pieces.append(Piece(start, spaced, _measure_rewording(spaced), changes.distance))
         for sentence in cut_sentences(old, texts.response):
             pieces.append(Piece(start, Passage(sentence, sentence)))
             start += len(sentence)

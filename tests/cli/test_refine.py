@@ -99,7 +99,7 @@ def test_refine_counts_the_rows_that_got_a_sentence_back(writer: list[str]) -> N
         steps = ["graph.restored={op: restore_sentences, from: reworded}", "graph.faithful.from=restored"]
         done = call("refine", "bus.jsonl", *writer[:3], url, "--set", steps[0], "--set", steps[1])
     assert read_lines("bus_refined.jsonl")[1]["answer"] == f"{ROWS[1]['answer']} {other}"
-    assert "2 of 2 rows refined" in done.out and "1 of the refined rows had a doubtful sentence" in done.out + done.err
+    assert "2 of 2 rows refined" in done.out and "1 of the refined rows are reworded in part" in done.out + done.err
 
 
 def test_a_text_counts_as_checked_though_a_later_step_picked_it() -> None:

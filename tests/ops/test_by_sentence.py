@@ -14,16 +14,16 @@ WHOLE = "B. All in one."
 def write(run, row, fake):
     """Gives the further texts, and why any was refused. By default the writer shouts."""
 
-    def go(answer, question="What is there?", reword=str.upper):
+    def go(answer, question="What is there?", reword=str.upper, whole=WHOLE):
         def reply(model, chat, sample):
             _, found, draft = chat[-1]["content"].rpartition("Draft: ")
-            return reword(draft.removesuffix("\nRewrite:")) if found else WHOLE
+            return reword(draft.removesuffix("\nRewrite:")) if found else whole
 
         ctx = fake(reply)
         outcome = run(rewrite, row(answer, answer, question), ctx, by_sentence=1)
         assert len(ctx.requests) <= rewrite.requests(rewrite.Params(by_sentence=1))
-        assert outcome.example.candidates[0] == WHOLE
-        return list(outcome.example.candidates[1:]), outcome.scores["refused"]
+        assert whole in (CUT_OFF, outcome.example.candidates[0])
+        return [each for each in outcome.example.candidates if each != whole], outcome.scores["refused"]
 
     return go
 
@@ -77,3 +77,13 @@ def test_a_calculation_is_not_sent(write):
 def test_an_abbreviation_ends_no_sentence(write):
     sentence = "The walk to the garden takes approx. 5 minutes."
     assert write(sentence)[0] == [sentence.upper()]
+
+
+@pytest.mark.parametrize("whole", ["You get a torch.Tensor of floats.", CUT_OFF])
+def test_a_dotted_name_stays_whole(write, whole):
+    sentence = "The layer always gives back a torch.Tensor of floats."
+    assert write(sentence, whole=whole)[0] == [sentence.upper()]
+
+
+def test_sentences_that_have_run_together_are_parted(write):
+    assert write(GARDEN + CAFE)[0] == [f"{GARDEN} {CAFE}".upper()]

@@ -254,32 +254,6 @@ def test_a_citation_holds_if_its_names_and_numbers_stay(check, cited, ending, re
     assert outcome.reason == reason
 
 
-@pytest.mark.parametrize(
-    ("answer", "response"),
-    [
-        ("Bring some food. Namely, bread, cheese, and figs.", "Take some food: bread, cheese and figs."),
-        ("Here are the picks from above that we grow: figs.", "The ones that we grow are figs."),
-        ("GREY SEAL PUP A grey seal pup is white.", "The pup of a grey seal is white."),
-        ("The map is in the BAEDEKER.", "You find the map in the Baedeker."),
-    ],
-)
-def test_an_aside_or_a_heading_in_capitals_may_be_lost(check, answer, response):
-    assert check(response, answer=answer).reason == "ok"
-
-
-@pytest.mark.parametrize(
-    ("answer", "response"),
-    [
-        ("1) Fresh bread\n2) Hard cheese\n3) Dried figs", "There are fresh bread, hard cheese and dried figs."),
-        ("We keep them upto 3 years, or 6 yrs.", "For up to 3 years, or 6 years, we keep them."),
-        ("The DOSE is low. The dose is fixed.", "The dose is low and fixed."),
-        ("We fill up the jar and hand out the figs.", "We fill the jar and hand you the figs."),
-    ],
-)
-def test_a_list_mark_a_spelling_or_a_particle_is_no_lost_word(check, answer, response):
-    assert check(response, answer=answer).reason == "ok"
-
-
 @pytest.mark.parametrize(("item", "reason"), [("hard cheeses", "ok"), ("hard cakes", "not_entailed")])
 def test_an_item_holds_in_the_plural(check, item, reason):
     outcome = check(f"There are figs and {item}.", doubting("Hard cheese"), answer="- Fig\n- Hard cheese")

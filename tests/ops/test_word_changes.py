@@ -2,6 +2,7 @@
 
 import asyncio
 from collections import defaultdict
+from functools import partial
 
 import numpy as np
 import pytest
@@ -11,11 +12,14 @@ from refinery.models.encoder import resolve
 from refinery.models.local.entailment import DEFAULT
 from refinery.models.services import Services
 from refinery.ops import Context, faithfulness_filter, restore_sentences
+from refinery.ops._alignment import Passage
 from refinery.ops._content_words import read_senses
 from refinery.ops._thesaurus import LINKS, SYNONYMS
+from refinery.ops._word_changes import ENCODER, compare_words
+from refinery.store.store import Store
 
 UNKNOWN = "bladder blader seaww seawead epi unsalt greencarp goemon holdfast upto yrs nlb"
-ALIKE = ["ripe mature", "many some", "dover calais", "bladderwrack algae", "shuts closes"]
+ALIKE = ["ripe mature", "many some", "dover calais", "bladderwrack algae", "shuts closes", "bring take"]
 QUESTION = "What is on the shore?"
 
 
@@ -31,6 +35,13 @@ def knowing_words(fake):
     for first, second in map(str.split, ALIKE):
         vectors[second] = 0.6 * vectors[first] + 0.8 * next(axes)
     return fake(entailments=lambda *pair: (0.99, 0.0), vocabulary=Vocabulary(), vectors=vectors)
+
+
+def skip_unless_found(*names):
+    try:
+        list(map(resolve, names))
+    except UserError as error:
+        pytest.skip(str(error))
 
 
 @pytest.fixture
@@ -120,6 +131,55 @@ def test_only_the_opening_may_take_up_the_question(doubt, response, question, ex
     assert doubt("It is on rocks. It is dry at noon.", response, question) == expected
 
 
+@pytest.mark.parametrize(
+    ("answer", "response"),
+    [
+        ("Bring some food. Namely, bread, cheese, and figs.", "Take some food: bread, cheese and figs."),
+        ("GREY SEAL PUP A grey seal pup is white.", "The pup of a grey seal is white."),
+        ("The map is in the BAEDEKER.", "You find the map in the Baedeker."),
+    ],
+)
+def test_an_aside_or_a_heading_in_capitals_may_be_lost(doubt, answer, response):
+    assert doubt(answer, response) is None
+
+
+@pytest.mark.parametrize(
+    ("answer", "response"),
+    [
+        ("1) Fresh bread\n2) Hard cheese\n3) Dried figs", "There are fresh bread, hard cheese and dried figs."),
+        ("We keep them upto 3 years, or 6 yrs.", "For up to 3 years, or 6 years, we keep them."),
+        ("The DOSE is low. The dose is fixed.", "The dose is low and fixed."),
+        ("We fill up the jar and hand out the figs.", "We fill the jar and hand you the figs."),
+    ],
+)
+def test_a_list_mark_a_spelling_or_a_particle_is_no_lost_word(doubt, answer, response):
+    assert doubt(answer, response) is None
+
+
+@pytest.mark.parametrize(
+    ("first", "second", "expected"),
+    [
+        ("At dawn the ferry leaves the northern pier.", "Buy NLB tickets beforehand.", None),
+        ("The ferry leaves from the pier.", "Buy NLB tickets beforehand.", "-northern"),
+        ("The ferry leaves from the pier.", "Do try hard to buy NLB tickets beforehand.", "-northern"),
+        ("The ferry to the island leaves from the pier.", "Buy NLB tickets beforehand.", "-northern"),
+        ("At dawn the ferry leaves the northern pier.", "Buy tickets beforehand.", "-nlb"),
+        ("At dawn the ferry leaves the northern pier.", "Buy new lake board tickets beforehand.", "-nlb"),
+    ],
+)
+def test_neither_filler_nor_a_guess_makes_up_for_a_word(doubt, first, second, expected):
+    reference = "The ferry leaves from the northern pier at dawn. Buy tickets from the NLB beforehand."
+    assert doubt(reference, f"{first} {second}", "How do I get to the island?") == expected
+
+
+def test_a_heading_keeps_the_words_that_only_it_has(doubt):
+    assert doubt("GREY SEAL PUP A seal pup is white.", "The pup of a seal is white.") == "-grey"
+
+
+def test_an_aside_that_the_default_check_lets_go_may_be_a_fact(doubt):
+    assert doubt("Here are the picks from above that we grow: figs.", "The picks that we grow are figs.") == "-above"
+
+
 def test_another_sentence_does_not_make_up_for_a_word(doubt):
     reference = "The shore is covered in weed. The weed is dry at low tide."
     assert doubt(reference, "Weed covers the shore. At low tide the sand is dry.") == "-weed"
@@ -163,12 +223,30 @@ def test_the_sentence_with_a_spoilt_term_is_restored(run, row, fake):
 
 
 @pytest.mark.slow
+def test_the_examples_of_the_manual_hold_under_the_real_models(tmp_path):
+    skip_unless_found(DEFAULT, ENCODER)
+    expected = {
+        ("the ripe plums", "the plums"): "ripe",
+        ("the shop shuts", "the shop closes"): None,
+        ("many plums", "some plums"): "many",
+        ("it may rain", "it does rain"): "may",
+        ("it is in Dover", "it is in Calais"): "dover",
+        ("pneumatosis", "pneumatois"): "pneumatosis",
+        ("veebrae", "vertebrae"): None,
+    }
+
+    async def list_changes():
+        ctx = Context("check", 0, Services({}, Store(tmp_path / "store.duckdb"), None))
+        vocabulary, embed = await ctx.read_vocabulary(DEFAULT), partial(ctx.embed, ENCODER)
+        return [await compare_words(Passage(*pair), "", vocabulary, embed, is_opening=False) for pair in expected]
+
+    assert [each.doubt and each.doubt.detail for each in asyncio.run(list_changes())] == list(expected.values())
+
+
+@pytest.mark.slow
 @pytest.mark.parametrize("name", [DEFAULT, "all-MiniLM-L6-v2", "HuggingFaceTB/SmolLM2-135M-Instruct"])
 def test_each_kind_of_tokenizer_knows_words_and_names_but_no_typo(name):
-    try:
-        resolve(name)
-    except UserError as error:
-        pytest.skip(str(error))
+    skip_unless_found(name)
     vocabulary = asyncio.run(Context("check", 0, Services({}, None, None)).read_vocabulary(name))
     words = ["important", "portugal", "imporlant", "bladderwrack"]
     assert [word for word in words if word in vocabulary] == words[:2]

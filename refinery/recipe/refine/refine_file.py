@@ -7,13 +7,15 @@ from dataclasses import asdict, dataclass
 from pathlib import Path
 from typing import Any
 
+from refinery.checks.words import count as count_words
 from refinery.data import files
 from refinery.data.formats.write_back import APART, choose_suffix, write_back
 from refinery.errors import UserError
 from refinery.graph.points import choose_point, read_points
 from refinery.graph.row_totals import Fate, fate
 from refinery.models.local.cpu import limit_spinning
-from refinery.ops._claims import Doubt
+from refinery.ops._by_sentence import MIN_WORDS
+from refinery.ops._claims import Doubt, split_sentences
 from refinery.pipeline.progress import Progress
 from refinery.pipeline.run import run
 from refinery.recipe.options import RowOptions
@@ -93,9 +95,9 @@ def refine_file(
     assert spec.source is not None
     written = write_back(spec.source, _list_answers(store, history.named(point.steps, SOURCE), last.step), target)
     reasons, passing = _count_reasons(store, last.lineage)
-    restored = _count_restored(store, last.lineage)
+    partly = _count_partly_reworded(store, last.step)
     notes = {
-        "of the refined rows had a doubtful sentence, which was taken out or is the reference's": restored,
+        "of the refined rows are reworded in part, and keep a whole sentence of their reference": partly,
         f"new answers are in the column {APART}, since the old ones are not one column's text": written.apart,
         f"rows of {rows} cannot be read, and are not in {target}": written.unreadable,
         "rewrites are not in English, and only rules checked them; --judge names a model that reads them": passing,
@@ -139,13 +141,14 @@ def _count_reasons(store: Store, steps: Sequence[Row]) -> tuple[dict[str, int], 
     return dict(reasons.most_common()), rules_only
 
 
-def _count_restored(store: Store, steps: Sequence[Row]) -> int:
-    """Count the rows that are delivered as `restore_sentences` has mended them."""
-    restoring = (step["fingerprint"] for step in steps if step["op"] == "restore_sentences")
-    outcomes = (outcome for step in restoring for _, outcome in store.stream(step))
-    mended = {each.example_id: each.example.response for each in outcomes if each.example and "mended" in each.scores}
-    delivered = store.picked("outcomes", "example_id", list(mended), "step = ?", steps[-1]["fingerprint"])
-    return sum(row["response"] == mended[row["example_id"]] for row in delivered)
+def _count_partly_reworded(store: Store, step: Row) -> int:
+    """The writer may have copied the sentence, or a step has put it in the place of a doubtful one."""
+    rows = (outcome.example for _, outcome in store.stream(step["fingerprint"]) if outcome.example)
+    return sum(
+        any(count_words(each) >= MIN_WORDS and each in row.response for each in split_sentences(row.answer))
+        for row in rows
+        if row.response != row.answer
+    )
 
 
 def _choose_rows(store: Store, steps: Sequence[Row]) -> list[RowToRead]:
