@@ -21,6 +21,7 @@ _FULL_STOP = re.compile(r"[.!?][\"”')]?$")
 _FRAGMENT = re.compile(
     r"^[(a-z]|^Ref(?:erence)?\b|[:,;]$"
     r"|^(?!This)\w{3,}s (?:the|an?|in \w+ing) |^(?:Found|Seen|\w+ed) (?:in|by|as|for|with) [^,]*$"
+    r"|^(?:\w{5,}ly [a-z]|(?:Does|Should|Can|May)(?:n['’]t| not| be)? [a-z])[^,?]*$"
 )
 """An aside, a citation, a line that goes on or leads on, or one without its subject: "Lowers the cost"."""
 PROMPT = """\

@@ -22,10 +22,14 @@ _SPELT_OUT = {
     r"n['’]t\b": " not",
     r"\bun(?=likely|able\b)": "not ",
     "°": " deg ",
+    r"[-–—=]>(?! ?\d)": " ",  # an arrow
     r"['’]d\b": " would",
 }
-_UNSTEMMED = frozenset("likely hardly nearly lately mostly highly really note noted notes founded evening".split())
+_UNSTEMMED = frozenset(
+    "likely hardly nearly lately mostly highly overly really note noted notes founded evening".split()
+)
 """Their stems are other words."""
+_BRITISH = {r"(?<=\w{3})our": "or", r"[ao]e(?=\w{3}|a)": "e", r"(?<=\w{3}[iy])s(?=e|ing|ation|ion)": "z"}
 _PLURAL = re.compile(r"(?<=\w\w[^su])s$")
 _ENDING = re.compile(r"(?<=\w{3})(?:ation|ating|ated?|ion|ment|y?ing|ied?|ily|ly|ed|e|y)$|(?<=^us)(?:ing|ed)$")
 
@@ -77,5 +81,7 @@ def _stem_word(word: str) -> str:
         return word
     if word.isalpha() and (stated := read_stated(word)):
         return str(min(stated))
+    for pattern, american in _BRITISH.items():
+        word = re.sub(pattern, american, word)
     stem = _ENDING.sub("", _PLURAL.sub("", re.sub(r"(?<=\w\w)ie[sd]$", "y", word)))
     return "use" if stem == "us" != word else re.sub(r"(?<=\w\w)(?:([a-z])\1|(\w)e)$", r"\1\2", stem)

@@ -53,6 +53,8 @@ likely, probably
 little, slightly
 previously, formerly
 now, currently
+simultaneously, at the same time
+too, overly, excessively
 instead, rather
 main, primary, primarily, chief, principal, mostly, predominantly
 first, initial, 1st
@@ -69,7 +71,7 @@ famous, renowned, well known
 exact, precise
 complex, complicated, intricate
 great, excellent, wonderful, fantastic
-use, utilize, utilise, employ, usage
+use, utilize, employ, usage
 make, made, create, produce, production, generate, yield
 build, built, construct
 give, given, gave, provide, offer
@@ -119,6 +121,7 @@ amount, quantity, how much
 country, nation
 image, picture
 criterion, criteria
+define, definition
 page, pg, p
 edition, ed
 degree, deg

@@ -17,7 +17,7 @@ from refinery.ops._row import RowParams, candidates_of, settle
 from refinery.ops._spelling import find_respellings
 from refinery.records import Example, Outcome
 
-VERSION = 3
+VERSION = 4
 
 
 class Params(RowParams):

@@ -10,13 +10,13 @@ import re
 from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import partial
-from itertools import islice
+from itertools import islice, pairwise
 
 from refinery.checks.markdown import read_list_marks
 from refinery.checks.words import common_subsequence, words
 from refinery.models.local.entailment import DEFAULT
 from refinery.ops._alignment import Passage, align_sentences, cut_sentences, join_passages
-from refinery.ops._claims import Texts, apply_rules
+from refinery.ops._claims import Texts, apply_rules, read_parted_stems
 from refinery.ops._context import Context
 from refinery.ops._faithfulness import CHECK_VERSION, find_checked_form, read_texts, suits_entailment
 from refinery.ops._options import compare_choice, remove_choice
@@ -30,6 +30,8 @@ VERSION = 1 + CHECK_VERSION
 PRICES = (32, 12, 5, 1)
 """The reworded words that one changed content word must be worth, from the most cautious text to the freest."""
 MAX_REVERTED = 3
+REPEATED_WORDS = 6
+"""Content words that two passages in a row share, if one says the other again."""
 _GOES_ON = re.compile(r"(?:Additionally|Also|In addition|Furthermore|Moreover|In contrast|On the other hand),")
 
 
@@ -74,8 +76,15 @@ def _list_texts(drafts: Mapping[Texts, Sequence[Piece]]) -> Iterator[str]:
     paths = [(texts, "", _choose_path(pooled, price)) for texts in islice(drafts, 1) for price in PRICES]
     paths += [(texts, _read_lead(texts), _choose_path(pieces, 0)) for texts, pieces in drafts.items()]
     for texts, lead, path in paths:
-        if any(each.response != each.reference for each in path):
+        old, new = [each.reference for each in path], [each.response for each in path]
+        if new != old and _count_repeats(new) <= _count_repeats(old):
             yield join_passages([Passage("", lead), *path], replace(texts, response=texts.reference)).response
+
+
+def _count_repeats(passages: Sequence[str]) -> int:
+    """An opening that takes up the question may already have said the next sentence."""
+    shared = (read_parted_stems(first) & read_parted_stems(second) for first, second in pairwise(passages))
+    return sum(len(stems) >= REPEATED_WORDS for stems in shared)
 
 
 def _read_lead(texts: Texts) -> str:

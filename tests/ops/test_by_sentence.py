@@ -41,6 +41,8 @@ def test_the_layout_stays(write, layout):
         "A line that breaks off in the",
         "and one that goes on from it.",
         "Found in most gardens of the north.",
+        "Directly number of guests that can be seated.",
+        "Should be kept out of the rain.",
         "Lowers the cost of a whole day.",
         "Ref: Marlow, Gardens of the North, page 12.",
         "A bracket (that is never closed at all.",

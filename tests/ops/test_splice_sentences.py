@@ -81,3 +81,15 @@ def test_a_doubted_phrase_is_put_back_where_it_fits(splice, soup, is_mended):
 
 def test_a_calculation_does_not_get_the_right_result_appended(splice):
     assert splice(f"{COST} So 2 * 12 = 26", answer=f"{TICKET}\n2 * 12 = 24\n#### 24") == []
+
+
+def test_an_opening_does_not_say_the_next_sentence_again(splice):
+    question = "What is the usual price of a weekend family ticket to the winter garden?"
+    opening = "(Marlow p12) The usual price of a weekend family ticket to the winter garden is 12."
+    note = "Usual price of weekend family ticket to winter garden 12.Staff hand out paper maps, green hats, small flags"
+    note += ", old books and ripe plums."
+    draft = f"{opening} {note.partition('.')[2]} {SOUP}"
+    texts = splice(
+        draft, f"(Marlow p12){note} {SOUP} Dogs bark.", answer=f"(Marlow p12){note} {CAFE}", question=question
+    )
+    assert texts and all(text.count("price") == 1 for text in texts)

@@ -108,6 +108,8 @@ def test_a_term_must_stay_unless_it_is_a_typo_that_is_mended(doubt, old, new, ex
         ("does not bite, and does not sing", "does not bite, and does sing", "-not"),
         ("is likely to bite", "likes to bite", "-likely"),
         ("hops by Dover", "hops by calais", "-dover"),
+        ("has a Tumour and anaemia, once paralysed", "has anemia and a tumor, once paralyzed", None),
+        ("eats -> flies", "does eat flies", None),
         ("fills up the pond", "fills the pond", None),
         ("lives upto 3 yrs", "lives up to three years", None),
         ("stopped carrying flies", "stops, and carries a fly", None),
