@@ -2,6 +2,7 @@
 
 from collections import deque
 from collections.abc import Callable, Iterator, Sequence
+from itertools import accumulate
 from typing import Any
 
 from refinery.models.local import decoding
@@ -15,12 +16,14 @@ def decode_stream(
     model: Any,
     tokenizer: Any,
     rows: Sequence[decoding.Row],
-    batch_size: int,
+    fit_batch: Callable[[int], int],
     is_decided: Sequence[Callable[[str], bool] | None],
 ) -> Iterator[decoding.Row]:
     """Yield each row as it ends, or as `is_decided[row.index]` holds of its text. The longest answers start first, so
-    that the others fill the batch beside them, and prompts that begin alike are read together."""
+    that the others fill the batch beside them, and prompts that begin alike are read together. `fit_batch` says how
+    many rows of so many tokens fit, so the batch grows once the long ones have ended."""
     decoder, waiting = decoding.Decoder(model, tokenizer), deque(sorted(rows, key=lambda r: (-r.limit, r.prompt)))
+    widest_of_last = [0, *accumulate((row.full_length for row in reversed(waiting)), max)]
 
     def ends_early(row: decoding.Row) -> bool:
         check = is_decided[row.index]
@@ -31,6 +34,7 @@ def decode_stream(
 
     decoder.ends_early = ends_early
     while waiting or decoder.rows:
-        if room := decoder.count_room(batch_size):
+        width = max([widest_of_last[len(waiting)], *(row.full_length for row in decoder.rows)])
+        if room := decoder.count_room(fit_batch(width)):
             decoder.join([waiting.popleft() for _ in range(min(room, len(waiting)))])
         yield from decoder.step()

@@ -155,8 +155,7 @@ class InProcess(HFLM):
             for index, request in enumerate(requests)
         ]
         answers, checks = [""] * len(rows), [getattr(request, "is_decided", None) for request in requests]
-        batch_size = self._fit_batch("generate", max((row.length + row.limit for row in rows), default=1))
-        for row in decode_stream(self.model, self.tokenizer, rows, batch_size, checks):
+        for row in decode_stream(self.model, self.tokenizer, rows, partial(self._fit_batch, "generate"), checks):
             self._room = row.limit
             answers[row.index] = postprocess_generated_text(self.tok_decode(row.tokens), stops[row.index], None)
             self.cache_hook.add_partial("generate_until", requests[row.index].args, answers[row.index])

@@ -106,6 +106,19 @@ def test_the_cache_keeps_to_its_share_of_a_small_host(monkeypatch: pytest.Monkey
     assert whole / 4 < measure_cache() <= whole / 2
 
 
+@pytest.mark.parametrize(("limit", "most_rows"), [(5, range(5, 9)), (3, [2])], ids=["first", "last"])
+def test_the_batch_grows_once_the_long_row_has_ended(monkeypatch, limit, most_rows):
+    prompts = [("why " * 40, limit), *((f"{number} river", 4) for number in range(16))]
+    asked = [SimpleNamespace(args=(text, {"until": [], "max_gen_toks": n, "do_sample": False})) for text, n in prompts]
+    (ours, theirs), view, shapes = both(batch=8), kv_cache.Layer._view, []
+    expected, budget = theirs.generate_until(asked, disable_tqdm=True), 2 * (len(ours.tok_encode("why " * 40)) + 8)
+    assert ours.generate_until(asked) == expected  # the fast paths are probed here, with batches of their own
+    vars(ours).update(_budgets={"generate": budget})
+    monkeypatch.setattr(kv_cache.Layer, "_view", lambda layer, *shape: (shapes.append(shape), view(layer, *shape)))
+    assert ours.generate_until(asked) == expected
+    assert max(shapes)[0] in most_rows and max(rows * width for rows, width in shapes) <= budget
+
+
 @pytest.mark.skipif(not cpu.PAGES.exists(), reason="needs Linux")
 @pytest.mark.parametrize(("memory", "trims"), [(2**50, 0), (2**20, 3)])
 def test_decoding_trims_the_heap_where_memory_runs_short(monkeypatch, memory, trims):

@@ -58,6 +58,10 @@ class Row:
     def length(self) -> int:
         return len(self.prompt) + len(self.tokens)
 
+    @property
+    def full_length(self) -> int:
+        return len(self.prompt) + self.limit
+
 
 class Decoder:
     """Continuous batching: a row leaves when it ends, and others may join at any time without affecting the rest. A row
@@ -101,7 +105,7 @@ class Decoder:
             except RuntimeError as error:
                 if not is_out_of_memory(error) or len(self._active) < 2:
                     raise
-            self._token_budget = len(self._active) * max(map(_full_length, self._active)) // 2
+            self._token_budget = len(self._active) * max(row.full_length for row in self._active) // 2
             ended = [row for row in self._active if row.finish is not None]
             self._waiting[:0] = [row for row in self._active if row.finish is None]
             self._active, self._batch = [], None
@@ -130,9 +134,9 @@ class Decoder:
 
     def _take(self, fits: Sequence[bool]) -> list[Row]:
         """Activate and return the waiting rows that fit, as many as there is room for."""
-        taken, width = set[int](), max(map(_full_length, self._active), default=0)
+        taken, width = set[int](), max((row.full_length for row in self._active), default=0)
         for index in (index for index, fit in enumerate(fits) if fit):
-            width, count = max(width, _full_length(self._waiting[index])), len(self._active) + len(taken)
+            width, count = max(width, self._waiting[index].full_length), len(self._active) + len(taken)
             if count and (count + 1) * width > self._token_budget:
                 break  # later rows do not pass it, or it would wait forever
             taken.add(index)
@@ -199,10 +203,6 @@ def decode(model: Any, tokenizer: Any, rows: list[Row]) -> None:
     decoder.join(rows)
     while decoder.rows:
         decoder.step()
-
-
-def _full_length(row: Row) -> int:
-    return len(row.prompt) + row.limit
 
 
 def _going(stays: Sequence[bool]) -> list[int]:
