@@ -19,14 +19,14 @@ from refinery.ops._alignment import Passage, align_sentences, cut_sentences, joi
 from refinery.ops._claims import Texts, apply_rules, read_parted_stems
 from refinery.ops._context import Context
 from refinery.ops._faithfulness import CHECK_VERSION, find_checked_form, read_texts, suits_entailment
-from refinery.ops._options import compare_choice, remove_choice
+from refinery.ops._options import compare_choice, read_choice, remove_choice
 from refinery.ops._phrases import MIN_CONTEXT, Replacement, list_replacements
 from refinery.ops._row import RowParams, candidates_of, settle
 from refinery.ops._word_changes import ENCODER, WordChanges, compare_words
 from refinery.params import EncoderName
 from refinery.records import Example, Outcome
 
-VERSION = 1 + CHECK_VERSION
+VERSION = 2 + CHECK_VERSION
 PRICES = (32, 12, 5, 1)
 """The reworded words that one changed content word must be worth, from the most cautious text to the freest."""
 MAX_REVERTED = 3
@@ -73,7 +73,8 @@ def _can_be_cut(text: str, texts: Texts) -> bool:
 
 def _list_texts(drafts: Mapping[Texts, Sequence[Piece]]) -> Iterator[str]:
     pooled = [piece for pieces in drafts.values() for piece in pieces]
-    paths = [(texts, "", _choose_path(pooled, price)) for texts in islice(drafts, 1) for price in PRICES]
+    first_lead = next(filter(None, map(_read_lead, drafts)), "")
+    paths = [(texts, first_lead, _choose_path(pooled, price)) for texts in islice(drafts, 1) for price in PRICES]
     paths += [(texts, _read_lead(texts), _choose_path(pieces, 0)) for texts, pieces in drafts.items()]
     for texts, lead, path in paths:
         old, new = [each.reference for each in path], [each.response for each in path]
@@ -88,9 +89,10 @@ def _count_repeats(passages: Sequence[str]) -> int:
 
 
 def _read_lead(texts: Texts) -> str:
-    """Return a sentence such as "The answer is B, holly.", or ""."""
-    lead = texts.response.removesuffix(remove_choice(texts).response)
-    return lead if lead != texts.response and lead.startswith("The") and lead.rstrip().endswith(".") else ""
+    """Return a sentence that names the option in full, such as "The answer is B, holly.", or ""."""
+    lead, choice = texts.response.removesuffix(remove_choice(texts).response), read_choice(texts)
+    is_sentence = lead != texts.response and lead.startswith("The") and lead.rstrip().endswith(".")
+    return lead if is_sentence and choice and choice.text.lower() in lead.lower() else ""
 
 
 async def _cut_pieces(texts: Texts, params: Params, ctx: Context) -> list[Piece]:

@@ -127,7 +127,7 @@ def test_only_a_large_local_writer_is_checked_twice(writer, monkeypatch, is_loca
     graph = write_refining_spec("bus.jsonl", model, JudgeOptions(), RowOptions(), [], fuse=True, log=print).graph
     readers = {graph["faithful"].params.second_cross_encoder, graph["fused"].params.verify.second_cross_encoder}
     rewrite = graph["rewritten"].params
-    large, other = ({"cross-encoder/nli-deberta-v3-large"}, 1, True), ({None}, 2, False)
+    large, other = ({"cross-encoder/nli-deberta-v3-large"}, 3, True), ({None}, 2, False)
     expected = large if is_local and is_large else other
     assert (readers, rewrite.samples, rewrite.copy_edit) == expected
     assert graph["faithful"].upstream == ["restored" if expected == large else "reworded"]

@@ -55,7 +55,9 @@ def test_a_list_keeps_its_marks(splice):
 def test_an_exam_answer_keeps_its_option(splice):
     row = EXAM | {"answer": f"B. Holly. {GARDEN} {CAFE}"}
     assert splice(f"B. Holly. {DUSK} {COLD}", **row) == [f"B. Holly. {DUSK} {CAFE}"]
-    assert splice(f"The answer is B. {DUSK} {COLD}", **row)[1] == f"The answer is B. {DUSK} {CAFE}"
+    assert splice(f"The answer is B. {DUSK} {COLD}", **row) == [f"B. Holly. {DUSK} {CAFE}"]
+    lead = "The answer is B, holly."
+    assert splice(f"B. Holly. {SOUP}", f"{lead} {DUSK} {COLD}", **row)[0] == f"{lead} {DUSK} {SOUP}"
     assert splice(f"The answer is A. {DUSK} {COLD}", **row) == []
 
 

@@ -142,7 +142,7 @@ def _outline_steps(rows: Rows, judge: JudgeOptions, settings: Settings | None, f
     check = plain_check | (STRICT if is_strict else {})
     rewrite: dict[str, Any] = {"op": "rewrite", "from": "source", "preset": "faithful", "only_prose": True}
     samples = 4 if is_large else {"gpu": 3, "lab": 1}.get(tier, 2)
-    rewrite["samples"] = Entry(1 if is_strict else samples, "more give a row more chances to pass")
+    rewrite["samples"] = Entry(3 if is_strict else samples, "more give a row more chances to pass")
     rewrite |= {"max_tokens": tokens} | ({"prompt": PROMPTS["rewrite"]} if tier == "lab" else {})
     if is_large:
         rewrite["copy_edit"] = Entry(True, "a further text, which keeps the answer's own terms")
