@@ -42,6 +42,7 @@ _LABELLED = re.compile(r"(\w+(?: \w+){0,2}): ([^\W\d]+(?: [^\W\d]+){0,3})")
 _CITING = re.compile(r"\W*(?:Ref|Reference|Source)s?(?:\.?:|\.| (?=[A-Z]))(.*\d.*)")
 _PROSE_WORD = re.compile(r"\b(?!(?:and|the|vol|page|edition|chapter)s?\b)[a-z]{3,}")
 """A citation that has one may have run into a statement."""
+_SCALE = re.compile(r"(?<=\d) ?(?:[°º]|deg(?:rees?)?)? ?([CF])\b")
 _NUMBERING = re.compile(r"(?<![\w.,])(\d{1,2})[.)](?!\d)")
 _ORDER = re.compile(r"(?:^|, )(?:please )?((?:classify|categori[sz]e|identify|tell me|give me|list|name) \w+)", re.I)
 _FIRST_PERSON = re.compile(r"\b(?:I(?= [a-z]|['’])|[Mm]y)\b")
@@ -189,6 +190,7 @@ def _find_number(sentences: list[str], other: str) -> tuple[str, str] | None:
 def _find_name(text: str, sentences: list[str], other: str) -> tuple[str, str] | None:
     """Return the first sentence with a name that the other text lacks, and that word of it. Quotation marks alone make
     no name here, and United States is not new after US."""
+    other = f"{other} {spell_out_scales(other)}"
     known = {word[:STEM] for word in split_words(f"{other} {part_words(other)}") + words(other.replace(".", ""))}
     plain = re.sub(r'["“”«»„]', " ", strip_markdown(strip_list_marks(text)))
     short = set(re.findall(r"\b[A-Z]{2,}\b", other))
@@ -198,6 +200,11 @@ def _find_name(text: str, sentences: list[str], other: str) -> tuple[str, str] |
     unknown = {word for word in named if word.isalpha() and known.isdisjoint((word[:STEM], word.removesuffix("s")))}
     found = ((each, word) for each in sentences for word in split_words(each) if word in unknown and len(word) > 1)
     return next(found, None)
+
+
+def spell_out_scales(text: str) -> str:
+    """Write "39 °C" as "39 degrees Celsius"."""
+    return _SCALE.sub(lambda match: " degrees Celsius" if match[1] == "C" else " degrees Fahrenheit", text)
 
 
 def changes_negation(texts: Texts) -> bool:

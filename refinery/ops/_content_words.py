@@ -8,7 +8,7 @@ from typing import NamedTuple
 
 from refinery.checks.markdown import strip_list_marks
 from refinery.checks.numbers import read_stated
-from refinery.ops._claims import part_words
+from refinery.ops._claims import part_words, spell_out_scales
 from refinery.ops._thesaurus import GRAMMAR, LINKS, SYNONYMS
 
 PHRASE_WORDS = 3
@@ -69,7 +69,7 @@ def _load_thesaurus() -> dict[tuple[str, ...], str]:
 
 
 def split_plain_words(text: str) -> list[str]:
-    plain = unicodedata.normalize("NFKD", part_words(strip_list_marks(text))).lower()
+    plain = unicodedata.normalize("NFKD", part_words(spell_out_scales(strip_list_marks(text)))).lower()
     for pattern, spelling in _SPELT_OUT.items():
         plain = re.sub(pattern, spelling, plain)
     return [word for word in _TOKEN.findall(plain) if word != "the"]

@@ -28,7 +28,7 @@ from refinery.ops._word_changes import WordChanges, compare_words
 from refinery.params import EncoderName, ModelName, OpParams
 from refinery.records import Example
 
-CHECK_VERSION = 10
+CHECK_VERSION = 11
 """Part of the version of the steps that run the check, so that none keeps the decisions of older rules."""
 MIN_ENTAILMENT = 0.5
 SURE = 0.9

@@ -24,6 +24,11 @@ not, never, always, all, many, most, some, few, more, less, least, only, may, mu
 before, after, until, if, unless, except, best, main, increase, decrease, likely
 """
 """No word but a synonym stands for one of these, and none may be added."""
+UNITS = """
+minute, hour, day, week, month, year, mm, cm, meter, km, inch, mile, mg, gram, kg, ounce, pound, ml, liter, celsius,
+fahrenheit
+"""
+"""The same holds for these, which an encoder finds much alike."""
 SYNONYMS = """
 for example, for instance, e.g., eg, such as, like
 etc, and so on, among others, and others
@@ -126,6 +131,16 @@ page, pg, p
 edition, ed
 degree, deg
 year, yr, yrs
+week, wk, wks
 hour, hr, hrs
+kilometer, kilometre, km
+centimeter, centimetre, cm
+millimeter, millimetre, mm
+meter, metre
+liter, litre
+gram, gm
+kilogram, kg
+milligram, mg
+milliliter, millilitre, ml
 percent, per cent, %
 """

@@ -16,7 +16,7 @@ from refinery.ops._alignment import Passage
 from refinery.ops._claims import Change, Doubt, split_sentences
 from refinery.ops._content_words import Word, read_senses, read_table, read_words, split_plain_words
 from refinery.ops._spelling import is_known, mend_typos, part_compounds
-from refinery.ops._thesaurus import LIGHT, QUALIFIERS
+from refinery.ops._thesaurus import LIGHT, QUALIFIERS, UNITS
 
 ENCODER = "all-MiniLM-L6-v2"
 MIN_COSINE = 0.3
@@ -90,9 +90,10 @@ def _read_allowance(
 ) -> Allowance:
     listed, qualifiers = _read_listed(request), read_table(QUALIFIERS)
     asked = {word.sense for word in read_words(mend_typos(split_plain_words(request), new, vocabulary))}
+    names = _read_matches(_NAME, f"{passage.reference}\n{passage.response}")
     return Allowance(
         asked=asked - {"", "not", *listed, *_read_own_conjuncts(passage.response, passage.reference)},
-        fixed=listed | qualifiers | _read_matches(_NAME, f"{passage.reference}\n{passage.response}"),
+        fixed=listed | qualifiers | names | read_table(UNITS),
         repeated={word.sense for word in has} - qualifiers - _read_own_conjuncts(passage.reference, passage.response),
         vocabulary=vocabulary,
     )

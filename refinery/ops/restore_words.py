@@ -17,7 +17,7 @@ from refinery.ops._row import RowParams, candidates_of, settle
 from refinery.ops._spelling import find_respellings
 from refinery.records import Example, Outcome
 
-VERSION = 4
+VERSION = 5
 
 
 class Params(RowParams):

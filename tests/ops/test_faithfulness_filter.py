@@ -270,6 +270,11 @@ def test_an_abbreviation_may_be_spelt_out(check, name, reason):
     assert check(f"We ship it to the {name}.", answer="It is shipped to the US.").reason == reason
 
 
+@pytest.mark.parametrize(("scale", "reason"), [("Fahrenheit", "ok"), ("Celsius", "new_name")])
+def test_a_temperature_may_name_its_own_scale(check, scale, reason):
+    assert check(f"At 350 degrees {scale} it is baked.", answer="It is baked at 350 F.").reason == reason
+
+
 def test_digits_that_ran_into_a_word_are_no_new_number(check):
     assert check("The map is on page 238.", answer="The map is on p238.").reason == "ok"
     assert check("The map is on page 239.", answer="The map is on p238.").reason == "new_number"

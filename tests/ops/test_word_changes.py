@@ -20,6 +20,7 @@ from refinery.store.store import Store
 
 UNKNOWN = "bladder blader seaww seawead epi unsalt greencarp goemon holdfast upto yrs nlb"
 ALIKE = ["ripe mature", "many some", "dover calais", "bladderwrack algae", "shuts closes", "bring take"]
+ALIKE += ["cm mm", "weeks months", "fahrenheit celsius"]
 QUESTION = "What is on the shore?"
 
 
@@ -112,6 +113,12 @@ def test_a_term_must_stay_unless_it_is_a_typo_that_is_mended(doubt, old, new, ex
         ("eats -> flies", "does eat flies", None),
         ("fills up the pond", "fills the pond", None),
         ("lives upto 3 yrs", "lives up to three years", None),
+        ("sleeps at 40F, or 4 °C", "sleeps at 40 degrees Fahrenheit or 4 degrees Celsius", None),
+        ("sleeps at 40 °F", "sleeps at 40 °C", "-fahrenheit"),
+        ("grows 3 cm in 2 wks", "grows 3 centimetres in 2 weeks", None),
+        ("grows 3 cm", "grows 3 millimeters", "-cm"),
+        ("grows 3 cm", "grows 3 mm", "-cm"),
+        ("grows for 3 weeks", "grows for 3 months", "-weeks"),
         ("stopped carrying flies", "stops, and carries a fly", None),
     ],
 )
@@ -232,6 +239,7 @@ def test_the_examples_of_the_manual_hold_under_the_real_models(tmp_path):
         ("the shop shuts", "the shop closes"): None,
         ("many plums", "some plums"): "many",
         ("it may rain", "it does rain"): "may",
+        ("for 3 weeks", "for 3 months"): "weeks",
         ("it is in Dover", "it is in Calais"): "dover",
         ("pneumatosis", "pneumatois"): "pneumatosis",
         ("veebrae", "vertebrae"): None,
