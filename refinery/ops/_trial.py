@@ -3,16 +3,22 @@
 import heapq
 from collections import Counter
 from collections.abc import Awaitable, Callable, Iterable
+from typing import Annotated
 
 from pydantic import Field
 
+from refinery.data.settings import StoredSection
 from refinery.errors import RowError
-from refinery.ops import check_answer, faithfulness_filter, grounding_filter, semantic_filter
+from refinery.ops import check_answer, faithfulness_filter, grounding_filter, lexical_filter, semantic_filter
 from refinery.ops._context import Context, settled
-from refinery.params import OpParams
+from refinery.params import Later, OpParams
 from refinery.records import Example, Outcome
 
-_FILTERS = (check_answer, semantic_filter, grounding_filter, faithfulness_filter)
+_FILTERS = (lexical_filter, check_answer, semantic_filter, grounding_filter, faithfulness_filter)
+
+
+class TrialWording(lexical_filter.Params):
+    """The parameters of `lexical_filter`."""
 
 
 class TrialCheck(check_answer.Params):
@@ -34,7 +40,7 @@ class TrialFaithfulness(faithfulness_filter.Params):
     """The parameters of `faithfulness_filter`."""
 
 
-class Trial(OpParams):
+class Trial(OpParams, StoredSection):
     """A rewrite is usable if it passes these filters, which are meant to be those of the steps after it."""
 
     rows: int = Field(16, ge=1)
@@ -47,8 +53,10 @@ class Trial(OpParams):
     """Those of a `semantic_filter` step, without quantiles."""
     grounding_filter: TrialGrounding | None = None
     """Those of a `grounding_filter` step."""
-    faithfulness_filter: TrialFaithfulness | None = None
+    faithfulness_filter: Annotated[TrialFaithfulness | None, Later] = None
     """Those of a `faithfulness_filter` step."""
+    lexical_filter: Annotated[TrialWording | None, Later] = None
+    """Those of a `lexical_filter` step, which runs first. Without `mere_copies`, a writer that only copies passes."""
 
 
 async def run_trial(

@@ -114,6 +114,24 @@ def test_a_text_counts_as_checked_though_a_later_step_picked_it() -> None:
     assert [(each["value"], each["n"]) for each in found["measures"] if each["name"] == "checked"] == [(1, 3)]
 
 
+@pytest.mark.parametrize(
+    ("reply", "paid_rows"), [("The bus leaves at {} from the square.", 16), ("From the square, it leaves at {}.", 20)]
+)
+def test_a_writer_that_only_copies_is_not_paid_for_every_row(monkeypatch, reply, paid_rows):
+    monkeypatch.setattr("refinery.recipe.refine.spec.TRIAL_ROWS", 19)
+    rows = [{key: ROWS[0][key].replace("4", str(n)) for key in ("question", "answer")} for n in range(2, 22)]
+    write_lines("bus.jsonl", rows)
+    prompts = set()
+
+    def answer(prompt):
+        prompts.add(prompt)
+        return reply.format(re.findall(r"stop (\d+)", prompt)[-1])
+
+    with saying(answer) as url:
+        said = call("refine", "bus.jsonl", "--model", "writer", "--model-url", url, "--answers", "prose")
+    assert len(prompts) == paid_rows and ("mere_copy 16" in said.err) == (paid_rows == 16), said.err
+
+
 def test_a_limit_is_said_and_the_unread_rows_stay(writer: list[str]) -> None:
     assert "only the first 1 rows" in call("refine", "bus.jsonl", *writer, "--set", "source.limit=1").err
     assert read_lines("bus_refined.jsonl")[1:] == ROWS[1:]

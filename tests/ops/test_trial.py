@@ -57,3 +57,9 @@ def test_new_rules_of_the_check_outdate_only_a_trial_that_runs_it(monkeypatch, k
     before = rewrite.version(rewrite.Params(**keys))
     monkeypatch.setattr(rewrite, "CHECK_VERSION", rewrite.CHECK_VERSION + 1)
     assert rewrite.version(rewrite.Params(**keys)) == before + change
+
+
+def test_a_trial_is_stored_without_the_later_filters_that_it_does_not_use():
+    released = {"rows", "min_usable", "check_answer", "semantic_filter", "grounding_filter"}
+    assert set(rewrite.Params(**TRIAL).model_dump()["trial"]) == released
+    assert "faithfulness_filter" in rewrite.Params(trial={"faithfulness_filter": {}}).model_dump()["trial"]

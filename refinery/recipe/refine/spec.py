@@ -33,6 +33,7 @@ TRIAL_ROWS = 100
 """A smaller file costs little more than its trial."""
 PROMPT_TOKENS = 384
 """Of the instruction and its examples."""
+NO_COPIES = {"mere_copies": True}
 STRICT = {"second_cross_encoder": LARGE, "min_entailment": 0.9, "word_encoder": ENCODER}
 """For a writer that gets enough rows through all the same."""
 
@@ -151,12 +152,13 @@ def _outline_steps(rows: Rows, judge: JudgeOptions, settings: Settings | None, f
         rewrite["temperature"] = Entry(0.7, "so that they differ")
     if rows.count > TRIAL_ROWS:
         trial = "If hardly any of 16 rewrites passes, the other rows keep their answers."
-        rewrite["trial"] = Entry({"faithfulness_filter": plain_check}, trial)  # a trial restores no sentence
+        filters = {"lexical_filter": NO_COPIES, "faithfulness_filter": plain_check}  # a trial restores no sentence
+        rewrite["trial"] = Entry(filters, trial)
     graph = Block(rewritten=Block(rewrite))
     if is_strict:
         graph["closer"] = Entry({"op": "restore_words", "from": "rewritten"}, "also with the reference's own words")
         graph["spliced"] = Entry({"op": "splice_sentences", "from": "closer"}, "the best sentences of all rewrites")
-    reworded = {"op": "lexical_filter", "from": list(graph)[-1], "mere_copies": True}
+    reworded = {"op": "lexical_filter", "from": list(graph)[-1], **NO_COPIES}
     graph["reworded"] = Entry(reworded, "they teach no new style")
     if is_strict:
         restore = {"op": "restore_sentences", "from": "reworded", **check}
