@@ -1,7 +1,7 @@
 """Put English texts together from the candidates' sentences that keep their reference's content words.
 
 A long rewrite seldom has no slip, but several rewrites seldom slip in the same sentence. A sentence is usable if it
-passes the rule of `faithfulness_filter`'s `word_encoder`, at once or with a few of the reference's phrases put back.
+passes the rule of `faithfulness_filter`'s `word_encoder`, at once or with a few of the reference's words put back.
 The new texts are up to four mixtures of usable sentences, from cautious to free, and each candidate's own; the
 reference fills the gaps. Word order is not checked, so this step goes before that filter. No model writes anything.
 """
@@ -26,7 +26,7 @@ from refinery.ops._word_changes import ENCODER, WordChanges, compare_words
 from refinery.params import EncoderName
 from refinery.records import Example, Outcome
 
-VERSION = 2 + CHECK_VERSION
+VERSION = 3 + CHECK_VERSION
 PRICES = (32, 12, 5, 1)
 """The reworded words that one changed content word must be worth, from the most cautious text to the freest."""
 MAX_REVERTED = 3
@@ -117,7 +117,7 @@ async def _cut_pieces(texts: Texts, params: Params, ctx: Context) -> list[Piece]
 async def _revert_doubted(
     passage: Passage, compare: Callable[[Passage], Awaitable[WordChanges]]
 ) -> tuple[str, WordChanges]:
-    """Return the response with the reference's phrase around each doubted word, as far as that fits."""
+    """Return the response with the reference's wording at each doubted word, as far as that fits."""
     changes = await compare(passage)
     for _ in range(MAX_REVERTED):
         if not changes.doubt or not (phrase := _find_phrase(passage, changes.doubt.detail)):
@@ -128,10 +128,11 @@ async def _revert_doubted(
 
 
 def _find_phrase(passage: Passage, word: str) -> Replacement | None:
+    """One word is swapped, put back or taken out. Around a longer phrase the grammar has often changed."""
     for each in list_replacements(passage):
         old, new = words(each.reference), words(each.response)
-        fits = each.is_reversible and (each.context >= MIN_CONTEXT or len(old) == len(new) == 1)
-        if fits and word in old + new:
+        is_in_place = len(old) == len(new) == 1 or (len(old + new) == 1 and each.context >= MIN_CONTEXT)
+        if each.is_reversible and is_in_place and word in old + new:
             return each
     return None
 

@@ -81,6 +81,11 @@ def test_a_doubted_phrase_is_put_back_where_it_fits(splice, soup, is_mended):
     assert texts == ["At noon, the cafe serves warm pea soup."] * is_mended
 
 
+def test_no_phrase_is_put_back_into_a_sentence_that_is_built_otherwise(splice):
+    answer = "Mould is a damp cellar problem caused by storing wet wood."
+    assert splice("Mould occurs in a damp cellar when storing wet wood.", answer=answer) == []
+
+
 def test_a_calculation_does_not_get_the_right_result_appended(splice):
     assert splice(f"{COST} So 2 * 12 = 26", answer=f"{TICKET}\n2 * 12 = 24\n#### 24") == []
 
