@@ -19,7 +19,7 @@ import numpy as np
 from refinery.checks.words import FOREIGN
 from refinery.errors import UserError
 from refinery.models.loading import NO_HUB_KERNELS
-from refinery.models.local.devices import arithmetic, device_lock, is_out_of_memory, release_memory
+from refinery.models.local.devices import LOADING_LOCK, arithmetic, device_lock, is_out_of_memory, release_memory
 from refinery.models.quiet import late_bar, quiet
 from refinery.models.tokens import plain_ids
 from refinery.models.weights import settings_in
@@ -78,7 +78,7 @@ class Encoder:
         # Weights kept in bfloat16 would make a vector depend on the batch it was computed in.
         kwargs = {"dtype": "float32", **NO_HUB_KERNELS}
         device = str(arithmetic(self.device or "auto")[0])
-        with quiet(), device_lock(device):
+        with device_lock(device), LOADING_LOCK, quiet():
             try:
                 return SentenceTransformer(str(self.folder), device=device, model_kwargs=kwargs).eval()
             except Exception as error:

@@ -9,7 +9,7 @@ from typing import Any, Literal
 
 from refinery.errors import UserError, one_line
 from refinery.models.local import cpu
-from refinery.models.local.devices import arithmetic
+from refinery.models.local.devices import LOADING_LOCK, arithmetic
 from refinery.models.quiet import quiet
 from refinery.models.weights import adapter_folder, resolve, tokenizer_place, why
 from refinery.versions import needed_by
@@ -55,7 +55,7 @@ def load(
         return loaded, set(info["missing_keys"]), set(info["unexpected_keys"])
 
     try:
-        with quiet():
+        with LOADING_LOCK, quiet():
             tokenizer = tokenizer_of(model, adapter, **options)
             for auto_class in _classes_to_try(model, options):
                 loaded, missing, unexpected = read(auto_class)

@@ -27,6 +27,9 @@ NO_FLOAT16 = ("gemma2", "gemma3", "glm4")
 """Beginnings of the model types whose activations overflow in float16; vLLM refuses it for them too."""
 
 _MPS_LOCK = threading.RLock()
+LOADING_LOCK = threading.RLock()
+"""While it builds a model, transformers turns off weight tying and sets the default dtype for the whole process.
+Take it after `device_lock`."""
 
 
 def arithmetic(device: str = "auto", dtype: str = "auto") -> tuple[Any, Any]:

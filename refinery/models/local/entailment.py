@@ -10,7 +10,7 @@ import numpy as np
 
 from refinery.errors import UserError
 from refinery.models.encoder import resolve, text_key
-from refinery.models.local.devices import arithmetic, device_lock, is_out_of_memory, release_memory
+from refinery.models.local.devices import LOADING_LOCK, arithmetic, device_lock, is_out_of_memory, release_memory
 from refinery.models.quiet import quiet
 from refinery.models.weights import settings_in, weights_digest
 from refinery.versions import NotInstalled, install_command
@@ -98,7 +98,7 @@ class EntailmentModel:
 
         kwargs = {"dtype": "float32"}  # narrower arithmetic flips decisions
         device = str(arithmetic()[0])
-        with quiet(), device_lock(device):
+        with device_lock(device), LOADING_LOCK, quiet():
             try:
                 return CrossEncoder(str(self.folder), device=device, model_kwargs=kwargs)
             except Exception as error:
