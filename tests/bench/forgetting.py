@@ -25,10 +25,15 @@ import refinery
 from evals.benchmarks import public_skills
 from evals.compare import items
 from evals.compare.items import BASE
+from evals.harness.models import Shelf, Weights
+from evals.harness.score import evaluate
 from evals.skills import EVERYDAY
+from refinery.pipeline.evaluate import record_base
+from refinery.pipeline.progress import Progress
 from refinery.pipeline.stored_spec import spec_of
 from refinery.recipe.repair import write_repair_spec
 from refinery.records import digest
+from refinery.store.store import Store
 from reports.data import VALIDATION
 from reports.gather.rows import gather
 from tests.bench.forgetting_chart import draw_chart
@@ -93,6 +98,36 @@ def run_piece(piece, more=()):
     (chosen,) = [row["method"] for row in store.choices(spec.point.id) if row["chosen"]]
     save_method(piece, data, chosen, read_cost(start) if domain.is_timed else {})
     return spec, data.checkpoints[chosen][0]
+
+
+def run_apart(piece):
+    """Score one model alone: a large one and its base take hours each, and need not share a machine."""
+    spec = load_piece(piece._replace(arm="anchored"))
+    if piece.arm == BASE:
+        store, described = Store(spec.store_path), {}
+        checkpoint = store.checkpoint(record_base(spec, store, ""))
+    else:
+        store = refinery.run(spec, ["refine", "train"])
+        (chosen,) = [row["checkpoint"] for row in store.choices(spec.point.id) if row["chosen"]]
+        checkpoint = store.checkpoint(chosen)
+        described = {key: checkpoint["manifest"].get(key) for key in KEPT}
+    save_result(piece, described | {"scores": score_checkpoint(spec, store, checkpoint, DOMAINS[piece.domain].items)})
+
+
+def score_checkpoint(spec, store, checkpoint, limits):
+    """`limits`: as `Domain.items`."""
+    kinds = dict.fromkeys(spec.evaluate.domain, "domain") | dict.fromkeys(spec.evaluate.general, "general")
+    limit_of = {name: next(limit for pattern, limit in limits.items() if fnmatch(name, pattern)) for name in kinds}
+    shelf, progress = Shelf(), Progress()
+    options = {"store": store, "select": spec.train.select, "progress": progress.requests}
+    for limit in dict.fromkeys(limits.values()):
+        settings = spec.evaluate.model_copy(update={"limit": limit})
+        weights = Weights(spec.model_ref.at(checkpoint["path"]), settings, spec.model, shelf)
+        names = [name for name in kinds if limit_of[name] == limit]
+        with progress.during("evaluate"):
+            evaluate(checkpoint["fingerprint"], weights, names, settings, **options)
+    arm = items.arm(store, checkpoint["name"], [checkpoint])
+    return format_scores(items.read([arm], kinds).found, arm.name)
 
 
 def read_cost(start):
@@ -208,8 +243,9 @@ def main():
     for pattern in options.patterns:
         for piece in PIECES:
             if fnmatch(str(piece), pattern) and piece in list_missing() and time.monotonic() < end:
+                domain = DOMAINS[piece.domain]
                 with patch("transformers.utils.chat_template_utils.datetime", now=lambda: TEMPLATE_DATE):
-                    (run_rounds if DOMAINS[piece.domain].earlier else run_piece)(piece)
+                    (run_rounds if domain.earlier else run_apart if domain.items else run_piece)(piece)
     for piece in list_missing() if options.missing else ():
         print(piece)
     if options.tables:
