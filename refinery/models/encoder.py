@@ -18,9 +18,9 @@ import numpy as np
 
 from refinery.checks.words import FOREIGN
 from refinery.errors import UserError
-from refinery.models.loading import NO_HUB_KERNELS
-from refinery.models.local.devices import LOADING_LOCK, arithmetic, device_lock, is_out_of_memory, release_memory
-from refinery.models.quiet import late_bar, quiet
+from refinery.models.loading import load_encoder
+from refinery.models.local.devices import device_lock, is_out_of_memory
+from refinery.models.quiet import late_bar
 from refinery.models.tokens import plain_ids
 from refinery.models.weights import settings_in
 from refinery.records import digest, file_digest
@@ -75,17 +75,7 @@ class Encoder:
     def _model(self) -> Any:
         from sentence_transformers import SentenceTransformer
 
-        # Weights kept in bfloat16 would make a vector depend on the batch it was computed in.
-        kwargs = {"dtype": "float32", **NO_HUB_KERNELS}
-        device = str(arithmetic(self.device or "auto")[0])
-        with device_lock(device), LOADING_LOCK, quiet():
-            try:
-                return SentenceTransformer(str(self.folder), device=device, model_kwargs=kwargs).eval()
-            except Exception as error:
-                if device == "cpu" or not is_out_of_memory(error):
-                    raise
-            release_memory()  # a step's writer may fill the card, and an encoder is small enough for the CPU
-            return SentenceTransformer(str(self.folder), device="cpu", model_kwargs=kwargs).eval()
+        return load_encoder(SentenceTransformer, self.folder, self.device or "auto")
 
     def encode(self, texts: Sequence[str]) -> np.ndarray:
         """(n, d) float32 unit vectors, in the order of `texts`, equal to 1e-5 whatever else is in the batch.

@@ -5,11 +5,13 @@ import warnings
 from collections import Counter
 from collections.abc import Iterable
 from contextlib import suppress
+from functools import partial
+from pathlib import Path
 from typing import Any, Literal
 
 from refinery.errors import UserError, one_line
 from refinery.models.local import cpu
-from refinery.models.local.devices import LOADING_LOCK, arithmetic
+from refinery.models.local.devices import LOADING_LOCK, arithmetic, device_lock, is_out_of_memory, release_memory
 from refinery.models.quiet import quiet
 from refinery.models.weights import adapter_folder, resolve, tokenizer_place, why
 from refinery.versions import needed_by
@@ -79,6 +81,20 @@ def load(
         avoid_math_kernel()
     loaded.loaded_from, loaded.uses_fast_paths = (model, revision), fast_paths
     return loaded.to(where).eval(), tokenizer
+
+
+def load_encoder(encoder_class: Any, folder: Path, device: str = "auto") -> Any:
+    """Return a model of sentence-transformers in float32: in fewer bits, a text's result depends on its batch."""
+    read = partial(encoder_class, str(folder), model_kwargs={"dtype": "float32", **NO_HUB_KERNELS})
+    device = str(arithmetic(device)[0])
+    with device_lock(device), LOADING_LOCK, quiet():
+        try:
+            return read(device=device).eval()
+        except Exception as error:
+            if device == "cpu" or not is_out_of_memory(error):
+                raise
+        release_memory()  # a step's writer may fill the card, and an encoder is small enough for the CPU
+        return read(device="cpu").eval()
 
 
 def config_of(model: str, revision: str | None = None, trust_remote_code: bool = False) -> Any:

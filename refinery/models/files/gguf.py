@@ -16,6 +16,7 @@ from typing import Any
 
 from refinery.errors import UserError, one_line
 from refinery.models.files.digests import cache_folder, file_digests
+from refinery.models.local.devices import LOADING_LOCK
 from refinery.models.quiet import quiet
 from refinery.records import digest
 from refinery.versions import EXTRAS, NotInstalled, install_command
@@ -80,7 +81,7 @@ def unpacked(model: str, *, make: bool = True) -> Path | None:
     half = place.with_name(f"{place.name}.half")
     try:
         place.parent.mkdir(parents=True, exist_ok=True)
-        with FileLock(place.with_name(f"{place.name}.lock")):
+        with LOADING_LOCK, FileLock(place.with_name(f"{place.name}.lock")):  # in the order that `load` takes them
             if not place.is_dir():
                 shutil.rmtree(half, ignore_errors=True)  # left by a killed process
                 half.mkdir()

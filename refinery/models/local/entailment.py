@@ -10,7 +10,8 @@ import numpy as np
 
 from refinery.errors import UserError
 from refinery.models.encoder import resolve, text_key
-from refinery.models.local.devices import LOADING_LOCK, arithmetic, device_lock, is_out_of_memory, release_memory
+from refinery.models.loading import load_encoder
+from refinery.models.local.devices import device_lock
 from refinery.models.quiet import quiet
 from refinery.models.weights import settings_in, weights_digest
 from refinery.versions import NotInstalled, install_command
@@ -96,16 +97,7 @@ class EntailmentModel:
     def _model(self) -> Any:
         from sentence_transformers import CrossEncoder
 
-        kwargs = {"dtype": "float32"}  # narrower arithmetic flips decisions
-        device = str(arithmetic()[0])
-        with device_lock(device), LOADING_LOCK, quiet():
-            try:
-                return CrossEncoder(str(self.folder), device=device, model_kwargs=kwargs)
-            except Exception as error:
-                if device == "cpu" or not is_out_of_memory(error):
-                    raise
-            release_memory()  # a step's writer may fill the card
-            return CrossEncoder(str(self.folder), device="cpu", model_kwargs=kwargs)
+        return load_encoder(CrossEncoder, self.folder)
 
     def predict_rows(self, rows: Sequence[Sequence[TextPair]]) -> list[np.ndarray]:
         """`predict` for the pairs of many rows in one pass."""
