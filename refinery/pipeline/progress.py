@@ -143,7 +143,7 @@ class Task:
         generated = [f"{self.generation.tokens:,} tokens"] if self.generation and self.ended is None else []
         if self.generation and generated and self.unit:
             rate, left = self.generation.rate(), self.generation.seconds_left(self.begun, self.total, self.in_flight)
-            generated += [f"{tokens(rate)} tokens/s"] if rate else []
+            generated += [f"{_rate(rate) if rate < 1 else tokens(rate)} tokens/s"] if rate else []
             return ", ".join(generated + ([f"{seconds(left)} left"] if left else []))
         words = [f"{_rate(rows)} {self.unit}/s"] if rows and self.unit else generated
         if self.ended is not None:
