@@ -26,7 +26,7 @@ from refinery.ops._word_changes import ENCODER, WordChanges, compare_words
 from refinery.params import EncoderName
 from refinery.records import Example, Outcome
 
-VERSION = 3 + CHECK_VERSION
+VERSION = 4 + CHECK_VERSION
 PRICES = (32, 12, 5, 1)
 """The reworded words that one changed content word must be worth, from the most cautious text to the freest."""
 MAX_REVERTED = 3
@@ -73,9 +73,10 @@ def _can_be_cut(text: str, texts: Texts) -> bool:
 
 def _list_texts(drafts: Mapping[Texts, Sequence[Piece]]) -> Iterator[str]:
     pooled = [piece for pieces in drafts.values() for piece in pieces]
-    first_lead = next(filter(None, map(_read_lead, drafts)), "")
+    leads = {texts: _read_lead(texts) for texts in drafts}
+    first_lead = next(filter(None, leads.values()), "")
     paths = [(texts, first_lead, _choose_path(pooled, price)) for texts in islice(drafts, 1) for price in PRICES]
-    paths += [(texts, _read_lead(texts), _choose_path(pieces, 0)) for texts, pieces in drafts.items()]
+    paths += [(texts, leads[texts], _choose_path(pieces, 0)) for texts, pieces in drafts.items()]
     for texts, lead, path in paths:
         old, new = [each.reference for each in path], [each.response for each in path]
         if new != old and _count_repeats(new) <= _count_repeats(old):
@@ -92,7 +93,10 @@ def _read_lead(texts: Texts) -> str:
     """Return a sentence that names the option in full, such as "The answer is B, holly.", or ""."""
     lead, choice = texts.response.removesuffix(remove_choice(texts).response), read_choice(texts)
     is_sentence = lead != texts.response and lead.startswith("The") and lead.rstrip().endswith(".")
-    return lead if is_sentence and choice and choice.text.lower() in lead.lower() else ""
+    if not (is_sentence and choice):
+        return ""
+    after_letter = re.split(rf"(?i)\b{choice.letter}\b", lead, maxsplit=1)[-1]
+    return lead if choice.text.lower() in after_letter.lower() else ""
 
 
 async def _cut_pieces(texts: Texts, params: Params, ctx: Context) -> list[Piece]:

@@ -61,6 +61,12 @@ def test_an_exam_answer_keeps_its_option(splice):
     assert splice(f"The answer is A. {DUSK} {COLD}", **row) == []
 
 
+@pytest.mark.parametrize("option", ["B", "Is"])
+def test_a_lead_must_name_a_short_option_after_its_letter(splice, option):
+    row = {"question": f"Which is on the sign?\nA. Up\nB. {option}", "answer": f"B. {option}. {GARDEN} {CAFE}"}
+    assert splice(f"The answer is B. {DUSK} {COLD}", **row) == [f"B. {option}. {DUSK} {CAFE}"]
+
+
 @pytest.mark.parametrize("text", [COLD, f"{COST} {DUSK} {SOUP}", f"<think>Hm.</think>{DUSK} {COLD}"])
 def test_nothing_is_made_of_a_useless_text_a_right_one_or_reasoning(splice, text):
     assert splice(text) == []
