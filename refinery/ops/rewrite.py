@@ -32,6 +32,7 @@ from pydantic import Field, model_validator
 
 from refinery.checks import forms, language, programs
 from refinery.errors import RowError
+from refinery.ops import lexical_filter
 from refinery.ops._by_sentence import MAX_SENTENCES, write_by_sentence
 from refinery.ops._claims import Texts
 from refinery.ops._context import Context
@@ -276,6 +277,8 @@ class Params(WriterParams):
 
 def version(params: Params) -> int:
     own = VERSION if params.refuses_leaks else 2
+    if params.trial and params.trial.lexical_filter:
+        own += lexical_filter.version(params.trial.lexical_filter)
     return own + CHECK_VERSION if params.trial and params.trial.faithfulness_filter else own
 
 
