@@ -34,7 +34,8 @@ def decode_stream(
 
     decoder.ends_early = ends_early
     while waiting or decoder.rows:
-        width = max([widest_of_last[len(waiting)], *(row.full_length for row in decoder.rows)])
-        if room := decoder.count_room(fit_batch(width)):
+        if waiting:
+            width = max([widest_of_last[len(waiting)], *(row.full_length for row in decoder.rows)])
+            room = decoder.count_room(fit_batch(width))
             decoder.join([waiting.popleft() for _ in range(min(room, len(waiting)))])
         yield from decoder.step()

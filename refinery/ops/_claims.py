@@ -190,7 +190,7 @@ def _find_number(sentences: list[str], other: str) -> tuple[str, str] | None:
 def _find_name(text: str, sentences: list[str], other: str) -> tuple[str, str] | None:
     """Return the first sentence with a name that the other text lacks, and that word of it. Quotation marks alone make
     no name here, and United States is not new after US."""
-    other = f"{other} {spell_out_scales(other)}"
+    other += f" {spell_out_scales(other)}" if _SCALE.search(other) else ""
     known = {word[:STEM] for word in split_words(f"{other} {part_words(other)}") + words(other.replace(".", ""))}
     plain = re.sub(r'["“”«»„]', " ", strip_markdown(strip_list_marks(text)))
     short = set(re.findall(r"\b[A-Z]{2,}\b", other))
