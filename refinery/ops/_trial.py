@@ -58,6 +58,12 @@ class Trial(OpParams, StoredSection):
     lexical_filter: Annotated[TrialWording | None, Later] = None
     """Those of a `lexical_filter` step, which runs first. Without `mere_copies`, a writer that only copies passes."""
 
+    @property
+    def version(self) -> int:
+        """Rises when a filter changes. The other three do not count: released stores hold trials with them."""
+        wording = lexical_filter.version(self.lexical_filter) if self.lexical_filter else 0
+        return wording + (faithfulness_filter.VERSION if self.faithfulness_filter else 0)
+
 
 async def run_trial(
     trial: Trial, rows: Iterable[Example], rewrite: Callable[[Example], Awaitable[Outcome]], ctx: Context

@@ -32,12 +32,10 @@ from pydantic import Field, model_validator
 
 from refinery.checks import forms, language, programs
 from refinery.errors import RowError
-from refinery.ops import lexical_filter
 from refinery.ops._by_sentence import MAX_SENTENCES, write_by_sentence
 from refinery.ops._claims import Texts
 from refinery.ops._context import Context
 from refinery.ops._copy_edit import write_copy_edit
-from refinery.ops._faithfulness import CHECK_VERSION
 from refinery.ops._options import restore_choice
 from refinery.ops._row import (
     LEAK_CHANGES,
@@ -277,9 +275,7 @@ class Params(WriterParams):
 
 def version(params: Params) -> int:
     own = VERSION if params.refuses_leaks else 2
-    if params.trial and params.trial.lexical_filter:
-        own += lexical_filter.version(params.trial.lexical_filter)
-    return own + CHECK_VERSION if params.trial and params.trial.faithfulness_filter else own
+    return own + (params.trial.version if params.trial else 0)
 
 
 def needs_all(params: Params) -> bool:

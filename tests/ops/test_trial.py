@@ -7,7 +7,7 @@ import pytest
 
 from refinery.errors import RowError
 from refinery.models.interface import Reply
-from refinery.ops import rewrite
+from refinery.ops import faithfulness_filter, lexical_filter, rewrite
 
 TRIAL = {"trial": {"check_answer": {"kind": "contains"}, "grounding_filter": {}}}
 
@@ -52,10 +52,19 @@ def test_only_prose_leaves_code_calls_and_translations(fake, row, run, question,
     assert outcome.reason == reason and (outcome.example.response == answer) == (reason != "ok")
 
 
-@pytest.mark.parametrize(("keys", "change"), [({}, 0), (TRIAL, 0), ({"trial": {"faithfulness_filter": {}}}, 1)])
-def test_new_rules_of_the_check_outdate_only_a_trial_that_runs_it(monkeypatch, keys, change):
+@pytest.mark.parametrize(
+    ("module", "keys", "change"),
+    [
+        (faithfulness_filter, {}, 0),
+        (faithfulness_filter, TRIAL, 0),
+        (faithfulness_filter, {"trial": {"faithfulness_filter": {}}}, 1),
+        (lexical_filter, TRIAL, 0),
+        (lexical_filter, {"trial": {"lexical_filter": {"mere_copies": True}}}, 1),
+    ],
+)
+def test_new_rules_of_the_check_outdate_only_a_trial_that_runs_it(monkeypatch, module, keys, change):
     before = rewrite.version(rewrite.Params(**keys))
-    monkeypatch.setattr(rewrite, "CHECK_VERSION", rewrite.CHECK_VERSION + 1)
+    monkeypatch.setattr(module, "VERSION", module.VERSION + 1)
     assert rewrite.version(rewrite.Params(**keys)) == before + change
 
 
