@@ -143,9 +143,9 @@ class Task:
         generated = [f"{self.generation.tokens:,} tokens"] if self.generation and self.ended is None else []
         if self.generation and generated and self.unit:
             rate, left = self.generation.rate(), self.generation.seconds_left(self.begun, self.total, self.in_flight)
-            generated += [f"{_rate(rate) if rate < 1 else tokens(rate)} tokens/s"] if rate else []
+            generated += [_format_rate(rate, "tokens")] if rate else []
             return ", ".join(generated + ([f"{seconds(left)} left"] if left else []))
-        words = [f"{_rate(rows)} {self.unit}/s"] if rows and self.unit else generated
+        words = [_format_rate(rows, self.unit)] if rows and self.unit else generated
         if self.ended is not None:
             words.append(f"took {seconds(self.ended - self.started)}")
         elif rows and (left := self._seconds_left(rows)) > 0:
@@ -169,8 +169,10 @@ class Task:
         return ", ".join([f"{self.name} {count}", *filter(None, [self.pace()]), *self.notes])
 
 
-def _rate(value: float) -> str:
-    return f"{value:.1f}" if value < 10 else f"{value:,.0f}"
+def _format_rate(per_second: float, unit: str) -> str:
+    """0.02 rows/s, 3.5 rows/s, 1,200 tokens/s: slow work must not look as if it stood still."""
+    digits = ".1g" if per_second < 0.1 else ".1f" if per_second < 10 else ",.0f"
+    return f"{per_second:{digits}} {unit}/s"
 
 
 def to_stderr(line: str) -> None:
@@ -271,7 +273,7 @@ class Progress:
             task.notes = [note for note in notes if note]
             self._current = self._current if unit == MEGABYTES else task
             if spent and task.notes and not task.generation and (speed := task.rates()[1]):
-                task.notes[-1] += f", {tokens(speed)} tokens/s"
+                task.notes[-1] += f", {_format_rate(speed, 'tokens')}"
         self._log(task, just_ended=done >= total and not was_done)
 
     def _log(self, task: Task, just_ended: bool = False) -> None:

@@ -256,7 +256,7 @@ def test_answers_that_belong_to_no_counted_row_say_nothing_of_the_time_left(done
     assert generation.seconds_left(done, 60, in_flight=0) == pytest.approx(left, rel=0.1)
 
 
-@pytest.mark.parametrize(("count", "shown"), [(30, "0.3"), (8500, "85")])
+@pytest.mark.parametrize(("count", "shown"), [(2, "0.02"), (30, "0.3"), (8500, "85")])
 def test_a_slow_model_is_not_shown_as_standing_still(count, shown):
     task = Task("own_openings", unit="rows", generation=Generation(time.monotonic() - 100, 0, tokens=count))
     assert task.pace() == f"{count:,} tokens, {shown} tokens/s"
