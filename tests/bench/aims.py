@@ -27,7 +27,7 @@ from reports.gather.models import read_choice
 from reports.gather.rows import gather
 from reports.numbers import points_interval
 from tests.bench.families import MODELS
-from tests.bench.forgetting import KEPT
+from tests.bench.forgetting import describe_training
 from tests.bench.forgetting_rows import read_invented
 from tests.bench.forgetting_scores import estimate_change, estimate_score, to_panels
 from tests.bench.forgetting_tables import PAGE, markdown
@@ -121,7 +121,7 @@ def save_piece(piece, spec, rows, seconds):
     for name in ("recall", "ours") if "facts" in rows[0] else ():
         fingerprints = (data.arms[arm][0]["fingerprint"] for arm in arms)
         marks[f"counted {name}"] = [count_facts(data.store, each, name, rows) for each in fingerprints]
-    result = {key: checkpoint["manifest"].get(key) for key in KEPT} | {"skill_items": spec.evaluate.skill_items}
+    result = describe_training(checkpoint["manifest"]) | {"skill_items": spec.evaluate.skill_items}
     result |= {"seconds": seconds} if seconds else {}
     RESULTS.mkdir(exist_ok=True)
     (RESULTS / f"{piece}.json").write_text(json.dumps(result | {"marks": marks}) + "\n", "utf-8")

@@ -25,7 +25,7 @@ from refinery.pipeline.stored_spec import spec_of
 from refinery.store.store import Store
 from reports.gather.rows import gather
 from reports.numbers import points_interval, score_interval
-from tests.bench.forgetting import KEPT, format_scores
+from tests.bench.forgetting import describe_training, format_scores
 from tests.bench.forgetting_scores import NAMES, estimate_change, estimate_score, select_panels, to_panels
 from tests.bench.forgetting_tables import PAGE, markdown
 from tests.bench.sql_rows import make_rows
@@ -73,7 +73,7 @@ def save_piece(piece, spec):
     runs += [run for run in read_piece(piece) if run["method"] not in (BASE, *data.trained)]
     for method, (checkpoint,) in data.trained.items():
         metrics = data.metrics[checkpoint["fingerprint"]]
-        run = {"method": method, "seed": 0, **{key: checkpoint["manifest"][key] for key in KEPT}}
+        run = {"method": method, "seed": 0, **describe_training(checkpoint["manifest"])}
         run["readings"] = {name: metrics[name] for name in ("drift", "eval_loss", "eval_exact_match")}
         run["step_seconds"] = round(median(metrics["step_seconds"].values()), 2)
         runs.append(run | {"scores": format_scores(data.panels, method)})

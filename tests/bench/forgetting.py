@@ -101,7 +101,7 @@ def run_piece(piece, more=()):
 
 
 def run_apart(piece):
-    """Score one model alone: a large one and its base take hours each, and need not share a machine."""
+    """Score one model alone: a large one and its base then need not share a machine."""
     spec = load_piece(piece._replace(arm="anchored"))
     if piece.arm == BASE:
         store, described = Store(spec.store_path), {}
@@ -110,20 +110,18 @@ def run_apart(piece):
         store = refinery.run(spec, ["refine", "train"])
         (chosen,) = [row["checkpoint"] for row in store.choices(spec.point.id) if row["chosen"]]
         checkpoint = store.checkpoint(chosen)
-        described = {key: checkpoint["manifest"].get(key) for key in KEPT}
-    save_result(piece, described | {"scores": score_checkpoint(spec, store, checkpoint, DOMAINS[piece.domain].items)})
+        described = describe_training(checkpoint["manifest"])
+    scores = score_checkpoint(spec, store, checkpoint, DOMAINS[piece.domain].skill_items)
+    save_result(piece, described | {"scores": scores})
 
 
-def score_checkpoint(spec, store, checkpoint, limits):
-    """`limits`: as `Domain.items`."""
+def score_checkpoint(spec, store, checkpoint, skill_items):
     kinds = dict.fromkeys(spec.evaluate.domain, "domain") | dict.fromkeys(spec.evaluate.general, "general")
-    limit_of = {name: next(limit for pattern, limit in limits.items() if fnmatch(name, pattern)) for name in kinds}
     shelf, progress = Shelf(), Progress()
     options = {"store": store, "select": spec.train.select, "progress": progress.requests}
-    for limit in dict.fromkeys(limits.values()):
+    for names, limit in ((spec.evaluate.domain, None), (spec.evaluate.general, skill_items)):
         settings = spec.evaluate.model_copy(update={"limit": limit})
         weights = Weights(spec.model_ref.at(checkpoint["path"]), settings, spec.model, shelf)
-        names = [name for name in kinds if limit_of[name] == limit]
         with progress.during("evaluate"):
             evaluate(checkpoint["fingerprint"], weights, names, settings, **options)
     arm = items.arm(store, checkpoint["name"], [checkpoint])
@@ -156,7 +154,7 @@ def run_rounds(piece, more=()):
     for rows, folder in folders.items():
         panels = read_panels(data, f"after_{rows}", dict.fromkeys(domain.earlier, "other"))
         manifest = read_delivered(Path(folder))
-        rounds.append({key: manifest.get(key) for key in KEPT} | {"scores": format_scores(panels, f"after_{rows}")})
+        rounds.append(describe_training(manifest) | {"scores": format_scores(panels, f"after_{rows}")})
     save_scores(piece, panels, f"after_{domain.rows}", rounds[-1] | {"earlier": rounds[:-1]})
 
 
@@ -193,10 +191,14 @@ def format_scores(panels, arm):
     return scores
 
 
+def describe_training(manifest):
+    return {key: manifest.get(key) for key in KEPT}
+
+
 def describe_run(data, method):
     """Return its settings, the candidates that validation chose from, and what became of the rows."""
     checkpoint, trials = data.checkpoints[method][0], [trial for trial in data.trials if trial.method == method]
-    result = {key: checkpoint["manifest"].get(key) for key in ("name", *KEPT)}
+    result = {"name": checkpoint["manifest"].get("name"), **describe_training(checkpoint["manifest"])}
     result["logged"] = checkpoint["manifest"].get("final")
     result["validation"] = [[trial.params, round(trial.scores[VALIDATION].value, 4)] for trial in trials]
     samples = data.store.samples(checkpoint["fingerprint"], EVERYDAY)
@@ -245,7 +247,7 @@ def main():
             if fnmatch(str(piece), pattern) and piece in list_missing() and time.monotonic() < end:
                 domain = DOMAINS[piece.domain]
                 with patch("transformers.utils.chat_template_utils.datetime", now=lambda: TEMPLATE_DATE):
-                    (run_rounds if domain.earlier else run_apart if domain.items else run_piece)(piece)
+                    (run_rounds if domain.earlier else run_apart if domain.skill_items else run_piece)(piece)
     for piece in list_missing() if options.missing else ():
         print(piece)
     if options.tables:

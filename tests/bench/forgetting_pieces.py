@@ -43,8 +43,8 @@ class Domain:
     earlier: tuple = ()
     """Rows that are learnt before, one file after the other."""
     is_timed: bool = False
-    items: dict | None = None
-    """How many are asked, by a pattern of benchmarks; the first that matches counts. The base is then a piece apart."""
+    skill_items: int | None = None
+    """How many of each skill are asked. The base is then a piece apart."""
 
 
 MAIN, CONTROLS = {"sft": 3, "anchored": 3, "raft": 3}, {"lora": 1, "low_rate": 1, "sdft": 1, "repair": 1}
@@ -65,19 +65,17 @@ FAQ += ["evaluate.other=[recall, unanswered]"]
 FAQ_ARMS = dict.fromkeys(["sft", "sft_refined", "raft", "sdft", "anchored"], 1)
 ROUND_ARMS = dict.fromkeys(["sft", "sdft", "anchored"], 1)
 UNMERGED = "train.defaults.lora={merge: false}"
-LONGER = [FEW, "evaluate.lengths.skills_thinking=1024", "evaluate.lengths.skills_code=192"]
+LENGTHS_3B = ["evaluate.lengths.skills_thinking=1024", "evaluate.lengths.skills_code=192"]
 """On a CPU, one answer of the 3B that thinks to the usual limit takes an hour. Its docstrings use up the usual limit of
 a function."""
-FEWER = {"test": None, "skills_*": 12}
+SHORT_3B = [FEW, *LENGTHS_3B, UNMERGED, "train.defaults.epochs=2"]
 DOMAINS = {
     "topics": Domain("topics", SMALL, dict.fromkeys(FAMILY, 3), [FEW], None),
     "topics350": Domain("topics", GRANITE, dict.fromkeys(FAMILY, 1), [FEW], None),
     "faq350": Domain("faq", GRANITE, FAQ_ARMS, FAQ, None, aim="knowledge", writer=SMOLLM3),
     "rounds": Domain("new_facts", SMALL, ROUND_ARMS, [FEW], None, earlier=("topics", "subjects")),
     "many": Domain("many_topics", SMALL, {"anchored": 1}, [FEW], None, is_timed=True),
-    "topics3000": Domain(
-        "topics", SMOLLM3, {"anchored": 1, BASE: 1}, [*LONGER, UNMERGED, "train.defaults.epochs=2"], None, items=FEWER
-    ),
+    "topics3000": Domain("topics", SMOLLM3, {"anchored": 1, BASE: 1}, SHORT_3B, None, skill_items=12),
     "bank": Domain("bank", SMALL, MAIN | CONTROLS | {"no_dialogues": 1}),
     "facts": Domain("facts", SMALL, MAIN | CONTROLS | REWRITES | RIVALS),
     "dolly": Domain("dolly", SMALL, dict.fromkeys(["sft", "anchored", "anchored_refined", "raft"], 1)),

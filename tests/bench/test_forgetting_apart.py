@@ -19,7 +19,7 @@ def test_pieces_apart_score_as_one_run_does(tmp_path, monkeypatch):
     together = Domain("clinic", "lab", {}, QUICK, None)
     monkeypatch.setitem(SPLITS, "clinic", lambda: (rows[:200], rows[200:230]))
     monkeypatch.setitem(DOMAINS, "together", together)
-    monkeypatch.setitem(DOMAINS, "apart", replace(together, items={"test": None, "lab_*": 20}))
+    monkeypatch.setitem(DOMAINS, "apart", replace(together, skill_items=20))
     monkeypatch.setattr(forgetting, "RESULTS", tmp_path)
     for arm in ("base", "anchored"):
         (tmp_path / arm).mkdir()
