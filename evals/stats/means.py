@@ -64,7 +64,7 @@ class Spread:
         """One-sided quantile of the error at `share` (above one half)."""
         if self.se == 0 or math.isinf(self.se):
             return self.se
-        high = self.se * float(distributions.norm.ppf(share))
+        high = self.se * float(special.ndtri(share))
         while self.tail(high) > 1 - share:
             high *= 2
         return float(optimize.brentq(lambda x: self.tail(x) - (1 - share), 0.0, high, rtol=1e-8))

@@ -14,6 +14,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from decimal import Decimal
+from functools import lru_cache
 from itertools import product
 from pathlib import Path
 from typing import Any
@@ -100,6 +101,7 @@ def query(sql: str, tables: Mapping[str, Table]) -> list[dict[str, Any]]:
             raise UserError(f"sql: {plainly(error)}") from None
 
 
+@lru_cache(maxsize=256)  # a connection takes 20 ms, and a spec is checked many times
 def check_syntax(sql: str) -> str:
     """Return why the text is not a single SELECT, or "". Runs nothing."""
     with connected() as connection:
