@@ -104,6 +104,7 @@ for line in sys.stdin:
 """
 
 
+@pytest.mark.slow
 def test_every_export_loads_its_own_rows_under_one_cache(tmp_path):
     """Into folders of one name, and again into one of them: what datasets had kept of another must not come back."""
     environment = {**os.environ, "HF_HOME": str(tmp_path / "hf"), "HF_HUB_OFFLINE": "1"}

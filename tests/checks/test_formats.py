@@ -66,6 +66,7 @@ def test_what_is_not_quite_json(text):
     assert compare(Check("json_schema", schema=SCHEMA), text, "").agrees is False
 
 
+@pytest.mark.slow
 def test_a_schema_whose_pattern_never_ends_is_stopped(monkeypatch):
     monkeypatch.setattr(timed, "LIMIT", 1.0)
     check = Check("json_schema", schema={"type": "string", "pattern": "^(a|aa)+$"})

@@ -31,6 +31,7 @@ def test_equal_exactly_where_sympy_says_so():
     assert sum(ours) == 5
 
 
+@pytest.mark.slow
 def test_it_works_off_the_main_thread_and_side_by_side():
     found = {}
     texts = ["1/2", "1/3", "1/4", "1/5", "1/6"]
@@ -42,6 +43,7 @@ def test_it_works_off_the_main_thread_and_side_by_side():
     assert found == {text: text == "1/4" for text in texts}
 
 
+@pytest.mark.slow
 def test_what_takes_too_long_is_unknown_and_the_next_one_is_answered(monkeypatch):
     monkeypatch.setattr(timed, "LIMIT", 1.0)
     finding = compare(Check("math"), "$\\sum_{n=1}^{10000000} \\sin(n^n)$", "$\\prod_{n=1}^{90000000} \\cos(n)$")

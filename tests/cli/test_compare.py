@@ -142,6 +142,7 @@ def test_what_cannot_be_found_is_said_in_one_line(words: tuple[str, ...], said: 
     assert done.code == 2 and said in done.err and len(done.err.splitlines()) == 1
 
 
+@pytest.mark.slow
 def test_points_of_a_matrix_are_methods_of_their_own(tmp_path: Path) -> None:
     store = Store(tmp_path / "m.duckdb")
     put(store, "b", "base", 0, "base", SHARES["base"])
@@ -283,6 +284,7 @@ def with_import(tmp_path: Path) -> str:
     return str(store.path)
 
 
+@pytest.mark.slow
 def test_an_imported_model_leaves_a_gate_open_and_the_others_are_judged(with_import: str) -> None:
     for gate, code in (("general_mean < -20pp", 1), ("general_mean < -60pp", 0)):
         words = (with_import, "--accept", "batch_size", "--fail-if", gate)
@@ -310,6 +312,7 @@ def test_a_method_of_the_store_leaves_no_gate_open(with_import: str) -> None:
     assert done.code == 2 and "late has batch_size 8 instead of 64" in done.err
 
 
+@pytest.mark.slow
 def test_a_gate_on_what_is_not_compared_says_what_is() -> None:
     for name in ("base", "foo"):
         done = call("compare", "one", "--fail-if", f"{name}:general_mean < -2pp")
@@ -334,6 +337,7 @@ def put_moved(store: Store, checkpoint: str, nats: float, items: list[str] = ITE
         ])  # fmt: skip
 
 
+@pytest.mark.slow
 def test_how_far_they_moved_stands_in_nats_in_a_block_of_its_own(tmp_path: Path) -> None:
     store = Store(tmp_path / "m.duckdb")
     for name, nats in (("base", 0), ("near", 1.0), ("far", 3.5)):
@@ -427,6 +431,7 @@ def test_run_checks_its_gates_before_it_begins() -> None:
     assert len(store.runs()) == 1  # nothing was begun
 
 
+@pytest.mark.slow
 def test_run_fails_its_gates_with_exit_code_1() -> None:
     before = len(Store("runs/two/refinery.duckdb").runs())
     done = call("run", "two.yaml", "--stage", "refine", "--fail-if", "general_mean < -2pp")

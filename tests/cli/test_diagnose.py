@@ -93,6 +93,7 @@ def test_it_is_asked_once(lab, measured):
     assert store.query("SELECT count(*) AS n FROM generations") == before
 
 
+@pytest.mark.slow
 def test_terminal_output_fits_80_columns(lab, measured):
     sizes = []
     for args in (["--full"], [], ["--sweep", "min_cosine"]):
@@ -134,6 +135,7 @@ def test_mistakes_are_one_line(lab, args, said):
     assert done.returncode == 2 and done.stderr.startswith(f"error: {said}") and done.stderr.count("\n") == 1
 
 
+@pytest.mark.slow
 def test_the_report_draws_it(lab, measured):
     done = refinery("run", "lab.yaml", "--stage", "report", cwd=lab)
     assert done.returncode == 0, done.stderr
@@ -239,6 +241,7 @@ def test_only_the_page_itself_is_answered(server):
         assert send(server.address + "answer", wrong)[0] == 400
 
 
+@pytest.mark.slow
 def test_one_file_holds_everything_and_its_answers_are_read(lab, tmp_path):
     file, answers = tmp_path / "page.html", tmp_path / "answers.json"
     assert refinery("label", "lab.yaml", "agrees", "--rows", "5", "--to", str(file), cwd=lab).returncode == 0

@@ -148,6 +148,7 @@ def test_the_spec_it_wrote_says_the_same_and_runs(evaluated, weights):
     assert "Forgetting per benchmark" in page and "Refinement funnel" not in page and "noisy" in page
 
 
+@pytest.mark.slow
 def test_weights_that_changed_in_their_place_are_measured_anew(weights, tmp_path):
     """What stood in the folder before is neither averaged in nor compared."""
     shutil.copytree(weights / "full0", tmp_path / "w")
@@ -188,6 +189,7 @@ def test_what_can_be_mended_is_one_line(tmp_path, monkeypatch, args, message):
     assert "no folder" not in message or not (tmp_path / "out").exists()
 
 
+@pytest.mark.slow
 def test_the_last_settings_are_those_that_report_and_compare_show(weights, tmp_path):
     command = ("eval", f"mine={weights}/full0", "--base", "lab", "--general", "lab_facts", "--out", str(tmp_path))
     command += ("--set", "evaluate.movement=0", "--set", "evaluate.max_tokens=16")
@@ -202,6 +204,7 @@ def test_the_last_settings_are_those_that_report_and_compare_show(weights, tmp_p
         assert {row["items"] for row in numbers if row["benchmark"] == "lab_facts"} == {limit}
 
 
+@pytest.mark.slow
 def test_what_a_quantised_file_lost(tmp_path, monkeypatch):
     """Paired with the weights that it was made from, and marked as what it is wherever it is told of."""
     pytest.importorskip("gguf")

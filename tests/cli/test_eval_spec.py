@@ -66,6 +66,7 @@ def test_the_same_command_goes_on_and_its_gates_are_judged(done_once):
     assert passed.code == 0 and "passed: --fail-if lab_facts < -2pp" in passed.out
 
 
+@pytest.mark.slow
 def test_force_puts_the_new_spec_in_place(done_once, tmp_path):
     weights, out = done_once
     shutil.copytree(out, tmp_path / "out")
@@ -112,6 +113,7 @@ def test_a_trainers_folder_is_answered_with_its_last_checkpoint(tmp_path):
     assert not (tmp_path / "out").exists()
 
 
+@pytest.mark.slow
 def test_a_file_of_questions_and_answers_is_a_benchmark(tmp_path):
     """The base knows what is asked of it here, and says it in a sentence."""
     rows = [{"question": i["question"], "answer": i["target"].rstrip(".").split()[-1]} for i in items("lab_facts")[:3]]
@@ -131,6 +133,7 @@ def test_a_file_of_questions_and_answers_is_a_benchmark(tmp_path):
     assert printed.count("expected") == 2 and "2 of 4 items; -n shows more" in printed
 
 
+@pytest.mark.slow
 def test_without_a_benchmark_the_labs_model_is_tested_on_its_own_skills(tmp_path):
     done = call("eval", f"a={BASE}", "--base", "lab", "--limit", "2", "--out", f"{tmp_path}/out")
     assert done.code == 0 and "lab_sums" in (tmp_path / "out" / "eval.yaml").read_text()

@@ -46,6 +46,7 @@ def test_it_warns_trains_on_and_stands_in_the_report(tmp_path: Path) -> None:
     assert refinery("train", str(path), "--set", "train.gate.min_lift=-1").exit_code == 0
 
 
+@pytest.mark.slow
 def test_off_measures_nothing(tmp_path: Path) -> None:
     path = write(tmp_path, {"methods": {"raft": RAFT}, "gate": "off"})
     refinery("run", str(path), "--stage", "refine")

@@ -130,6 +130,7 @@ def test_unknown_starter_and_stage_are_one_line(tmp_path: Path) -> None:
     assert 'did you mean "train"?' in done.err
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("verb", ["run", "preview"])
 def test_libraries_that_are_not_installed_are_one_line(tmp_path: Path, verb: str) -> None:
     """As after an install without extras: the first that is missing names them all."""

@@ -75,6 +75,7 @@ graph:
     assert requests(server) - start == total["requests"] == total["at_least"] == 20
 
 
+@pytest.mark.slow
 def test_tokens_and_cost_are_means_of_what_was_measured(folder, server):
     """The server counts 10 tokens a prompt and one a word: 3 words for each answer of the writer."""
     spec = """
@@ -96,6 +97,7 @@ graph:
     assert "0.0015" in call("plan", "spec.yaml").out
 
 
+@pytest.mark.slow
 def test_a_total_that_is_partly_unknown_is_unknown(folder, server):
     project(folder, server.url)
     call("preview", "spec.yaml", "-n", "3", "--set", "graph.fused.judges=[answer_agreement]")

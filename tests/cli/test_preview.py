@@ -51,6 +51,7 @@ def test_nothing_is_stored_but_the_answers(folder, server):
     assert sorted(path.name for path in (folder / "runs/small").iterdir()) == ["refinery.duckdb"]
 
 
+@pytest.mark.slow
 def test_a_preview_shows_what_a_run_makes(folder, server):
     project(folder, server.url)
     rows = call("preview", "spec.yaml", "-n", "4", "--json").json["rows"]
@@ -62,6 +63,7 @@ def test_a_preview_shows_what_a_run_makes(folder, server):
         assert [step["step"] for step in history] == ["source", "rewritten", "agrees", "fused"]
 
 
+@pytest.mark.slow
 def test_one_row_and_any_rows(folder, server):
     project(folder, server.url)
     rows = call("preview", "spec.yaml", "-n", "20", "--json").json["rows"]
@@ -93,6 +95,7 @@ graph:
     assert sorted(end["action"] for end in ends) == ["dropped", "kept", "kept"]
 
 
+@pytest.mark.slow
 def test_rows_of_other_sources_and_made_rows_have_their_ways(folder, server):
     spec = """
 models: {{self: {{backend: openai, model: writer, base_url: "{url}"}}}}
@@ -120,6 +123,7 @@ graph:
     assert copy["id"] in made and len(made) == 19
 
 
+@pytest.mark.slow
 def test_steps_that_make_rows_make_no_more_than_are_looked_at(folder, server):
     spec = """
 models: {{self: {{backend: openai, model: writer, base_url: "{url}"}}}}
@@ -162,6 +166,7 @@ def test_it_fits_a_narrow_terminal(folder, server):
     assert done.out.count("question") == 3 and "changed: ok" in done.out
 
 
+@pytest.mark.slow
 def test_files_that_a_step_writes_stay_as_they_are(folder, server):
     """An export of all rows must not become one of the few that were looked at."""
     spec = project(folder, server.url)

@@ -84,12 +84,14 @@ def test_refine_writes_the_file_with_only_checked_answers(writer: list[str]) -> 
     assert "rewritten: 6 rows" in again.err and again.err.count("up to date") == 4
 
 
+@pytest.mark.slow
 def test_a_spoilt_fusion_gives_way_to_the_checked_rewrite(writer: list[str]) -> None:
     assert call("refine", "bus.jsonl", *writer, "--fuse", "--to", "out/bus.jsonl").code == 0
     answers = [row["answer"] for row in read_lines("out/bus.jsonl")]
     assert answers[0] == "From the square, the bus leaves at 4." and answers[4].startswith("It is at 8")
 
 
+@pytest.mark.slow
 def test_refine_counts_the_rows_that_got_a_sentence_back(writer: list[str]) -> None:
     rest = "Tickets are sold on board. Every dog must be kept on a short lead."
     write_lines("bus.jsonl", [row | {"answer": f"{row['answer']} {rest}"} for row in ROWS[:2]])
@@ -102,6 +104,7 @@ def test_refine_counts_the_rows_that_got_a_sentence_back(writer: list[str]) -> N
     assert "2 of 2 rows refined" in done.out and "1 of the refined rows are reworded in part" in done.out + done.err
 
 
+@pytest.mark.slow
 def test_a_text_counts_as_checked_though_a_later_step_picked_it() -> None:
     """The filter's own response is the first sample, and the longer copy edit is delivered."""
     with saying(lambda prompt: reword(prompt).replace("From", "Right from" if "Edited:" in prompt else "From")) as url:
@@ -114,6 +117,7 @@ def test_a_text_counts_as_checked_though_a_later_step_picked_it() -> None:
     assert [(each["value"], each["n"]) for each in found["measures"] if each["name"] == "checked"] == [(1, 3)]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("reply", "paid_rows"), [("The bus leaves at {} from the square.", 16), ("From the square, it leaves at {}.", 20)]
 )
@@ -132,6 +136,7 @@ def test_a_writer_that_only_copies_is_not_paid_for_every_row(monkeypatch, reply,
     assert len(prompts) == paid_rows and ("mere_copy 16" in said.err) == (paid_rows == 16), said.err
 
 
+@pytest.mark.slow
 def test_a_limit_is_said_and_the_unread_rows_stay(writer: list[str]) -> None:
     assert "only the first 1 rows" in call("refine", "bus.jsonl", *writer, "--set", "source.limit=1").err
     assert read_lines("bus_refined.jsonl")[1:] == ROWS[1:]

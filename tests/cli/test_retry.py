@@ -65,6 +65,7 @@ def test_only_failed_rows_are_asked_and_what_hangs_on_them(folder):
         assert {i for i in old if now[i] != old[i]} <= touched
 
 
+@pytest.mark.slow
 def test_other_reasons_are_retried_when_named(folder):
     with serve(answer="hash", garbage_every=4, garbage="not_json") as server:
         point_to(folder, server.url)

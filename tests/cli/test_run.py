@@ -61,6 +61,7 @@ def test_ctrl_c_stops_says_how_to_go_on_and_loses_nothing(tmp_path, monkeypatch)
         assert kept == answered + server.stats("/counts")["requests"]
 
 
+@pytest.mark.slow
 def test_ctrl_c_ends_what_would_not_stop_by_itself(tmp_path):
     code = """
 import asyncio, time
@@ -84,6 +85,7 @@ with prompt_exit("goes on from there", lambda: open("last", "w").write("words"))
     assert (tmp_path / "last").read_text() == "words"
 
 
+@pytest.mark.slow
 def test_a_log_gets_a_line_a_step_and_not_one_a_row(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     with serve(answer="play") as server:
@@ -101,6 +103,7 @@ def test_a_log_gets_a_line_a_step_and_not_one_a_row(tmp_path, monkeypatch):
         assert again.err.count("; up to date") == 4
 
 
+@pytest.mark.slow
 def test_rows_that_the_shipped_model_cannot_refine_are_explained(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     with serve(answer="hash") as server:
@@ -112,6 +115,7 @@ def test_rows_that_the_shipped_model_cannot_refine_are_explained(tmp_path, monke
     assert "fused: 0 of 5 rows refined (5 fell back)" in done.err and said in done.err
 
 
+@pytest.mark.slow
 def test_the_display_is_gone_before_the_report_is_printed(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     with serve(answer="play") as server:
@@ -191,6 +195,7 @@ def test_overrides_are_kept_with_the_run(tmp_path, monkeypatch):
     assert "api_key" not in spec_text(load_spec(path, ["models.self.api_key=${SECRET}"]))
 
 
+@pytest.mark.slow
 def test_a_report_made_by_a_run_tells_how_it_ended(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     with serve(answer="play") as server:

@@ -143,6 +143,7 @@ def test_an_edit_that_has_not_run_has_no_rows_yet(made: Path) -> None:
     assert "not made yet" in call(*edit, "--against", "1").err
 
 
+@pytest.mark.slow
 def test_versions_follow_the_order_of_runs(copy: None) -> None:
     for edit in (["--set", "graph.close.max=4"], [], [], ["--set", "graph.close.max=6"]):
         assert call("run", "bus.yaml", "--stage", "refine", *edit).code == 0
@@ -155,6 +156,7 @@ def test_versions_follow_the_order_of_runs(copy: None) -> None:
     assert "has no version 9; there are: 1, 2, 3, 4, 5" in call("diff", "bus.yaml", "--against", "9").err
 
 
+@pytest.mark.slow
 def test_two_specs_are_compared_across_their_stores(copy: None) -> None:
     Path("strict.yaml").write_text(Path("bus.yaml").read_text().replace("max: 9", "max: 4, fallback: drop"))
     assert call("run", "strict.yaml", "--stage", "refine").code == 0
@@ -164,6 +166,7 @@ def test_two_specs_are_compared_across_their_stores(copy: None) -> None:
     assert call("diff", "strict.yaml", "bus.yaml", "--json").json["rows"]["counts"]["added"] == 9
 
 
+@pytest.mark.slow
 def test_without_an_encoder_the_rest_is_compared(made: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     def lacking(name: str) -> None:
         raise UserError("no encoder here")
@@ -208,6 +211,7 @@ def test_no_command_picks_a_point_in_silence(made: Path) -> None:
     assert "had no matrix" in call("show", "bus.yaml", "--point", "1").err
 
 
+@pytest.mark.slow
 def test_one_table_compares_the_points(made: Path) -> None:
     points = call("diagnose", "grid.yaml", "--json").json
     assert [each["measures"][0]["value"] for each in points] == [6 / 12, 10 / 12, 0]
@@ -257,6 +261,7 @@ def test_a_matrix_in_a_store_from_before_points_were_recorded(copy: None) -> Non
 # ---- the viewer
 
 
+@pytest.mark.slow
 def test_each_bar_leads_to_its_rows(copy: None) -> None:
     before = Path("runs/bus/refinery.duckdb").read_bytes()
     with Views([seen("bus.yaml")]) as views:
@@ -279,6 +284,7 @@ def test_each_bar_leads_to_its_rows(copy: None) -> None:
     assert Path("runs/bus/refinery.duckdb").read_bytes() == before
 
 
+@pytest.mark.slow
 def test_the_viewer_compares_versions_and_points(made: Path) -> None:
     with Views([seen("bus.yaml"), seen("grid.yaml")]) as views:
         keys = {label: key for key, label in views.answer("versions", {"step": "fused"})}

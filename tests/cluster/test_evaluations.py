@@ -77,6 +77,7 @@ def evaluated(spec, store, cluster=None):
     return failed, said
 
 
+@pytest.mark.slow
 def test_scores_are_those_of_one_process(project, tmp_path):
     spec, asked = project
     here, there, cluster = Store(tmp_path / "here.duckdb"), Store(tmp_path / "there.duckdb"), Pickled()

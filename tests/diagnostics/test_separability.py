@@ -32,6 +32,7 @@ def test_areas_equal_scikit_learn():
     assert influence.mean() == pytest.approx(0, abs=1e-12)
 
 
+@pytest.mark.slow
 def test_interval_agrees_with_a_bootstrap_over_pairs():
     rng = np.random.default_rng(1)
     shared = rng.normal(size=400)

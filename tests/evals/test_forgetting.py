@@ -350,6 +350,7 @@ def test_documents_are_clusters_however_few_and_a_benchmarks_own_parts_where_the
     assert clusters(both, parts=True) == [*both[:9], *["articles/doc0", "articles/doc1"] * 2]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("documents", [5, 7])
 @pytest.mark.parametrize("uneven", [False, True])
 def test_a_handful_of_documents_holds_the_truth(documents: int, uneven: bool) -> None:

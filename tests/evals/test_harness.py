@@ -167,6 +167,7 @@ def test_a_stopped_evaluation_keeps_the_benchmarks_it_finished(store: Store, mon
     assert asked == ["lab_choice", "lab_facts", "lab_facts"]
 
 
+@pytest.mark.slow
 def test_a_stopped_benchmark_goes_on_after_its_last_answer(store: Store, monkeypatch: pytest.MonkeyPatch) -> None:
     from evals.harness import inprocess
 

@@ -115,6 +115,7 @@ def test_what_weights_are_run_in_needs_no_weights() -> None:
     )
 
 
+@pytest.mark.slow
 def test_one_command_reads_the_base_once_for_all_adapters(
     adapters: list[Path], loads: list[str], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -35,6 +35,7 @@ def store(tmp_path):
     return Store(tmp_path / "store.duckdb")
 
 
+@pytest.mark.slow
 def test_rows_come_as_the_store_gives_them(spec, store):
     with arriving(spec, store, "run") as found:
         (arrival,) = found.coming.values()
@@ -51,6 +52,7 @@ def test_rows_come_as_the_store_gives_them(spec, store):
     assert len(store.outcomes(fingerprint)) == ROWS
 
 
+@pytest.mark.slow
 def test_a_source_that_is_stored_does_not_come_again(spec, store):
     with arriving(spec, store, "run") as first:
         pass
@@ -58,6 +60,7 @@ def test_a_source_that_is_stored_does_not_come_again(spec, store):
         assert second.fingerprints == first.fingerprints and not second.coming
 
 
+@pytest.mark.slow
 def test_the_first_rows_are_given_before_anything_is_written(spec, store):
     with arriving(spec, store, "run") as found:
         (arrival,) = found.coming.values()
@@ -71,6 +74,7 @@ def test_the_first_rows_are_given_before_anything_is_written(spec, store):
         assert is_complete(store, fingerprint)
 
 
+@pytest.mark.slow
 def test_what_is_cut_short_is_stored_by_the_next_run(spec, store, monkeypatch):
     written = threading.Event()
     add = Store.add_outcomes
@@ -94,6 +98,7 @@ def test_what_is_cut_short_is_stored_by_the_next_run(spec, store, monkeypatch):
     assert is_complete(store, fingerprint) and len(store.outcomes(fingerprint)) == ROWS
 
 
+@pytest.mark.slow
 def test_a_file_that_is_edited_while_the_run_goes_on_is_read_again(spec, store, tmp_path):
     file = tmp_path / "rows.jsonl"
     with arriving(spec, store, "run") as found:
@@ -104,6 +109,7 @@ def test_a_file_that_is_edited_while_the_run_goes_on_is_read_again(spec, store, 
         assert now["source"] == read.fingerprint()
 
 
+@pytest.mark.slow
 def test_a_run_that_stops_later_need_not_read_again(spec, store):
     with pytest.raises(KeyboardInterrupt), arriving(spec, store, "run") as found:
         next(iter(found.coming.values())).wait()
@@ -112,6 +118,7 @@ def test_a_run_that_stops_later_need_not_read_again(spec, store):
         assert read == found.fingerprints
 
 
+@pytest.mark.slow
 def test_a_store_that_cannot_be_written_is_said_while_rows_are_taken(spec, store, monkeypatch):
     def full(self, *_, **__):
         raise UserError("the disk is full")
@@ -126,6 +133,7 @@ def test_a_store_that_cannot_be_written_is_said_while_rows_are_taken(spec, store
     assert not is_complete(store, found.fingerprints["source"])
 
 
+@pytest.mark.slow
 def test_two_names_for_the_same_rows_are_stored_once(spec, store):
     spec = spec.model_copy(update={"sources": {"twin": spec.source}})
     with arriving(spec, store, "run") as found:

@@ -122,6 +122,7 @@ def test_with_the_encoder_as_the_gate(result, name, graph):
     check(result)
 
 
+@pytest.mark.slow
 def test_only_rows_that_had_been_cut_are_asked_again(benches):
     found = benches(reuse.ROWS)
     cut = [body for body in found.base if len(reuse.answer(body, "wordy").split()) > body["max_tokens"]]

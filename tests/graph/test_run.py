@@ -167,6 +167,7 @@ def test_one_row_edited_is_one_rewrite(project):
     assert [o.example.answer for o in project.final()][2:5] == ["a2", "new3", "a4"]
 
 
+@pytest.mark.slow
 def test_ten_rows_appended_are_ten_rewrites(project):
     project.run()
     project.rows(project.data + [{"question": f"q{n}", "answer": f"a{n}"} for n in range(20, 30)])
@@ -174,6 +175,7 @@ def test_ten_rows_appended_are_ten_rewrites(project):
     assert kinds(asked) == {"rewrite": 10, "fuse": 16}
 
 
+@pytest.mark.slow
 def test_a_threshold_asks_only_for_rows_whose_own_request_is_new(project):
     project.run()
     results, asked = project.run("graph.close.min_cosine=0.7")
@@ -184,6 +186,7 @@ def test_a_threshold_asks_only_for_rows_whose_own_request_is_new(project):
     assert asked == {}, "the old threshold's step still stands"
 
 
+@pytest.mark.slow
 def test_more_samples_ask_only_for_the_new_ones(project):
     project.run()
     _, asked = project.run("graph.rewritten.samples=3")
@@ -365,6 +368,7 @@ def test_a_lost_row_is_a_bug_and_said_so(project, monkeypatch):
 # --- under way
 
 
+@pytest.mark.slow
 def test_rows_in_flight_are_bounded(project, monkeypatch):
     monkeypatch.setattr("refinery.graph.run_step.WINDOW", 4)
     now, most = 0, 0
@@ -416,6 +420,7 @@ def test_progress_is_told_while_no_row_is_done(project, monkeypatch):
     assert seen.count(("rewritten", 0)) > 2
 
 
+@pytest.mark.slow
 def test_progress_starts_where_an_earlier_run_stopped(project):
     project.fakes.fail = transient_once("q3", "q4")
     project.run()
@@ -445,6 +450,7 @@ def test_a_plan_of_nothing_yet(project):
     assert project.fakes.asked == {}
 
 
+@pytest.mark.slow
 def test_a_plan_names_what_changed(project):
     project.run()
     assert {p.status for p in plan(project.spec(), project.store)} == {"stands"}
@@ -462,6 +468,7 @@ def test_a_plan_names_what_changed(project):
     assert found["source"].why == ["its rows changed"] and found["rewritten"].why == ["upstream source changed"]
 
 
+@pytest.mark.slow
 def test_a_plan_counts_what_the_store_answers(project):
     project.run()
     found = by_name(plan(project.spec("graph.rewritten.samples=3"), project.store))
@@ -474,6 +481,7 @@ def test_a_plan_counts_what_the_store_answers(project):
     assert dict(project.fakes.asked) == asked, "a plan asks no model"
 
 
+@pytest.mark.slow
 def test_a_plan_tells_rows_to_retry(project):
     project.fakes.fail = transient_once("q3", "q4")
     project.run()
@@ -482,6 +490,7 @@ def test_a_plan_tells_rows_to_retry(project):
     assert found["close"].status == "runs" and found["close"].why == ["upstream rewritten runs"]
 
 
+@pytest.mark.slow
 def test_a_plan_leaves_out_what_failed_for_good(project):
     def fail(text, nth):
         if text.startswith("rewrite q3 "):

@@ -221,6 +221,7 @@ def test_rows_that_moved_are_worked_on_but_not_asked_again(tmp_path, writer, und
     assert writer.asked.total() - first == 3 and results["said"].usage.sent == 2
 
 
+@pytest.mark.slow
 def test_a_repair_before_a_table_step_redoes_only_what_differs_behind_it(tmp_path, writer, undisturbed):
     rows, _ = undisturbed(MIXED)
     project = Project(tmp_path / "failed", MIXED)
@@ -234,6 +235,7 @@ def test_a_repair_before_a_table_step_redoes_only_what_differs_behind_it(tmp_pat
     assert {name: results[name].ran for name in ("said", "clean", "again")} == {"said": 1, "clean": 10, "again": 1}
 
 
+@pytest.mark.slow
 def test_a_row_that_a_table_step_drops_now_leaves_the_later_steps(tmp_path, writer, undisturbed):
     """Its twin failed at first; once that is there, it is the duplicate."""
     data = [{"question": "q0", "answer": "first"}, {"question": "q1", "answer": "b"}, {"question": "Q0", "answer": "c"}]
@@ -255,6 +257,7 @@ QUANTILE = """
 """
 
 
+@pytest.mark.slow
 def test_a_step_that_decides_by_all_rows_does_all_again(tmp_path, writer, undisturbed):
     rows, _ = undisturbed(QUANTILE, rows=40)
     project = Project(tmp_path / "failed", QUANTILE, rows=40)
@@ -375,6 +378,7 @@ def test_rows_that_stand_in_two_sources_have_one_outcome_each(tmp_path, writer):
     assert writer.asked.total() == 11, "the copies ask what their originals ask"
 
 
+@pytest.mark.slow
 def test_a_second_source_that_changed_leaves_the_first_ones_rows(tmp_path, writer):
     project = Project(tmp_path / "two", BOTH)
     project.run()

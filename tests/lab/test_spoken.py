@@ -119,6 +119,7 @@ def test_the_grammar_knows_what_base_training_asks_and_nothing_else():
     assert [kind(text) for text in odd] == [None] * len(odd)
 
 
+@pytest.mark.slow
 def test_it_asks_distinct_questions_that_make_sense():
     texts = written("lab-large", 96)
     kinds = Counter(map(kind, texts))

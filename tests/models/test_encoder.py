@@ -72,6 +72,7 @@ def test_a_text_of_exactly_the_window_is_one_chunk(encoder, plain):
     np.testing.assert_allclose(encoder.encode([text])[0], vector(ids), atol=1e-5)
 
 
+@pytest.mark.slow
 def test_vectors_do_not_depend_on_the_batch(encoder, monkeypatch):
     texts = [*SHORT, LONG, *(LONG[i * 50 : i * 300 + 1] for i in range(5))]
     together = encoder.encode(texts)

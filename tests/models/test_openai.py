@@ -241,6 +241,7 @@ def test_an_unknown_model_stops_the_run() -> None:
     assert "no model 'm' at http://127.0.0.1" in line and "does not exist" in line
 
 
+@pytest.mark.slow
 def test_a_server_that_is_not_there_stops_the_run_soon() -> None:
     with serve() as server:
         url = server.url

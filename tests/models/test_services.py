@@ -295,6 +295,7 @@ def test_an_empty_account_ends_the_run_when_what_is_on_the_wire_has_been_answere
     assert sum(isinstance(reply, Reply) for reply in replies) == server.number - server.faults[402]
 
 
+@pytest.mark.slow
 def test_requests_that_wait_for_their_share_of_a_rate_are_not_given_up():
     wait = 429, error("Rate limit reached on tokens per minute. Please try again in 0.02s")
     replies, server = ask(lambda number, body: wait if number % 4 else None, 12, retries=1)

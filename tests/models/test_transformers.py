@@ -96,6 +96,7 @@ def test_greedy_equals_generate_of_transformers(oracle: tuple[Any, Any], penalty
         assert (reply.prompt_tokens, reply.completion_tokens) == (len(ids), len(out))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "sampling", [Sampling(max_tokens=24), Sampling(temperature=1.0, max_tokens=24), Sampling(0.8, 0.9, 40, 24)]
 )
@@ -199,6 +200,7 @@ def test_noise_is_fixed_for_good_uniform_and_does_not_depend_on_the_length() -> 
 # ---- where an answer ends
 
 
+@pytest.mark.slow
 def test_stop_texts_end_the_answer_before_the_first() -> None:
     whole = run(spec(), ask(TEXTS, Sampling(max_tokens=30)))
     for text, reply in zip(TEXTS, whole, strict=True):

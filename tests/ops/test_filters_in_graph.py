@@ -57,6 +57,7 @@ def test_what_each_filter_does(run):
     assert all(sum(result.counts.values()) == result.rows for result in results.values())
 
 
+@pytest.mark.slow
 def test_a_quantile_is_taken_over_all_rows_and_moves_with_them(run):
     encoder = Encoder()
 

@@ -246,6 +246,7 @@ def writer(monkeypatch):
     return found
 
 
+@pytest.mark.slow
 def test_made_rows_flow_through_the_graph_and_name_their_parents(project, writer):
     project.graph = MADE
     write(project.folder / "raw.jsonl", [{"question": f"What is {n}?", "answer": f"It is {n}."} for n in range(5)])
@@ -258,6 +259,7 @@ def test_made_rows_flow_through_the_graph_and_name_their_parents(project, writer
     assert all(result.ran == 0 for result in project.run().values())
 
 
+@pytest.mark.slow
 def test_a_transient_failure_is_asked_again_by_the_next_run(project, writer):
     project.graph = MADE
     write(project.folder / "raw.jsonl", [{"question": f"What is {n}?", "answer": f"It is {n}."} for n in range(5)])
@@ -275,6 +277,7 @@ def carded(more):
     return GRAPH.replace('to: "{folder}/out/train.jsonl"', f'to: "{{folder}}/set", format: hf, {more}')
 
 
+@pytest.mark.slow
 def test_a_folder_has_the_rows_that_were_held_out_as_on_the_command_line(project):
     project.graph = carded("license: mit")
     project.run()

@@ -103,6 +103,7 @@ def test_unavailable_benchmark_data_stop_the_run_before_training(monkeypatch: py
     assert done.code == 2 and "cannot be reached" in done.err and not Store(spec.store_path).checkpoints()
 
 
+@pytest.mark.slow
 def test_a_failed_distance_costs_no_report(monkeypatch: pytest.MonkeyPatch) -> None:
     def failing(*_: Any) -> None:
         raise TypeError("no float64 here")

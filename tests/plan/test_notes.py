@@ -121,6 +121,7 @@ def test_a_share_that_cannot_be_reached_is_foretold(mixed):
     assert done.code == 2 and STOPS in done.err
 
 
+@pytest.mark.slow
 def test_it_is_sure_where_rows_are_known(mixed):
     assert call("run", "spec.yaml", "--stage", "refine").code == 2  # rewritten is stored now
     step = planned()["mixed"]
@@ -137,6 +138,7 @@ def test_of_sources_alone_it_is_sure_at_once(mixed):
     assert not (mixed / "runs").exists()
 
 
+@pytest.mark.slow
 def test_nothing_is_foretold_where_there_are_enough(mixed):
     general(20)
     assert planned()["mixed"]["stops"] == "" and doctored() == []

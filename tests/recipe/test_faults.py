@@ -62,6 +62,7 @@ def test_diagnose_and_init_name_each_fault_at_its_line(planted):
 MENDED = [row("Is rust a worry?", "Only in a damp shed, so air it."), row("And in winter?", "Bring it indoors.")]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("clean", "rest"), [(True, MENDED), (None, [*PLANTED.values()][1:]), (False, [*PLANTED.values()])]
 )
@@ -114,6 +115,7 @@ def test_a_cure_that_would_leave_no_rows_is_not_offered():
     assert "filled" not in spec.graph and any("mend them in the file" in line for line in said)
 
 
+@pytest.mark.slow
 def test_copies_do_not_shorten_the_budget():
     once, often = (refinery.init(write_rows(f"rows{n}.jsonl", labelled(60) * n), "lab") for n in (1, 50))
     assert once.train.defaults == often.train.defaults

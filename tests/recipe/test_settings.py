@@ -103,6 +103,7 @@ def test_validation_is_read_unless_the_answers_are_reworded(is_reworded, read, m
     assert list(job.validation) == rows[:read]
 
 
+@pytest.mark.slow
 def test_the_forecast_counts_seeds_and_budget_and_needs_a_cpu(monkeypatch):
     monkeypatch.setattr(forecast, "time_token", lambda model: 1e-3)
     refinery.init(write_rows("rows.jsonl", labelled(400)), "lab")

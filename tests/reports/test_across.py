@@ -93,6 +93,7 @@ def test_two_specs_make_one_page_without_double_ids_or_dead_links(
     assert text.startswith("# Report of toy, other")
 
 
+@pytest.mark.slow
 def test_of_many_specs_only_the_main_sections_are_shown(two: list[Any]) -> None:
     many = [replace(two[0], spec=two[0].spec.model_copy(update={"name": f"s{i}"})) for i in range(across.FEW + 1)]
     blocks = across.render(many, report.render, report.default_sections())
@@ -106,6 +107,7 @@ def test_without_a_common_method_there_is_no_mean(two: list[Any]) -> None:
     assert "pooled" not in {each.name for each in tables(blocks)}
 
 
+@pytest.mark.slow
 def test_one_spec_alone_is_its_own_report(two: list[Any], tmp_path: Path) -> None:
     report.write_several(two[:1], tmp_path / "a", ["markdown"])
     report.write(two[0], tmp_path / "b", ["markdown"])

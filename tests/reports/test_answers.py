@@ -90,6 +90,7 @@ def test_nothing_is_said_where_nothing_was_imported(data: Any) -> None:
     assert imported.render(data) == []
 
 
+@pytest.mark.slow
 def test_imported_models_are_compared_where_they_were_measured_alike(own: Store, toy: SimpleNamespace) -> None:
     found = [evaluation(own, "toy_facts"), evaluation(own, "toy_sums", shots=5), evaluation(own, "toy_domain")]
     alone = replace(found[0].scores[0], benchmark="elsewhere")
@@ -109,6 +110,7 @@ def test_imported_models_are_compared_where_they_were_measured_alike(own: Store,
     assert any("elsewhere" in line and "base has no score on it" in line for line in said)
 
 
+@pytest.mark.slow
 def test_the_whole_report_has_the_section(own: Store, toy: SimpleNamespace, tmp_path: Path) -> None:
     importing.write(own, [evaluation(own, "toy_facts")])
     text = report.build(own, toy.spec, tmp_path, ["markdown"])["markdown"].read_text("utf-8")

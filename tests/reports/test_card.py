@@ -43,6 +43,7 @@ def test_the_hub_reads_it(data: Any, monkeypatch: pytest.MonkeyPatch) -> None:
     assert ModelCard(model_card(named, "raft", row)).data.base_model == "org/some-model"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("tuned", ["", "sft_close"])
 def test_card_compare_and_report_give_one_verdict(data: Any, monkeypatch: pytest.MonkeyPatch, tuned: str) -> None:
     chosen = {"method": "raft", "tuned": tuned, "chosen": False}

@@ -79,6 +79,7 @@ def test_the_map_knows_them(known: SimpleNamespace) -> None:
     assert {point["lost"] for point in found["points"] if "lost" in point} == {"toy_facts"}
 
 
+@pytest.mark.slow
 def test_the_report_has_the_costliest_with_how_sure_that_is(known: SimpleNamespace, toy: SimpleNamespace) -> None:
     assert attribution.render(gather(toy.store, toy.spec)) == []
     blocks = attribution.render(gather(known.store, toy.spec))

@@ -103,6 +103,7 @@ def test_strip_chat_template_keeps_the_users_words() -> None:
     assert strip_chat_template(prompts[0], prompts[:1]) == prompts[0], "one prompt does not show what is markup"
 
 
+@pytest.mark.slow
 def test_no_sentence_has_more_than_one_interval(data: ReportData) -> None:
     def prose(blocks: Any) -> list[str]:
         texts = []

@@ -356,6 +356,7 @@ def test_a_store_without_the_spec_is_refused_in_one_line(toy: SimpleNamespace, t
         gather(Store(tmp_path / "empty.duckdb"), toy.spec)
 
 
+@pytest.mark.slow
 def test_steps_that_have_not_run_as_the_spec_says_are_named(toy: SimpleNamespace) -> None:
     spec = toy.spec.model_copy(deep=True)
     spec.graph["close"].params.min_cosine = 0.7
@@ -366,6 +367,7 @@ def test_steps_that_have_not_run_as_the_spec_says_are_named(toy: SimpleNamespace
     ]
 
 
+@pytest.mark.slow
 def test_methods_are_compared_on_the_seeds_that_all_have(toy: SimpleNamespace) -> None:
     spec = toy.spec.model_copy(deep=True)
     spec.train.seeds = [0, 1, 2, 3]

@@ -454,6 +454,7 @@ def logged(**metrics: list[float]) -> dict[str, dict[int, float]]:
     return {name.replace("__", "/"): dict(enumerate(values, 1)) for name, values in metrics.items()}
 
 
+@pytest.mark.slow
 def test_rewriters_are_drawn_with_all_that_they_logged(data: Any) -> None:
     """A part of a reward that nobody named is there too, and so is what only one of them has."""
     ten = [round(0.1 * step, 1) for step in range(10)]

@@ -89,6 +89,7 @@ def test_a_common_seed_is_shown_wherever_it_stands(uneven: Any) -> None:
             assert [answer == "It is dorulin" for answer in item.answers] == [v == 1 for v in item.values]
 
 
+@pytest.mark.slow
 def test_answers_are_those_of_the_evaluation_that_was_marked(toy: SimpleNamespace, tmp_path: Path) -> None:
     """Of every checkpoint another evaluation of the same items stands in the store, with other answers and marks."""
     shutil.copy(toy.store.path, tmp_path / "toy.duckdb")

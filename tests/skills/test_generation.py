@@ -71,6 +71,7 @@ def test_a_request_stops_when_it_is_decided_and_others_get_lm_evals_answers():
     assert others == expected[1:] and expected[0].startswith(first.rstrip("\ufffd")) and len(first) < len(expected[0])
 
 
+@pytest.mark.slow
 def test_skills_are_asked_together_and_score_as_they_do_alone(tmp_path, monkeypatch):
     generate, calls = InProcess.generate_until, []
     monkeypatch.setattr(InProcess, "generate_until", lambda lm, asked: calls.append(asked) or generate(lm, asked))

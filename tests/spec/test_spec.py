@@ -269,6 +269,7 @@ def test_overrides_are_checked_like_the_file(spec_of: Callable[..., Spec]) -> No
     assert shown.endswith("\n  1 | seed=many\n    |      ^")
 
 
+@pytest.mark.slow
 def test_what_is_public_loads_again_as_the_same_spec(
     spec_of: Callable[..., Spec], monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -293,6 +294,7 @@ def test_steps_run_after_what_they_read() -> None:
         order(steps(a=["b"], b=["a"]))
 
 
+@pytest.mark.slow
 def test_a_long_chain_is_ordered() -> None:
     names = [f"s{number}" for number in range(3000)]
     chain = {name: [before] for name, before in zip(names, ["source", *names], strict=False)}
@@ -375,6 +377,7 @@ def test_a_parameter_added_later_counts_from_its_first_use(
     assert prints(spec_of(SMALL.replace("temperature: 0.7", "extra: 1")))["rewritten"] != before["rewritten"]
 
 
+@pytest.mark.slow
 def test_fingerprints_are_the_same_in_another_process() -> None:
     code = (
         "from refinery.spec import *; s = load_spec('specs/lab.yaml');"

@@ -112,11 +112,13 @@ def test_every_op_has_a_spec() -> None:
     assert used == set(catalog.names(catalog.OPS))
 
 
+@pytest.mark.slow
 def test_every_backend_has_a_spec() -> None:
     known = set(ModelSpec.model_fields["backend"].annotation.__args__)
     assert {model.backend for path in SPECS for model in load(path.stem).models.values()} == known
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("module", "field"),
     [
@@ -142,6 +144,7 @@ def test_every_choice_has_a_spec(module, field: str) -> None:
     assert wanted == used
 
 
+@pytest.mark.slow
 def test_the_papers_presets_have_specs() -> None:
     used = {params.preset for _, op, params in steps() if op == "rewrite"}
     assert {"raft", "sdft2024_using", "sdft2024_refer", "agent"} <= used <= set(rewrite.PRESETS)
@@ -291,6 +294,7 @@ def test_runs_on_the_small_model(name: str, folder: Path) -> None:
     assert happened > 0
 
 
+@pytest.mark.slow
 def test_the_list_of_specs_for_the_small_model_is_whole() -> None:
     trained = {path.stem for path in SPECS if load(path.stem).train}
     servers = {"alpaca", "served"}

@@ -86,6 +86,7 @@ def test_vectors_are_taken(tmp_path):
     assert list(found) == [digest("y")] and (found[digest("y")] == vectors[1]).all()
 
 
+@pytest.mark.slow
 def test_stores_that_cannot_be_read_are_passed_over(tmp_path, monkeypatch):
     monkeypatch.setattr("refinery.store.database.READ_PATIENCE", 60)
     for name in ("held", "newer", "older", "well"):

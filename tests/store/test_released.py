@@ -31,6 +31,7 @@ def test_every_step_stands_but_where_its_result_was_wrong(folder: Path, monkeypa
     assert sum(step["requests"] for step in steps.values()) == 0
 
 
+@pytest.mark.slow
 def test_every_training_and_score_stands(folder: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.chdir(folder)
     manifests = {path: path.read_bytes() for path in folder.glob("runs/small/checkpoints/*/manifest.json")}

@@ -418,6 +418,7 @@ def test_a_reader_works_while_another_process_writes(store: Store) -> None:
     assert counts == sorted(counts) and counts[-1] > counts[0]
 
 
+@pytest.mark.slow
 def test_a_short_hold_is_waited_out_and_a_long_one_told(store: Store, monkeypatch: pytest.MonkeyPatch) -> None:
     with started(HOLDER, store.path, 0.7):
         assert store.runs() == []

@@ -107,6 +107,7 @@ def test_micro_batches_change_nothing_and_no_weight_is_plain_sft(
     assert gap(none, sft) < 1e-5 < gap(whole, sft)
 
 
+@pytest.mark.slow
 def test_a_strong_pull_keeps_the_weights(job: JobMaker) -> None:
     import json
 

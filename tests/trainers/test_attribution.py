@@ -91,6 +91,7 @@ def test_a_sketch_keeps_inner_products(monkeypatch: pytest.MonkeyPatch) -> None:
     assert np.abs(off).max() < 4 / 2003**0.5 and abs(off.mean()) < 4 / (21 * 2003) ** 0.5
 
 
+@pytest.mark.slow
 def test_the_costliest_rows_are_written_as_a_source_that_a_spec_reads(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

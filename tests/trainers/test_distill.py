@@ -248,6 +248,7 @@ def test_a_long_teacher_prompt_shortens_the_rollouts_of_its_own_row_alone(
     assert [length for _, length in others] == [60, 60, 60]
 
 
+@pytest.mark.slow
 def test_a_row_whose_teacher_prompt_is_too_long_is_left_out_alone(job: JobMaker, examples: list[Example]) -> None:
     """By the row's answer, or by a whole rollout where that is shorter; the others train with what they leave room."""
 

@@ -88,6 +88,7 @@ def lab_job(job: JobMaker, prompt: str, **more: Any) -> Any:
     return job("raft", **values, teacher_prompt=prompt, max_completion_length=48, **more)
 
 
+@pytest.mark.slow
 def test_on_the_lab_the_answer_teaches_and_a_placebo_does_not(job: JobMaker) -> None:
     prompt, select, settings = "Known: {{ response }}\n{{ question }}", SelectSpec(check="last_word"), GateSpec(rows=24)
     rows = gate.measure(Question(lab_job(job, prompt), settings, select))

@@ -61,6 +61,7 @@ def test_lwf_from_an_adapter_in_four_bits_saves_merged_weights(job):
         torch.testing.assert_close(weights(folder)[name], value, atol=1e-4, rtol=0)
 
 
+@pytest.mark.slow
 def test_lwf_has_the_same_divergence_with_recalled_states_over_several_passes(job, tmp_path, monkeypatch):
     """From tuned weights: at a divergence of 0, Adam would blow its rounding up to whole steps."""
     general = [replace(GENERAL[0], id=str(n), response="apple " * (n + 1) + "bread") for n in range(3)]

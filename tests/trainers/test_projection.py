@@ -121,6 +121,7 @@ def test_an_adapter_starts_and_stays_blind_to_the_directions(model):
     assert (change @ directions[LAYER]).norm() < 1e-4 * change.norm()
 
 
+@pytest.mark.slow
 def test_a_protected_run_drifts_less(job):
     keys = {**ANCHORED, **WATCHED, "_model": str(BASE), "_examples": REMEDIES, "learning_rate": 1e-3, "mu": 0}
     free, protected = (read_manifest(train(job("lwf", protected_rank=rank, **keys))) for rank in (0, 32))

@@ -39,6 +39,7 @@ def rounded_lab(folder: Path, bits: int) -> str:
     return str(folder)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("bits", [4, 8])
 def test_adapters_are_those_trained_on_rounded_weights(job: JobMaker, tmp_path: Path, bits: int) -> None:
     params: dict[str, Any] = {"learning_rate": 1e-3, "max_steps": 3}
@@ -61,6 +62,7 @@ def test_adapters_are_those_trained_on_rounded_weights(job: JobMaker, tmp_path: 
         assert apart.float().mean() < 0.01, name
 
 
+@pytest.mark.slow
 def test_the_checkpoint_is_the_whole_model_with_the_adapter(job: JobMaker) -> None:
     folder = train(job("sft", _model="lab", lora={"rank": 4, "alpha": 8, "bits": 4}, max_steps=2))
     adapter, merged = load_file(folder / "adapter" / "adapter_model.safetensors"), weights(folder)
@@ -73,6 +75,7 @@ def test_the_checkpoint_is_the_whole_model_with_the_adapter(job: JobMaker) -> No
     assert "quantization_config" not in json.loads((folder / "config.json").read_text())
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("params", [
     {"optimizer": "adamw_8bit"}, {"optimizer": "paged_adamw_8bit", "lora": {"rank": 64, "bits": 4}}
 ])  # fmt: skip

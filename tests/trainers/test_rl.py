@@ -223,6 +223,7 @@ def test_rows_without_anything_to_compare_are_left_out(job: JobMaker) -> None:
     assert manifest(folder)["rows_dropped"] == {"unreadable_reference": 5} and manifest(folder)["rows_trained"] == 1
 
 
+@pytest.mark.slow
 def test_reward_rises(job: JobMaker, tmp_path: Path) -> None:
     """A model of random weights learns how to begin, and what is stored tells it."""
     store = Store(tmp_path / "refinery.duckdb")
@@ -245,6 +246,7 @@ def test_reward_rises(job: JobMaker, tmp_path: Path) -> None:
     assert manifest(folder)["final"]["reward"] == pytest.approx(sum(found["reward"][-10:]) / 10)
 
 
+@pytest.mark.slow
 def test_the_reference_holds_it_back(job: JobMaker, tmp_path: Path) -> None:
     """The divergence is 0 at the first step and stored; a large weight keeps the weights nearer to where they were."""
     store = Store(tmp_path / "refinery.duckdb")

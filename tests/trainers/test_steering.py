@@ -73,6 +73,7 @@ def shrink_lab(folder, times):
     return str(folder)
 
 
+@pytest.mark.slow
 def test_two_models_that_compute_the_same_at_different_scales_both_end_well(job, tmp_path):
     large, small = str(BASE), shrink_lab(tmp_path / "small", 64)
     ids = torch.arange(20, 40)[None]
@@ -138,6 +139,7 @@ def test_the_guess_follows_the_weights():
     ]
 
 
+@pytest.mark.slow
 def test_trials_outlive_a_stop_and_serve_other_seeds_and_methods(job, monkeypatch):
     try_rate, tried, lines = probe._Bench.try_rate, [], []
 
@@ -175,6 +177,7 @@ def test_other_kinds_of_training_take_a_measured_rate(job, examples, tmp_path, m
     assert max(read_metric(store, folder, "learning_rate").values()) == pytest.approx(share * measured)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("keys", [{}, {"_fast_paths": False}, {"lora": True}, {"init": True}])
 def test_drift_is_the_kl_from_the_base_along_its_greedy_answers(job, keys):
     lab = {"_model": str(BASE), "_examples": REMEDIES, "learning_rate": 2e-3}
@@ -191,6 +194,7 @@ def test_drift_is_the_kl_from_the_base_along_its_greedy_answers(job, keys):
     assert shown == [read_manifest(folder)["drift"]] == [pytest.approx(sum(divergences) / len(divergences), rel=1e-2)]
 
 
+@pytest.mark.slow
 def test_a_measured_rate_backs_off_and_a_written_one_gets_a_warning(job, tmp_path):
     store, keys = Store(tmp_path / "store.duckdb"), {"schedule": "constant", "max_steps": 40, "epochs": 40, **WATCHED}
 
@@ -263,6 +267,7 @@ def test_the_rate_follows_the_tasks_share_of_the_loss(task, factor):
     assert damp_rate([{"loss": 2, "sft_loss": each} for each in task]) == factor
 
 
+@pytest.mark.slow
 def test_only_a_measured_rate_is_damped(job, tmp_path, monkeypatch):
     monkeypatch.setattr("trainers.steering.callback.damp_rate", lambda logged: 0.5)
     store, keys = Store(tmp_path / "store.duckdb"), {**UNTIL_LEARNT, **WATCHED, "max_steps": 6, "max_drift": 9}
@@ -274,6 +279,7 @@ def test_only_a_measured_rate_is_damped(job, tmp_path, monkeypatch):
     assert rates == [rate / 2, rate, rate]
 
 
+@pytest.mark.slow
 def test_a_run_that_is_stopped_in_its_cooldown_ends_with_the_same_weights(job, tmp_path):
     whole, totals = job("sft", _examples=REMEDIES, save_every=3, **UNTIL_LEARNT, **WATCHED), []
     folder = train(whole, lambda step, total, loss: totals.append(total))

@@ -130,6 +130,7 @@ def test_files_and_manifest(job: JobMaker, examples: list[Any]) -> None:
     assert said["versions"]["trl"] and said["balancer"]["steps"] == 3 and said["seconds"] > 0
 
 
+@pytest.mark.slow
 def test_training_starts_from_a_gguf_file_and_says_so(job: JobMaker, tmp_path: Path, monkeypatch: Any) -> None:
     pytest.importorskip("gguf")
     from tests.gguf_file import write
@@ -372,6 +373,7 @@ sys.stdin.read()
 """
 
 
+@pytest.mark.slow
 def test_a_reader_delays_a_training_and_never_ends_it(
     job: JobMaker, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

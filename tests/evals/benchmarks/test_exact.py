@@ -189,6 +189,7 @@ def test_a_random_qwen_scores_as_in_lm_eval_alone(name: str, data: Path, qwen: P
         assert any(texts)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", OFTEN)
 def test_the_lab_scores_as_in_lm_eval_alone(name: str, data: Path, tmp_path: Path) -> None:
     store = Store(tmp_path / "store.duckdb")
@@ -197,6 +198,7 @@ def test_the_lab_scores_as_in_lm_eval_alone(name: str, data: Path, tmp_path: Pat
         assert store.scores(benchmark=name)[0].settings["max_tokens"] == 256
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("shots", [None, 5])
 def test_mmlu_is_the_mean_over_all_subjects(shots: int | None, data: Path, qwen: Path, tmp_path: Path) -> None:
     store = Store(tmp_path / "store.duckdb")

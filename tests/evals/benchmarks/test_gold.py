@@ -115,6 +115,7 @@ def test_humaneval(data: Path, record_property: Any) -> None:
     assert [row["task_id"] for row, passed in zip(rows, empty, strict=True) if passed] == []
 
 
+@pytest.mark.slow
 @pytest.mark.skipif(bool(sandbox.unavailable()), reason="no sandbox can be made here")
 def test_mbpp(data: Path, record_property: Any) -> None:
     task = mbpp.task("mbpp", settings=EvaluateSpec(data=str(data)))

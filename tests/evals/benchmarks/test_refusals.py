@@ -94,6 +94,7 @@ def server() -> Iterator[str]:
         yield url
 
 
+@pytest.mark.slow
 def test_a_judge_tells_refusals_in_place_of_the_rule(tmp_path: Path, data: str, says: Any, server: str) -> None:
     path = tmp_path / "judged.yaml"
     text = f"""\
