@@ -179,9 +179,7 @@ def outline_finetuning(
         anchored=Entry(anchored | anchored_with, reason),
         **{name: Entry(method, enabled=False) for name, method in others.items()},
     )
-    choice = (
-        "The weights for runs/NAME/model: the best sum of the validation score and `weigh` times the loss of general"
-    )
+    choice = "The weights for runs/NAME/model: the highest validation score minus `weigh` times the drop in general"
     choice += " skill, both on items that the final test does not use."
     select = Block(among=Entry(["anchored", "sft"] if baseline else ["anchored"], choice), weigh=WEIGH)
     if is_reworded:  # no row is left to validate on, so the choice would not see that the baseline knows one wording

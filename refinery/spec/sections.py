@@ -62,9 +62,10 @@ class SelectSpec(Section):
     lost. A setting below it is taken only if there is no other."""
 
     weigh: NonNegativeFloat = 0.0
-    """With `among`: what a point of general skill is worth in points of the validation score. Above 0, the method with
-    the best sum of its validation score and its weighted loss of general skill is chosen. The loss is measured on items
-    that the final test does not use, as with `keep`; a gain counts as 0. Tuned settings go by validation alone."""
+    """With `among`: what a point of general skill is worth in points of the validation score. At 0.5, a method that
+    scores 80 and drops 10 points of general skill counts as 75, and the highest is chosen. The drop is measured on
+    items that the final test does not use, as with `keep`; a gain counts as 0. Tuned settings go by validation
+    alone."""
 
     @property
     def sets_items_aside(self) -> bool:
