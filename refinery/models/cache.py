@@ -238,6 +238,7 @@ def _shape(sampling: Sampling) -> dict[str, Any]:
     }
     shape |= {"reasoning": True} if sampling.reasoning else {}
     shape |= {} if sampling.schema is None else {"schema": sampling.schema}
+    shape |= {} if sampling.constraint is None else {"constraint": digest(sampling.constraint)}
     return shape if sampling.repetition_penalty == 1 else {**shape, "repetition_penalty": sampling.repetition_penalty}
 
 

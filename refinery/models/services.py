@@ -11,7 +11,7 @@ from refinery import models
 from refinery.batching import Batcher
 from refinery.models.cache import CachedModel, Counts
 from refinery.models.encoder import Encoder, StoredEncoder
-from refinery.models.local.entailment import EntailmentModel, TextPair, Vocabulary
+from refinery.models.local.entailment import EntailmentModel, TextPair
 from refinery.models.settings import ModelSpec
 from refinery.models.tokens import TokenCounter
 from refinery.store.journal import Journal
@@ -39,7 +39,6 @@ class Services:
         self._models: dict[str, CachedModel] = {}
         self._encoders: dict[str, Batcher[list[str], np.ndarray]] = {}
         self._cross_encoders: dict[str, Batcher[list[TextPair], np.ndarray]] = {}
-        self._vocabularies: dict[str, Vocabulary] = {}
         self._counters: dict[str, TokenCounter] = {}
         self._opening: defaultdict[str, asyncio.Lock] = defaultdict(asyncio.Lock)
 
@@ -84,12 +83,6 @@ class Services:
                 run = (await asyncio.to_thread(EntailmentModel, cross_encoder, self.store)).predict_rows
                 self._cross_encoders[cross_encoder] = Batcher(run, max_batch=ENTAILMENT_BATCH, name="entailment")
         return await self._cross_encoders[cross_encoder](pairs)
-
-    async def read_vocabulary(self, cross_encoder: str) -> Vocabulary:
-        async with self._opening[cross_encoder]:
-            if cross_encoder not in self._vocabularies:
-                self._vocabularies[cross_encoder] = await asyncio.to_thread(Vocabulary, cross_encoder)
-        return self._vocabularies[cross_encoder]
 
     async def count_tokens(self, model: str, texts: list[str]) -> list[int]:
         """Count tokens with the model's tokenizer, without loading its weights."""

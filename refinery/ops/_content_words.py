@@ -26,7 +26,8 @@ _SPELT_OUT = {
     r"['’]d\b": " would",
 }
 _UNSTEMMED = frozenset(
-    "likely hardly nearly lately mostly highly overly really note noted notes founded evening".split()
+    "likely hardly nearly lately mostly highly overly really note noted notes founded evening notion notions"
+    " distinction particularly additionally regarding".split()
 )
 """Their stems are other words."""
 _BRITISH = {r"(?<=\w{3})our": "or", r"[ao]e(?=\w{3}|a)": "e", r"(?<=\w{3}[iy])s(?=e|ing|ation|ion)": "z"}
@@ -50,7 +51,7 @@ def read_senses(text: str) -> list[str]:
 
 
 def read_words(words: Sequence[str]) -> list[Word]:
-    stems, thesaurus = tuple(map(_stem_word, words)), _load_thesaurus()
+    stems, thesaurus = tuple(map(stem_word, words)), _load_thesaurus()
     found, start = [], 0
     while start < len(words):
         size = next((size for size in range(PHRASE_WORDS, 1, -1) if stems[start : start + size] in thesaurus), 1)
@@ -65,7 +66,7 @@ def read_words(words: Sequence[str]) -> list[Word]:
 def _load_thesaurus() -> dict[tuple[str, ...], str]:
     groups = {"": LINKS} | {line.partition(",")[0]: line for line in SYNONYMS.strip().splitlines()}
     entries = ((phrase, sense) for sense, group in groups.items() for phrase in group.split(","))
-    return {tuple(map(_stem_word, split_plain_words(phrase))): sense for phrase, sense in entries}
+    return {tuple(map(stem_word, split_plain_words(phrase))): sense for phrase, sense in entries}
 
 
 def split_plain_words(text: str) -> list[str]:
@@ -76,7 +77,7 @@ def split_plain_words(text: str) -> list[str]:
 
 
 @lru_cache(maxsize=1 << 16)
-def _stem_word(word: str) -> str:
+def stem_word(word: str) -> str:
     if word in _UNSTEMMED:
         return word
     if word.isalpha() and (stated := read_stated(word)):

@@ -1,7 +1,7 @@
 """A row operation's access to text, likelihoods and embeddings, from the models and encoders that the spec names."""
 
 import asyncio
-from collections.abc import Awaitable, Callable, Container, Coroutine, Iterable, Iterator
+from collections.abc import Awaitable, Callable, Coroutine, Iterable, Iterator
 from typing import Any, Protocol, TypeVar
 
 import numpy as np
@@ -25,8 +25,6 @@ class Provider(Protocol):
     async def embed(self, encoder: str, texts: list[str]) -> np.ndarray: ...
 
     async def entail(self, cross_encoder: str, pairs: list[tuple[str, str]]) -> np.ndarray: ...
-
-    async def read_vocabulary(self, cross_encoder: str) -> Container[str]: ...
 
     async def count_tokens(self, model: str, texts: list[str]) -> list[int]: ...
 
@@ -77,10 +75,6 @@ class Context:
     async def entail(self, cross_encoder: str, pairs: list[tuple[str, str]]) -> np.ndarray:
         """(n, 2) probabilities that each (premise, hypothesis) is an entailment, and that it is a contradiction."""
         return await self._provider.entail(cross_encoder, pairs)
-
-    async def read_vocabulary(self, cross_encoder: str) -> Container[str]:
-        """The words that are one token to the cross-encoder; look them up in lower case."""
-        return await self._provider.read_vocabulary(cross_encoder)
 
     async def count_tokens(self, model: str, texts: list[str]) -> list[int]:
         """Count each text's tokens, without special tokens. Raises UserError if the model's tokenizer is

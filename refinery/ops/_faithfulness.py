@@ -3,7 +3,7 @@
 import difflib
 import re
 from collections.abc import Awaitable, Callable, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from functools import partial
 from typing import Any, Literal
 
@@ -16,7 +16,7 @@ from refinery.checks.words import count, words
 from refinery.errors import RowError
 from refinery.models.local.entailment import DEFAULT, TextPair
 from refinery.models.replies import said, without_thinking
-from refinery.ops._alignment import Passage, align_sentences
+from refinery.ops._alignment import align_sentences
 from refinery.ops._bounds import find_changed_bound
 from refinery.ops._claims import Claim, Doubt, Texts, apply_rules, find_reply, list_claims, split_sentences
 from refinery.ops._context import Context
@@ -24,7 +24,6 @@ from refinery.ops._grades import parse_verdict
 from refinery.ops._lists import find_borrowed_item, find_moved_item
 from refinery.ops._omissions import find_omission
 from refinery.ops._options import compare_choice, remove_choice
-from refinery.ops._word_changes import WordChanges, compare_words
 from refinery.params import EncoderName, ModelName, OpParams
 from refinery.records import Example
 
@@ -67,10 +66,6 @@ class Faithfulness(OpParams):
     many."""
     min_entailment: float = Field(MIN_ENTAILMENT, ge=0, le=1)
     """Every sentence of either text must follow from the other text with this probability."""
-    word_encoder: EncoderName | None = None
-    """With one, such as all-MiniLM-L6-v2, a sentence that entailment reads must also keep its content words. An
-    everyday word may give way to one that this encoder finds alike, one may be added, and a typo may be mended. Names,
-    qualifiers, and terms that `cross_encoder` has no token for must stay."""
     judge: ModelName | None = None
     """A model that reads the rows that entailment does not suit: long ones, and those in other languages."""
     max_words: int = Field(60, ge=0)
@@ -90,8 +85,6 @@ class Checked:
     """That of the least supported sentence."""
     is_unchecked: bool = False
     """A model should have read it, but none can."""
-    distance: float = 0.0
-    """Of its words from the reference's, under `word_encoder`."""
 
     def find_reason(self, params: Faithfulness) -> str | None:
         """Return why the text is rejected, or None."""
@@ -160,32 +153,14 @@ async def check_text(example: Example, response: str, params: Faithfulness, ctx:
 
 
 async def _check_english(texts: Texts, params: Faithfulness, ctx: Context) -> Checked:
-    passages = align_sentences(texts)
-    changes = await _compare_passages(passages, texts.request, params, ctx)
-    if doubt := changes.doubt or _find_overlooked(texts, passages):
+    if doubt := _find_overlooked(texts):
         return Checked("rules", doubt)
-    return replace(await _ask_cross_encoders(texts, params, ctx), distance=changes.distance)
+    return await _ask_cross_encoders(texts, params, ctx)
 
 
-async def _compare_passages(
-    passages: Sequence[Passage], request: str, params: Faithfulness, ctx: Context
-) -> WordChanges:
-    """Return the first passage's that has a doubt, or else their sum."""
-    distance = 0.0
-    if not (params.word_encoder and params.cross_encoder):
-        return WordChanges(distance, None)
-    vocabulary, embed = await ctx.read_vocabulary(params.cross_encoder), partial(ctx.embed, params.word_encoder)
-    first = next((place for place, each in enumerate(passages) if each.reference), 0)
-    for place, passage in enumerate(passages):
-        changes = await compare_words(passage, request, vocabulary, embed, is_opening=place <= first)
-        if changes.doubt:
-            return changes
-        distance += changes.distance
-    return WordChanges(distance, None)
-
-
-def _find_overlooked(texts: Texts, passages: Sequence[Passage]) -> Doubt | None:
+def _find_overlooked(texts: Texts) -> Doubt | None:
     """Return a change that a cross-encoder may pass."""
+    passages = align_sentences(texts)
     return find_omission(texts) or find_moved_item(texts) or find_borrowed_item(passages) or find_changed_bound(texts)
 
 
@@ -202,7 +177,7 @@ async def _ask_cross_encoders(texts: Texts, params: Faithfulness, ctx: Context) 
 async def check_entailment(texts: Texts, predict: Predict) -> Checked:
     """As a step with the default keys does."""
     explanations = remove_choice(texts)
-    if overlooked := _find_overlooked(explanations, align_sentences(explanations)):
+    if overlooked := _find_overlooked(explanations):
         return Checked("rules", overlooked)
     return await _check_claims(list_claims(explanations), predict, MIN_ENTAILMENT)
 

@@ -11,6 +11,7 @@ from pydantic import Field
 from refinery.checks import SLOW, Check, Kind, compare, reference_value
 from refinery.checks.phrases import begins, holds
 from refinery.errors import RowError
+from refinery.models.constraint import Constraint
 from refinery.models.replies import Thinking, said, without_thinking
 from refinery.ops._context import Context, settled
 from refinery.ops._leaks import find_leak
@@ -121,6 +122,7 @@ async def write(
     *,
     banned: Sequence[str] | None = None,
     schema: dict[str, Any] | None = None,
+    constraint: Constraint | None = None,
 ) -> str:
     """Generate one usable text for `messages`: the prefill, if any, plus the model's continuation.
 
@@ -129,7 +131,8 @@ async def write(
     """
     start = "" if params.prefill is None else render(params.prefill, example.fields())
     turns = [*messages, {"role": "assistant", "content": start}] if start else [*messages]
-    wanted = {"reasoning": True} if params.thinking == "keep" and not start and schema is None else {}
+    wanted: dict[str, Any] = {"reasoning": True} if params.thinking == "keep" and not start and schema is None else {}
+    wanted |= {"constraint": constraint} if constraint else {}
     reply = await ctx.ask(params.model, turns, sample=sample, **sampling(params), schema=schema, **wanted)
     text = said(reply, params.thinking, params.max_tokens)
     refuse_banned(text, params.banned if banned is None else banned, params.banned_starts, example)

@@ -1,8 +1,7 @@
 """Words that a response has only spelt otherwise: "yrs" as "years", "upto" as "up to", "map" as "maps"."""
 
-import re
 from collections import defaultdict
-from collections.abc import Container, Sequence
+from collections.abc import Sequence
 from itertools import pairwise
 
 from refinery.checks.names import FUNCTION_WORDS
@@ -30,29 +29,7 @@ def _is_respelt(old: str, new: str) -> bool:
     return is_spelt_out or rouge_l(old, new) >= MIN_LIKENESS
 
 
-def part_compounds(words: Sequence[str], other: Sequence[str]) -> list[str]:
-    """Write as two words what the other text does: "upto", "bladder-wrack"."""
-    parted = {first + second: (first, second) for first, second in pairwise(other) if (first + second).isalpha()}
-    whole = set(other)
-    return [part for word in words for part in ((word,) if word in whole else parted.get(word, (word,)))]
-
-
-def mend_typos(old: Sequence[str], new: Sequence[str], vocabulary: Container[str]) -> list[str]:
-    typos = [word for word in set(old) - set(new) if word.isalpha() and not is_known(word, vocabulary)]
-    spellings = dict.fromkeys([*new, *map(" ".join, pairwise(new))])
-    mended = {typo: next((each for each in spellings if _mends_typo(typo, each, vocabulary)), typo) for typo in typos}
-    return [part for word in old for part in mended.get(word, word).split()]
-
-
-def _mends_typo(typo: str, mended: str, vocabulary: Container[str]) -> bool:
-    """Which of two unknown spellings is right cannot be told, so a term may only get its missing letters back. Another
-    first letter may be a prefix that turns the meaning."""
-    letters = mended.replace(" ", "")
-    if typo[0] != letters[0] or rouge_l(typo, letters) < MIN_LIKENESS:
-        return False
-    return is_known(mended, vocabulary) or common_subsequence(typo, letters) == len(typo)
-
-
-def is_known(spelling: str, vocabulary: Container[str]) -> bool:
-    stems = {word: re.sub(r"(?<=\w{4})(?:ing|ly|ed|e?s|e)$", "", word) for word in spelling.split()}
-    return all(word in vocabulary or stem in vocabulary or f"{stem}e" in vocabulary for word, stem in stems.items())
+def mends_typo(typo: str, word: str) -> bool:
+    """Another first letter may be a prefix that turns the meaning, and a short typo is near too many words."""
+    is_near = len(typo) > 4 and typo[0] == word[0] and abs(len(word) - len(typo)) <= 2
+    return is_near and rouge_l(typo, word) >= MIN_LIKENESS

@@ -14,14 +14,9 @@ characterized by, serve as, act as, belong to, located, situated, found, seen, o
 done, performed, conducted, carried out, type of, kind of, in case of, presence of, which means, making it, get, become
 """
 """They turn notes into sentences. Each also stands for its inflections."""
-LIGHT = """
-so, because, but, for example, use, make, give, take, go, way, up, out, present, list, actually, mean, allow, serve,
-receive, would, based
-"""
-"""They and their synonyms often come and go as a sentence is rebuilt."""
 QUALIFIERS = """
 not, never, always, all, many, most, some, few, more, less, least, only, may, must, usually, often, sometimes, rarely,
-before, after, until, if, unless, except, best, main, increase, decrease, likely
+before, after, until, if, unless, except, best, main, increase, decrease, likely, other, same
 """
 """No word but a synonym stands for one of these, and none may be added."""
 UNITS = """
@@ -36,7 +31,7 @@ but, however, yet, although, though, even though, despite
 because, due to, owing to
 so, therefore, thus, hence, consequently, as a result
 not, no, without, lack
-can, could, able to, capable of, ability to
+can, able to, capable of, ability to
 may, might, possibly, potentially, perhaps
 must, need, require, have to, has to, necessary, necessitate, requirement
 each, every, per
@@ -82,7 +77,7 @@ build, built, construct
 give, given, gave, provide, offer
 show, shown, depict, display, reveal, demonstrate, illustrate
 indicate, suggest, signify
-cause, lead to, led to, result in, brought about
+cause, lead to, led to, result in, bring about, brought about
 allow, enable, let, permit
 help, assist, aid
 start, begin, began, commence
@@ -143,4 +138,81 @@ kilogram, kg
 milligram, mg
 milliliter, millilitre, ml
 percent, per cent, %
+some, certain
+several, number of
+near, close to, nearby
+almost, nearly
+apart from, aside from, besides, in addition to
+except, with exception of, excluding
+eventually, ultimately
+actually, in fact, indeed
+simply, merely
+regarding, concerning, in regard to, with regard to, with respect to
+turn out, prove
+find out, discover
+bring, brought, introduce
+arise, originate, stem, come from
+continue, go on
+happy, glad
+smart, intelligent
+fun, enjoyable
+cheap, inexpensive
+expensive, costly
+easy, simple, straightforward
+harmful, detrimental
+useful, helpful, beneficial, advantageous
+correct, proper, appropriate, suitable
+unique, distinctive
+recommend, advise
+believe, think
+seem, appear
+remove, eliminate, get rid of
+stop, cease, halt
+finish, conclude
+check, verify
+divide, split
+connect, join
+protect, safeguard
+affect, influence, impact
+difference, distinction
+aspect, element
+place, site
+idea, concept
+job, task
+chance, likelihood, probability
+car, vehicle
+doctor, physician
+drug, medication
+buyer, purchaser
+company, firm
+shop, store
+trip, journey
+mistake, error
+instance, example
+right away, immediately, instantly
+quite, fairly
+more and more, increasingly
+nowadays, these days
+around the world, worldwide, globally
+well liked, popular
+tasty, delicious
+huge, enormous, immense
+wide, broad
+basic, fundamental
+endless, unlimited
+specific, particular
+extra, additional
+last, final
+consecutive, successive
+similar, comparable
+establish, set up
+take part, participate
+deal with, handle
+look for, search for, seek
+focus, concentrate
+assess, evaluate
+calculate, compute
+distinguish, differentiate
+preserve, conserve
+achieve, attain, accomplish
 """

@@ -14,14 +14,11 @@ from collections.abc import Iterable
 from dataclasses import asdict
 from typing import Any, Literal
 
-from pydantic import model_validator
-
 from refinery.checks.words import count
 from refinery.errors import RowError
 from refinery.ops._claims import count_changed_words
 from refinery.ops._context import Context, settled
 from refinery.ops._faithfulness import CHECK_VERSION, SURE, Checked, Faithfulness, check_text, read_texts
-from refinery.ops._judges import Rule, judge_all
 from refinery.ops._row import (
     NOT_CLOSEST,
     Fallback,
@@ -33,7 +30,6 @@ from refinery.ops._row import (
     sift,
     unable,
 )
-from refinery.params import ModelName
 from refinery.records import Example, Outcome
 
 VERSION = 9 + CHECK_VERSION
@@ -45,17 +41,8 @@ class Params(Faithfulness, RowParams):
     fallback: Fallback = "answer"
     keep: Literal["all", "closest"] = "all"
     """Which of a row's faithful candidates stay. closest: those that entailment is sure of, if any, and of these the
-    ones that lose the fewest words, and then add the fewest; with `word_encoder`, how unlike the changed words are
-    counts first. Use it before a choice by likelihood, which favours the text that has left out what was
-    surprising."""
-    likelier_under: ModelName | None = None
-    """With `keep: closest`: only the closest candidate that has a lower loss than the reference under this model stays,
-    if there is one."""
-
-    @model_validator(mode="after")
-    def _used_by_keep(self) -> "Params":
-        self.refuse_unused(self.keep != "closest", "without keep: closest", "likelier_under")
-        return self
+    ones that lose the fewest words, and then add the fewest. Use it before a choice by likelihood, which favours the
+    text that has left out what was surprising."""
 
 
 async def apply(example: Example, params: Params, ctx: Context) -> Outcome:
@@ -64,9 +51,9 @@ async def apply(example: Example, params: Params, ctx: Context) -> Outcome:
     scores, per candidate: `checked_by` (rules, kind, entailment or judge), `entailment` (of its least supported
     sentence), `doubts` (null, or `change`, `sentence` and `detail`), `reasons`; and `winner`. Reasons:
     speaks_to_reference, speaks_as_asker, repeats_question, new_number, lost_number, new_name, lost_option,
-    other_option; disagrees; lost_item, moved_item, new_bound, lost_bound, lost_hedge, lost_words, lost_word, new_word,
-    turned_comparison, not_entailed; judged_unfaithful, unknown_verdict; where no model reads the text, lost_name and
-    changed_negation, then unchecked, or rules_only for a row that passes. Of a candidate alone: not_closest.
+    other_option; disagrees; lost_item, moved_item, new_bound, lost_bound, lost_hedge, lost_words, not_entailed;
+    judged_unfaithful, unknown_verdict; where no model reads the text, lost_name and changed_negation, then unchecked,
+    or rules_only for a row that passes. Of a candidate alone: not_closest.
     """
     results = await settled(check_text(example, text, params, ctx) for text in candidates_of(example))
     checked = [Checked("rules") if isinstance(each, RowError) else each for each in results]
@@ -78,7 +65,7 @@ async def apply(example: Example, params: Params, ctx: Context) -> Outcome:
     }
     if None in reasons:
         if params.keep == "closest":
-            reasons = await _reject_farther(example, checked, reasons, params, ctx)
+            reasons = _reject_farther(example, checked, reasons)
         reason = "rules_only" if checked[reasons.index(None)].is_unchecked else "ok"
         return sift(example, reasons, scores, params.fallback, reason)
     scores |= {"reasons": reasons, "winner": None}
@@ -87,33 +74,14 @@ async def apply(example: Example, params: Params, ctx: Context) -> Outcome:
     return give_up(example, params.fallback, reasons[0] or "", scores, str(first.doubt or ""))
 
 
-async def _reject_farther(
-    example: Example, checked: list[Checked], reasons: list[str | None], params: Params, ctx: Context
-) -> list[str | None]:
+def _reject_farther(example: Example, checked: list[Checked], reasons: list[str | None]) -> list[str | None]:
     distances = {
-        index: ((each.entailment or 0) < SURE, each.distance, count_changed_words(read_texts(example, text)))
+        index: ((each.entailment or 0) < SURE, count_changed_words(read_texts(example, text)))
         for index, (text, each) in enumerate(zip(candidates_of(example), checked, strict=True))
         if reasons[index] is None
     }
-    ranked = sorted(distances, key=distances.__getitem__)
-    closest = [index for index in ranked if distances[index] == distances[ranked[0]]]
-    likelier = await _find_likelier(example, ranked, params.likelier_under, ctx) if params.likelier_under else None
-    kept = closest if likelier is None else [likelier]
-    return [reason or (None if index in kept else NOT_CLOSEST) for index, reason in enumerate(reasons)]
-
-
-async def _find_likelier(example: Example, ranked: list[int], model: str, ctx: Context) -> int | None:
-    """Return the first candidate with a lower loss than the reference. Those after it are not paid for."""
-
-    async def score_text(text: str) -> float | None:
-        return (await judge_all(["likelihood"], example, text, ctx, Rule(None, example.answer, model))).mean
-
-    if (of_reference := await score_text(example.answer)) is None:
-        return None
-    for index in ranked:
-        if (await score_text(candidates_of(example)[index]) or 0) > of_reference:
-            return index
-    return None
+    least = min(distances.values())
+    return [reason or (None if distances[index] == least else NOT_CLOSEST) for index, reason in enumerate(reasons)]
 
 
 def advice(params: Params, outcomes: Iterable[Outcome]) -> str | None:
@@ -132,12 +100,8 @@ def advice(params: Params, outcomes: Iterable[Outcome]) -> str | None:
 
 
 def requests(params: Params) -> int:
-    """For each candidate, at most: its verdict, its loss and the reference's."""
-    return (params.judge is not None) + 2 * (params.likelier_under is not None)
-
-
-def scored_by(params: Params) -> list[str]:
-    return [params.likelier_under] if params.likelier_under else []
+    """For each candidate, at most."""
+    return int(params.judge is not None)
 
 
 def judgements(params: Params) -> Judgements:

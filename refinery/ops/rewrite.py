@@ -11,6 +11,7 @@ Unless `banned` replaces that list, a text that speaks to the reference in other
 prefill and temperature; a key that is set explicitly overrides it. All wording is ours.
 
     faithful         ours, for prose: a paraphrase after four examples, so that a writer adds and drops less
+    constrained      ours, for English prose: decoded under `word_encoder`, so that no content word is lost or moved
     raft             RAFT (arXiv:2606.00147) Eq 1; its prompt is not public
     sdft2024_using   self-distillation (arXiv:2402.13669) of instruction data: the reference as a guide
     sdft2024_refer   the same for tool calls, where the reference is referred to
@@ -25,17 +26,18 @@ The sdft2024 presets ban the phrases of the paper's own acceptance test, as whol
 reference contains them. The paper's test of the task's answer is a separate step: check_answer.
 """
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Annotated, Any, Literal
 
 from pydantic import Field, model_validator
 
 from refinery.checks import forms, language, programs
 from refinery.errors import RowError
-from refinery.ops._by_sentence import MAX_SENTENCES, write_by_sentence
+from refinery.ops import _constrained
 from refinery.ops._claims import Texts
 from refinery.ops._context import Context
 from refinery.ops._copy_edit import write_copy_edit
+from refinery.ops._lexicon import ENCODER
 from refinery.ops._options import restore_choice
 from refinery.ops._row import (
     LEAK_CHANGES,
@@ -51,7 +53,7 @@ from refinery.ops._row import (
 )
 from refinery.ops._table import Table
 from refinery.ops._trial import Trial, run_trial
-from refinery.params import Later, Template
+from refinery.params import EncoderName, Later, Template
 from refinery.records import Example, Outcome
 
 VERSION = 3
@@ -234,13 +236,22 @@ PRESETS: dict[str, dict[str, Any]] = {
         "banned": (*BANNED, "the notes", "paraphrase"),
         "keep_option": True,
     },
+    "constrained": {"prompt": _constrained.PROMPT, "temperature": 0.0, "word_encoder": ENCODER},
 }
 
 
 class Params(WriterParams):
     preset: Annotated[
         Literal[
-            "raft", "sdft2024_using", "sdft2024_refer", "sdft2024_gsm8k", "agent", "paraphrase", "dart", "faithful"
+            "raft",
+            "sdft2024_using",
+            "sdft2024_refer",
+            "sdft2024_gsm8k",
+            "agent",
+            "paraphrase",
+            "dart",
+            "faithful",
+            "constrained",
         ],
         Later,
     ] = "raft"
@@ -259,14 +270,20 @@ class Params(WriterParams):
     copy_edit: Annotated[bool, Later] = False
     """One more candidate, after the samples: under a built-in prompt the writer mends the reference's spelling and
     grammar and makes full sentences of it, greedily."""
-    by_sentence: Annotated[int, Later] = Field(0, ge=0, le=64)
-    """Further candidates, for which the writer rebuilds each sentence of six words or more by itself, under a built-in
-    English prompt; of a long answer, the 24 longest. It does not see the question, so check what it adds."""
+    word_encoder: Annotated[EncoderName | None, Later] = None
+    """With one, such as all-MiniLM-L6-v2, decoding is constrained: an English reference's content words must come in
+    their order, each as it is, inflected, as a synonym, or as a word of this WordPiece encoder that is near in meaning
+    or spelling. One text is searched for, and nothing is sampled. The model needs `backend: transformers`."""
 
     @model_validator(mode="before")
     @classmethod
     def _preset(cls, data: Any) -> Any:
         return with_preset(data, PRESETS, "raft")
+
+    @model_validator(mode="after")
+    def _used_by_search(self) -> "Params":
+        self.refuse_unused(self.word_encoder is not None, "with word_encoder", "samples", "prefill")
+        return self
 
     @property
     def refuses_leaks(self) -> bool:
@@ -314,10 +331,8 @@ async def _rewrite(example: Example, params: Params, ctx: Context) -> Outcome:
     messages = conversation(example, params.prompt, params.system, example.fields())
     # A row's second requests queue behind all rows' first ones, so the fewer go first and rows finish early.
     edits = [await write_copy_edit(example, params, ctx)] if params.copy_edit else []
-    samples = await write_all(example, params, ctx, messages, range(params.samples)) + edits
-    if params.by_sentence:
-        drafts = [sample for sample in samples if isinstance(sample, str)]
-        samples += await write_by_sentence(example, params, ctx, params.by_sentence, drafts)
+    constraint = await _constrained.constrain_answer(example, params.word_encoder, ctx) if params.word_encoder else None
+    samples = await write_all(example, params, ctx, messages, range(params.samples), constraint=constraint) + edits
     if not (texts := _list_usable(example, samples, params)):
         raise next(sample for sample in samples if isinstance(sample, RowError))
     return settle(example, texts[0], texts, {"valid": len(texts), "refused": refusals(samples)})
@@ -339,7 +354,13 @@ def advice(params: Params, outcomes: Iterable[Outcome]) -> str | None:
 
 def requests(params: Params) -> int:
     """Requests for each row, at most."""
-    return params.samples + params.copy_edit + params.by_sentence * MAX_SENTENCES
+    return params.samples + params.copy_edit
+
+
+def mistakes(params: Params, reads: Sequence[str], models: Mapping[str, Any]) -> Iterator[tuple[str, str]]:
+    if params.word_encoder and models[params.model].backend != "transformers":
+        cure = "set that, or write freely with `preset: faithful`"
+        yield "op", f"constrained decoding needs `backend: transformers` under models.{params.model}; {cure}"
 
 
 def notes(params: Params) -> list[str]:

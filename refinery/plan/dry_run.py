@@ -6,7 +6,7 @@ table step that reads an unknown row is unknown as a whole.
 
 import asyncio
 import contextvars
-from collections.abc import Container, Iterable, Mapping
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
@@ -287,9 +287,6 @@ class _Lookup:
         return found
 
     async def entail(self, cross_encoder: str, pairs: list[tuple[str, str]]) -> np.ndarray:
-        raise _blind()
-
-    async def read_vocabulary(self, cross_encoder: str) -> Container[str]:
         raise _blind()
 
     async def count_tokens(self, model: str, texts: list[str]) -> list[int]:

@@ -2,7 +2,7 @@
 
 import asyncio
 import heapq
-from collections.abc import Container, Iterable, Iterator
+from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
@@ -122,9 +122,6 @@ class _Notes:
 
     async def entail(self, cross_encoder: str, pairs: list[tuple[str, str]]) -> np.ndarray:
         return np.tile([1.0, 0.0], (len(pairs), 1))
-
-    async def read_vocabulary(self, cross_encoder: str) -> Container[str]:
-        return ()
 
     async def count_tokens(self, model: str, texts: list[str]) -> list[int]:
         return [len(text) // CHARACTERS for text in texts]

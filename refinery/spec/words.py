@@ -31,8 +31,6 @@ OTHERS = {
     "deduplicate": "dedup dedupe unique near_dedup",
     "rewrite": "paraphrase rephrase self_distill distill self_distillation refine",
     "restore_sentences": "restore mend patch sentences",
-    "splice_sentences": "splice stitch",
-    "restore_words": "undo synonyms",
     "faithfulness_filter": "faithfulness faithful entailment nli fact_check factuality",
     "semantic_filter": "similarity similarity_filter cosine cosine_filter embedding_filter threshold",
     "fuse": "fusion merge combine",

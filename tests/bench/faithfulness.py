@@ -18,7 +18,6 @@ from refinery.models import event_loop
 from refinery.models.local.entailment import LARGE
 from refinery.models.services import Services
 from refinery.ops import Context, Example, faithfulness_filter, grounding_filter, semantic_filter
-from refinery.recipe.refine.spec import STRICT
 from refinery.store.journal import Journal
 from refinery.store.store import Store
 
@@ -31,7 +30,6 @@ FILTERS: dict[str, tuple[Any, dict[str, Any]]] = {
     "`faithfulness_filter`, rules alone": (faithfulness_filter, {"cross_encoder": None}),
     "`faithfulness_filter`": (faithfulness_filter, {}),
     "and the large one as `second_cross_encoder`": (faithfulness_filter, {"second_cross_encoder": LARGE}),
-    "and `min_entailment: 0.9`, `word_encoder`": (faithfulness_filter, STRICT),
 }
 
 

@@ -19,8 +19,8 @@ from refinery.recipe.options import RowOptions
 from refinery.recipe.refine.spec import write_refining_spec
 from refinery.recipe.sections import JudgeOptions, ModelOptions
 from tests.cli_tools import call
+from tests.families.tiny import make_family
 from tests.models.server import saying
-from tests.tiny import tiny_model
 
 ROWS = [
     {"id": n, "question": f"When does the bus to stop {n} leave?", "answer": f"The bus leaves at {n} from the square."}
@@ -143,22 +143,25 @@ def test_a_limit_is_said_and_the_unread_rows_stay(writer: list[str]) -> None:
     assert "`limit`" not in call("refine", "bus.jsonl", *writer, "--set", "source.limit=6").err
 
 
-@pytest.mark.parametrize(("is_local", "is_large"), [(False, True), (True, False), (True, True)])
-def test_only_a_large_local_writer_is_checked_twice(writer, monkeypatch, is_local, is_large):
+@pytest.mark.parametrize(
+    ("family", "is_large", "expected"),
+    [
+        (None, True, ("faithful", 2, False, None, "reworded")),
+        ("Llama", False, ("faithful", 2, False, None, "reworded")),
+        ("Llama", True, ("constrained", 1, False, None, "restored")),
+        ("Gemma 2", True, ("faithful", 4, True, "cross-encoder/nli-deberta-v3-large", "restored")),
+    ],
+    ids=["served", "small", "large", "large, with a window"],
+)
+def test_a_large_local_writer_is_constrained_or_checked_twice(writer, monkeypatch, family, is_large, expected):
     monkeypatch.setattr("refinery.recipe.refine.spec.LARGE_WRITER", 1 if is_large else 1e9)
-    model = ModelOptions(str(tiny_model())) if is_local else ModelOptions(writer[1], writer[3])
+    if family:
+        make_family(family, Path("weights"))
+    model = ModelOptions("./weights") if family else ModelOptions(writer[1], writer[3])
     graph = write_refining_spec("bus.jsonl", model, JudgeOptions(), RowOptions(), [], fuse=True, log=print).graph
     readers = {graph["faithful"].params.second_cross_encoder, graph["fused"].params.verify.second_cross_encoder}
     rewrite = graph["rewritten"].params
-    large, other = ({"cross-encoder/nli-deberta-v3-large"}, 3, True), ({None}, 2, False)
-    expected = large if is_local and is_large else other
-    assert (readers, rewrite.samples, rewrite.copy_edit) == expected
-    assert graph["faithful"].upstream == ["restored" if expected == large else "reworded"]
-    assert graph["reworded"].upstream == ["spliced" if expected == large else "rewritten"]
-    check = graph["faithful"].params
-    assert rewrite.by_sentence == (3 if expected == large else 0)
-    bounds = check.min_entailment, check.word_encoder, check.likelier_under
-    assert bounds == ((0.9, "all-MiniLM-L6-v2", "self") if expected == large else (0.5, None, None))
+    assert (rewrite.preset, rewrite.samples, rewrite.copy_edit, *readers, *graph["faithful"].upstream) == expected
 
 
 def test_refine_refuses_before_any_request() -> None:

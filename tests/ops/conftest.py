@@ -11,7 +11,7 @@ from refinery.models.interface import Likelihood, Reply
 from refinery.records import Example
 
 
-@dataclass
+@dataclass(eq=False)
 class FakeContext:
     answers: object = None
     """Called with (model, messages, sample); gives a text, a Reply, or a RowError to raise."""
@@ -23,7 +23,6 @@ class FakeContext:
     requests: list = field(default_factory=list)
     scored: list = field(default_factory=list)
     prepared: object = None
-    vocabulary: object = ()
 
     async def ask(self, model, messages, *, sample=0, **sampling):
         self.requests.append({"model": model, "messages": messages, "sample": sample, **sampling})
@@ -45,9 +44,6 @@ class FakeContext:
 
     async def entail(self, cross_encoder, pairs):
         return np.array([self.entailments(*pair) for pair in pairs], dtype=np.float32)
-
-    async def read_vocabulary(self, cross_encoder):
-        return self.vocabulary
 
     async def count_tokens(self, model, texts):
         return [len(text) // 2 for text in texts]

@@ -410,35 +410,6 @@ def test_the_closest_candidates_are_the_sure_ones_that_lose_and_add_the_fewest_w
     assert faithfulness_filter.judgements(faithfulness_filter.Params())(outcome.scores) == [1, 1, 1, 1, 0, 1]
 
 
-@pytest.mark.parametrize(
-    ("of_reference", "of_near", "winner", "scored"),
-    [
-        (-4, -3, 2, 2),
-        (-3, -3, 1, 3),
-        (-1, -3, 2, 3),
-        (RowError("too_long"), -3, 2, 1),
-        (-4, RowError("too_long"), 1, 3),
-    ],
-)
-def test_the_closest_gives_way_if_only_a_farther_one_lowers_the_loss(
-    run, row, fake, of_reference, of_near, winner, scored
-):
-    reference = "The terrace is roofed and heated."
-    texts = ("It has 9 seats.", "The fine terrace is heated and roofed.", "The terrace is heated and roofed.")
-    means = dict(zip((reference, *texts), (of_reference, -0.1, -2, of_near), strict=True))
-    ctx = fake(entailments=lambda *_: SURE, likelihoods=lambda model, messages, text: means[text])
-    example = row(reference, texts[0], QUESTION, candidates=texts)
-    outcome = run(faithfulness_filter, example, ctx, keep="closest", likelier_under="writer")
-    assert (outcome.example.response, outcome.scores["winner"]) == (texts[winner], winner)
-    assert [model for model, *_ in ctx.scored] == ["writer"] * scored
-
-
-def test_likelier_under_needs_a_choice_and_a_model_that_scores():
-    with pytest.raises(ValueError, match="keep: closest"):
-        faithfulness_filter.Params(likelier_under="self")
-    assert faithfulness_filter.scored_by(faithfulness_filter.Params(keep="closest", likelier_under="self")) == ["self"]
-
-
 def test_a_lost_word_is_farther_than_added_ones(run, row, fake):
     texts = ("The terrace is roofed.", "The terrace is both roofed and heated, as one might well hope.")
     example = row("The terrace is roofed and heated.", texts[0], QUESTION, candidates=texts)

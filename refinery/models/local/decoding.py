@@ -10,6 +10,7 @@ same tokens in any batch, and from `generate`, which decodes the models that ref
 import math
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
+from functools import cache, cached_property
 from typing import Any
 
 import numpy as np
@@ -24,6 +25,7 @@ from refinery.models.local.likelihood import can_score_unpadded, score_unpadded
 from refinery.models.local.meter import report_tokens
 from refinery.models.local.passes import pays
 from refinery.models.local.reasoning import decode_plain, decode_reply, rewrite_reasoning
+from refinery.models.local.search import Search, Vocabulary
 from refinery.models.quiet import quiet
 from refinery.models.tokens import end_tokens
 
@@ -53,6 +55,8 @@ class Row:
     """The token before the answer, if the answer starts in the middle of a text."""
     end: list[int] = field(default_factory=list)
     """The end token, if one ended the answer."""
+    search: Search | None = None
+    """It chooses the tokens under a constraint."""
 
     @property
     def length(self) -> int:
@@ -94,7 +98,20 @@ class Decoder:
         return free if not self.rows or (self.joins and free >= max(1, batch_size // 4)) else 0
 
     def join(self, rows: list[Row]) -> None:
+        for row in rows:
+            if row.sampling.constraint:
+                row.search = Search(row.sampling.constraint, self._vocabulary, row.limit)
         self._waiting += rows
+
+    @cached_property
+    def _vocabulary(self) -> Vocabulary:
+        """Both ways go by a text before, since Llama 2-style tokenizers put a space before the first word."""
+        before = self.tokenizer.encode("\n", add_special_tokens=False)
+        return Vocabulary(
+            encode=lambda text: self.tokenizer.encode(f"\n{text}", add_special_tokens=False)[len(before) :],
+            decode=cache(lambda tokens: text_of(self.tokenizer, list(tokens), before)),
+            ends=self._ends,
+        )
 
     @torch.inference_mode()
     def step(self) -> list[Row]:
@@ -122,6 +139,9 @@ class Decoder:
         rows = self._active
         sides = [row.length > self._switch for row in rows]
         chosen = self._extend(rows, self._batch.logits)
+        for place, row in enumerate(rows):
+            if row.search:
+                self._batch.mask_last_columns(place, row.search.list_visible())
         crossed = [
             row.finish is None and (row.length > self._switch) != at for row, at in zip(rows, sides, strict=True)
         ]
@@ -143,6 +163,9 @@ class Decoder:
         rows = [row for index, row in enumerate(self._waiting) if index in taken]
         self._waiting = [row for index, row in enumerate(self._waiting) if index not in taken]
         self._active = [*self._active, *rows]
+        for row in rows:
+            if row.search:
+                row.search.commit()
         return rows
 
     def _admit(self) -> None:
@@ -161,12 +184,24 @@ class Decoder:
         """Choose each row's next token, add it, and return the tokens."""
         uniform = [row.noise[len(row.tokens)] for row in rows]
         chosen = choose(penalised(logits, rows), [row.sampling for row in rows], uniform)
-        for row, token in zip(rows, chosen, strict=True):
-            _grow(row, token, self._ends, self.tokenizer)
+        for place, row in enumerate(rows):
+            if row.search:
+                chosen[place] = self._search_token(row, row.search, logits[place])
+            _grow(row, chosen[place], self._ends, self.tokenizer)
             if row.finish is None and self.ends_early and self.ends_early(row):
                 row.finish = "stop"
         report_tokens(len(rows), [len(row.tokens) + len(row.end) for row in rows if row.finish is not None])
         return chosen
+
+    def _search_token(self, row: Row, search: Search, logits: torch.Tensor) -> int:
+        """Set the row's tokens to those before the one returned. A row that cannot go on is cut off."""
+        if not self.joins:
+            search.commit()
+        if (tokens := search.step(logits)) is None:
+            row.limit = len(row.tokens)
+            return next(token for token in range(len(logits)) if token not in self._ends)
+        row.tokens = list(tokens[:-1])
+        return tokens[-1]
 
     def _generate(self) -> list[Row]:
         """Decode a batch to its end with transformers' `generate`. Rows of equal length need no padding."""

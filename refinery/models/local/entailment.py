@@ -12,7 +12,6 @@ from refinery.errors import UserError
 from refinery.models.encoder import resolve, text_key
 from refinery.models.loading import load_encoder
 from refinery.models.local.devices import device_lock
-from refinery.models.quiet import quiet
 from refinery.models.weights import settings_in, weights_digest
 from refinery.versions import NotInstalled, install_command
 
@@ -28,21 +27,6 @@ BATCH, BATCH_GPU = 8, 64
 
 TextPair = tuple[str, str]
 """(premise, hypothesis)."""
-
-
-class Vocabulary:
-    """The words that are one token to a cross-encoder, in lower case or with a capital. Its weights are not loaded."""
-
-    def __init__(self, name: str):
-        _check_installed()
-        from transformers import AutoTokenizer
-
-        with quiet():
-            self._tokenizer: Any = AutoTokenizer.from_pretrained(resolve(name))
-
-    def __contains__(self, word: object) -> bool:
-        forms = f" {word}", f" {word}".title()  # a byte-level tokenizer marks a word's start by the space
-        return any(len(self._tokenizer.tokenize(form)) == 1 for form in forms)
 
 
 def _check_installed() -> None:

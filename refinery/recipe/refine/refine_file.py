@@ -14,7 +14,6 @@ from refinery.errors import UserError
 from refinery.graph.points import choose_point, read_points
 from refinery.graph.row_totals import Fate, fate
 from refinery.models.local.cpu import limit_spinning
-from refinery.ops._by_sentence import MIN_WORDS
 from refinery.ops._claims import Doubt, split_sentences
 from refinery.pipeline.progress import Progress
 from refinery.pipeline.run import run
@@ -31,6 +30,8 @@ from reports.versions import StepVersion, find_last_step
 
 DELIVERED, REJECTED = 3, 2
 """Rows to read of each kind."""
+MIN_WORDS = 6
+"""Of a sentence that counts as left unchanged."""
 CANDIDATES = 100
 """The least supported texts that are looked up, since a later step may have replaced them."""
 

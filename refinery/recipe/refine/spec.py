@@ -2,7 +2,7 @@
 
 import os
 from collections.abc import Callable, Sequence
-from dataclasses import asdict, replace
+from dataclasses import asdict, dataclass, replace
 from pathlib import Path
 from typing import Any
 
@@ -11,7 +11,6 @@ from refinery.lab import PROMPTS
 from refinery.models.local.devices import find_machine, format_bytes, using_device
 from refinery.models.local.entailment import LARGE
 from refinery.models.weights import no_weights
-from refinery.ops._word_changes import ENCODER
 from refinery.plan.doctor_models import list_served_models
 from refinery.recipe import sections
 from refinery.recipe.describe import describe_example
@@ -31,11 +30,19 @@ from trainers.memory.inference import choose_inference
 
 TRIAL_ROWS = 100
 """A smaller file costs little more than its trial."""
-PROMPT_TOKENS = 384
+PROMPT_TOKENS = 448
 """Of the instruction and its examples."""
 NO_COPIES = {"mere_copies": True}
-STRICT = {"second_cross_encoder": LARGE, "min_entailment": 0.9, "word_encoder": ENCODER}
-"""For a writer that gets enough rows through all the same."""
+STRICT = {"second_cross_encoder": LARGE}
+"""For the free rewrites of a writer that gets enough rows through all the same."""
+
+
+@dataclass(frozen=True)
+class LocalWriter:
+    settings: Settings
+    premises: Block
+    """The overrides that the settings were chosen with."""
+    is_constrained: bool
 
 
 def name_spec(rows: str) -> Path:
@@ -72,12 +79,12 @@ def write_refining_spec(
         log(line)
     writer = ModelOptions(_find_served_model(model), model) if is_url else writer
     if writer.url:
-        settings, models = None, Block(models=merge_blocks(writer.outline_entry("self"), judge.outline_entry("judge")))
+        local, models = None, Block(models=merge_blocks(writer.outline_entry("self"), judge.outline_entry("judge")))
     else:
-        settings, premises = _fit_writer(model, rows, overrides, target, log)
-        models = merge_blocks(sections.outline_models(model, settings, judge), premises)
+        local = _fit_writer(model, rows, overrides, target, log)
+        models = merge_blocks(sections.outline_models(model, local.settings, judge), local.premises)
     outline = merge_blocks(
-        Block(name=target.stem), models, _outline_source(rows), _outline_steps(rows, judge, settings, fuse)
+        Block(name=target.stem), models, _outline_source(rows), _outline_steps(rows, judge, local, fuse)
     )
     write_spec(target, command, outline, path)
     log(f"wrote {target}")
@@ -107,22 +114,31 @@ def _find_served_model(url: str) -> str:
 
 def _fit_writer(
     model: str, rows: Rows, overrides: Sequence[str], path: Path, log: Callable[[str], None]
-) -> tuple[Settings, Block]:
-    """Return the settings for generating on this machine, and the overrides that they were chosen with."""
+) -> LocalWriter:
     if ("/" in model or Path(model).exists()) and (wrong := no_weights(model)):
         raise UserError(f"--model: {wrong}")
     start, premises = read_premises(model, overrides, path)
     with using_device(start.device), needed_by("a local model"):
+        from refinery.models.local.kv_cache import can_join
+        from refinery.models.local.search import MAX_DISCARDED
+
         machine, base = find_machine(), load_base(start)
         settings = choose_settings(base, rows, machine, {}, rewrites=True)
-        inference = choose_inference(
-            base.skeleton, settings.longest_row + PROMPT_TOKENS + settings.rewrite_tokens, machine
-        )
+        can_search = start.models["self"].backend == "transformers" and can_join(base.skeleton)
+        is_constrained = can_search and _is_strict(settings, rows) and not settings.reasoning_tokens
+        written = settings.rewrite_tokens * (1 + MAX_DISCARDED * is_constrained)
+        inference = choose_inference(base.skeleton, settings.longest_row + PROMPT_TOKENS + written, machine)
         if not inference.batch_size:
             needs = f"it needs about {format_bytes(inference.memory)}, too much for {machine}"
             raise UserError(f"model {model}: {needs}; take a smaller model, or a server's URL")
         settings = replace(settings, inference=inference)
-        return replace(settings, vllm_context=choose_vllm_context(start, base, settings, overrides, log)), premises
+        vllm_context = None if is_constrained else choose_vllm_context(start, base, settings, overrides, log)
+        return LocalWriter(replace(settings, vllm_context=vllm_context), premises, is_constrained)
+
+
+def _is_strict(settings: Settings, rows: Rows) -> bool:
+    """A smaller writer only copies under a constraint, and gets too few rows past two cross-encoders."""
+    return settings.parameters >= LARGE_WRITER and are_english(rows)
 
 
 def _outline_source(rows: Rows) -> Block:
@@ -132,39 +148,37 @@ def _outline_source(rows: Rows) -> Block:
     return Block(source=Block(source, split=Entry({"train": 1.0}, "every row is refined")))
 
 
-def _outline_steps(rows: Rows, judge: JudgeOptions, settings: Settings | None, fuse: bool) -> Block:
-    """`settings`: None for a server, which gives no likelihoods."""
+def _outline_drafts(local: LocalWriter | None) -> dict[str, Any]:
+    if local and local.is_constrained:
+        return {"preset": Entry("constrained", "it keeps the content words; `faithful` rewords more, and slips more")}
+    is_large = local is not None and local.settings.parameters >= LARGE_WRITER
+    samples = 4 if is_large else {"gpu": 3, "lab": 1}.get(local.settings.tier if local else "server", 2)
+    copy_edit = {"copy_edit": Entry(True, "a further text, which keeps the answer's own terms")} if is_large else {}
+    return {"preset": "faithful", "samples": Entry(samples, "more give a row more chances to pass"), **copy_edit}
+
+
+def _outline_steps(rows: Rows, judge: JudgeOptions, local: LocalWriter | None, fuse: bool) -> Block:
+    """`local`: None for a server, which gives no likelihoods."""
+    settings = local.settings if local else None
     tier = settings.tier if settings else "server"
     longest = max(len(row.answer) for row in rows.scan.longest)
     tokens = settings.rewrite_tokens if settings else max(1024, min(4096, round_up(longest / 2, 256)))
     plain_check = outline_check(rows, judge, is_lab=tier == "lab")
-    is_large = settings is not None and settings.parameters >= LARGE_WRITER
-    is_strict = is_large and are_english(rows)
-    check = plain_check | (STRICT if is_strict else {})
-    rewrite: dict[str, Any] = {"op": "rewrite", "from": "source", "preset": "faithful", "only_prose": True}
-    samples = 4 if is_large else {"gpu": 3, "lab": 1}.get(tier, 2)
-    rewrite["samples"] = Entry(3 if is_strict else samples, "more give a row more chances to pass")
+    is_strict = settings is not None and _is_strict(settings, rows)
+    check = plain_check | (STRICT if is_strict and local and not local.is_constrained else {})
+    rewrite: dict[str, Any] = {"op": "rewrite", "from": "source", **_outline_drafts(local), "only_prose": True}
     rewrite |= {"max_tokens": tokens} | ({"prompt": PROMPTS["rewrite"]} if tier == "lab" else {})
-    if is_large:
-        rewrite["copy_edit"] = Entry(True, "a further text, which keeps the answer's own terms")
-    if is_strict:
-        rewrite["by_sentence"] = Entry(3, "further texts, written a sentence at a time")
-        rewrite["temperature"] = Entry(0.7, "so that they differ")
     if rows.count > TRIAL_ROWS:
         trial = "If hardly any of 16 rewrites passes, the other rows keep their answers."
         filters = {"lexical_filter": NO_COPIES, "faithfulness_filter": plain_check}  # a trial restores no sentence
         rewrite["trial"] = Entry(filters, trial)
     graph = Block(rewritten=Block(rewrite))
-    if is_strict:
-        graph["closer"] = Entry({"op": "restore_words", "from": "rewritten"}, "also with the reference's own words")
-        graph["spliced"] = Entry({"op": "splice_sentences", "from": "closer"}, "the best sentences of all rewrites")
     reworded = {"op": "lexical_filter", "from": list(graph)[-1], **NO_COPIES}
     graph["reworded"] = Entry(reworded, "they teach no new style")
     if is_strict:
         restore = {"op": "restore_sentences", "from": "reworded", **check}
         graph["restored"] = Entry(restore, "If no rewrite passes, a doubtful sentence gives way to the reference's.")
     faithful = {"op": "faithfulness_filter", "from": list(graph)[-1], "keep": "closest", **check}
-    faithful |= {"likelier_under": "self"} if is_strict else {}
     graph["faithful"] = Entry(faithful, "it says what its reference says")
     if fuse:
         fusion = {"op": "fuse", "from": "faithful", "preset": "faithful", "verify": check, "max_tokens": tokens}

@@ -1,0 +1,164 @@
+"""A lexical constraint on a reply: phrases that must come in order, each in one of several wordings."""
+
+import re
+from collections.abc import Iterable, Iterator
+from dataclasses import dataclass
+from itertools import chain, repeat
+from typing import NamedTuple, Self
+
+MAX_SPACES = 2
+SENTENCE_ENDS = (". ", "! ", "? ", ".\n", "\n\n")
+VERBATIM_PHRASES = 3
+FILLER_CREDIT = 0.3
+ARTICLES = ("the", "a", "an")
+_RUNS_ON = re.compile(r"(?:[\w.,]\w|[,;:][,;:.]| -\d)\Z")
+"""Two phrases must not make a third, such as "atypical", 12 or -8."""
+
+
+class Slot(NamedTuple):
+    wordings: tuple[str, ...]
+    """The first ones of all slots make the original text. A word's first letter may change its case."""
+    is_optional: bool = False
+    room: int = 0
+    """How many fillers may stand before it."""
+    fillers: tuple[str, ...] = ()
+    """Beyond those of the constraint."""
+    substitutes: tuple[tuple[str, float], ...] = ()
+    """Further wordings, each with the credit that it earns for leaving the original, up to 1."""
+    is_joined: bool = False
+    """It needs no space after a letter, as "Script" in JavaScript."""
+
+
+class Constraint(NamedTuple):
+    slots: tuple[Slot, ...]
+    fillers: tuple[str, ...] = ()
+
+
+class State(NamedTuple):
+    """One way to read a text: "a" may be a filler, or begin "asset"."""
+
+    slot: int = 0
+    """The next one."""
+    fillers: int = 0
+    """Since the last slot."""
+    rest: str = ""
+    """Of the phrase that is begun."""
+    progress: int = 0
+    """The required slots that are begun."""
+    credit: float = 0.0
+    verbatim: int = VERBATIM_PHRASES
+    """How many of the last phrases are the original's."""
+    is_intact: bool = True
+    """This sentence is the original's so far, but for added articles and commas."""
+
+
+@dataclass(frozen=True, slots=True)
+class Matcher:
+    """Where a text stands in a constraint. It has no `states` if the text has broken it."""
+
+    constraint: Constraint
+    states: frozenset[State] = frozenset([State()])
+    tail: str = ""
+    """The text's last characters."""
+
+    def advance(self, text: str) -> Self:
+        states, tail = self.states, self.tail
+        for character in text:
+            if tail in SENTENCE_ENDS and not character.isspace():
+                states = frozenset(map(_begin_sentence, states))
+            states = _keep_least_credit(new for state in states for new in self._read_character(state, character, tail))
+            tail = (tail + character)[-MAX_SPACES:]
+        return type(self)(self.constraint, states, tail)
+
+    @property
+    def progress(self) -> int:
+        """Under the reading that has come least far."""
+        return min(state.progress for state in self.states)
+
+    @property
+    def credit(self) -> float:
+        return min(state.credit for state in self.states)
+
+    @property
+    def is_intact(self) -> bool:
+        """Whether the whole sentence is the original's so far."""
+        return any(state.is_intact and state.verbatim > 1 for state in self.states)
+
+    @property
+    def is_verbatim(self) -> bool:
+        """Whether the text ends as the original goes."""
+        return any(state.verbatim == VERBATIM_PHRASES for state in self.states)
+
+    @property
+    def is_complete(self) -> bool:
+        return any(not state.rest and not self._find_required(state) for state in self.states)
+
+    def list_continuations(self) -> list[str]:
+        """Return texts of which at least one leads on, unless the text is complete."""
+        texts = {state.rest for state in self.states}
+        for state in (state for state in self.states if not state.rest):
+            for slot in self._list_reachable(state):
+                wording = self.constraint.slots[slot].wordings[0]
+                texts |= {wording, f" {wording}"}
+        return sorted(filter(None, texts))
+
+    def _find_required(self, state: State) -> Slot | None:
+        reachable = (self.constraint.slots[slot] for slot in self._list_reachable(state))
+        return next((slot for slot in reachable if not slot.is_optional), None)
+
+    def _list_reachable(self, state: State) -> Iterator[int]:
+        for slot in range(state.slot, len(self.constraint.slots)):
+            yield slot
+            if not self.constraint.slots[slot].is_optional:
+                return
+
+    def _read_character(self, state: State, character: str, tail: str) -> Iterator[State]:
+        if state.rest:
+            is_recased = not tail[-1:].isalnum() and character == state.rest[0].swapcase()
+            begun = [state] if character == state.rest[0] or is_recased else []
+        else:
+            begun = list(self._begin_phrases(state, character.lower(), runs_on=bool(_RUNS_ON.search(tail + character))))
+            if character.isspace() and not (len(tail) == MAX_SPACES and tail.isspace()):
+                yield state._replace(verbatim=0) if tail[-1:].isspace() and character == " " else state
+        for each in begun:
+            yield each._replace(rest=each.rest[1:])
+
+    def _begin_phrases(self, state: State, initial: str, *, runs_on: bool) -> Iterator[State]:
+        for index in self._list_reachable(state):
+            slot, is_next = self.constraint.slots[index], index == state.slot
+            if runs_on and not (slot.is_joined and is_next and not state.fillers):
+                continue
+            before = state if is_next else state._replace(slot=index, verbatim=0, is_intact=False)
+            wordings = chain(zip(slot.wordings, repeat(0.0)), slot.substitutes)
+            yield from (_begin_wording(before, slot, *each) for each in wordings if each[0][0].lower() == initial)
+            fillers = self.constraint.fillers + slot.fillers if state.fillers < slot.room and not runs_on else ()
+            yield from (_begin_filler(before, slot, each) for each in fillers if each[0].lower() == initial)
+
+
+def _begin_sentence(state: State) -> State:
+    """Not after a full stop that the model has put into one of the original's."""
+    return state if state.fillers else state._replace(verbatim=VERBATIM_PHRASES, is_intact=True)
+
+
+def _begin_wording(state: State, slot: Slot, wording: str, credit: float) -> State:
+    begun = state._replace(
+        slot=state.slot + 1, fillers=0, rest=wording, progress=state.progress + (not slot.is_optional)
+    )
+    if wording == slot.wordings[0]:
+        return begun._replace(verbatim=min(state.verbatim + 1, VERBATIM_PHRASES))
+    return begun._replace(credit=round(state.credit + credit, 2), verbatim=0, is_intact=False)
+
+
+def _begin_filler(state: State, slot: Slot, filler: str) -> State:
+    """Only the first in a gap earns credit, or the gap would fill up."""
+    is_before_content = slot.wordings[0][0].isalnum() and not slot.is_optional
+    is_slight = not state.fillers and (filler == "," or (filler in ARTICLES and is_before_content))
+    credit = round(state.credit + FILLER_CREDIT * (filler[0].isalpha() and not state.fillers), 2)
+    begun = state._replace(fillers=state.fillers + 1, rest=filler, credit=credit)
+    return begun._replace(verbatim=int(is_slight), is_intact=state.is_intact and is_slight)
+
+
+def _keep_least_credit(states: Iterable[State]) -> frozenset[State]:
+    """Of readings that differ in nothing else, or their number would grow with the text."""
+    by_rest = {state._replace(credit=0): state for state in sorted(states, key=lambda each: -each.credit)}
+    return frozenset(by_rest.values())

@@ -1,0 +1,139 @@
+"""Constrained decoding that backs out of dead ends, by best-first search.
+
+Greedy decoding under a constraint begins "a contract whose", and is then made to go on with "derives". Here a token
+costs what its logit lacks to the model's favourite, and the cheapest text so far is extended. All of a row's branches
+share its row of the KV cache, in which a token sees only its ancestors. So a step costs what a greedy one does.
+"""
+
+import math
+from collections.abc import Callable, Collection, Iterator
+from dataclasses import dataclass, replace
+
+import torch
+
+from refinery.models.constraint import Constraint, Matcher
+
+TOP_K = 40
+SLOT_REWARD = 1.0
+"""In nats, for each required slot, so that texts of different lengths compare."""
+CREDIT_REWARD, URGED_REWARD, URGED_BELOW = 2.0, 5.0, 0.22
+"""A model that is held to a text falls into copying it. So leaving it is rewarded, and more so while the text has less
+than that credit for each slot."""
+SURPRISE, SURPRISE_WEIGHT = 3.5, 0.1
+"""A cost beyond this weighs little, if the token is the original's: it only keeps the model from straying."""
+FORCED, FORCED_VERBATIM = 5.0, 9.0
+"""The cost from which a token breaks the sentence that the model had in mind: after its own words, and after some of
+the original's. In a sentence that is built as the original's, none does."""
+REVISIT_COST = 4.0
+PATIENCE = 24
+"""Steps without progress. Then the search returns to where the sentence was still built as the original's."""
+MAX_FRONTIER = 64
+MAX_DISCARDED = 1
+"""Tokens that may be taken back, for each that the reply may have; then the rest is copied. It bounds the time."""
+
+
+@dataclass(frozen=True, slots=True)
+class Hypothesis:
+    matcher: Matcher
+    tokens: tuple[int, ...] = ()
+    columns: tuple[int, ...] = ()
+    """Of its tokens that are in the cache, counted from the last `commit`."""
+    cost: float = 0.0
+    is_forced: bool = False
+    pending: tuple[int, ...] = ()
+    """The further tokens of a character, which the matcher has read already."""
+
+    @property
+    def score(self) -> float:
+        return SLOT_REWARD * self.matcher.progress - self.cost
+
+
+@dataclass(frozen=True, slots=True)
+class Vocabulary:
+    encode: Callable[[str], list[int]]
+    decode: Callable[[tuple[int, ...]], str]
+    """As the tokens read in the middle of a text."""
+    ends: Collection[int]
+
+
+class Search:
+    def __init__(self, constraint: Constraint, vocabulary: Vocabulary, max_tokens: int):
+        self.vocabulary, self.max_discarded = vocabulary, MAX_DISCARDED * max_tokens
+        self.current = Hypothesis(Matcher(constraint))
+        self._frontier: list[Hypothesis] = []
+        self._visited: set[object] = set()
+        self._columns = self._furthest = self._stalled = 0
+
+    def commit(self) -> None:
+        """Give up the other branches, since the cache does not hold them or cannot hide this one."""
+        self.current = replace(self.current, columns=())
+        self._frontier, self._columns = [], 0
+
+    def list_visible(self) -> list[bool]:
+        """Return which of the cache's last columns the newest token sees."""
+        ancestors = set(self.current.columns)
+        return [column in ancestors for column in range(self._columns - 1)]
+
+    def step(self, logits: torch.Tensor) -> tuple[int, ...] | None:
+        """`logits`: (vocabulary,) after the current text. Return the next text, of which only the last token is not in
+        the cache, or None if the tokenizer cannot spell what must follow."""
+        ranked = sorted([*self._expand((logits.max() - logits).cpu()), *self._frontier], key=self._rank)
+        if not ranked:
+            return None
+        safest = max(ranked, key=self._rate_safety)
+        if self._stalled >= PATIENCE or self._columns - len(self.current.columns) >= self.max_discarded:
+            ranked, self._furthest = [safest], -1
+        chosen, *self._frontier = [each for place, each in enumerate(ranked) if place < MAX_FRONTIER or each is safest]
+        self._visited.add(_name_state(chosen))
+        self._stalled = 0 if chosen.matcher.progress > self._furthest else self._stalled + 1
+        self._furthest = max(self._furthest, chosen.matcher.progress)
+        self.current = replace(chosen, columns=(*chosen.columns, self._columns))
+        self._columns += 1
+        return chosen.tokens
+
+    def _rank(self, hypothesis: Hypothesis) -> tuple[bool, float]:
+        return hypothesis.is_forced, REVISIT_COST * (_name_state(hypothesis) in self._visited) - hypothesis.score
+
+    def _rate_safety(self, hypothesis: Hypothesis) -> tuple[bool, bool, int]:
+        return not hypothesis.is_forced, hypothesis.matcher.is_intact, hypothesis.matcher.progress
+
+    def _expand(self, costs: torch.Tensor) -> Iterator[Hypothesis]:
+        parent = self.current
+        for (token, *pending), matcher in self._list_allowed(costs):
+            cost, is_forced = _weigh_cost(float(costs[token]), parent.matcher, matcher)
+            tokens = (*parent.tokens, token)
+            yield Hypothesis(matcher, tokens, parent.columns, parent.cost + cost, is_forced, tuple(pending))
+
+    def _list_allowed(self, costs: torch.Tensor) -> Iterator[tuple[tuple[int, ...], Matcher]]:
+        matcher, ends = self.current.matcher, self.vocabulary.ends
+        if self.current.pending:
+            yield self.current.pending, matcher
+            return
+        likely = [(token,) for token in costs.topk(min(TOP_K, len(costs)), largest=False).indices.tolist()]
+        for tokens in dict.fromkeys([*likely, *map(self._spell_start, matcher.list_continuations())]):
+            text = self.vocabulary.decode(tokens)
+            if text and tokens[0] not in ends and (advanced := matcher.advance(text)).states:
+                yield tokens, advanced
+        if matcher.is_complete:
+            yield from (((end,), matcher) for end in sorted(ends))
+
+    def _spell_start(self, text: str) -> tuple[int, ...]:
+        """Return its first tokens that make whole characters."""
+        tokens = tuple(self.vocabulary.encode(text))
+        starts = (tokens[: end + 1] for end in range(len(tokens)))
+        return next((start for start in starts if not self.vocabulary.decode(start).endswith("\ufffd")), tokens)
+
+
+def _weigh_cost(cost: float, before: Matcher, after: Matcher) -> tuple[float, bool]:
+    """Return what the token costs the search, and whether it is forced."""
+    is_urged = before.credit < URGED_BELOW * (before.progress + 1)
+    reward = (after.credit - before.credit) * (URGED_REWARD if is_urged else CREDIT_REWARD)
+    limit = math.inf if after.is_intact else FORCED_VERBATIM if after.is_verbatim else FORCED
+    if limit == FORCED:
+        return cost - reward, cost > limit
+    return min(cost, SURPRISE) + SURPRISE_WEIGHT * max(cost - SURPRISE, 0) - reward, cost > limit
+
+
+def _name_state(hypothesis: Hypothesis) -> object:
+    """Texts that agree in this go on alike, so a second is not worth extending."""
+    return hypothesis.matcher.progress, hypothesis.tokens[-3:], hypothesis.matcher.is_intact

@@ -1,0 +1,45 @@
+"""A rewrite under constrained decoding. However it is asked, a writer of a few billion parameters drops or adds
+something in most answers of several sentences, and entailment overlooks many such slips."""
+
+import asyncio
+from weakref import WeakKeyDictionary
+
+from refinery.models.constraint import Constraint
+from refinery.ops._context import Context
+from refinery.ops._faithfulness import read_texts
+from refinery.ops._lexicon import Lexicon
+from refinery.ops._slots import build_constraint
+from refinery.records import Example
+
+PROMPT = """\
+Reword the notes as a polished reply to the question. Go through them phrase by phrase, in their order, and skip \
+nothing. Never copy a sentence: change the linking words, and put exact synonyms for everyday words. Keep every term, \
+name, number and citation. Mend typos, and make full sentences of fragments. Add nothing.
+
+Question: Why is the bridge closed in winter?
+Notes: The bridge is usually closed in winter because thick ice forms on the cables. Drivers have to use the ferry, \
+but it only takes about 20 cars. Lots of people also choose the train. It is called the Comet and has big windows.
+Reworded: This bridge is typically shut during the winter due to thick ice that develops on its cables. Motorists are \
+required to take the ferry; however, it only carries approximately 20 vehicles. Additionally, many individuals opt for \
+the train, which is known as the Comet and features large windows.
+
+Question: Scurvy is caused by a lack of:
+A. Iodine
+B. Ascorbic acid
+Notes: B. Ascorbic acid. Ans- b(Ref: Marlow 4/e p12)Ascorbic acid:Needed for collagen synthsis.Early signs of scurvy - \
+Bleeding gumsFatigue & poor healing. Hence early test is done
+Reworded: The answer is B, ascorbic acid (Ref: Marlow 4/e, p12). Ascorbic acid is required for collagen synthesis. The \
+early signs of scurvy include bleeding gums, fatigue, and poor healing. Therefore, an early test is performed.
+
+Question: {{ question }}
+Notes: {{ answer }}
+Reworded:"""
+
+_lexicons: WeakKeyDictionary[Context, asyncio.Task[Lexicon]] = WeakKeyDictionary()
+"""A step's first row starts it. With a `prepare`, the step could not be resumed row by row."""
+
+
+async def constrain_answer(example: Example, encoder: str, ctx: Context) -> Constraint:
+    if ctx not in _lexicons:
+        _lexicons[ctx] = asyncio.create_task(Lexicon.embed(encoder, ctx))
+    return build_constraint(read_texts(example, example.answer), await _lexicons[ctx])

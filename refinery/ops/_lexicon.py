@@ -1,0 +1,62 @@
+"""The words that a constrained rewrite may draw on: an encoder's, and the thesaurus's."""
+
+import asyncio
+import re
+from collections import defaultdict
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+from typing import Self
+
+import numpy as np
+
+from refinery.errors import UserError
+from refinery.models.encoder import list_vocabulary
+from refinery.ops._content_words import read_words, split_plain_words, stem_word
+from refinery.ops._context import Context
+from refinery.ops._spelling import mends_typo
+from refinery.ops._thesaurus import LINKS, SYNONYMS
+
+ENCODER = "all-MiniLM-L6-v2"
+MIN_COSINE, NEIGHBOURS = 0.58, 60
+"""Of the words that may stand for another. Opposites are among them, and are left to the writer and to entailment."""
+CLAIMING = {"since", "when", "than", "then", "i", "me", "my", "ans", "answer", "ref", "which means", "making it"}
+"""Grammar and links that say something of their own, so the writer adds none."""
+
+
+@dataclass(frozen=True)
+class Lexicon:
+    """An encoder's whole words."""
+
+    words: Sequence[str]
+    places: Mapping[str, int]
+    vectors: np.ndarray
+    by_sense: Mapping[str, Sequence[str]]
+    """With the thesaurus's phrases. The links are under ""."""
+
+    @classmethod
+    async def embed(cls, encoder: str, ctx: Context) -> Self:
+        if not (words := await asyncio.to_thread(list_vocabulary, encoder)):
+            raise UserError(f'word_encoder "{encoder}" has no WordPiece vocabulary; name one such as {ENCODER}')
+        places = {word: place for place, word in enumerate(words)}
+        return cls(words, places, await ctx.embed(encoder, words), _group_by_sense(words))
+
+    def list_neighbours(self, word: str) -> list[str]:
+        cosines = self.vectors @ self.vectors[self.places[word]]
+        near = np.flatnonzero(cosines >= MIN_COSINE)
+        return [self.words[place] for place in near[np.argsort(-cosines[near])][:NEIGHBOURS]]
+
+    def list_spellings(self, typo: str) -> list[str]:
+        return [word for word in self.words if mends_typo(typo, word)]
+
+
+def _group_by_sense(words: Sequence[str]) -> dict[str, list[str]]:
+    by_stem, by_sense = defaultdict(list), defaultdict(list)
+    for word in words:
+        by_stem[stem_word(word)].append(word)
+    entries = [each.strip().partition(" ") for each in re.split(r"[,\n]", LINKS + SYNONYMS)]
+    entries = [entry for entry in entries if entry[0] and "".join(entry) not in CLAIMING]
+    phrases = [form + gap + rest for first, gap, rest in entries for form in (first, *by_stem[stem_word(first)])]
+    for phrase in dict.fromkeys([*words, *phrases]):
+        if len(read := read_words(split_plain_words(phrase))) == 1:
+            by_sense[read[0].sense].append(phrase)
+    return dict(by_sense)

@@ -1,0 +1,121 @@
+"""What a constrained rewrite of an English answer may say: its content words in their order, each as it is, inflected,
+respelt or as a synonym. The grammar and punctuation between them are the writer's."""
+
+import re
+from collections.abc import Iterator
+
+from refinery.models.constraint import Constraint, Slot
+from refinery.ops._claims import Texts, part_words, split_sentences
+from refinery.ops._content_words import PHRASE_WORDS, read_senses, read_table, read_words, split_plain_words
+from refinery.ops._lexicon import CLAIMING, Lexicon
+from refinery.ops._options import read_choice, remove_choice
+from refinery.ops._thesaurus import GRAMMAR, QUALIFIERS, UNITS
+
+NEAR_CREDIT = 0.35
+"""Against a synonym's 1. For more, the search takes "hot" for "warm"."""
+ROOM, OPENING_ROOM = 5, 16
+"""The words and marks that the writer may put between two of the reference's, and before its first."""
+MARKS = (",", ":", ";", "-")
+SPOKEN = {
+    "&": ("and",),
+    "*": (".",),
+    "=": ("is", "are", "equals"),
+    ">": ("more than", "greater than"),
+    "<": ("less than",),
+    ".": (";", ", and", ", while", ", whereas"),
+    "\n": (".", ":", ",", ";", "and"),
+}
+"""What may stand for a mark."""
+PASSIVES = {"caused by": ("due to", "resulting from", "results from", "arising from", "arises from")}
+"""A passive takes none of its verb's synonyms: "results in" would turn it round."""
+_UNIT = re.compile(
+    r"https?://[^\s)]*[\w/]|(?:[A-Za-z]\.){2,}|(?<!\w)-?\w+(?:[-/'’]\w+|(?<=\d)[.,:]\d+)*|\S"
+    r"|\n +(?=[-*+•] |\d+[.)] )|(?<=[\w)])\n(?![a-z])|(?<=[.!?])\n\n"
+)
+"""A word, a mark, or a line break that ends an item or a paragraph."""
+_LOOSE_MARK = re.compile(r"[-–—,;:*•]")
+_PASSIVE = re.compile(r"\w+ed by")
+_IN_FULL = {"can't": "cannot", "won't": "will not"}
+_AUXILIARY = re.compile(r"\b(?:is|are|was|were|has|have|can|will|would|should|do|does)\b|n['’]t\b")
+_LITERAL = re.compile(r"[\"“][^\"“”]*[\"”]|`[^`]*`|\d ?[-–*] ?\d")
+"""A quotation, code, or a sign between two numbers."""
+
+
+def build_constraint(texts: Texts, lexicon: Lexicon) -> Constraint:
+    reference = remove_choice(texts).reference
+    slots = [*_list_slots(reference, lexicon), Slot((".",), is_optional=True)]
+    if choice := read_choice(texts):
+        option = " ".join(choice.text.split()) or choice.letter
+        full_stop = Slot((".",), is_optional=reference.startswith("("))
+        slots = [Slot((f"The answer is {choice.letter},",)), Slot((option, f"the {option}")), full_stop, *slots]
+    elif not _AUXILIARY.search("".join(split_sentences(reference)[:1])):  # a full sentence would get a second verb
+        asked = tuple(dict.fromkeys(re.findall(r"\w[\w'’-]*", texts.request)))
+        slots[0] = slots[0]._replace(room=OPENING_ROOM, fillers=asked)
+    fillers = {*GRAMMAR.split(), *lexicon.by_sense[""], *MARKS} - CLAIMING
+    return Constraint(tuple(slots), tuple(sorted(fillers)))
+
+
+def _list_slots(reference: str, lexicon: Lexicon) -> Iterator[Slot]:
+    text = "\n".join(map(str.rstrip, part_words(reference).strip().splitlines()))
+    quoted = {place for match in _LITERAL.finditer(text) for place in range(match.start() + 1, match.end())}
+    used = set(read_senses(text))
+    for start, phrase in _cut_phrases(text, lexicon):
+        before = text[max(start - 4, 0) : start]
+        is_name = not phrase.islower() and not re.search(r"(?:\A|[.!?\n]\s*)\Z", before)
+        slot = Slot((phrase,)) if start in quoted else _choose_slot(phrase, lexicon, used, is_name=is_name)
+        is_joined = before.rstrip() + phrase in reference
+        yield slot._replace(fillers=() if phrase.islower() else (".",), is_joined=is_joined)
+
+
+def _cut_phrases(text: str, lexicon: Lexicon) -> Iterator[tuple[int, str]]:
+    """Yield each word, mark or set phrase, after its place."""
+    units, start = list(_UNIT.finditer(text)), 0
+    while start < len(units):
+        ahead = [unit[0] for unit in units[start : start + PHRASE_WORDS + 1]]
+        size = next((size for size in range(len(ahead), 1, -1) if _is_phrase(" ".join(ahead[:size]), lexicon)), 1)
+        yield units[start].start(), " ".join(ahead[:size])
+        start += size
+
+
+def _is_phrase(words: str, lexicon: Lexicon) -> bool:
+    """An entry of the thesaurus, a passive, or one word in two: "head quarters"."""
+    is_entry = [word.said for word in read_words(split_plain_words(words))] == [words.lower().replace(" the ", " ")]
+    is_parted = bool(re.fullmatch(r"\w{4,} [a-z]{4,}", words)) and words.lower().replace(" ", "") in lexicon.places
+    return is_entry or is_parted or bool(_PASSIVE.fullmatch(words))
+
+
+def _choose_slot(phrase: str, lexicon: Lexicon, used: set[str], *, is_name: bool) -> Slot:
+    if not re.search(r"\w", phrase):
+        return Slot((phrase, *SPOKEN.get(phrase, ())), bool(_LOOSE_MARK.fullmatch(phrase)), room=2)
+    if not read_senses(phrase):
+        return Slot((phrase,), is_optional=not is_name, room=ROOM)
+    if is_name or _PASSIVE.fullmatch(phrase):
+        return Slot((phrase,), room=ROOM, substitutes=tuple((each, 1.0) for each in PASSIVES.get(phrase, ())))
+    word = phrase.lower()
+    others = _rate_substitutes(word, lexicon, used)
+    substitutes = {each: credit for each, credit in others.items() if each[:3] != word[:3]}
+    wordings = {*others, *_list_spellings(word, lexicon)} - {word, *substitutes}
+    return Slot((phrase, *sorted(wordings)), room=ROOM, substitutes=tuple(sorted(substitutes.items())))
+
+
+def _list_spellings(word: str, lexicon: Lexicon) -> list[str]:
+    if word.isalpha():
+        return [] if word in lexicon.places else [f"{word}s", *lexicon.list_spellings(word)]
+    plain = word.replace("’", "'")
+    return [plain, plain.replace(" ", ""), _IN_FULL.get(plain, plain.replace("n't", " not"))]
+
+
+def _rate_substitutes(word: str, lexicon: Lexicon, used: set[str]) -> dict[str, float]:
+    """Return the credits of its near words, inflections and synonyms. `used`: the text's senses. It tells them apart,
+    so none stands for another."""
+    near = lexicon.list_neighbours(word) if word in lexicon.places and _can_give_way(word) else []
+    senses = read_senses(word)
+    same = lexicon.by_sense.get(senses[0], ()) if len(senses) == 1 and re.fullmatch(r"[a-z. ]+", word) else ()
+    free = {each: NEAR_CREDIT for each in near if _can_give_way(each) and used.isdisjoint(read_senses(each))}
+    return free | dict.fromkeys(same, 1.0)
+
+
+def _can_give_way(word: str) -> bool:
+    """To a word that the encoder finds alike, as it does "many" and "some", or "two" and "three"."""
+    senses, fixed = read_senses(word), read_table(QUALIFIERS) | read_table(UNITS)
+    return bool(senses) and senses[0] not in fixed and not senses[0][0].isdigit()

@@ -1,0 +1,150 @@
+"""Constrained decoding against a regular expression, a scripted model, and transformers' plain forward pass."""
+
+import itertools
+import re
+
+import numpy as np
+import pytest
+import torch
+from transformers import AutoTokenizer
+
+from refinery.errors import UserError
+from refinery.models.cache import generation_digest
+from refinery.models.constraint import Constraint, Matcher, Slot
+from refinery.models.interface import Sampling
+from refinery.models.loading import load
+from refinery.models.local import decoding
+from refinery.models.local.batch import Batch
+from refinery.models.local.search import Search, Vocabulary
+from refinery.models.settings import ModelSpec
+from tests.families.tiny import make_family
+from tests.models.server import saying
+from tests.models.test_transformers import TEXTS, ask, prompt_ids, run, spec
+from tests.tiny import tiny_model
+
+CLINIC = Constraint(
+    (Slot(("clinic",), room=1), Slot(("opens", "closes"), room=2), Slot(("at",), True), Slot(("9é€",))),
+    ("the", "a", "is"),
+)
+PATTERN = re.compile(r"(?i)\s*((the|a|is)\s+)?clinic\s+((the|a|is)\s+){0,2}(opens|closes)\s+(at\s+)?9é€\s*")
+
+
+def test_matcher_agrees_with_a_regular_expression():
+    parts = ["", "The ", "a", "a a "], ["clinic ", "clinic", ""], ["", "is ", "is a ", "is a a ", "not "]
+    parts += ["opens ", "Closes ", "open ", "at opens "], ["", "at ", "a "], ["9é€", "9é", "9é€ is"]
+    texts = list(map("".join, itertools.product(*parts)))
+    matched = [text for text in texts if Matcher(CLINIC).advance(text).is_complete]
+    assert matched == list(filter(PATTERN.fullmatch, texts)) and len(matched) == 24
+    assert Matcher(CLINIC).advance("clinic\n\n").states and not Matcher(CLINIC).advance("clinic\n\n ").states
+
+
+# --- a model whose tokens are words
+
+WORDS = ["", " contract", " that", " whose", " derives", " draws", " value"]
+
+
+def search_words(costs, *, preferred=(), max_tokens=20, verb="derives"):
+    """`costs`: of a word after a word. " value" is the favourite everywhere, and all others cost 20."""
+    slots = (
+        Slot(("contract",)),
+        Slot(("that",), True),
+        Slot((verb,), room=1, substitutes=tuple((each, 1.0) for each in preferred)),
+    )
+    vocabulary = Vocabulary(
+        lambda text: [WORDS.index(text)] if text in WORDS else [], lambda ids: "".join(WORDS[i] for i in ids), {0}
+    )
+    costs = {" contract": 0, " derives": 0, " draws": 0, " contract that": 2, " contract whose": 0} | costs
+    search, tokens = Search(Constraint(slots, ("whose",)), vocabulary, max_tokens), ()
+    while tokens is not None and tokens[-1:] != (0,):
+        last = vocabulary.decode(tokens[-1:])
+        tokens = search.step(-torch.tensor([costs.get(last + word, 20.0) for word in WORDS[:-1]] + [0.0]))
+    return tokens and vocabulary.decode(tokens).strip()
+
+
+@pytest.mark.parametrize(
+    ("costs", "keys", "expected"),
+    [
+        ({" whose derives": 1, " that derives": 0}, {}, "contract whose derives"),
+        ({" whose derives": 9, " that derives": 0}, {}, "contract that derives"),
+        ({" whose derives": 6, " that derives": 12}, {}, "contract that derives"),
+        ({" whose derives": 1, " that derives": 0}, {"max_tokens": 0}, "contract that derives"),
+        ({" that derives": 0, " that draws": 1}, {"preferred": ("draws",)}, "contract that draws"),
+        ({" that derives": 0, " that draws": 6}, {"preferred": ("draws",)}, "contract that derives"),
+        ({}, {"verb": "owes"}, None),
+    ],
+    ids=["greedy", "a dead end", "forced either way", "no budget", "preferred", "too unlikely", "cannot be spelt"],
+)
+def test_search_takes_the_cheapest_way(costs, keys, expected):
+    assert search_words(costs, **keys) == expected
+
+
+# --- real passes
+
+
+def decode_watched(model, monkeypatch):
+    """Return how often the search went back. Each step's logits must be those of its text alone."""
+    tokenizer, step, retreats = AutoTokenizer.from_pretrained(tiny_model()), Search.step, []
+    sampling = Sampling(constraint=CLINIC)
+    rows = [decoding.Row(0, prompt_ids(tokenizer, text), sampling, 60, np.zeros(60), 0) for text in TEXTS[:3]]
+
+    def watch(search, logits):
+        row, before = next(row for row in rows if row.search is search), search.current.tokens
+        assert torch.allclose(logits, model(torch.tensor([[*row.prompt, *before]])).logits[0, -1], atol=1e-3)
+        tokens = step(search, logits)
+        retreats.append(tokens[:-1] != before)
+        return tokens
+
+    monkeypatch.setattr(Search, "step", watch)
+    decoder = decoding.Decoder(model, tokenizer)
+    for row in rows:  # each joins a batch that is under way
+        decoder.join([row])
+        for _ in range(4):
+            decoder.rows and decoder.step()
+    while decoder.rows:
+        decoder.step()
+    assert all(row.finish == "stop" and PATTERN.fullmatch(tokenizer.decode(row.tokens)) for row in rows)
+    return sum(retreats)
+
+
+@pytest.mark.parametrize("fast_paths", [True, False])
+def test_a_branch_sees_only_its_ancestors(monkeypatch, fast_paths):
+    assert (decode_watched(load(str(tiny_model()), fast_paths=fast_paths)[0], monkeypatch) > 0) == fast_paths
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("family", "goes_back"), [("Qwen3", True), ("Granite 4", True), ("Gemma 3", False), ("Qwen3.5", False)]
+)
+def test_a_window_or_a_state_cannot_go_back(monkeypatch, tmp_path, family, goes_back):
+    make_family(family, tmp_path)
+    assert (decode_watched(load(str(tmp_path))[0], monkeypatch) > 0) == goes_back
+
+
+def test_search_goes_on_after_running_out_of_memory(monkeypatch):
+    model, step, calls = load(str(tiny_model()))[0], Batch.step, itertools.count()
+
+    def fail_once(batch, *arguments):
+        if next(calls) == 13:
+            raise torch.OutOfMemoryError("out of memory")
+        step(batch, *arguments)
+
+    monkeypatch.setattr(Batch, "step", fail_once)
+    assert decode_watched(model, monkeypatch) > 0 and next(calls) > 13
+
+
+def test_backend_keeps_to_the_constraint_and_to_the_limit():
+    (whole,), (cut,) = (run(spec(), ask(TEXTS[:1], Sampling(max_tokens=n, constraint=CLINIC))) for n in (60, 2))
+    assert PATTERN.fullmatch(whole.text) and (whole.finish_reason, cut.finish_reason) == ("stop", "length")
+
+
+def test_a_server_is_not_sent_a_request_without_its_constraint():
+    with saying(lambda prompt: pytest.fail("a request was sent")) as url:
+        (error,) = run(
+            ModelSpec(backend="openai", model="m", base_url=url), ask(TEXTS[:1], Sampling(constraint=CLINIC))
+        )
+    assert isinstance(error, UserError) and "backend: transformers" in str(error)
+
+
+def test_constraints_do_not_share_an_answer():
+    constraints = None, CLINIC, CLINIC._replace(fillers=())
+    assert len({generation_digest("m", "Hi", Sampling(constraint=each), 0) for each in constraints}) == 3

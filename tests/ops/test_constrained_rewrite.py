@@ -1,0 +1,123 @@
+"""Which texts the constraint of `rewrite` allows."""
+
+import asyncio
+from collections import defaultdict
+
+import numpy as np
+import pytest
+
+from refinery.errors import UserError
+from refinery.models.constraint import Matcher
+from refinery.models.settings import ModelSpec
+from refinery.ops import rewrite
+from refinery.ops._content_words import read_senses
+from refinery.ops._thesaurus import LINKS, SYNONYMS
+
+ALIKE = ["ripe mature", "many some", "dover calais", "weeks months", "two three", "plums figs"]
+WORDS = [*" ".join(ALIKE).split(), "eats", "eating", "consumes", "vertebrae", "headquarters", "results", "blue"]
+EXAM = "Which tree is evergreen?\nA. Oak\nB. Holly"
+
+
+@pytest.fixture
+def ctx(fake, monkeypatch):
+    """Words that are alike have a cosine of 0.8, and others none."""
+    monkeypatch.setattr("refinery.ops._lexicon.list_vocabulary", lambda name: WORDS)
+    axes = iter(np.eye(40))
+    vectors = defaultdict(lambda: next(axes))
+    for first, second in map(str.split, ALIKE):
+        vectors[second] = 0.8 * vectors[first] + 0.6 * next(axes)
+    return fake(answers=lambda *_: "A text.", vectors=vectors)
+
+
+@pytest.fixture
+def match(run, row, ctx):
+    def go(reference, text, question="Where is the frog?"):
+        run(rewrite, row(reference, question=question), ctx, preset="constrained")
+        return Matcher(ctx.requests[-1]["constraint"]).advance(text)
+
+    return go
+
+
+@pytest.mark.parametrize(
+    ("reference", "allowed", "refused"),
+    [
+        ("eats ripe plums", "It is eating the ripe plums.", "It eats plums."),
+        ("eats ripe plums", "It consumes mature plums.", "It eats ripe blue plums."),
+        ("owls hunt mice", "Owls also hunt mice.", "Mice hunt owls."),
+        ("many plums", "numerous plums", "some plums"),
+        ("two weeks", "for two weeks", "three weeks"),
+        ("two weeks", "for two weeks", "two months"),
+        ("It is in Dover.", "It is located in Dover.", "It is in Calais."),
+        ("It is in the US.", "It is located in the US.", "It is located there."),
+        ("plums or figs", "the plums or the figs", "figs or plums"),
+        ("It doesn't sink.", "It does not sink.", "It does sink."),
+        ("It is typical.", "That is typical.", "It is atypical."),
+        ("7 veebrae", "It has 7 vertebrae.", "It has 7 plums."),
+        ("the head quarters", "the headquarters", "the head"),
+        ("It is -4.5 C", "It is at -4.5 C.", "It is 4.5 C."),
+        ("Rust is caused by rain", "Rust is due to rain.", "Rust results in rain."),
+        ('He said "ripe plums"', 'He has said: "ripe plums".', 'He said "mature plums".'),
+        ("Sore gumsFatigue & thirst", "Sore gums, fatigue and thirst.", "Sore gums and thirst."),
+        ("JavaScript runs", "JavaScript also runs.", "JavaScript RUNS."),
+        ("Front\nDoor sticks", "Front: the door sticks.", "The front door sticks."),
+        ("It rains.\n\nWe sail.", "It rains.\n\nWe also sail.", "It rains. We sail."),
+        ("It rains, we sail", "It rains and we sail.", "It rains since we sail."),
+        ("It is on rocks.", "It is found on rocks.", "The frog is on rocks."),
+        ("It is 5 - 3", "That is 5 - 3.", "It is 5, 3."),
+        ("Run `a in b`", "You run `a in b`.", "Run `a b`."),
+        ("the DOC", "It is the DOC.", "the Doc"),
+        ("plms", "the plms", "plums"),
+        ("Depth - 8, or so", "The depth is 8, or so.", "Depth -8, or so"),
+        ("Oaks, elms", "Oaks and elms", "Oaks,, elms"),
+        ("On rocks. It hides.", "The frog is on rocks, and it hides.", "On rocks. The frog hides."),
+    ],
+)
+def test_what_a_rewrite_may_say(match, reference, allowed, refused):
+    assert [match(reference, text).is_complete for text in (reference, allowed, refused)] == [True, True, False]
+
+
+@pytest.mark.parametrize(
+    "reference",
+    [
+        "1. Boots\n2. A map\n   - in colour\n\n**Note:** it’s £5 (e.g. at https://example.org/a_b?x=1).",
+        "# Title\n\n| a | b |\n|---|---|\n| 1,000 | 9:45 |",
+        "Ünal’s café—“İzmir”—opens 24/7 🙂 ... at x_1=2.Then U.S.A.shuts,too",
+    ],
+)
+def test_the_reference_itself_is_always_a_way_through(match, reference):
+    assert match(reference, reference).is_complete
+
+
+def test_the_option_leads(match):
+    texts = ["The answer is B, the holly. It keeps its leaves.", "The answer is A, oak. It keeps its leaves."]
+    assert [match("B. Holly. Keeps leaves", text, EXAM).is_complete for text in texts] == [True, False]
+
+
+def test_a_synonym_earns_more_than_a_near_word_and_an_inflection_nothing(match):
+    credits = [match("eats ripe", text).credit for text in ("consumes ripe", "eats mature", "eating ripe")]
+    assert credits[0] > credits[1] > credits[2] == 0
+
+
+def test_rows_share_the_words_of_the_encoder(row, ctx, monkeypatch):
+    opened, params = [], rewrite.Params(preset="constrained")
+    monkeypatch.setattr("refinery.ops._lexicon.list_vocabulary", lambda name: opened.append(name) or WORDS)
+    asyncio.run(ctx.map(lambda each: rewrite.apply(each, params, ctx), [row(), row("Lyon")]))
+    assert (opened, len(ctx.requests)) == (["all-MiniLM-L6-v2"], 2)
+
+
+def test_what_cannot_be_constrained_is_refused(match, monkeypatch):
+    served = {"self": ModelSpec(backend="vllm", model="m")}
+    for preset, count in ("constrained", 1), ("faithful", 0):
+        assert len(list(rewrite.mistakes(rewrite.Params(preset=preset), [], served))) == count
+    with pytest.raises(ValueError, match="samples"):
+        rewrite.Params(preset="constrained", samples=2)
+    monkeypatch.setattr("refinery.ops._lexicon.list_vocabulary", lambda name: [])
+    with pytest.raises(UserError, match="WordPiece"):
+        match("plums", "plums")
+
+
+def test_every_synonym_reads_as_the_first_of_its_line():
+    for line in SYNONYMS.strip().splitlines():
+        phrases = line.split(", ")
+        assert [read_senses(each) for each in phrases] == [phrases[:1]] * len(phrases)
+    assert not [each for each in LINKS.split(",") if read_senses(each)]
