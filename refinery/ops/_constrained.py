@@ -1,5 +1,5 @@
-"""A rewrite under constrained decoding. However it is asked, a writer of a few billion parameters drops or adds
-something in most answers of several sentences, and entailment overlooks many such slips."""
+"""A rewrite under constrained decoding. However it is asked, a small writer often drops or adds something in an
+answer of several sentences, and entailment overlooks many such slips."""
 
 import asyncio
 from weakref import WeakKeyDictionary

@@ -3,6 +3,7 @@ respelt or as a synonym. The grammar and punctuation between them are the writer
 
 import re
 from collections.abc import Iterator
+from functools import cache
 
 from refinery.models.constraint import Constraint, Slot
 from refinery.ops._claims import Texts, part_words, split_sentences
@@ -32,7 +33,7 @@ _UNIT = re.compile(
     r"https?://[^\s)]*[\w/]|(?:[A-Za-z]\.){2,}|(?<!\w)-?\w+(?:[-/'’]\w+|(?<=\d)[.,:]\d+)*|\S"
     r"|\n +(?=[-*+•] |\d+[.)] )|(?<=[\w)])\n(?![a-z])|(?<=[.!?])\n\n"
 )
-"""A word, a mark, or a line break that ends an item or a paragraph."""
+"""A word, a mark, or a line break that ends an item or a paragraph, or indents a list."""
 _LOOSE_MARK = re.compile(r"[-–—,;:*•]")
 _PASSIVE = re.compile(r"\w+ed by")
 _IN_FULL = {"can't": "cannot", "won't": "will not"}
@@ -115,6 +116,7 @@ def _rate_substitutes(word: str, lexicon: Lexicon, used: set[str]) -> dict[str, 
     return free | dict.fromkeys(same, 1.0)
 
 
+@cache
 def _can_give_way(word: str) -> bool:
     """To a word that the encoder finds alike, as it does "many" and "some", or "two" and "three"."""
     senses, fixed = read_senses(word), read_table(QUALIFIERS) | read_table(UNITS)

@@ -21,6 +21,7 @@ from refinery.recipe.sections import JudgeOptions, ModelOptions
 from tests.cli_tools import call
 from tests.families.tiny import make_family
 from tests.models.server import saying
+from tests.tiny import tiny_model
 
 ROWS = [
     {"id": n, "question": f"When does the bus to stop {n} leave?", "answer": f"The bus leaves at {n} from the square."}
@@ -162,6 +163,17 @@ def test_a_large_local_writer_is_constrained_or_checked_twice(writer, monkeypatc
     readers = {graph["faithful"].params.second_cross_encoder, graph["fused"].params.verify.second_cross_encoder}
     rewrite = graph["rewritten"].params
     assert (rewrite.preset, rewrite.samples, rewrite.copy_edit, *readers, *graph["faithful"].upstream) == expected
+
+
+@pytest.mark.parametrize(
+    ("override", "samples"),
+    [("models.self.backend=transformers", 1), ("models.self.backend=vllm", 4), ("graph.rewritten.preset=faithful", 4)],
+)
+def test_another_backend_or_preset_gets_paraphrases(writer, monkeypatch, override, samples):
+    monkeypatch.setattr("refinery.recipe.refine.spec.LARGE_WRITER", 1)
+    model = ModelOptions(str(tiny_model()))
+    spec = write_refining_spec("bus.jsonl", model, JudgeOptions(), RowOptions(), [override], fuse=False, log=print)
+    assert spec.graph["rewritten"].params.samples == samples
 
 
 def test_refine_refuses_before_any_request() -> None:

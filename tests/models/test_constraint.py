@@ -6,7 +6,7 @@ import re
 import numpy as np
 import pytest
 import torch
-from transformers import AutoTokenizer
+from transformers import AutoTokenizer, LlamaTokenizer
 
 from refinery.errors import UserError
 from refinery.models.cache import generation_digest
@@ -78,6 +78,11 @@ def test_search_takes_the_cheapest_way(costs, keys, expected):
     assert search_words(costs, **keys) == expected
 
 
+def test_a_search_that_stalls_returns_to_the_original(monkeypatch):
+    monkeypatch.setattr("refinery.models.local.search.PATIENCE", 1)
+    assert search_words({" whose derives": 1, " that derives": 0}) == "contract that derives"
+
+
 # --- real passes
 
 
@@ -130,6 +135,20 @@ def test_search_goes_on_after_running_out_of_memory(monkeypatch):
 
     monkeypatch.setattr(Batch, "step", fail_once)
     assert decode_watched(model, monkeypatch) > 0 and next(calls) > 13
+
+
+@pytest.mark.parametrize("style", ["bytes", "llama 2", "no line break"])
+def test_words_that_the_model_never_proposes_are_spelt(monkeypatch, style):
+    pieces = ["<unk>", "</s>", "<s>", "▁", *"abcinl5", *([] if style == "no line break" else ["\n"])]
+    vocabulary = {piece: index for index, piece in enumerate(pieces)}
+    model, tokenizer = load(str(tiny_model()))
+    tokenizer = tokenizer if style == "bytes" else LlamaTokenizer(vocab=vocabulary, merges=[])
+    monkeypatch.setattr("refinery.models.local.search.TOP_K", 0)
+    constraint = Constraint((Slot(("clinic 5\n\nlab",)),))
+    row = decoding.Row(0, [5, 6], Sampling(constraint=constraint), 40, np.zeros(40), 0)
+    decoding.decode(model, tokenizer, [row])
+    is_whole = tokenizer.decode(row.tokens).strip() == "clinic 5\n\nlab"
+    assert (row.finish, is_whole) == (("length", False) if style == "no line break" else ("stop", True))
 
 
 def test_backend_keeps_to_the_constraint_and_to_the_limit():

@@ -5,7 +5,7 @@ import random
 import pytest
 
 from refinery.ops import faithfulness_filter, restore_sentences
-from refinery.ops._alignment import align_sentences
+from refinery.ops._alignment import align_sentences, cut_sentences
 from refinery.ops._claims import Texts
 from tests.ops.test_faithfulness_filter import EXAM, doubting
 
@@ -138,3 +138,8 @@ def test_the_passages_add_up_to_both_texts():
         passages = align_sentences(Texts(reference, response))
         assert "".join(each.reference for each in passages) == reference
         assert "".join(each.response for each in passages) == response
+
+
+@pytest.mark.parametrize("sentence", ["The walk takes approx. 5 minutes.", "It gives back a torch.Tensor of floats."])
+def test_an_abbreviation_or_a_dotted_name_ends_no_sentence(sentence):
+    assert cut_sentences(f"The garden shuts.{sentence}", sentence) == ["The garden shuts.", sentence]

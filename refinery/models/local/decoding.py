@@ -10,7 +10,7 @@ same tokens in any batch, and from `generate`, which decodes the models that ref
 import math
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
-from functools import cache, cached_property
+from functools import cache, cached_property, partial
 from typing import Any
 
 import numpy as np
@@ -105,12 +105,14 @@ class Decoder:
 
     @cached_property
     def _vocabulary(self) -> Vocabulary:
-        """Both ways go by a text before, since Llama 2-style tokenizers put a space before the first word."""
-        before = self.tokenizer.encode("\n", add_special_tokens=False)
+        """Llama 2-style tokenizers put a space before a text's first word, so theirs follows a line break."""
+        tokenizer = self.tokenizer  # a cycle through `self` would keep the model's weights alive
+        encode = partial(tokenizer.encode, add_special_tokens=False)
+        before = encode("\n")
+        decode = cache(lambda tokens: text_of(tokenizer, list(tokens), before))
+        adds_space = decode(tuple(encode("a"))) != "a"
         return Vocabulary(
-            encode=lambda text: self.tokenizer.encode(f"\n{text}", add_special_tokens=False)[len(before) :],
-            decode=cache(lambda tokens: text_of(self.tokenizer, list(tokens), before)),
-            ends=self._ends,
+            (lambda text: encode(f"\n{text}")[len(before) :]) if adds_space else encode, decode, self._ends
         )
 
     @torch.inference_mode()

@@ -29,17 +29,13 @@ TextPair = tuple[str, str]
 """(premise, hypothesis)."""
 
 
-def _check_installed() -> None:
-    if find_spec("sentence_transformers") is None:
-        raise NotInstalled(f"entailment needs sentence-transformers: {install_command('embed')}")
-
-
 class EntailmentModel:
     """`name` is a hub id or a folder. With a `store`, each pair is computed once: its probabilities are kept as a
     vector beside the embeddings. Raises UserError if the model is missing or was not trained for NLI."""
 
     def __init__(self, name: str = DEFAULT, store: "Store | None" = None):
-        _check_installed()
+        if find_spec("sentence_transformers") is None:
+            raise NotInstalled(f"entailment needs sentence-transformers: {install_command('embed')}")
         self.name, self.store, self.folder = name, store, resolve(name)
         labels = settings_in(self.folder / "config.json").get("id2label", {})
         self._columns = {str(label).lower(): int(index) for index, label in labels.items()}

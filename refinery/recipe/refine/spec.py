@@ -33,6 +33,7 @@ TRIAL_ROWS = 100
 PROMPT_TOKENS = 448
 """Of the instruction and its examples."""
 NO_COPIES = {"mere_copies": True}
+SEARCH_NEEDS = {"models.self.backend": "transformers", "graph.rewritten.preset": "constrained"}
 STRICT = {"second_cross_encoder": LARGE}
 """For the free rewrites of a writer that gets enough rows through all the same."""
 
@@ -124,7 +125,7 @@ def _fit_writer(
 
         machine, base = find_machine(), load_base(start)
         settings = choose_settings(base, rows, machine, {}, rewrites=True)
-        can_search = start.models["self"].backend == "transformers" and can_join(base.skeleton)
+        can_search = can_join(base.skeleton) and not any(map(_rules_out_search, overrides))
         is_constrained = can_search and _is_strict(settings, rows) and not settings.reasoning_tokens
         written = settings.rewrite_tokens * (1 + MAX_DISCARDED * is_constrained)
         inference = choose_inference(base.skeleton, settings.longest_row + PROMPT_TOKENS + written, machine)
@@ -136,8 +137,13 @@ def _fit_writer(
         return LocalWriter(replace(settings, vllm_context=vllm_context), premises, is_constrained)
 
 
+def _rules_out_search(override: str) -> bool:
+    key, _, value = map(str.strip, override.partition("="))
+    return value != SEARCH_NEEDS.get(key, value)
+
+
 def _is_strict(settings: Settings, rows: Rows) -> bool:
-    """A smaller writer only copies under a constraint, and gets too few rows past two cross-encoders."""
+    """Under a constraint SmolLM2-135M only copies, and small writers get too few rows past two cross-encoders."""
     return settings.parameters >= LARGE_WRITER and are_english(rows)
 
 
