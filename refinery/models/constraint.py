@@ -3,6 +3,7 @@
 import re
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
+from functools import lru_cache
 from itertools import chain, repeat
 from typing import NamedTuple, Self
 
@@ -131,8 +132,14 @@ class Matcher:
             before = state if is_next else state._replace(slot=index, verbatim=0, is_intact=False)
             wordings = chain(zip(slot.wordings, repeat(0.0)), slot.substitutes)
             yield from (_begin_wording(before, slot, *each) for each in wordings if each[0][0].lower() == initial)
-            fillers = self.constraint.fillers + slot.fillers if state.fillers < slot.room and not runs_on else ()
-            yield from (_begin_filler(before, slot, each) for each in fillers if each[0].lower() == initial)
+            if state.fillers < slot.room and not runs_on:
+                fillers = _filter_by_initial(self.constraint.fillers + slot.fillers, initial)
+                yield from (_begin_filler(before, slot, each) for each in fillers)
+
+
+@lru_cache(1024)
+def _filter_by_initial(phrases: tuple[str, ...], initial: str) -> list[str]:
+    return [each for each in phrases if each[0].lower() == initial]
 
 
 def _begin_sentence(state: State) -> State:

@@ -8,6 +8,7 @@ share its row of the KV cache, in which a token sees only its ancestors. So a st
 import math
 from collections.abc import Callable, Collection, Iterator
 from dataclasses import dataclass, replace
+from functools import cache
 
 import torch
 
@@ -110,9 +111,11 @@ class Search:
             yield self.current.pending, matcher
             return
         likely = [(token,) for token in costs.topk(min(TOP_K, len(costs)), largest=False).indices.tolist()]
+        begin = cache(matcher.advance)  # the space and the first letter are dear to read, and tokens share them
+        read_initial = cache(lambda start: begin(start[:1]).advance(start[1:]))
         for tokens in dict.fromkeys([*likely, *map(self._spell_start, matcher.list_continuations())]):
             text = self.vocabulary.decode(tokens)
-            if text and tokens[0] not in ends and (advanced := matcher.advance(text)).states:
+            if text and tokens[0] not in ends and (advanced := read_initial(text[:2]).advance(text[2:])).states:
                 yield tokens, advanced
         if matcher.is_complete:
             yield from (((end,), matcher) for end in sorted(ends))
