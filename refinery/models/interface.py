@@ -5,7 +5,7 @@ from dataclasses import dataclass, field
 from typing import Any, Literal, Protocol
 
 from refinery.errors import RowError
-from refinery.models.constraint import Constraint
+from refinery.models.local.constraint import Constraint
 from refinery.records import Message
 
 FinishReason = Literal["stop", "length"]

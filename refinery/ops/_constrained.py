@@ -4,7 +4,7 @@ answer of several sentences, and entailment overlooks many such slips."""
 import asyncio
 from weakref import WeakKeyDictionary
 
-from refinery.models.constraint import Constraint
+from refinery.models.local.constraint import Constraint
 from refinery.ops._context import Context
 from refinery.ops._faithfulness import read_texts
 from refinery.ops._lexicon import Lexicon

@@ -11,7 +11,7 @@ from pydantic import Field
 from refinery.checks import SLOW, Check, Kind, compare, reference_value
 from refinery.checks.phrases import begins, holds
 from refinery.errors import RowError
-from refinery.models.constraint import Constraint
+from refinery.models.local.constraint import Constraint
 from refinery.models.replies import Thinking, said, without_thinking
 from refinery.ops._context import Context, settled
 from refinery.ops._leaks import find_leak

@@ -5,7 +5,7 @@ import re
 from collections.abc import Iterator
 from functools import cache
 
-from refinery.models.constraint import Constraint, Slot
+from refinery.models.local.constraint import Constraint, Slot
 from refinery.ops._claims import Texts, part_words, split_sentences
 from refinery.ops._content_words import PHRASE_WORDS, read_senses, read_table, read_words, split_plain_words
 from refinery.ops._lexicon import CLAIMING, Lexicon

@@ -165,11 +165,9 @@ def test_a_large_local_writer_is_constrained_or_checked_twice(writer, monkeypatc
     assert (rewrite.preset, rewrite.samples, rewrite.copy_edit, *readers, *graph["faithful"].upstream) == expected
 
 
-@pytest.mark.parametrize(
-    ("override", "samples"),
-    [("models.self.backend=transformers", 1), ("models.self.backend=vllm", 4), ("graph.rewritten.preset=faithful", 4)],
-)
-def test_another_backend_or_preset_gets_paraphrases(writer, monkeypatch, override, samples):
+@pytest.mark.parametrize(("preset", "samples"), [("constrained", 1), ("faithful", 4)])
+def test_another_preset_gets_paraphrases(writer, monkeypatch, preset, samples):
+    override = f"graph.rewritten.preset={preset}"
     monkeypatch.setattr("refinery.recipe.refine.spec.LARGE_WRITER", 1)
     model = ModelOptions(str(tiny_model()))
     spec = write_refining_spec("bus.jsonl", model, JudgeOptions(), RowOptions(), [override], fuse=False, log=print)

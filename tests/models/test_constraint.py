@@ -10,11 +10,11 @@ from transformers import AutoTokenizer, LlamaTokenizer
 
 from refinery.errors import UserError
 from refinery.models.cache import generation_digest
-from refinery.models.constraint import Constraint, Matcher, Slot
 from refinery.models.interface import Sampling
 from refinery.models.loading import load
 from refinery.models.local import decoding
 from refinery.models.local.batch import Batch
+from refinery.models.local.constraint import Constraint, Matcher, Slot
 from refinery.models.local.search import Search, Vocabulary
 from refinery.models.settings import ModelSpec
 from tests.families.tiny import make_family

@@ -7,7 +7,7 @@ import numpy as np
 import pytest
 
 from refinery.errors import UserError
-from refinery.models.constraint import Matcher
+from refinery.models.local.constraint import Matcher
 from refinery.models.settings import ModelSpec
 from refinery.ops import rewrite
 from refinery.ops._content_words import read_senses

@@ -108,11 +108,11 @@ def sent(fake, row, run, **params):
 
 @pytest.mark.parametrize("preset", [name for name in rewrite.PRESETS if name != "raft"])
 def test_every_preset_shows_question_and_reference(fake, row, run, preset):
-    request = sent(fake, row, run, preset=preset)
+    request = sent(fake, row, run, preset=preset, word_encoder=None)
     (asked,) = [turn["content"] for turn in request["messages"] if turn["role"] == "user"]
     assert "Capital of France?" in asked and "It is Paris." in asked
-    sampling = {"agent": (0.0, 1.0), "dart": (0.7, 1.0), "faithful": (0.5, 0.9)}.get(preset, (0.7, 0.9))
-    assert (request["temperature"], request["top_p"]) == sampling
+    sampling = {"agent": (0.0, 1.0), "dart": (0.7, 1.0), "faithful": (0.5, 0.9), "constrained": (0.0, 0.9)}
+    assert (request["temperature"], request["top_p"]) == sampling.get(preset, (0.7, 0.9))
 
 
 def test_the_presets_are_all_in_the_parameters_type():

@@ -1,1 +1,1 @@
-"""Tensor-level code for in-process models. Importing any of these modules imports torch."""
+"""Tensor-level code for in-process models. Most of these modules import torch."""

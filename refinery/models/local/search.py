@@ -12,7 +12,7 @@ from functools import cache
 
 import torch
 
-from refinery.models.constraint import Constraint, Matcher
+from refinery.models.local.constraint import Constraint, Matcher
 
 TOP_K = 40
 SLOT_REWARD = 1.0

@@ -33,7 +33,6 @@ TRIAL_ROWS = 100
 PROMPT_TOKENS = 448
 """Of the instruction and its examples."""
 NO_COPIES = {"mere_copies": True}
-SEARCH_NEEDS = {"models.self.backend": "transformers", "graph.rewritten.preset": "constrained"}
 STRICT = {"second_cross_encoder": LARGE}
 """For the free rewrites of a writer that gets enough rows through all the same."""
 
@@ -125,7 +124,7 @@ def _fit_writer(
 
         machine, base = find_machine(), load_base(start)
         settings = choose_settings(base, rows, machine, {}, rewrites=True)
-        can_search = can_join(base.skeleton) and not any(map(_rules_out_search, overrides))
+        can_search = can_join(base.skeleton) and not any(map(_names_other_preset, overrides))
         is_constrained = can_search and _is_strict(settings, rows) and not settings.reasoning_tokens
         written = settings.rewrite_tokens * (1 + MAX_DISCARDED * is_constrained)
         inference = choose_inference(base.skeleton, settings.longest_row + PROMPT_TOKENS + written, machine)
@@ -137,9 +136,9 @@ def _fit_writer(
         return LocalWriter(replace(settings, vllm_context=vllm_context), premises, is_constrained)
 
 
-def _rules_out_search(override: str) -> bool:
+def _names_other_preset(override: str) -> bool:
     key, _, value = map(str.strip, override.partition("="))
-    return value != SEARCH_NEEDS.get(key, value)
+    return key == "graph.rewritten.preset" and value != "constrained"
 
 
 def _is_strict(settings: Settings, rows: Rows) -> bool:
