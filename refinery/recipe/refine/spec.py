@@ -142,7 +142,7 @@ def _names_other_preset(override: str) -> bool:
 
 
 def _is_strict(settings: Settings, rows: Rows) -> bool:
-    """Under a constraint SmolLM2-135M only copies, and small writers get too few rows past two cross-encoders."""
+    """The search is tuned for a large writer, and small ones get too few rows past two cross-encoders."""
     return settings.parameters >= LARGE_WRITER and are_english(rows)
 
 
