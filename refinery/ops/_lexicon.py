@@ -10,13 +10,12 @@ from typing import Self
 import numpy as np
 
 from refinery.errors import UserError
-from refinery.models.encoder import list_vocabulary
+from refinery.models.encoder import DEFAULT, list_vocabulary
 from refinery.ops._content_words import read_words, split_plain_words, stem_word
 from refinery.ops._context import Context
 from refinery.ops._spelling import mends_typo
 from refinery.ops._thesaurus import LINKS, SYNONYMS
 
-ENCODER = "all-MiniLM-L6-v2"
 MIN_COSINE, NEIGHBOURS = 0.58, 60
 """Of the words that may stand for another. Opposites are among them, and are left to the writer and to entailment."""
 CLAIMING = {"since", "when", "than", "then", "i", "me", "my", "ans", "answer", "ref", "which means", "making it"}
@@ -36,17 +35,23 @@ class Lexicon:
     @classmethod
     async def embed(cls, encoder: str, ctx: Context) -> Self:
         if not (words := await asyncio.to_thread(list_vocabulary, encoder)):
-            raise UserError(f'word_encoder "{encoder}" has no WordPiece vocabulary; name one such as {ENCODER}')
+            raise UserError(f'word_encoder "{encoder}" has no WordPiece vocabulary; name one such as {DEFAULT}')
         places = {word: place for place, word in enumerate(words)}
         return cls(words, places, await ctx.embed(encoder, words), _group_by_sense(words))
 
     def list_neighbours(self, word: str) -> list[str]:
-        cosines = self.vectors @ self.vectors[self.places[word]]
-        near = np.flatnonzero(cosines >= MIN_COSINE)
-        return [self.words[place] for place in near[np.argsort(-cosines[near])][:NEIGHBOURS]]
+        near = rank_words(self.vectors, self.vectors[self.places[word]], MIN_COSINE)
+        return [self.words[place] for place in near[:NEIGHBOURS]]
 
     def list_spellings(self, typo: str) -> list[str]:
         return [word for word in self.words if mends_typo(typo, word)]
+
+
+def rank_words(word_vectors: np.ndarray, vector: np.ndarray, min_cosine: float) -> np.ndarray:
+    """Return the indices of the words that are this near, the nearest first."""
+    cosines = word_vectors @ vector
+    near = np.flatnonzero(cosines >= min_cosine)
+    return near[np.argsort(-cosines[near], kind="stable")]
 
 
 def _group_by_sense(words: Sequence[str]) -> dict[str, list[str]]:

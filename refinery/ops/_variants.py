@@ -23,6 +23,7 @@ from refinery.checks.numbers import all_numbers
 from refinery.models.encoder import list_vocabulary
 from refinery.ops._claims import STEM
 from refinery.ops._context import Context
+from refinery.ops._lexicon import rank_words
 from refinery.records import Example
 
 NEIGHBOURS, MIN_WORD_COSINE = 8, 0.58
@@ -118,18 +119,13 @@ class Topics:
 
     def list_near_words(self, vector: np.ndarray, min_cosine: float) -> list[str]:
         """The nearest first."""
-        return [*map(str, self.words[self._rank_words(vector, min_cosine)])]
+        return [*map(str, self.words[rank_words(self.word_vectors, vector, min_cosine)])]
 
     def list_related_words(self, index: int) -> list[str]:
         """Return the words that are nearest to this row, and nearer than to any other."""
-        near = self._rank_words(self.vectors[index], MIN_RELATED_COSINE)
+        near = rank_words(self.word_vectors, self.vectors[index], MIN_RELATED_COSINE)
         leading = near[self._leads(index, self.word_vectors[near] @ self.vectors.T)]
         return [*map(str, self.words[leading[:RELATED_WORDS]])]
-
-    def _rank_words(self, vector: np.ndarray, min_cosine: float) -> np.ndarray:
-        cosines = self.word_vectors @ vector
-        near = np.flatnonzero(cosines >= min_cosine)
-        return near[np.argsort(-cosines[near], kind="stable")]
 
     def _leads(self, index: int, cosines: np.ndarray) -> np.ndarray:
         """`cosines`: (texts, rows)."""

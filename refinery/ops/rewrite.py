@@ -33,11 +33,11 @@ from pydantic import Field, model_validator
 
 from refinery.checks import forms, language, programs
 from refinery.errors import RowError
+from refinery.models import encoder
 from refinery.ops import _constrained
 from refinery.ops._claims import Texts
 from refinery.ops._context import Context
 from refinery.ops._copy_edit import write_copy_edit
-from refinery.ops._lexicon import ENCODER
 from refinery.ops._options import restore_choice
 from refinery.ops._row import (
     LEAK_CHANGES,
@@ -236,7 +236,7 @@ PRESETS: dict[str, dict[str, Any]] = {
         "banned": (*BANNED, "the notes", "paraphrase"),
         "keep_option": True,
     },
-    "constrained": {"prompt": _constrained.PROMPT, "temperature": 0.0, "word_encoder": ENCODER},
+    "constrained": {"prompt": _constrained.PROMPT, "temperature": 0.0, "word_encoder": encoder.DEFAULT},
 }
 
 

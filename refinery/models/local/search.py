@@ -131,9 +131,9 @@ def _weigh_cost(cost: float, before: Matcher, after: Matcher) -> tuple[float, bo
     """Return what the token costs the search, and whether it is forced."""
     is_urged = before.credit < URGED_BELOW * (before.progress + 1)
     reward = (after.credit - before.credit) * (URGED_REWARD if is_urged else CREDIT_REWARD)
-    limit = math.inf if after.is_intact else FORCED_VERBATIM if after.is_verbatim else FORCED
-    if limit == FORCED:
-        return cost - reward, cost > limit
+    if not (after.is_intact or after.is_verbatim):
+        return cost - reward, cost > FORCED
+    limit = math.inf if after.is_intact else FORCED_VERBATIM
     return min(cost, SURPRISE) + SURPRISE_WEIGHT * max(cost - SURPRISE, 0) - reward, cost > limit
 
 

@@ -155,7 +155,7 @@ def _outline_source(rows: Rows) -> Block:
 
 def _outline_drafts(local: LocalWriter | None) -> dict[str, Any]:
     if local and local.is_constrained:
-        return {"preset": Entry("constrained", "it keeps the content words; `faithful` rewords more, and slips more")}
+        return {"preset": Entry("constrained", "it keeps the content words; `faithful` rewords freely")}
     is_large = local is not None and local.settings.parameters >= LARGE_WRITER
     samples = 4 if is_large else {"gpu": 3, "lab": 1}.get(local.settings.tier if local else "server", 2)
     copy_edit = {"copy_edit": Entry(True, "a further text, which keeps the answer's own terms")} if is_large else {}
@@ -178,7 +178,7 @@ def _outline_steps(rows: Rows, judge: JudgeOptions, local: LocalWriter | None, f
         filters = {"lexical_filter": NO_COPIES, "faithfulness_filter": plain_check}  # a trial restores no sentence
         rewrite["trial"] = Entry(filters, trial)
     graph = Block(rewritten=Block(rewrite))
-    reworded = {"op": "lexical_filter", "from": list(graph)[-1], **NO_COPIES}
+    reworded = {"op": "lexical_filter", "from": "rewritten", **NO_COPIES}
     graph["reworded"] = Entry(reworded, "they teach no new style")
     if is_strict:
         restore = {"op": "restore_sentences", "from": "reworded", **check}
