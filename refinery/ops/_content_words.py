@@ -41,11 +41,6 @@ class Word(NamedTuple):
     said: str
 
 
-@cache
-def read_table(table: str) -> frozenset[str]:
-    return frozenset(sense for entry in table.split(",") for sense in read_senses(entry))
-
-
 def read_senses(text: str) -> list[str]:
     return [sense for sense, _ in read_words(split_plain_words(text)) if sense]
 

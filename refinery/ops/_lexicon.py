@@ -5,6 +5,7 @@ import re
 from collections import defaultdict
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
+from functools import cache
 from typing import Self
 
 import numpy as np
@@ -14,11 +15,13 @@ from refinery.models.encoder import DEFAULT, list_vocabulary
 from refinery.ops._content_words import read_words, split_plain_words, stem_word
 from refinery.ops._context import Context
 from refinery.ops._spelling import mends_typo
-from refinery.ops._thesaurus import LINKS, SYNONYMS
+from refinery.ops._thesaurus import ALTERNATIVES, LINKS, SYNONYMS
 
 MIN_COSINE, NEIGHBOURS = 0.58, 60
-"""Of the words that may stand for another. Opposites are among them, and are left to the writer and to entailment."""
-CLAIMING = {"since", "when", "than", "then", "i", "me", "my", "ans", "answer", "ref", "which means", "making it"}
+"""Of the words that may be derived from another."""
+_SUFFIX = r"(?:e|s|r?y|ed|ing|al|ic|ly|ity|ness|ous|ive|(?:a?t|s)?ion|[ae]?n(?:t|ce|cy)|is){0,2}"
+_SAME_ROOT = re.compile(rf"(\w{{4,}}){_SUFFIX} \1{_SUFFIX}")
+CLAIMING = {"since", "when", "than", "then", "i", "me", "my", "ans", "answer", "ref", "term", "terms"}
 """Grammar and links that say something of their own, so the writer adds none."""
 
 
@@ -39,12 +42,36 @@ class Lexicon:
         places = {word: place for place, word in enumerate(words)}
         return cls(words, places, await ctx.embed(encoder, words), _group_by_sense(words))
 
-    def list_neighbours(self, word: str) -> list[str]:
+    def list_derived(self, word: str) -> list[str]:
+        """Such as "absence" for "absent". Other near words shift the meaning, as "hiking" does for "walking"."""
+        if word not in self.places:
+            return []
         near = rank_words(self.vectors, self.vectors[self.places[word]], MIN_COSINE)
-        return [self.words[place] for place in near[:NEIGHBOURS]]
+        return [self.words[place] for place in near[:NEIGHBOURS] if _SAME_ROOT.fullmatch(f"{word} {self.words[place]}")]
 
     def list_spellings(self, typo: str) -> list[str]:
-        return [word for word in self.words if mends_typo(typo, word)]
+        """Also as two words: "theoak"."""
+        halves = [(typo[:cut], typo[cut:]) for cut in range(3, len(typo) - 1)]
+        parted = [" ".join(pair) for pair in halves if any(len(half) > 2 and half in self.places for half in pair)]
+        return [*parted, *(word for word in self.words if mends_typo(typo, word))]
+
+
+@cache
+def load_alternatives() -> dict[str, set[str]]:
+    """Each inflection of a phrase has all inflections of its alternatives. No writer picks those that are no words."""
+    alternatives = defaultdict[str, set[str]](set)
+    for phrase, others in re.findall(r"(\w[\w ]*): ([^;\n]+)", ALTERNATIVES):
+        for form in _inflect(phrase):
+            alternatives[form].update(*map(_inflect, others.split(", ")))
+    return dict(alternatives)
+
+
+def _inflect(phrase: str) -> list[str]:
+    word, gap, rest = phrase.partition(" ")
+    stem = re.sub(r"(?<=[^aeiou])y$", "i", word)
+    plural = stem + ("es" if stem.endswith(("i", "o", "s", "x", "ch", "sh")) else "s")
+    forms = word, plural, stem.removesuffix("e") + "ed", re.sub(r"(?<!e)e$", "", word) + "ing"
+    return [form + gap + rest for form in forms]
 
 
 def rank_words(word_vectors: np.ndarray, vector: np.ndarray, min_cosine: float) -> np.ndarray:

@@ -3,17 +3,14 @@ respelt or as a synonym. The grammar and punctuation between them are the writer
 
 import re
 from collections.abc import Iterator
-from functools import cache
 
 from refinery.models.local.constraint import Constraint, Slot
 from refinery.ops._claims import Texts, part_words, split_sentences
-from refinery.ops._content_words import PHRASE_WORDS, read_senses, read_table, read_words, split_plain_words
-from refinery.ops._lexicon import CLAIMING, Lexicon
+from refinery.ops._content_words import PHRASE_WORDS, read_senses, read_words, split_plain_words, stem_word
+from refinery.ops._lexicon import CLAIMING, Lexicon, load_alternatives
 from refinery.ops._options import read_choice, remove_choice
-from refinery.ops._thesaurus import GRAMMAR, QUALIFIERS, UNITS
+from refinery.ops._thesaurus import GRAMMAR
 
-NEAR_CREDIT = 0.35
-"""Against a synonym's 1. For more, the search takes "hot" for "warm"."""
 ROOM, OPENING_ROOM = 5, 16
 """The words and marks that the writer may put between two of the reference's, and before its first."""
 MARKS = (",", ":", ";", "-")
@@ -31,10 +28,12 @@ PASSIVES = {"caused by": ("due to", "resulting from", "results from", "arising f
 """A passive takes none of its verb's synonyms: "results in" would turn it round."""
 _UNIT = re.compile(
     r"https?://[^\s)]*[\w/]|(?:[A-Za-z]\.){2,}|(?<!\w)-?\w+(?:[-/'’]\w+|(?<=\d)[.,:]\d+)*|\S"
-    r"|\n +(?=[-*+•] |\d+[.)] )|(?<=[\w)])\n(?![a-z])|(?<=[.!?])\n\n"
+    r"|\n +(?=[-*+•] |\d+[.)] )|(?<=[\w).!?])\n\n|(?<=[\w)])\n(?![a-z])"
 )
 """A word, a mark, or a line break that ends an item or a paragraph, or indents a list."""
-_LOOSE_MARK = re.compile(r"[-–—,;:*•]")
+_RUN_INTO = re.compile(r"(?<=[\da-z])(?=[A-Z][a-z]{3})")
+"""A sentence that has run into a number or a short word: "p56Rust"."""
+_LOOSE_MARK = re.compile(r"[-–—,;:*•']")
 _PASSIVE = re.compile(r"\w+ed by")
 _IN_FULL = {"can't": "cannot", "won't": "will not"}
 _AUXILIARY = re.compile(r"\b(?:is|are|was|were|has|have|can|will|would|should|do|does)\b|n['’]t\b")
@@ -53,11 +52,11 @@ def build_constraint(texts: Texts, lexicon: Lexicon) -> Constraint:
         asked = tuple(dict.fromkeys(re.findall(r"\w[\w'’-]*", texts.request)))
         slots[0] = slots[0]._replace(room=OPENING_ROOM, fillers=asked)
     fillers = {*GRAMMAR.split(), *lexicon.by_sense[""], *MARKS} - CLAIMING
-    return Constraint(tuple(slots), tuple(sorted(fillers)))
+    return Constraint(tuple(slots), tuple(sorted(fillers)), guide=texts.question)
 
 
 def _list_slots(reference: str, lexicon: Lexicon) -> Iterator[Slot]:
-    text = "\n".join(map(str.rstrip, part_words(reference).strip().splitlines()))
+    text = "\n".join(map(str.rstrip, _RUN_INTO.sub(" ", part_words(reference)).strip().splitlines()))
     quoted = {place for match in _LITERAL.finditer(text) for place in range(match.start() + 1, match.end())}
     used = set(read_senses(text))
     for start, phrase in _cut_phrases(text, lexicon):
@@ -82,7 +81,7 @@ def _is_phrase(words: str, lexicon: Lexicon) -> bool:
     """An entry of the thesaurus, a passive, or one word in two: "head quarters"."""
     is_entry = [word.said for word in read_words(split_plain_words(words))] == [words.lower().replace(" the ", " ")]
     is_parted = bool(re.fullmatch(r"\w{4,} [a-z]{4,}", words)) and words.lower().replace(" ", "") in lexicon.places
-    return is_entry or is_parted or bool(_PASSIVE.fullmatch(words))
+    return is_entry or is_parted or words.lower() in load_alternatives() or bool(_PASSIVE.fullmatch(words))
 
 
 def _choose_slot(phrase: str, lexicon: Lexicon, used: set[str], *, is_name: bool) -> Slot:
@@ -91,12 +90,12 @@ def _choose_slot(phrase: str, lexicon: Lexicon, used: set[str], *, is_name: bool
     if not read_senses(phrase):
         return Slot((phrase,), is_optional=not is_name, room=ROOM)
     if is_name or _PASSIVE.fullmatch(phrase):
-        return Slot((phrase,), room=ROOM, substitutes=tuple((each, 1.0) for each in PASSIVES.get(phrase, ())))
+        return Slot((phrase,), room=ROOM, substitutes=PASSIVES.get(phrase, ()))
     word = phrase.lower()
-    others = _rate_substitutes(word, lexicon, used)
-    substitutes = {each: credit for each, credit in others.items() if each[:3] != word[:3]}
-    wordings = {*others, *_list_spellings(word, lexicon)} - {word, *substitutes}
-    return Slot((phrase, *sorted(wordings)), room=ROOM, substitutes=tuple(sorted(substitutes.items())))
+    others = _list_synonyms(word, lexicon, used)
+    substitutes = {each for each in others if stem_word(each.split()[0]) != stem_word(word.split()[0])}
+    wordings = {*others, *lexicon.list_derived(word), *_list_spellings(word, lexicon)} - {word, *substitutes}
+    return Slot((phrase, *sorted(wordings)), room=ROOM, substitutes=tuple(sorted(substitutes)))
 
 
 def _list_spellings(word: str, lexicon: Lexicon) -> list[str]:
@@ -106,18 +105,9 @@ def _list_spellings(word: str, lexicon: Lexicon) -> list[str]:
     return [plain, plain.replace(" ", ""), _IN_FULL.get(plain, plain.replace("n't", " not"))]
 
 
-def _rate_substitutes(word: str, lexicon: Lexicon, used: set[str]) -> dict[str, float]:
-    """Return the credits of its near words, inflections and synonyms. `used`: the text's senses. It tells them apart,
-    so none stands for another."""
-    near = lexicon.list_neighbours(word) if word in lexicon.places and _can_give_way(word) else []
+def _list_synonyms(word: str, lexicon: Lexicon, used: set[str]) -> set[str]:
+    """With its inflections. `used`: the text's senses. It tells them apart, so none stands for another."""
     senses = read_senses(word)
     same = lexicon.by_sense.get(senses[0], ()) if len(senses) == 1 and re.fullmatch(r"[a-z. ]+", word) else ()
-    free = {each: NEAR_CREDIT for each in near if _can_give_way(each) and used.isdisjoint(read_senses(each))}
-    return free | dict.fromkeys(same, 1.0)
-
-
-@cache
-def _can_give_way(word: str) -> bool:
-    """To a word that the encoder finds alike, as it does "many" and "some", or "two" and "three"."""
-    senses, fixed = read_senses(word), read_table(QUALIFIERS) | read_table(UNITS)
-    return bool(senses) and senses[0] not in fixed and not senses[0][0].isdigit()
+    taken = used - set(senses)
+    return {*same, *(each for each in load_alternatives().get(word, ()) if taken.isdisjoint(read_senses(each)))}

@@ -11,31 +11,21 @@ additionally, in addition, furthermore, moreover, as well, on the other hand, in
 namely, i.e., in order to, following, as follows, include, consist, comprise, composed of, made up of, contain, involve,
 possess, exhibit, known as, called, named, termed, referred to as, refer to, defined as, classified as, categorized as,
 characterized by, serve as, act as, belong to, located, situated, found, seen, observed, occur, happen, take place,
-done, performed, conducted, carried out, type of, kind of, in case of, presence of, which means, making it, get, become
+done, performed, conducted, carried out, type of, kind of, in case of, presence of, get, become
 """
 """They turn notes into sentences. Each also stands for its inflections."""
-QUALIFIERS = """
-not, never, always, all, many, most, some, few, more, less, least, only, may, must, usually, often, sometimes, rarely,
-before, after, until, if, unless, except, best, main, increase, decrease, likely, other, same
-"""
-"""No word but a synonym stands for one of these, and none may be added."""
-UNITS = """
-minute, hour, day, week, month, year, mm, cm, meter, km, inch, mile, mg, gram, kg, ounce, pound, ml, liter, celsius,
-fahrenheit
-"""
-"""The same holds for these, which an encoder finds much alike."""
 SYNONYMS = """
 for example, for instance, e.g., eg, such as, like
 etc, and so on, among others, and others
 but, however, yet, although, though, even though, despite
-because, due to, owing to
+due to, because of, owing to
 so, therefore, thus, hence, consequently, as a result
 not, no, without, lack
 can, able to, capable of, ability to
 may, might, possibly, potentially, perhaps
 must, need, require, have to, has to, necessary, necessitate, requirement
 each, every, per
-many, numerous, a lot of, lots of, plenty of, multiple
+many, numerous, a lot of, lots of, plenty of
 various, different, variety of, distinct, diverse
 more, greater, over, above, exceed, >
 less, fewer, under, below, <
@@ -216,3 +206,74 @@ distinguish, differentiate
 preserve, conserve
 achieve, attain, accomplish
 """
+ALTERNATIVES = """
+a lot of: much, significant; lot of: much, significant
+abnormality: anomaly; absence: lack; absent: not present, not found, lacking
+accidentally: inadvertently, unintentionally; according to: as per, based on; acknowledge: recognize
+act: function, work; activate: trigger; adjust: adapt; advanced: sophisticated; after: following
+all over: throughout, across; along with: together with, as well as; amazing: incredible; amongst: among
+annual: yearly; annually: each year, every year; anybody: anyone; argue: contend; arrange: organize
+as long as: provided that; as per: according to; assist: support; attach: connect; attract: draw; baby: infant
+bad: poor; based on: according to; basically: essentially; because: as, since; best: optimal, finest; bigger: larger
+bind: attach; block: obstruct, inhibit; brief: short; build: create, develop; calm: peaceful; carry: transport
+category: type, class, group; cause: produce, induce, trigger; center: middle; centre: center, middle
+change: shift, switch; characteristic: typical, hallmark, trait; cheap: affordable
+cheaper: less expensive, more affordable; choice: decision; classical: classic; classify: categorize; clothes: clothing
+collect: gather; combination: mix, blend; combine: mix; come down: fall; come in: are available in, is available in
+come under: fall under; come up with: devise, develop; commonest: most common; commonly: widely
+compared to: compared with, relative to; complete: finish, full; concentration: level; confirm: verify; connect: link
+constantly: continuously, continually; contingent: dependent; continue: extend, keep; control: regulate, manage
+convert: transform, turn; correct: right, accurate; cost: expense; create: form, develop, build
+critical: crucial, key, essential; daily: every day; damage: harm, injury; dangerous: hazardous
+decide: determine, choose; decrease: lower, decline, drop; decreased: lower; deficiency: lack; deliver: provide
+depend: rely, vary depending; derived from: originates from, arises from; describe: refer to; detect: identify
+determine: establish, identify; develop: form, arise, create; differ: vary; disadvantage: drawback
+discover: find, learn; disease: condition, illness; disorder: condition; drug: medicine
+due to: caused by, as a result of; earn: make, gain; easier: simpler; easily: readily; effect: impact; employee: worker
+encourage: promote; end: conclude; enjoy: like; enjoyable: pleasant; equal to: equivalent to; equipment: gear
+essential: necessary; everybody: everyone; explain: describe; fall: drop, decrease; famous: known, well-known
+faster: quicker, more quickly; feel: experience; figure out: determine, work out; finally: lastly
+find: discover, locate; finish: complete; fix: repair; folks: people; follow: adhere to; form: create, produce
+founded: established; function: role, act, serve, work; gain: acquire; give rise to: produce, form; go back: return
+go through: undergo, pass through; go to: visit, head to, attend; go up: rise, increase; good for: beneficial for
+got: received; greater: higher, larger; group: set, collection; grow: expand, increase; higher: greater
+highest: greatest; hire: rent; hold: contain; home: house; house: home; huge: massive, vast; idea: suggestion
+ideal: optimal, perfect; identify: recognize, detect; illness: disease; important: significant, key; improve: boost
+inadequate: insufficient; incorrect: wrong, false; increase: rise, boost, enhance; increased: higher
+incredible: remarkable; indicate: show, denote, point to; induce: cause, trigger; inhabitant: resident
+inhibit: block, suppress; initiate: start, begin; injury: damage; inside: within; investigation: test; issue: concern
+keep in mind: remember; keep: store; key: crucial, essential; know: understand
+known for: famous for, recognized for, renowned for; larger: bigger, greater; last: past
+later: subsequently, afterward; launch: introduce, release; lie: located, situated; like: enjoy, similar to
+location: site, position, place; look at: consider, examine, review; look like: resemble; loved: beloved
+lower: reduce, decrease; mainly: largely; major: main, primary, significant; majority of: most; manage: handle, treat
+management: treatment; manifest: present; manufacture: produce; mark: indicate; maximum: highest, greatest
+maybe: perhaps; mean: indicate, imply, refer to; measure: assess; mention: note; middle: center; minimum: lowest
+mix: combine, blend; mostly: largely; much: far, significantly, considerably; next to: beside, adjacent to
+normally: typically, usually; notice: observe; occupy: take up; once: after; opinion: view; opportunity: chance
+option: alternative; originally: initially; pass: travel, run; perfect: ideal; period: time; personal: individual
+photo: picture, photograph; pick up: learn; picture: photo; place: location, spot, put; plenty of: ample
+portion: section; position: location; possible: potential; potent: powerful, strong; prefer: favor; prepare: make
+present: found, manifest; presents with: characterized by; pretty: quite, fairly; prevent: stop, avoid; price: cost
+process: procedure; produce: form, cause; promote: encourage, facilitate; property: characteristic
+provide: supply, deliver; put: place; raise: lift; range: variety; rare: uncommon; rarely: seldom; really: truly
+recognize: identify; recommend: suggest; reduce: lower; regular: routine; regulate: control; relax: unwind
+release: secrete, launch; rely: depend; remainder: rest; represent: symbolize, stand for; resemble: similar to
+respond: react; rest: remainder; result from: caused by, arise from; result: outcome; right: correct
+rise: increase, grow; role: function; run: operate, pass; same: identical; scared: afraid; secrete: release
+see: view, observe; serious: severe; short: brief; sick: ill; sign: indicator, indication; site: location
+situation: scenario, circumstance; skill: ability; so that: ensuring that; solve: resolve; somebody: someone
+someone: a person; sort of: kind of, type of; speak: talk; specially: especially, particularly; speed up: accelerate
+spot: place, location; stage: phase; stands for: short for; start: initiate; stimulate: promote, trigger
+stop: prevent, discontinue; strong: powerful; stuff: things; subject: topic; suffer from: experience
+suggest: recommend; suggestive of: indicative of; supply: provide, innervate; surround: enclose, encircle
+synthesis: production; synthesize: produce; take care of: care for, look after; take: require; talk about: discuss
+talk: speak; taste: flavor; tell: inform; therapy: treatment; thereafter: afterward, after that; thereby: thus
+thing: item, factor, activity; think about: consider; think of: consider; throughout: across; tiny: very small
+topic: subject; tough: difficult, challenging; towards: toward; transmit: spread, carry; travel: move; treat: manage
+treatment: therapy; tricky: difficult; true: correct; try: aim; type: kind, form; typical: characteristic
+unable to: cannot; uncommon: rare; undergo: experience, go through; upto: up to; variety of: range of; variety: range
+vary: differ; visible: seen; want: would like; whilst: while, although; wide: vast; widely: commonly, broadly
+work out: exercise; work: function, operate; worried: concerned; wrong: incorrect
+"""
+"""What may stand for a word in one of its senses, and not the other way round. The writer tells the senses apart."""

@@ -34,6 +34,7 @@ from pydantic import Field, model_validator
 from refinery.checks import forms, language, programs
 from refinery.errors import RowError
 from refinery.models import encoder
+from refinery.models.local.constraint import SEARCH_VERSION
 from refinery.ops import _constrained
 from refinery.ops._claims import Texts
 from refinery.ops._context import Context
@@ -272,8 +273,8 @@ class Params(WriterParams):
     grammar and makes full sentences of it, greedily."""
     word_encoder: Annotated[EncoderName | None, Later] = None
     """With one, such as all-MiniLM-L6-v2, decoding is constrained: an English reference's content words must come in
-    their order, each as it is, inflected, as a synonym, or as a word of this WordPiece encoder that is near in meaning
-    or spelling. One text is searched for, and nothing is sampled. The model needs `backend: transformers`."""
+    their order, each as it is, inflected, as a synonym, or as a word of this WordPiece encoder that has its root or
+    mends it. One text is searched for, and nothing is sampled. The model needs `backend: transformers`."""
 
     @model_validator(mode="before")
     @classmethod
@@ -292,7 +293,7 @@ class Params(WriterParams):
 
 def version(params: Params) -> int:
     own = VERSION if params.refuses_leaks else 2
-    return own + (params.trial.version if params.trial else 0)
+    return own + (params.trial.version if params.trial else 0) + (SEARCH_VERSION if params.word_encoder else 0)
 
 
 def needs_all(params: Params) -> bool:

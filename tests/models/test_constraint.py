@@ -15,7 +15,7 @@ from refinery.models.loading import load
 from refinery.models.local import decoding
 from refinery.models.local.batch import Batch
 from refinery.models.local.constraint import Constraint, Matcher, Slot
-from refinery.models.local.search import Search, Vocabulary
+from refinery.models.local.search import CREDIT_REWARD, MAX_REWARD, Search, Vocabulary, choose_reward
 from refinery.models.settings import ModelSpec
 from tests.families.tiny import make_family
 from tests.models.server import saying
@@ -43,12 +43,13 @@ def test_matcher_agrees_with_a_regular_expression():
 WORDS = ["", " contract", " that", " whose", " derives", " draws", " value"]
 
 
-def search_words(costs, *, preferred=(), max_tokens=20, verb="derives"):
-    """`costs`: of a word after a word. " value" is the favourite everywhere, and all others cost 20."""
+def search_words(costs, *, preferred=(), max_tokens=20, verb="derives", guide=None):
+    """`costs`: of a word after a word. " value" is the favourite everywhere, and all others cost 20. `guide`: logits
+    of words, under which all others have 0."""
     slots = (
         Slot(("contract",)),
         Slot(("that",), True),
-        Slot((verb,), room=1, substitutes=tuple((each, 1.0) for each in preferred)),
+        Slot((verb,), room=1, substitutes=preferred),
     )
     vocabulary = Vocabulary(
         lambda text: [WORDS.index(text)] if text in WORDS else [], lambda ids: "".join(WORDS[i] for i in ids), {0}
@@ -57,7 +58,8 @@ def search_words(costs, *, preferred=(), max_tokens=20, verb="derives"):
     search, tokens = Search(Constraint(slots, ("whose",)), vocabulary, max_tokens), ()
     while tokens is not None and tokens[-1:] != (0,):
         last = vocabulary.decode(tokens[-1:])
-        tokens = search.step(-torch.tensor([costs.get(last + word, 20.0) for word in WORDS[:-1]] + [0.0]))
+        logits = [[-costs.get(last + word, 20.0) for word in WORDS[:-1]] + [0.0]]
+        tokens = search.step(torch.tensor(logits + ([[guide.get(word, 0) for word in WORDS]] if guide else [])))
     return tokens and vocabulary.decode(tokens).strip()
 
 
@@ -69,13 +71,36 @@ def search_words(costs, *, preferred=(), max_tokens=20, verb="derives"):
         ({" whose derives": 6, " that derives": 12}, {}, "contract that derives"),
         ({" whose derives": 1, " that derives": 0}, {"max_tokens": 0}, "contract that derives"),
         ({" that derives": 0, " that draws": 1}, {"preferred": ("draws",)}, "contract that draws"),
-        ({" that derives": 0, " that draws": 6}, {"preferred": ("draws",)}, "contract that derives"),
+        ({" that derives": 0, " that draws": 9}, {"preferred": ("draws",)}, "contract that derives"),
         ({}, {"verb": "owes"}, None),
     ],
     ids=["greedy", "a dead end", "forced either way", "no budget", "preferred", "too unlikely", "cannot be spelt"],
 )
 def test_search_takes_the_cheapest_way(costs, keys, expected):
     assert search_words(costs, **keys) == expected
+
+
+@pytest.mark.parametrize(
+    ("costs", "guide", "expected"),
+    [
+        ({" that draws": 1}, {" draws": -9}, "contract that derives"),
+        ({" that draws": 7}, {" draws": 0}, "contract that derives"),
+        ({" that draws": 7}, {" draws": 3}, "contract that draws"),
+        ({" contract whose": 2}, {" whose": 9}, "contract that derives"),
+        ({" contract whose": 0.2}, {" whose": 0}, "contract whose derives"),
+        ({" contract whose": 0.2}, {" whose": -9}, "contract that derives"),
+    ],
+    ids=["against a substitute", "silent", "for a substitute", "not for a filler", "a filler", "against a filler"],
+)
+def test_the_guide_has_a_say(costs, guide, expected):
+    costs = {" contract that": 0, " contract whose": 20, " that derives": 0, " whose derives": 0} | costs
+    assert search_words(costs, preferred=("draws",), guide=guide) == expected
+
+
+def test_a_substitute_earns_less_as_more_words_have_changed():
+    matcher = Matcher(Constraint((Slot(("big",), substitutes=("large",)),) * 40))
+    rewards = [choose_reward(matcher.advance("large " * n + "big " * (30 - n))) for n in (0, 4, 5, 9)]
+    assert rewards[0] == MAX_REWARD > rewards[1] > rewards[2] == CREDIT_REWARD and rewards[3] == 0  # 5 is an eighth
 
 
 def test_a_search_that_stalls_returns_to_the_original(monkeypatch):
@@ -86,15 +111,18 @@ def test_a_search_that_stalls_returns_to_the_original(monkeypatch):
 # --- real passes
 
 
-def decode_watched(model, monkeypatch):
+def decode_watched(model, monkeypatch, guides=([5, 6], [7], [8, 9, 5])):
     """Return how often the search went back. Each step's logits must be those of its text alone."""
     tokenizer, step, retreats = AutoTokenizer.from_pretrained(tiny_model()), Search.step, []
     sampling = Sampling(constraint=CLINIC)
     rows = [decoding.Row(0, prompt_ids(tokenizer, text), sampling, 60, np.zeros(60), 0) for text in TEXTS[:3]]
+    for row, guide in zip(rows, guides, strict=True):
+        row.guide = guide
 
     def watch(search, logits):
         row, before = next(row for row in rows if row.search is search), search.current.tokens
-        assert torch.allclose(logits, model(torch.tensor([[*row.prompt, *before]])).logits[0, -1], atol=1e-3)
+        for own, prompt in zip(logits, filter(None, [row.prompt, row.guide]), strict=decoder.joins):
+            assert torch.allclose(own, model(torch.tensor([[*prompt, *before]])).logits[0, -1], atol=1e-3)
         tokens = step(search, logits)
         retreats.append(tokens[:-1] != before)
         return tokens
@@ -123,6 +151,17 @@ def test_a_branch_sees_only_its_ancestors(monkeypatch, fast_paths):
 def test_a_window_or_a_state_cannot_go_back(monkeypatch, tmp_path, family, goes_back):
     make_family(family, tmp_path)
     assert (decode_watched(load(str(tmp_path))[0], monkeypatch) > 0) == goes_back
+
+
+def test_rows_with_and_without_a_guide_take_turns(monkeypatch):
+    assert decode_watched(load(str(tiny_model()))[0], monkeypatch, guides=([], [7], [])) > 0
+
+
+def test_backend_asks_the_guide_as_a_user(monkeypatch):
+    joined, join = [], decoding.Decoder.join
+    monkeypatch.setattr(decoding.Decoder, "join", lambda self, rows: joined.extend(rows) or join(self, rows))
+    run(spec(), ask(TEXTS[:1], Sampling(max_tokens=2, constraint=CLINIC._replace(guide=TEXTS[1]))))
+    assert joined[-1].guide == prompt_ids(AutoTokenizer.from_pretrained(tiny_model()), TEXTS[1])
 
 
 def test_search_goes_on_after_running_out_of_memory(monkeypatch):

@@ -14,6 +14,7 @@ from refinery.ops._content_words import read_senses
 from refinery.ops._thesaurus import LINKS, SYNONYMS
 
 ALIKE = ["ripe mature", "many some", "dover calais", "weeks months", "two three", "plums figs"]
+ALIKE += ["silent silence", "careful careless"]
 WORDS = [*" ".join(ALIKE).split(), "eats", "eating", "consumes", "vertebrae", "headquarters", "results", "blue"]
 EXAM = "Which tree is evergreen?\nA. Oak\nB. Holly"
 
@@ -42,7 +43,16 @@ def match(run, row, ctx):
     ("reference", "allowed", "refused"),
     [
         ("eats ripe plums", "It is eating the ripe plums.", "It eats plums."),
-        ("eats ripe plums", "It consumes mature plums.", "It eats ripe blue plums."),
+        ("eats ripe plums", "It consumes ripe plums.", "It eats ripe blue plums."),
+        ("eats ripe plums", "It consumes ripe plums.", "It eats mature plums."),
+        ("silent, careful", "in silence, and careful", "in silence, and careless"),
+        ("It carries plums", "It transports plums.", "It plums."),
+        ("It transports plums", "It also transports plums.", "It carries plums."),
+        ("We figured out why", "We determined why.", "We determined out why."),
+        ("the taste or flavor", "its taste or flavor", "the flavor or flavor"),
+        ("ripeplums, p56Figs", "ripe plums, p56. Figs", "rip eplums, p56. Figs"),
+        ("Oil makes it smooth", "Oil also makes it smooth.", "Oil is smooth."),
+        ("Front\n\nDoor sticks", "Front:\n\nThe door sticks.", "The front, whose door sticks."),
         ("owls hunt mice", "Owls also hunt mice.", "Mice hunt owls."),
         ("many plums", "numerous plums", "some plums"),
         ("two weeks", "for two weeks", "three weeks"),
@@ -56,7 +66,7 @@ def match(run, row, ctx):
         ("the head quarters", "the headquarters", "the head"),
         ("It is -4.5 C", "It is at -4.5 C.", "It is 4.5 C."),
         ("Rust is caused by rain", "Rust is due to rain.", "Rust results in rain."),
-        ('He said "ripe plums"', 'He has said: "ripe plums".', 'He said "mature plums".'),
+        ('He said "ripe plums"', 'He has said: "ripe plums".', 'He said "the ripe plums".'),
         ("Sore gumsFatigue & thirst", "Sore gums, fatigue and thirst.", "Sore gums and thirst."),
         ("JavaScript runs", "JavaScript also runs.", "JavaScript RUNS."),
         ("Front\nDoor sticks", "Front: the door sticks.", "The front door sticks."),
@@ -93,9 +103,13 @@ def test_the_option_leads(match):
     assert [match("B. Holly. Keeps leaves", text, EXAM).is_complete for text in texts] == [True, False]
 
 
-def test_a_synonym_earns_more_than_a_near_word_and_an_inflection_nothing(match):
-    credits = [match("eats ripe", text).credit for text in ("consumes ripe", "eats mature", "eating ripe")]
+def test_a_synonym_earns_more_than_a_filler_and_an_inflection_nothing(match):
+    credits = [match("eats ripe", text).credit for text in ("consumes ripe", "eats the ripe", "eating ripe")]
     assert credits[0] > credits[1] > credits[2] == 0
+
+
+def test_the_question_guides_the_search(match):
+    assert match("plums", "", "What is ripe?").constraint.guide == "What is ripe?"
 
 
 def test_rows_share_the_words_of_the_encoder(row, ctx, monkeypatch):

@@ -7,6 +7,8 @@ from functools import lru_cache
 from itertools import chain, repeat
 from typing import NamedTuple, Self
 
+SEARCH_VERSION = 1
+"""Of the rules that choose a text within a constraint. Stored replies of another are not reused."""
 MAX_SPACES = 2
 SENTENCE_ENDS = (". ", "! ", "? ", ".\n", "\n\n")
 VERBATIM_PHRASES = 3
@@ -24,8 +26,8 @@ class Slot(NamedTuple):
     """How many fillers may stand before it."""
     fillers: tuple[str, ...] = ()
     """Beyond those of the constraint."""
-    substitutes: tuple[tuple[str, float], ...] = ()
-    """Further wordings, each with the credit that it earns for leaving the original, up to 1."""
+    substitutes: tuple[str, ...] = ()
+    """Further wordings, which earn a credit of 1 for leaving the original."""
     is_joined: bool = False
     """It needs no space after a letter, as "Script" in JavaScript."""
 
@@ -33,6 +35,8 @@ class Slot(NamedTuple):
 class Constraint(NamedTuple):
     slots: tuple[Slot, ...]
     fillers: tuple[str, ...] = ()
+    guide: str = ""
+    """A second prompt, as a user's message, under which the reply should be likely too."""
 
 
 class State(NamedTuple):
@@ -59,17 +63,16 @@ class Matcher:
 
     constraint: Constraint
     states: frozenset[State] = frozenset([State()])
-    tail: str = ""
-    """The text's last characters."""
+    text: str = ""
 
     def advance(self, text: str) -> Self:
-        states, tail = self.states, self.tail
+        states, tail = self.states, self.text[-MAX_SPACES:]
         for character in text:
             if tail in SENTENCE_ENDS and not character.isspace():
                 states = frozenset(map(_begin_sentence, states))
             states = _keep_least_credit(new for state in states for new in self._read_character(state, character, tail))
             tail = (tail + character)[-MAX_SPACES:]
-        return type(self)(self.constraint, states, tail)
+        return type(self)(self.constraint, states, self.text + text)
 
     @property
     def progress(self) -> int:
@@ -130,7 +133,7 @@ class Matcher:
             if runs_on and not (slot.is_joined and is_next and not state.fillers):
                 continue
             before = state if is_next else state._replace(slot=index, verbatim=0, is_intact=False)
-            wordings = chain(zip(slot.wordings, repeat(0.0)), slot.substitutes)
+            wordings = chain(zip(slot.wordings, repeat(0.0)), zip(slot.substitutes, repeat(1.0)))
             yield from (_begin_wording(before, slot, *each) for each in wordings if each[0][0].lower() == initial)
             if state.fillers < slot.room and not runs_on:
                 fillers = _filter_by_initial(self.constraint.fillers + slot.fillers, initial)

@@ -57,6 +57,13 @@ class Row:
     """The end token, if one ended the answer."""
     search: Search | None = None
     """It chooses the tokens under a constraint."""
+    guide: list[int] = field(default_factory=list)
+    """The constraint's second prompt."""
+
+    @property
+    def texts(self) -> list[list[int]]:
+        """Each takes a row of the batch."""
+        return [prompt + self.tokens for prompt in ([self.prompt, self.guide] if self.guide else [self.prompt])]
 
     @property
     def length(self) -> int:
@@ -138,18 +145,20 @@ class Decoder:
         if self._waiting and (self.joins or self._batch is None):
             self._admit()
         assert self._batch is not None
-        rows = self._active
+        rows, texts = self._active, len(self._active[0].texts)
+        places = [range(index * texts, (index + 1) * texts) for index in range(len(rows))]
         sides = [row.length > self._switch for row in rows]
-        chosen = self._extend(rows, self._batch.logits)
-        for place, row in enumerate(rows):
+        chosen = self._extend(rows, self._batch.logits.unflatten(0, (len(rows), texts)))
+        for own, row in zip(places, rows, strict=True):
             if row.search:
-                self._batch.mask_last_columns(place, row.search.list_visible())
+                self._batch.mask_last_columns(own, row.search.list_visible())
         crossed = [
             row.finish is None and (row.length > self._switch) != at for row, at in zip(rows, sides, strict=True)
         ]
         self._waiting += [row for row, left in zip(rows, crossed, strict=True) if left]  # their cache is stale
         going = _going([row.finish is None and not left for row, left in zip(rows, crossed, strict=True)])
-        self._active, self._next = [rows[i] for i in going], ([chosen[i] for i in going], going)
+        self._active = [rows[i] for i in going]
+        self._next = [chosen[i] for i in going for _ in places[i]], [place for i in going for place in places[i]]
         if not going:
             self._batch = None
         return [row for row in rows if row.finish is not None]
@@ -171,21 +180,21 @@ class Decoder:
         return rows
 
     def _admit(self) -> None:
-        beyond = self.rows[0].length > self._switch
-        fits = [(row.length > self._switch) == beyond for row in self._waiting]
+        kinds = [(row.length > self._switch, bool(row.guide)) for row in self.rows]
+        fits = [kind == kinds[0] for kind in kinds[len(self._active) :]]
         if self._active and not all(fits):
-            return  # let the batch run out, or the other side would wait forever
+            return  # let the batch run out, or the other kind would wait forever
         if rows := self._take(fits):
-            texts = [row.prompt + row.tokens for row in rows]
+            texts = [text for row in rows for text in row.texts]
             worth = pays(self.model, len(set(map(tuple, texts))) * max(map(len, texts)))
             grouped = self.joins and worth and fast_paths.allows(self.model, "shared_prefixes")
             new = Batch(self.model, texts, self._pad, own_cache=self.joins, grouped=grouped)
             self._batch = new if self._batch is None else self._batch.with_(new)
 
     def _extend(self, rows: list[Row], logits: torch.Tensor) -> list[int]:
-        """Choose each row's next token, add it, and return the tokens."""
+        """Choose each row's next token, add it, and return the tokens. `logits`: (rows, texts, vocabulary)."""
         uniform = [row.noise[len(row.tokens)] for row in rows]
-        chosen = choose(penalised(logits, rows), [row.sampling for row in rows], uniform)
+        chosen = choose(penalised(logits[:, 0], rows), [row.sampling for row in rows], uniform)
         for place, row in enumerate(rows):
             if row.search:
                 chosen[place] = self._search_token(row, row.search, logits[place])
@@ -214,7 +223,7 @@ class Decoder:
             going = [index for index, row in enumerate(rows) if row.finish is None]
             forced = torch.zeros_like(scores)
             if going:
-                forced[going, self._extend([rows[index] for index in going], scores[going].float())] = 1.0
+                forced[going, self._extend([rows[index] for index in going], scores[going, None].float())] = 1.0
             return forced
 
         def finished(ids: torch.Tensor, scores: Any, **_: Any) -> torch.Tensor:

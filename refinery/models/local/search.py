@@ -12,14 +12,21 @@ from functools import cache
 
 import torch
 
+from refinery.checks.words import common_subsequence, words
 from refinery.models.local.constraint import Constraint, Matcher
 
 TOP_K = 40
 SLOT_REWARD = 1.0
 """In nats, for each required slot, so that texts of different lengths compare."""
-CREDIT_REWARD, URGED_REWARD, URGED_BELOW = 2.0, 5.0, 0.22
-"""A model that is held to a text falls into copying it. So leaving it is rewarded, and more so while the text has less
-than that credit for each slot."""
+CREDIT_REWARD, ARREARS_REWARD, MAX_REWARD = 2.5, 1.75, 8.0
+"""A model that is held to a text falls into copying it. So credit for leaving it is rewarded, and a substitute the
+more, the more words the text has yet to change."""
+CHANGED_SHARE, LEAD_WORDS = 0.125, 20
+"""Of the original's words so far and the next few. More would raise the loss."""
+SUBSTITUTE_WEIGHT = 0.6
+"""Of the cost of a substitute, which is mostly that of not copying."""
+GUIDE_WEIGHT, MAX_GUIDE_GAIN = 0.8, 2.5
+"""A token also costs what its loss under the guide exceeds that of the model's favourite."""
 SURPRISE, SURPRISE_WEIGHT = 3.5, 0.1
 """A cost beyond this weighs little, if the token is the original's: it only keeps the model from straying."""
 FORCED, FORCED_VERBATIM = 5.0, 9.0
@@ -76,9 +83,10 @@ class Search:
         return [column in ancestors for column in range(self._columns - 1)]
 
     def step(self, logits: torch.Tensor) -> tuple[int, ...] | None:
-        """`logits`: (vocabulary,) after the current text. Return the next text, of which only the last token is not in
-        the cache, or None if the tokenizer cannot spell what must follow."""
-        ranked = sorted([*self._expand((logits.max() - logits).cpu()), *self._frontier], key=self._rank)
+        """`logits`: (prompts, vocabulary) after the current text, under the prompt and then any guide. Return the next
+        text, of which only the last token is not in the cache, or None if the tokenizer cannot spell what must follow.
+        """
+        ranked = sorted([*self._expand(logits.cpu()), *self._frontier], key=self._rank)
         if not ranked:
             return None
         safest = max(ranked, key=self._rate_safety)
@@ -98,10 +106,15 @@ class Search:
     def _rate_safety(self, hypothesis: Hypothesis) -> tuple[bool, bool, int]:
         return not hypothesis.is_forced, hypothesis.matcher.is_intact, hypothesis.matcher.progress
 
-    def _expand(self, costs: torch.Tensor) -> Iterator[Hypothesis]:
-        parent = self.current
-        for (token, *pending), matcher in self._list_allowed(costs):
-            cost, is_forced = _weigh_cost(float(costs[token]), parent.matcher, matcher)
+    def _expand(self, logits: torch.Tensor) -> Iterator[Hypothesis]:
+        parent, costs = self.current, logits[0].max() - logits[0]
+        losses = -logits[1:].log_softmax(-1).sum(0)  # all 0 without a guide
+        allowed = list(self._list_allowed(costs + GUIDE_WEIGHT * losses))
+        favourite = min((tokens[0] for tokens, _ in allowed), key=lambda token: float(costs[token]), default=0)
+        reward = choose_reward(parent.matcher)
+        for (token, *pending), matcher in allowed:
+            cost, is_forced = _weigh_cost(float(costs[token]), parent.matcher, matcher, reward)
+            cost += _weigh_loss(float(losses[token] - losses[favourite]), parent.matcher, matcher)
             tokens = (*parent.tokens, token)
             yield Hypothesis(matcher, tokens, parent.columns, parent.cost + cost, is_forced, tuple(pending))
 
@@ -127,14 +140,34 @@ class Search:
         return next((start for start in starts if not self.vocabulary.decode(start).endswith("\ufffd")), tokens)
 
 
-def _weigh_cost(cost: float, before: Matcher, after: Matcher) -> tuple[float, bool]:
+def choose_reward(matcher: Matcher) -> float:
+    """For a substitute at this point. Changed words are counted as ROUGE-L counts them."""
+    original, place = [slot.wordings[0] for slot in matcher.constraint.slots], min(matcher.states).slot
+    old, ahead, new = words(" ".join(original[:place])), words(" ".join(original[place:])), words(matcher.text)
+    changed = (len(old) + len(new)) / 2 - common_subsequence(old, new)
+    arrears = CHANGED_SHARE * (len(old) + min(len(ahead), LEAD_WORDS)) - changed
+    return min(max(CREDIT_REWARD + ARREARS_REWARD * arrears, 0), MAX_REWARD)
+
+
+def _weigh_cost(cost: float, before: Matcher, after: Matcher, substitute_reward: float) -> tuple[float, bool]:
     """Return what the token costs the search, and whether it is forced."""
-    is_urged = before.credit < URGED_BELOW * (before.progress + 1)
-    reward = (after.credit - before.credit) * (URGED_REWARD if is_urged else CREDIT_REWARD)
+    if round(after.credit - before.credit) > 0:  # a filler earns less
+        return SUBSTITUTE_WEIGHT * cost - substitute_reward, SUBSTITUTE_WEIGHT * cost > FORCED
+    reward = CREDIT_REWARD * (after.credit - before.credit)
     if not (after.is_intact or after.is_verbatim):
         return cost - reward, cost > FORCED
+    if not (before.is_intact or after.is_verbatim):  # after an added article or comma
+        return cost - reward, cost > FORCED_VERBATIM
     limit = math.inf if after.is_intact else FORCED_VERBATIM
     return min(cost, SURPRISE) + SURPRISE_WEIGHT * max(cost - SURPRISE, 0) - reward, cost > limit
+
+
+def _weigh_loss(excess: float, before: Matcher, after: Matcher) -> float:
+    """The guide does not know what must follow. So it may speak for a wording but not for a filler, which is always
+    likelier than a content word, and it may not speak against the original."""
+    is_original = after.is_intact or after.is_verbatim
+    least = -MAX_GUIDE_GAIN if is_original or after.progress > before.progress else 0
+    return GUIDE_WEIGHT * min(max(excess, least), 0 if is_original else math.inf)
 
 
 def _name_state(hypothesis: Hypothesis) -> object:

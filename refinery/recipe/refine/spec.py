@@ -127,7 +127,8 @@ def _fit_writer(
         can_search = can_join(base.skeleton) and not any(map(_names_other_preset, overrides))
         is_constrained = can_search and _is_strict(settings, rows) and not settings.reasoning_tokens
         written = settings.rewrite_tokens * (1 + MAX_DISCARDED * is_constrained)
-        inference = choose_inference(base.skeleton, settings.longest_row + PROMPT_TOKENS + written, machine)
+        prompts = 1 + is_constrained  # the guide's row is padded to the other's length
+        inference = choose_inference(base.skeleton, prompts * (settings.longest_row + PROMPT_TOKENS + written), machine)
         if not inference.batch_size:
             needs = f"it needs about {format_bytes(inference.memory)}, too much for {machine}"
             raise UserError(f"model {model}: {needs}; take a smaller model, or a server's URL")
