@@ -14,7 +14,7 @@ from typing import Any
 import pytest
 
 from refinery.data.public import publishers
-from refinery.store.database import Database
+from refinery.store.database import ENGINE, Database
 
 if signal.getsignal(signal.SIGINT) == signal.SIG_IGN:  # as a shell starts what runs in the background
     signal.signal(signal.SIGINT, signal.default_int_handler)
@@ -30,8 +30,11 @@ LONGEST = """
 """The second tier's longest files. A worker takes whole files, so that it sets up their fixtures once."""
 
 
-def pytest_configure() -> None:
+def pytest_configure(config: pytest.Config) -> None:
     """DuckDB waits for the disk at every commit, which doubles the time of a small write."""
+    if config.option.markexpr == "not slow":  # its stores are too small for a second thread, and both cores are taken
+        ENGINE["threads"] = 1
+        gc.set_threshold(50_000, 20, 20)
     with suppress(OSError, AttributeError):  # not Linux
         there = os.statvfs(MEMORY)
         if there.f_bavail * there.f_frsize > ROOM and not there.f_flag & (os.ST_NOEXEC | os.ST_RDONLY):

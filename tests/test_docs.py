@@ -71,6 +71,7 @@ def test_readmes_spec_is_valid(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) 
     assert list(load_spec(tmp_path / "spec.yaml").graph) == ["rewritten", "close", "fused"]
 
 
+@pytest.mark.slow
 def test_the_real_models_tables_and_answers_are_those_of_the_stored_scores() -> None:
     page = forgetting_tables.PAGE.read_text("utf-8")
     assert forgetting_tables.MARKED.search(page)

@@ -12,6 +12,7 @@ import json
 import re
 import textwrap
 from collections.abc import Callable, Mapping
+from functools import cache
 from typing import Any
 
 from pydantic import BaseModel
@@ -163,6 +164,7 @@ def meanings(model: type[BaseModel]) -> dict[str, str]:
     return texts
 
 
+@cache
 def field_docstrings(cls: type) -> dict[str, str]:
     """Map each field name to the string literal that follows it in the class body, on one line."""
     (tree,) = ast.parse(textwrap.dedent(inspect.getsource(cls))).body

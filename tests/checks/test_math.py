@@ -52,6 +52,7 @@ def test_what_takes_too_long_is_unknown_and_the_next_one_is_answered(monkeypatch
     assert agrees("math", "1+1", "2")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "text", ["9^{9^{9^{9}}}", "$\\frac{1}{0}$", "\\boxed{", "{" * 500, "\\frac{", "\u0000", "$$", "∑" * 50]
 )

@@ -57,7 +57,8 @@ def made(folder: Path, name: str, batch_size: int = 64) -> None:
     for method, shares in SHARES.items():
         for seed in range(1 if method == "base" else 3):
             role = "base" if method == "base" else "final"
-            put(store, f"{name}{method}{seed}", method, seed, role, shares, batch_size=batch_size)
+            with store.together():
+                put(store, f"{name}{method}{seed}", method, seed, role, shares, batch_size=batch_size)
 
 
 @pytest.fixture(autouse=True, scope="module")
@@ -84,6 +85,7 @@ FORMS = [
 ]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("words", FORMS, ids=" ".join)
 def test_every_form_fits_80_columns_and_is_valid_json(words: tuple[str, ...]) -> None:
     done = call("compare", *words)

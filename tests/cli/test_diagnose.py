@@ -70,6 +70,7 @@ def measured(lab) -> list[dict]:
     return json.loads(done.stdout)
 
 
+@pytest.mark.slow
 def test_raw_first_and_last_step_by_default(measured):
     assert [(each["raw"], each["refined"]) for each in measured] == [
         ("raw", "rewritten"), ("raw", "agrees"), ("rewritten", "agrees"),
@@ -85,6 +86,7 @@ def test_raw_first_and_last_step_by_default(measured):
     assert rows["cosine_mean"]["meaning"] and rows["cosine_mean"]["how_to_read"]
 
 
+@pytest.mark.slow
 def test_it_is_asked_once(lab, measured):
     store = Store(lab / "lab.duckdb")
     before = store.query("SELECT count(*) AS n FROM generations")
@@ -106,6 +108,7 @@ def test_terminal_output_fits_80_columns(lab, measured):
     assert "min_cosine 0.8" in done.stdout and "just below" in done.stdout
 
 
+@pytest.mark.slow
 def test_two_steps_are_compared_by_their_responses(lab, measured):
     store = Store(lab / "lab.duckdb")
     steps = {row["name"]: row["fingerprint"] for row in store.query("SELECT * FROM steps")}
@@ -172,7 +175,7 @@ def sheet(lab):
 @pytest.fixture
 def server(sheet):
     running = Server(*sheet, "me", 0)
-    thread = threading.Thread(target=running.serve_forever, daemon=True)
+    thread = threading.Thread(target=running.serve_forever, args=(0.01,), daemon=True)
     thread.start()
     yield running
     running.shutdown()

@@ -138,7 +138,7 @@ def listening() -> Iterator[tuple[str, int]]:
 
     asked: list[str] = []
     server = HTTPServer(("127.0.0.1", 0), Handler)
-    threading.Thread(target=server.serve_forever, daemon=True).start()
+    threading.Thread(target=server.serve_forever, args=(0.01,), daemon=True).start()
     try:
         yield "127.0.0.1", server.server_port
     finally:

@@ -173,6 +173,7 @@ def skill_for(accuracy: float, spread: float) -> float:
     return float(scipy_stats.norm.ppf(accuracy) * math.sqrt(2 + spread**2))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("n", "seeds", "spread"), [(300, 3, 0.12), (68, 3, 0.12), (1000, 3, 0.25), (480, 5, 0.2), (480, 1, 0.0)]
 )
@@ -188,6 +189,7 @@ def test_crossed_interval_holds_the_true_difference_about_as_often_as_it_says(
     assert 0.92 <= held / worlds <= 0.995
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("n", "seeds", "spread", "damage"), [(541, 1, 0.0, 0.24), (480, 5, 0.15, 0.24), (541, 3, 0.05, 0.10)]
 )

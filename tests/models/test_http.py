@@ -116,7 +116,7 @@ def test_a_certificate_must_be_known(tmp_path: Path, monkeypatch: pytest.MonkeyP
     authority.cert_pem.write_to_path(tmp_path / "ca.pem")
     with ThreadingHTTPServer(("127.0.0.1", 0), Quiet) as server:
         server.socket = context.wrap_socket(server.socket, server_side=True)
-        threading.Thread(target=server.serve_forever, daemon=True).start()
+        threading.Thread(target=server.serve_forever, args=(0.01,), daemon=True).start()
         url = f"https://localhost:{server.server_port}/v1"
         reason, detail = failure(url)
         assert reason == "unreachable" and "certificate" in detail

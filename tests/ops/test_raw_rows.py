@@ -64,6 +64,7 @@ def test_written_keys_and_filters_on_rewrites_keep_their_meaning():
 CHAT = [["My number is 0171-5550123.", "Noted."], ["Call me back.", f"We will call {PHONE} at noon."]]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("row", "column"),
     [

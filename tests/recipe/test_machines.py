@@ -36,6 +36,7 @@ def write_model(name):
     return folder
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("name", "machine", "dtype", "bits"),
     [

@@ -38,6 +38,7 @@ METHODS: dict[str, dict[str, Any]] = {
 }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "method",
     [each if each == "raft" else pytest.param(each, marks=pytest.mark.slow) for each in METHODS],

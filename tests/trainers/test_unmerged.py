@@ -17,6 +17,7 @@ def logits(folder):
     return AutoModelForCausalLM.from_pretrained(folder)(IDS).logits
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("method", ["sft", "wise_ft"])
 def test_the_adapter_and_what_is_delivered_equal_the_merged_checkpoint(job: JobMaker, tmp_path, method):
     merged, alone, other = (

@@ -35,6 +35,7 @@ def shared(tmp_path_factory: pytest.TempPathFactory) -> Path:
     return tmp_path_factory.mktemp("shared")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("method", METHODS)
 @pytest.mark.parametrize(
     "more", [{}, pytest.param({"lora": {"rank": 4}, "micro_batch_size": 2}, marks=pytest.mark.slow)]
