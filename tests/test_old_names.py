@@ -173,6 +173,7 @@ def test_a_table_as_html() -> None:
     assert re.findall(r">([^<]+)<", old("reports.html.table")(table)) == ["Name", "&lt;b&gt;"]
 
 
+@pytest.mark.slow
 def test_commands(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]) -> None:
     from refinery.cli import init, retry, run
 

@@ -114,6 +114,7 @@ def test_reaches_for_nothing_else(folder: Path, query: str) -> None:
     assert sorted(folder.iterdir()) == before
 
 
+@pytest.mark.slow
 def test_mistakes_are_one_line(folder: Path) -> None:
     with pytest.raises(UserError, match='sql: Referenced column "nn" not found'):
         sql.query("SELECT nn FROM t", {"t": folder / "rows.csv"})

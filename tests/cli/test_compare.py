@@ -108,12 +108,14 @@ def test_one_run_is_its_base_against_every_method() -> None:
     assert [each["name"] for each in found[0]["means"]] == ["domain_mean", "general_mean"]
 
 
+@pytest.mark.slow
 def test_runs_are_compared_method_by_method() -> None:
     found = call("compare", "one", "two", "--json").json["comparisons"]
     assert [each["second"] for each in found] == ["two:base", "two:sft_raw", f"two:{LONG}"]
     assert all(each["difference"]["value"] == 0 for both in found for each in both["benchmarks"])
 
 
+@pytest.mark.slow
 def test_a_null_result_says_what_it_could_have_found() -> None:
     done = call("compare", "one", "sft_raw", LONG, "--json").json["comparisons"][0]
     lines = {each["name"]: each for each in done["benchmarks"]}
@@ -122,6 +124,7 @@ def test_a_null_result_says_what_it_could_have_found() -> None:
     assert row.split()[-1] == f"{100 * lines['lab_clinic']['detectable']:.1f}"
 
 
+@pytest.mark.slow
 def test_other_settings_are_refused_by_name() -> None:
     done = call("compare", "one", "eight")
     assert done.code == 2
@@ -384,6 +387,7 @@ def test_a_run_has_gates_on_movement_where_there_are_written_answers() -> None:
     assert gate_names(spec)[-1] == "lab_facts"
 
 
+@pytest.mark.slow
 def test_bits_a_byte_are_no_points(tmp_path: Path) -> None:
     store = Store(tmp_path / "b.duckdb")
     for name, bits in (("base", 0.75), ("sft", 1.25)):

@@ -81,6 +81,7 @@ def test_edited_rows_run_everything(ran):
     assert {step["how"] for name, step in steps.items() if name != "source"} == {"indirectly"}
 
 
+@pytest.mark.slow
 def test_the_last_run_is_taken_with_its_overrides(ran):
     call("run", "spec.yaml", "--stage", "refine", "--set", "graph.fused.rounds=1")
     found = call("diff", "spec.yaml", "--json").json

@@ -56,6 +56,7 @@ def test_one_bad_checkpoint_leaves_the_others_alone(evaluated):
     assert "trained on org/other-base" in page and "same" in page
 
 
+@pytest.mark.slow
 def test_a_run_is_named_by_its_folder_or_its_store(evaluated, tmp_path, monkeypatch):
     """From any folder, as compare takes it; where there is no eval.yaml the store knows what it was run with."""
     monkeypatch.chdir(tmp_path)
@@ -94,6 +95,7 @@ def test_the_doctor_looks_at_checkpoints_and_needs_no_source(evaluated, made):
     assert "source" not in found
 
 
+@pytest.mark.slow
 def test_where_nothing_can_be_compared_the_end_says_why_and_what_to_do(made):
     done = call("eval", f"{made}/retold", *ASKED, "--out", f"{made}/apart")
     assert done.code == 2

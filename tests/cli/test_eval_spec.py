@@ -55,6 +55,7 @@ def test_another_evaluation_is_not_put_over_one_that_stands(done_once):
     assert ((out / "eval.yaml").read_text(), (out / "report.md").read_text()) == (spec, page)
 
 
+@pytest.mark.slow
 def test_the_same_command_goes_on_and_its_gates_are_judged(done_once):
     """A copy of the base loses nothing, so its difference is exactly 0."""
     weights, out = done_once
@@ -154,6 +155,7 @@ def test_rows_are_not_blamed_for_nothing(done_once, words, said):
     assert done.code == 2 and said in done.err
 
 
+@pytest.mark.slow
 def test_a_base_that_the_spec_no_longer_names_is_not_scored(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     (tmp_path / "rows.jsonl").write_text('{"question": "2 + 2?", "answer": "4"}\n')

@@ -126,6 +126,7 @@ def test_mistakes_are_one_line(args, message):
         assert done.code == 0  # an empty --row is none
 
 
+@pytest.mark.slow
 def test_status_tells_a_run_that_goes_on_from_one_that_was_killed(ran, store):
     assert call("status", "spec.yaml", "--json").json["run"]["status"] == "complete"
     assert call("status", "spec.yaml", "--json").json["running"] is None

@@ -111,6 +111,7 @@ def test_init_into_another_folder_says_where_to_run(tmp_path: Path) -> None:
 STARTERS = {path.stem for path in (ROOT / "specs").glob("*.yaml") if not is_public(path)} - {"alpaca", "lab_tuned"}
 
 
+@pytest.mark.slow
 def test_every_starter_validates_where_it_was_written(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.chdir(tmp_path)
     for starter in STARTERS:

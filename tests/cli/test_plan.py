@@ -45,6 +45,7 @@ def test_bounds_hold_what_is_then_asked(folder, server):
     assert all(step["status"] == "stands" for step in after["steps"])
 
 
+@pytest.mark.slow
 def test_rows_that_no_step_gets_are_explained(folder):
     """Where the spec says nothing of a split, its defaults hold rows back."""
     (folder / "rows.jsonl").write_text("".join(f'{{"question": "{n}?", "answer": "{n}"}}\n' for n in range(40)))
@@ -56,6 +57,7 @@ def test_rows_that_no_step_gets_are_explained(folder):
     assert plan()["steps"][1]["rows"] == 40 and "of the rows" not in call("plan", "spec.yaml").out
 
 
+@pytest.mark.slow
 def test_what_two_branches_ask_alike_is_counted_once(folder, server):
     """A shorter limit may cut what the first answer holds: then it is asked again."""
     spec = """

@@ -38,6 +38,7 @@ def test_a_run_asks_nothing_of_what_a_preview_asked(folder, server):
     assert first + rest == alone
 
 
+@pytest.mark.slow
 def test_nothing_is_stored_but_the_answers(folder, server):
     project(folder, server.url)
     _, requests = asked(server, "preview", "spec.yaml", "-n", "3")
@@ -150,6 +151,7 @@ graph:
     assert call("preview", "spec.yaml", "-n", "3").code == 0
 
 
+@pytest.mark.slow
 def test_rows_that_all_fail_are_shown_all_the_same(folder, server):
     """To find out why is what a preview is for; a run would stop."""
     project(folder, server.url)
@@ -159,6 +161,7 @@ def test_rows_that_all_fail_are_shown_all_the_same(folder, server):
     assert call("run", "spec.yaml", *args).code == 2
 
 
+@pytest.mark.slow
 def test_it_fits_a_narrow_terminal(folder, server):
     project(folder, server.url)
     done = call("preview", "spec.yaml", "-n", "3")

@@ -253,6 +253,7 @@ def test_two_files_are_paired_by_question() -> None:
     assert "--prompt-column" in call("diagnose", "bus.jsonl", "other.jsonl").err
 
 
+@pytest.mark.slow
 def test_a_joined_response_leaves_the_reference_and_two_sources_are_not_compared() -> None:
     after = [row | {"answer": row["answer"].replace(" from the square", " today" * (row["id"] % 2))} for row in ROWS]
     write_lines("after.jsonl", after)

@@ -83,6 +83,7 @@ def test_other_reasons_are_retried_when_named(folder):
         assert not [o for o in outcomes(folder, "first").values() if o.reason == "bad_response"]
 
 
+@pytest.mark.slow
 def test_what_is_not_complete_is_left_to_run(folder):
     with serve(answer="hash") as server:
         point_to(folder, server.url)

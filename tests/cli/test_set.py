@@ -54,6 +54,7 @@ def test_it_finds_the_store_of_the_run(ran, monkeypatch, verb):
     assert there.code == 0 or any(words in there.err for words in nothing), there.err
 
 
+@pytest.mark.slow
 def test_what_is_advised_has_it_too(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     with serve(answer="play") as server:

@@ -106,6 +106,7 @@ def test_nor_in_an_export_or_a_data_frame(copy: None) -> None:
     assert list(Store(refinery.load_spec("bus.yaml").store_path, read_only=True).df("fused")["action"]) == actions
 
 
+@pytest.mark.slow
 def test_nor_after_a_table_step(copy: None) -> None:
     Path("bus.yaml").write_text(Path("bus.yaml").read_text() + "  all: {op: sql, from: fused, query: FROM fused}\n")
     assert call("run", "bus.yaml", "--stage", "refine").code == 0
@@ -116,6 +117,7 @@ def test_nor_after_a_table_step(copy: None) -> None:
 # ---- two versions
 
 
+@pytest.mark.slow
 def test_diff_measures_the_last_edit(made: Path) -> None:
     rows = call("diff", "bus.yaml", "--json").json["rows"]
     assert (rows["step"], rows["old"], rows["new"]) == ("fused", "version 1", "version 2")
@@ -131,6 +133,7 @@ def test_diff_measures_the_last_edit(made: Path) -> None:
     assert cosines["change"]["value"] == pytest.approx(fmean(new[:6]) - fmean(old[:6]), abs=1e-6)
 
 
+@pytest.mark.slow
 def test_diff_prints_old_rows_beside_new(made: Path) -> None:
     printed = " ".join(call("diff", "bus.yaml", "-n", "2").out.split())
     assert f"(fell back at close: too_long) rejected It calls at {ANSWERS[6]} version 2 Via {ANSWERS[6]}" in printed

@@ -78,6 +78,7 @@ def test_mmd_equals_the_double_loop_with_the_median_distance():
     assert rows["mmd2"]["value"] == pytest.approx(naive_mmd2(x, y, sigma), abs=1e-9)
 
 
+@pytest.mark.slow
 def test_mmd_p_equals_swapping_pairs_one_by_one(monkeypatch):
     raw, refined, encoder, x, y = pairs(12, 4, 0.2)
     signs = np.random.default_rng(5).choice([-1.0, 1.0], size=(200, 12))

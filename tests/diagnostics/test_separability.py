@@ -48,6 +48,7 @@ def test_interval_agrees_with_a_bootstrap_over_pairs():
     assert np.std(influence) < 0.9 * np.std(unpaired)  # what a pair shares moves neither side past the other
 
 
+@pytest.mark.slow
 def test_sides_of_one_kind_cannot_be_told_apart():
     inside = 0
     for seed in range(6):

@@ -261,6 +261,7 @@ def test_items_that_share_a_document_widen_the_interval() -> None:
     assert math.sqrt(10) < widths[1] / widths[0] < 1.25 * math.sqrt(10)  # and t with 19 degrees of freedom
 
 
+@pytest.mark.slow
 def test_one_run_on_clustered_items_holds_the_truth() -> None:
     """Ten groups of ten items, each with a share of its own: Wilson's interval takes them for a hundred items."""
     items = tuple(f"api{i // 10}/{i}" for i in range(100))
@@ -318,6 +319,7 @@ def test_without_a_common_seed_a_difference_is_one_of_means() -> None:
     assert any("have no seed in common" in note for note in found.notes)
 
 
+@pytest.mark.slow
 def test_unpaired_differences_hold_the_truth() -> None:
     held = 0
     for key in range(200):

@@ -143,6 +143,7 @@ def test_right_answers_score_one_and_wrong_ones_zero(store: Store, oracle: Any) 
 # Resuming and identity
 
 
+@pytest.mark.slow
 def test_what_stands_is_not_run_again(store: Store, monkeypatch: pytest.MonkeyPatch) -> None:
     first = run(store, "lab_clinic", "lab_choice")
     monkeypatch.setattr(harness, "_run", lambda *_: pytest.fail("asked again"))
@@ -151,6 +152,7 @@ def test_what_stands_is_not_run_again(store: Store, monkeypatch: pytest.MonkeyPa
         run(store, "lab_clinic", settings=FEW.model_copy(update={"batch_size": 4}))
 
 
+@pytest.mark.slow
 def test_a_stopped_evaluation_keeps_the_benchmarks_it_finished(store: Store, monkeypatch: pytest.MonkeyPatch) -> None:
     real, asked = harness._run, []
 
@@ -226,6 +228,7 @@ def test_the_task_digest_is_the_same_in_the_next_process() -> None:
     assert "def scored" in text
 
 
+@pytest.mark.slow
 def test_it_says_nothing(store: Store, capfd: pytest.CaptureFixture) -> None:
     run(store, "lab_clinic", "lab_choice")
     assert capfd.readouterr() == ("", "")

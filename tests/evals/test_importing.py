@@ -180,6 +180,7 @@ def test_imports_of_one_tool_are_comparable(folders: dict[str, Path], store: Sto
     assert {n: line.difference.value for n, line in by_name.items()} == pytest.approx(by_hand) and any(by_hand.values())
 
 
+@pytest.mark.slow
 def test_the_same_model_evaluated_here_and_there_is_the_same(folders: dict[str, Path], store: Store) -> None:
     """What ranks choices is settled by the prompts; what writes hangs on the checkpoint's generation settings, which
     lm-eval does not log: refused until somebody accepts it."""

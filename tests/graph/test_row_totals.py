@@ -115,6 +115,7 @@ def small(folder, graph):
     return done.err.splitlines()[-1]
 
 
+@pytest.mark.slow
 def test_rows_held_out_on_the_way_are_not_dropped(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     said = small(
@@ -128,6 +129,7 @@ graph:
     assert said == "few: 0 of 20 rows refined (10 unchanged, 4 dropped, 6 held out)"
 
 
+@pytest.mark.slow
 def test_rows_written_after_those_of_another_source_are_made_and_copies_of_them_too(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     said = small(

@@ -151,6 +151,7 @@ def test_every_row_gets_one_outcome_in_every_step(project):
     assert [run["status"] for run in project.store.runs()] == ["complete"]
 
 
+@pytest.mark.slow
 def test_what_stands_is_not_run(project):
     first, _ = project.run()
     second, asked = project.run()
@@ -158,6 +159,7 @@ def test_what_stands_is_not_run(project):
     assert {n: r.counts for n, r in first.items()} == {n: r.counts for n, r in second.items()}
 
 
+@pytest.mark.slow
 def test_one_row_edited_is_one_rewrite(project):
     project.run()
     project.rows([*project.data[:3], {"question": "q3", "answer": "new3"}, *project.data[4:]])
@@ -193,6 +195,7 @@ def test_more_samples_ask_only_for_the_new_ones(project):
     assert kinds(asked)["rewrite"] == 40
 
 
+@pytest.mark.slow
 def test_only_the_train_split_is_refined(project):
     project.text = project.text.replace("train: 1.0, validation: 0, test: 0", "validation: 0.2, test: 0.2")
     results, asked = project.run()
@@ -201,6 +204,7 @@ def test_only_the_train_split_is_refined(project):
     assert Counter(e.split for e in source) == {"train": 12, "validation": 4, "test": 4}
 
 
+@pytest.mark.slow
 def test_bad_source_rows_are_stored_with_their_reason(project):
     project.rows([*project.data, {"question": "q20", "answer": None}])
     results, _ = project.run("source.on_bad_row=drop")
@@ -503,6 +507,7 @@ def test_a_plan_leaves_out_what_failed_for_good(project):
     assert (found.rows, found.at_least, found.requests) == (1, 1, 1)
 
 
+@pytest.mark.slow
 def test_a_plan_of_an_interrupted_run(project):
     project.fakes.fail = lambda text, nth: KeyboardInterrupt() if text.startswith("fuse") else None
     with pytest.raises(KeyboardInterrupt):

@@ -291,6 +291,7 @@ def test_such_a_step_stopped_in_its_middle_does_all_again(tmp_path, writer, undi
     assert project.rows() == rows and writer.asked == expected
 
 
+@pytest.mark.slow
 def test_draws_that_a_search_refuses_are_no_failures(tmp_path, writer):
     """synthesize may refuse three of four and go on: its own max_tries is its limit."""
     project = Project(tmp_path / "search", INVENTING)
@@ -330,6 +331,7 @@ def twice_made(rows):
     return [*map(kept, rows), *[created(derived(rows[0], "copy"))] * 2]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("answers", "message"),
     [
@@ -394,6 +396,7 @@ def test_a_second_source_that_changed_leaves_the_first_ones_rows(tmp_path, write
     assert writer.asked.total() - first == 1
 
 
+@pytest.mark.slow
 def test_only_the_train_rows_of_every_source_are_seen(tmp_path, writer):
     project = Project(tmp_path / "two", BOTH, rows=40, general=40)
     text = HEAD.replace("train: 1.0, validation: 0, test: 0", "validation: 0.25, test: 0.25")
@@ -440,6 +443,7 @@ def test_an_error_in_a_table_step_is_no_rows_failure(tmp_path, writer, monkeypat
         project.run()
 
 
+@pytest.mark.slow
 def test_a_row_step_reads_the_rows_that_a_table_step_made(tmp_path, writer, monkeypatch):
     seen = []
     apply = rewrite.apply

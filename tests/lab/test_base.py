@@ -82,6 +82,7 @@ def test_the_gate_passes_most_right_rewrites_and_few_wrong_ones(base):
     assert wrong <= 0.1
 
 
+@pytest.mark.slow
 def test_no_domain_is_known_beforehand(base):
     asked = [item for domain in DOMAINS for item in items(f"lab_{domain}")[:24]]
     assert accuracy(*base, asked) <= 0.1

@@ -88,6 +88,7 @@ def test_rows_are_learnt_as_the_model_will_be_asked(tokenizer: Any) -> None:
         switch(tokenizer, {"enable_thinkin": False}, "model qwen3")
 
 
+@pytest.mark.slow
 def test_one_line_reaches_text_training_and_scores(
     model: Path, tokenizer: Any, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

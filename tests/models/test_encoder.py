@@ -50,6 +50,7 @@ def test_short_texts_equal_sentence_transformers(encoder):
     np.testing.assert_allclose(ours, theirs, atol=1e-5)
 
 
+@pytest.mark.slow
 def test_long_text_is_the_token_weighted_mean_of_its_chunks(encoder, plain):
     tokenizer, vector = plain
     ids = tokenizer(LONG, add_special_tokens=False, verbose=False)["input_ids"]
@@ -58,6 +59,7 @@ def test_long_text_is_the_token_weighted_mean_of_its_chunks(encoder, plain):
     np.testing.assert_allclose(encoder.encode([LONG])[0], mean / np.linalg.norm(mean), atol=1e-5)
 
 
+@pytest.mark.slow
 def test_the_end_of_a_long_text_counts(encoder):
     """Cut at the window, as sentence-transformers does, these two would be equal."""
     a, b = encoder.encode([LONG, LONG[:2000] + " Whales sing under the ice of the northern sea." * 60])

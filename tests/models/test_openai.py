@@ -90,6 +90,7 @@ def test_what_is_sent_and_what_comes_back() -> None:
     assert stats["last"]["headers"]["Authorization"] == f"Bearer {KEY}"
 
 
+@pytest.mark.slow
 def test_every_slot_is_used_and_no_more() -> None:
     with serve(latency=0.1, company=6) as server:
         results = run(spec(server.url, concurrency=6), ask_many(40))
@@ -166,6 +167,7 @@ def test_lasting_trouble_fails_the_row(trouble: dict[str, Any], expected: tuple[
     assert stats["requests"] == (6 if expected[1] else 3)
 
 
+@pytest.mark.slow
 def test_a_slow_server_times_out() -> None:
     with serve(hang_every=2) as server:
         results = run(spec(server.url, retries=0, timeout=1.5, concurrency=1), ask_many(3))

@@ -283,6 +283,7 @@ def test_what_was_sent_again_is_counted() -> None:
 # ---- time
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("trouble", [{"hang_every": 1}, {"endless_every": 1}])
 def test_an_answer_that_never_ends_times_out(trouble: dict[str, int]) -> None:
     with serve(**trouble) as server:

@@ -247,6 +247,7 @@ def test_lines_that_keep_the_connection_alive_stand_before_the_answer():
         assert reply.text == WORDS and server.number == 1
 
 
+@pytest.mark.slow
 def test_a_slow_answer_has_more_time_at_the_second_try():
     with timing_out(lambda timeout: timeout < 0.7) as tries:
         (reply,), _ = ask(lambda number, body: None, latency=0.7, timeout=0.5)

@@ -134,6 +134,7 @@ graph:
     assert "early" in str(problem) and '"hint"' in str(problem)
 
 
+@pytest.mark.slow
 def test_a_later_table_step_loses_no_row_for_the_column(tmp_path, monkeypatch):
     """Rows that fell back are not asked about, and a row that fails has no text."""
     monkeypatch.chdir(tmp_path)

@@ -84,6 +84,7 @@ def test_masked_text_is_nowhere_in_the_export(row, column):
     assert PHONE not in json.dumps(exported) and "[phone]" in json.dumps(exported["messages"])
 
 
+@pytest.mark.slow
 def test_removed_text_and_columns_are_withheld_from_rows_and_card():
     row = {"question": "Who?", "answer": "The clerk. Ilse Varga", "signed": "Ilse Varga", "login": "iv", "page": 4}
     query = "SELECT * EXCLUDE (login) REPLACE (replace(answer, ' Ilse Varga', '') AS answer) FROM source"
@@ -124,6 +125,7 @@ def test_text_that_is_removed_in_one_place_only_is_counted():
     assert (outcome.reason, outcome.detail) == ("removed_text_remains", "it is still in answer, response")
 
 
+@pytest.mark.slow
 def test_an_export_of_chosen_columns():
     rows = [{"question": "Which wood?", "answer": "Oak."}]
     messages = [{"role": "user", "content": "Which wood?"}, {"role": "assistant", "content": "Oak."}]

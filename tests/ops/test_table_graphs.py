@@ -121,6 +121,7 @@ def test_splits_leave_the_later_steps(finished):
     assert not topics & {o.example.meta.get("topic") for o in parted if o.example.split == "train"}
 
 
+@pytest.mark.slow
 def test_a_second_run_does_nothing_and_the_plan_says_so(finished):
     project = finished
     written = (project.folder / "out" / "train.jsonl").stat().st_mtime_ns
@@ -129,6 +130,7 @@ def test_a_second_run_does_nothing_and_the_plan_says_so(finished):
     assert (project.folder / "out" / "train.jsonl").stat().st_mtime_ns == written
 
 
+@pytest.mark.slow
 def test_a_plan_writes_no_file(project):
     found = {step.name: step for step in plan(project.spec(), project.store)}
     assert not (project.folder / "out").exists()

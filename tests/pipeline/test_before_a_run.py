@@ -57,6 +57,7 @@ def test_only_what_cannot_fit_a_gpu_is_refused(
     assert not list(memory_check.check_memory(spec, None, ["refine", "report"]))
 
 
+@pytest.mark.slow
 def test_what_was_trained_on_a_larger_card_is_not_refused(monkeypatch: pytest.MonkeyPatch) -> None:
     write_spec(train=TRAIN)
     assert call("train", "spec.yaml").code == 0

@@ -111,6 +111,7 @@ def doctored():
     return [each for each in found if each["what"] == "step mixed"]
 
 
+@pytest.mark.slow
 def test_a_share_that_cannot_be_reached_is_foretold(mixed):
     step = planned()["mixed"]
     assert STOPS in step["stops"] and step["stops_if"] == "all 20 rows of rewritten come through"

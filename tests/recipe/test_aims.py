@@ -199,12 +199,14 @@ def test_only_an_english_faq_is_varied_by_rule(rows, options, variants, batch_si
     assert spec.graph["reworded"].params.swap_key_word == bool(variants)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("overrides", "frozen"), [([], 0.5), (["train.defaults.lora=true"], 0)])
 def test_variants_are_learnt_in_the_upper_layers_or_by_an_adapter(overrides, frozen):
     methods = init(FAQ, overrides=overrides).train.methods
     assert (methods["anchored"].params.freeze_layers, methods["sft"].params.freeze_layers) == (frozen, 0)
 
 
+@pytest.mark.slow
 def test_a_faq_has_new_anchors_for_the_steps_of_its_variants():
     spec = init(FAQ)
     drawn = len(FAQ) * (1 + 8 + 40) / 16 * spec.train.methods["anchored"].params.kl_rows
@@ -212,11 +214,13 @@ def test_a_faq_has_new_anchors_for_the_steps_of_its_variants():
     assert spec.sources["rehearsal"].limit == round(0.45 * drawn * 3 / 4) > 72
 
 
+@pytest.mark.slow
 def test_a_baseline_that_knows_one_wording_is_shown_and_never_delivered():
     train = init(FAQ).train
     assert list(train.methods) == ["sft", "anchored"] and train.select.among == ["anchored"]
 
 
+@pytest.mark.slow
 def test_the_wordings_of_a_larger_or_another_writer_are_tested_as_they_are(monkeypatch):
     assert not init(FAQ, writer="strong", writer_url="http://127.0.0.1:9/v1").graph["reworded"].params.swap_key_word
     Path("train.yaml").unlink()
@@ -241,6 +245,7 @@ def test_facts_are_learnt_beside_sums_and_short_questions_that_they_do_not_answe
         assert (step in spec.graph["anchors"].upstream) == (prompts in shipped) == is_anchored
 
 
+@pytest.mark.slow
 def test_without_an_encoder_facts_are_learnt_as_they_are_asked(monkeypatch):
     monkeypatch.setattr("refinery.recipe.aims.training.find_spec", lambda _: None)
     spec = init(FAQ, log=(said := []).append)

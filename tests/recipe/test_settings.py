@@ -69,6 +69,7 @@ def test_a_rows_own_tokens_are_those_after_the_shared_beginning():
     assert forecast.count_own_tokens(rows) == (3 + 5) / 2
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("rows", "batch_size", "epochs", "anchors"),
     [

@@ -64,6 +64,7 @@ def test_the_base_has_its_score_before_any_method_is_compared(data: Any) -> None
     assert written["toy_sums base"]["Score"].startswith("88.8% [")
 
 
+@pytest.mark.slow
 def test_a_training_without_them_leaves_its_method_out_and_not_at_zero(own: Store, toy: SimpleNamespace) -> None:
     raft = next(row["fingerprint"] for row in own.checkpoints() if row["name"] == "raft" and row["role"] == "final")
     scores = own.scores(raft, "answers/toy_sums")

@@ -279,6 +279,7 @@ def richer(tmp_path_factory: pytest.TempPathFactory) -> SimpleNamespace:
     return SimpleNamespace(store=store, spec=spec)
 
 
+@pytest.mark.slow
 def test_a_report_shows_the_sweep_and_the_crossing(richer: SimpleNamespace) -> None:
     from reports.blocks import Figure, Table, plain
     from reports.gather.rows import gather

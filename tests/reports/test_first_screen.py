@@ -72,6 +72,7 @@ def test_a_model_that_lost_less_than_the_baseline_shows_one_thing_saved_and_one_
     assert closing.findings[2:] == ["sft_raw lost 3 of 3 skills (mean 92% to 54%)."]
 
 
+@pytest.mark.slow
 def test_a_cosine_is_shown_neither_in_percent_nor_in_points(data: ReportData) -> None:
     def as_cosine(panel: Any) -> Any:
         values = {arm: 0 * scores + (0.123 if arm == "base" else 0.777) for arm, scores in panel.values.items()}

@@ -329,6 +329,7 @@ def test_a_run_without_training_has_a_report(refined_only: SimpleNamespace, tmp_
     assert gather(refined_only.store, refined_only.spec).comparison is None
 
 
+@pytest.mark.slow
 def test_a_run_without_training_needs_neither_scipy_nor_matplotlib(
     refined_only: SimpleNamespace, tmp_path: Path
 ) -> None:

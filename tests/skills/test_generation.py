@@ -61,6 +61,7 @@ def test_no_continuation_changes_a_decided_score(skill):
     assert stopped
 
 
+@pytest.mark.slow
 def test_a_request_stops_when_it_is_decided_and_others_get_lm_evals_answers():
     lm = Weights(str(tiny_model()), FEW).lm
     asked = [(f"Tell me {'all ' * n}about it", {"until": [], "max_gen_toks": 70 - 9 * n}) for n in range(7)]

@@ -94,6 +94,7 @@ def test_a_damaged_spec_never_ends_in_a_traceback(spec_of: Callable[..., Spec], 
         assert str(error)
 
 
+@pytest.mark.slow
 def test_files_that_cannot_be_read(tmp_path: Path) -> None:
     with pytest.raises(UserError, match=r"none\.yaml: no such file or directory"):
         load_spec(tmp_path / "none.yaml")

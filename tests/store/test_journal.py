@@ -114,6 +114,7 @@ def test_text_that_is_not_unicode_is_refused_alone(store: Store) -> None:
     assert store.query("SELECT count(*) AS n FROM generations") == [{"n": 1}]
 
 
+@pytest.mark.slow
 def test_rows_wait_while_somebody_looks_at_the_store(store: Store, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("refinery.store.database.READ_PATIENCE", 0.1)
     with Journal(store, every=0.05) as journal:

@@ -39,6 +39,7 @@ def test_pages_shrink_for_long_rows_and_grow_again(store, monkeypatch):
     assert max(map(sum, pages)) <= 50_000 and max(map(len, pages)) == 64
 
 
+@pytest.mark.slow
 def test_a_read_gets_more_memory_where_the_machine_has_it(store, monkeypatch):
     chance = random.Random(0)
     given = [(k, kept(k, answer=chance.randbytes(50_000).hex())) for k in range(200)]

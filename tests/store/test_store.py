@@ -406,6 +406,7 @@ def started(code: str, *arguments: object) -> "subprocess.Popen[str]":
     return process
 
 
+@pytest.mark.slow
 def test_a_reader_works_while_another_process_writes(store: Store) -> None:
     with started(WRITER, store.path) as writer:
         try:
@@ -534,6 +535,7 @@ def test_a_folder_that_cannot_be_made(tmp_path: Path) -> None:
     assert "/proc/s.duckdb" in one_line(error)
 
 
+@pytest.mark.slow
 def test_a_full_disk_is_one_line_and_loses_nothing_written(store: Store) -> None:
     code = f"""
 import resource, signal, sys

@@ -63,6 +63,7 @@ def test_a_checkpoint_that_stops_within_a_block_loses_no_row(path, tmp_path, pag
     assert query(path, "SELECT count(*) FROM outcomes") == [(ROWS + 1,)]
 
 
+@pytest.mark.slow
 def test_a_torn_block_that_only_a_query_reads_is_mended_too(path):
     with duckdb.connect() as connection:
         connection.execute(f"ATTACH '{path}' AS store (ROW_GROUP_SIZE {GROUP})")

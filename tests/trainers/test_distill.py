@@ -86,6 +86,7 @@ def test_both_losses_are_what_the_equations_say(job: JobMaker, lora: Any) -> Non
     assert sums.student_coverage.item() == pytest.approx(student_coverage, abs=1e-4)
 
 
+@pytest.mark.slow
 def test_teacher_is_the_model_before_training(job: JobMaker) -> None:
     """A frozen copy under full fine-tuning, the adapter off under LoRA: both stay the base model's hidden states."""
     model = base()

@@ -370,6 +370,7 @@ def two_modes(kind: Any, steps: int = 400) -> torch.Tensor:
     return (-((places - at[0]) ** 2) / at[1].exp()).softmax(-1).detach()
 
 
+@pytest.mark.slow
 def test_forward_covers_both_modes_and_reverse_settles_on_one() -> None:
     forward, reverse = two_modes("forward"), two_modes("reverse")
     places = torch.arange(WORDS, dtype=torch.float64)

@@ -65,6 +65,7 @@ def test_comparing_changes_no_weight(job: JobMaker, tmp_path: Path, params: dict
     assert gap(plain, compared) == 0.0 and plain.name == compared.name
 
 
+@pytest.mark.slow
 def test_seconds_add_up_to_less_than_the_step(job: JobMaker, tmp_path: Path) -> None:
     store = Store(tmp_path / "store.duckdb")
     found = metrics(store, train(job("sdft", _store=store, max_completion_length=8, max_steps=4)).name)

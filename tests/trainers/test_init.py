@@ -53,6 +53,7 @@ def test_lwf_from_init_measures_the_divergence_from_the_base(job, tmp_path, monk
     assert logged[0] > 0.01
 
 
+@pytest.mark.slow
 def test_lwf_from_an_adapter_in_four_bits_saves_merged_weights(job):
     tuned = train(job("sft", lora={}))
     anchor = {"prompts": "general", "answers": "stored", "_extra": {"prompts": GENERAL}, "_init_identity": "tuned"}

@@ -74,6 +74,7 @@ def test_which_models_can(model: Any) -> None:
     assert not can_share(model, [5, 6, 7], [8, 9])
 
 
+@pytest.mark.slow
 def test_training_is_the_same_either_way(job: JobMaker, monkeypatch: pytest.MonkeyPatch) -> None:
     """Rollouts and answers behind one prompt: with and without, to rounding."""
     params = {"learning_rate": 1e-3, "rollouts": 2, "max_completion_length": 6, "balance": 1.0}

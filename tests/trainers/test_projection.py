@@ -97,6 +97,7 @@ def test_layers_that_read_one_tensor_have_it_projected_once(model, monkeypatch):
     assert spy.call_count == 2 * 4 * model.config.num_hidden_layers
 
 
+@pytest.mark.slow
 def test_the_states_that_come_with_the_directions_give_the_same_divergence(job, tmp_path, monkeypatch):
     monkeypatch.setattr("refinery.anchors.projection.TOKENS", 20)
     keys = {**ANCHORED, "_model": str(BASE), "_examples": REMEDIES, "protected_rank": 4, "learning_rate": 1e-2}

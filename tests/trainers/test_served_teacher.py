@@ -70,6 +70,7 @@ def test_its_losses_are_those_of_the_same_weights_here(
     assert (gradient - other).abs().max() < 1e-4 < gradient.abs().max() and abs(here[1]) > 0.01
 
 
+@pytest.mark.slow
 def test_a_whole_training_ends_at_the_same_weights(job: JobMaker, stranger: Path) -> None:
     params: dict[str, Any] = {"top_k": 16, "max_steps": 2, "learning_rate": 1e-3}
     with serve(model=str(stranger)) as server:

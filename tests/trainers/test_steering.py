@@ -296,6 +296,7 @@ def test_a_run_that_is_stopped_in_its_cooldown_ends_with_the_same_weights(job, t
     assert gap(folder, train(again)) == 0 and read_manifest(train(again))["resumed_at_step"] > len(totals) - 8
 
 
+@pytest.mark.slow
 def test_the_task_is_read_only_at_the_end_if_the_least_epochs_are_the_budget(job, tmp_path):
     store = Store(tmp_path / "store.duckdb")
     keys = {"_examples": REMEDIES, "_store": store, **UNTIL_LEARNT, "epochs": 6}
@@ -303,6 +304,7 @@ def test_the_task_is_read_only_at_the_end_if_the_least_epochs_are_the_budget(job
     assert read == [[8, 12], [12]]
 
 
+@pytest.mark.slow
 def test_validation_rows_decide_the_end_and_belong_to_the_identity(job):
     plain, lines = job("sft", _examples=REMEDIES, **UNTIL_LEARNT), []
     validated = replace(plain, validation=[ask("Which remedy?", "12 34")])

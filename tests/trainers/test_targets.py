@@ -128,6 +128,7 @@ def test_dft_gradient_is_that_of_cross_entropy_times_p() -> None:
     assert torch.allclose(model.lm_head.weight.grad, expected, atol=1e-6)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("method", ["sft", "dft"])
 def test_twenty_steps_of_trl_itself(job: JobMaker, tmp_path: Path, method: str) -> None:
     """The same rows in the same order through an SFTTrainer without anything of ours."""

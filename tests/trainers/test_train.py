@@ -75,6 +75,7 @@ def test_sft_is_the_loop_written_out(job: JobMaker) -> None:
     assert max((found[name] - expected[name]).abs().max().item() for name in found) < 1e-4
 
 
+@pytest.mark.slow
 def test_the_same_job_twice_gives_the_same_weights(job: JobMaker, tmp_path: Path) -> None:
     for method in ("sft", "raft"):
         one = train(job(method))
@@ -270,6 +271,7 @@ def test_hopeless_training_stops(job: JobMaker, monkeypatch: pytest.MonkeyPatch)
         train(job("sft"))
 
 
+@pytest.mark.slow
 def test_store_has_the_checkpoint_and_its_metrics(job: JobMaker, tmp_path: Path) -> None:
     store = Store(tmp_path / "store.duckdb")
     one = job("raft", _store=store, _run_id="run", _name="mine", max_steps=4, save_every=2)

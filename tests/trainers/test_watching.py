@@ -146,6 +146,7 @@ def broken(monkeypatch: pytest.MonkeyPatch, change: Any) -> None:
     monkeypatch.setattr(SupervisedTrainer, "compute_loss", compute_loss)
 
 
+@pytest.mark.slow
 def test_nan_stops_with_step_rows_and_the_last_good_checkpoint(
     job: JobMaker, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

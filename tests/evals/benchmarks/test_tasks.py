@@ -143,6 +143,7 @@ def test_ifeval_says_how_it_counts_sentences(data: Path) -> None:
     assert task["metadata"]["sentences"] == offline.sentences() in ("punkt", "rule")
 
 
+@pytest.mark.slow
 def test_nothing_is_downloaded_or_said(data: Path, store: Store, oracle: Any, capfd: Any, monkeypatch: Any) -> None:
     import nltk
 
