@@ -164,11 +164,17 @@ def meanings(model: type[BaseModel]) -> dict[str, str]:
     return texts
 
 
-@cache
 def field_docstrings(cls: type) -> dict[str, str]:
     """Map each field name to the string literal that follows it in the class body, on one line."""
+    return literals(_parse_class(cls))
+
+
+@cache
+def _parse_class(cls: type) -> list[ast.stmt]:
+    """`getsource` parses the class's whole module at every call."""
     (tree,) = ast.parse(textwrap.dedent(inspect.getsource(cls))).body
-    return literals(tree.body)  # type: ignore[attr-defined]
+    assert isinstance(tree, ast.ClassDef)
+    return tree.body
 
 
 def literals(body: list[ast.stmt]) -> dict[str, str]:
