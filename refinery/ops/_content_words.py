@@ -27,7 +27,7 @@ _SPELT_OUT = {
 }
 _UNSTEMMED = frozenset(
     "likely hardly nearly lately mostly highly overly really note noted notes founded evening notion notions"
-    " distinction particularly additionally regarding".split()
+    " distinction particularly additionally regarding termed".split()
 )
 """Their stems are other words."""
 _BRITISH = {r"(?<=\w{3})our": "or", r"[ao]e(?=\w{3}|a)": "e", r"(?<=\w{3}[iy])s(?=e|ing|ation|ion)": "z"}

@@ -21,7 +21,7 @@ MIN_COSINE, NEIGHBOURS = 0.58, 60
 """Of the words that may be derived from another."""
 _SUFFIX = r"(?:e|s|r?y|ed|ing|al|ic|ly|ity|ness|ous|ive|(?:a?t|s)?ion|[ae]?n(?:t|ce|cy)|is){0,2}"
 _SAME_ROOT = re.compile(rf"(\w{{4,}}){_SUFFIX} \1{_SUFFIX}")
-CLAIMING = {"since", "when", "than", "then", "i", "me", "my", "ans", "answer", "ref", "term", "terms"}
+CLAIMING = {"since", "when", "than", "then", "i", "me", "my", "ans", "answer", "ref"}
 """Grammar and links that say something of their own, so the writer adds none."""
 
 

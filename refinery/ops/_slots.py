@@ -43,7 +43,9 @@ _LITERAL = re.compile(r"[\"“][^\"“”]*[\"”]|`[^`]*`|\d ?[-–*] ?\d")
 
 def build_constraint(texts: Texts, lexicon: Lexicon) -> Constraint:
     reference = remove_choice(texts).reference
-    slots = [*_list_slots(reference, lexicon), Slot((".",), is_optional=True)]
+    slots = list(_list_slots(reference, lexicon))
+    if not reference.rstrip().endswith((".", "!", "?")):
+        slots.append(Slot((".",), is_optional=True))
     if choice := read_choice(texts):
         option = " ".join(choice.text.split()) or choice.letter
         full_stop = Slot((".",), is_optional=reference.startswith("("))
@@ -64,7 +66,7 @@ def _list_slots(reference: str, lexicon: Lexicon) -> Iterator[Slot]:
         is_name = not phrase.islower() and not re.search(r"(?:\A|[.!?\n]\s*)\Z", before)
         slot = Slot((phrase,)) if start in quoted else _choose_slot(phrase, lexicon, used, is_name=is_name)
         is_joined = before.rstrip() + phrase in reference
-        yield slot._replace(fillers=() if phrase.islower() else (".",), is_joined=is_joined)
+        yield slot._replace(fillers=() if phrase.islower() or phrase in ".!?" else (".",), is_joined=is_joined)
 
 
 def _cut_phrases(text: str, lexicon: Lexicon) -> Iterator[tuple[int, str]]:

@@ -53,6 +53,8 @@ def match(run, row, ctx):
         ("ripeplums, p56Figs", "ripe plums, p56. Figs", "rip eplums, p56. Figs"),
         ("Oil makes it smooth", "Oil also makes it smooth.", "Oil is smooth."),
         ("Front\n\nDoor sticks", "Front:\n\nThe door sticks.", "The front, whose door sticks."),
+        ("It rains.", "It also rains.", "It rains. ."),
+        ("an open term", "It is an open term.", "It is open."),
         ("owls hunt mice", "Owls also hunt mice.", "Mice hunt owls."),
         ("many plums", "numerous plums", "some plums"),
         ("two weeks", "for two weeks", "three weeks"),
