@@ -58,7 +58,7 @@ class Lexicon:
 
 @cache
 def load_alternatives() -> dict[str, set[str]]:
-    """Each inflection of a phrase has all inflections of its alternatives. No writer picks those that are no words."""
+    """Each inflection of a phrase has all inflections of its alternatives. Non-words are left to the writer."""
     alternatives = defaultdict[str, set[str]](set)
     for phrase, others in re.findall(r"(\w[\w ]*): ([^;\n]+)", ALTERNATIVES):
         for form in _inflect(phrase):

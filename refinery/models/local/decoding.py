@@ -61,9 +61,9 @@ class Row:
     """The constraint's second prompt."""
 
     @property
-    def texts(self) -> list[list[int]]:
+    def prompts(self) -> list[list[int]]:
         """Each takes a row of the batch."""
-        return [prompt + self.tokens for prompt in ([self.prompt, self.guide] if self.guide else [self.prompt])]
+        return [self.prompt, self.guide] if self.guide else [self.prompt]
 
     @property
     def length(self) -> int:
@@ -145,10 +145,10 @@ class Decoder:
         if self._waiting and (self.joins or self._batch is None):
             self._admit()
         assert self._batch is not None
-        rows, texts = self._active, len(self._active[0].texts)
-        places = [range(index * texts, (index + 1) * texts) for index in range(len(rows))]
+        rows, per_row = self._active, len(self._active[0].prompts)
+        places = [range(index * per_row, (index + 1) * per_row) for index in range(len(rows))]
         sides = [row.length > self._switch for row in rows]
-        chosen = self._extend(rows, self._batch.logits.unflatten(0, (len(rows), texts)))
+        chosen = self._extend(rows, self._batch.logits.unflatten(0, (len(rows), per_row)))
         for own, row in zip(places, rows, strict=True):
             if row.search:
                 self._batch.mask_last_columns(own, row.search.list_visible())
@@ -185,14 +185,14 @@ class Decoder:
         if self._active and not all(fits):
             return  # let the batch run out, or the other kind would wait forever
         if rows := self._take(fits):
-            texts = [text for row in rows for text in row.texts]
+            texts = [prompt + row.tokens for row in rows for prompt in row.prompts]
             worth = pays(self.model, len(set(map(tuple, texts))) * max(map(len, texts)))
             grouped = self.joins and worth and fast_paths.allows(self.model, "shared_prefixes")
             new = Batch(self.model, texts, self._pad, own_cache=self.joins, grouped=grouped)
             self._batch = new if self._batch is None else self._batch.with_(new)
 
     def _extend(self, rows: list[Row], logits: torch.Tensor) -> list[int]:
-        """Choose each row's next token, add it, and return the tokens. `logits`: (rows, texts, vocabulary)."""
+        """Choose each row's next token, add it, and return the tokens. `logits`: (rows, prompts, vocabulary)."""
         uniform = [row.noise[len(row.tokens)] for row in rows]
         chosen = choose(penalised(logits[:, 0], rows), [row.sampling for row in rows], uniform)
         for place, row in enumerate(rows):
