@@ -27,9 +27,10 @@ Question: Scurvy is caused by a lack of:
 A. Iodine
 B. Ascorbic acid
 Notes: B. Ascorbic acid. Ans- b(Ref: Marlow 4/e p12)Ascorbic acid:Needed for collagen synthsis.Early signs of scurvy - \
-Bleeding gumsFatigue & poor healing. Hence early test is done
-Reworded: The answer is B, ascorbic acid (Ref: Marlow 4/e, p12). Ascorbic acid is required for collagen synthesis. The \
-early signs of scurvy include bleeding gums, fatigue, and poor healing. Therefore, an early test is performed.
+Bleeding gumsFatigue & poor healing. Rare in adults. Hence early test is done
+Reworded: The correct answer is B. Ascorbic acid (Ref: Marlow 4/e, p12). Ascorbic acid is required for collagen \
+synthesis. The early signs of scurvy include bleeding gums, fatigue, and poor healing. It is uncommon in adults. \
+Therefore, an early test is performed.
 
 Question: {{ question }}
 Notes: {{ answer }}

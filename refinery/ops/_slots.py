@@ -9,11 +9,13 @@ from refinery.ops._claims import Texts, part_words, split_sentences
 from refinery.ops._content_words import PHRASE_WORDS, read_senses, read_words, split_plain_words, stem_word
 from refinery.ops._lexicon import CLAIMING, Lexicon, load_alternatives
 from refinery.ops._options import read_choice, remove_choice
-from refinery.ops._thesaurus import GRAMMAR
+from refinery.ops._thesaurus import GRAMMAR, NOT_OFFERED
 
 ROOM, OPENING_ROOM = 5, 16
 """The words and marks that the writer may put between two of the reference's, and before its first."""
 MARKS = (",", ":", ";", "-")
+RELATING = ("when", "than")
+"""Grammar without which two statements would fall apart."""
 SPOKEN = {
     "&": ("and",),
     "*": (".",),
@@ -49,7 +51,7 @@ def build_constraint(texts: Texts, lexicon: Lexicon) -> Constraint:
     if choice := read_choice(texts):
         option = " ".join(choice.text.split()) or choice.letter
         full_stop = Slot((".",), is_optional=reference.startswith("("))
-        slots = [Slot((f"The answer is {choice.letter},",)), Slot((option, f"the {option}")), full_stop, *slots]
+        slots = [Slot((f"The correct answer is {choice.letter}.",)), Slot((option,)), full_stop, *slots]
     elif not _AUXILIARY.search("".join(split_sentences(reference)[:1])):  # a full sentence would get a second verb
         asked = tuple(dict.fromkeys(re.findall(r"\w[\w'’-]*", texts.request)))
         slots[0] = slots[0]._replace(room=OPENING_ROOM, fillers=asked)
@@ -90,12 +92,12 @@ def _choose_slot(phrase: str, lexicon: Lexicon, used: set[str], *, is_name: bool
     if not re.search(r"\w", phrase):
         return Slot((phrase, *SPOKEN.get(phrase, ())), bool(_LOOSE_MARK.fullmatch(phrase)), room=2)
     if not read_senses(phrase):
-        return Slot((phrase,), is_optional=not is_name, room=ROOM)
+        return Slot((phrase,), is_optional=not is_name and phrase.lower() not in RELATING, room=ROOM)
     if is_name or _PASSIVE.fullmatch(phrase):
         return Slot((phrase,), room=ROOM, substitutes=PASSIVES.get(phrase, ()))
     word = phrase.lower()
-    others = _list_synonyms(word, lexicon, used)
-    substitutes = {each for each in others if stem_word(each.split()[0]) != stem_word(word.split()[0])}
+    others, stems = _list_synonyms(word, lexicon, used) - NOT_OFFERED, set(map(stem_word, word.split()))
+    substitutes = {each for each in others if stem_word(each.split()[0]) not in stems}
     wordings = {*others, *lexicon.list_derived(word), *_list_spellings(word, lexicon)} - {word, *substitutes}
     return Slot((phrase, *sorted(wordings)), room=ROOM, substitutes=tuple(sorted(substitutes)))
 

@@ -207,73 +207,112 @@ preserve, conserve
 achieve, attain, accomplish
 """
 ALTERNATIVES = """
-a lot of: much, significant; lot of: much, significant
-abnormality: anomaly; absence: lack; absent: not present, not found, lacking
-accidentally: inadvertently, unintentionally; according to: as per, based on; acknowledge: recognize
-act: function, work; activate: trigger; adjust: adapt; advanced: sophisticated; after: following
-all over: throughout, across; along with: together with, as well as; amazing: incredible; amongst: among
-annual: yearly; annually: each year, every year; anybody: anyone; argue: contend; arrange: organize
-as long as: provided that; as per: according to; assist: support; attach: connect; attract: draw; baby: infant
-bad: poor; based on: according to; basically: essentially; because: as, since; best: optimal, finest; bigger: larger
-bind: attach; block: obstruct, inhibit; brief: short; build: create, develop; calm: peaceful; carry: transport
-category: type, class, group; cause: produce, induce, trigger; center: middle; centre: center, middle
-change: shift, switch; characteristic: typical, hallmark, trait; cheap: affordable
-cheaper: less expensive, more affordable; choice: decision; classical: classic; classify: categorize; clothes: clothing
-collect: gather; combination: mix, blend; combine: mix; come down: fall; come in: are available in, is available in
-come under: fall under; come up with: devise, develop; commonest: most common; commonly: widely
-compared to: compared with, relative to; complete: finish, full; concentration: level; confirm: verify; connect: link
-constantly: continuously, continually; contingent: dependent; continue: extend, keep; control: regulate, manage
-convert: transform, turn; correct: right, accurate; cost: expense; create: form, develop, build
-critical: crucial, key, essential; daily: every day; damage: harm, injury; dangerous: hazardous
-decide: determine, choose; decrease: lower, decline, drop; decreased: lower; deficiency: lack; deliver: provide
-depend: rely, vary depending; derived from: originates from, arises from; describe: refer to; detect: identify
-determine: establish, identify; develop: form, arise, create; differ: vary; disadvantage: drawback
-discover: find, learn; disease: condition, illness; disorder: condition; drug: medicine
-due to: caused by, as a result of; earn: make, gain; easier: simpler; easily: readily; effect: impact; employee: worker
-encourage: promote; end: conclude; enjoy: like; enjoyable: pleasant; equal to: equivalent to; equipment: gear
-essential: necessary; everybody: everyone; explain: describe; fall: drop, decrease; famous: known, well-known
-faster: quicker, more quickly; feel: experience; figure out: determine, work out; finally: lastly
-find: discover, locate; finish: complete; fix: repair; folks: people; follow: adhere to; form: create, produce
-founded: established; function: role, act, serve, work; gain: acquire; give rise to: produce, form; go back: return
-go through: undergo, pass through; go to: visit, head to, attend; go up: rise, increase; good for: beneficial for
-got: received; greater: higher, larger; group: set, collection; grow: expand, increase; higher: greater
-highest: greatest; hire: rent; hold: contain; home: house; house: home; huge: massive, vast; idea: suggestion
-ideal: optimal, perfect; identify: recognize, detect; illness: disease; important: significant, key; improve: boost
+a bit: slightly, somewhat; a lot of: much, significant; ability: capacity; abnormality: anomaly; absence: lack
+absent: not present, not found, lacking; accidentally: inadvertently, unintentionally; accompanied by: associated with
+according to: as per, based on; acknowledge: recognize; act: function, work; activate: trigger; add: incorporate
+adjust: adapt; advanced: sophisticated; affect: involve; after: following; all over: throughout, across
+all the time: constantly; allow: make it possible for; alone: by itself, on its own
+along with: together with, as well as; amazing: incredible; amongst: among; annual: yearly
+annually: each year, every year; anybody: anyone; apply: use; argue: contend; arise: emerge; arrange: organize
+as long as: provided that; as per: according to; assist: support; assume: presume; at first: initially
+at least: a minimum of; at present: currently; attach: connect; attract: draw; baby: infant
+bad: poor; based on: according to; basically: essentially; beautiful: stunning, lovely; because: as, since
+beginning: start, onset; below: beneath; beneath: below, under; benefit from: gain from
+best: optimal, finest; big: major, significant; bigger: larger; bind: attach; block: obstruct, inhibit; boost: increase
+break down: degrade; brief: short; build: create, develop; but: while, whereas; calm: peaceful; capacity: ability
+carry: transport; category: type, class, group; cause: produce, induce, trigger; cause of: reason for; center: middle
+centre: center, middle; change: shift, switch; characteristic: typical, hallmark, trait; cheap: affordable
+cheaper: less expensive, more affordable; choice: decision; claim: assert, argue; classical: classic
+classify: categorize; clear: evident; close: near; clothes: clothing; collect: gather; combination: mix, blend
+combine: mix; come down: fall; come in: are available in, is available in; come under: fall under
+come up with: devise, develop; comes with: includes; common: typical; commonest: most common, most frequent
+commonly: widely; compared to: compared with, relative to; competition: contest; complete: finish, full
+concentration: level; confirm: verify; connect: link; constantly: continuously, continually; contingent: dependent
+continue: extend, keep; contribute to: play a role in; control: regulate, manage; convert: transform, turn
+correct: right, accurate; cost: expense; create: form, develop, build; critical: crucial, key, essential
+crucial: critical, key; cut: slice; daily: every day; damage: harm, injury; dangerous: hazardous
+decide: determine, choose; decline: decrease; decrease: lower, decline, drop; decreased: lower; defect: abnormality
+deficiency: lack; definitely: certainly; deliver: provide; depend: rely, vary depending
+derived from: originates from, arises from; describe: refer to; designed to: intended to; destroy: break down
+detect: identify; detection: identification; determine: establish, identify; develop: form, arise, create; differ: vary
+disadvantage: drawback; discover: find, learn; disease: condition, illness; disorder: condition; distributed: spread
+draw: attract; drug: medicine; due to: caused by, as a result of; duration: length
+earlier: previously, prior; earliest: first; earn: make, gain; easier: simpler; easily: readily; effect: impact
+emerge: arise, appear; employee: worker; encourage: promote; end: conclude; end up: wind up; enjoy: like
+enjoyable: pleasant; enter: pass into, go into; entire: whole, complete; environment: setting; equal: equivalent
+equal to: equivalent to; equipment: gear; essential: necessary; essentially: basically; everybody: everyone
+examination: evaluation; examine: inspect, evaluate; excess: excessive; exist: present; expand: grow; explain: describe
+extend: stretch, run; extreme: intense; facilitate: promote, aid; fail to: unable to; fall: drop, decrease
+famous: known, well-known; faster: quicker, more quickly; fastest: quickest; feature: finding, sign; feel: experience
+feeling: sense; field: area; figure out: determine, work out; finally: lastly; find: discover, locate; finding: feature
+finish: complete; fix: repair; folks: people; follow: adhere to; form: create, produce
+formation: development, production; formed by: made up of, composed of, created by; founded: established
+full of: filled with, rich in; function: role, act, serve, work; gain: acquire; give: administer
+give rise to: produce, form; given: administered; go back: return; go through: undergo, pass through
+go to: visit, head to, attend; go up: rise, increase; go with: choose; good for: beneficial for; got: received
+great: significant; greater: higher, larger; greatest: highest, largest; group: set, collection; grow: expand, increase
+half: one half; help: support, facilitate; high: elevated; high in: rich in; higher: greater; highest: greatest
+hire: rent; hold: contain; home: house; house: home; huge: massive, vast; hurt: harm; idea: suggestion
+ideal: optimal, perfect; identify: recognize, detect; if: in cases where; illness: disease; imply: suggest, indicate
+important: significant, key; improve: boost; in turn: subsequently
 inadequate: insufficient; incorrect: wrong, false; increase: rise, boost, enhance; increased: higher
-incredible: remarkable; indicate: show, denote, point to; induce: cause, trigger; inhabitant: resident
-inhibit: block, suppress; initiate: start, begin; injury: damage; inside: within; investigation: test; issue: concern
-keep in mind: remember; keep: store; key: crucial, essential; know: understand
+incredible: remarkable; indicate: show, denote, point to; indicated: recommended; induce: cause, trigger
+influence: shape; information: details; inhabitant: resident; inhibit: block, suppress; initiate: start, begin
+injury: damage; innervate: supply; inside: within; interesting: fascinating, intriguing; invent: create
+investigation: test; irrespective of: regardless of; issue: concern; item: object; keep: store; keep in mind: remember
+key: crucial, essential; kill: destroy; kind: type, sort; know: understand
 known for: famous for, recognized for, renowned for; larger: bigger, greater; last: past
-later: subsequently, afterward; launch: introduce, release; lie: located, situated; like: enjoy, similar to
-location: site, position, place; look at: consider, examine, review; look like: resemble; loved: beloved
-lower: reduce, decrease; mainly: largely; major: main, primary, significant; majority of: most; manage: handle, treat
-management: treatment; manifest: present; manufacture: produce; mark: indicate; maximum: highest, greatest
-maybe: perhaps; mean: indicate, imply, refer to; measure: assess; mention: note; middle: center; minimum: lowest
-mix: combine, blend; mostly: largely; much: far, significantly, considerably; next to: beside, adjacent to
-normally: typically, usually; notice: observe; occupy: take up; once: after; opinion: view; opportunity: chance
-option: alternative; originally: initially; pass: travel, run; perfect: ideal; period: time; personal: individual
-photo: picture, photograph; pick up: learn; picture: photo; place: location, spot, put; plenty of: ample
-portion: section; position: location; possible: potential; potent: powerful, strong; prefer: favor; prepare: make
-present: found, manifest; presents with: characterized by; pretty: quite, fairly; prevent: stop, avoid; price: cost
-process: procedure; produce: form, cause; promote: encourage, facilitate; property: characteristic
-provide: supply, deliver; put: place; raise: lift; range: variety; rare: uncommon; rarely: seldom; really: truly
-recognize: identify; recommend: suggest; reduce: lower; regular: routine; regulate: control; relax: unwind
-release: secrete, launch; rely: depend; remainder: rest; represent: symbolize, stand for; resemble: similar to
-respond: react; rest: remainder; result from: caused by, arise from; result: outcome; right: correct
-rise: increase, grow; role: function; run: operate, pass; same: identical; scared: afraid; secrete: release
-see: view, observe; serious: severe; short: brief; sick: ill; sign: indicator, indication; site: location
-situation: scenario, circumstance; skill: ability; so that: ensuring that; solve: resolve; somebody: someone
-someone: a person; sort of: kind of, type of; speak: talk; specially: especially, particularly; speed up: accelerate
-spot: place, location; stage: phase; stands for: short for; start: initiate; stimulate: promote, trigger
-stop: prevent, discontinue; strong: powerful; stuff: things; subject: topic; suffer from: experience
-suggest: recommend; suggestive of: indicative of; supply: provide, innervate; surround: enclose, encircle
-synthesis: production; synthesize: produce; take care of: care for, look after; take: require; talk about: discuss
-talk: speak; taste: flavor; tell: inform; therapy: treatment; thereafter: afterward, after that; thereby: thus
-thing: item, factor, activity; think about: consider; think of: consider; throughout: across; tiny: very small
-topic: subject; tough: difficult, challenging; towards: toward; transmit: spread, carry; travel: move; treat: manage
-treatment: therapy; tricky: difficult; true: correct; try: aim; type: kind, form; typical: characteristic
-unable to: cannot; uncommon: rare; undergo: experience, go through; upto: up to; variety of: range of; variety: range
-vary: differ; visible: seen; want: would like; whilst: while, although; wide: vast; widely: commonly, broadly
-work out: exercise; work: function, operate; worried: concerned; wrong: incorrect
+later: subsequently, afterward; launch: introduce, release; leave: exit, depart; level: concentration
+lie: located, situated; lift: raise; like: enjoy, similar to; likely: probable; location: site, position, place
+look: appear; look at: consider, examine, review; look like: resemble; lot of: much, significant; lots: plenty
+loved: beloved; lower: reduce, decrease; lowest: least; mainly: largely; major: main, primary, significant
+majority of: most; manage: handle, treat; management: treatment; manifest: present; manifestation: feature, sign
+manner: way; manufacture: produce; mark: indicate; material: substance; maximum: highest, greatest; maybe: perhaps
+mean: indicate, imply, refer to; measure: assess; mechanism: process; mediated by: driven by; mention: note
+middle: center; minimum: lowest; mistakenly: incorrectly, wrongly; mix: combine, blend; modality: method, technique
+more than: in excess of; most: the majority of; most of: the majority of; mostly: largely; move: travel, shift
+much: far, significantly, considerably; multiple: several; needed: essential; next to: beside, adjacent to
+nice: pleasant; normally: typically, usually; noted: observed, seen; notice: observe; object: item
+obstruction: blockage; obvious: clear, evident; occupy: take up; old: of age; once: after; onset: start, beginning
+operate: function, work; opinion: view; opportunity: chance; option: alternative; originally: initially; outcome: result
+overall: in general; pass: travel, run; pathway: route; perfect: ideal; period: time
+personal: individual; phase: stage; photo: picture, photograph; pick up: learn; picture: photo
+place: location, spot, put; plenty of: ample; portion: section; position: location; possible: potential
+potent: powerful, strong; precipitate: trigger; prefer: favor; preferred: favored; prepare: make
+present: found, manifest; presentation: manifestation; presents with: characterized by; pretty: quite, fairly
+prevent: stop, avoid; previous: prior, earlier; price: cost; prior: previous; procedure: technique; process: procedure
+produce: form, cause; prognosis: outlook; prolonged: extended; prominent: pronounced, noticeable
+promote: encourage, facilitate; prone to: susceptible to; property: characteristic; prophylaxis: prevention
+provide: supply, deliver; publish: release; put: place; raise: lift; raised: higher, high; range: variety
+rare: uncommon; rarely: seldom; rather than: instead of; reach: attain, arrive at; really: truly; reason: cause
+recognize: identify; recommend: suggest; recurrent: recurring, repeated; reduce: lower; reflect: indicate
+regardless of: irrespective of; regular: routine; regulate: control; relatively: comparatively; relax: unwind
+release: secrete, launch; relieve: alleviate; rely: depend; remainder: rest; remember: keep in mind; report: describe
+represent: symbolize, stand for; research: studies; resemble: similar to; respond: react; responsible for: in charge of
+rest: remainder; restore: reestablish; result: outcome; result from: caused by, arise from; return: come back, go back
+rich in: high in; right: correct; rise: increase, grow; risk: likelihood, chance; role: function; route: path, pathway
+rule out: exclude; run: operate, pass; same: identical; scared: afraid; secrete: release; secretion: release
+section: part; see: view, observe; serious: severe; serve: function; set of: collection of, group of; severe: serious
+short: brief; sick: ill; side effect: adverse effect; side effects: adverse effects; sign: indicator, indication
+simply put: in simple terms; site: location; situation: scenario, circumstance; skill: ability; so: which means, meaning
+so that: ensuring that; solve: resolve; somebody: someone; someone: a person; soon: shortly; sort of: kind of, type of
+speak: talk; specially: especially, particularly; speed up: accelerate; spot: place, location
+stage: phase; stands for: short for; start: initiate; state: condition, say; stimulate: promote, trigger
+stimulation: activation; stop: prevent, discontinue; strong: powerful; study: research; stuff: things; subject: topic
+sudden: abrupt; suffer from: experience; suggest: recommend; suggestive of: indicative of; suited: suitable
+supply: provide, innervate; suppress: inhibit; surround: enclose, encircle; synthesis: production; synthesize: produce
+take: require; take care of: care for, look after; talk: speak; talk about: discuss; taste: flavor; tell: inform
+tend to: typically, generally; therapy: treatment; thereafter: afterward, after that; thereby: thus
+thing: item, factor, activity; think about: consider; think of: consider; thought to: believed to; throughout: across
+tiny: very small; topic: subject; total: overall; tough: difficult, challenging; towards: toward
+traditional: conventional; transfer: move, transmit; transmit: spread, carry; travel: move
+treat: manage; treatment: therapy; tricky: difficult; trigger: induce, initiate; true: correct; try: aim
+turn into: become; type: kind, form; typical: characteristic; unable to: cannot; uncommon: rare
+undergo: experience, go through; unlike: in contrast to; upto: up to; usual: typical; variable: factor; variant: form
+variety: range, type; variety of: range of; vary: differ; version: form; view: see; visible: seen; want: would like
+watch: view; whilst: while, although; wide: vast; widely: commonly, broadly; work: function, operate
+work out: exercise; worried: concerned; wound: injury; wrong: incorrect; years old: years of age
 """
 """What may stand for a word in one of its senses, and not the other way round. The writer tells the senses apart."""
+NOT_OFFERED = frozenset("diverse despite p pg ed deg yr yrs wk wks hr hrs gm approx eg 1st 2nd 3rd".split())
+"""Synonyms that a writer may replace but not choose: they fit few places, or are shorthand."""

@@ -99,8 +99,19 @@ def test_the_guide_has_a_say(costs, guide, expected):
 
 def test_a_substitute_earns_less_as_more_words_have_changed():
     matcher = Matcher(Constraint((Slot(("big",), substitutes=("large",)),) * 40))
-    rewards = [choose_reward(matcher.advance("large " * n + "big " * (30 - n))) for n in (0, 4, 5, 9)]
-    assert rewards[0] == MAX_REWARD > rewards[1] > rewards[2] == CREDIT_REWARD and rewards[3] == 0  # 5 is an eighth
+    rewards = [choose_reward(matcher.advance("large " * n + "big " * (30 - n))) for n in (0, 5, 6, 9)]
+    assert rewards[0] == MAX_REWARD > rewards[1] > rewards[2] == CREDIT_REWARD and rewards[3] == 0  # 6 is 15% of 40
+
+
+@pytest.mark.parametrize(("text", "ahead"), [("clinic", 0), ("clinic ", 1), ("clinic is", 1), ("clinic opens at", 1)])
+def test_words_that_lead_up_to_a_slot_get_its_reward_early(text, ahead):
+    matcher = Matcher(CLINIC).advance(text)
+    assert matcher.prospect == matcher.progress + ahead
+
+
+def test_a_filler_is_tried_though_the_next_slot_is_as_likely():
+    costs = {" contract derives": 0, " contract that": 20, " whose derives": 0}
+    assert search_words(costs) == "contract whose derives"
 
 
 def test_a_search_that_stalls_returns_to_the_original(monkeypatch):

@@ -56,6 +56,8 @@ def match(run, row, ctx):
         ("It rains.", "It also rains.", "It rains. ."),
         ("an open term", "It is an open term.", "It is open."),
         ("owls hunt mice", "Owls also hunt mice.", "Mice hunt owls."),
+        ("pg 4, page 5", "page 4, page 5", "page 4, pg 5"),
+        ("We sail when it rains", "We also sail when it rains.", "We sail, it rains."),
         ("many plums", "numerous plums", "some plums"),
         ("two weeks", "for two weeks", "three weeks"),
         ("two weeks", "for two weeks", "two months"),
@@ -101,13 +103,17 @@ def test_the_reference_itself_is_always_a_way_through(match, reference):
 
 
 def test_the_option_leads(match):
-    texts = ["The answer is B, the holly. It keeps its leaves.", "The answer is A, oak. It keeps its leaves."]
+    texts = [f"The correct answer is {option}. It keeps its leaves." for option in ("B. Holly", "A. Oak")]
     assert [match("B. Holly. Keeps leaves", text, EXAM).is_complete for text in texts] == [True, False]
 
 
 def test_a_synonym_earns_more_than_a_filler_and_an_inflection_nothing(match):
     credits = [match("eats ripe", text).credit for text in ("consumes ripe", "eats the ripe", "eating ripe")]
     assert credits[0] > credits[1] > credits[2] == 0
+
+
+def test_a_preposition_earns_nothing(match):
+    assert match("eats ripe", "eats from ripe").credit == 0
 
 
 def test_the_question_guides_the_search(match):

@@ -7,13 +7,15 @@ from functools import lru_cache
 from itertools import chain, repeat
 from typing import NamedTuple, Self
 
-SEARCH_VERSION = 2
+SEARCH_VERSION = 3
 """Of the rules that choose a text within a constraint. Stored replies of another are not reused."""
 MAX_SPACES = 2
 SENTENCE_ENDS = (". ", "! ", "? ", ".\n", "\n\n")
 VERBATIM_PHRASES = 3
 FILLER_CREDIT = 0.3
 ARTICLES = ("the", "a", "an")
+UNREWARDED = frozenset("in on at to for from by with into onto upon through during among across along either".split())
+"""Fillers that can shift the meaning, so the model must prefer them of itself."""
 _RUNS_ON = re.compile(r"(?:[\w.,]\w|[,;:][,;:.]| -\d)\Z")
 """Two phrases must not make a third, such as "atypical", 12 or -8."""
 
@@ -80,6 +82,12 @@ class Matcher:
         return min(state.progress for state in self.states)
 
     @property
+    def prospect(self) -> int:
+        """The progress, and the slot that the last words lead up to. Or "It is ripe" would never be tried beside
+        "Ripe"."""
+        return min(state.progress + self._is_leading_up(state) for state in self.states)
+
+    @property
     def credit(self) -> float:
         return min(state.credit for state in self.states)
 
@@ -105,6 +113,10 @@ class Matcher:
                 wording = self.constraint.slots[slot].wordings[0]
                 texts |= {wording, f" {wording}"}
         return sorted(filter(None, texts))
+
+    def _is_leading_up(self, state: State) -> bool:
+        is_after_optional = state.slot > 0 and self.constraint.slots[state.slot - 1].is_optional
+        return bool(state.fillers) or is_after_optional or (self.text.endswith(" ") and not state.rest)
 
     def _find_required(self, state: State) -> Slot | None:
         reachable = (self.constraint.slots[slot] for slot in self._list_reachable(state))
@@ -163,7 +175,8 @@ def _begin_filler(state: State, slot: Slot, filler: str) -> State:
     """Only the first in a gap earns credit, or the gap would fill up."""
     is_before_content = slot.wordings[0][0].isalnum() and not slot.is_optional
     is_slight = not state.fillers and (filler == "," or (filler in ARTICLES and is_before_content))
-    credit = round(state.credit + FILLER_CREDIT * (filler[0].isalpha() and not state.fillers), 2)
+    is_rewarded = filler[0].isalpha() and filler not in UNREWARDED and not state.fillers
+    credit = round(state.credit + FILLER_CREDIT * is_rewarded, 2)
     begun = state._replace(fillers=state.fillers + 1, rest=filler, credit=credit)
     return begun._replace(verbatim=int(is_slight), is_intact=state.is_intact and is_slight)
 

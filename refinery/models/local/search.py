@@ -13,15 +13,15 @@ from functools import cache
 import torch
 
 from refinery.checks.words import common_subsequence, words
-from refinery.models.local.constraint import Constraint, Matcher
+from refinery.models.local.constraint import VERBATIM_PHRASES, Constraint, Matcher
 
 TOP_K = 40
 SLOT_REWARD = 1.0
 """In nats, for each required slot, so that texts of different lengths compare."""
 CREDIT_REWARD, ARREARS_REWARD, MAX_REWARD = 2.5, 1.75, 8.0
-"""A model that is held to a text falls into copying it. So credit for leaving it is rewarded, and a substitute the
-more, the more words the text has yet to change."""
-CHANGED_SHARE, LEAD_WORDS = 0.125, 20
+"""A model that is held to a text falls into copying it. So credit for leaving it is rewarded, and the more, the
+more words the text has yet to change."""
+CHANGED_SHARE, LEAD_WORDS = 0.15, 30
 """Of the original's words so far and the next few. More would raise the loss."""
 SUBSTITUTE_WEIGHT = 0.6
 """Of the cost of a substitute, which is mostly that of not copying."""
@@ -53,7 +53,7 @@ class Hypothesis:
 
     @property
     def score(self) -> float:
-        return SLOT_REWARD * self.matcher.progress - self.cost
+        return SLOT_REWARD * self.matcher.prospect - self.cost
 
 
 @dataclass(frozen=True, slots=True)
@@ -141,7 +141,7 @@ class Search:
 
 
 def choose_reward(matcher: Matcher) -> float:
-    """For a substitute at this point. Changed words are counted as ROUGE-L counts them."""
+    """For a credit of 1 at this point. Changed words are counted as ROUGE-L counts them."""
     original, place = [slot.wordings[0] for slot in matcher.constraint.slots], min(matcher.states).slot
     old, ahead, new = words(" ".join(original[:place])), words(" ".join(original[place:])), words(matcher.text)
     changed = (len(old) + len(new)) / 2 - common_subsequence(old, new)
@@ -149,16 +149,17 @@ def choose_reward(matcher: Matcher) -> float:
     return min(max(CREDIT_REWARD + ARREARS_REWARD * arrears, 0), MAX_REWARD)
 
 
-def _weigh_cost(cost: float, before: Matcher, after: Matcher, substitute_reward: float) -> tuple[float, bool]:
+def _weigh_cost(cost: float, before: Matcher, after: Matcher, credit_reward: float) -> tuple[float, bool]:
     """Return what the token costs the search, and whether it is forced."""
     if round(after.credit - before.credit) > 0:  # a filler earns less
-        return SUBSTITUTE_WEIGHT * cost - substitute_reward, SUBSTITUTE_WEIGHT * cost > FORCED
-    reward = CREDIT_REWARD * (after.credit - before.credit)
+        return SUBSTITUTE_WEIGHT * cost - credit_reward, SUBSTITUTE_WEIGHT * cost > FORCED
+    reward = credit_reward * (after.credit - before.credit)
     if not (after.is_intact or after.is_verbatim):
         return cost - reward, cost > FORCED
     if not (before.is_intact or after.is_verbatim):  # after an added article or comma
         return cost - reward, cost > FORCED_VERBATIM
-    limit = math.inf if after.is_intact else FORCED_VERBATIM
+    is_within_word = any(state.rest and state.verbatim == VERBATIM_PHRASES for state in before.states)  # of a typo
+    limit = math.inf if after.is_intact or is_within_word else FORCED_VERBATIM
     return min(cost, SURPRISE) + SURPRISE_WEIGHT * max(cost - SURPRISE, 0) - reward, cost > limit
 
 

@@ -181,8 +181,11 @@ def _outline_steps(rows: Rows, judge: JudgeOptions, local: LocalWriter | None, f
     graph = Block(rewritten=Block(rewrite))
     reworded = {"op": "lexical_filter", "from": "rewritten", **NO_COPIES}
     graph["reworded"] = Entry(reworded, "they teach no new style")
+    if local and local.is_constrained:
+        revert = {"op": "revert_edits", "from": "reworded"}
+        graph["reverted"] = Entry(revert, "an edit that raises the loss is taken back")
     if is_strict:
-        restore = {"op": "restore_sentences", "from": "reworded", **check}
+        restore = {"op": "restore_sentences", "from": list(graph)[-1], **check}
         graph["restored"] = Entry(restore, "If no rewrite passes, a doubtful sentence gives way to the reference's.")
     faithful = {"op": "faithfulness_filter", "from": list(graph)[-1], "keep": "closest", **check}
     graph["faithful"] = Entry(faithful, "it says what its reference says")
