@@ -12,6 +12,7 @@ from refinery.ops._content_words import read_senses
 CONTEXT = 1
 """Changes with at most twice as many words between them belong together: "let you go", "allow you to go"."""
 _UNIT = re.compile(r"\s*(?:\w+|\S)")
+_SPACES = re.compile(r"[^\S\n]+")
 _LAYOUT = re.compile(r"[\n*`\"“”()\[\]{}]")
 """It comes in pairs, or in every item of a list."""
 
@@ -33,7 +34,8 @@ class Hunk:
 def list_hunks(reference: str, response: str) -> Iterator[Hunk]:
     old, new = _UNIT.findall(reference.rstrip()), _UNIT.findall(response.rstrip())
     old_places, new_places = (list(accumulate(map(len, units), initial=0)) for units in (old, new))
-    for group in SequenceMatcher(None, old, new, autojunk=False).get_grouped_opcodes(CONTEXT):
+    old_keys, new_keys = ([_SPACES.sub(" ", unit) for unit in units] for units in (old, new))
+    for group in SequenceMatcher(None, old_keys, new_keys, autojunk=False).get_grouped_opcodes(CONTEXT):
         changes = [opcode for opcode in group if opcode[0] != "equal"]
         (_, i, _, j, _), (_, _, k, _, m) = changes[0], changes[-1]
         spans = range(old_places[i], old_places[k]), range(new_places[j], new_places[m])

@@ -14,8 +14,10 @@ from refinery.ops._thesaurus import GRAMMAR, NOT_OFFERED
 ROOM, OPENING_ROOM = 5, 16
 """The words and marks that the writer may put between two of the reference's, and before its first."""
 MARKS = (",", ":", ";", "-")
-RELATING = ("when", "than")
-"""Grammar without which two statements would fall apart."""
+SEAM_ROOM = 2
+"""Where a line break was lost. It suffices for ", and", but not to make one item explain the other."""
+SHORT_WORD = 5
+"""Letters of an unknown word whose stem may be another's by chance: "stas", for "starts", is no form of "stay"."""
 SPOKEN = {
     "&": ("and",),
     "*": (".",),
@@ -68,6 +70,8 @@ def _list_slots(reference: str, lexicon: Lexicon) -> Iterator[Slot]:
         is_name = not phrase.islower() and not re.search(r"(?:\A|[.!?\n]\s*)\Z", before)
         slot = Slot((phrase,)) if start in quoted else _choose_slot(phrase, lexicon, used, is_name=is_name)
         is_joined = before.rstrip() + phrase in reference
+        if is_joined and before.rstrip()[-1:].isalnum():
+            slot = slot._replace(room=min(slot.room, SEAM_ROOM))
         yield slot._replace(fillers=() if phrase.islower() or phrase in ".!?" else (".",), is_joined=is_joined)
 
 
@@ -92,11 +96,11 @@ def _choose_slot(phrase: str, lexicon: Lexicon, used: set[str], *, is_name: bool
     if not re.search(r"\w", phrase):
         return Slot((phrase, *SPOKEN.get(phrase, ())), bool(_LOOSE_MARK.fullmatch(phrase)), room=2)
     if not read_senses(phrase):
-        return Slot((phrase,), is_optional=not is_name and phrase.lower() not in RELATING, room=ROOM)
+        return Slot((phrase,), is_optional=not is_name and phrase.lower() != "when", room=ROOM)
     if is_name or _PASSIVE.fullmatch(phrase):
         return Slot((phrase,), room=ROOM, substitutes=PASSIVES.get(phrase, ()))
     word = phrase.lower()
-    others, stems = _list_synonyms(word, lexicon, used) - NOT_OFFERED, set(map(stem_word, word.split()))
+    others, stems = _list_synonyms(word, lexicon, used), set(map(stem_word, word.split()))
     substitutes = {each for each in others if stem_word(each.split()[0]) not in stems}
     wordings = {*others, *lexicon.list_derived(word), *_list_spellings(word, lexicon)} - {word, *substitutes}
     return Slot((phrase, *sorted(wordings)), room=ROOM, substitutes=tuple(sorted(substitutes)))
@@ -113,5 +117,8 @@ def _list_synonyms(word: str, lexicon: Lexicon, used: set[str]) -> set[str]:
     """With its inflections. `used`: the text's senses. It tells them apart, so none stands for another."""
     senses = read_senses(word)
     same = lexicon.by_sense.get(senses[0], ()) if len(senses) == 1 and re.fullmatch(r"[a-z. ]+", word) else ()
+    same = same if word in same or len(word) > SHORT_WORD else ()
     taken = used - set(senses)
-    return {*same, *(each for each in load_alternatives().get(word, ()) if taken.isdisjoint(read_senses(each)))}
+    others = {*same, *(each for each in load_alternatives().get(word, ()) if taken.isdisjoint(read_senses(each)))}
+    is_participle = bool(re.fullmatch(r"\w+[^e]ed", word))  # "delivered to a house" is not "provides a house"
+    return {each for each in others - NOT_OFFERED if not (is_participle and each.endswith(("s", "ing")))}

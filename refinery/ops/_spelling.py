@@ -30,6 +30,8 @@ def _is_respelt(old: str, new: str) -> bool:
 
 
 def mends_typo(typo: str, word: str) -> bool:
-    """Another first letter may be a prefix that turns the meaning, and a short typo is near too many words."""
+    """Another first letter may be a prefix that turns the meaning, another ending may make another term
+    ("peptidyl"), and a short typo is near too many words."""
     is_near = len(typo) > 4 and typo[0] == word[0] and abs(len(word) - len(typo)) <= 2
-    return is_near and rouge_l(typo, word) >= MIN_LIKENESS
+    keeps_ending = typo[-1] == word[-1] or typo.startswith(word) or word.startswith(typo)
+    return is_near and keeps_ending and rouge_l(typo, word) >= MIN_LIKENESS

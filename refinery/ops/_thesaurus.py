@@ -314,5 +314,7 @@ watch: view; whilst: while, although; wide: vast; widely: commonly, broadly; wor
 work out: exercise; worried: concerned; wound: injury; wrong: incorrect; years old: years of age
 """
 """What may stand for a word in one of its senses, and not the other way round. The writer tells the senses apart."""
-NOT_OFFERED = frozenset("diverse despite p pg ed deg yr yrs wk wks hr hrs gm approx eg 1st 2nd 3rd".split())
+NOT_OFFERED = frozenset(
+    "although diverse despite p pg ed edit deg yr yrs wk wks hr hrs gm approx eg 1st 2nd 3rd".split()
+)
 """Synonyms that a writer may replace but not choose: they fit few places, or are shorthand."""

@@ -32,12 +32,14 @@ from typing import Annotated, Any, Literal
 from pydantic import Field, model_validator
 
 from refinery.checks import forms, language, programs
+from refinery.checks.words import count
 from refinery.errors import RowError
 from refinery.models import encoder
 from refinery.models.local.constraint import SEARCH_VERSION
 from refinery.ops import _constrained
 from refinery.ops._claims import Texts
 from refinery.ops._context import Context
+from refinery.ops._copies import is_mere_copy
 from refinery.ops._copy_edit import write_copy_edit
 from refinery.ops._options import restore_choice
 from refinery.ops._row import (
@@ -59,6 +61,7 @@ from refinery.records import Example, Outcome
 
 VERSION = 3
 CHANGES = {2: WRITER_CHANGES, 3: LEAK_CHANGES}
+SHORT_WORDS = 30
 
 PROMPT = """\
 Below are a question and an answer to it that is known to be right.
@@ -124,6 +127,7 @@ Question: {{ question }}
 Notes: {{ answer }}
 Paraphrase:"""
 """What all rows share comes first, so that an engine reads it once. Asked to reword an "answer", SmolLM3-3B copies."""
+FAITHFUL_BANNED = ("the notes", "paraphrase")
 
 SDFT_USING = """\
 Here are an instruction and an answer to it that is right. Let the answer guide you, and write a response of your own.
@@ -234,7 +238,7 @@ PRESETS: dict[str, dict[str, Any]] = {
     "faithful": {
         "prompt": FAITHFUL,
         "temperature": 0.5,
-        "banned": (*BANNED, "the notes", "paraphrase"),
+        "banned": (*BANNED, *FAITHFUL_BANNED),
         "keep_option": True,
     },
     "constrained": {"prompt": _constrained.PROMPT, "temperature": 0.0, "word_encoder": encoder.DEFAULT},
@@ -275,6 +279,9 @@ class Params(WriterParams):
     """With one, such as all-MiniLM-L6-v2, decoding is constrained: an English reference's content words must come in
     their order, each as it is, inflected, as a synonym, or as a word of this WordPiece encoder that has its root or
     mends it. One text is searched for, and nothing is sampled. The model needs `backend: transformers`."""
+    paraphrases: Annotated[int, Later] = Field(0, ge=0, le=64)
+    """Further candidates under the preset faithful, if the reference has at most 30 words and all others are mere
+    copies. A constraint leaves one sentence little to change, and entailment checks it well."""
 
     @model_validator(mode="before")
     @classmethod
@@ -334,9 +341,23 @@ async def _rewrite(example: Example, params: Params, ctx: Context) -> Outcome:
     edits = [await write_copy_edit(example, params, ctx)] if params.copy_edit else []
     constraint = await _constrained.constrain_answer(example, params.word_encoder, ctx) if params.word_encoder else None
     samples = await write_all(example, params, ctx, messages, range(params.samples), constraint=constraint) + edits
+    if params.paraphrases and _is_short_and_copied(example, _list_usable(example, samples, params)):
+        samples += await _write_paraphrases(example, params, ctx)
     if not (texts := _list_usable(example, samples, params)):
         raise next(sample for sample in samples if isinstance(sample, RowError))
     return settle(example, texts[0], texts, {"valid": len(texts), "refused": refusals(samples)})
+
+
+def _is_short_and_copied(example: Example, texts: Sequence[str]) -> bool:
+    copied = (is_mere_copy(Texts(example.answer, text, example.question)) for text in texts)
+    return bool(texts) and count(example.answer) <= SHORT_WORDS and all(copied)
+
+
+async def _write_paraphrases(example: Example, params: Params, ctx: Context) -> list[str | RowError]:
+    banned = (*params.banned, *FAITHFUL_BANNED)
+    free = params.model_copy(update=PRESETS["faithful"] | {"banned": banned})
+    messages = conversation(example, free.prompt, free.system, example.fields())
+    return await write_all(example, free, ctx, messages, range(params.samples, params.samples + params.paraphrases))
 
 
 def _list_usable(example: Example, samples: Sequence[str | RowError], params: Params) -> list[str]:
@@ -355,7 +376,7 @@ def advice(params: Params, outcomes: Iterable[Outcome]) -> str | None:
 
 def requests(params: Params) -> int:
     """Requests for each row, at most."""
-    return params.samples + params.copy_edit
+    return params.samples + params.copy_edit + params.paraphrases
 
 
 def mistakes(params: Params, reads: Sequence[str], models: Mapping[str, Any]) -> Iterator[tuple[str, str]]:

@@ -16,6 +16,7 @@ from refinery.ops._thesaurus import LINKS, SYNONYMS
 ALIKE = ["ripe mature", "many some", "dover calais", "weeks months", "two three", "plums figs"]
 ALIKE += ["silent silence", "careful careless"]
 WORDS = [*" ".join(ALIKE).split(), "eats", "eating", "consumes", "vertebrae", "headquarters", "results", "blue"]
+WORDS += ["peptide"]
 EXAM = "Which tree is evergreen?\nA. Oak\nB. Holly"
 
 
@@ -58,6 +59,10 @@ def match(run, row, ctx):
         ("owls hunt mice", "Owls also hunt mice.", "Mice hunt owls."),
         ("pg 4, page 5", "page 4, page 5", "page 4, pg 5"),
         ("We sail when it rains", "We also sail when it rains.", "We sail, it rains."),
+        ("Rains stas", "The rains stas.", "Rains remain."),
+        ("peptidyl, peptde", "peptidyl, peptide", "peptide, peptide"),
+        ("Mail delivered to Dover", "Mail is provided to Dover.", "Mail provides Dover."),
+        ("Sore gumsFatigue", "Sore gums, and fatigue.", "Sore gums, which is fatigue."),
         ("many plums", "numerous plums", "some plums"),
         ("two weeks", "for two weeks", "three weeks"),
         ("two weeks", "for two weeks", "two months"),
@@ -118,6 +123,22 @@ def test_a_preposition_earns_nothing(match):
 
 def test_the_question_guides_the_search(match):
     assert match("plums", "", "What is ripe?").constraint.guide == "What is ripe?"
+
+
+@pytest.mark.parametrize(
+    ("reference", "searched", "paraphrases"),
+    [
+        ("Ann rows the boat.", "Ann rows the boat.", 2),
+        ("Ann rows the boat.", "It is Ann who is rowing this boat.", 0),
+        ("Ann rows the boat. " * 8, "Ann rows the boat. " * 8, 0),
+    ],
+    ids=["a copy", "reworded", "long"],
+)
+def test_a_short_answer_that_stays_a_copy_is_paraphrased(run, row, ctx, reference, searched, paraphrases):
+    ctx.answers = lambda model, messages, sample: [searched, "The rower is Ann.", "Ann, say the notes."][sample]
+    outcome = run(rewrite, row(reference), ctx, preset="constrained", paraphrases=2)
+    assert outcome.example.candidates[1:] == ("The rower is Ann.",) * bool(paraphrases)
+    assert [(each.get("constraint"), each["temperature"]) for each in ctx.requests[1:]] == [(None, 0.5)] * paraphrases
 
 
 def test_rows_share_the_words_of_the_encoder(row, ctx, monkeypatch):

@@ -83,9 +83,10 @@ def test_an_empty_response_fails(revert):
         ("Oaks (the big old trees) grow", "Oaks, namely the big old trees, grow", []),
         ("Blue Sky - Ann Lee", "Blue Sky by Ann Lee", []),
         ("it rains all day long", "It rains all day long.", []),
+        ("So it is big.  We go", "So it is large. We go", [(" big", " large")]),
         ("It rains.", "It rains.", []),
     ],
-    ids=["near each other", "added", "moved", "brackets", "a mark spelt out", "marks alone", "equal"],
+    ids=["near each other", "added", "moved", "brackets", "a mark spelt out", "marks alone", "two spaces", "equal"],
 )
 def test_what_stands_alone(reference, response, expected):
     assert [(hunk.old, hunk.new) for hunk in list_hunks(reference, response)] == expected

@@ -7,14 +7,16 @@ from functools import lru_cache
 from itertools import chain, repeat
 from typing import NamedTuple, Self
 
-SEARCH_VERSION = 3
+SEARCH_VERSION = 4
 """Of the rules that choose a text within a constraint. Stored replies of another are not reused."""
 MAX_SPACES = 2
 SENTENCE_ENDS = (". ", "! ", "? ", ".\n", "\n\n")
 VERBATIM_PHRASES = 3
 FILLER_CREDIT = 0.3
 ARTICLES = ("the", "a", "an")
-UNREWARDED = frozenset("in on at to for from by with into onto upon through during among across along either".split())
+UNREWARDED = frozenset(
+    "in on at to for from by with into onto upon through during among across along either which".split()
+)
 """Fillers that can shift the meaning, so the model must prefer them of itself."""
 _RUNS_ON = re.compile(r"(?:[\w.,]\w|[,;:][,;:.]| -\d)\Z")
 """Two phrases must not make a third, such as "atypical", 12 or -8."""

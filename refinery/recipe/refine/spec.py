@@ -156,7 +156,8 @@ def _outline_source(rows: Rows) -> Block:
 
 def _outline_drafts(local: LocalWriter | None) -> dict[str, Any]:
     if local and local.is_constrained:
-        return {"preset": Entry("constrained", "it keeps the content words; `faithful` rewords freely")}
+        preset = Entry("constrained", "it keeps the content words; `faithful` rewords freely")
+        return {"preset": preset, "paraphrases": Entry(4, "for a short answer that would stay a copy")}
     is_large = local is not None and local.settings.parameters >= LARGE_WRITER
     samples = 4 if is_large else {"gpu": 3, "lab": 1}.get(local.settings.tier if local else "server", 2)
     copy_edit = {"copy_edit": Entry(True, "a further text, which keeps the answer's own terms")} if is_large else {}
