@@ -6,7 +6,7 @@ from dataclasses import dataclass, replace
 from itertools import pairwise
 
 from refinery.ops._claims import SENTENCE_END, Texts, read_parted_stems
-from refinery.ops._options import compare_choice, read_choice
+from refinery.ops._options import ANNOUNCEMENT, compare_choice, read_choice
 
 LINKING_SHARE = 1 / 3
 """Of a sentence's content words, which one of the other text must have to stand for it."""
@@ -66,7 +66,10 @@ def join_passages(passages: Sequence[Passage], texts: Texts) -> Texts:
     parts = (_end_passage(each.response, gap) for each in passages if each.response)
     joined = replace(texts, response="".join(parts).strip())
     choice = read_choice(texts) if compare_choice(joined) else None
-    return replace(joined, response=choice.lead(joined.response)) if choice else joined
+    if choice is None:
+        return joined
+    announcing = ANNOUNCEMENT if texts.response.startswith(ANNOUNCEMENT) else ""
+    return replace(joined, response=announcing + choice.lead(joined.response))
 
 
 def _end_passage(text: str, gap: str) -> str:

@@ -32,6 +32,16 @@ Reworded: The correct answer is B. Ascorbic acid (Ref: Marlow 4/e, p12). Ascorbi
 synthesis. The early signs of scurvy include bleeding gums, fatigue, and poor healing. It is uncommon in adults. \
 Therefore, an early test is performed.
 
+Question: Which metal is a liquid?
+A. Mercury
+B. Iron
+Notes: A. Mercury. Mercury:Heavy metal.Melting point - Below zero.Uses:Thermometers - In old wardsAmalgam - Helps to \
+fill teeth.Features of poisoning* Tremor* Sore gums* Rash (mostly in kids)Treatment:Chelation given.Usually effective
+Reworded: The correct answer is A. Mercury. Mercury is a heavy metal, and its melting point is below zero. Its uses \
+include thermometers, which are found in old wards, and amalgam, which aids in filling teeth. The signs of poisoning \
+include tremor, sore gums, and a rash (primarily in children). For treatment, chelation is administered, and it is \
+generally effective.
+
 Question: {{ question }}
 Notes: {{ answer }}
 Reworded:"""

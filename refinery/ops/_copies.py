@@ -2,12 +2,15 @@
 
 from refinery.checks.texts import is_within
 from refinery.checks.words import common_subsequence, rouge_l, words
+from refinery.models.local.constraint import ARTICLES
 from refinery.ops._claims import Texts
 from refinery.ops._options import remove_choice
 from refinery.ops._spelling import find_respellings
 
 BARE_WORDS = 8
 """Of an answer that may become a sentence's subject."""
+MIN_NEW_WORDS, MIN_NEW_SHARE = 3, 0.06
+"""Of a longer answer, apart from articles. One swapped phrase makes no new text."""
 MAX_ROUGE_L = 0.9
 MAX_SAME_LETTERS = 0.96
 """ROUGE-L over letters, above which texts differ by a hyphen, an article or a mended typo."""
@@ -22,10 +25,16 @@ def is_mere_copy(texts: Texts) -> bool:
         return words(texts.reference) == words(texts.response)
     respelt = find_respellings(old, new)
     old = [part for word in old for part in respelt.get(word, word).split()]
-    is_reworded = len(new) - common_subsequence(old, new) > 1
     is_framed = len(old) > len(new) / 2 and _holds_copy(new, old)
     is_continued = len(old) > BARE_WORDS and new[: len(old)] == old
-    return not is_reworded or is_framed or is_continued or rouge_l(old, new) > MAX_ROUGE_L
+    return not _has_new_words(old, new) or is_framed or is_continued or rouge_l(old, new) > MAX_ROUGE_L
+
+
+def _has_new_words(old: list[str], new: list[str]) -> bool:
+    if len(old) <= BARE_WORDS:
+        return len(new) - common_subsequence(old, new) > 1
+    old, new = ([word for word in text if word not in ARTICLES] for text in (old, new))
+    return len(new) - common_subsequence(old, new) >= max(MIN_NEW_WORDS, MIN_NEW_SHARE * len(old))
 
 
 def _holds_copy(new: list[str], old: list[str]) -> bool:

@@ -21,7 +21,8 @@ MIN_COSINE, NEIGHBOURS = 0.58, 60
 """Of the words that may be derived from another."""
 _SUFFIX = r"(?:e|s|r?y|ed|ing|al|ic|ly|ity|ness|ous|ive|(?:a?t|s)?ion|[ae]?n(?:t|ce|cy)|is){0,2}"
 _SAME_ROOT = re.compile(rf"(\w{{4,}}){_SUFFIX} \1{_SUFFIX}")
-CLAIMING = {"since", "when", "than", "then", "i", "me", "my", "ans", "answer", "ref"}
+_DOUBLING = re.compile(r"[^aeiou][aeiou][bgmnprt]$")
+CLAIMING = {"as", "since", "when", "than", "then", "i", "me", "my", "ans", "answer", "ref"}
 """Grammar and links that say something of their own, so the writer adds none."""
 
 
@@ -71,7 +72,8 @@ def _inflect(phrase: str) -> list[str]:
     stem = re.sub(r"(?<=[^aeiou])y$", "i", word)
     plural = stem + ("es" if stem.endswith(("i", "o", "s", "x", "ch", "sh")) else "s")
     forms = word, plural, stem.removesuffix("e") + "ed", re.sub(r"(?<!e)e$", "", word) + "ing"
-    return [form + gap + rest for form in forms]
+    doubled = [word + word[-1] + ending for ending in ("ed", "ing") if _DOUBLING.search(word)]
+    return [form + gap + rest for form in (*forms, *doubled)]
 
 
 def rank_words(word_vectors: np.ndarray, vector: np.ndarray, min_cosine: float) -> np.ndarray:
@@ -82,13 +84,14 @@ def rank_words(word_vectors: np.ndarray, vector: np.ndarray, min_cosine: float) 
 
 
 def _group_by_sense(words: Sequence[str]) -> dict[str, list[str]]:
-    by_stem, by_sense = defaultdict(list), defaultdict(list)
-    for word in words:
-        by_stem[stem_word(word)].append(word)
-    entries = [each.strip().partition(" ") for each in re.split(r"[,\n]", LINKS + SYNONYMS)]
-    entries = [entry for entry in entries if entry[0] and "".join(entry) not in CLAIMING]
-    phrases = [form + gap + rest for first, gap, rest in entries for form in (first, *by_stem[stem_word(first)])]
-    for phrase in dict.fromkeys([*words, *phrases]):
+    """A word that only shares an entry's stem is left out: "foundation" is no form of "found"."""
+    entries = [each.strip() for each in re.split(r"[,\n]", LINKS + SYNONYMS) if each.strip()]
+    listed = {stem_word(entry) for entry in entries}
+    forms = [form for entry in entries for form in _inflect(entry)]
+    adverbs = {f"{entry}ly" for entry in entries}
+    unlisted = [word for word in words if stem_word(word) not in listed or word in adverbs]
+    by_sense = defaultdict(list)
+    for phrase in dict.fromkeys([*unlisted, *forms]):
         if len(read := read_words(split_plain_words(phrase))) == 1:
             by_sense[read[0].sense].append(phrase)
     return dict(by_sense)

@@ -7,6 +7,7 @@ from refinery.checks.markdown import strip_markdown
 from refinery.checks.texts import LETTERS, choice_letter, letter_places
 from refinery.ops._claims import Doubt, Texts, split_sentences
 
+ANNOUNCEMENT = "The correct answer is "
 _OPTION = re.compile(rf"^[ \t]*\(?([{LETTERS}])[.):][ \t]+(\S.*)$", re.MULTILINE)
 _MARKS = r"[\s.,:;*'\"()\-–—]{0,8}"
 _ANNOUNCING = rf"(?i:(?:the\s)?(?:(?:correct|right|best)\s)?(?:answer|ans|option|choice)\b{_MARKS}(?:is\b{_MARKS})?)"

@@ -2,13 +2,13 @@
 respelt or as a synonym. The grammar and punctuation between them are the writer's."""
 
 import re
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 
 from refinery.models.local.constraint import Constraint, Slot
 from refinery.ops._claims import Texts, part_words, split_sentences
 from refinery.ops._content_words import PHRASE_WORDS, read_senses, read_words, split_plain_words, stem_word
 from refinery.ops._lexicon import CLAIMING, Lexicon, load_alternatives
-from refinery.ops._options import read_choice, remove_choice
+from refinery.ops._options import ANNOUNCEMENT, read_choice, remove_choice
 from refinery.ops._thesaurus import GRAMMAR, NOT_OFFERED
 
 ROOM, OPENING_ROOM = 5, 16
@@ -16,6 +16,10 @@ ROOM, OPENING_ROOM = 5, 16
 MARKS = (",", ":", ";", "-")
 SEAM_ROOM = 2
 """Where a line break was lost. It suffices for ", and", but not to make one item explain the other."""
+BINDING = tuple(
+    "with of in by for from to which who whose that where having including involving i.e. namely specifically".split()
+)
+"""Fillers that would make one item of a list a part of another."""
 SHORT_WORD = 5
 """Letters of an unknown word whose stem may be another's by chance: "stas", for "starts", is no form of "stay"."""
 SPOKEN = {
@@ -28,8 +32,6 @@ SPOKEN = {
     "\n": (".", ":", ",", ";", "and"),
 }
 """What may stand for a mark."""
-PASSIVES = {"caused by": ("due to", "resulting from", "results from", "arising from", "arises from")}
-"""A passive takes none of its verb's synonyms: "results in" would turn it round."""
 _UNIT = re.compile(
     r"https?://[^\s)]*[\w/]|(?:[A-Za-z]\.){2,}|(?<!\w)-?\w+(?:[-/'’]\w+|(?<=\d)[.,:]\d+)*|\S"
     r"|\n +(?=[-*+•] |\d+[.)] )|(?<=[\w).!?])\n\n|(?<=[\w)])\n(?![a-z])"
@@ -38,7 +40,10 @@ _UNIT = re.compile(
 _RUN_INTO = re.compile(r"(?<=[\da-z])(?=[A-Z][a-z]{3})")
 """A sentence that has run into a number or a short word: "p56Rust"."""
 _LOOSE_MARK = re.compile(r"[-–—,;:*•']")
+_NEEDED = re.compile(r"when|\w+(?:ion|ment)s?")
+"""Though it reads as grammar or a link: "foundation" has the stem of "found"."""
 _PASSIVE = re.compile(r"\w+ed by")
+_PARTICIPLE = re.compile(r"\w+[^e\W]ed\b")
 _IN_FULL = {"can't": "cannot", "won't": "will not"}
 _AUXILIARY = re.compile(r"\b(?:is|are|was|were|has|have|can|will|would|should|do|does)\b|n['’]t\b")
 _LITERAL = re.compile(r"[\"“][^\"“”]*[\"”]|`[^`]*`|\d ?[-–*] ?\d")
@@ -47,13 +52,13 @@ _LITERAL = re.compile(r"[\"“][^\"“”]*[\"”]|`[^`]*`|\d ?[-–*] ?\d")
 
 def build_constraint(texts: Texts, lexicon: Lexicon) -> Constraint:
     reference = remove_choice(texts).reference
-    slots = list(_list_slots(reference, lexicon))
+    slots = list(_separate_items(_list_slots(reference, lexicon)))
     if not reference.rstrip().endswith((".", "!", "?")):
         slots.append(Slot((".",), is_optional=True))
     if choice := read_choice(texts):
         option = " ".join(choice.text.split()) or choice.letter
         full_stop = Slot((".",), is_optional=reference.startswith("("))
-        slots = [Slot((f"The correct answer is {choice.letter}.",)), Slot((option,)), full_stop, *slots]
+        slots = [Slot((f"{ANNOUNCEMENT}{choice.letter}.",)), Slot((option,)), full_stop, *slots]
     elif not _AUXILIARY.search("".join(split_sentences(reference)[:1])):  # a full sentence would get a second verb
         asked = tuple(dict.fromkeys(re.findall(r"\w[\w'’-]*", texts.request)))
         slots[0] = slots[0]._replace(room=OPENING_ROOM, fillers=asked)
@@ -73,6 +78,16 @@ def _list_slots(reference: str, lexicon: Lexicon) -> Iterator[Slot]:
         if is_joined and before.rstrip()[-1:].isalnum():
             slot = slot._replace(room=min(slot.room, SEAM_ROOM))
         yield slot._replace(fillers=() if phrase.islower() or phrase in ".!?" else (".",), is_joined=is_joined)
+
+
+def _separate_items(slots: Iterable[Slot]) -> Iterator[Slot]:
+    """Ban `BINDING` from a comma or an "and" up to the next content word. A participle is no item: "a tool, used"."""
+    is_between = False
+    for slot in slots:
+        phrase = slot.wordings[0]
+        is_between = phrase in (",", "and", "&") or (is_between and not _PARTICIPLE.match(phrase))
+        yield slot._replace(banned=BINDING) if is_between else slot
+        is_between = is_between and (slot.is_optional or phrase == "&")
 
 
 def _cut_phrases(text: str, lexicon: Lexicon) -> Iterator[tuple[int, str]]:
@@ -96,9 +111,11 @@ def _choose_slot(phrase: str, lexicon: Lexicon, used: set[str], *, is_name: bool
     if not re.search(r"\w", phrase):
         return Slot((phrase, *SPOKEN.get(phrase, ())), bool(_LOOSE_MARK.fullmatch(phrase)), room=2)
     if not read_senses(phrase):
-        return Slot((phrase,), is_optional=not is_name and phrase.lower() != "when", room=ROOM)
-    if is_name or _PASSIVE.fullmatch(phrase):
-        return Slot((phrase,), room=ROOM, substitutes=PASSIVES.get(phrase, ()))
+        return Slot((phrase,), is_optional=not is_name and not _NEEDED.fullmatch(phrase.lower()), room=ROOM)
+    if is_name:
+        return Slot((phrase,), room=ROOM)
+    if _PASSIVE.fullmatch(phrase):  # its verb's synonyms could turn it round: "results in" for "caused by"
+        return Slot((phrase,), room=ROOM, substitutes=tuple(sorted(load_alternatives().get(phrase.lower(), ()))))
     word = phrase.lower()
     others, stems = _list_synonyms(word, lexicon, used), set(map(stem_word, word.split()))
     substitutes = {each for each in others if stem_word(each.split()[0]) not in stems}
@@ -120,5 +137,5 @@ def _list_synonyms(word: str, lexicon: Lexicon, used: set[str]) -> set[str]:
     same = same if word in same or len(word) > SHORT_WORD else ()
     taken = used - set(senses)
     others = {*same, *(each for each in load_alternatives().get(word, ()) if taken.isdisjoint(read_senses(each)))}
-    is_participle = bool(re.fullmatch(r"\w+[^e]ed", word))  # "delivered to a house" is not "provides a house"
-    return {each for each in others - NOT_OFFERED if not (is_participle and each.endswith(("s", "ing")))}
+    is_participle = bool(_PARTICIPLE.fullmatch(word))  # "delivered to a house" is not "provides a house"
+    return {each for each in others - NOT_OFFERED if not (is_participle and each.split()[0].endswith(("s", "ing")))}

@@ -207,114 +207,164 @@ preserve, conserve
 achieve, attain, accomplish
 """
 ALTERNATIVES = """
-a bit: slightly, somewhat; a lot of: much, significant; ability: capacity; abnormality: anomaly; absence: lack
-absent: not present, not found, lacking; accidentally: inadvertently, unintentionally; accompanied by: associated with
-according to: as per, based on; acknowledge: recognize; act: function, work; activate: trigger; add: incorporate
-adjust: adapt; advanced: sophisticated; affect: involve; after: following; all over: throughout, across
-all the time: constantly; allow: make it possible for; alone: by itself, on its own
-along with: together with, as well as; amazing: incredible; amongst: among; annual: yearly
-annually: each year, every year; anybody: anyone; apply: use; argue: contend; arise: emerge; arrange: organize
-as long as: provided that; as per: according to; assist: support; assume: presume; at first: initially
-at least: a minimum of; at present: currently; attach: connect; attract: draw; baby: infant
-bad: poor; based on: according to; basically: essentially; beautiful: stunning, lovely; because: as, since
-beginning: start, onset; below: beneath; beneath: below, under; benefit from: gain from
-best: optimal, finest; big: major, significant; bigger: larger; bind: attach; block: obstruct, inhibit; boost: increase
-break down: degrade; brief: short; build: create, develop; but: while, whereas; calm: peaceful; capacity: ability
-carry: transport; category: type, class, group; cause: produce, induce, trigger; cause of: reason for; center: middle
-centre: center, middle; change: shift, switch; characteristic: typical, hallmark, trait; cheap: affordable
-cheaper: less expensive, more affordable; choice: decision; claim: assert, argue; classical: classic
+a bit: slightly, somewhat; a good idea: advisable, wise; a great deal: a lot; a little: a bit, slightly
+a lot of: much, significant; a ton of: a lot of, many; a while: some time; ability: capacity; abnormality: anomaly
+abrupt: sudden; absence: lack; absent: not present, not found, lacking; abundant: plentiful; accelerate: speed up
+accidentally: inadvertently, unintentionally; accompanied by: associated with; according to: as per, based on
+accumulate: build up; accumulation: buildup; acknowledge: recognize; act: function, work; activate: trigger
+add: incorporate; adhere: stick; adjacent to: next to; adjust: adapt; administer: give; advanced: sophisticated
+advisable: recommended; aetiology: cause, etiology; affect: involve; affected by: influenced by; after: following
+afterwards: afterward, after that; aggravate: worsen; aka: also known as; akin to: similar to; all around: throughout
+all over: throughout, across; all sorts of: various; all the time: constantly; alleviate: relieve
+allow: make it possible for; alone: by itself, on its own; along with: together with, as well as; alternate: alternative
+amazing: incredible; amongst: among; annual: yearly; annually: each year, every year; anticipate: expect
+anybody: anyone; anymore: any longer; apparent: evident; apply: use; argue: contend; arise: emerge; arrange: organize
+as long as: provided that; as opposed to: rather than, unlike; as per: according to; as soon as: once
+ascertain: determine; assist: support; assistance: help; assume: presume; at all times: always; at first: initially
+at least: a minimum of; at once: simultaneously; at present: currently; at the moment: currently; attach: connect
+attract: draw; attribute: characteristic; automobile: car; awesome: great, amazing; baby: infant; bad: poor
+basically: essentially; be sure: make sure; beautiful: stunning, lovely; because: as, since; beginning: start, onset
+below: beneath; beneath: below, under; benefit from: gain from; best: optimal, finest; bicycle: bike
+big: major, significant; bigger: larger; bike: bicycle; bind: attach; block: obstruct, inhibit; boost: increase
+break down: degrade; brief: short; bring down: reduce, lower; build: create, develop; but: while, whereas
+by means of: using; calm: peaceful; came out: was released; capacity: ability; carry: transport
+category: type, class, group; cause: produce, induce, trigger; cause of: reason for
+caused by: due to, result from, arise from; cease: stop; center: middle; centre: center, middle; certainly: definitely
+change: shift, switch; characteristic: typical, hallmark, trait; cheap: affordable
+cheaper: less expensive, more affordable; cheapest: least expensive; check out: explore, visit; chiefly: primarily
+choice: decision; claim: assert, argue; classed: classified; classical: classic; classically: typically
 classify: categorize; clear: evident; close: near; clothes: clothing; collect: gather; combination: mix, blend
-combine: mix; come down: fall; come in: are available in, is available in; come under: fall under
-come up with: devise, develop; comes with: includes; common: typical; commonest: most common, most frequent
-commonly: widely; compared to: compared with, relative to; competition: contest; complete: finish, full
-concentration: level; confirm: verify; connect: link; constantly: continuously, continually; contingent: dependent
-continue: extend, keep; contribute to: play a role in; control: regulate, manage; convert: transform, turn
-correct: right, accurate; cost: expense; create: form, develop, build; critical: crucial, key, essential
-crucial: critical, key; cut: slice; daily: every day; damage: harm, injury; dangerous: hazardous
-decide: determine, choose; decline: decrease; decrease: lower, decline, drop; decreased: lower; defect: abnormality
-deficiency: lack; definitely: certainly; deliver: provide; depend: rely, vary depending
-derived from: originates from, arises from; describe: refer to; designed to: intended to; destroy: break down
-detect: identify; detection: identification; determine: establish, identify; develop: form, arise, create; differ: vary
-disadvantage: drawback; discover: find, learn; disease: condition, illness; disorder: condition; distributed: spread
-draw: attract; drug: medicine; due to: caused by, as a result of; duration: length
-earlier: previously, prior; earliest: first; earn: make, gain; easier: simpler; easily: readily; effect: impact
-emerge: arise, appear; employee: worker; encourage: promote; end: conclude; end up: wind up; enjoy: like
-enjoyable: pleasant; enter: pass into, go into; entire: whole, complete; environment: setting; equal: equivalent
-equal to: equivalent to; equipment: gear; essential: necessary; essentially: basically; everybody: everyone
-examination: evaluation; examine: inspect, evaluate; excess: excessive; exist: present; expand: grow; explain: describe
-extend: stretch, run; extreme: intense; facilitate: promote, aid; fail to: unable to; fall: drop, decrease
-famous: known, well-known; faster: quicker, more quickly; fastest: quickest; feature: finding, sign; feel: experience
-feeling: sense; field: area; figure out: determine, work out; finally: lastly; find: discover, locate; finding: feature
-finish: complete; fix: repair; folks: people; follow: adhere to; form: create, produce
-formation: development, production; formed by: made up of, composed of, created by; founded: established
-full of: filled with, rich in; function: role, act, serve, work; gain: acquire; give: administer
-give rise to: produce, form; given: administered; go back: return; go through: undergo, pass through
-go to: visit, head to, attend; go up: rise, increase; go with: choose; good for: beneficial for; got: received
-great: significant; greater: higher, larger; greatest: highest, largest; group: set, collection; grow: expand, increase
-half: one half; help: support, facilitate; high: elevated; high in: rich in; higher: greater; highest: greatest
-hire: rent; hold: contain; home: house; house: home; huge: massive, vast; hurt: harm; idea: suggestion
-ideal: optimal, perfect; identify: recognize, detect; if: in cases where; illness: disease; imply: suggest, indicate
-important: significant, key; improve: boost; in turn: subsequently
-inadequate: insufficient; incorrect: wrong, false; increase: rise, boost, enhance; increased: higher
-incredible: remarkable; indicate: show, denote, point to; indicated: recommended; induce: cause, trigger
-influence: shape; information: details; inhabitant: resident; inhibit: block, suppress; initiate: start, begin
-injury: damage; innervate: supply; inside: within; interesting: fascinating, intriguing; invent: create
-investigation: test; irrespective of: regardless of; issue: concern; item: object; keep: store; keep in mind: remember
-key: crucial, essential; kill: destroy; kind: type, sort; know: understand
-known for: famous for, recognized for, renowned for; larger: bigger, greater; last: past
-later: subsequently, afterward; launch: introduce, release; leave: exit, depart; level: concentration
-lie: located, situated; lift: raise; like: enjoy, similar to; likely: probable; location: site, position, place
-look: appear; look at: consider, examine, review; look like: resemble; lot of: much, significant; lots: plenty
-loved: beloved; lower: reduce, decrease; lowest: least; mainly: largely; major: main, primary, significant
-majority of: most; manage: handle, treat; management: treatment; manifest: present; manifestation: feature, sign
-manner: way; manufacture: produce; mark: indicate; material: substance; maximum: highest, greatest; maybe: perhaps
-mean: indicate, imply, refer to; measure: assess; mechanism: process; mediated by: driven by; mention: note
-middle: center; minimum: lowest; mistakenly: incorrectly, wrongly; mix: combine, blend; modality: method, technique
-more than: in excess of; most: the majority of; most of: the majority of; mostly: largely; move: travel, shift
-much: far, significantly, considerably; multiple: several; needed: essential; next to: beside, adjacent to
-nice: pleasant; normally: typically, usually; noted: observed, seen; notice: observe; object: item
-obstruction: blockage; obvious: clear, evident; occupy: take up; old: of age; once: after; onset: start, beginning
-operate: function, work; opinion: view; opportunity: chance; option: alternative; originally: initially; outcome: result
-overall: in general; pass: travel, run; pathway: route; perfect: ideal; period: time
-personal: individual; phase: stage; photo: picture, photograph; pick up: learn; picture: photo
-place: location, spot, put; plenty of: ample; portion: section; position: location; possible: potential
-potent: powerful, strong; precipitate: trigger; prefer: favor; preferred: favored; prepare: make
-present: found, manifest; presentation: manifestation; presents with: characterized by; pretty: quite, fairly
-prevent: stop, avoid; previous: prior, earlier; price: cost; prior: previous; procedure: technique; process: procedure
-produce: form, cause; prognosis: outlook; prolonged: extended; prominent: pronounced, noticeable
-promote: encourage, facilitate; prone to: susceptible to; property: characteristic; prophylaxis: prevention
-provide: supply, deliver; publish: release; put: place; raise: lift; raised: higher, high; range: variety
-rare: uncommon; rarely: seldom; rather than: instead of; reach: attain, arrive at; really: truly; reason: cause
-recognize: identify; recommend: suggest; recurrent: recurring, repeated; reduce: lower; reflect: indicate
-regardless of: irrespective of; regular: routine; regulate: control; relatively: comparatively; relax: unwind
-release: secrete, launch; relieve: alleviate; rely: depend; remainder: rest; remember: keep in mind; report: describe
+combine: mix; come across: encounter; come back: return; come down: fall; come down to: depend on
+come in: are available in, is available in; come under: fall under; come up with: devise, develop; comes with: includes
+common: typical; commonest: most common, most frequent; commonly: widely; commonplace: common; comparatively: relatively
+compared to: compared with, relative to; competition: contest; complete: finish, full; concentration: level
+confirm: verify; connect: link; consequence: result; constantly: continuously, continually; constituent: component
+contemporary: modern; contingent: dependent; continually: constantly; continue: extend, keep
+contribute to: play a role in; control: regulate, manage; controlled by: regulated by; convert: transform, turn
+copious: generous, large; correct: right, accurate; cost: expense; countless: numerous; create: form, develop, build
+created by: made by, developed by; critical: crucial, key, essential; crucial: critical, key; cut: slice
+cut down on: reduce; daily: every day; damage: harm, injury; dangerous: hazardous; deceased: dead; decent: good
+decide: determine, choose; decline: decrease; decrease: lower, decline, drop; decreased: lower; dedicated: devoted
+defect: abnormality; deficiency: lack; definitely: certainly; deliver: provide; denote: indicate, represent
+depend: rely, vary depending; derive: come, obtain; derived from: originates from, arises from; describe: refer to
+designed to: intended to; desirable: preferred; destroy: break down; detect: identify; detection: identification
+determine: establish, identify; develop: form, arise, create; developed by: created by; differ: vary
+diminish: reduce, decrease; disadvantage: drawback; discontinue: stop; discover: find, learn
+disease: condition, illness; disorder: condition; distributed: spread; downside: drawback, disadvantage
+drastically: significantly, dramatically; draw: attract; drawback: disadvantage; drug: medicine
+due to: caused by, as a result of; duration: length; earlier: previously, prior; earliest: first; earn: make, gain
+easier: simpler; easiest: simplest; easily: readily; effect: impact; efficacy: effectiveness; elderly: older
+elicit: trigger; emerge: arise, appear; emphasis: focus; employee: worker; encompass: include, cover; encourage: promote
+end: conclude; end up: wind up; endeavor: effort; enjoy: like; enjoyable: pleasant; enlarge: expand; entail: involve
+enter: pass into, go into; entire: whole, complete; environment: setting; equal: equivalent; equal to: equivalent to
+equipment: gear; essential: necessary; essentially: basically; etiology: cause; every day: daily; every year: annually
+everybody: everyone; everyday: daily, every day; evident: apparent; examination: evaluation; examine: inspect, evaluate
+excess: excessive; exclude: rule out; exist: present; expand: grow; explain: describe; extend: stretch, run
+extensively: widely; extreme: intense; fabulous: fantastic; facilitate: promote, aid; fail to: unable to
+fall: drop, decrease; famous: known, well-known; faster: quicker, more quickly; fastest: quickest; fatal: lethal
+favourite: favorite; feature: finding, sign; feel: experience; feeling: sense; field: area
+figure out: determine, work out; finally: lastly; find: discover, locate; finding: feature; finish: complete
+firstly: first; fix: repair; folks: people; follow: adhere to; for free: at no cost; for the most part: mostly
+form: create, produce; formation: development, production; formed by: created by; founded: established
+founded by: established by; from time to time: occasionally; full of: filled with, rich in
+function: role, act, serve, work; gain: acquire; get better: improve; get started: start, begin; give: administer
+give rise to: produce, form; given: administered; globe: world; go back: return; go through: undergo, pass through
+go to: visit, head to, attend; go up: rise, increase; go with: choose; good for: beneficial for
+gorgeous: beautiful, stunning; got: received; gradually: progressively; greater: higher, larger
+greatest: highest, largest; greatly: significantly; group: set, collection; grow: expand, increase; half: one half
+hallmark: characteristic feature; hamper: hinder; handy: useful; harder: more difficult, more challenging
+hardest: most difficult; hazardous: dangerous; help: support, facilitate; high: elevated; high in: rich in
+higher: greater; highest: greatest; hinder: impede; hire: rent; hold: contain; house: home; huge: massive, vast
+hurt: harm; idea: suggestion; ideal: optimal, perfect; identify: recognize, detect; if: in cases where; illness: disease
+impacted by: affected by, influenced by; imply: suggest, indicate; important: significant, key; improve: boost
+in comparison to: compared to; in comparison with: compared to; in conjunction with: along with; in excess of: more than
+in reality: in fact; in short: in summary; in terms of: regarding, when it comes to; in the beginning: initially
+in the end: ultimately; in the event: if; in the world: worldwide, globally; in turn: subsequently
+inadequate: insufficient; inception: beginning; incorrect: wrong, false; increase: rise, boost, enhance
+increased: higher; incredible: remarkable; incredibly: extremely, very; indicate: show, denote, point to
+indicated: recommended; indicative of: suggestive of; induce: cause, trigger; influence: shape
+influenced by: affected by, shaped by; information: details; infrequent: rare, uncommon; ingest: consume
+ingestion: consumption, intake; inhabitant: resident; inhibit: block, suppress; inhibited by: blocked by
+initiate: start, begin; injury: damage; innervate: supply; innervated by: supplied by; inside: within
+intake: consumption; interesting: fascinating, intriguing; invent: create; investigation: test
+irrespective of: regardless of; issue: concern; item: object; keep: store; keep in mind: remember
+key: crucial, essential; kill: destroy; kind: type, sort; known for: famous for, recognized for, renowned for
+larger: bigger, greater; last: past; lastly: finally; lately: recently; later: subsequently, afterward
+launch: introduce, release; leave: exit, depart; lengthy: long; lesser: less, lower; lethal: fatal; level: concentration
+leverage: use; lie: located, situated; lift: raise; like: enjoy, similar to; likely: probable; lined by: lined with
+little bit: bit, little; location: site, position, place; look: appear; look after: care for
+look at: consider, examine, review; look like: resemble; lot of: much, significant; lots: plenty; loved: beloved
+loved by: beloved by; lovely: beautiful; lower: reduce, decrease; lowest: least; magnificent: stunning; mainly: largely
+major: main, primary, significant; majority of: most; manage: handle, treat; management: treatment; mandatory: required
+manifest: present; manifestation: feature, sign; manner: way; manufacture: produce; mark: indicate
+marked: significant, pronounced; markedly: significantly; massive: huge; material: substance; maximum: highest, greatest
+maybe: perhaps; mean: indicate, imply, refer to; meant to: intended to; measure: assess; mechanism: process
+mediated by: driven by; mention: note; middle: center; minimum: lowest; mins: minutes; mistakenly: incorrectly, wrongly
+mitigate: reduce; mix: combine, blend; modality: method, technique; more than: in excess of; most: the majority of
+most of: the majority of; most of the time: usually; mostly: largely; move: travel, shift
+much: far, significantly, considerably; multiple: several; multitude: variety, wide range; myriad: variety, many
+needed: essential; neonate: newborn; nevertheless: however; next to: beside, adjacent to; nice: pleasant
+no matter: regardless of; nonetheless: however; normally: typically, usually; noted: observed, seen
+noted for: known for, famous for; notice: observe; notion: idea, concept; object: item; obstruction: blockage
+obvious: clear, evident; obviously: clearly; occupy: take up; oftentimes: often; ok: okay, fine; old: of age
+on a daily basis: daily; on a regular basis: regularly; on account of: because of, due to; on top of that: additionally
+once: after; onset: start, beginning; operate: function, work; opinion: view; opportunity: chance; optimum: optimal
+option: alternative; originally: initially; ought to: should; outcome: result; over and over: repeatedly
+overall: in general; paramount: crucial; pass: travel, run; pathway: route; peculiar: unusual; perfect: ideal
+period: time; persist: continue, remain; personal: individual; pertain: relate; phase: stage; photo: picture, photograph
+pick up: learn; picture: photo; picturesque: scenic; place: location, spot, put; plentiful: abundant; plenty of: ample
+plethora: wide range, wealth; portion: section; position: location; possible: potential; post operative: postoperative
+potent: powerful, strong; practically: virtually; precipitate: trigger; precisely: exactly; prefer: favor
+preferably: ideally; preferred: favored; prepare: make; present: found, manifest; presentation: manifestation
+presently: currently; presents with: characterized by; pretty: quite, fairly; prevent: stop, avoid
+previous: prior, earlier; price: cost; pricey: expensive; prior: previous; procedure: technique; process: procedure
+procure: obtain; produce: form, cause; produced by: made by, generated by; prognosis: outlook; prolonged: extended
+prominent: pronounced, noticeable; promote: encourage, facilitate; prone to: susceptible to; propensity: tendency
+property: characteristic; prophylaxis: prevention; propose: suggest; provide: supply, deliver; provided by: offered by
+publish: release; put: place; put together: assemble; quicker: faster; quickest: fastest; raise: lift
+raised: higher, high; range: variety; rare: uncommon; rarely: seldom; rather than: instead of; reach: attain, arrive at
+readily: easily; really: truly; reason: cause; recognize: identify; recommend: suggest; recurrent: recurring, repeated
+reduce: lower; reflect: indicate; regardless of: irrespective of; regular: routine; regularly: routinely
+regulate: control; regulated by: controlled by; relatively: comparatively; relax: unwind; release: secrete, launch
+relieve: alleviate; rely: depend; remainder: rest; remember: keep in mind; render: make; report: describe
 represent: symbolize, stand for; research: studies; resemble: similar to; respond: react; responsible for: in charge of
 rest: remainder; restore: reestablish; result: outcome; result from: caused by, arise from; return: come back, go back
 rich in: high in; right: correct; rise: increase, grow; risk: likelihood, chance; role: function; route: path, pathway
-rule out: exclude; run: operate, pass; same: identical; scared: afraid; secrete: release; secretion: release
-section: part; see: view, observe; serious: severe; serve: function; set of: collection of, group of; severe: serious
-short: brief; sick: ill; side effect: adverse effect; side effects: adverse effects; sign: indicator, indication
-simply put: in simple terms; site: location; situation: scenario, circumstance; skill: ability; so: which means, meaning
-so that: ensuring that; solve: resolve; somebody: someone; someone: a person; soon: shortly; sort of: kind of, type of
-speak: talk; specially: especially, particularly; speed up: accelerate; spot: place, location
-stage: phase; stands for: short for; start: initiate; state: condition, say; stimulate: promote, trigger
-stimulation: activation; stop: prevent, discontinue; strong: powerful; study: research; stuff: things; subject: topic
+routinely: regularly; rule out: exclude; run: operate, pass; same: identical; scared: afraid; scenario: situation
+secondary to: due to, caused by; secondly: second; secrete: release; secreted by: released by; secretion: release
+section: part; see: view, observe; seldom: rarely; serious: severe; serve: function; set of: collection of, group of
+severe: serious; short: brief; show up: appear; sick: ill; side effect: adverse effect; side effects: adverse effects
+sign: indicator, indication; simplest: easiest; simply put: in simple terms; site: location
+situation: scenario, circumstance; skill: ability; smart: wise; so: which means, meaning; so as to: in order to
+so far: to date; so that: ensuring that; solve: resolve; somebody: someone; someone: a person; soon: shortly
+sort of: kind of, type of; speak: talk; specially: especially, particularly; speed up: accelerate
+splendid: excellent, beautiful; spot: place, location; stage: phase; stands for: short for; start: initiate
+state: condition, say; stimulate: promote, trigger; stimulation: activation; stop: prevent, discontinue
+strong: powerful; study: research; stuff: things; subject: topic; subsequently: later; such that: so that
 sudden: abrupt; suffer from: experience; suggest: recommend; suggestive of: indicative of; suited: suitable
-supply: provide, innervate; suppress: inhibit; surround: enclose, encircle; synthesis: production; synthesize: produce
-take: require; take care of: care for, look after; talk: speak; talk about: discuss; taste: flavor; tell: inform
-tend to: typically, generally; therapy: treatment; thereafter: afterward, after that; thereby: thus
-thing: item, factor, activity; think about: consider; think of: consider; thought to: believed to; throughout: across
-tiny: very small; topic: subject; total: overall; tough: difficult, challenging; towards: toward
-traditional: conventional; transfer: move, transmit; transmit: spread, carry; travel: move
-treat: manage; treatment: therapy; tricky: difficult; trigger: induce, initiate; true: correct; try: aim
-turn into: become; type: kind, form; typical: characteristic; unable to: cannot; uncommon: rare
-undergo: experience, go through; unlike: in contrast to; upto: up to; usual: typical; variable: factor; variant: form
-variety: range, type; variety of: range of; vary: differ; version: form; view: see; visible: seen; want: would like
-watch: view; whilst: while, although; wide: vast; widely: commonly, broadly; work: function, operate
-work out: exercise; worried: concerned; wound: injury; wrong: incorrect; years old: years of age
+super: very, extremely; supplied by: provided by; supply: provide, innervate; suppress: inhibit; surely: certainly
+surround: enclose, encircle; surrounded by: encircled by, bordered by; susceptible: prone, vulnerable
+synthesis: production; synthesize: produce; take: require; take advantage of: make use of
+take care of: care for, look after; take into account: consider; talk: speak; talk about: discuss; taste: flavor
+tastes: preferences; tell: inform; tend to: typically, generally; terminate: end; terrific: great; thanks to: due to
+therapy: treatment; thereafter: afterward, after that; thereby: thus; thing: item, factor, activity
+think about: consider; think of: consider; thirdly: third; thought of as: considered, regarded as
+thought to: believed to; throughout: across; tiny: very small; tons of: plenty of, many; topic: subject; total: overall
+tough: difficult, challenging; towards: toward; traditional: conventional; transfer: move, transmit
+transient: temporary; transmit: spread, carry; travel: move; treat: manage; treated by: treated with, managed with
+treatment: therapy; tremendous: immense; tricky: difficult; trigger: induce, initiate; true: correct; try: aim
+try out: try; turn into: become; type: kind, form; typical: characteristic; unable to: cannot; uncommon: rare
+uncover: discover; undergo: experience, go through; undoubtedly: definitely, certainly; unlike: in contrast to
+unwanted: undesirable; upto: up to; upwards: upward; used by: utilized by; usual: typical; variable: factor
+variant: form; variety: range, type; variety of: range of; vary: differ; vast: huge; version: form; versus: compared to
+view: see; viewed as: considered, regarded as; virtually: almost, nearly; visible: seen; viz: namely; vs: versus
+want: would like; watch: view; when it comes to: in terms of, regarding; whereby: in which; whilst: while, although
+wide: vast; widely: commonly, broadly; widespread: extensive; with the help of: using; work: function, operate
+work out: exercise; worried: concerned; worsen: exacerbate; would like: want; wound: injury; wrong: incorrect
+yearly: annual, annually; years old: years of age; yummy: delicious
 """
 """What may stand for a word in one of its senses, and not the other way round. The writer tells the senses apart."""
 NOT_OFFERED = frozenset(
-    "although diverse despite p pg ed edit deg yr yrs wk wks hr hrs gm approx eg 1st 2nd 3rd".split()
+    ["even though", *"although diverse despite p pg ed deg yr yrs wk wks hr hrs gm approx eg 1st 2nd 3rd".split()]
 )
 """Synonyms that a writer may replace but not choose: they fit few places, or are shorthand."""

@@ -25,12 +25,13 @@ from refinery.params import Later, Template
 from refinery.records import Example, Outcome
 from refinery.templates import render
 
-VERSION = 6
+VERSION = 7
 CHANGES = {
     3: "raw rows do not excuse themselves, and earlier turns count as given",
     4: "`refusals` knows more wordings, and reads through Markdown",
     5: "`mere_copies` sees through hyphens and mended typos",
     6: "`mere_copies` counts no word that is only spelt otherwise, nor what is appended to a copy",
+    7: "`mere_copies` refuses one swapped phrase, and added articles",
 }
 THRESHOLDS = {
     "min_rouge_l": Threshold("$.rouge_l", "rouge_low"),
@@ -58,8 +59,8 @@ class Params(RowParams):
     refusals: bool = False
     """true refuses texts that open with "I'm sorry, but I can't" and the like."""
     mere_copies: Annotated[bool, Later] = False
-    """true refuses the reference with a word or two changed (ROUGE-L over 0.9), or whole with words before or after
-    it. Spelling and how an option is announced do not count."""
+    """true refuses the reference with a word or two changed (ROUGE-L over 0.9), with little new but articles, or
+    whole with words before or after it. Spelling and how an option is announced do not count."""
     against: Template = "{{ answer }}"
     """What ROUGE-L and copying are measured against."""
     min_rouge_l: float | None = Field(None, ge=0, le=1)

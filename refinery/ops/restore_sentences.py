@@ -24,7 +24,7 @@ from refinery.ops._options import remove_choice
 from refinery.ops._row import RowParams, candidates_of, settle
 from refinery.records import Example, Outcome
 
-VERSION = 2 + CHECK_VERSION
+VERSION = 3 + CHECK_VERSION
 EACH_CANDIDATE = True
 
 

@@ -357,7 +357,8 @@ async def _write_paraphrases(example: Example, params: Params, ctx: Context) -> 
     banned = (*params.banned, *FAITHFUL_BANNED)
     free = params.model_copy(update=PRESETS["faithful"] | {"banned": banned})
     messages = conversation(example, free.prompt, free.system, example.fields())
-    return await write_all(example, free, ctx, messages, range(params.samples, params.samples + params.paraphrases))
+    samples = await write_all(example, free, ctx, messages, range(params.samples, params.samples + params.paraphrases))
+    return [*_list_usable(example, samples, free), *(each for each in samples if isinstance(each, RowError))]
 
 
 def _list_usable(example: Example, samples: Sequence[str | RowError], params: Params) -> list[str]:

@@ -30,6 +30,7 @@ FILTERS: dict[str, tuple[Any, dict[str, Any]]] = {
     "`faithfulness_filter`, rules alone": (faithfulness_filter, {"cross_encoder": None}),
     "`faithfulness_filter`": (faithfulness_filter, {}),
     "and the large one as `second_cross_encoder`": (faithfulness_filter, {"second_cross_encoder": LARGE}),
+    "the large one alone, as `cross_encoder`": (faithfulness_filter, {"cross_encoder": LARGE}),
 }
 
 

@@ -163,6 +163,7 @@ def test_a_large_local_writer_is_constrained_or_checked_twice(writer, monkeypatc
     readers = {graph["faithful"].params.second_cross_encoder, graph["fused"].params.verify.second_cross_encoder}
     rewrite = graph["rewritten"].params
     assert (rewrite.preset, rewrite.samples, rewrite.copy_edit, *readers, *graph["faithful"].upstream) == expected
+    assert graph["faithful"].params.cross_encoder.endswith("large") == (rewrite.preset == "constrained")
     assert any("reverted" in step.upstream for step in graph.values()) == (rewrite.preset == "constrained")
 
 

@@ -16,7 +16,7 @@ from refinery.ops._thesaurus import LINKS, SYNONYMS
 ALIKE = ["ripe mature", "many some", "dover calais", "weeks months", "two three", "plums figs"]
 ALIKE += ["silent silence", "careful careless"]
 WORDS = [*" ".join(ALIKE).split(), "eats", "eating", "consumes", "vertebrae", "headquarters", "results", "blue"]
-WORDS += ["peptide"]
+WORDS += ["peptide", "foundation"]
 EXAM = "Which tree is evergreen?\nA. Oak\nB. Holly"
 
 
@@ -63,6 +63,15 @@ def match(run, row, ctx):
         ("peptidyl, peptde", "peptidyl, peptide", "peptide, peptide"),
         ("Mail delivered to Dover", "Mail is provided to Dover.", "Mail provides Dover."),
         ("Sore gumsFatigue", "Sore gums, and fatigue.", "Sore gums, which is fatigue."),
+        ("Mud, one boot", "Mud and one boot", "Mud, with one boot"),
+        ("Mud and the boots", "Mud and also the boots", "Mud of the boots"),
+        ("Mud, used on walls", "Mud, which is used on walls", "Mud, since used on walls"),
+        ("Mud, boots in rain", "Mud, and boots that are in rain", "Mud that is boots in rain"),
+        ("It rains and can hail", "It rains, and it can hail", "It rains, as it can hail"),
+        ("Clay under walls", "Clay is found under walls", "Clay is a foundation under walls"),
+        ("It is described so", "It is referred to so", "It refers to so"),
+        ("Wax produced by bees", "Wax is made by bees", "Wax makes bees"),
+        ("a clay foundation", "the clay foundation", "the clay"),
         ("many plums", "numerous plums", "some plums"),
         ("two weeks", "for two weeks", "three weeks"),
         ("two weeks", "for two weeks", "two months"),
@@ -139,6 +148,26 @@ def test_a_short_answer_that_stays_a_copy_is_paraphrased(run, row, ctx, referenc
     outcome = run(rewrite, row(reference), ctx, preset="constrained", paraphrases=2)
     assert outcome.example.candidates[1:] == ("The rower is Ann.",) * bool(paraphrases)
     assert [(each.get("constraint"), each["temperature"]) for each in ctx.requests[1:]] == [(None, 0.5)] * paraphrases
+
+
+def test_a_paraphrase_gets_its_option_back(run, row, ctx):
+    reference = "B. Holly. Keeps leaves"
+    ctx.answers = lambda model, messages, sample: [reference, "Its leaves stay on."][sample]
+    outcome = run(rewrite, row(reference, question=EXAM), ctx, preset="constrained", paraphrases=1)
+    assert outcome.example.candidates[1] == "B. Holly. Its leaves stay on."
+
+
+@pytest.mark.parametrize(
+    ("reference", "text", "is_intact"),
+    [
+        ("Big signs: red ink", "Large signs: red", True),
+        ("Big signs, red ink", "Large signs, red", False),
+        ("Big signsRusty nails", "Large signs. Rusty", True),
+        ("Big signs Rusty nails", "Large signs. Rusty", False),
+    ],
+)
+def test_the_search_keeps_its_edits_before_a_colon_or_a_lost_line_break(match, reference, text, is_intact):
+    assert match(reference, text).is_intact == is_intact
 
 
 def test_rows_share_the_words_of_the_encoder(row, ctx, monkeypatch):

@@ -7,6 +7,8 @@ from refinery.ops import lexical_filter
 LONG = (
     "The old bridge over the river is closed in winter, because ice forms on its cables and may fall on the cars below."
 )
+RAIN = "Heavy rain on hills led to floods in lower town. "
+ARTICLED = "Heavy rain on the hills led to the floods in the lower town. "
 EXAM = "Which tree stays green?\nA. Oak\nB. Holly"
 
 
@@ -31,6 +33,10 @@ EXAM = "Which tree stays green?\nA. Oak\nB. Holly"
         ("Why?", LONG.replace("closed", "clsoed"), f"There is a good reason for all of that. {LONG}", "mere_copy"),
         ("Why?", "We keep the recods for upto ten yrs.", "We keep all records for up to ten years.", "mere_copy"),
         ("Why?", LONG, f"{LONG} That is to say: {LONG}", "mere_copy"),
+        ("Why?", RAIN, RAIN.replace("led to", "resulted in"), "mere_copy"),
+        ("Why?", RAIN, RAIN.replace("led to", "has resulted in"), None),
+        ("Why?", RAIN, ARTICLED, "mere_copy"),
+        ("Why?", RAIN * 6, (ARTICLED * 6).replace("Heavy", "Hard", 3), "mere_copy"),
         ("Where?", "Leeds", "Leeds is where she was born.", None),
         ("Which?", "oak: tree, fern: herb", "Oak is a tree, fern a herb.", None),
         ("Where?", "Leeds", "She was born in Leeds.", None),

@@ -101,6 +101,8 @@ def test_an_exam_answer_keeps_its_option_and_gets_its_source_back(restore):
     assert restore(f"The answer is B. {explanation}", **row).example.response == (
         f"B. Holly. (Ref: Marlow p 12)\n{explanation}"
     )
+    announced = restore(f"The correct answer is B. {explanation}", **row).example.response
+    assert announced.startswith("The correct answer is B. Holly. (Ref")
     assert restore(f"The answer is A. {explanation}", **row).reason == "not_mended"
 
 

@@ -9,9 +9,9 @@ from refinery.models.interface import Likelihood
 from refinery.ops import revert_edits
 from refinery.ops._hunks import list_hunks, revert_hunks
 
-FRAME = "The {} ferry to the island {} at noon daily, and {} folk on board will {} a ticket there."
+FRAME = "The {} ferry to Arran {} at noon, and {} folk on board will {} a return ticket right inside."
 OLD, NEW = ("big", "starts", "many", "buy"), ("large", "begins", "numerous", "purchase")
-REFERENCE, REWRITE = FRAME.format(*OLD), FRAME.format(*NEW)
+REFERENCE, REWRITE = FRAME.format(*OLD).replace("inside", "aboard"), FRAME.format(*NEW)
 
 
 @pytest.fixture

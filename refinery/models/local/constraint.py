@@ -7,10 +7,11 @@ from functools import lru_cache
 from itertools import chain, repeat
 from typing import NamedTuple, Self
 
-SEARCH_VERSION = 4
+SEARCH_VERSION = 5
 """Of the rules that choose a text within a constraint. Stored replies of another are not reused."""
 MAX_SPACES = 2
-SENTENCE_ENDS = (". ", "! ", "? ", ".\n", "\n\n")
+SENTENCE_ENDS = (". ", "! ", "? ", ": ", "; ", "* ", ".\n", ":\n", "\n\n")
+"""What follows one of these does not depend on how the words before it were put."""
 VERBATIM_PHRASES = 3
 FILLER_CREDIT = 0.3
 ARTICLES = ("the", "a", "an")
@@ -34,6 +35,8 @@ class Slot(NamedTuple):
     """Further wordings, which earn a credit of 1 for leaving the original."""
     is_joined: bool = False
     """It needs no space after a letter, as "Script" in JavaScript."""
+    banned: tuple[str, ...] = ()
+    """The constraint's fillers that may not stand before it."""
 
 
 class Constraint(NamedTuple):
@@ -73,7 +76,7 @@ class Matcher:
         states, tail = self.states, self.text[-MAX_SPACES:]
         for character in text:
             if tail in SENTENCE_ENDS and not character.isspace():
-                states = frozenset(map(_begin_sentence, states))
+                states = frozenset(map(self._begin_sentence, states))
             states = _keep_least_credit(new for state in states for new in self._read_character(state, character, tail))
             tail = (tail + character)[-MAX_SPACES:]
         return type(self)(self.constraint, states, self.text + text)
@@ -116,6 +119,11 @@ class Matcher:
                 texts |= {wording, f" {wording}"}
         return sorted(filter(None, texts))
 
+    def _begin_sentence(self, state: State) -> State:
+        """Not after a full stop that the model has put into one of the original's, unless two had run together."""
+        is_within = state.fillers and not self.constraint.slots[state.slot].is_joined
+        return state if is_within else state._replace(verbatim=VERBATIM_PHRASES, is_intact=True)
+
     def _is_leading_up(self, state: State) -> bool:
         is_after_optional = state.slot > 0 and self.constraint.slots[state.slot - 1].is_optional
         return bool(state.fillers) or is_after_optional or (self.text.endswith(" ") and not state.rest)
@@ -151,17 +159,12 @@ class Matcher:
             yield from (_begin_wording(before, slot, *each) for each in wordings if each[0][0].lower() == initial)
             if state.fillers < slot.room and not runs_on:
                 fillers = _filter_by_initial(self.constraint.fillers + slot.fillers, initial)
-                yield from (_begin_filler(before, slot, each) for each in fillers)
+                yield from (_begin_filler(before, slot, each) for each in fillers if each not in slot.banned)
 
 
 @lru_cache(1024)
 def _filter_by_initial(phrases: tuple[str, ...], initial: str) -> list[str]:
     return [each for each in phrases if each[0].lower() == initial]
-
-
-def _begin_sentence(state: State) -> State:
-    """Not after a full stop that the model has put into one of the original's."""
-    return state if state.fillers else state._replace(verbatim=VERBATIM_PHRASES, is_intact=True)
 
 
 def _begin_wording(state: State, slot: Slot, wording: str, credit: float) -> State:

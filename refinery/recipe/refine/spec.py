@@ -35,6 +35,8 @@ PROMPT_TOKENS = 448
 NO_COPIES = {"mere_copies": True}
 STRICT = {"second_cross_encoder": LARGE}
 """For the free rewrites of a writer that gets enough rows through all the same."""
+EXACT = {"cross_encoder": LARGE}
+"""For constrained rewrites. The small one overlooks their slips, and doubts many of their right sentences."""
 
 
 @dataclass(frozen=True)
@@ -170,9 +172,10 @@ def _outline_steps(rows: Rows, judge: JudgeOptions, local: LocalWriter | None, f
     tier = settings.tier if settings else "server"
     longest = max(len(row.answer) for row in rows.scan.longest)
     tokens = settings.rewrite_tokens if settings else max(1024, min(4096, round_up(longest / 2, 256)))
-    plain_check = outline_check(rows, judge, is_lab=tier == "lab")
+    is_constrained = local is not None and local.is_constrained
+    plain_check = outline_check(rows, judge, is_lab=tier == "lab") | (EXACT if is_constrained else {})
     is_strict = settings is not None and _is_strict(settings, rows)
-    check = plain_check | (STRICT if is_strict and local and not local.is_constrained else {})
+    check = plain_check | (STRICT if is_strict and not is_constrained else {})
     rewrite: dict[str, Any] = {"op": "rewrite", "from": "source", **_outline_drafts(local), "only_prose": True}
     rewrite |= {"max_tokens": tokens} | ({"prompt": PROMPTS["rewrite"]} if tier == "lab" else {})
     if rows.count > TRIAL_ROWS:
@@ -182,7 +185,7 @@ def _outline_steps(rows: Rows, judge: JudgeOptions, local: LocalWriter | None, f
     graph = Block(rewritten=Block(rewrite))
     reworded = {"op": "lexical_filter", "from": "rewritten", **NO_COPIES}
     graph["reworded"] = Entry(reworded, "they teach no new style")
-    if local and local.is_constrained:
+    if is_constrained:
         revert = {"op": "revert_edits", "from": "reworded"}
         graph["reverted"] = Entry(revert, "an edit that raises the loss is taken back")
     if is_strict:
