@@ -31,10 +31,9 @@ def is_mere_copy(texts: Texts) -> bool:
 
 
 def _has_new_words(old: list[str], new: list[str]) -> bool:
-    if len(old) <= BARE_WORDS:
-        return len(new) - common_subsequence(old, new) > 1
-    old, new = ([word for word in text if word not in ARTICLES] for text in (old, new))
-    return len(new) - common_subsequence(old, new) >= max(MIN_NEW_WORDS, MIN_NEW_SHARE * len(old))
+    had, has = ([word for word in text if word not in ARTICLES] for text in (old, new))
+    least = 1 if len(old) <= BARE_WORDS else max(MIN_NEW_WORDS, MIN_NEW_SHARE * len(had))
+    return len(new) - common_subsequence(old, new) > 1 and len(has) - common_subsequence(had, has) >= least
 
 
 def _holds_copy(new: list[str], old: list[str]) -> bool:

@@ -22,7 +22,7 @@ MIN_COSINE, NEIGHBOURS = 0.58, 60
 _SUFFIX = r"(?:e|s|r?y|ed|ing|al|ic|ly|ity|ness|ous|ive|(?:a?t|s)?ion|[ae]?n(?:t|ce|cy)|is){0,2}"
 _SAME_ROOT = re.compile(rf"(\w{{4,}}){_SUFFIX} \1{_SUFFIX}")
 _DOUBLING = re.compile(r"[^aeiou][aeiou][bgmnprt]$")
-CLAIMING = {"as", "since", "when", "than", "then", "i", "me", "my", "ans", "answer", "ref"}
+CLAIMING = set("as since when than then this these those including involving i me my ans answer ref".split())
 """Grammar and links that say something of their own, so the writer adds none."""
 
 

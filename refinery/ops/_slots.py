@@ -3,6 +3,7 @@ respelt or as a synonym. The grammar and punctuation between them are the writer
 
 import re
 from collections.abc import Iterable, Iterator
+from itertools import filterfalse
 
 from refinery.models.local.constraint import Constraint, Slot
 from refinery.ops._claims import Texts, part_words, split_sentences
@@ -16,9 +17,7 @@ ROOM, OPENING_ROOM = 5, 16
 MARKS = (",", ":", ";", "-")
 SEAM_ROOM = 2
 """Where a line break was lost. It suffices for ", and", but not to make one item explain the other."""
-BINDING = tuple(
-    "with of in by for from to which who whose that where having including involving i.e. namely specifically".split()
-)
+BINDING = tuple("with of in on at by for from to which who whose that where having i.e. namely specifically".split())
 """Fillers that would make one item of a list a part of another."""
 SHORT_WORD = 5
 """Letters of an unknown word whose stem may be another's by chance: "stas", for "starts", is no form of "stay"."""
@@ -71,23 +70,36 @@ def _list_slots(reference: str, lexicon: Lexicon) -> Iterator[Slot]:
     quoted = {place for match in _LITERAL.finditer(text) for place in range(match.start() + 1, match.end())}
     used = set(read_senses(text))
     for start, phrase in _cut_phrases(text, lexicon):
-        before = text[max(start - 4, 0) : start]
+        before = text[max(start - 5, 0) : start]
         is_name = not phrase.islower() and not re.search(r"(?:\A|[.!?\n]\s*)\Z", before)
         slot = Slot((phrase,)) if start in quoted else _choose_slot(phrase, lexicon, used, is_name=is_name)
+        slot = _keep_word_class(slot, before)
         is_joined = before.rstrip() + phrase in reference
         if is_joined and before.rstrip()[-1:].isalnum():
-            slot = slot._replace(room=min(slot.room, SEAM_ROOM))
-        yield slot._replace(fillers=() if phrase.islower() or phrase in ".!?" else (".",), is_joined=is_joined)
+            slot = slot._replace(room=min(slot.room, SEAM_ROOM), banned=BINDING)
+        yield slot._replace(fillers=() if phrase.islower() or phrase in ".!?,;:" else (".",), is_joined=is_joined)
+
+
+def _keep_word_class(slot: Slot, before: str) -> Slot:
+    """Or "oddly shaped" becomes "oddly, shaped", and "gets a copy" "is copied"."""
+    if before.endswith("ly "):
+        return slot._replace(room=0)
+    if re.search(r"(?i)\b(?:an?|the) \Z", before) and not _PARTICIPLE.match(slot.wordings[0]):
+        wordings, substitutes = (
+            tuple(filterfalse(_PARTICIPLE.match, each)) for each in (slot.wordings, slot.substitutes)
+        )
+        return slot._replace(wordings=wordings, substitutes=substitutes)
+    return slot
 
 
 def _separate_items(slots: Iterable[Slot]) -> Iterator[Slot]:
     """Ban `BINDING` from a comma or an "and" up to the next content word. A participle is no item: "a tool, used"."""
-    is_between = False
+    is_between, last = False, ""
     for slot in slots:
         phrase = slot.wordings[0]
-        is_between = phrase in (",", "and", "&") or (is_between and not _PARTICIPLE.match(phrase))
+        is_between = phrase in (",", "and", "&") or (is_between and not (last == "," and _PARTICIPLE.match(phrase)))
         yield slot._replace(banned=BINDING) if is_between else slot
-        is_between = is_between and (slot.is_optional or phrase == "&")
+        is_between, last = is_between and (slot.is_optional or phrase == "&"), phrase
 
 
 def _cut_phrases(text: str, lexicon: Lexicon) -> Iterator[tuple[int, str]]:
@@ -113,7 +125,7 @@ def _choose_slot(phrase: str, lexicon: Lexicon, used: set[str], *, is_name: bool
     if not read_senses(phrase):
         return Slot((phrase,), is_optional=not is_name and not _NEEDED.fullmatch(phrase.lower()), room=ROOM)
     if is_name:
-        return Slot((phrase,), room=ROOM)
+        return Slot((phrase,), room=ROOM, banned=BINDING if phrase.istitle() else ())  # it may begin a lost line
     if _PASSIVE.fullmatch(phrase):  # its verb's synonyms could turn it round: "results in" for "caused by"
         return Slot((phrase,), room=ROOM, substitutes=tuple(sorted(load_alternatives().get(phrase.lower(), ()))))
     word = phrase.lower()

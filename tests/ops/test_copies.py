@@ -37,6 +37,7 @@ EXAM = "Which tree stays green?\nA. Oak\nB. Holly"
         ("Why?", RAIN, RAIN.replace("led to", "has resulted in"), None),
         ("Why?", RAIN, ARTICLED, "mere_copy"),
         ("Why?", RAIN * 6, (ARTICLED * 6).replace("Heavy", "Hard", 3), "mere_copy"),
+        ("Where?", "top of hill", "The top of the hill.", "mere_copy"),
         ("Where?", "Leeds", "Leeds is where she was born.", None),
         ("Which?", "oak: tree, fern: herb", "Oak is a tree, fern a herb.", None),
         ("Where?", "Leeds", "She was born in Leeds.", None),

@@ -7,7 +7,7 @@ from functools import lru_cache
 from itertools import chain, repeat
 from typing import NamedTuple, Self
 
-SEARCH_VERSION = 5
+SEARCH_VERSION = 6
 """Of the rules that choose a text within a constraint. Stored replies of another are not reused."""
 MAX_SPACES = 2
 SENTENCE_ENDS = (". ", "! ", "? ", ": ", "; ", "* ", ".\n", ":\n", "\n\n")
