@@ -79,6 +79,7 @@ def match(run, row, ctx):
         ("It rains. Signs of hail", "It rains. There are signs of hail", "It rains. These are signs of hail"),
         ("Oaks, elms", "Oaks; elms", "Oaks. , elms"),
         ("sore gums Fatigue", "sore gums and fatigue", "sore gums from fatigue"),
+        ("It is halting", "It is stopping", "It is haltting"),
         ("many plums", "numerous plums", "some plums"),
         ("two weeks", "for two weeks", "three weeks"),
         ("two weeks", "for two weeks", "two months"),
