@@ -1,6 +1,6 @@
 """How often each filter errs on the pairs of SummEdits, which people labelled, and what it costs.
 
-python -m tests.bench.faithfulness    # a quarter of an hour on one core; reads the folder in REFINERY_DATA
+python -m tests.bench.faithfulness    # half an hour on one core; reads the folder in REFINERY_DATA
 """
 
 import hashlib
@@ -30,8 +30,9 @@ FILTERS: dict[str, tuple[Any, dict[str, Any]]] = {
     "`faithfulness_filter`, rules alone": (faithfulness_filter, {"cross_encoder": None}),
     "`faithfulness_filter`": (faithfulness_filter, {}),
     "and the large one as `second_cross_encoder`": (faithfulness_filter, {"second_cross_encoder": LARGE}),
-    "the large one alone, as `cross_encoder`": (faithfulness_filter, {"cross_encoder": LARGE}),
 }
+APART = {"the large one alone, as `cross_encoder`": (faithfulness_filter, {"cross_encoder": LARGE})}
+"""In a store of its own, or its readings would be there already."""
 
 
 def read_pairs(part: str) -> list[dict[str, Any]]:
@@ -43,11 +44,11 @@ def read_pairs(part: str) -> list[dict[str, Any]]:
     ]
 
 
-async def measure_filters(store: Store, journal: Journal) -> dict[str, Any]:
+async def measure_filters(store: Store, journal: Journal, filters: dict[str, Any]) -> dict[str, Any]:
     pairs, services = read_pairs("report")[:PAIRS], Services({}, store, journal)
     rows = [Example(each["id"], [], each["reference"], each["rewrite"]) for each in pairs]
     faithful, ctx, results = np.array([each["faithful"] for each in pairs]), Context("bench", 0, services), {}
-    for name, (op, keys) in FILTERS.items():
+    for name, (op, keys) in filters.items():
         params = op.Params(**keys)
         await op.apply(Example("load", [], "It is the first.", "It is the earliest."), params, ctx)
         started = time.process_time()
@@ -75,7 +76,12 @@ def format_filters() -> str:
     )
 
 
-if __name__ == "__main__":
+def measure_in_new_store(filters: dict[str, Any]) -> dict[str, Any]:
     with tempfile.TemporaryDirectory() as scratch, Journal(store := Store(Path(scratch, "store.duckdb"))) as journal:
-        measured = {"summedits": event_loop.run(measure_filters(store, journal))}
-    RESULTS.write_text(json.dumps(measured, indent=1) + "\n")
+        return event_loop.run(measure_filters(store, journal, filters))
+
+
+if __name__ == "__main__":
+    measured = measure_in_new_store(FILTERS)
+    measured["filters"] |= measure_in_new_store(APART)["filters"]
+    RESULTS.write_text(json.dumps({"summedits": measured}, indent=1) + "\n")
