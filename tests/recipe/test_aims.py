@@ -205,6 +205,7 @@ def test_only_an_english_faq_is_varied_by_rule(rows, options, variants, batch_si
 def test_variants_are_learnt_in_the_upper_layers_or_by_an_adapter(overrides, frozen):
     methods = init(FAQ, overrides=overrides).train.methods
     assert (methods["anchored"].params.freeze_layers, methods["sft"].params.freeze_layers) == (frozen, 0)
+    assert methods["anchored"].params.max_drift == (0.4 if frozen else 0.15)
 
 
 @pytest.mark.slow

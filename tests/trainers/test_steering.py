@@ -127,12 +127,6 @@ def test_frozen_layers_raise_the_cap_only_above_the_rate_of_the_expected_drift(d
     assert scale_rate([RateTrial(1e-4, 4, 1, drift)], 2.5, frozen=True) == rate
 
 
-@pytest.mark.parametrize(("frozen", "rate"), [(True, 6e-4), (False, 1e-3)])
-def test_the_top_layers_alone_stay_within_six_times_the_guess(frozen, rate):
-    trials = [RateTrial(1e-4, 4, 3.9, 0.001), RateTrial(4e-4, 4, 2, 0.01)]
-    assert scale_rate(trials, 2.5, frozen=frozen) == rate
-
-
 def test_an_adapter_takes_the_whole_factor():
     assert scale_rate([RateTrial(1e-4, 4, 1, 0.1)], 2.5, lora=True) == 2.5e-4
 

@@ -27,8 +27,6 @@ UNTRIED = 1.5
 is expected. An adapter hardly drifts less at the lower rate, and learns less."""
 UNTRIED_FROZEN = 2.0
 """The same above the rate at which DRIFT is expected, where layers are frozen."""
-MOST_FROZEN = 6.0
-"""Times the guess. A few top layers hardly drift in a trial, even at a rate that breaks them a hundred steps later."""
 LEAP = 4.0
 MAX_TRIALS = 4
 
@@ -71,8 +69,7 @@ def scale_rate(trials: Sequence[RateTrial], factor: float, *, lora: bool = False
     """Return the rate of a method whose steps do more or less than the trials' plain ones."""
     by_drift = (UNTRIED_FROZEN if frozen else UNTRIED) * _correct_for_drift(trials[-1])
     highest = math.inf if lora else trials[-1].rate * max(UNTRIED, by_drift)
-    by_weights = MOST_FROZEN * trials[0].rate if frozen else math.inf
-    return round_rate(min(factor * choose_rate(trials).rate, highest, by_weights))
+    return round_rate(min(factor * choose_rate(trials).rate, highest))
 
 
 def _correct_for_drift(trial: RateTrial) -> float:

@@ -27,6 +27,9 @@ VARIED_BATCH_SIZE = 24
 FROZEN_SHARE = 0.8
 """Of the layers, over variants. Only above these does the state before an answer tell what was asked, in whichever
 words; the backward pass is short, too."""
+FROZEN_MAX_DRIFT = 0.4
+"""Top layers can go astray on one odd prompt, which alone passes the usual limit. Backing off does not mend that, and
+leaves the facts half learnt."""
 MOST_SEEN = 27
 """The budget without variants: how often a fact is trained on, in all its wordings."""
 EXAMPLES = 3
@@ -106,7 +109,7 @@ def _pace_variants(settings: Settings, per_fact: int) -> dict[str, Any]:
     are a small share of the loss. Larger steps need fewer anchors in all."""
     epochs = math.ceil(settings.epochs / per_fact)
     larger = {} if settings.is_batch_size_given else {"batch_size": max(VARIED_BATCH_SIZE, settings.batch_size)}
-    frozen = {} if settings.lora else {"freeze_layers": FROZEN_SHARE}
+    frozen = {} if settings.lora else {"freeze_layers": FROZEN_SHARE, "max_drift": FROZEN_MAX_DRIFT}
     return {"epochs": epochs, "min_epochs": 1, **larger, **frozen, "damping": False}
 
 
