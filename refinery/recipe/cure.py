@@ -176,7 +176,7 @@ def outline_finetuning(
     }
     methods = Block(
         sft=Entry({"method": "sft"}, BASELINE, enabled=baseline),
-        anchored=Entry(anchored | anchored_with | params, reason),
+        anchored=Entry(anchored | anchored_with, reason),
         **{name: Entry(method, enabled=False) for name, method in others.items()},
     )
     choice = "The weights for runs/NAME/model: the highest validation score minus `weigh` times the drop in general"
