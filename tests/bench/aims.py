@@ -42,6 +42,8 @@ PIECES = {
     "granite-notes": "Granite-350M, an app's FAQ",
     "smol-garden": "SmolLM2-135M, an allotment site's FAQ",
     "granite-garden": "Granite-350M, an allotment site's FAQ",
+    "smol-climbing": "SmolLM2-135M, a climbing centre's FAQ",
+    "granite-climbing": "Granite-350M, a climbing centre's FAQ",
     "smol-pirate": "SmolLM2-135M, a pirate's manner",
     "smol-scope": "SmolLM2-135M, a scope",
     "smol-second": "SmolLM2-135M, intents after the SQL",
