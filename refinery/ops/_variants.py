@@ -7,11 +7,13 @@ Some then get a word of the whole file: "Is tobacco allowed on the boat?". Few a
 words choose the answer, and that the sentence around them does not.
 """
 
+import asyncio
 import random
 from collections import Counter
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from itertools import islice
+from typing import TypeVar
 
 import numpy as np
 
@@ -31,6 +33,9 @@ ROUNDS, TRIES = 4, 1.4
 """Each round makes so many candidates for each variant that is still wanted."""
 TEST_NEIGHBOURS, MIN_TEST_WORD_COSINE, MIN_TEST_COSINE = 40, 0.45, 0.4
 """Training has taken the nearest."""
+ROWS_AT_ONCE = 64
+
+Result = TypeVar("Result")
 
 
 @dataclass(frozen=True)
@@ -99,22 +104,30 @@ async def make_variants(
     topics: Topics, indices: Iterable[int], is_allowed: Callable[[int, str], bool], count: int
 ) -> dict[int, list[str]]:
     """Return up to `count` variants of each of these rows' questions."""
-    asked = {index: await topics.rank_content_words(index, topics.rows[index].question) for index in indices}
+    asked = await _map_rows(lambda index: topics.rank_content_words(index, topics.rows[index].question), indices)
     frames = (_cut_frame(topics.rows[index].question, words) for index, words in asked.items())
     file_frames = [frame for frame in frames if "{}" in frame and not all_numbers(frame)]
     generic, common_words = await topics.embed_texts(list_content_words(" ".join(FRAMES))), topics.list_common_words()
-    variants = {}
-    for index, words in asked.items():
-        question, key_words = topics.rows[index].question, await topics.weigh_key_words(index, generic)
+
+    async def vary(index: int) -> list[str]:
+        question, words = topics.rows[index].question, asked[index]
+        key_words = await topics.weigh_key_words(index, generic)
         near = {
             word: _list_neighbours(topics, word, vector, MIN_WORD_COSINE)[:NEIGHBOURS] for word, vector in words.items()
         }
         maker = _Maker(question, near, key_words, file_frames, common_words, random.Random(question))
         picked = await _pick(topics, index, maker.swap_words, is_allowed, [], round(SWAPPED_SHARE * count))
-        variants[index] = (
-            await _pick(topics, index, maker.fill_frame, is_allowed, picked, count) if key_words else picked
-        )
-    return variants
+        return await _pick(topics, index, maker.fill_frame, is_allowed, picked, count) if key_words else picked
+
+    return await _map_rows(vary, asked)
+
+
+async def _map_rows(function: Callable[[int], Awaitable[Result]], indices: Iterable[int]) -> dict[int, Result]:
+    """Rows that wait together share a pass of the encoder, and an opening of the store."""
+    results, waiting = dict[int, Result](), iter(indices)
+    while some := list(islice(waiting, ROWS_AT_ONCE)):
+        results.update(zip(some, await asyncio.gather(*map(function, some)), strict=True))
+    return results
 
 
 def _cut_frame(question: str, ranked_words: Iterable[str]) -> str:
@@ -150,16 +163,19 @@ async def swap_key_words(
 ) -> dict[int, str]:
     """Return the tests, each with its key word replaced by a near one that no `trained` question of its row has, if one
     fits. A small writer keeps the key word in all its wordings, and people do not."""
-    swapped = dict(tests)
-    for index, test in tests.items():
-        for key, vector in islice((await topics.rank_content_words(index, test)).items(), 1):
-            seen = {word[:STEM].lower() for text in (key, *trained[index]) for word in WORD.findall(text)}
-            near = _list_neighbours(topics, key, vector, MIN_TEST_WORD_COSINE)[:TEST_NEIGHBOURS]
-            unseen = [word for word in near if word[:STEM] not in seen][:NEIGHBOURS]
-            fitting = await topics.keep_fitting(index, (_replace_word(test, key, word) for word in unseen))
-            best = max(fitting, key=fitting.__getitem__, default=test)
-            swapped[index] = best if fitting.get(best, 0) >= MIN_TEST_COSINE else test
-    return swapped
+    return await _map_rows(lambda index: _swap_key_word(topics, index, tests[index], trained[index]), tests)
+
+
+async def _swap_key_word(topics: Topics, index: int, test: str, trained: Sequence[str]) -> str:
+    if not (words := await topics.rank_content_words(index, test)):
+        return test
+    key = next(iter(words))
+    seen = {word[:STEM].lower() for text in (key, *trained) for word in WORD.findall(text)}
+    near = _list_neighbours(topics, key, words[key], MIN_TEST_WORD_COSINE)[:TEST_NEIGHBOURS]
+    unseen = [word for word in near if word[:STEM] not in seen][:NEIGHBOURS]
+    fitting = await topics.keep_fitting(index, (_replace_word(test, key, word) for word in unseen))
+    best = max(fitting, key=fitting.__getitem__, default=test)
+    return best if fitting.get(best, 0) >= MIN_TEST_COSINE else test
 
 
 def _replace_word(text: str, old: str, new: str) -> str:

@@ -13,6 +13,8 @@ LIKELIHOOD_KEYS = ("digest",)
 ANSWERS = {"generations": GENERATION_KEYS, "likelihoods": LIKELIHOOD_KEYS}
 """The tables of model answers, each with its key columns."""
 LOOKUP_BATCH = 2000
+VECTORS = 256
+"""Written at a time, since the engine sorts their numbers in memory."""
 NAMED = {"generations": "digest", "likelihoods": "digest", "embeddings": "text"}
 """The tables of answers, each with the column that identifies the request."""
 
@@ -74,8 +76,13 @@ class StoredAnswers(Database):
 
     def add_embeddings(self, encoder: str, texts: Sequence[str], vectors: np.ndarray) -> None:
         """Store (n, d) float32 vectors for n text digests (refinery/models/encoder.py)."""
-        rows = [{"encoder": encoder, "text": t, "vector": v.tolist()} for t, v in zip(texts, vectors, strict=True)]
-        self.replace("embeddings", rows, ["encoder", "text"])
+        keys = [{"encoder": encoder, "text": text} for text, _ in zip(texts, vectors, strict=True)]
+        if not keys:
+            return
+        with self.together() as connection:
+            self._delete(connection, "embeddings", keys, ["encoder", "text"])
+            for start in range(0, len(keys), VECTORS):
+                _insert_vectors(connection, encoder, texts[start : start + VECTORS], vectors[start : start + VECTORS])
 
     def embeddings(self, encoder: str, texts: Sequence[str]) -> dict[str, np.ndarray]:
         """Map each stored text digest in `texts` to its (d,) float32 vector."""
@@ -105,3 +112,12 @@ class StoredAnswers(Database):
 
     def whole(self, table: str, digests: Sequence[str]) -> dict[str, list[Row]]:
         return self.answers(table, digests, whole=True)
+
+
+def _insert_vectors(connection: Any, encoder: str, texts: Sequence[str], vectors: np.ndarray) -> None:
+    """The engine reads the numbers in place. As text, they take ten times as long."""
+    lists = "SELECT place // $width AS line, list(number ORDER BY place) AS vector FROM given GROUP BY line"
+    connection.register("given", {"place": np.arange(np.size(vectors)), "number": np.ravel(vectors)})
+    sql = f"INSERT INTO embeddings SELECT $encoder, ($texts::VARCHAR[])[line + 1], vector FROM ({lists})"
+    connection.execute(sql, {"encoder": encoder, "texts": list(texts), "width": len(vectors[0])})
+    connection.unregister("given")

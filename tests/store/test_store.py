@@ -594,3 +594,18 @@ def test_scores_come_in_the_order_of_writing(store: Store) -> None:
         store.add_scores([Score("c", "b", metric, 0.5, 0.4, 0.6, 9, fingerprint) for metric, fingerprint in made])
         written = [each for each in written if each not in made] + made
     assert [(score.metric, score.fingerprint) for score in Store(store.path).scores("c", "b")] == written
+
+
+@pytest.mark.parametrize("width", [1, 2, 1024])
+def test_vectors_come_back_bit_for_bit_and_replace_those_of_their_encoder(tmp_path, monkeypatch, width):
+    monkeypatch.setattr("refinery.store.answers.VECTORS", 2)
+    store = Store(tmp_path / "store.duckdb")
+    old, new = np.random.default_rng(0).normal(size=(2, 3, width)).astype(np.float32)
+    store.add_embeddings("one", [], old[:0])
+    store.add_embeddings("one", ["a", "b", "c"], old)
+    store.add_embeddings("other", ["a"], old[1:2])
+    store.add_embeddings("one", ["c", "a"], new[::-2])
+    found = store.embeddings("one", ["a", "b", "c"])
+    assert np.array_equal([found[text] for text in "abc"], [new[0], old[1], new[2]])
+    assert np.array_equal(store.embeddings("other", ["a"])["a"], old[1])
+    assert store.query("SELECT count(*) AS n FROM embeddings") == [{"n": 4}]
