@@ -56,8 +56,10 @@ def deliver_checkpoint(checkpoint: Path, folder: Path, system: str = "", base: M
         write_json(partial / MANIFEST, {**(read_json(partial / MANIFEST) or {}), **kept, FILES: files})
     open_to_readers(partial)  # a checkpoint of an earlier version is not
     if earlier:
+        origin = checkpoint.with_name(earlier["fingerprint"])
+        origin = origin if origin.is_dir() else checkpoint  # it was deleted for its room; the new one has its like
         for added in folder.iterdir():  # a converted file of the earlier weights would pass for one of these
-            delivered = (checkpoint.with_name(earlier["fingerprint"]) / added.name).exists()
+            delivered = (origin / added.name).exists()
             delivered |= added.name in earlier.get(FILES, ())
             if not delivered and not is_generated_modelfile(added) and added.name != ASKING_FILE:
                 shutil.rmtree(partial)

@@ -46,6 +46,17 @@ def deliver(checkpoint: Path, system: str = "") -> list[str]:
     return [line for line in lines if not line.startswith(("#", "TEMPLATE", "{{"))]
 
 
+def test_weights_whose_checkpoint_was_deleted_give_way_unless_a_file_was_added(tmp_path):
+    deliver(earlier := make_checkpoint(tmp_path, "earlier"))
+    shutil.rmtree(earlier)
+    later, converted = make_checkpoint(tmp_path, "later", context=256), tmp_path / "model" / "model.gguf"
+    converted.write_text("converted")
+    with pytest.raises(UserError, match=r"model\.gguf was added"):
+        deliver(later)
+    converted.unlink()
+    assert "PARAMETER num_ctx 256" in deliver(later)
+
+
 def test_a_greedy_model_gets_its_stop_token_context_and_no_sampling(tmp_path):
     parameters = ['stop "<|end|>"', "num_ctx 512", "temperature 0", "top_k 0", "top_p 1.0", "min_p 0.0"]
     expected = ["FROM ./model.gguf", *(f"PARAMETER {each}" for each in [*parameters, "repeat_penalty 1.0"])]
