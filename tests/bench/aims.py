@@ -44,6 +44,8 @@ PIECES = {
     "granite-garden": "Granite-350M, an allotment site's FAQ",
     "smol-climbing": "SmolLM2-135M, a climbing centre's FAQ",
     "granite-climbing": "Granite-350M, a climbing centre's FAQ",
+    "smol-vet": "SmolLM2-135M, a veterinary practice's FAQ",
+    "granite-vet": "Granite-350M, a veterinary practice's FAQ",
     "smol-pirate": "SmolLM2-135M, a pirate's manner",
     "smol-scope": "SmolLM2-135M, a scope",
     "smol-second": "SmolLM2-135M, intents after the SQL",

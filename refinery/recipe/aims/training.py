@@ -25,8 +25,8 @@ SMALL_WRITER = {"n": 4, "samples": 8}
 """Beside variants. Its wordings keep the question's key word, and take long to write."""
 VARIED_BATCH_SIZE = 16
 FROZEN_SHARE = 0.5
-"""Of the layers, over variants. Only above these does the state before an answer tell what was asked, in whichever
-words; the backward pass is short, too."""
+"""Of the layers, over variants. The upper ones suffice for a FAQ, and the backward pass is half as long. With fewer,
+more unrelated questions get one of its answers."""
 MOST_SEEN = 27
 """The budget without variants: how often a fact is trained on, in all its wordings."""
 EXAMPLES = 3
