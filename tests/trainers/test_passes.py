@@ -182,6 +182,23 @@ def test_onednn_gives_the_gradients_of_the_plain_model(monkeypatch, checkpointin
     assert ("mkldnn::_linear_pointwise" in operators) != (checkpointing or is_intel)
 
 
+@pytest.mark.skipif(not linears._has_onednn(), reason="needs an x86 CPU")
+@pytest.mark.parametrize(
+    ("is_intel", "rows", "is_packed", "takes_onednn"),
+    [(True, 128, False, False), (True, 126, False, True), (True, 128, True, True), (False, 128, False, True)],
+)
+@torch.inference_mode()
+def test_intel_multiplies_many_rows_by_mkl(monkeypatch, is_intel, rows, is_packed, takes_onednn):
+    monkeypatch.setattr(linears, "_is_intel", lambda: is_intel)
+    model, states = torch.nn.Sequential(torch.nn.Linear(400, 250)), torch.randn(2, rows // 2, 400)
+    model.device = states.device
+    packed = linears.pack_weights(model) if is_packed else None
+    with linears.with_onednn(model, packed), torch.profiler.profile() as profile:
+        product = model(states)
+    assert ("mkldnn::_linear_pointwise" in {event.key for event in profile.key_averages()}) == takes_onednn
+    torch.testing.assert_close(product, states @ model[0].weight.T + model[0].bias, atol=1e-5, rtol=0)
+
+
 @pytest.mark.parametrize("vendor", ["GenuineIntel", "AuthenticAMD"])
 def test_the_vendor_is_read_as_linux_or_windows_names_it(monkeypatch, tmp_path, vendor):
     monkeypatch.setattr(linears, "CPU_INFO", tmp_path / "cpuinfo")

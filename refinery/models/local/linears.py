@@ -20,6 +20,7 @@ CPU_INFO = Path("/proc/cpuinfo")
 LARGE = 100_000
 """Weights from which the product takes longer than the call."""
 PACKED_FOR_ROWS = 64
+MANY_ROWS = 128
 TURNED = range(4, 49)
 """Row counts for which `_turned` is faster."""
 
@@ -67,7 +68,7 @@ def _has_onednn() -> bool:
 
 @cache
 def _is_intel() -> bool:
-    """There MKL is as fast as oneDNN, and up to twice as fast with a transposed weight."""
+    """There MKL is faster than oneDNN for many rows, and up to twice as fast with a transposed weight."""
     with suppress(OSError):
         return "GenuineIntel" in CPU_INFO.read_text("utf-8")
     return "GenuineIntel" in platform.processor()
@@ -104,6 +105,8 @@ def _turned(linear: Linear, states: Tensor) -> Tensor:
 
 
 def _multiply(states: Tensor, weight: Tensor, bias: Tensor | None = None) -> Tensor:
+    if _is_intel() and not weight.is_mkldnn and states.shape[:-1].numel() >= MANY_ROWS:
+        return torch.nn.functional.linear(states, weight, bias)
     product: Tensor = torch.ops.mkldnn._linear_pointwise(states, weight, bias, "none", [], "")
     return product
 
