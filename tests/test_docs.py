@@ -10,7 +10,7 @@ import pytest
 from refinery import cli
 from refinery.checks import agrees
 from refinery.spec import load_spec
-from tests.bench import aims, families, forgetting_tables, one_command, own_trainer, step_cost, writers
+from tests.bench import aims, families, forgetting_tables, one_command, own_trainer, retrieval, step_cost, writers
 from tests.bench.forgetting_scores import load_runs
 
 ROOT = Path(__file__).parent.parent
@@ -78,6 +78,7 @@ def test_the_real_models_tables_and_answers_are_those_of_the_stored_scores() -> 
     assert forgetting_tables.fill_tables(page) == page, "python -m tests.bench.forgetting --tables"
     assert families.MARKED.search(page) and families.fill_table(page) == page, "python -m tests.bench.families --tables"
     assert aims.MARKED.search(page) and aims.fill_table(page) == page, "python -m tests.bench.aims --tables"
+    assert retrieval.MARKED.search(page) and retrieval.fill_table(page) == page, "python -m tests.bench.retrieval"
     runs = [run for run in load_runs("topics") if run["seed"] == 0]
     answers, shown = {run["method"]: run.get("answer") for run in runs}, " ".join(README.split())
     for method in ("sft", "anchored"):
