@@ -25,17 +25,15 @@ from refinery.ops._context import Context, settled
 from refinery.ops._openings import find_openings
 from refinery.ops._row import sampling
 from refinery.ops._table import Table, TableParams, created, derived, kept
-from refinery.ops._topics import Topics
-from refinery.ops._variants import make_variants, swap_key_words
+from refinery.ops._variants import Topics, make_variants, swap_key_words
 from refinery.params import EncoderName, ModelName, Template
 from refinery.records import UNFINISHED, Example, Message, Outcome, replace_question
 from refinery.templates import render
 
-VERSION = 4
+VERSION = 3
 CHANGES = {
     2: "variants also use words that are near the whole row",
     3: "variants have words of other rows in them, and most only the start of their answer",
-    4: "most variants are key words of question and answer, in sentences that all rows share",
 }
 THRESHOLDS = dict.fromkeys(["min_cosine", "min_test_cosine"], "wordings that were refused are only counted")
 MAX_WORDS = 40
@@ -43,7 +41,7 @@ SAME = 0.75
 """Two wordings that share this much of their words (Jaccard) are one, for a test."""
 MIN_TESTED = 0.5
 """A test of fewer rows than this share would stand for the easy ones alone."""
-WHOLE_EVERY = 5
+WHOLE_EVERY = 4
 """One variant in so many has the whole answer, which must not go astray after an odd question."""
 
 PROMPT = """\
@@ -79,11 +77,11 @@ class Params(TableParams):
     model: ModelName = "self"
     n: int = Field(8, ge=1, le=64)
     """Further training rows for each row."""
-    variants: int = Field(0, ge=0, le=256)
-    """Further rows beyond `n`, for English questions, that no model writes: key words of question and answer, or near
-    ones from the encoder's vocabulary, stand in sentences that all rows share, or replace words of the question. Few
-    are good English. One is used if its words are nearest to its own row. Four in five get only the start of their
-    answer, marked as unfinished: up to the word after the first that sets it apart from the other answers."""
+    variants: int = Field(0, ge=0, le=64)
+    """Further rows beyond `n`, for English questions, that no model writes: words are swapped for near ones from the
+    encoder's vocabulary, the key words are put into another row's question, or words near the whole row into a
+    statement. Few are good English. One is used if it is nearest to its own row. Three in four get only the start of
+    their answer, marked as unfinished: up to the word after the first that sets it apart from the other answers."""
     samples: int = Field(16, ge=1, le=128)
     """Wordings that are written for each row."""
     prompt: Template = PROMPT
@@ -136,7 +134,7 @@ async def apply_all(tables: Sequence[Table], params: Params, ctx: Context) -> It
     swaps_tests = params.swap_key_word and bool(held_out)
     if results and (params.variants or swaps_tests):
         topics = await Topics.embed(rows, params.encoder, ctx)
-        variants = await _vary_questions(topics, results, tests, params.variants) if params.variants else {}
+        variants = await _vary_questions(topics, results, tests, params) if params.variants else {}
         held_out = await _swap_tests(topics, results, variants, held_out, vectors) if swaps_tests else held_out
     openings = find_openings(row.response for row in rows) if variants else {}
 
@@ -220,12 +218,20 @@ def _pick_test(row: Example, wordings: _Wordings | RowError, params: Params) -> 
 
 
 async def _vary_questions(
-    topics: Topics, indices: Iterable[int], tests: Mapping[int, str], count: int
+    topics: Topics, results: Mapping[int, _Wordings | RowError], tests: Mapping[int, str], params: Params
 ) -> dict[int, list[str]]:
+    """No variant starts from a held-out wording, or comes near one."""
+
     def is_unlike_test(index: int, text: str) -> bool:
         return _measure_overlap(text, tests.get(index, "")) < SAME
 
-    return await make_variants(topics, indices, is_unlike_test, count)
+    def list_sources(index: int) -> list[str]:
+        unlike = (text for text in _list_faithful(results[index], params) if is_unlike_test(index, text))
+        return [topics.rows[index].question, *unlike]
+
+    return await make_variants(
+        topics, {index: list_sources(index) for index in results}, is_unlike_test, params.variants
+    )
 
 
 async def _swap_tests(

@@ -183,9 +183,9 @@ GERMAN_FAQ = [
 @pytest.mark.parametrize(
     ("rows", "options", "variants", "batch_size", "epochs"),
     [
-        (FAQ, {}, 44, 16, 1),
-        (FAQ[:10], {}, 44, 16, 2),
-        (FAQ, {"overrides": ["train.defaults.batch_size=4"]}, 44, 4, 1),
+        (FAQ, {}, 40, 16, 1),
+        (FAQ[:10], {}, 40, 16, 2),
+        (FAQ, {"overrides": ["train.defaults.batch_size=4"]}, 40, 4, 1),
         (GERMAN_FAQ, {"aim": "knowledge"}, 0, 8, 3),
         (SCOPE, {}, 0, 8, 3),
         ([{"question": f"Where is firm{n}?", "answer": f"Town{n}"} for n in range(60)], {}, 0, 8, 3),
@@ -197,7 +197,6 @@ def test_only_an_english_faq_is_varied_by_rule(rows, options, variants, batch_si
     assert (spec.graph["reworded"].params.variants, params.batch_size, params.epochs) == (variants, batch_size, epochs)
     assert params.damping == (not variants)
     assert spec.graph["reworded"].params.swap_key_word == bool(variants)
-    assert spec.graph["reworded"].params.samples == (8 if variants else 16)
 
 
 @pytest.mark.slow
@@ -210,7 +209,7 @@ def test_variants_are_learnt_in_the_upper_layers_or_by_an_adapter(overrides, fro
 @pytest.mark.slow
 def test_a_faq_has_new_anchors_for_the_steps_of_its_variants():
     spec = init(FAQ)
-    drawn = len(FAQ) * (1 + 4 + 44) / 16 * spec.train.methods["anchored"].params.kl_rows
+    drawn = len(FAQ) * (1 + 8 + 40) / 16 * spec.train.methods["anchored"].params.kl_rows
     assert spec.sources["sums"].limit == round(drawn / 4)
     assert spec.sources["rehearsal"].limit == round(0.45 * drawn * 3 / 4) > 72
 
@@ -226,8 +225,7 @@ def test_the_wordings_of_a_larger_or_another_writer_are_tested_as_they_are(monke
     assert not init(FAQ, writer="strong", writer_url="http://127.0.0.1:9/v1").graph["reworded"].params.swap_key_word
     Path("train.yaml").unlink()
     monkeypatch.setattr("refinery.recipe.aims.training.LARGE_WRITER", 1)
-    params = init(FAQ).graph["reworded"].params
-    assert (params.swap_key_word, params.n, params.samples) == (False, 8, 16)
+    assert not init(FAQ).graph["reworded"].params.swap_key_word
 
 
 @pytest.mark.parametrize("role", ["writer", "judge"])

@@ -19,14 +19,11 @@ from refinery.recipe.settings import LARGE_WRITER, Settings, round_up
 from trainers.data import spread
 
 REWORDED = "reworded"
-WORDINGS, VARIANTS = 8, 44
+WORDINGS, VARIANTS = 8, 40
 """Further rows for each fact: those that a model writes, and those that rules make of an English FAQ."""
-SMALL_WRITER = {"n": 4, "samples": 8}
-"""Beside variants. Its wordings keep the question's key word, and take long to write."""
 VARIED_BATCH_SIZE = 16
 FROZEN_SHARE = 0.5
-"""Of the layers, over variants. The upper ones suffice for a FAQ, and the backward pass is half as long. With fewer,
-more unrelated questions get one of its answers."""
+"""Of the layers, over variants. The upper ones suffice for a FAQ, and the backward pass is half as long."""
 MOST_SEEN = 27
 """The budget without variants: how often a fact is trained on, in all its wordings."""
 EXAMPLES = 3
@@ -83,15 +80,14 @@ def _plan_rewording(rows: Rows, settings: Settings, writer: ModelOptions, data: 
     # a short fact hangs on a name, which no near word can stand for
     is_faq = rows.aim.name == "knowledge" and rows.kind != "facts" and settings.tier != "lab"
     variants = VARIANTS if is_faq and are_english else 0
-    step: dict[str, Any] = {"op": "reword", "from": data, "n": WORDINGS} | ({"variants": variants} if variants else {})
+    step = {"op": "reword", "from": data, "n": WORDINGS} | ({"variants": variants} if variants else {})
     step |= {"guided": is_guided, "hold_out": not rows.test}
     is_writer_small = not writer.model and settings.parameters < LARGE_WRITER
-    step |= SMALL_WRITER if variants and is_writer_small else {}
     step |= {"swap_key_word": True} if variants and is_writer_small and not rows.test else {}
     step |= {"max_tokens": 1024 if writer.url else max(24, tokens), **choose_encoder(rows, questions)}
     step |= {"model": "writer"} if writer.model else {}
     reason = "Each question in other words, so that its fact is known however it is asked for."
-    per_fact = 1 + step["n"] + variants
+    per_fact = 1 + WORDINGS + variants
     params = _pace_variants(settings, per_fact) if variants else _pace_wordings(settings, per_fact)
     steps = rows.count_in("train") * per_fact / params.get("batch_size", settings.batch_size) if variants else None
     return Training(REWORDED, Block(graph=Block({REWORDED: Entry(step, reason)})), params, rewords=True, steps=steps)
