@@ -57,7 +57,7 @@ def deliver_checkpoint(checkpoint: Path, folder: Path, system: str = "", base: M
     open_to_readers(partial)  # a checkpoint of an earlier version is not
     if earlier:
         origin = checkpoint.with_name(earlier["fingerprint"])
-        origin = origin if origin.is_dir() else checkpoint  # it was deleted for its room; the new one has its like
+        origin = origin if origin.is_dir() else checkpoint  # if it was deleted, go by the new one's file names
         for added in folder.iterdir():  # a converted file of the earlier weights would pass for one of these
             delivered = (origin / added.name).exists()
             delivered |= added.name in earlier.get(FILES, ())

@@ -115,7 +115,7 @@ class StoredAnswers(Database):
 
 
 def _insert_vectors(connection: Any, encoder: str, texts: Sequence[str], vectors: np.ndarray) -> None:
-    """The engine reads the numbers in place. As text, they take ten times as long."""
+    """The engine reads the numbers in place. As text, they take several times as long."""
     lists = "SELECT place // $width AS line, list(number ORDER BY place) AS vector FROM given GROUP BY line"
     connection.register("given", {"place": np.arange(np.size(vectors)), "number": np.ravel(vectors)})
     sql = f"INSERT INTO embeddings SELECT $encoder, ($texts::VARCHAR[])[line + 1], vector FROM ({lists})"

@@ -7,10 +7,9 @@ import json
 import re
 from pathlib import Path
 
-from evals.compare.items import BASE
-from reports.numbers import score_interval
+from evals.stats.means import wilson
+from reports.numbers import Range, score_interval
 from tests.bench.forgetting_rows import read_invented
-from tests.bench.forgetting_scores import estimate_score, to_panels
 from tests.bench.forgetting_tables import PAGE, markdown
 
 RESULTS = Path(__file__).parent / "results" / "retrieval.json"
@@ -27,9 +26,8 @@ def rank_own_rows(encoder, rows):
 
 
 def format_share(ranks, places):
-    right = "".join(str(int(rank <= places)) for rank in ranks)
-    panels = to_panels([{"method": BASE, "seed": 0, "scores": {"found": {"items": "", "right": right}}}])
-    return score_interval(estimate_score(panels, BASE))
+    found, n = sum(rank <= places for rank in ranks), len(ranks)
+    return score_interval(Range(found / n, *wilson(found, n)))
 
 
 def fill_table(page):
