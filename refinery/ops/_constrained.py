@@ -12,15 +12,15 @@ from refinery.ops._slots import build_constraint
 from refinery.records import Example
 
 PROMPT = """\
-Reword the notes as a polished reply to the question. Go through them phrase by phrase, in their order, and skip \
-nothing. Never copy a sentence: change the linking words, and put exact synonyms for everyday words. Keep every term, \
+Edit the notes into the reply that you would give. Go through them phrase by phrase, in their order, and skip \
+nothing. Copy no sentence: reword each in clear, natural English. Keep every detail, hedge, term, \
 name, number and citation. Mend typos, and make full sentences of fragments. Add nothing.
 
 Question: Why is the bridge closed in winter?
-Notes: The bridge is usually closed in winter because thick ice forms on the cables. Drivers have to use the ferry, \
-but it only takes about 20 cars. Lots of people also choose the train. It is called the Comet and has big windows.
-Reworded: This bridge is typically shut during the winter due to thick ice that develops on its cables. Motorists are \
-required to take the ferry; however, it only carries approximately 20 vehicles. Additionally, many individuals opt for \
+Notes: The bridge usually gets shut in winter because thick ice forms on the cables. Drivers have to use the ferry, \
+but it only takes about 20 cars. Lots of people also pick the train. It is called the Comet and has big windows.
+Reworded: The bridge is typically closed during the winter due to thick ice forming on its cables. Drivers \
+must take the ferry; however, it only carries around 20 vehicles. Additionally, many people opt for \
 the train, which is known as the Comet and features large windows.
 
 Question: Scurvy is caused by a lack of:

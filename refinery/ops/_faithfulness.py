@@ -27,7 +27,7 @@ from refinery.ops._options import compare_choice, remove_choice
 from refinery.params import EncoderName, ModelName, OpParams
 from refinery.records import Example
 
-CHECK_VERSION = 11
+CHECK_VERSION = 12
 """Part of the version of the steps that run the check, so that none keeps the decisions of older rules."""
 MIN_ENTAILMENT = 0.5
 SURE = 0.9

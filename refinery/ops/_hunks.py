@@ -7,6 +7,7 @@ from difflib import SequenceMatcher
 from itertools import accumulate
 
 from refinery.checks.words import common_subsequence, words
+from refinery.ops._claims import part_words
 from refinery.ops._content_words import read_senses
 
 CONTEXT = 1
@@ -44,10 +45,12 @@ def list_hunks(reference: str, response: str) -> Iterator[Hunk]:
 
 
 def _stands_alone(hunk: Hunk) -> bool:
-    """Words that one side lacks may have moved. A mark that is mended or spelt out should be so throughout."""
+    """Words that one side lacks may have moved. A mark that is mended or spelt out should be so throughout, and
+    lines that ran together should stay apart."""
     is_of_marks = not hunk.changed_words or (hunk.old and not words(hunk.old))
     is_even = len(read_senses(hunk.old)) == len(read_senses(hunk.new))
-    return is_even and not is_of_marks and not _LAYOUT.search(hunk.old + hunk.new)
+    is_parted = part_words(hunk.old) != hunk.old or (hunk.old[:1].isalnum() and not hunk.new[:1].isalnum())
+    return is_even and not is_of_marks and not is_parted and not _LAYOUT.search(hunk.old + hunk.new)
 
 
 def revert_hunks(response: str, hunks: Iterable[Hunk]) -> str:

@@ -52,7 +52,8 @@ class Lexicon:
 
     def list_spellings(self, typo: str) -> list[str]:
         """Also as two words: "theoak"."""
-        halves = [(typo[:cut], typo[cut:]) for cut in range(3, len(typo) - 1)]
+        halves = [(typo[:cut], typo[cut:]) for cut in range(2, len(typo) - 1)]
+        halves = [pair for pair in halves if len(pair[0]) > 2 or pair[0] in ("is", "of", "to")]  # not "in active"
         parted = [" ".join(pair) for pair in halves if any(len(half) > 2 and half in self.places for half in pair)]
         return [*parted, *(word for word in self.words if mends_typo(typo, word))]
 

@@ -62,9 +62,10 @@ def remove_choice(texts: Texts) -> Texts:
         return texts
     letter = rf"(?:{choice.letter}\b|{choice.letter.lower()}(?=[.)']))"
     # unless it is a sentence's subject; the next sentence may have run into it
-    named = rf"(?i:(?:the\s)?{re.escape(choice.text)}s?)(?:(?=[A-Z][a-z])|(?![\w'’]| [a-z]))"
+    named = rf"(?i:(?:the\s)?{re.escape(choice.text)})s?(?:(?=[A-Z]|\d(?:st|nd|rd|th))|(?![\w'’]| [a-z]))"
     option = rf"{letter}{_MARKS}(?:i\.e\.{_MARKS})?(?:{named}{_MARKS})?(?<!\()"
-    choosing = re.compile(rf"(?:\b(?:{_ANNOUNCING}){{1,2}}|\A{_MARKS}(?!A [a-z])){option}")
+    unlettered = rf"\bAns(?:wer)?[.:-]{_MARKS}{named}[.\s]*"
+    choosing = re.compile(rf"(?:\b(?:{_ANNOUNCING}){{1,2}}|\A{_MARKS}(?!A [a-z])){option}|{unlettered}")
     within = re.compile(rf"\b{choice.letter}[.,:)] (?=(?i:{re.escape(choice.text)}))")  # "the tree is B. Holly"
     reference, response = (within.sub("", choosing.sub("", text)) for text in (texts.reference, texts.response))
     return replace(texts, reference=reference, response=response, question=f"{choice.stem} {choice.text}.")

@@ -25,13 +25,14 @@ from refinery.params import Later, Template
 from refinery.records import Example, Outcome
 from refinery.templates import render
 
-VERSION = 7
+VERSION = 8
 CHANGES = {
     3: "raw rows do not excuse themselves, and earlier turns count as given",
     4: "`refusals` knows more wordings, and reads through Markdown",
     5: "`mere_copies` sees through hyphens and mended typos",
     6: "`mere_copies` counts no word that is only spelt otherwise, nor what is appended to a copy",
     7: "`mere_copies` refuses one swapped phrase, and added articles",
+    8: "an option that has run into its explanation is set aside",
 }
 THRESHOLDS = {
     "min_rouge_l": Threshold("$.rouge_l", "rouge_low"),

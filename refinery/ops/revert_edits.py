@@ -24,7 +24,7 @@ from refinery.ops._row import RowParams, candidates_of, settle
 from refinery.params import ModelName
 from refinery.records import Example, Outcome
 
-VERSION = 2
+VERSION = 3
 NEXT_WORDS = 2
 """A word that does not fit shows in the loss of those after it."""
 MARGIN = 3.0

@@ -22,11 +22,11 @@ from refinery.recipe.refine.refine_file import refine_file
 from refinery.store.store import Store
 
 RESULTS = Path(__file__).parent / "results" / "writers.json"
-WORDS = (range(61), range(61, 67), range(67, 73), range(73, 79), range(79, 85), range(85, 91), range(91, 97))
+WORDS = (range(61), *(range(least, least + 6) for least in range(61, 103, 6)))
 """Of a question with its answer, so that a model of 3B gets through the rows on a CPU. The longer ones come last."""
 MIN_ANSWER_WORDS = 8
-TAKEN = range(860, 890)
-"""Of each shuffled set. A stored result is of the rules before any was chosen on its rows: 860 to 890 for the 3B, and
+TAKEN = range(890, 920)
+"""Of each shuffled set. A stored result is of the rules before any was chosen on its rows: 890 to 920 for the 3B, and
 230 to 260 for Granite. No rule was chosen on later rows."""
 REFINED = """SELECT r.position, r.reference, r.response, o.scores, r.id IN (
                  SELECT id FROM current_outcomes WHERE step = 'restored' AND reason = 'ok'

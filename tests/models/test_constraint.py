@@ -84,8 +84,8 @@ def test_search_takes_the_cheapest_way(costs, keys, expected):
     ("costs", "guide", "expected"),
     [
         ({" that draws": 1}, {" draws": -9}, "contract that derives"),
-        ({" that draws": 7}, {" draws": 0}, "contract that derives"),
-        ({" that draws": 7}, {" draws": 3}, "contract that draws"),
+        ({" that draws": 9}, {" draws": 0}, "contract that derives"),
+        ({" that draws": 9}, {" draws": 3}, "contract that draws"),
         ({" contract whose": 2}, {" whose": 9}, "contract that derives"),
         ({" contract whose": 0.2}, {" whose": 0}, "contract whose derives"),
         ({" contract whose": 0.2}, {" whose": -9}, "contract that derives"),

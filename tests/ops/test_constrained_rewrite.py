@@ -79,6 +79,19 @@ def match(run, row, ctx):
         ("It rains. Signs of hail", "It rains. There are signs of hail", "It rains. These are signs of hail"),
         ("Oaks, elms", "Oaks; elms", "Oaks. , elms"),
         ("sore gums Fatigue", "sore gums and fatigue", "sore gums from fatigue"),
+        ("Fills gaps Repair of nets", "It fills gaps. The repair of nets", "It fills gaps during repair of nets"),
+        ("Plums MapleElm", "Plums: maple, elm", "Plums include maple, elm"),
+        ("red spotsIn May it rains", "red spots in May it rains", "red spots occur in May it rains"),
+        ("Aim and the risk", "The aim, as well as the risk", "Aim: the risk"),
+        ("With sun, figs ripen", "With the sun, figs ripen", "The sun, figs ripen"),
+        ("Figs from Dover", "The figs are from Dover", "The figs are in Dover"),
+        ("I answer letters", "I also answer letters", "I have letters"),
+        ("Signs: mud. Cure: soap", "Signs:\nMud.\nCure: soap", "Signs:\n- Mud.\n- Cure: soap"),
+        ("* mud\n* soap", "* Mud\n* Soap", "- Mud\n* Soap"),
+        ("Pond - wet", "The pond is wet", "The frog is in the pond - wet"),
+        ("It is blve", "It is blue", "It is ripe"),
+        ("It isripe, inblue", "It is ripe, inblue", "It is ripe, in blue"),
+        ("theblue-green sea", "the blue-green sea", "the blue sea"),
         ("It is halting", "It is stopping", "It is haltting"),
         ("many plums", "numerous plums", "some plums"),
         ("two weeks", "for two weeks", "three weeks"),
@@ -124,6 +137,12 @@ def test_the_reference_itself_is_always_a_way_through(match, reference):
     assert match(reference, reference).is_complete
 
 
+@pytest.mark.parametrize("reference", ["red spotsIn rare cases", "red spots In rare cases"])
+def test_a_sentence_gets_back_the_full_stop_before_it(match, reference):
+    texts = "red spots. In rare cases", "red spots in rare cases"
+    assert [match(reference, text).is_complete for text in texts] == [True, False]
+
+
 def test_the_option_leads(match):
     texts = [f"The correct answer is {option}. It keeps its leaves." for option in ("B. Holly", "A. Oak")]
     assert [match("B. Holly. Keeps leaves", text, EXAM).is_complete for text in texts] == [True, False]
@@ -132,6 +151,27 @@ def test_the_option_leads(match):
 def test_a_synonym_earns_more_than_a_filler_and_an_inflection_nothing(match):
     credits = [match("eats ripe", text).credit for text in ("consumes ripe", "eats the ripe", "eating ripe")]
     assert credits[0] > credits[1] > credits[2] == 0
+
+
+def test_a_link_has_synonyms_too(match):
+    assert match("Rust is seen", "Rust is observed").credit == 1
+
+
+def test_a_synonym_does_not_pay_for_a_lost_word(match):
+    assert [match("won by many laps", text).credit for text in ("won by numerous", "won numerous")] == [1, 0]
+
+
+@pytest.mark.parametrize(
+    ("reference", "rest"),
+    [
+        ("B. Holly. Ans- B. HollySAP is thick", "SAP is thick"),
+        ("B. Holly. Ans: B. Holly2nd year leaves stay", "2nd year leaves stay"),
+        ("B. Holly. Ans. HollyLeaves stay", "Leaves stay"),
+        ("B. Holly. Ans. Holly keeps leaves", "Ans. Holly keeps leaves"),
+    ],
+)
+def test_an_option_that_has_run_into_its_explanation_is_said_once(match, reference, rest):
+    assert match(reference, f"The correct answer is B. Holly. {rest}", EXAM).is_complete
 
 
 def test_a_preposition_earns_nothing(match):
@@ -168,13 +208,14 @@ def test_a_paraphrase_gets_its_option_back(run, row, ctx):
 @pytest.mark.parametrize(
     ("reference", "text", "is_intact"),
     [
-        ("Big signs: red ink", "Large signs: red", True),
-        ("Big signs, red ink", "Large signs, red", False),
-        ("Big signsRusty nails", "Large signs. Rusty", True),
-        ("Big signs Rusty nails", "Large signs. Rusty", False),
+        ("Many signs: red ink", "Lots of signs: red", True),
+        ("Many signs, red ink", "Lots of signs, red", False),
+        ("Big signs, red ink", "Large signs, red", True),
+        ("Many signsRusty nails", "Lots of signs. Rusty", True),
+        ("Many signs Rusty nails", "Lots of signs. Rusty", False),
     ],
 )
-def test_the_search_keeps_its_edits_before_a_colon_or_a_lost_line_break(match, reference, text, is_intact):
+def test_which_edits_a_stalled_search_keeps(match, reference, text, is_intact):
     assert match(reference, text).is_intact == is_intact
 
 

@@ -7,7 +7,7 @@ from functools import lru_cache
 from itertools import chain, repeat
 from typing import NamedTuple, Self
 
-SEARCH_VERSION = 6
+SEARCH_VERSION = 7
 """Of the rules that choose a text within a constraint. Stored replies of another are not reused."""
 MAX_SPACES = 2
 SENTENCE_ENDS = (". ", "! ", "? ", ": ", "; ", "* ", ".\n", ":\n", "\n\n")
@@ -37,6 +37,8 @@ class Slot(NamedTuple):
     """It needs no space after a letter, as "Script" in JavaScript."""
     banned: tuple[str, ...] = ()
     """The constraint's fillers that may not stand before it."""
+    is_fenced: bool = False
+    """Only its own fillers may stand before it."""
 
 
 class Constraint(NamedTuple):
@@ -61,7 +63,7 @@ class State(NamedTuple):
     verbatim: int = VERBATIM_PHRASES
     """How many of the last phrases are the original's."""
     is_intact: bool = True
-    """This sentence is the original's so far, but for added articles and commas."""
+    """This sentence is the original's so far, but for added articles and commas, and words of the same form."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -144,22 +146,31 @@ class Matcher:
             begun = [state] if character == state.rest[0] or is_recased else []
         else:
             begun = list(self._begin_phrases(state, character.lower(), runs_on=bool(_RUNS_ON.search(tail + character))))
+            if character == "-" and not tail[-1:].strip():  # a list of the model's own may group the wrong items
+                begun = [each for each in begun if not each.fillers]
             if character.isspace() and not (len(tail) == MAX_SPACES and tail.isspace()):
                 yield state._replace(verbatim=0) if tail[-1:].isspace() and character == " " else state
         for each in begun:
             yield each._replace(rest=each.rest[1:])
 
     def _begin_phrases(self, state: State, initial: str, *, runs_on: bool) -> Iterator[State]:
+        """A substitute earns nothing after a skipped word, or its reward would pay for that loss."""
         for index in self._list_reachable(state):
             slot, is_next = self.constraint.slots[index], index == state.slot
             if runs_on and not (slot.is_joined and is_next and not state.fillers):
                 continue
             before = state if is_next else state._replace(slot=index, verbatim=0, is_intact=False)
-            wordings = chain(zip(slot.wordings, repeat(0.0)), zip(slot.substitutes, repeat(1.0)))
+            wordings = chain(zip(slot.wordings, repeat(0.0)), zip(slot.substitutes, repeat(float(is_next))))
             yield from (_begin_wording(before, slot, *each) for each in wordings if each[0][0].lower() == initial)
             if state.fillers < slot.room and not runs_on:
-                fillers = _filter_by_initial(self.constraint.fillers + slot.fillers, initial)
-                yield from (_begin_filler(before, slot, each) for each in fillers if each not in slot.banned)
+                yield from (_begin_filler(before, slot, each) for each in self._list_fillers(state, slot, initial))
+
+    def _list_fillers(self, state: State, slot: Slot, initial: str) -> Iterator[str]:
+        """What can stand for the next slot is read as that, and not as a filler after which the slot is skipped."""
+        due = self.constraint.slots[state.slot]
+        banned = slot.banned + (due.wordings[0].lower(),) * due.is_optional
+        fillers = _filter_by_initial((() if slot.is_fenced else self.constraint.fillers) + slot.fillers, initial)
+        return (each for each in fillers if each.lower() not in banned and not each.startswith(due.substitutes))
 
 
 @lru_cache(1024)
@@ -173,7 +184,14 @@ def _begin_wording(state: State, slot: Slot, wording: str, credit: float) -> Sta
     )
     if wording == slot.wordings[0]:
         return begun._replace(verbatim=min(state.verbatim + 1, VERBATIM_PHRASES))
-    return begun._replace(credit=round(state.credit + credit, 2), verbatim=0, is_intact=False)
+    is_intact = state.is_intact and _read_form(wording) == _read_form(slot.wordings[0])
+    return begun._replace(credit=round(state.credit + credit, 2), verbatim=0, is_intact=is_intact)
+
+
+@lru_cache(4096)
+def _read_form(phrase: str) -> list[str]:
+    """Its endings, gaps and marks. A phrase of the same form leaves the sentence built as it was."""
+    return re.findall(r"(?:s|ed|ing|ly)\b|\W", phrase)
 
 
 def _begin_filler(state: State, slot: Slot, filler: str) -> State:

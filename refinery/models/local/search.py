@@ -13,19 +13,19 @@ from functools import cache
 import torch
 
 from refinery.checks.words import common_subsequence, words
-from refinery.models.local.constraint import VERBATIM_PHRASES, Constraint, Matcher
+from refinery.models.local.constraint import Constraint, Matcher
 
 TOP_K = 40
 SLOT_REWARD = 1.0
 """In nats, for each required slot, so that texts of different lengths compare."""
-CREDIT_REWARD, ARREARS_REWARD, MAX_REWARD = 2.5, 1.75, 8.0
+CREDIT_REWARD, ARREARS_REWARD, MAX_REWARD = 2.5, 1.75, 5.5
 """A model that is held to a text falls into copying it. So credit for leaving it is rewarded, and the more, the
 more words the text has yet to change."""
 CHANGED_SHARE, LEAD_WORDS = 0.15, 30
 """Of the original's words so far and the next few. More would raise the loss."""
-SUBSTITUTE_WEIGHT = 0.6
+SUBSTITUTE_WEIGHT = 0.45
 """Of the cost of a substitute, which is mostly that of not copying."""
-GUIDE_WEIGHT, MAX_GUIDE_GAIN = 0.8, 2.5
+GUIDE_WEIGHT, MAX_GUIDE_GAIN = 1.0, 2.5
 """A token also costs what its loss under the guide exceeds that of the model's favourite."""
 SURPRISE, SURPRISE_WEIGHT = 3.5, 0.1
 """A cost beyond this weighs little, if the token is the original's: it only keeps the model from straying."""
@@ -154,13 +154,21 @@ def _weigh_cost(cost: float, before: Matcher, after: Matcher, credit_reward: flo
     if round(after.credit - before.credit) > 0:  # a filler earns less
         return SUBSTITUTE_WEIGHT * cost - credit_reward, SUBSTITUTE_WEIGHT * cost > FORCED
     reward = credit_reward * (after.credit - before.credit)
+    if _goes_on_spelling(before, after):
+        return min(cost, SURPRISE), False
     if not (after.is_intact or after.is_verbatim):
         return cost - reward, cost > FORCED
     if not (before.is_intact or after.is_verbatim):  # after an added article or comma
         return cost - reward, cost > FORCED_VERBATIM
-    is_within_word = any(state.rest and state.verbatim == VERBATIM_PHRASES for state in before.states)  # of a typo
-    limit = math.inf if after.is_intact or is_within_word else FORCED_VERBATIM
+    limit = math.inf if after.is_intact else FORCED_VERBATIM
     return min(cost, SURPRISE) + SURPRISE_WEIGHT * max(cost - SURPRISE, 0) - reward, cost > limit
+
+
+def _goes_on_spelling(before: Matcher, after: Matcher) -> bool:
+    """Whether the token is within a word of the original's. A typo surprises the model, but breaks no sentence."""
+    text = after.text.removeprefix(before.text)
+    begun = (state.rest for state in before.states if state.verbatim and not state.fillers)
+    return text[:1].isalnum() and any(rest.startswith(text) for rest in begun)
 
 
 def _weigh_loss(excess: float, before: Matcher, after: Matcher) -> float:
