@@ -30,8 +30,8 @@ def _is_respelt(old: str, new: str) -> bool:
 
 
 def mends_typo(typo: str, word: str) -> bool:
-    """Another first letter may be a prefix that turns the meaning, another ending may make another term
-    ("peptidyl"), and a short typo is near too many words."""
+    """One wrong letter may be anywhere. Beyond that, another first letter may be a prefix that turns the meaning,
+    another ending may make another term ("peptidyl"), and a short typo is near too many words."""
     if len(typo) == len(word) > 3 and sum(map(str.__ne__, typo, word)) == 1:
         return True
     is_near = len(typo) > 4 and typo[0] == word[0] and abs(len(word) - len(typo)) <= 2

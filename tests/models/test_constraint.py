@@ -119,6 +119,20 @@ def test_a_search_that_stalls_returns_to_the_original(monkeypatch):
     assert search_words({" whose derives": 1, " that derives": 0}) == "contract that derives"
 
 
+def test_a_typo_of_the_original_does_not_undo_the_edit_before_it():
+    pieces = ["", " is", " auto", "gruit", "graft"]
+    vocabulary = Vocabulary(
+        lambda text: [i for i, piece in enumerate(pieces) if piece and text.startswith(piece)],
+        lambda ids: "".join(pieces[i] for i in ids),
+        {0},
+    )
+    favourites = {(): 1, (1,): 2, (2,): 4, (3,): 0}
+    search, tokens = Search(Constraint((Slot(("autogruit",), room=1),), ("is",)), vocabulary, 20), ()
+    while tokens[-1:] != (0,):
+        tokens = search.step(20 * torch.eye(len(pieces))[None, favourites[tokens[-1:]]])
+    assert vocabulary.decode(tokens) == " is autogruit"
+
+
 # --- real passes
 
 
