@@ -34,7 +34,7 @@ SPOKEN = {
 """What may stand for a mark, or for "and"."""
 _UNIT = re.compile(
     r"https?://[^\s)]*[\w/]|(?:[A-Za-z]\.){2,}|(?<!\w)-?\w+(?:[-/'’]\w+|(?<=\d)[.,:]\d+)*|\S"
-    r"|\n +(?=[-*+•] |\d+[.)] )|(?<=[\w).!?])\n\n|(?<=[\w)])\n(?![a-z])"
+    r"|\n *(?=[-*+•] |\d+[.)] )|(?<=[\w).!?])\n\n|(?<=[\w)])\n(?![a-z])"
 )
 """A word, a mark, or a line break that ends an item or a paragraph, or indents a list."""
 _RUN_INTO = re.compile(r"(?<=[\da-z])(?=[A-Z][a-z]{3})")
@@ -50,8 +50,10 @@ _PARTICIPLE = re.compile(r"\w+[^e\W]ed\b")
 _IN_FULL = {"can't": "cannot", "won't": "will not"}
 _STATEMENT = re.compile(r"\b(?:is|are|was|were|has|have|can|will|would|should|do|does)\b|n['’]t\b|\w(?::| -) \w")
 """A verb or a label. An opening from the question's words would give it a second one."""
-_LITERAL = re.compile(r"[\"“][^\"“”]*[\"”]|`[^`]*`|\d ?[-–*] ?\d")
-"""A quotation, code, or a sign between two numbers."""
+_LITERAL = re.compile(r"[\"“][^\"“”]*[\"”]|`[^`]*`|\d ?[-–*] ?\d|(?s:.)/")
+"""A quotation, code, a sign between two numbers, or a slash."""
+_ITEM = re.compile(r"(?:\A|\n+) *(?:[-*+•]|\d+[.)]) ")
+"""A list stays one, since the question may have asked for it."""
 
 
 def build_constraint(texts: Texts, lexicon: Lexicon) -> Constraint:
@@ -65,7 +67,7 @@ def build_constraint(texts: Texts, lexicon: Lexicon) -> Constraint:
         slots = [Slot((f"{ANNOUNCEMENT}{choice.letter}.",)), Slot((option,)), full_stop, *slots]
     elif not _STATEMENT.search("".join(split_sentences(reference)[:1])):
         asked = tuple(dict.fromkeys(re.findall(r"\w[\w'’-]*", texts.request)))
-        slots[0] = slots[0]._replace(room=OPENING_ROOM, fillers=asked)
+        slots[0] = slots[0]._replace(room=OPENING_ROOM, fillers=asked, is_fenced=False)
     fillers = {*GRAMMAR.split(), *lexicon.by_sense[""], *MARKS} - CLAIMING
     return Constraint(tuple(slots), tuple(sorted(fillers)), guide=texts.question)
 
@@ -73,6 +75,7 @@ def build_constraint(texts: Texts, lexicon: Lexicon) -> Constraint:
 def _list_slots(reference: str, lexicon: Lexicon) -> Iterator[Slot]:
     text = "\n".join(map(str.rstrip, _RUN_INTO.sub(" ", part_words(reference)).strip().splitlines()))
     quoted = {place for match in _LITERAL.finditer(text) for place in range(match.start() + 1, match.end())}
+    listing = {place for match in _ITEM.finditer(text) if "\n" in text for place in range(*match.span())}
     used, last = set(read_senses(text)), Slot(())
     for start, phrase in _cut_phrases(text, lexicon):
         before = text[max(start - 5, 0) : start]
@@ -81,7 +84,9 @@ def _list_slots(reference: str, lexicon: Lexicon) -> Iterator[Slot]:
         slot = _keep_word_class(slot, before)
         is_joined = before.rstrip() + phrase in reference
         slot = slot._replace(fillers=() if phrase.islower() or phrase in ".!?,;:" else (".",), is_joined=is_joined)
-        if _is_seam(last, slot, before):
+        if start in listing:
+            slot = Slot((phrase,), room=phrase.count("\n"), fillers=(".", ":"), is_joined=is_joined, is_fenced=True)
+        elif _is_seam(last, slot, before):
             slot = slot._replace(room=min(slot.room, SEAM_ROOM), fillers=SEAM_FILLERS, is_fenced=True)
         yield (last := slot)
 

@@ -380,7 +380,7 @@ most famous: best known, best-known; most known: best known; most of: the majori
 mostly: largely, primarily; move: travel, shift; movie: film; much: far, significantly, considerably; multiple: several
 multiplied by: times; multitude: variety, wide range; myriad: variety, many; named: called
 needed: essential, necessary, required; neonate: newborn; nevertheless: however; newborn: neonate; next: subsequent
-next to: beside, adjacent to; nice: pleasant, great; no matter: regardless of; nonetheless: however; normal: typical
+next to: adjacent to; nice: pleasant, great; no matter: regardless of; nonetheless: however; normal: typical
 normally: typically, usually; note: keep in mind; noted: observed, seen; noted for: known for, famous for
 notice: observe; notion: idea, concept; now: today; object: item; objective: goal; observed: seen, noted
 obstruction: blockage; obtain: gain, achieve; obvious: clear, evident; obviously: clearly; occupy: take up
@@ -444,8 +444,8 @@ splendid: excellent, beautiful; spot: place, location; stage: phase; standard: t
 start: initiate, launch; state: condition, say; stem from: due to, result from, arise from; step: stage
 stimulate: promote, trigger; stimulated by: triggered by; stimulation: activation; stop: prevent, discontinue, end
 store: keep; story: tale, narrative; strange: unusual; strategy: approach; strengthen: reinforce, enhance
-strong: powerful, robust; study: research; stuff: things; subject: topic; subsequent: following; subsequently: later
-subside: resolve; such as: including; such that: so that; sudden: abrupt; suffer from: experience; suggest: recommend
+strong: powerful, robust; study: research; stuff: things; subject: topic; subsequently: later; subside: resolve
+such as: including; such that: so that; sudden: abrupt; suffer from: experience; suggest: recommend
 suggestive: indicative; suggestive of: indicative of; suited: suitable; super: very, extremely; supplied by: provided by
 supply: provide, innervate; support: assist; supported by: backed by; suppress: inhibit; surely: certainly
 surgery: surgical procedure; surround: enclose, encircle; surrounded by: encircled by, bordered by

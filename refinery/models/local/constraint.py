@@ -7,7 +7,7 @@ from functools import lru_cache
 from itertools import chain, repeat
 from typing import NamedTuple, Self
 
-SEARCH_VERSION = 7
+SEARCH_VERSION = 8
 """Of the rules that choose a text within a constraint. Stored replies of another are not reused."""
 MAX_SPACES = 2
 SENTENCE_ENDS = (". ", "! ", "? ", ": ", "; ", "* ", ".\n", ":\n", "\n\n")
@@ -21,6 +21,7 @@ UNREWARDED = frozenset(
 """Fillers that can shift the meaning, so the model must prefer them of itself."""
 _RUNS_ON = re.compile(r"(?:[\w.,]\w|[,;:][,;:.]| -\d)\Z")
 """Two phrases must not make a third, such as "atypical", 12 or -8."""
+_STRAY_MARK = re.compile(r"[,;:] [,;:.]")
 
 
 class Slot(NamedTuple):
@@ -144,6 +145,8 @@ class Matcher:
         if state.rest:
             is_recased = not tail[-1:].isalnum() and character == state.rest[0].swapcase()
             begun = [state] if character == state.rest[0] or is_recased else []
+        elif state.fillers and _STRAY_MARK.fullmatch(tail + character):
+            return
         else:
             begun = list(self._begin_phrases(state, character.lower(), runs_on=bool(_RUNS_ON.search(tail + character))))
             if character == "-" and not tail[-1:].strip():  # a list of the model's own may group the wrong items
