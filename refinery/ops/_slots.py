@@ -143,7 +143,7 @@ def _choose_slot(phrase: str, lexicon: Lexicon, used: set[str], *, is_name: bool
     if not read_senses(phrase):
         return Slot((phrase,), not is_name and not _NEEDED.fullmatch(phrase), ROOM, substitutes=listed)
     if is_name:
-        return Slot((phrase,), room=ROOM, banned=BINDING if phrase.istitle() else ())
+        return Slot((phrase,), room=ROOM, banned=BINDING if phrase.istitle() else ())  # it may begin a lost line
     if _PASSIVE.fullmatch(phrase):  # its verb's synonyms could turn it round: "results in" for "caused by"
         return Slot((phrase,), room=ROOM, substitutes=listed)
     word = phrase.lower()

@@ -153,9 +153,9 @@ def _weigh_cost(cost: float, before: Matcher, after: Matcher, credit_reward: flo
     """Return what the token costs the search, and whether it is forced."""
     if round(after.credit - before.credit) > 0:  # a filler earns less
         return SUBSTITUTE_WEIGHT * cost - credit_reward, SUBSTITUTE_WEIGHT * cost > FORCED
-    reward = credit_reward * (after.credit - before.credit)
     if _goes_on_spelling(before, after):
         return min(cost, SURPRISE), False
+    reward = credit_reward * (after.credit - before.credit)
     if not (after.is_intact or after.is_verbatim):
         return cost - reward, cost > FORCED
     if not (before.is_intact or after.is_verbatim):  # after an added article or comma
