@@ -6,6 +6,7 @@ facts are seen equally often: where wordings are lacking, the question's content
 Dialogues and long prompts are only repeated.
 """
 
+import random
 import re
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping, Sequence
@@ -22,18 +23,21 @@ from refinery.errors import RowError
 from refinery.models.interface import Reply
 from refinery.models.replies import without_thinking
 from refinery.ops._context import Context, settled
+from refinery.ops._intents import IntentMatch, match_intents
 from refinery.ops._openings import find_openings
 from refinery.ops._row import sampling
 from refinery.ops._table import Table, TableParams, created, derived, kept
-from refinery.ops._variants import Topics, make_variants, swap_key_words
+from refinery.ops._topics import Topics
+from refinery.ops._variants import Variant, make_variants, swap_key_word
 from refinery.params import EncoderName, ModelName, Template
 from refinery.records import UNFINISHED, Example, Message, Outcome, replace_question
 from refinery.templates import render
 
-VERSION = 3
+VERSION = 4
 CHANGES = {
     2: "variants also use words that are near the whole row",
     3: "variants have words of other rows in them, and most only the start of their answer",
+    4: "variants are shipped wordings of the same question, or its key words in the sentences of other questions",
 }
 THRESHOLDS = dict.fromkeys(["min_cosine", "min_test_cosine"], "wordings that were refused are only counted")
 MAX_WORDS = 40
@@ -78,10 +82,10 @@ class Params(TableParams):
     n: int = Field(8, ge=1, le=64)
     """Further training rows for each row."""
     variants: int = Field(0, ge=0, le=64)
-    """Further rows beyond `n`, for English questions, that no model writes: words are swapped for near ones from the
-    encoder's vocabulary, the key words are put into another row's question, or words near the whole row into a
-    statement. Few are good English. One is used if it is nearest to its own row. Three in four get only the start of
-    their answer, marked as unfinished: up to the word after the first that sets it apart from the other answers."""
+    """Further rows beyond `n`, for English questions, that need no writer. If the question is one that many FAQs
+    share, about half are shipped wordings of it. The others put the row's key words, or near ones from the encoder's
+    vocabulary, into the sentences of other questions; few of those are good English. Three in four get only the start
+    of their answer, marked as unfinished: up to the word after the first that sets it apart from the other answers."""
     samples: int = Field(16, ge=1, le=128)
     """Wordings that are written for each row."""
     prompt: Template = PROMPT
@@ -89,16 +93,17 @@ class Params(TableParams):
     """Use built-in English prompts that begin the model's reply, in place of `prompt`. A small model would answer the
     question otherwise."""
     hold_out: bool = False
-    """Put one wording of each row into the test split, the one with the fewest of the question's words, and train on
-    none that is much the same. Nothing is held out unless half of the rows have one."""
+    """Put one wording of each row into the test split, and train on none that is much the same. It is a shipped one
+    if `variants` finds the question among the common ones, else the written one with the fewest of the question's
+    words. Nothing is held out unless half of the rows have one."""
     swap_key_word: bool = False
-    """In an English wording that is held out, replace the key word by a near one that the row is not trained with. A
-    small model's wordings are otherwise much easier than people's."""
+    """In a written English wording that is held out, replace the key word by a near one that the row is not trained
+    with. A small model's wordings are otherwise much easier than people's."""
     encoder: EncoderName = "all-MiniLM-L6-v2"
     min_cosine: float = Field(0.5, ge=-1, le=1)
     """Between a wording and its question."""
     min_test_cosine: float = Field(0.7, ge=-1, le=1)
-    """The same for a wording that is held out."""
+    """The same for a wording that is held out, or the heading of a shipped one."""
     temperature: float = Field(0.9, ge=0)
     top_p: float = Field(0.95, gt=0, le=1)
     top_k: int = Field(0, ge=0)
@@ -117,7 +122,7 @@ async def apply_all(tables: Sequence[Table], params: Params, ctx: Context) -> It
 
     scores of a row: `usable` (wordings) and `refused` (count of each reason: cut_off, same_words, other_numbers,
     below_threshold, other_question). Reasons of a row: ok, no_wording, not_a_question, and request failures. Reasons of
-    a created row: reworded and held_out, both with `cosine`, varied and repeated.
+    a created row: reworded and held_out, both with `cosine`, borrowed, varied and repeated.
     """
     rows = list(tables[0])
     vectors = await ctx.embed(params.encoder, [row.question for row in rows]) if rows else np.empty(0)
@@ -127,27 +132,29 @@ async def apply_all(tables: Sequence[Table], params: Params, ctx: Context) -> It
 
     asked = [index for index, row in enumerate(rows) if can_reword(row)]
     results = dict(zip(asked, await ctx.map(reword, asked), strict=True))
-    tests = {index: _pick_test(rows[index], each, params) for index, each in results.items()}
-    tests = tests if sum(map(bool, tests.values())) >= MIN_TESTED * len(rows) else {}
-    variants: dict[int, list[str]] = {}
-    held_out = {index: (test, _list_usable(results[index])[test]) for index, test in tests.items() if test}
-    swaps_tests = params.swap_key_word and bool(held_out)
-    if results and (params.variants or swaps_tests):
-        topics = await Topics.embed(rows, params.encoder, ctx)
-        variants = await _vary_questions(topics, results, tests, params) if params.variants else {}
-        held_out = await _swap_tests(topics, results, variants, held_out, vectors) if swaps_tests else held_out
+    needs_topics = results and (params.variants or params.swap_key_word)
+    topics = await Topics.embed(rows, params.encoder, ctx) if needs_topics else None
+    matches = await match_intents(topics, results) if topics and params.variants else {}
+    tests = _pick_tests(rows, results, matches, params) if params.hold_out else {}
+
+    def is_unlike_test(index: int, text: str) -> bool:
+        return _measure_overlap(text, tests.get(index, "")) < SAME
+
+    variants = await make_variants(topics, matches, is_unlike_test, params.variants) if topics and matches else {}
+    held_out = await _swap_tests(topics, results, variants, tests) if topics and params.swap_key_word else tests
+    test_vectors = dict(zip(held_out, await ctx.embed(params.encoder, [*held_out.values()]), strict=True))
     openings = find_openings(row.response for row in rows) if variants else {}
 
     def expand(index: int) -> Iterator[Outcome]:
         row, wordings = rows[index], results.get(index, RowError("not_a_question"))
         varied, size = variants.get(index, []), params.n + params.variants
         yield from _expand_row(row, wordings, tests.get(index, ""), size - len(varied))
-        for number, text in enumerate(varied, size - len(varied)):
+        for number, (reason, text) in enumerate(varied, size - len(varied)):
             answered = _cut_response(row, openings[row.response]) if number % WHOLE_EVERY else row
-            yield created(_ask_as(answered, text, number), "varied", {})
+            yield created(_ask_as(answered, text, number), reason, {})
         if index in held_out:
-            text, cosine = held_out[index]
-            yield created(_ask_as(row, text, size, "test"), "held_out", {"cosine": cosine})
+            cosine = round(float(test_vectors[index] @ vectors[index]), 6)
+            yield created(_ask_as(row, held_out[index], size, "test"), "held_out", {"cosine": cosine})
 
     return chain.from_iterable(map(expand, range(len(rows))))
 
@@ -208,45 +215,40 @@ def _list_usable(wordings: _Wordings | RowError) -> dict[str, float]:
     return {} if isinstance(wordings, RowError) else wordings.cosines
 
 
-def _list_faithful(wordings: _Wordings | RowError, params: Params) -> list[str]:
-    return [text for text, cosine in _list_usable(wordings).items() if cosine >= params.min_test_cosine]
-
-
-def _pick_test(row: Example, wordings: _Wordings | RowError, params: Params) -> str:
-    faithful = _list_faithful(wordings, params) if params.hold_out else []
-    return next((text for text in faithful if _measure_overlap(text, row.question) < SAME), "")
-
-
-async def _vary_questions(
-    topics: Topics, results: Mapping[int, _Wordings | RowError], tests: Mapping[int, str], params: Params
-) -> dict[int, list[str]]:
-    """No variant starts from a held-out wording, or comes near one."""
-
-    def is_unlike_test(index: int, text: str) -> bool:
-        return _measure_overlap(text, tests.get(index, "")) < SAME
-
-    def list_sources(index: int) -> list[str]:
-        unlike = (text for text in _list_faithful(results[index], params) if is_unlike_test(index, text))
-        return [topics.rows[index].question, *unlike]
-
-    return await make_variants(
-        topics, {index: list_sources(index) for index in results}, is_unlike_test, params.variants
-    )
+def _pick_tests(
+    rows: Sequence[Example],
+    results: Mapping[int, _Wordings | RowError],
+    matches: Mapping[int, Sequence[IntentMatch]],
+    params: Params,
+) -> dict[int, str]:
+    """A shipped wording comes first, since it is more like people's than a written one."""
+    tests = {}
+    for index, wordings in results.items():
+        question, least = rows[index].question, params.min_test_cosine
+        shipped = [
+            text for match in matches.get(index, ())[:1] if match.cosine >= least for text in match.intent.wordings
+        ]
+        random.Random(question).shuffle(shipped)
+        written = [text for text, cosine in _list_usable(wordings).items() if cosine >= least]
+        fitting = (text for text in (*shipped, *written) if all_numbers(text) == all_numbers(question))
+        if test := next((text for text in fitting if _measure_overlap(text, question) < SAME), ""):
+            tests[index] = test
+    return tests if len(tests) >= MIN_TESTED * len(rows) else {}
 
 
 async def _swap_tests(
     topics: Topics,
     results: Mapping[int, _Wordings | RowError],
-    variants: Mapping[int, Sequence[str]],
-    held_out: Mapping[int, tuple[str, float]],
-    vectors: np.ndarray,
-) -> dict[int, tuple[str, float]]:
-    """Return each test with another key word, and its cosine with the question."""
-    asked = {index: text for index, (text, _) in held_out.items()}
-    trained = {i: [topics.rows[i].question, *_list_usable(results[i]), *variants.get(i, [])] for i in asked}
-    swapped = await swap_key_words(topics, asked, trained)
-    embedded = zip(swapped.items(), await topics.embed_texts([*swapped.values()]), strict=True)
-    return {index: (text, round(float(vector @ vectors[index]), 6)) for (index, text), vector in embedded}
+    variants: Mapping[int, Sequence[Variant]],
+    tests: Mapping[int, str],
+) -> dict[int, str]:
+    """Give each test that the model wrote another key word."""
+    swapped = dict(tests)
+    for index, test in tests.items():
+        if test in (written := _list_usable(results[index])):
+            trained = [topics.rows[index].question, *written, *(text for _, text in variants.get(index, ()))]
+            swapped[index] = await swap_key_word(topics, index, test, trained)
+    return swapped
 
 
 def _ask_as(row: Example, text: str, number: int, split: str = "train") -> Example:

@@ -183,9 +183,9 @@ GERMAN_FAQ = [
 @pytest.mark.parametrize(
     ("rows", "options", "variants", "batch_size", "epochs"),
     [
-        (FAQ, {}, 40, 16, 1),
-        (FAQ[:10], {}, 40, 16, 2),
-        (FAQ, {"overrides": ["train.defaults.batch_size=4"]}, 40, 4, 1),
+        (FAQ, {}, 44, 16, 1),
+        (FAQ[:10], {}, 44, 16, 2),
+        (FAQ, {"overrides": ["train.defaults.batch_size=4"]}, 44, 4, 1),
         (GERMAN_FAQ, {"aim": "knowledge"}, 0, 8, 3),
         (SCOPE, {}, 0, 8, 3),
         ([{"question": f"Where is firm{n}?", "answer": f"Town{n}"} for n in range(60)], {}, 0, 8, 3),
@@ -209,7 +209,7 @@ def test_variants_are_learnt_in_the_upper_layers_or_by_an_adapter(overrides, fro
 @pytest.mark.slow
 def test_a_faq_has_new_anchors_for_the_steps_of_its_variants():
     spec = init(FAQ)
-    drawn = len(FAQ) * (1 + 8 + 40) / 16 * spec.train.methods["anchored"].params.kl_rows
+    drawn = len(FAQ) * (1 + 4 + 44) / 16 * spec.train.methods["anchored"].params.kl_rows
     assert spec.sources["sums"].limit == round(drawn / 4)
     assert spec.sources["rehearsal"].limit == round(0.45 * drawn * 3 / 4) > 72
 
@@ -221,8 +221,9 @@ def test_a_baseline_that_knows_one_wording_is_shown_and_never_delivered():
 
 
 @pytest.mark.slow
-def test_the_wordings_of_a_larger_or_another_writer_are_tested_as_they_are(monkeypatch):
-    assert not init(FAQ, writer="strong", writer_url="http://127.0.0.1:9/v1").graph["reworded"].params.swap_key_word
+def test_a_larger_or_another_writer_gives_more_wordings_which_are_tested_as_they_are(monkeypatch):
+    params = init(FAQ, writer="strong", writer_url="http://127.0.0.1:9/v1").graph["reworded"].params
+    assert (params.n, params.variants, params.samples, params.swap_key_word) == (8, 40, 16, False)
     Path("train.yaml").unlink()
     monkeypatch.setattr("refinery.recipe.aims.training.LARGE_WRITER", 1)
     assert not init(FAQ).graph["reworded"].params.swap_key_word

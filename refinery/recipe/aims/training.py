@@ -20,7 +20,9 @@ from trainers.data import spread
 
 REWORDED = "reworded"
 WORDINGS, VARIANTS = 8, 40
-"""Further rows for each fact: those that a model writes, and those that rules make of an English FAQ."""
+"""Further rows for each fact: those that a model writes, and those that an English FAQ gets without one."""
+FEWER_WRITTEN = {"n": 4, "variants": 44, "samples": 8}
+"""A small model's wordings keep the question's words, and teach less than variants."""
 VARIED_BATCH_SIZE = 16
 FROZEN_SHARE = 0.5
 """Of the layers, over variants. The upper ones suffice for a FAQ, and the backward pass is half as long."""
@@ -79,15 +81,16 @@ def _plan_rewording(rows: Rows, settings: Settings, writer: ModelOptions, data: 
     tokens = round_up((2 if is_guided else 6) * max(map(estimate_words, questions)), 8) + settings.reasoning_tokens
     # a short fact hangs on a name, which no near word can stand for
     is_faq = rows.aim.name == "knowledge" and rows.kind != "facts" and settings.tier != "lab"
-    variants = VARIANTS if is_faq and are_english else 0
-    step = {"op": "reword", "from": data, "n": WORDINGS} | ({"variants": variants} if variants else {})
-    step |= {"guided": is_guided, "hold_out": not rows.test}
     is_writer_small = not writer.model and settings.parameters < LARGE_WRITER
+    counts = {"n": WORDINGS}
+    counts |= (FEWER_WRITTEN if is_writer_small else {"variants": VARIANTS}) if is_faq and are_english else {}
+    variants = counts.get("variants", 0)
+    step = {"op": "reword", "from": data, **counts, "guided": is_guided, "hold_out": not rows.test}
     step |= {"swap_key_word": True} if variants and is_writer_small and not rows.test else {}
     step |= {"max_tokens": 1024 if writer.url else max(24, tokens), **choose_encoder(rows, questions)}
     step |= {"model": "writer"} if writer.model else {}
     reason = "Each question in other words, so that its fact is known however it is asked for."
-    per_fact = 1 + WORDINGS + variants
+    per_fact = 1 + counts["n"] + variants
     params = _pace_variants(settings, per_fact) if variants else _pace_wordings(settings, per_fact)
     steps = rows.count_in("train") * per_fact / params.get("batch_size", settings.batch_size) if variants else None
     return Training(REWORDED, Block(graph=Block({REWORDED: Entry(step, reason)})), params, rewords=True, steps=steps)

@@ -1,0 +1,71 @@
+"""Questions that many English FAQs share, each in ten wordings as people might type them. A model wrote them.
+
+A line of refinery/data/intents/*.tsv has an intent's headings, a tab, and its wordings; `|` parts the items of each.
+An encoder often fails to tell that "Could my spaniel come along?" asks "Are dogs allowed?", but it does find that
+heading in a FAQ.
+"""
+
+from collections import Counter
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass
+from functools import cache
+from pathlib import Path
+
+import numpy as np
+
+from refinery.checks.numbers import all_numbers
+from refinery.ops._topics import MIN_LEAD, WORD, Topics, list_content_words
+
+FOLDER = Path(__file__).parents[1] / "data" / "intents"
+MIN_COSINE, MAX_GAP = 0.55, 0.2
+"""Between a row and an intent's nearer heading, and below the row's nearest intent."""
+RARE = 10
+"""A word that fewer intents have is what its sentence is about."""
+MIN_FRAME_WORDS = 4
+
+
+@dataclass(frozen=True)
+class Intent:
+    headings: tuple[str, ...]
+    wordings: tuple[str, ...]
+
+
+@dataclass(frozen=True)
+class IntentMatch:
+    intent: Intent
+    cosine: float
+
+
+@cache
+def read_intents() -> tuple[Intent, ...]:
+    lines = (line for file in sorted(FOLDER.glob("*.tsv")) for line in file.read_text("utf-8").splitlines())
+    return tuple(Intent(*(tuple(half.split("|")) for half in line.split("\t"))) for line in lines)
+
+
+async def match_intents(topics: Topics, indices: Iterable[int]) -> dict[int, list[IntentMatch]]:
+    """Return for each of these rows the intents that ask for it and no other, the nearest first."""
+    intents = read_intents()
+    headings = await topics.embed_texts([heading for intent in intents for heading in intent.headings])
+    cosines = (headings @ topics.vectors.T).reshape(len(intents), -1, len(topics.rows)).max(axis=1)
+
+    def match(index: int) -> list[IntentMatch]:
+        own = cosines[:, index]
+        near = np.flatnonzero(own >= max(MIN_COSINE, own.max() - MAX_GAP))
+        leading = near[topics.measure_leads(index, cosines[near]) >= MIN_LEAD]
+        return [IntentMatch(intents[place], float(own[place])) for place in sorted(leading, key=lambda at: -own[at])]
+
+    return {index: match(index) for index in indices}
+
+
+def list_frames(intents: Sequence[Intent]) -> list[str]:
+    """Return the wordings that have one or two rare words, with two slots in their place: "May we supply our own
+    {} {}?". The common words stay, so that every row sees them, and none is chosen for them alone."""
+    counts = Counter(word for intent in intents for word in list_content_words(" ".join(intent.wordings)))
+
+    def cut_frame(wording: str) -> str:
+        frame = WORD.sub(lambda word: "{}" if 0 < counts[word[0].lower()] < RARE else word[0], wording)
+        return frame.replace("{}", "{} {}") if frame.count("{}") == 1 else frame
+
+    wordings = (text for intent in intents for text in intent.wordings if len(text.split()) >= MIN_FRAME_WORDS)
+    frames = (cut_frame(text) for text in wordings if not all_numbers(text))
+    return [frame for frame in frames if frame.count("{}") == 2]
