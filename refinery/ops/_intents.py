@@ -21,7 +21,8 @@ MIN_COSINE, MAX_GAP = 0.55, 0.2
 """Between a row and an intent's nearer heading, and below the row's nearest intent."""
 RARE = 10
 """A word that fewer intents have is what its sentence is about."""
-MIN_FRAME_WORDS = 4
+FRAME_WORDS = range(4, 8)
+"""Longer sentences take longer to train on, and teach no more."""
 
 
 @dataclass(frozen=True)
@@ -66,6 +67,6 @@ def list_frames(intents: Sequence[Intent]) -> list[str]:
         frame = WORD.sub(lambda word: "{}" if 0 < counts[word[0].lower()] < RARE else word[0], wording)
         return frame.replace("{}", "{} {}") if frame.count("{}") == 1 else frame
 
-    wordings = (text for intent in intents for text in intent.wordings if len(text.split()) >= MIN_FRAME_WORDS)
+    wordings = (text for intent in intents for text in intent.wordings if len(text.split()) in FRAME_WORDS)
     frames = (cut_frame(text) for text in wordings if not all_numbers(text))
     return [frame for frame in frames if frame.count("{}") == 2]

@@ -18,7 +18,9 @@ from refinery.ops._claims import STEM
 from refinery.ops._intents import IntentMatch, list_frames, read_intents
 from refinery.ops._topics import NEIGHBOURS, WORD, Topics
 
-BORROWED_SHARE, MAX_REPEATS = 0.55, 2
+REPEATED_SHARE = 0.1
+"""Of a row's variants: the question itself, which would otherwise get lost among the others."""
+BORROWED_SHARE, MAX_REPEATS = 0.5, 2
 """Of a row's variants, and of each borrowed wording."""
 WEAR = 1.5
 """A key word's weight falls with this power of its uses, so that the rarer ones get their turn."""
@@ -45,9 +47,10 @@ async def make_variants(
 
         shipped = (text for match in matches[index] for text in (*match.intent.wordings, *match.intent.headings))
         borrowed = ([*filter(is_usable, shipped)] * MAX_REPEATS)[: round(BORROWED_SHARE * count)]
+        repeated = [("repeated", question)] * round(REPEATED_SHARE * count)
         filled = islice(_fill_frames(frames, await topics.weigh_key_words(index), question), TRIES * count)
-        varied = islice(filter(is_usable, filled), count - len(borrowed))
-        return [*(("borrowed", text) for text in borrowed), *(("varied", text) for text in varied)]
+        varied = islice(filter(is_usable, filled), count - len(borrowed) - len(repeated))
+        return [*repeated, *(("borrowed", text) for text in borrowed), *(("varied", text) for text in varied)]
 
     return {index: await vary(index) for index in matches}
 

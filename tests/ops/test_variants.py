@@ -56,13 +56,14 @@ def test_a_row_borrows_each_wording_of_its_intent_twice_unless_it_has_a_number(v
     outcomes = vary(intents=[PETS])
     assert Counter(list_made(outcomes, DOGS, "borrowed")) == dict.fromkeys([*PETS.wordings[:2], *PETS.headings], 2)
     assert not list_made(outcomes, FARE, "borrowed")
-    assert [len(list_made(outcomes, row, "varied")) for row in (FARE, DOGS)] == [20, 12]
+    assert [len(list_made(outcomes, row, "varied")) for row in (FARE, DOGS)] == [18, 10]
+    assert list_made(outcomes, DOGS, "repeated").count(DOGS.question) == 2
     assert len({each.example.id for each in outcomes}) == len(outcomes) == 2 * 22
     assert outcomes == vary(intents=[PETS])
 
 
 def test_borrowed_wordings_are_the_nearest_intents_and_about_half_of_the_variants(vary):
-    borrowed = list_made(vary(intents=[NEARLY_PETS, PETS], variants=9), DOGS, "borrowed")
+    borrowed = list_made(vary(intents=[NEARLY_PETS, PETS], variants=10), DOGS, "borrowed")
     assert borrowed == [*PETS.wordings[:2], *PETS.headings, "terrier?"]
 
 
@@ -106,7 +107,8 @@ def test_all_rows_put_their_own_key_words_into_the_same_sentences(vary):
 
 
 def test_a_frame_keeps_the_words_that_many_intents_have():
-    wordings = ("Can I bring my {}?", "{} please", "I bring 2 {}s", "Can I bring this?", "My {0} ate a {0} with {0}")
+    wordings = ("Can I bring my {}?", "{} please", "I bring 2 {}s", "Can I bring this?", "My {0} ate {0} with {0}")
+    wordings += ("Can I bring my {} if I bring this?",)
     intents = [Intent((), tuple(each.format("z" * n) for each in wordings)) for n in range(3, 13)]
     assert list_frames(intents) == ["Can I bring my {} {}?"] * 10
     assert set(list_frames(intents[1:])) == {"Can I {} my {}?", "Can I {} {} this?"}
@@ -116,12 +118,13 @@ def test_a_variant_has_the_numbers_of_its_own_question(vary):
     numbered = example("dogs", "Are 2 dogs allowed?")
     outcomes = vary([FARE, numbered], [PETS])
     assert set(list_made(outcomes, numbered, "borrowed")) == {"2 hounds ok?"}
-    assert [sum("2" in text for text in list_made(outcomes, row, "varied")) for row in (FARE, numbered)] == [0, 18]
+    assert [sum("2" in text for text in list_made(outcomes, row, "varied")) for row in (FARE, numbered)] == [0, 16]
 
 
 def test_only_variants_have_their_answers_cut_and_a_whole_answer_is_not_unfinished(vary):
     rows = [example("fare", FARE.question, "It is 9 pounds."), example("dogs", DOGS.question, "Yes, all.")]
-    found = {(each.reason == "varied", each.example.response, UNFINISHED in each.example.meta) for each in vary(rows)}
+    outcomes = [each for each in vary(rows) if each.reason != "repeated"]
+    found = {(each.reason == "varied", each.example.response, UNFINISHED in each.example.meta) for each in outcomes}
     whole = {(is_varied, row.answer, False) for row in rows for is_varied in (False, True)}
     assert found == {(True, "It is", True), *whole}
 
