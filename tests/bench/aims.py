@@ -46,6 +46,8 @@ PIECES = {
     "granite-climbing": "Granite-350M, a climbing centre's FAQ",
     "smol-vet": "SmolLM2-135M, a veterinary practice's FAQ",
     "granite-vet": "Granite-350M, a veterinary practice's FAQ",
+    "smol-storage": "SmolLM2-135M, a self-storage company's FAQ",
+    "granite-storage": "Granite-350M, a self-storage company's FAQ",
     "smol-pirate": "SmolLM2-135M, a pirate's manner",
     "smol-scope": "SmolLM2-135M, a scope",
     "smol-second": "SmolLM2-135M, intents after the SQL",
