@@ -17,8 +17,9 @@ from refinery.checks.numbers import all_numbers
 from refinery.ops._topics import MIN_LEAD, WORD, Topics, list_content_words
 
 FOLDER = Path(__file__).parents[1] / "data" / "intents"
-MIN_COSINE, MAX_GAP = 0.55, 0.2
-"""Between a row and an intent's nearer heading, and below the row's nearest intent."""
+"""A change of these files needs a new VERSION of `reword`."""
+MAX_GAP = 0.2
+"""Of an intent's cosine with a row, below that of the row's nearest intent."""
 RARE = 10
 """A word that fewer intents have is what its sentence is about."""
 FRAME_WORDS = range(4, 8)
@@ -35,6 +36,7 @@ class Intent:
 class IntentMatch:
     intent: Intent
     cosine: float
+    """Between the row and the nearer of the headings."""
 
 
 @cache
@@ -43,7 +45,7 @@ def read_intents() -> tuple[Intent, ...]:
     return tuple(Intent(*(tuple(half.split("|")) for half in line.split("\t"))) for line in lines)
 
 
-async def match_intents(topics: Topics, indices: Iterable[int]) -> dict[int, list[IntentMatch]]:
+async def match_intents(topics: Topics, indices: Iterable[int], min_cosine: float) -> dict[int, list[IntentMatch]]:
     """Return for each of these rows the intents that ask for it and no other, the nearest first."""
     intents = read_intents()
     headings = await topics.embed_texts([heading for intent in intents for heading in intent.headings])
@@ -51,7 +53,7 @@ async def match_intents(topics: Topics, indices: Iterable[int]) -> dict[int, lis
 
     def match(index: int) -> list[IntentMatch]:
         own = cosines[:, index]
-        near = np.flatnonzero(own >= max(MIN_COSINE, own.max() - MAX_GAP))
+        near = np.flatnonzero(own >= max(min_cosine, own.max() - MAX_GAP))
         leading = near[topics.measure_leads(index, cosines[near]) >= MIN_LEAD]
         return [IntentMatch(intents[place], float(own[place])) for place in sorted(leading, key=lambda at: -own[at])]
 

@@ -1,7 +1,7 @@
 """Variants of English questions that need no writer.
 
     borrowed  "Are dogs allowed?" → "Could my spaniel come along?": a shipped wording of the same intent
-    varied    "Can I bring a kayak?" → "Is there a limit on canoe paddle?": key words in a sentence of any intent
+    varied    "Can I bring a kayak?" → "Do you offer canoe paddle?": key words in a sentence of any intent
 
 Few varied ones are good English. They teach that the key words choose the answer, and that the sentence around them
 does not. Without them, whatever sounds like a person would get the answer of a row that has borrowed wordings.

@@ -39,7 +39,9 @@ CHANGES = {
     3: "variants have words of other rows in them, and most only the start of their answer",
     4: "variants are shipped wordings of the same question, or its key words in the sentences of other questions",
 }
-THRESHOLDS = dict.fromkeys(["min_cosine", "min_test_cosine"], "wordings that were refused are only counted")
+THRESHOLDS = dict.fromkeys(
+    ["min_cosine", "min_test_cosine", "min_intent_cosine"], "wordings that were refused are only counted"
+)
 MAX_WORDS = 40
 SAME = 0.75
 """Two wordings that share this much of their words (Jaccard) are one, for a test."""
@@ -83,9 +85,10 @@ class Params(TableParams):
     """Further training rows for each row."""
     variants: int = Field(0, ge=0, le=64)
     """Further rows beyond `n`, for English questions, that need no writer. If the question is one that many FAQs
-    share, about half are shipped wordings of it. The others put the row's key words, or near ones from the encoder's
-    vocabulary, into the sentences of other questions; few of those are good English. Three in four get only the start
-    of their answer, marked as unfinished: up to the word after the first that sets it apart from the other answers."""
+    share, up to half are shipped wordings of it. A tenth repeat the question. The others put the row's key words, or
+    near ones from the encoder's vocabulary, into the sentences of other questions; few of those are good English. Three
+    in four get only the start of their answer, marked as unfinished: up to the word after the first that sets it apart
+    from the other answers."""
     samples: int = Field(16, ge=1, le=128)
     """Wordings that are written for each row."""
     prompt: Template = PROMPT
@@ -104,6 +107,9 @@ class Params(TableParams):
     """Between a wording and its question."""
     min_test_cosine: float = Field(0.7, ge=-1, le=1)
     """The same for a wording that is held out, or the heading of a shipped one."""
+    min_intent_cosine: float = Field(0.55, ge=-1, le=1)
+    """Between a row and a common question whose shipped wordings it gets. The nearest one may ask for something else,
+    such as a teachers' discount for a students'; 1 takes none."""
     temperature: float = Field(0.9, ge=0)
     top_p: float = Field(0.95, gt=0, le=1)
     top_k: int = Field(0, ge=0)
@@ -134,7 +140,7 @@ async def apply_all(tables: Sequence[Table], params: Params, ctx: Context) -> It
     results = dict(zip(asked, await ctx.map(reword, asked), strict=True))
     needs_topics = results and (params.variants or params.swap_key_word)
     topics = await Topics.embed(rows, params.encoder, ctx) if needs_topics else None
-    matches = await match_intents(topics, results) if topics and params.variants else {}
+    matches = await match_intents(topics, results, params.min_intent_cosine) if topics and params.variants else {}
     tests = _pick_tests(rows, results, matches, params) if params.hold_out else {}
 
     def is_unlike_test(index: int, text: str) -> bool:

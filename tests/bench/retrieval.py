@@ -13,7 +13,14 @@ from tests.bench.forgetting_rows import read_invented
 from tests.bench.forgetting_tables import PAGE, markdown
 
 RESULTS = Path(__file__).parent / "results" / "retrieval.json"
-FAQS = {"ferry": "the ferry", "notes": "the app", "garden": "the allotments", "climbing": "the climbing centre"}
+FAQS = {
+    "ferry": "the ferry",
+    "notes": "the app",
+    "garden": "the allotments",
+    "climbing": "the climbing centre",
+    "vet": "the veterinary practice",
+    "storage": "the self-storage company",
+}
 PLACES = {"the nearest row is right": 1, "one of the nearest five": 5}
 MARKED = re.compile(r"(?<=<!-- retrieval -->\n).*?(?=<!-- end -->)", re.DOTALL)
 

@@ -79,6 +79,10 @@ def test_an_intent_must_be_near_the_row_and_not_far_behind_its_nearest(vary, int
     assert (wording in list_made(vary(intents=intents), row, "borrowed")) == is_borrowed
 
 
+def test_a_cosine_of_one_borrows_nothing(vary):
+    assert not list_made(vary(intents=[NEARLY_PETS], min_intent_cosine=1), DOGS, "borrowed")
+
+
 @pytest.mark.parametrize(("answer", "is_borrowed"), [("It is 9.", False), (DOGS.answer, True)])
 def test_no_intent_is_taken_that_asks_for_another_answer_too(vary, answer, is_borrowed):
     outcomes = vary([DOGS, replace(example("twin", "Pets permitted?"), answer=answer)], [PETS])
