@@ -15,8 +15,8 @@ from refinery.ops._lexicon import rank_words
 from refinery.records import Example
 
 WORD = re.compile(r"(?<![\w'’])[A-Za-z]{3,}(?![\w'’])")
-MIN_LEAD = 0.04
-"""Of a text's cosine with its row, over that with every row that has another answer."""
+MIN_COSINE, MIN_LEAD = 0.4, 0.04
+"""Between a text and its row, and over every row with another answer."""
 MIN_WORD_COSINE, MIN_WORD_LEAD = 0.15, 0.02
 """The same for a single word, which is never as near."""
 NEIGHBOURS, MIN_NEIGHBOUR_COSINE = 8, 0.55
@@ -61,14 +61,14 @@ class Topics:
         leads: np.ndarray = cosines[:, index] - cosines[:, self.answers != self.answers[index]].max(axis=1, initial=-1)
         return leads
 
-    async def keep_fitting(self, index: int, texts: Iterable[str], min_cosine: float) -> dict[str, float]:
+    async def keep_fitting(self, index: int, texts: Iterable[str]) -> dict[str, float]:
         """Return the texts that ask for this row and no other, each with its cosine."""
         texts = list(dict.fromkeys(texts))
         if not texts:
             return {}
         cosines = await self.embed_texts(texts) @ self.vectors.T
         measured = zip(texts, cosines[:, index], self.measure_leads(index, cosines), strict=True)
-        return {text: float(cosine) for text, cosine, lead in measured if lead >= MIN_LEAD and cosine >= min_cosine}
+        return {text: float(cosine) for text, cosine, lead in measured if lead >= MIN_LEAD and cosine >= MIN_COSINE}
 
     def list_near_words(self, vector: np.ndarray, min_cosine: float) -> list[str]:
         """The nearest first."""

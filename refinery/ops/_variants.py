@@ -12,6 +12,7 @@ import re
 from collections import Counter
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from itertools import islice
+from typing import NamedTuple
 
 from refinery.checks.numbers import NUMBER, all_numbers
 from refinery.ops._claims import STEM
@@ -26,11 +27,13 @@ WEAR = 1.5
 """A key word's weight falls with this power of its uses, so that the rarer ones get their turn."""
 TRIES = 3
 """Candidates for each variant that is wanted."""
-TEST_NEIGHBOURS, MIN_TEST_WORD_COSINE, MIN_TEST_COSINE = 40, 0.45, 0.4
+TEST_NEIGHBOURS, MIN_TEST_WORD_COSINE = 40, 0.45
 """Training has taken the nearest."""
 
-Variant = tuple[str, str]
-"""How it was made, and its text."""
+
+class Variant(NamedTuple):
+    reason: str
+    text: str
 
 
 async def make_variants(
@@ -47,10 +50,11 @@ async def make_variants(
 
         shipped = (text for match in matches[index] for text in (*match.intent.wordings, *match.intent.headings))
         borrowed = ([*filter(is_usable, shipped)] * MAX_REPEATS)[: round(BORROWED_SHARE * count)]
-        repeated = [("repeated", question)] * round(REPEATED_SHARE * count)
+        repeated = [question] * round(REPEATED_SHARE * count)
         filled = islice(_fill_frames(frames, await topics.weigh_key_words(index), question), TRIES * count)
         varied = islice(filter(is_usable, filled), count - len(borrowed) - len(repeated))
-        return [*repeated, *(("borrowed", text) for text in borrowed), *(("varied", text) for text in varied)]
+        made = {"repeated": repeated, "borrowed": borrowed, "varied": list(varied)}
+        return [Variant(reason, text) for reason, texts in made.items() for text in texts]
 
     return {index: await vary(index) for index in matches}
 
@@ -73,11 +77,12 @@ def _fill_frames(frames: Sequence[str], key_words: Mapping[str, float], question
 async def swap_key_word(topics: Topics, index: int, test: str, trained: Sequence[str]) -> str:
     """Return the test with its key word replaced by a near one that no `trained` question has, if one fits the row. A
     small writer keeps the key word in all its wordings, and people do not."""
-    for key, vector in islice((await topics.rank_content_words(index, test)).items(), 1):
-        seen = {word[:STEM].lower() for text in (key, *trained) for word in WORD.findall(text)}
-        near = topics.list_near_words(vector, MIN_TEST_WORD_COSINE)[:TEST_NEIGHBOURS]
-        unseen = [word for word in near if word[:STEM] not in seen][:NEIGHBOURS]
-        swapped = (re.sub(rf"(?i)\b{key}\b", word, test) for word in unseen)
-        fitting = await topics.keep_fitting(index, swapped, MIN_TEST_COSINE)
-        return max(fitting, key=fitting.__getitem__, default=test)
-    return test
+    key_words = await topics.rank_content_words(index, test)
+    if not key_words:
+        return test
+    key, vector = next(iter(key_words.items()))
+    seen = {word[:STEM].lower() for text in (key, *trained) for word in WORD.findall(text)}
+    near = topics.list_near_words(vector, MIN_TEST_WORD_COSINE)[:TEST_NEIGHBOURS]
+    unseen = [word for word in near if word[:STEM] not in seen][:NEIGHBOURS]
+    fitting = await topics.keep_fitting(index, (re.sub(rf"(?i)\b{key}\b", word, test) for word in unseen))
+    return max(fitting, key=fitting.__getitem__, default=test)

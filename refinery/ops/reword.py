@@ -131,7 +131,9 @@ async def apply_all(tables: Sequence[Table], params: Params, ctx: Context) -> It
     a created row: reworded and held_out, both with `cosine`, borrowed, varied and repeated.
     """
     rows = list(tables[0])
-    vectors = await ctx.embed(params.encoder, [row.question for row in rows]) if rows else np.empty(0)
+    if not rows:
+        return []
+    vectors = await ctx.embed(params.encoder, [row.question for row in rows])
 
     async def reword(index: int) -> _Wordings:
         return await _check_wordings(await _write_wordings(rows[index], params, ctx), index, rows, vectors, params, ctx)
@@ -227,19 +229,19 @@ def _pick_tests(
     matches: Mapping[int, Sequence[IntentMatch]],
     params: Params,
 ) -> dict[int, str]:
-    """A shipped wording comes first, since it is more like people's than a written one."""
-    tests = {}
-    for index, wordings in results.items():
-        question, least = rows[index].question, params.min_test_cosine
-        shipped = [
-            text for match in matches.get(index, ())[:1] if match.cosine >= least for text in match.intent.wordings
-        ]
-        random.Random(question).shuffle(shipped)
-        written = [text for text, cosine in _list_usable(wordings).items() if cosine >= least]
-        fitting = (text for text in (*shipped, *written) if all_numbers(text) == all_numbers(question))
-        if test := next((text for text in fitting if _measure_overlap(text, question) < SAME), ""):
-            tests[index] = test
+    picked = {i: _pick_test(rows[i].question, each, matches.get(i, ()), params) for i, each in results.items()}
+    tests = {index: test for index, test in picked.items() if test}
     return tests if len(tests) >= MIN_TESTED * len(rows) else {}
+
+
+def _pick_test(question: str, wordings: _Wordings | RowError, matches: Sequence[IntentMatch], params: Params) -> str:
+    """A shipped wording comes first: a model's own are too easy for it."""
+    is_close = bool(matches) and matches[0].cosine >= params.min_test_cosine
+    shipped = list(matches[0].intent.wordings) if is_close else []
+    random.Random(question).shuffle(shipped)
+    written = [text for text, cosine in _list_usable(wordings).items() if cosine >= params.min_test_cosine]
+    fitting = (text for text in (*shipped, *written) if all_numbers(text) == all_numbers(question))
+    return next((text for text in fitting if _measure_overlap(text, question) < SAME), "")
 
 
 async def _swap_tests(
@@ -252,7 +254,7 @@ async def _swap_tests(
     swapped = dict(tests)
     for index, test in tests.items():
         if test in (written := _list_usable(results[index])):
-            trained = [topics.rows[index].question, *written, *(text for _, text in variants.get(index, ()))]
+            trained = [topics.rows[index].question, *written, *(each.text for each in variants.get(index, ()))]
             swapped[index] = await swap_key_word(topics, index, test, trained)
     return swapped
 

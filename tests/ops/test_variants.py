@@ -174,6 +174,10 @@ def test_a_written_test_gets_a_key_word_that_its_row_is_not_trained_with_if_ther
     assert list_questions(plain, FARE) == list_questions(swapped, FARE)
 
 
+def test_no_rows_give_no_rows(vary):
+    assert vary([], hold_out=True) == []
+
+
 def test_every_shipped_intent_has_two_headings_and_ten_wordings():
     intents = read_intents()
     assert len(intents) == 1760

@@ -82,8 +82,8 @@ def _plan_rewording(rows: Rows, settings: Settings, writer: ModelOptions, data: 
     # a short fact hangs on a name, which no near word can stand for
     is_faq = rows.aim.name == "knowledge" and rows.kind != "facts" and settings.tier != "lab"
     is_writer_small = not writer.model and settings.parameters < LARGE_WRITER
-    counts = {"n": WORDINGS}
-    counts |= (FEWER_WRITTEN if is_writer_small else {"variants": VARIANTS}) if is_faq and are_english else {}
+    with_variants = FEWER_WRITTEN if is_writer_small else {"n": WORDINGS, "variants": VARIANTS}
+    counts = with_variants if is_faq and are_english else {"n": WORDINGS}
     variants = counts.get("variants", 0)
     step = {"op": "reword", "from": data, **counts, "guided": is_guided, "hold_out": not rows.test}
     step |= {"swap_key_word": True} if variants and is_writer_small and not rows.test else {}
