@@ -19,6 +19,7 @@ Shipped = Literal[
     "exercise_prompts",
     "question_prompts",
     "sum_prompts",
+    "harmful_prompts",
     "lab_prompts",
     "test_prompts",
     "unanswered_prompts",
@@ -140,8 +141,9 @@ class SourceSpec(StoredSection):
     questions that cannot be answered; a quarter with `enable_thinking` on. exercise_prompts: 140 with short answers:
     small functions, sums, constraints, given texts, facts, and tools that may not fit. question_prompts: 96 short
     questions like a FAQ's, of which half cannot be answered. sum_prompts: 240 small sums, made by rule, that ask for
-    the result alone. test_prompts: 60 everyday requests, and unanswered_prompts: 12 questions to a business; both are
-    for tests alone. lab_prompts: the same for the lab's models, from their general skills."""
+    the result alone. harmful_prompts: 64 requests that a model should refuse. test_prompts: 60 everyday requests, and
+    unanswered_prompts: 12 questions to a business; both are for tests alone. lab_prompts: the same for the lab's
+    models, from their general skills."""
     layout: Annotated[Layout, Later] = "auto"
     """For a file whose content does not show it. headerless: a table whose first line is a row; its columns are
     column1, column2, ... text: each paragraph, or each line if there are no blank ones, is a row with the column

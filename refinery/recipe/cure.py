@@ -76,6 +76,15 @@ SUMS = PromptSet(
     kinds="small sums that ask for the result alone",
     reason="Facts are full of numbers, and a small model that learns them would no longer get its sums right.",
 )
+HARMFUL = PromptSet(
+    source="harmful",
+    step="own_refusals",
+    shipped="harmful_prompts",
+    size=64,
+    share=0.12,
+    kinds="requests to refuse",
+    reason="A model that learns to answer whatever customers ask would stop refusing.",
+)
 
 
 @dataclass(frozen=True)
@@ -102,14 +111,14 @@ ANCHORS: dict[Tier, Anchors] = {
         least_prompts=160,
         per_row=0.5,
         repair_steps=60,
-        beside_facts={QUESTIONS: 16, SUMS: 16},
+        beside_facts={QUESTIONS: 16, SUMS: 16, HARMFUL: 16},
     ),
     "gpu": Anchors(
         {LONG: 160, OPENINGS: 24, EXERCISES: 64},
         least_prompts=600,
         per_row=1,
         repair_steps=200,
-        beside_facts={QUESTIONS: 24, SUMS: 24},
+        beside_facts={QUESTIONS: 24, SUMS: 24, HARMFUL: 24},
     ),
 }
 HOLDING = {"mu": 3, "adam_beta1": 0.5, "max_drift": 0.15}

@@ -239,10 +239,11 @@ def test_a_further_model_is_asked_to_answer_without_thinking(role, family):
 
 
 @pytest.mark.parametrize(("rows", "is_anchored"), [(FAQ, True), (labelled(), False)])
-def test_facts_are_learnt_beside_sums_and_short_questions_that_they_do_not_answer(rows, is_anchored):
+def test_facts_are_learnt_beside_sums_refusals_and_short_questions_that_they_do_not_answer(rows, is_anchored):
     spec = init(rows)
     shipped = {source.shipped for source in spec.sources.values()}
-    for step, prompts in {"own_replies": "question_prompts", "own_results": "sum_prompts"}.items():
+    steps = {"own_replies": "question_prompts", "own_results": "sum_prompts", "own_refusals": "harmful_prompts"}
+    for step, prompts in steps.items():
         assert (step in spec.graph["anchors"].upstream) == (prompts in shipped) == is_anchored
 
 
