@@ -1,6 +1,6 @@
 """Questions that many English FAQs share, each in ten wordings as people might type them. A model wrote them.
 
-A line of refinery/data/intents/*.tsv has an intent's headings, a tab, and its wordings; `|` parts the items of each.
+A line of a file in FOLDER has an intent's headings, a tab, and its wordings; `|` parts the items of each.
 An encoder often fails to tell that "Could my spaniel come along?" asks "Are dogs allowed?", but it does find that
 heading in a FAQ.
 """
@@ -16,7 +16,7 @@ import numpy as np
 from refinery.checks.numbers import all_numbers
 from refinery.ops._topics import MIN_LEAD, WORD, Topics, list_content_words
 
-FOLDER = Path(__file__).parents[1] / "data" / "intents"
+FOLDER = Path(__file__).parents[1] / "data" / "prompts" / "intents"
 """A change of these files needs a new VERSION of `reword`."""
 MAX_GAP = 0.2
 """Of an intent's cosine with a row, below that of the row's nearest intent."""
