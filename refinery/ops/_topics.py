@@ -22,7 +22,8 @@ MIN_WORD_COSINE, MIN_WORD_LEAD = 0.15, 0.02
 NEIGHBOURS, MIN_NEIGHBOUR_COSINE = 8, 0.55
 RELATED_WORDS = 60
 FEWEST_WORDS = 16
-"""Each word of "Can I hire climbing shoes?" may be nearer to another row. The heaviest then make up this number."""
+"""Each word of "Can I hire climbing shoes?" may be nearer to another row. So as many of the heaviest are taken as are
+lacking to this number; some of those may be taken already."""
 MAX_LEAD, IN_QUESTION, TEMPERATURE = 0.1, 0.15, 0.2
 """A key word's weight is the softmax of its cosine with the row, plus its lead, plus a bonus if the question has it."""
 
