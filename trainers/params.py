@@ -146,6 +146,10 @@ class TrainParams(OpParams):
         """What `learning_rate: auto` takes of the rate that it measures for plain fine-tuning."""
         return 1.0
 
+    def count_unanchored_steps(self, steps: int) -> int:
+        """Return how many of a run's first `steps` wait for the method's anchors."""
+        return 0
+
     @model_validator(mode="wrap")
     @classmethod
     def _preset(cls, data: Any, handler: ModelWrapValidatorHandler[Self]) -> Self:

@@ -12,9 +12,11 @@ from refinery.models.local import passes
 from refinery.models.local.head import Head, head_of
 from refinery.models.local.packing import states
 from refinery.records import Example
+from refinery.store.store import Store
 from tests.tiny import tiny_model
 from tests.trainers.conftest import JobMaker
 from tests.trainers.test_distill import build
+from tests.trainers.test_steering import read_metric
 from trainers.job import directory
 from trainers.losses.chunked import HeadGradient, distillation, told_cross_entropy
 from trainers.losses.divergences import Divergence
@@ -74,8 +76,6 @@ def test_samples_follow_the_model_and_not_the_batch() -> None:
 
 def test_the_first_step_has_no_divergence_and_a_weight_holds_it_down(job: JobMaker) -> None:
     def kl(mu: float) -> list[float]:
-        from refinery.store.store import Store
-
         store = Store(job("sft").out.parent / f"{mu}.duckdb")
         more = {"prompts": "general", "max_completion_length": 8, "_extra": {"prompts": GENERAL}, "_store": store}
         folder = train(job("lwf", mu=mu, max_steps=8, learning_rate=3e-3, **more))
@@ -85,6 +85,19 @@ def test_the_first_step_has_no_divergence_and_a_weight_holds_it_down(job: JobMak
     free, held = kl(0.0), kl(5.0)
     assert free[0] == pytest.approx(0, abs=1e-5) and len(free) == 8
     assert 0 < held[-1] < free[-1] / 2
+
+
+@pytest.mark.parametrize("work", [1, 1e30], ids=["unpadded", "padded"])
+def test_steps_before_kl_start_are_plain_sft_and_the_others_pull_back(job, tmp_path, monkeypatch, work):
+    monkeypatch.setattr(passes, "WORK", work)
+    store = Store(tmp_path / "store.duckdb")
+    shared = {"max_steps": 12, "epochs": 12, "learning_rate": 3e-3, "_store": store}
+    anchors = {"prompts": "general", "answers": "stored", "_extra": {"prompts": GENERAL}}
+    plain, late = train(job("sft", **shared)), train(job("lwf", mu=5, kl_start=0.5, **shared, **anchors))
+    losses, plain_losses = (read_metric(store, folder, "sft_loss") for folder in (late, plain))
+    assert [losses[step] == pytest.approx(plain_losses[step], rel=1e-4) for step in (1, 7, 9)] == [True, True, False]
+    divergences = read_metric(store, late, "kl_loss")
+    assert list(divergences) == [7, 8, 9, 10, 11, 12] and divergences[12] < divergences[7]
 
 
 @pytest.mark.parametrize("how", [Divergence(), Divergence("reverse"), Divergence("jsd", beta=0.3, temperature=2)])

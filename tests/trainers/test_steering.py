@@ -211,6 +211,17 @@ def test_a_measured_rate_backs_off_and_a_written_one_gets_a_warning(job, tmp_pat
     assert measured["drift"] < 0.8 * written["drift"]
 
 
+@pytest.mark.parametrize(("kl_start", "readings"), [(0, [8, 16]), (0.25, [24, 32])])
+def test_late_anchors_get_the_whole_budget_and_time_before_a_reading(job, tmp_path, monkeypatch, kl_start, readings):
+    monkeypatch.setattr("trainers.steering.callback.measure_fit", lambda *_: TaskFit(0, 1, 20))
+    monkeypatch.setattr("trainers.steering.callback.SETTLING", 12)
+    store, keys = Store(tmp_path / "store.duckdb"), UNTIL_LEARNT | WATCHED | {"max_steps": 44, "min_epochs": 1}
+    anchors = {"prompts": "general", "answers": "stored", "_extra": {"prompts": REMEDIES}}
+    folder = train(job("lwf", kl_start=kl_start, _store=store, **keys, **anchors))
+    assert list(read_metric(store, folder, "drift")) == readings + [44] * bool(kl_start)
+    assert read_manifest(folder)["steps"] == (44 if kl_start else 16)
+
+
 @pytest.mark.parametrize(
     ("before", "drift", "limit", "expected"),
     [

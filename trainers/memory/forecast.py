@@ -124,6 +124,7 @@ def _count_training(workload: Workload, splits: Counter[Any], *, whole: bool) ->
     row = count_own_tokens(rows)
     anchors = workload.course.other_lengths.get("prompts", [0])
     anchor_tokens = (getattr(params, "kl_rows", None) or params.batch_size) * ANSWER_SHARE * fmean(anchors)
+    anchor_tokens *= 1 - getattr(params, "kl_start", 0)
     unfrozen = 1 - params.freeze_layers
     trained, update = (BACKWARD - 1, 0.0) if params.lora else (1 + (BACKWARD - 1) * unfrozen, OPTIMISER * unfrozen)
     reading = DRIFT_READING + row * min(TASK_ROWS, splits["validation"] or TASK_ROWS)

@@ -38,6 +38,9 @@ class Params(TrainParams):
     """Maximum tokens of an answer to them."""
     kl_rows: int | None = Field(None, ge=1)
     """General prompts per step. Default: batch_size."""
+    kl_start: Annotated[float, Later] = Field(0, ge=0, lt=1)
+    """Share of the steps that pass before the general prompts are added. Those steps are faster and learn more, and the
+    rest must bring the model back. The run then takes its whole budget, and its drift is read only near the end."""
     mu: float = Field(1.0, ge=0)
     """μ, the weight of the KL divergence. Higher keeps more general skill, and learns the task more slowly."""
     protected_rank: Annotated[int, Later] = Field(0, ge=0, le=1024)
@@ -55,6 +58,9 @@ class Params(TrainParams):
     @property
     def rate_factor(self) -> float:
         return 2.5 if self.protected_rank else 1.0
+
+    def count_unanchored_steps(self, steps: int) -> int:
+        return int(self.kl_start * steps)
 
     def declare_memory(self, batch: MicroBatch) -> MemoryUse:
         sampled = [batch.within_context(GENERAL_PROMPT + self.max_completion_length)]

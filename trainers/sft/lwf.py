@@ -27,14 +27,16 @@ GROUP = 16
 
 
 class LwfTrainer(SupervisedTrainer):
-    """Each optimiser step adds `rows` of the `pairs`, drawn in their own shuffled passes and spread over the step's
-    micro-batches. The divergence is the mean over their answer tokens in the step, regardless of `micro_batch_size`."""
+    """Each optimiser step after `unanchored_steps` adds `rows` of the `pairs`, drawn in their own shuffled passes and
+    spread over the step's micro-batches. The divergence is the mean over their answer tokens in the step, regardless of
+    `micro_batch_size`."""
 
     before: Teacher
     pairs: list[Pair]
     kl_places: list[int]
     rows: int
     mu: float
+    unanchored_steps: int = 0
     _at: tuple[int, int] = (-1, 0)
 
     @cached_property
@@ -48,7 +50,8 @@ class LwfTrainer(SupervisedTrainer):
         step, parts = self.state.global_step, self.args.gradient_accumulation_steps
         part = self._at[1] + 1 if self._at[0] == step else 0
         self._at = (step, part)
-        window = [self.pairs[place] for place in self.kl_places[step * self.rows : (step + 1) * self.rows]]
+        start = (step - self.unanchored_steps) * self.rows
+        window = [self.pairs[place] for place in self.kl_places[start : start + self.rows]] if start >= 0 else []
         own, tokens = window[part::parts], sum(len(answer) for _, answer in window)
         loss: Tensor
         if self._padded(model, inputs) or num_items_in_batch is None:
@@ -62,7 +65,8 @@ class LwfTrainer(SupervisedTrainer):
             inner = self.accelerator.unwrap_model(model)
             kl = _ForwardRedirection()(model, inner, self._kl, inner, own, hidden, shared, scale) / tokens
         self._metrics["train"]["sft_loss"].append(self.accelerator.gather(loss.detach()).mean().item() * parts)
-        self._metrics["train"]["kl_loss"].append(kl.item() * parts)
+        if window:
+            self._metrics["train"]["kl_loss"].append(kl.item() * parts)
         return loss + self.mu * kl
 
     def _kl(
@@ -121,7 +125,9 @@ def lwf(run: Run) -> LwfTrainer:
     trainer.before, trainer.pairs, trainer.mu = before, pairs, params.mu
     trainer.reference_states.update(known_states)
     trainer.rows = params.kl_rows or params.batch_size
-    trainer.kl_places = order(len(pairs), run.arguments["max_steps"] * trainer.rows, run.job.seed)
+    trainer.unanchored_steps = params.count_unanchored_steps(run.course.steps)
+    anchored_steps = run.arguments["max_steps"] - trainer.unanchored_steps
+    trainer.kl_places = order(len(pairs), anchored_steps * trainer.rows, run.job.seed)
     run.notes |= {"kl_prompts": len(pairs), "kl_tokens": sum(len(answer) for _, answer in pairs)}
     return trainer
 
