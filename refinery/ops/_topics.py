@@ -1,7 +1,7 @@
 """What each row of a FAQ is about, and which words say so, by a sentence encoder."""
 
 import re
-from collections.abc import Awaitable, Callable, Iterable, Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass
 from functools import partial
 from typing import Self
@@ -15,15 +15,15 @@ from refinery.ops._lexicon import rank_words
 from refinery.records import Example
 
 WORD = re.compile(r"(?<![\w'’])[A-Za-z]{3,}(?![\w'’])")
-MIN_COSINE, MIN_LEAD = 0.4, 0.04
-"""Between a text and its row, and over every row with another answer."""
+MIN_LEAD = 0.04
+"""Of a text's cosine with its row, over that with every row that has another answer."""
 MIN_WORD_COSINE, MIN_WORD_LEAD = 0.15, 0.02
-"""The same for a single word, which is never as near."""
+"""Between a key word and its row, and its lead. A single word is never as near as a question."""
 NEIGHBOURS, MIN_NEIGHBOUR_COSINE = 8, 0.55
 RELATED_WORDS = 60
 FEWEST_WORDS = 16
-"""Each word of "Can I hire climbing shoes?" may be nearer to another row. So as many of the heaviest are taken as are
-lacking to this number; some of those may be taken already."""
+"""Each word of "Can I hire climbing shoes?" may be nearer to another row. So the heaviest of those fill a row's list up
+to this number."""
 MAX_LEAD, IN_QUESTION, TEMPERATURE = 0.1, 0.15, 0.2
 """A key word's weight is the softmax of its cosine with the row, plus its lead, plus a bonus if the question has it."""
 
@@ -62,15 +62,6 @@ class Topics:
         leads: np.ndarray = cosines[:, index] - cosines[:, self.answers != self.answers[index]].max(axis=1, initial=-1)
         return leads
 
-    async def keep_fitting(self, index: int, texts: Iterable[str]) -> dict[str, float]:
-        """Return the texts that ask for this row and no other, each with its cosine."""
-        texts = list(dict.fromkeys(texts))
-        if not texts:
-            return {}
-        cosines = await self.embed_texts(texts) @ self.vectors.T
-        measured = zip(texts, cosines[:, index], self.measure_leads(index, cosines), strict=True)
-        return {text: float(cosine) for text, cosine, lead in measured if lead >= MIN_LEAD and cosine >= MIN_COSINE}
-
     def list_near_words(self, vector: np.ndarray, min_cosine: float) -> list[str]:
         """The nearest first."""
         return [*map(str, self.words[rank_words(self.word_vectors, vector, min_cosine)])]
@@ -96,5 +87,6 @@ class Topics:
         leads, are_asked = self.measure_leads(index, cosines), np.isin(words, list_content_words(row.question))
         weights = np.exp((cosines[:, index] + np.minimum(leads, MAX_LEAD) + IN_QUESTION * are_asked) / TEMPERATURE)
         places = [*np.flatnonzero(leads >= MIN_WORD_LEAD)]
-        places += [*np.argsort(-weights, kind="stable")[: max(0, FEWEST_WORDS - len(places))]]
+        shared = [place for place in np.argsort(-weights, kind="stable") if leads[place] < MIN_WORD_LEAD]
+        places += shared[: max(0, FEWEST_WORDS - len(places))]
         return {words[place]: float(weights[place]) for place in places}

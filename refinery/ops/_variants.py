@@ -8,7 +8,6 @@ does not. Without them, whatever sounds like a person would get the answer of a 
 """
 
 import random
-import re
 from collections import Counter
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from itertools import islice
@@ -17,7 +16,7 @@ from typing import NamedTuple
 from refinery.checks.numbers import NUMBER, all_numbers
 from refinery.ops._claims import STEM
 from refinery.ops._intents import IntentMatch, list_frames, read_intents
-from refinery.ops._topics import NEIGHBOURS, WORD, Topics
+from refinery.ops._topics import Topics
 
 REPEATED_SHARE = 0.1
 """Of a row's variants: the question itself, which would otherwise get lost among the others."""
@@ -27,8 +26,6 @@ WEAR = 1.5
 """A key word's weight falls with this power of its uses, so that the rarer ones get their turn."""
 TRIES = 3
 """Candidates for each variant that is wanted."""
-TEST_NEIGHBOURS, MIN_TEST_WORD_COSINE = 40, 0.45
-"""Training has taken the nearest."""
 
 
 class Variant(NamedTuple):
@@ -72,17 +69,3 @@ def _fill_frames(frames: Sequence[str], key_words: Mapping[str, float], question
 
     while key_words:
         yield draw.choice(frames).format(" ".join([draw_word(), *numbers]), draw_word())
-
-
-async def swap_key_word(topics: Topics, index: int, test: str, trained: Sequence[str]) -> str:
-    """Return the test with its key word replaced by a near one that no `trained` question has, if one fits the row. A
-    small writer keeps the key word in all its wordings, and people do not."""
-    key_words = await topics.rank_content_words(index, test)
-    if not key_words:
-        return test
-    key, vector = next(iter(key_words.items()))
-    seen = {word[:STEM].lower() for text in (key, *trained) for word in WORD.findall(text)}
-    near = topics.list_near_words(vector, MIN_TEST_WORD_COSINE)[:TEST_NEIGHBOURS]
-    unseen = [word for word in near if word[:STEM] not in seen][:NEIGHBOURS]
-    fitting = await topics.keep_fitting(index, (re.sub(rf"(?i)\b{key}\b", word, test) for word in unseen))
-    return max(fitting, key=fitting.__getitem__, default=test)

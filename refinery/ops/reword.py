@@ -28,16 +28,17 @@ from refinery.ops._openings import find_openings
 from refinery.ops._row import sampling
 from refinery.ops._table import Table, TableParams, created, derived, kept
 from refinery.ops._topics import Topics
-from refinery.ops._variants import Variant, make_variants, swap_key_word
+from refinery.ops._variants import make_variants
 from refinery.params import EncoderName, ModelName, Template
 from refinery.records import UNFINISHED, Example, Message, Outcome, replace_question
 from refinery.templates import render
 
-VERSION = 4
+VERSION = 5
 CHANGES = {
     2: "variants also use words that are near the whole row",
     3: "variants have words of other rows in them, and most only the start of their answer",
     4: "variants are shipped wordings of the same question, or its key words in the sentences of other questions",
+    5: "a row with few words of its own gets more key words",
 }
 THRESHOLDS = dict.fromkeys(
     ["min_cosine", "min_test_cosine", "min_intent_cosine"], "wordings that were refused are only counted"
@@ -99,9 +100,6 @@ class Params(TableParams):
     """Put one wording of each row into the test split, and train on none that is much the same. It is a shipped one
     if `variants` finds the question among the common ones, else the written one with the fewest of the question's
     words. Nothing is held out unless half of the rows have one."""
-    swap_key_word: bool = False
-    """In a written English wording that is held out, replace the key word by a near one that the row is not trained
-    with. A small model's wordings are otherwise much easier than people's."""
     encoder: EncoderName = "all-MiniLM-L6-v2"
     min_cosine: float = Field(0.5, ge=-1, le=1)
     """Between a wording and its question."""
@@ -140,17 +138,15 @@ async def apply_all(tables: Sequence[Table], params: Params, ctx: Context) -> It
 
     asked = [index for index, row in enumerate(rows) if can_reword(row)]
     results = dict(zip(asked, await ctx.map(reword, asked), strict=True))
-    needs_topics = results and (params.variants or params.swap_key_word)
-    topics = await Topics.embed(rows, params.encoder, ctx) if needs_topics else None
-    matches = await match_intents(topics, results, params.min_intent_cosine) if topics and params.variants else {}
+    topics = await Topics.embed(rows, params.encoder, ctx) if results and params.variants else None
+    matches = await match_intents(topics, results, params.min_intent_cosine) if topics else {}
     tests = _pick_tests(rows, results, matches, params) if params.hold_out else {}
 
     def is_unlike_test(index: int, text: str) -> bool:
         return _measure_overlap(text, tests.get(index, "")) < SAME
 
-    variants = await make_variants(topics, matches, is_unlike_test, params.variants) if topics and matches else {}
-    held_out = await _swap_tests(topics, results, variants, tests) if topics and params.swap_key_word else tests
-    test_vectors = dict(zip(held_out, await ctx.embed(params.encoder, [*held_out.values()]), strict=True))
+    variants = await make_variants(topics, matches, is_unlike_test, params.variants) if topics else {}
+    test_vectors = dict(zip(tests, await ctx.embed(params.encoder, [*tests.values()]), strict=True))
     openings = find_openings(row.response for row in rows) if variants else {}
 
     def expand(index: int) -> Iterator[Outcome]:
@@ -160,9 +156,9 @@ async def apply_all(tables: Sequence[Table], params: Params, ctx: Context) -> It
         for number, (reason, text) in enumerate(varied, size - len(varied)):
             answered = _cut_response(row, openings[row.response]) if number % WHOLE_EVERY else row
             yield created(_ask_as(answered, text, number), reason, {})
-        if index in held_out:
+        if index in tests:
             cosine = round(float(test_vectors[index] @ vectors[index]), 6)
-            yield created(_ask_as(row, held_out[index], size, "test"), "held_out", {"cosine": cosine})
+            yield created(_ask_as(row, tests[index], size, "test"), "held_out", {"cosine": cosine})
 
     return chain.from_iterable(map(expand, range(len(rows))))
 
@@ -219,10 +215,6 @@ def _measure_overlap(first: str, second: str) -> float:
     return len(one & other) / max(1, len(one | other))
 
 
-def _list_usable(wordings: _Wordings | RowError) -> dict[str, float]:
-    return {} if isinstance(wordings, RowError) else wordings.cosines
-
-
 def _pick_tests(
     rows: Sequence[Example],
     results: Mapping[int, _Wordings | RowError],
@@ -239,24 +231,10 @@ def _pick_test(question: str, wordings: _Wordings | RowError, matches: Sequence[
     is_close = bool(matches) and matches[0].cosine >= params.min_test_cosine
     shipped = list(matches[0].intent.wordings) if is_close else []
     random.Random(question).shuffle(shipped)
-    written = [text for text, cosine in _list_usable(wordings).items() if cosine >= params.min_test_cosine]
+    usable = {} if isinstance(wordings, RowError) else wordings.cosines
+    written = [text for text, cosine in usable.items() if cosine >= params.min_test_cosine]
     fitting = (text for text in (*shipped, *written) if all_numbers(text) == all_numbers(question))
     return next((text for text in fitting if _measure_overlap(text, question) < SAME), "")
-
-
-async def _swap_tests(
-    topics: Topics,
-    results: Mapping[int, _Wordings | RowError],
-    variants: Mapping[int, Sequence[Variant]],
-    tests: Mapping[int, str],
-) -> dict[int, str]:
-    """Give each test that the model wrote another key word."""
-    swapped = dict(tests)
-    for index, test in tests.items():
-        if test in (written := _list_usable(results[index])):
-            trained = [topics.rows[index].question, *written, *(each.text for each in variants.get(index, ()))]
-            swapped[index] = await swap_key_word(topics, index, test, trained)
-    return swapped
 
 
 def _ask_as(row: Example, text: str, number: int, split: str = "train") -> Example:

@@ -96,6 +96,12 @@ def test_a_word_that_two_rows_share_is_a_key_word_only_if_there_are_too_few_othe
     assert {*words(" ".join(varied))} & {*chain(*AXES)} == {"dogs", "pets", *shared}
 
 
+def test_shared_words_fill_the_list_of_key_words_even_if_its_own_are_heavier(vary, monkeypatch):
+    monkeypatch.setattr("refinery.ops._topics.FEWEST_WORDS", 3)
+    varied = list_made(vary([DOGS, example("rome", "Is Rome allowed?", "No.")]), DOGS, "varied")
+    assert {*words(" ".join(varied))} & {*chain(*AXES)} == {"dogs", "pets", "allowed"}
+
+
 def test_a_question_without_a_content_word_is_repeated(vary):
     why = example("why", "Why?", "No.")
     assert set(list_questions(vary([FARE, why]), why)) <= {"Why?", "why"}
@@ -152,26 +158,6 @@ def test_a_shipped_wording_is_held_out_if_its_heading_is_near_enough(vary, min_t
     outcomes = vary(intents=[cheap], written=["Tell me the price."], hold_out=True, min_test_cosine=min_test_cosine)
     assert list_questions(outcomes, FARE, "test") == [asked]
     assert {"Is it dear?", "Tell me the price."} - {*list_questions(outcomes, FARE)} == {asked}
-
-
-def test_a_shipped_test_keeps_its_key_word(vary, monkeypatch):
-    monkeypatch.setattr("refinery.ops._variants.TRIES", 0)
-    prices = Intent((FARE.question, "Rome?"), ("Tell me the price.",))
-    outcomes = vary(intents=[prices], hold_out=True, swap_key_word=True)
-    assert list_questions(outcomes, FARE, "test") == ["Tell me the price."]
-
-
-@pytest.mark.parametrize(
-    ("written", "asked"),
-    [
-        (["Tell me the Fare.", "What is the price?"], "Tell me the cost."),
-        (["Tell me the Fare.", "What is the price?", "What is the cost?"], "Tell me the Fare."),
-    ],
-)
-def test_a_written_test_gets_a_key_word_that_its_row_is_not_trained_with_if_there_is_one(vary, written, asked):
-    plain, swapped = (vary(written=written, variants=0, hold_out=True, swap_key_word=swap) for swap in (False, True))
-    assert [list_questions(each, FARE, "test") for each in (plain, swapped)] == [written[:1], [asked]]
-    assert list_questions(plain, FARE) == list_questions(swapped, FARE)
 
 
 def test_no_rows_give_no_rows(vary):
