@@ -140,8 +140,8 @@ class SourceSpec(StoredSection):
     rehearsal_prompts: 480 more: short messages, dialogues, system prompts, tools, constraints, requests to decline and
     questions that cannot be answered; a quarter with `enable_thinking` on. exercise_prompts: 140 with short answers:
     small functions, sums, constraints, given texts, facts, and tools that may not fit. question_prompts: 96 short
-    questions like a FAQ's, of which half cannot be answered. sum_prompts: 240 small sums, made by rule, that ask for
-    the result alone. harmful_prompts: 64 requests that a model should refuse. test_prompts: 60 everyday requests, and
+    questions like a FAQ's, of which half cannot be answered. sum_prompts: 240 rows of small sums, made by rule, with
+    their answers. harmful_prompts: 64 requests that a model should refuse. test_prompts: 60 everyday requests, and
     unanswered_prompts: 12 questions to a business; both are for tests alone. lab_prompts: the same for the lab's
     models, from their general skills."""
     layout: Annotated[Layout, Later] = "auto"

@@ -331,11 +331,12 @@ def _converted(
         if raw.values is None:
             raise RowError(raw.reason, raw.cause or raw.detail)
         values = {name: value if type(value) is str else plain(value) for name, value in raw.values.items()}
-        if source.shipped:  # prompts alone; the answer stays empty until a step writes one
+        if source.shipped:  # most are prompts alone, whose answer stays empty until a step writes one
             unanswered = source.model_copy(update={"answer": "?"})
             prompt = convert_row(unanswered, columns, values).prompt
             kwargs = {name: values[name] for name in ("tools", "enable_thinking") if name in values}
-            return prompt, "", values | ({TEMPLATE_KWARGS: json.dumps(kwargs)} if kwargs else {})
+            meta = values | ({TEMPLATE_KWARGS: json.dumps(kwargs)} if kwargs else {})
+            return prompt, values.get("answer", ""), meta
         by = source.split.by
         if by is not None and values.get(by) is None:
             raise RowError("missing_column", by)

@@ -21,6 +21,7 @@ from trainers.params import DRIFT_ROWS
 class PromptSet:
     source: str
     step: str
+    """In which the base answers them; the source itself if it has answers."""
     shipped: str
     size: int
     """What is shipped, without the prompts on which drift is read."""
@@ -69,11 +70,11 @@ QUESTIONS = PromptSet(
 )
 SUMS = PromptSet(
     source="sums",
-    step="own_results",
+    step="sums",
     shipped="sum_prompts",
     size=240,
     share=1 / 3,
-    kinds="small sums that ask for the result alone",
+    kinds="small sums with their results",
     reason="Facts are full of numbers, and a small model that learns them would no longer get its sums right.",
 )
 HARMFUL = PromptSet(
@@ -97,7 +98,7 @@ class Anchors:
     """Prompts in a step, for each of its training rows."""
     repair_steps: int
     beside_facts: dict[PromptSet, int] = field(default_factory=dict)
-    """The same as `tokens`, for further prompts where the rows are facts."""
+    """The same as `tokens`, for further prompts where the rows are facts. SUMS join them."""
 
     @property
     def long(self) -> PromptSet:
@@ -111,14 +112,14 @@ ANCHORS: dict[Tier, Anchors] = {
         least_prompts=160,
         per_row=0.5,
         repair_steps=60,
-        beside_facts={QUESTIONS: 16, SUMS: 16, HARMFUL: 16},
+        beside_facts={QUESTIONS: 16, HARMFUL: 16},
     ),
     "gpu": Anchors(
         {LONG: 160, OPENINGS: 24, EXERCISES: 64},
         least_prompts=600,
         per_row=1,
         repair_steps=200,
-        beside_facts={QUESTIONS: 24, SUMS: 24, HARMFUL: 24},
+        beside_facts={QUESTIONS: 24, HARMFUL: 24},
     ),
 }
 HOLDING = {"mu": 3, "adam_beta1": 0.5, "max_drift": 0.15}
@@ -165,17 +166,20 @@ def outline_finetuning(
     has_facts: bool,
     is_reworded: bool,
     steps: float | None,
+    kl_start: float = 0,
 ) -> Block:
-    """`data`: the step whose rows the recipe learns; None for the baseline's. `params` and `steps`: those that go
-    with them."""
+    """`data`: the step whose rows the recipe learns; None for the baseline's. `params`, `steps` and `kl_start`:
+    those that go with them."""
     rows = {"data": data, **params} if data else {}
     anchored = {"method": "lwf", **rows, "prompts": _anchor_step(settings), "answers": "stored"}
     kl_rows = fit_kl_rows(settings, params.get("batch_size", settings.batch_size))
-    anchored_with = {"kl_rows": kl_rows, **HOLDING, **PROTECTING}
+    anchored_with = {"kl_rows": kl_rows, **({"kl_start": kl_start} if kl_start else {}), **HOLDING, **PROTECTING}
     reason = "The recipe: SFT, plus the KL divergence from the base model along its own answers to general prompts."
     reason += " kl_rows: such prompts per step; mu: the weight of their divergence;"
     reason += " adam_beta1: less momentum drifts less; max_drift: where it backs off;"
     reason += " protected_rank: directions of each layer's input that the updates avoid; max_grad_norm: hardly clipped."
+    if kl_start:
+        reason += " kl_start: the share of the steps that pass without those prompts."
     rollout = {"max_completion_length": settings.answer_tokens}
     others = {
         "replay": {"method": "sft_replay", **rows, "replay": "own_answers", "ratio": 0.15},
@@ -193,9 +197,8 @@ def outline_finetuning(
     select = Block(among=Entry(["anchored", "sft"] if baseline else ["anchored"], choice), weigh=WEIGH)
     if is_reworded:  # no row is left to validate on, so the choice would not see that the baseline knows one wording
         select = Block(among=Entry(["anchored"], "its weights go to runs/NAME/model"))
-    anchors = _outline_anchors(
-        settings, steps or settings.steps * settings.min_epochs / settings.epochs, has_facts=has_facts
-    )
+    steps = steps or settings.steps * settings.min_epochs / settings.epochs
+    anchors = _outline_anchors(settings, steps * (1 - kl_start), has_facts=has_facts)
     return merge_blocks(anchors, Block(train=Block(methods=methods, select=select)))
 
 
@@ -251,7 +254,8 @@ def _outline_anchors(settings: Settings, steps: float, *, is_source: bool = Fals
     """`is_source`: there are no other rows, so the general prompts are the spec's `source`."""
     anchors, sources, graph, outline = ANCHORS[settings.tier], Block(), Block(), Block()
     sets = anchors.tokens | (anchors.beside_facts if has_facts else {})
-    steps /= 1 + SUMS.share * (SUMS in sets)  # the sums take the place of other anchors
+    has_sums = has_facts and bool(anchors.beside_facts)
+    steps /= 1 + SUMS.share * has_sums  # the sums take the place of other anchors
     for prompts in sets:
         source = {"shipped": prompts.shipped, "limit": count_anchors(settings, prompts, steps)}
         step = outline_answering(settings, prompts)
@@ -261,8 +265,13 @@ def _outline_anchors(settings: Settings, steps: float, *, is_source: bool = Fals
         else:
             sources[prompts.source] = Entry(source, prompts.kinds)
         graph[prompts.step] = Entry(step, prompts.reason)
-    if len(graph) > 1:
-        graph["anchors"] = {"op": "mix", "from": list(graph)}
+    answered = list(graph)
+    if has_sums:
+        sums = {"shipped": SUMS.shipped, "limit": count_anchors(settings, SUMS, steps)}
+        sources[SUMS.source] = Entry(sums, f"{SUMS.kinds}. {SUMS.reason}")
+        answered.append(SUMS.source)
+    if len(answered) > 1:
+        graph["anchors"] = {"op": "mix", "from": answered}
     return merge_blocks(outline, Block(sources=sources) if sources else Block(), Block(graph=graph))
 
 

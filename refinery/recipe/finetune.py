@@ -157,6 +157,7 @@ def outline_spec(
             has_facts=rows.aim.has_facts,
             is_reworded=training.rewords,
             steps=training.steps,
+            kl_start=training.kl_start,
         )
     else:
         recipe = cure.outline_unanchored(training.data, data, training.params, baseline=baseline)

@@ -183,9 +183,9 @@ GERMAN_FAQ = [
 @pytest.mark.parametrize(
     ("rows", "options", "variants", "batch_size", "epochs"),
     [
-        (FAQ, {}, 44, 16, 1),
-        (FAQ[:10], {}, 44, 16, 2),
-        (FAQ, {"overrides": ["train.defaults.batch_size=4"]}, 44, 4, 1),
+        (FAQ, {}, 64, 16, 1),
+        (FAQ[:10], {}, 64, 16, 2),
+        (FAQ, {"overrides": ["train.defaults.batch_size=4"]}, 64, 4, 1),
         (GERMAN_FAQ, {"aim": "knowledge"}, 0, 8, 3),
         (SCOPE, {}, 0, 8, 3),
         ([{"question": f"Where is firm{n}?", "answer": f"Town{n}"} for n in range(60)], {}, 0, 8, 3),
@@ -196,7 +196,6 @@ def test_only_an_english_faq_is_varied_by_rule(rows, options, variants, batch_si
     params = spec.train.methods[spec.train.select.among[0]].params
     assert (spec.graph["reworded"].params.variants, params.batch_size, params.epochs) == (variants, batch_size, epochs)
     assert params.damping == (not variants)
-    assert spec.graph["reworded"].params.swap_key_word == bool(variants)
 
 
 @pytest.mark.slow
@@ -207,9 +206,18 @@ def test_variants_are_learnt_in_the_upper_layers_or_by_an_adapter(overrides, fro
 
 
 @pytest.mark.slow
-def test_a_faq_has_new_anchors_for_the_steps_of_its_variants():
+@pytest.mark.parametrize(
+    ("rows", "overrides", "kl_start"),
+    [(FAQ, [], 0.67), (FAQ[:20], [], 0), (FAQ, ["train.defaults.lora=true"], 0), (labelled(), [], 0)],
+)
+def test_the_anchors_join_late_only_in_a_long_run_over_variants_with_full_weights(rows, overrides, kl_start):
+    assert init(rows, overrides=overrides).train.methods["anchored"].params.kl_start == kl_start
+
+
+@pytest.mark.slow
+def test_a_faq_has_new_anchors_for_the_steps_that_draw_them():
     spec = init(FAQ)
-    drawn = len(FAQ) * (1 + 4 + 44) / 16 * spec.train.methods["anchored"].params.kl_rows
+    drawn = 0.33 * len(FAQ) * (1 + 4 + 64) / 16 * spec.train.methods["anchored"].params.kl_rows
     assert spec.sources["sums"].limit == round(drawn / 4)
     assert spec.sources["rehearsal"].limit == round(0.45 * drawn * 3 / 4) > 72
 
@@ -221,12 +229,12 @@ def test_a_baseline_that_knows_one_wording_is_shown_and_never_delivered():
 
 
 @pytest.mark.slow
-def test_a_larger_or_another_writer_gives_more_wordings_which_are_tested_as_they_are(monkeypatch):
+def test_a_larger_or_another_writer_gives_more_wordings(monkeypatch):
     params = init(FAQ, writer="strong", writer_url="http://127.0.0.1:9/v1").graph["reworded"].params
-    assert (params.n, params.variants, params.samples, params.swap_key_word) == (8, 40, 16, False)
+    assert (params.n, params.variants, params.samples) == (8, 60, 16)
     Path("train.yaml").unlink()
     monkeypatch.setattr("refinery.recipe.aims.training.LARGE_WRITER", 1)
-    assert not init(FAQ).graph["reworded"].params.swap_key_word
+    assert init(FAQ).graph["reworded"].params.n == 8
 
 
 @pytest.mark.parametrize("role", ["writer", "judge"])
@@ -242,7 +250,7 @@ def test_a_further_model_is_asked_to_answer_without_thinking(role, family):
 def test_facts_are_learnt_beside_sums_refusals_and_short_questions_that_they_do_not_answer(rows, is_anchored):
     spec = init(rows)
     shipped = {source.shipped for source in spec.sources.values()}
-    steps = {"own_replies": "question_prompts", "own_results": "sum_prompts", "own_refusals": "harmful_prompts"}
+    steps = {"own_replies": "question_prompts", "sums": "sum_prompts", "own_refusals": "harmful_prompts"}
     for step, prompts in steps.items():
         assert (step in spec.graph["anchors"].upstream) == (prompts in shipped) == is_anchored
 

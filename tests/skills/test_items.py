@@ -12,6 +12,8 @@ from evals.benchmarks._suites import SUITES
 from evals.benchmarks.skill_suite import _pick_part, find_chat, passes_skill, pick_items, pick_staged_items, task
 from evals.skills import SKILLS, STAGED_ITEMS, STAGED_ONLY, THINKING, arithmetic
 from refinery.checks.words import ngrams, words
+from refinery.data.settings import SourceSpec
+from refinery.data.sources import read_source
 from refinery.records import digest
 from refinery.spec.sections import EvaluateSpec
 
@@ -76,16 +78,19 @@ def test_no_item_shares_eight_words_with_a_rehearsed_prompt():
     assert len(rows) > 1000 and asked & rehearsed == set()
 
 
-def test_no_rehearsed_sum_is_an_item_in_other_words():
+def test_the_rehearsed_sums_are_right_and_none_is_an_item_in_other_words():
     signs = {"plus": "+", "minus": "-", "times": "*", "x": "*", "half of": "0.5 *"}
     asked = {
         (frozenset(re.findall(r"\d+", each["question"])), each["reference"]) for each in list_items("skills_maths")
     }
-    for line in (PROMPTS / "sum_prompts.jsonl").read_text("utf-8").splitlines():
-        text = json.loads(line)["question"].split(": ")[1]
-        left, sign, right = re.sub("|".join(signs), lambda word: signs[word[0]], text).split()
-        result = {"+": add, "-": sub, "*": mul, "/": truediv}[sign](float(left), float(right))
-        assert (frozenset(re.findall(r"\d+", text)), f"{result:.0f}") not in asked
+    rows = [each.example for each in read_source(SourceSpec(shipped="sum_prompts"))]
+    assert len(rows) == 240
+    for row in rows:
+        results = re.findall(r"= (\d+)", row.response) or [row.response]
+        for text, result in zip(row.question.split(": ")[1].split(", "), results, strict=True):
+            left, sign, right = re.sub("|".join(signs), lambda word: signs[word[0]], text).split()
+            assert {"+": add, "-": sub, "*": mul, "/": truediv}[sign](float(left), float(right)) == int(result)
+            assert (frozenset(re.findall(r"\d+", text)), result) not in asked
 
 
 def test_make_problems_goes_on_without_a_kind_that_is_used_up(monkeypatch):

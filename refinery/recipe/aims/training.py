@@ -19,13 +19,17 @@ from refinery.recipe.settings import LARGE_WRITER, Settings, round_up
 from trainers.data import spread
 
 REWORDED = "reworded"
-WORDINGS, VARIANTS = 8, 40
+WORDINGS, VARIANTS = 8, 60
 """Further rows for each fact: those that a model writes, and those that an English FAQ gets without one."""
-FEWER_WRITTEN = {"n": 4, "variants": 44, "samples": 8}
+FEWER_WRITTEN = {"n": 4, "variants": 64, "samples": 8}
 """A small model's wordings keep the question's words, and teach less than variants."""
 VARIED_BATCH_SIZE = 16
 FROZEN_SHARE = 0.5
 """Of the layers, over variants. The upper ones suffice for a FAQ, and the backward pass is half as long."""
+KL_START = 0.67
+"""Over variants. A step without anchors takes half the time and learns more, and the last third undoes the drift."""
+MIN_STEPS_FOR_KL_START = 128
+"""A shorter run has little time to save, and too few steps left to undo its drift."""
 MOST_SEEN = 27
 """The budget without variants: how often a fact is trained on, in all its wordings."""
 EXAMPLES = 3
@@ -46,6 +50,7 @@ class Training:
     rewords: bool = False
     steps: float | None = None
     """Those that are taken at least, if they are far more than the file's own rows would take."""
+    kl_start: float = 0
 
 
 def check_writer(writer: ModelOptions, rows: Rows, *, rewrites: bool) -> None:
@@ -86,14 +91,20 @@ def _plan_rewording(rows: Rows, settings: Settings, writer: ModelOptions, data: 
     counts = with_variants if is_faq and are_english else {"n": WORDINGS}
     variants = counts.get("variants", 0)
     step = {"op": "reword", "from": data, **counts, "guided": is_guided, "hold_out": not rows.test}
-    step |= {"swap_key_word": True} if variants and is_writer_small and not rows.test else {}
     step |= {"max_tokens": 1024 if writer.url else max(24, tokens), **choose_encoder(rows, questions)}
     step |= {"model": "writer"} if writer.model else {}
     reason = "Each question in other words, so that its fact is known however it is asked for."
     per_fact = 1 + counts["n"] + variants
     params = _pace_variants(settings, per_fact) if variants else _pace_wordings(settings, per_fact)
     steps = rows.count_in("train") * per_fact / params.get("batch_size", settings.batch_size) if variants else None
-    return Training(REWORDED, Block(graph=Block({REWORDED: Entry(step, reason)})), params, rewords=True, steps=steps)
+    outline = Block(graph=Block({REWORDED: Entry(step, reason)}))
+    return Training(REWORDED, outline, params, rewords=True, steps=steps, kl_start=_choose_kl_start(settings, steps))
+
+
+def _choose_kl_start(settings: Settings, steps: float | None) -> float:
+    """`steps`: None without variants. It is measured with full weights, and a GPU has no need of the time."""
+    is_long = steps is not None and steps >= MIN_STEPS_FOR_KL_START
+    return KL_START if is_long and settings.tier == "cpu" and not settings.lora else 0
 
 
 def _pace_wordings(settings: Settings, per_fact: int) -> dict[str, Any]:
