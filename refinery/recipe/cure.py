@@ -176,10 +176,9 @@ def outline_finetuning(
     anchored_with = {"kl_rows": kl_rows, **({"kl_start": kl_start} if kl_start else {}), **HOLDING, **PROTECTING}
     reason = "The recipe: SFT, plus the KL divergence from the base model along its own answers to general prompts."
     reason += " kl_rows: such prompts per step; mu: the weight of their divergence;"
-    reason += " adam_beta1: less momentum drifts less; max_drift: where it backs off;"
+    reason += " kl_start: the share of the steps that pass without them;" if kl_start else ""
+    reason += f" adam_beta1: less momentum drifts less; max_drift: where it {'warns' if kl_start else 'backs off'};"
     reason += " protected_rank: directions of each layer's input that the updates avoid; max_grad_norm: hardly clipped."
-    if kl_start:
-        reason += " kl_start: the share of the steps that pass without those prompts."
     rollout = {"max_completion_length": settings.answer_tokens}
     others = {
         "replay": {"method": "sft_replay", **rows, "replay": "own_answers", "ratio": 0.15},

@@ -31,7 +31,7 @@ MOST_EPOCHS = dict.fromkeys(["prose", "numbers", "translations", "decisions"], 4
 after half of them."""
 LARGE_WRITER = 1e9
 """Parameters from which writing a text takes longer than checking it with the large cross-encoder. Below them, a
-model's wordings of a question are tested with another key word."""
+model's wordings of a question teach little."""
 MAX_LENGTH = 8192
 DOCUMENT_TOKENS = 1024
 """Longer documents continue in further rows."""

@@ -211,15 +211,17 @@ def test_a_measured_rate_backs_off_and_a_written_one_gets_a_warning(job, tmp_pat
     assert measured["drift"] < 0.8 * written["drift"]
 
 
-@pytest.mark.parametrize(("kl_start", "readings"), [(0, [8, 16]), (0.25, [24, 32])])
-def test_late_anchors_get_the_whole_budget_and_time_before_a_reading(job, tmp_path, monkeypatch, kl_start, readings):
+@pytest.mark.parametrize(
+    ("keys", "readings"), [({}, [8, 16]), ({"kl_start": 0.5}, [28]), ({"kl_start": 0.5, "stop_after": 0.25}, [7])]
+)
+def test_late_anchors_get_the_whole_budget_and_one_reading_where_it_stops(job, tmp_path, monkeypatch, keys, readings):
     monkeypatch.setattr("trainers.steering.callback.measure_fit", lambda *_: TaskFit(0, 1, 20))
-    monkeypatch.setattr("trainers.steering.callback.SETTLING", 12)
-    store, keys = Store(tmp_path / "store.duckdb"), UNTIL_LEARNT | WATCHED | {"max_steps": 44, "min_epochs": 1}
+    store, lines = Store(tmp_path / "store.duckdb"), []
+    keys = keys | UNTIL_LEARNT | WATCHED | {"max_steps": 28, "min_epochs": 1, "max_drift": 1e-6}
     anchors = {"prompts": "general", "answers": "stored", "_extra": {"prompts": REMEDIES}}
-    folder = train(job("lwf", kl_start=kl_start, _store=store, **keys, **anchors))
-    assert list(read_metric(store, folder, "drift")) == readings + [44] * bool(kl_start)
-    assert read_manifest(folder)["steps"] == (44 if kl_start else 16)
+    folder = train(job("lwf", _store=store, **keys, **anchors), say=lines.append)
+    assert list(read_metric(store, folder, "drift")) == readings and read_manifest(folder)["steps"] == readings[-1]
+    assert "so skills may be lost" in str(lines)
 
 
 @pytest.mark.parametrize(

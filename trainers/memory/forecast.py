@@ -118,16 +118,17 @@ def _count_training(workload: Workload, splits: Counter[Any], *, whole: bool) ->
     """`whole`: if it spends its budget. The probe and the loading count as five steps."""
     params, rows = workload.job.params, workload.course.prepared.rows
     steps: float = data.steps(splits["train"], params.epochs, params.batch_size, params.max_steps)
-    if params.schedule == "until_learnt" and not whole:
+    late_share = params.count_unanchored_steps(int(steps)) / max(1, steps)
+    if params.schedule == "until_learnt" and not (whole or late_share):
         slowness = max(1.0, (USUAL_SIZE / workload.model.num_parameters()) ** (1 / 3))
         steps = min(steps, max(USUAL_STEPS * slowness, params.min_epochs * splits["train"] / params.batch_size))
     row = count_own_tokens(rows)
     anchors = workload.course.other_lengths.get("prompts", [0])
     anchor_tokens = (getattr(params, "kl_rows", None) or params.batch_size) * ANSWER_SHARE * fmean(anchors)
-    anchor_tokens *= 1 - getattr(params, "kl_start", 0)
+    anchor_tokens *= 1 - late_share
     unfrozen = 1 - params.freeze_layers
     trained, update = (BACKWARD - 1, 0.0) if params.lora else (1 + (BACKWARD - 1) * unfrozen, OPTIMISER * unfrozen)
-    reading = DRIFT_READING + row * min(TASK_ROWS, splits["validation"] or TASK_ROWS)
+    reading = 0 if late_share else DRIFT_READING + row * min(TASK_ROWS, splits["validation"] or TASK_ROWS)
     return (steps + 5) * float(
         trained * params.batch_size * row + (trained + 1) * anchor_tokens + update + reading / INTERVAL
     )

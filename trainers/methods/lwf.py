@@ -30,8 +30,9 @@ class Params(TrainParams):
     prompts: StepName
     """The step or source with general prompts."""
     answers: Annotated[Literal["sampled", "stored"], Later] = "sampled"
-    """sampled: each training run samples y itself. stored: y is each row's response, whole, from a `generate` step of
-    the spec's model, so that all methods and seeds share them; prompt_count and max_completion_length do not apply."""
+    """sampled: each training run samples y itself. stored: y is each row's response, whole, as from a `generate` step
+    of the spec's model, so that all methods and seeds share them; prompt_count and max_completion_length do not
+    apply."""
     prompt_count: int = Field(256, ge=1)
     """Maximum number of those prompts."""
     max_completion_length: int = Field(128, ge=1)
@@ -40,7 +41,7 @@ class Params(TrainParams):
     """General prompts per step. Default: batch_size."""
     kl_start: Annotated[float, Later] = Field(0, ge=0, lt=1)
     """Share of the steps that pass before the general prompts are added. Those steps are faster and learn more, and the
-    rest must bring the model back. The run then takes its whole budget, and its drift is read only near the end."""
+    rest must bring the model back. The run then takes its whole budget, and its drift is read only where it ends."""
     mu: float = Field(1.0, ge=0)
     """μ, the weight of the KL divergence. Higher keeps more general skill, and learns the task more slowly."""
     protected_rank: Annotated[int, Later] = Field(0, ge=0, le=1024)

@@ -16,7 +16,6 @@ from trainers.steering.measures import measure_drift, measure_fit, record_refere
 from trainers.steering.pace import (
     BACK_OFFS,
     INTERVAL,
-    SETTLING,
     TASK_ROWS,
     Pace,
     after_fit,
@@ -53,9 +52,9 @@ class Steering(TrainerCallback):
         """Of the current step, for the trainer to log."""
         self.split, self.rows = _pick_rows(run) if self.params.schedule == "until_learnt" else ("", [])
         self.min_steps = math.ceil(self.params.min_epochs * len(run.prepared.rows) / self.params.batch_size)
-        self.first_reading = 0
-        if unanchored := self.params.count_unanchored_steps(run.course.steps):  # an early end would skip the anchors
-            self.min_steps, self.first_reading = run.course.steps, unanchored + SETTLING
+        self.has_late_anchors = self.params.count_unanchored_steps(run.course.steps) > 0
+        if self.has_late_anchors:  # an early end would skip them
+            self.min_steps = run.course.steps
         self.is_rate_measured, self._has_warned = "rate_probe" in run.notes, False
         if self.params.drift_prompts and self.params.init:
             check_vocabulary(run)
@@ -99,7 +98,9 @@ class Steering(TrainerCallback):
         step = state.global_step
         is_end = step == self.pace.last_step
         is_cooling = bool(self.rows) and step >= self.pace.cooldown_from
-        if is_end or (is_reading_due(step) and step >= self.first_reading and not is_cooling):
+        # until late anchors have undone the drift, a reading would only halve the rate that they need for it
+        is_due = step == self.last_step if self.has_late_anchors else is_reading_due(step) and not is_cooling
+        if is_end or is_due:
             self._read_drift(step)
             self._read_fit(step)
         if is_end:  # resuming from this step would run one too many

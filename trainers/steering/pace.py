@@ -17,8 +17,6 @@ GAIN = 0.02
 """A loss counts as better if it is below the best by this share."""
 INTERVAL = 8
 """Steps between two readings, at first."""
-SETTLING = 32
-"""Steps that late anchors get to undo the drift. An earlier reading would halve the rate that they need for it."""
 WARMUP = 4
 COOLDOWN = 1 / 3
 """The rate falls to zero over this share of the steps taken until then."""
