@@ -48,6 +48,8 @@ PIECES = {
     "granite-vet": "Granite-350M, a veterinary practice's FAQ",
     "smol-storage": "SmolLM2-135M, a self-storage company's FAQ",
     "granite-storage": "Granite-350M, a self-storage company's FAQ",
+    "smol-music": "SmolLM2-135M, a music school's FAQ",
+    "granite-music": "Granite-350M, a music school's FAQ",
     "smol-pirate": "SmolLM2-135M, a pirate's manner",
     "smol-scope": "SmolLM2-135M, a scope",
     "smol-second": "SmolLM2-135M, intents after the SQL",

@@ -118,6 +118,8 @@ def test_the_forecast_counts_seeds_and_budget_and_needs_a_cpu(monkeypatch):
     short = foresee("train.defaults.max_steps=5")
     assert short.seconds == short.most_seconds < one.seconds < one.most_seconds
     assert "budget" in str(one) and "budget" not in str(short) and foresee(machine=GPU) is None
+    early, late = (foresee("train.methods.sft.max_steps=5", f"train.methods.anchored.kl_start={s}") for s in (0, 0.5))
+    assert early.seconds < late.seconds == late.most_seconds < early.most_seconds
 
 
 def test_the_forecast_counts_the_weights_once_and_gaps_only_beside_them(monkeypatch):
