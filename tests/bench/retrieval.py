@@ -20,6 +20,7 @@ FAQS = {
     "climbing": "the climbing centre",
     "vet": "the veterinary practice",
     "storage": "the self-storage company",
+    "music": "the music school",
 }
 PLACES = {"the nearest row is right": 1, "one of the nearest five": 5}
 MARKED = re.compile(r"(?<=<!-- retrieval -->\n).*?(?=<!-- end -->)", re.DOTALL)
