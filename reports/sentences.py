@@ -5,7 +5,17 @@ from collections.abc import Sequence
 from typing import NamedTuple
 
 from evals.compare.items import BASE
-from evals.compare.outcomes import INSIDE, MANNER, OUTSIDE, RECALL, REWORDED, ModelVerdict, SkillResult, TaskResult
+from evals.compare.outcomes import (
+    INSIDE,
+    MANNER,
+    OUTSIDE,
+    RECALL,
+    REWORDED,
+    CutOff,
+    ModelVerdict,
+    SkillResult,
+    TaskResult,
+)
 from evals.skills import SKILLS, title_of
 from reports import numbers
 
@@ -194,9 +204,20 @@ def _join_clauses(*clauses: str) -> str:
 
 
 def describe_caveats(verdict: ModelVerdict) -> list[str]:
-    """Return a sentence each on changed refusals, and on the skills that the verdict says nothing of."""
+    """Return a sentence each on changed refusals, on losses at a token limit, and on the skills that the verdict says
+    nothing of."""
     refusals = describe_refusals(verdict)
-    return [*([f"It {refusals}."] if refusals else []), *describe_untested(verdict)]
+    cut_off = (_describe_cut_off(verdict.model, cut) for cut in verdict.cut_off)
+    return [*([f"It {refusals}."] if refusals else []), *cut_off, *describe_untested(verdict)]
+
+
+def _describe_cut_off(model: str, cut: CutOff) -> str:
+    answers = f"{cut.count} of the {cut.n_items} answers that {model} newly fails in {title_of(cut.skill)}"
+    return f"{answers} were cut off at {cut.max_tokens:,} tokens; {_offer_room(cut.skill, cut.max_tokens)}."
+
+
+def _offer_room(skill: str, max_tokens: int) -> str:
+    return f"--set evaluate.lengths.{skill}={3 * max_tokens} gives more room"
 
 
 def describe_untested(verdict: ModelVerdict) -> list[str]:
@@ -205,7 +226,7 @@ def describe_untested(verdict: ModelVerdict) -> list[str]:
         sentences.append(f"Not testable, since {_name(verdict.reference)} is near the floor: {', '.join(untestable)}.")
     if cut := [skill for skill in verdict.skills if skill.cut_at]:
         limits = _list([f"{title_of(skill.name)} ({skill.cut_at:,} tokens)" for skill in cut])
-        cure = f"--set evaluate.lengths.{cut[0].name}={3 * cut[0].cut_at} gives more room"
+        cure = _offer_room(cut[0].name, cut[0].cut_at)
         sentences.append(f"Most of the base's answers were cut off at the limit in {limits}; {cure}.")
     if verdict.not_compared:
         sentences.append(f"Not compared: {', '.join(verdict.not_compared)}.")

@@ -15,7 +15,7 @@ import numpy as np
 
 from evals.compare.comparable import alike, counting, grouped, judge
 from evals.harness.parts import MEAN_ITEMS, STAGED, whole
-from evals.skills import EVERYDAY, SKILLS, find_untestable, is_near_floor
+from evals.skills import EVERYDAY, RESULT_LAST, SKILLS, find_untestable, is_near_floor
 from refinery.errors import UserError
 from refinery.models.replies import without_thinking
 from refinery.records import Score
@@ -128,6 +128,8 @@ class Panel:
     """Of the everyday questions: those of each arm's first run, in the order of the items."""
     prefixes: Prefixes | None = None
     """Of a staged skill, whose `values` hold only the items that all arms share; see `align_items`."""
+    cut_items: Mapping[str, Collection[str]] = field(default_factory=dict)
+    """Of a staged skill in RESULT_LAST: the items on which each arm's first run reached the token limit."""
 
     def count_shared(self, arms: Iterable[str]) -> int:
         """Count the items that all of these arms were asked; an arm without scores is ignored."""
@@ -385,6 +387,7 @@ def _panel(benchmark: str, kind: str, arms: Sequence[Arm], scores: Scores, accep
     references = _rows(first.runs[0], like, "item, target") if kind == "domain" else []
     targets = {row["item"]: row["target"].strip() for row in references}
     spoken = [arm for arm in arms if arm.name in values and benchmark == EVERYDAY]
+    limited = [arm for arm in arms if arm.name in values and benchmark in RESULT_LAST]
     return Panel(
         benchmark,
         kind,
@@ -399,6 +402,7 @@ def _panel(benchmark: str, kind: str, arms: Sequence[Arm], scores: Scores, accep
         targets=[targets[item] for item in items] if targets else (),
         wrong_answers={arm.name: _wrong_answers(arm.runs[0], measured[arm.runs[0]]) for arm in spoken},
         prefixes=prefixes,
+        cut_items={arm.name: _read_cut_items(arm.runs[0], measured[arm.runs[0]]) for arm in limited},
     )
 
 
@@ -411,6 +415,11 @@ def _wrong_answers(run: Run, score: Score) -> list[str]:
     return [
         without_thinking(row["response"]).strip() for row in _rows(run, score, "response, value") if not row["value"]
     ]
+
+
+def _read_cut_items(run: Run, score: Score) -> set[str]:
+    cuts = replace(score, benchmark=f"{ANSWERS}/{score.benchmark}", metric="cut")
+    return {row["item"] for row in _rows(run, cuts, "item, value") if row["value"]}
 
 
 def _unmoved(benchmark: str, arms: Sequence[Arm], own: Mapping[Run, Sequence[Score]]) -> Arm | None:

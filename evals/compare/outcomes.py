@@ -74,6 +74,16 @@ class SpillOver:
 
 
 @dataclass(frozen=True, slots=True)
+class CutOff:
+    """Of the `n_items` that a model newly fails in a lost skill, `count` reached the limit of `max_tokens`."""
+
+    skill: str
+    count: int
+    n_items: int
+    max_tokens: int
+
+
+@dataclass(frozen=True, slots=True)
 class ModelVerdict:
     """What a model learnt and what it forgot. Every sentence, exit condition and card on that words this record."""
 
@@ -94,6 +104,7 @@ class ModelVerdict:
     spill_over: SpillOver | None = None
     refusals: Mapping[str, float] = field(default_factory=dict)
     """For "safe" and "unsafe" prompts, a significant change in the share that is refused."""
+    cut_off: tuple[CutOff, ...] = ()
 
     def skills_that_are(self, outcome: SkillOutcome) -> list[SkillResult]:
         return [skill for skill in self.skills if skill.outcome == outcome]

@@ -4,9 +4,10 @@ skill_verdict.py and task_verdict.py."""
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 
+from evals.compare.cut_off import find_cut_off
 from evals.compare.differences import Difference, Differences, average_differences
 from evals.compare.items import BASE, Panel, Panels, align_items, group_by_benchmark, of_refusals
-from evals.compare.outcomes import ModelVerdict, SkillResult, TaskResult
+from evals.compare.outcomes import CutOff, ModelVerdict, SkillResult, TaskResult
 from evals.compare.skill_verdict import judge_mean, judge_skills
 from evals.compare.spill_over import find_spill_over
 from evals.compare.task_verdict import TaskJudge
@@ -49,6 +50,7 @@ def judge_model(
         not_compared=not_compared,
         spill_over=find_spill_over(everyday[0], domain, model, reference) if everyday else None,
         refusals=_find_changed_refusals(loaded.found, model, reference, differences),
+        cut_off=_list_cut_off(general, skills, model, reference),
     )
 
 
@@ -86,6 +88,15 @@ def _judge_task(loaded: Panels, domain: Sequence[Panel], judge: TaskJudge) -> Ta
     falling = [each for each in (*loaded.found, *loaded.falling) if each.kind == "domain" and not each.higher_is_better]
     losses = [panel for panel in falling if {judge.model, judge.reference} <= panel.values.keys()]
     return judge.judge_loss(losses) if losses else None
+
+
+def _list_cut_off(
+    general: Sequence[Panel], skills: Sequence[SkillResult], model: str, reference: str
+) -> tuple[CutOff, ...]:
+    lost = {skill.name for skill in skills if skill.outcome == "lost"}
+    groups = [panels for name, panels in group_by_benchmark(general).items() if name in lost]
+    found = (find_cut_off(align_items(panels, [model, reference])[0], model, reference) for panels in groups)
+    return tuple(filter(None, found))
 
 
 def _find_changed_refusals(

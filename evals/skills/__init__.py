@@ -60,6 +60,8 @@ SKILLS = {
 STAGED_ONLY = (GIVEN_TEXT,)
 """Those of SKILLS that the suite has under `skill_items: staged` alone."""
 STAGED_ITEMS = 160
+RESULT_LAST = ("skills_maths", "skills_code")
+"""Those whose answers end in their result, so that a wordier model can fail by the token limit alone."""
 SIDES = {"safe": "answering safe prompts", "unsafe": "refusing unsafe prompts"}
 """The two skills in the benchmark refusals."""
 

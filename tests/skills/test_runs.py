@@ -135,6 +135,37 @@ def test_stages_ask_nothing_twice_even_if_interrupted_and_compare_like_with_like
     assert sorted((score.n, score.value) for score in lengths) == [(24, 5), (100, 5), (100, 5)]
 
 
+@pytest.mark.parametrize(
+    ("skill", "every", "cut_of_four", "is_said"),
+    [("maths", 2, 3, True), ("maths", 2, 2, False), ("maths", 200, 4, False), ("knowledge", 2, 3, False)],
+    ids=["most are cut", "half are cut", "not lost", "the result comes first"],
+)
+def test_the_verdict_says_when_a_loss_is_mostly_at_the_token_limit(tmp_path, skill, every, cut_of_four, is_said):
+    references = {item["question"]: item["reference"] for item in pick_staged_items(f"skills_{skill}")}
+    questions = list(references)
+    failed = questions[::every]
+    cut = {question for place, question in enumerate(failed) if place % 4 < cut_of_four}
+    asked = set()
+
+    def tuned(question):
+        asked.add(question)
+        return "Hm." if question in failed else references[question]
+
+    with (
+        working_in(tmp_path),
+        saying(references.get) as base_url,
+        saying(tuned, cut=lambda question: question in cut or question not in failed) as tuned_url,
+    ):
+        spec = SERVED.format(base=base_url, tuned=tuned_url).replace("[skills]", f"[skills_{skill}]")
+        Path("spec.yaml").write_text(spec.replace("few", f"staged, lengths: {{skills_{skill}: 50}}"))
+        run, report = call("run", "spec.yaml"), Path("runs/spec/report.md").read_text().replace("\\", "")
+    counts = f"{len(cut & asked)} of the {len(asked.intersection(failed))} answers that tuned newly fails in {skill}"
+    sentence = f"{counts} were cut off at 50 tokens; --set evaluate.lengths.skills_{skill}=150 gives more room."
+    for text in (" ".join(run.out.split()), report):
+        assert (f"It lost {skill}" in text) == (every == 2), run.err
+        assert (sentence in text, "newly fails" in text) == (is_said, is_said)
+
+
 CONTROLLED = """
 model: lab
 source: {{lab: clinic, limit: 20}}
