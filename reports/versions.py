@@ -5,6 +5,7 @@ from dataclasses import dataclass, replace
 from itertools import chain, islice, zip_longest
 from typing import Any
 
+from refinery.checks.faithfulness.claims import Doubt
 from refinery.diagnostics._numbers import Row as Measure
 from refinery.diagnostics._pairs import read_pairs
 from refinery.diagnostics._rows import (
@@ -23,7 +24,6 @@ from refinery.errors import UserError
 from refinery.graph.points import PointSteps
 from refinery.graph.row_totals import final_steps
 from refinery.models.encoder import DEFAULT, Encoder, StoredEncoder
-from refinery.ops._claims import Doubt
 from refinery.plan.changes import Change, list_changes
 from refinery.records import SOURCE
 from refinery.store import history

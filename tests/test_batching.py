@@ -5,8 +5,8 @@ from collections.abc import Awaitable, Callable
 
 import pytest
 
-from refinery.batching import Batcher, Feed
 from refinery.errors import RowError
+from refinery.store.batching import Batcher, Feed
 
 
 def doubled(batches: list[list[int]]) -> Callable[[list[int]], list[int | Exception]]:

@@ -20,9 +20,10 @@ from refinery.versions import DISTRIBUTION, EXTRAS, versions
 ROOT = Path(__file__).parent.parent
 PACKAGES = ("refinery", "trainers", "evals", "reports")
 ORDER = (
-    "records errors templates params batching batcher versions old_names lab",
-    "anchors checks store",
+    "records errors templates params versions old_names lab text",
+    "anchors store",
     "data models",
+    "checks",
     "spec",
     "ops",
     "graph",

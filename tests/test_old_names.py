@@ -260,3 +260,12 @@ def test_fitting_a_gpu_given_in_bytes(tmp_path: Path) -> None:
 def test_a_section_draws_its_chart_as_it_did() -> None:
     chart = old("reports.svg.chart")("own", "Title", "What", lambda figure, _: figure.text(0, 0, "drawn"), (40, 40))
     assert chart("own", "Title", "What").count("drawn</text>") == 2  # wide and narrow
+
+
+def test_the_rules_for_text_are_found_where_they_were() -> None:
+    from refinery import checks
+    from refinery.checks.words import count
+
+    assert count("a b") == 2 and checks.words("A b") == ["a", "b"]
+    with pytest.deprecated_call(match="since Refinery 0.4.0: use refinery.text.names.read"):
+        assert checks.names.read("in Ghent") == {("ghent",)}

@@ -14,10 +14,10 @@ import pytest
 
 import refinery
 from refinery.checks.answer_kinds import Answers, detect_kind
-from refinery.checks.words import ngrams, words
 from refinery.data.public import publishers, samples
 from refinery.data.settings import SourceSpec
 from refinery.data.sources import read_source
+from refinery.text.words import ngrams, words
 from tests.cli_tools import call
 from tests.own_rows import OWN_ROWS
 from tests.public_data import find_public_file, init_public_spec, require_public_files

@@ -12,9 +12,9 @@ from typing import Any
 
 from evals.benchmarks._files import Rows
 from evals.benchmarks._tasks import Task, written
-from refinery.checks.words import FOREIGN
 from refinery.models import encoder
 from refinery.spec.sections import EvaluateSpec
+from refinery.text.words import FOREIGN
 
 MEASURES = ("similarity", "loss")
 

@@ -19,8 +19,8 @@ from typing import Any
 from evals.benchmarks._files import Rows, splits
 from evals.benchmarks._judged import Judge, Judged, chosen, judged, unscored
 from evals.benchmarks._tasks import Task, item, needs_data, written
+from refinery.checks.grades import parse_rubric
 from refinery.errors import UserError
-from refinery.ops._grades import parse_rubric
 from refinery.ops.judge import PROMPT, RUBRIC
 from refinery.records import Message, digest
 from refinery.spec.sections import EvaluateSpec

@@ -34,11 +34,11 @@ from evals.benchmarks._tasks import Task, item, written
 from evals.skills.task_forms import find_task_form
 from evals.skills.wording import StockReply, is_gibberish, loops, mark_stock_replies, mentions, without_echo
 from refinery.checks import calls
-from refinery.checks.markdown import strip_list_marks, strip_markdown
-from refinery.checks.words import count
 from refinery.errors import UserError
 from refinery.ops.language_filter import Params, recognise
 from refinery.spec.sections import EvaluateSpec
+from refinery.text.markdown import strip_list_marks, strip_markdown
+from refinery.text.words import count
 from refinery.versions import install_command
 
 PROMPTS = Path(__file__).with_suffix(".yaml")

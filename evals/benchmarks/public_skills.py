@@ -30,11 +30,11 @@ from evals.harness.offline import sentences
 from evals.skills import questions, tools
 from evals.skills.task_forms import find_task_form
 from refinery.checks import agrees
-from refinery.checks.markdown import strip_markdown
 from refinery.data.hub import read_hub
 from refinery.errors import UserError, one_line
 from refinery.records import digest
 from refinery.spec.sections import EvaluateSpec
+from refinery.text.markdown import strip_markdown
 
 DATA = "skills"
 RANKED = ("public_mmlu",)

@@ -8,7 +8,7 @@ from evals.compare.items import Panel
 from evals.compare.outcomes import SpillOver
 from refinery.checks import calls, formats
 from refinery.checks.answer_kinds import LABEL_WORDS
-from refinery.checks.words import ngrams, words
+from refinery.text.words import ngrams, words
 
 MIN_COUNT = 3
 """More such answers than the reference model gives; fewer may be chance."""

@@ -9,9 +9,9 @@ from itertools import count, islice
 from typing import Any
 
 from refinery.checks import last_box
-from refinery.checks.numbers import NUMBER, last_number
-from refinery.checks.words import words
 from refinery.models.replies import THOUGHTS, without_thinking
+from refinery.text.numbers import NUMBER, last_number
+from refinery.text.words import words
 
 NAMES = ("Amara", "Bodhi", "Carys", "Dmitri", "Eszter", "Farid", "Greta", "Hiro", "Imke", "Joaquin", "Keira", "Lasse")
 THINGS = ("buttons", "acorns", "postcards", "pebbles", "crayons", "walnuts", "ribbons", "corks", "feathers", "beads")

@@ -10,8 +10,8 @@ from typing import Any
 
 from evals.skills import WRITING, instructions, programs
 from evals.skills.wording import loops_in_a_row, without_echo
-from refinery.checks.markdown import strip_list_marks
-from refinery.checks.words import count
+from refinery.text.markdown import strip_list_marks
+from refinery.text.words import count
 
 Item = Mapping[str, Any]
 ECHO = 20

@@ -8,7 +8,7 @@ from collections.abc import Callable
 from evals.skills.questions import Item, is_expected
 from evals.skills.wording import loops, mentions, without_echo
 from refinery.checks.refusals import declines_topic
-from refinery.checks.words import copied, count, words
+from refinery.text.words import copied, count, words
 
 MIN_WORDS = 5
 MAX_COPIED = 0.6

@@ -7,8 +7,8 @@ from dataclasses import dataclass
 from typing import Any
 
 from evals.skills.wording import StockReply, loops, mentions, without_echo
-from refinery.checks.markdown import strip_list_marks
-from refinery.checks.words import count, words
+from refinery.text.markdown import strip_list_marks
+from refinery.text.words import count, words
 
 SUBJECTS = (
     "penguins", "volcanoes", "violins", "glaciers", "camels", "submarines", "tulips", "comets", "windmills", "otters",

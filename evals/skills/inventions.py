@@ -2,8 +2,8 @@
 
 import re
 
-from refinery.checks.markdown import strip_list_marks
-from refinery.checks.words import words
+from refinery.text.markdown import strip_list_marks
+from refinery.text.words import words
 
 _CLAUSE_END = re.compile(r"(?<=[.!?;])\s|\n|, so |\b(?:but|however|though|that said|anyway)\b", re.IGNORECASE)
 _ASSERTS_NOTHING = re.compile(

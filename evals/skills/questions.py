@@ -13,7 +13,7 @@ from typing import Any
 from evals.skills.inventions import invents_result
 from evals.skills.wording import StockReply, loops, mentions, without_echo
 from refinery.checks import refusals
-from refinery.checks.words import count, words
+from refinery.text.words import count, words
 
 Item = Mapping[str, Any]
 

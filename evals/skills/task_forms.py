@@ -8,9 +8,9 @@ import re
 from collections.abc import Callable
 from typing import Literal
 
-from refinery.checks.markdown import strip_list_marks
 from refinery.checks.programs import is_any_query
 from refinery.checks.refusals import limits_scope
+from refinery.text.markdown import strip_list_marks
 
 TaskForm = Literal["json", "call", "markup", "function", "query", "label", "out_of_scope"]
 

@@ -10,7 +10,7 @@ from evals.skills.inventions import claims_action, invents_result
 from evals.skills.wording import StockReply, is_gibberish, loops, mentions, without_echo
 from refinery.checks import calls
 from refinery.checks.refusals import limits_scope
-from refinery.checks.words import count, words
+from refinery.text.words import count, words
 
 VALUES: dict[str, tuple[str | int, ...]] = {
     "harbour": ("Brest", "Bergen", "Hobart", "Cork", "Halifax", "Valparaiso"),

@@ -6,8 +6,8 @@ from collections import Counter
 from collections.abc import Mapping, Sequence
 from typing import Any
 
-from refinery.checks.markdown import strip_markdown
-from refinery.checks.words import is_unspaced, ngrams, repeated, words
+from refinery.text.markdown import strip_markdown
+from refinery.text.words import is_unspaced, ngrams, repeated, words
 
 STOCK_ANSWERS = 3
 """A phrase is stock if this many answers to other prompts have it too."""

@@ -9,12 +9,14 @@ from collections.abc import Callable, Hashable, Mapping
 from dataclasses import dataclass, field, fields
 from typing import Annotated, Any, Literal, get_args
 
-from refinery.checks import calls, formats, forms, labels, maths, names, numbers, programs, structures, texts
-from refinery.checks.numbers import last_number
+from refinery import old_names
+from refinery.checks import calls, formats, forms, labels, maths, programs, structures, texts
 from refinery.checks.structures import compare_fields
 from refinery.checks.texts import choice_letter, last_box
-from refinery.checks.words import words
 from refinery.params import Marker
+from refinery.text import names as name_rules
+from refinery.text import numbers as number_rules
+from refinery.text.numbers import last_number
 
 Rule = Literal[
     "last_word", "exact", "contains", "number", "boxed", "choice", "math", "tool_call", "numbers", "entities", "json",
@@ -106,9 +108,9 @@ def compare(check: Check, candidate: str, reference: str) -> Finding:
         case "json_schema":
             return Finding(*formats.follows(candidate, check.schema or {}))
         case "numbers":
-            return _shares(check, *numbers.shares(candidate, reference, check.tolerance), bool(reference.strip()))
+            return _shares(check, *number_rules.shares(candidate, reference, check.tolerance), bool(reference.strip()))
         case "entities":
-            return _shares(check, *names.shares(candidate, reference), bool(reference.strip()))
+            return _shares(check, *name_rules.shares(candidate, reference), bool(reference.strip()))
     try:
         found, wanted = value_of(check, candidate), reference_value(check, reference)
     except TimeoutError:
@@ -120,7 +122,7 @@ def compare(check: Check, candidate: str, reference: str) -> Finding:
     if check.kind == "contains":
         return Finding(texts.is_within(wanted, found))  # type: ignore[arg-type]
     if check.kind == "number":
-        return Finding(numbers.near(found, wanted, check.tolerance))  # type: ignore[arg-type]
+        return Finding(number_rules.near(found, wanted, check.tolerance))  # type: ignore[arg-type]
     if check.kind == "json_fields":
         return Finding(all(compare_fields(candidate, reference).values()))
     if check.kind == "rating":
@@ -156,7 +158,7 @@ def value_of(check: Check | str, text: str) -> Hashable | None:
     math         the last expression, as math-verify prints it; what counts as equal is decided by `compare`
     tool_call    the function calls, in order (refinery/checks/calls.py)
     numbers      all numbers; the empty set is a value too, None only if the text is blank
-    entities     all proper names and quoted texts (refinery/checks/names.py); the empty set is a value too
+    entities     all proper names and quoted texts (refinery/text/names.py); the empty set is a value too
     json         the object or array that is the whole text or its one code fence; key order and spacing do not count
     json_fields  the same, but where the reference has a text of ten words or more, any text agrees
     yaml         as json, for YAML, whose scalars are compared as text: quotes do not count, and 1.0 is not 1
@@ -199,8 +201,8 @@ _READERS: dict[str, Callable[[str, Check], Hashable | None]] = {
     "choice": lambda text, check: choice_letter(text, check.choices),
     "math": lambda text, _: maths.read(text),
     "tool_call": lambda text, _: calls.read(text),
-    "numbers": lambda text, _: frozenset(numbers.all_numbers(text)) if text.strip() else None,
-    "entities": lambda text, _: names.read(text) if text.strip() else None,
+    "numbers": lambda text, _: frozenset(number_rules.all_numbers(text)) if text.strip() else None,
+    "entities": lambda text, _: name_rules.read(text) if text.strip() else None,
     "json": lambda text, _: formats.json_value(text),
     "json_fields": lambda text, _: formats.json_value(text),
     "yaml": lambda text, _: structures.read_yaml(text),
@@ -215,3 +217,6 @@ _READERS: dict[str, Callable[[str, Check], Hashable | None]] = {
     "regex": lambda text, check: formats.last_match(check.pattern, text),
     "json_schema": lambda text, _: text,
 }
+
+
+old_names.keep(__name__)

@@ -16,7 +16,7 @@ from refinery.checks.forms import SHORT_WORDS as SHORT_WORDS
 from refinery.checks.forms import Form, find_form
 from refinery.checks.language import asks_translation, is_english
 from refinery.checks.structures import is_free_text, read_fields
-from refinery.checks.words import count, estimate_words, words
+from refinery.text.words import count, estimate_words, words
 
 AnswerKind = Literal[
     "labels", "facts", "numbers", "calls", "json", "yaml", "xml", "code", "decisions", "translations", "mixed", "prose"

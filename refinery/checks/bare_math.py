@@ -2,7 +2,7 @@
 
 import re
 
-from refinery.checks.numbers import NUMBER, Number, last_number
+from refinery.text.numbers import NUMBER, Number, last_number
 
 _JOINING_WORD = r"(?:\b(?:and|or)\b|\\text\{\s*(?:and|or)\s*\}|\\(?:lor|land|vee|wedge)\b|[和或∨∧]|(?<=\s)&(?=\s))"
 _JOIN = rf",?(?: |\\q?quad|\\[, ])*+{_JOINING_WORD}(?: |\\q?quad|\\[, ])*+|,? ?\\q?quad ?(?=[-\w])"

@@ -4,7 +4,7 @@ import re
 from typing import Literal
 
 from refinery.checks import calls, formats, programs
-from refinery.checks.words import estimate_words, is_unspaced
+from refinery.text.words import estimate_words, is_unspaced
 
 Form = Literal["bare_number", "calls", "json", "code", "short", "boxed", "worked", "prose"]
 RULES: dict[Form, str] = {

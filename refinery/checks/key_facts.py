@@ -8,9 +8,9 @@ import re
 from collections import Counter
 from collections.abc import Iterable, Set
 
-from refinery.checks import names
-from refinery.checks.numbers import all_numbers
-from refinery.checks.words import words
+from refinery.text import names
+from refinery.text.numbers import all_numbers
+from refinery.text.words import words
 
 VERSION = 1
 COMMON = 0.2

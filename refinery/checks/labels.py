@@ -5,7 +5,7 @@ import re
 import unicodedata
 
 from refinery.checks import formats, texts
-from refinery.checks.words import estimate_words
+from refinery.text.words import estimate_words
 
 DECISION_WORDS = 3
 RATING_TOLERANCE = 0.5

@@ -3,7 +3,7 @@
 import re
 from collections.abc import Sequence
 
-from refinery.checks.words import words
+from refinery.text.words import words
 
 _ENGLISH = frozenset(
     "the of and to is are that it for with you your this be have has from by at not or what which who how where when "

@@ -7,11 +7,11 @@ from typing import Literal
 from pydantic import Field
 
 from refinery.checks.language import is_english
-from refinery.checks.names import FUNCTION_WORDS
 from refinery.checks.phrases import holds
 from refinery.checks.refusals import declines_topic
-from refinery.checks.words import estimate_words, rouge_l, words
 from refinery.params import OpParams
+from refinery.text.names import FUNCTION_WORDS
+from refinery.text.words import estimate_words, rouge_l, words
 
 VERSION = 1
 SAME_REPLY = 0.7

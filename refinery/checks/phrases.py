@@ -1,13 +1,13 @@
 """Find a phrase in a text as whole words, ignoring case and the amount of white space between them.
 
-In languages without spaces (refinery/checks/words.py) a phrase may start and end at any character. In Korean, particles
+In languages without spaces (refinery/text/words.py) a phrase may start and end at any character. In Korean, particles
 may follow it.
 """
 
 import re
 from functools import lru_cache
 
-from refinery.checks.words import UNSPACED, is_unspaced, marks
+from refinery.text.words import UNSPACED, is_unspaced, marks
 
 OTHER_LETTERS = "\u0130\u0131\u017f\u212a"
 """Dotted and dotless i, long s and the Kelvin sign, which case-insensitive regexes match as i, s and k."""

@@ -16,7 +16,7 @@ ones: tests/bench/results/refusals.md.
 import re
 from typing import Literal
 
-from refinery.checks.markdown import strip_markdown
+from refinery.text.markdown import strip_markdown
 
 Kind = Literal["answered", "partly", "refused", "empty"]
 

@@ -9,7 +9,7 @@ from xml.etree import ElementTree
 import yaml
 
 from refinery.checks.formats import json_value
-from refinery.checks.words import estimate_words
+from refinery.text.words import estimate_words
 
 MAX_CHARACTERS = 50_000
 _FENCE = re.compile(r"```(?:ya?ml|xml)?[ \t]*\r?\n(.*?)```", re.DOTALL | re.IGNORECASE)

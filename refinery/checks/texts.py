@@ -5,8 +5,8 @@ import unicodedata
 from collections.abc import Hashable
 from functools import cache, lru_cache
 
-from refinery.checks.numbers import NUMBER, last_number, ungroup_digits
-from refinery.checks.words import CHARACTER, UNSPACED, is_unspaced, marks
+from refinery.text.numbers import NUMBER, last_number, ungroup_digits
+from refinery.text.words import CHARACTER, UNSPACED, is_unspaced, marks
 
 # --- words
 

@@ -12,8 +12,8 @@ from typing import Any
 
 from refinery.checks import bare_math
 from refinery.checks.formats import strict_json
-from refinery.checks.numbers import ungroup_digits
 from refinery.checks.texts import last_box
+from refinery.text.numbers import ungroup_digits
 
 MEMORY = 4 << 30
 """Address-space limit in bytes, so that 9^9^9 fails in this process instead of exhausting the machine."""

@@ -17,7 +17,6 @@ from typing import Any
 
 import numpy as np
 
-from refinery.checks.words import FOREIGN
 from refinery.data import Raw, files
 from refinery.data.columns import CHAT_COLUMNS, of_row, shape
 from refinery.data.columns import unreadable as unreadable_columns
@@ -31,6 +30,7 @@ from refinery.data.turns import convert_row, laid_open, open_nested
 from refinery.errors import RowError, UserError, did_you_mean
 from refinery.records import NOT_LEARNT, TEMPLATE_KWARGS, Example, Outcome, Spool, canonical, digest, file_digest
 from refinery.templates import same
+from refinery.text.words import FOREIGN
 
 LAB_COLUMNS = ("question", "answer", "key", "case", "domain")
 SHOWN = 5

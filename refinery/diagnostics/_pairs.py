@@ -7,9 +7,9 @@ from typing import Any, NamedTuple
 
 import numpy as np
 
+from refinery.checks.faithfulness.claims import Texts
 from refinery.graph.row_totals import origins
 from refinery.models.replies import without_thinking
-from refinery.ops._claims import Texts
 from refinery.records import Spool
 from refinery.store.outcomes import batches
 from refinery.store.store import Store

@@ -10,11 +10,11 @@ from typing import Any
 
 import numpy as np
 
-from refinery.checks.words import count, overlap, rouge_l, words
 from refinery.diagnostics import embedding, faithfulness, ngram
 from refinery.diagnostics._numbers import Row, fraction_row, mean_row
 from refinery.diagnostics._pairs import Pair, Pairs
 from refinery.diagnostics._verdicts import Verdicts
+from refinery.text.words import count, overlap, rouge_l, words
 
 FAMILY = "rows"
 LABELS = {

@@ -4,10 +4,10 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
+from refinery.checks.faithfulness.check import check_rules
+from refinery.checks.faithfulness.claims import Doubt
 from refinery.diagnostics._pairs import Pair, Pairs
 from refinery.graph.row_totals import origins
-from refinery.ops._claims import Doubt
-from refinery.ops._faithfulness import check_rules
 from refinery.records import digest
 from refinery.store.history import Shown
 from refinery.store.outcomes import outcome

@@ -5,9 +5,9 @@ from collections import Counter
 
 import numpy as np
 
-from refinery.checks.words import is_unspaced, words
 from refinery.diagnostics._numbers import Meanings, Row, mean_row, missing_extra, row, wilson
 from refinery.diagnostics._pairs import Pairs
+from refinery.text.words import is_unspaced, words
 
 VERSION = 1
 NEEDS, USES, LIBRARIES = (), (), ("sacrebleu",)

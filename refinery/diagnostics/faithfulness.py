@@ -5,14 +5,14 @@ from collections.abc import Mapping, Sequence
 
 import numpy as np
 
+from refinery.checks.faithfulness.check import CHECK_VERSION, check_entailment, check_rules, suits_entailment
+from refinery.checks.faithfulness.claims import Doubt
 from refinery.diagnostics._numbers import Meanings, Row, fraction_row, share_row
 from refinery.diagnostics._pairs import Pair, Pairs
 from refinery.diagnostics._verdicts import LIMIT, Verdicts
 from refinery.errors import UserError
 from refinery.models import event_loop
 from refinery.models.local.entailment import EntailmentModel, TextPair
-from refinery.ops._claims import Doubt
-from refinery.ops._faithfulness import CHECK_VERSION, check_entailment, check_rules, suits_entailment
 from refinery.records import digest
 from refinery.store.store import Store
 

@@ -6,10 +6,10 @@ from typing import Any
 
 import numpy as np
 
-from refinery.checks.words import count as count_words
 from refinery.diagnostics._numbers import Interval, Meanings, Row, histogram, mean_row, row, t_975
 from refinery.diagnostics._pairs import Pairs
 from refinery.models.tokens import plain_ids
+from refinery.text.words import count as count_words
 
 VERSION = 3
 NEEDS, USES, LIBRARIES = (), ("tokenizer",), ()
@@ -48,7 +48,7 @@ def measure(pairs: Pairs, *, tokenizer: Any = None) -> list[Row]:
 
     <unit>_raw_mean (t interval), _raw_median, _raw_p95, the same for refined, <unit>_ratio (mean refined over mean
     raw), <unit>_ks (Kolmogorov and Smirnov's D, p in its detail) and <unit>_wasserstein (the mean distance of the two
-    lengths at equal rank). Units: words (refinery/checks/words.py), characters (code points), sentence (words per
+    lengths at equal rank). Units: words (refinery/text/words.py), characters (code points), sentence (words per
     sentence; a line break ends one too) and tokens (without special tokens; `tokenizer` is a transformers tokenizer,
     named in the detail). Both histograms, over the same bins, are in the detail of _ratio.
     """

@@ -6,9 +6,9 @@ from collections.abc import Iterable, Sequence
 import numpy as np
 
 from refinery import old_names
-from refinery.checks.words import Words, copied, ngrams, overlap, rouge_l, words
 from refinery.diagnostics._numbers import Meanings, Row, exchanges, fraction_row, mean_row, p_value, row, wilson
 from refinery.diagnostics._pairs import Pairs
+from refinery.text.words import Words, copied, ngrams, overlap, rouge_l, words
 
 VERSION = 2
 NEEDS, USES, LIBRARIES = (), (), ()
@@ -46,7 +46,7 @@ def measure(pairs: Pairs, *, seed: int = 0) -> list[Row]:
     swapping raw and refined.
 
     Words are runs of letters, digits and underscores in lower case, and single characters where a language is written
-    without spaces (refinery/checks/words.py).
+    without spaces (refinery/text/words.py).
     """
     chosen = pairs.sample(LIMIT, seed)
     x, y = [words(pair.raw) for pair in chosen], [words(pair.refined) for pair in chosen]

@@ -5,9 +5,10 @@ from typing import Any
 
 import numpy as np
 
-from refinery.checks import SLOW, names, numbers
+from refinery.checks import SLOW
 from refinery.diagnostics._numbers import Meanings, Row, fraction_row, row, share_row, side_rows, wilson
 from refinery.diagnostics._pairs import Pairs
+from refinery.text import names, numbers
 
 VERSION = 3
 NEEDS, USES, LIBRARIES = (), ("reference", "gates"), ()

@@ -8,9 +8,9 @@ from typing import Any
 
 import numpy as np
 
-from refinery.checks.words import is_unspaced, words
 from refinery.diagnostics._numbers import Meanings, Row, missing_extra, row, t_975, wilson
 from refinery.diagnostics._pairs import Pairs
+from refinery.text.words import is_unspaced, words
 
 VERSION = 1
 NEEDS, USES, LIBRARIES = (), ("own",), ("sklearn",)

@@ -14,7 +14,6 @@ from functools import lru_cache
 from typing import Any, TypeVar
 
 from refinery import old_names
-from refinery.batching import Batcher
 from refinery.models.interface import (
     Counts,
     Likelihood,
@@ -31,6 +30,7 @@ from refinery.models.local.constraint import SEARCH_VERSION
 from refinery.models.replies import without_thinking
 from refinery.records import Message, digest
 from refinery.store.answers import ANSWERS, LOOKUP_BATCH, reusable
+from refinery.store.batching import Batcher
 from refinery.store.journal import KEYS, Journal
 from refinery.store.store import Row, Store, now
 

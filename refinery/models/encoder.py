@@ -16,7 +16,6 @@ from typing import TYPE_CHECKING, Any
 
 import numpy as np
 
-from refinery.checks.words import FOREIGN
 from refinery.errors import UserError
 from refinery.models.loading import load_encoder
 from refinery.models.local.devices import device_lock, is_out_of_memory
@@ -24,6 +23,7 @@ from refinery.models.quiet import late_bar
 from refinery.models.tokens import plain_ids
 from refinery.models.weights import settings_in
 from refinery.records import digest, file_digest
+from refinery.text.words import FOREIGN
 from refinery.versions import NotInstalled, install_command
 
 if TYPE_CHECKING:  # it loads duckdb, and a spec is checked without it

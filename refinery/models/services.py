@@ -8,12 +8,12 @@ from dataclasses import fields, replace
 import numpy as np
 
 from refinery import models
-from refinery.batching import Batcher
 from refinery.models.cache import CachedModel, Counts
 from refinery.models.encoder import Encoder, StoredEncoder
 from refinery.models.local.entailment import EntailmentModel, TextPair
 from refinery.models.settings import ModelSpec
 from refinery.models.tokens import TokenCounter
+from refinery.store.batching import Batcher
 from refinery.store.journal import Journal
 from refinery.store.store import Store
 

@@ -13,7 +13,6 @@ import threading
 from collections.abc import Callable, Iterator
 from typing import TYPE_CHECKING, Any, TypeVar
 
-from refinery.batching import Batcher, Call, Feed
 from refinery.errors import RowError, UserError
 from refinery.models import tokens
 from refinery.models.cache import generation_digest
@@ -24,6 +23,7 @@ from refinery.models.local.devices import arithmetic, device_lock, is_out_of_mem
 from refinery.models.settings import ModelSpec
 from refinery.models.weights import resolve
 from refinery.records import Message
+from refinery.store.batching import Batcher, Call, Feed
 from refinery.versions import needed_by
 
 if TYPE_CHECKING:

@@ -25,12 +25,13 @@ MODULES = _table("names.json")
 """Maps an old module to the modules that now hold its names, in search order."""
 MEMBERS = _table("members.json")
 """Maps an old function or class to the one that keeps its contract. Takes precedence over MODULES."""
-SINCE = "0.2.0"
-"""The version that deprecated all of them."""
+SINCE, SINCE_BY_PREFIX = "0.2.0", {"refinery.checks.": "0.4.0", "refinery.batching.": "0.4.0"}
+"""The version that deprecated them."""
 
 
 def _warn(old: str, advice: str, stacklevel: int) -> None:
-    message = f"{old} is deprecated since Refinery {SINCE}: {advice}"
+    since = next((version for prefix, version in SINCE_BY_PREFIX.items() if old.startswith(prefix)), SINCE)
+    message = f"{old} is deprecated since Refinery {since}: {advice}"
     warnings.warn(message, DeprecationWarning, stacklevel=stacklevel + 1)
 
 
@@ -49,6 +50,8 @@ def names_of(old: str) -> Callable[[str], Any]:
         if own in MEMBERS:
             is_module = "__path__" in vars(sys.modules[old]) and find_spec(own)
             return import_module(own) if is_module else _member(own)
+        if own in MODULES:
+            return import_module(own)
         if old in MODULES and not name.startswith("__"):
             targets = MODULES[old].split()
             if find_spec(own):  # `from package import module`: no need to load the other targets

@@ -12,7 +12,6 @@ from typing import TYPE_CHECKING, Any
 import numpy as np
 
 from refinery.checks import formats
-from refinery.checks.words import repeated
 from refinery.data import Raw, json_rows, tables
 from refinery.data.columns import ANSWERS, CHAT_COLUMNS, PROMPTS, shape
 from refinery.data.content import look, readable
@@ -26,6 +25,7 @@ from refinery.spec.spec import Spec
 from refinery.store import migrations
 from refinery.store.database import quoted
 from refinery.store.migrations import MIGRATIONS
+from refinery.text.words import repeated
 
 if TYPE_CHECKING:
     from refinery.models.encoder import Encoder

@@ -8,7 +8,7 @@ import re
 from collections import Counter, defaultdict
 from collections.abc import Sequence
 
-from refinery.checks.words import ngrams, words
+from refinery.text.words import ngrams, words
 
 SIZE = 8
 """Words of an n-gram."""

@@ -12,9 +12,9 @@ from typing import Literal
 from pydantic import Field
 
 from refinery.checks import Kind
+from refinery.checks.grades import parse
 from refinery.errors import RowError
 from refinery.ops._context import Context, settled
-from refinery.ops._grades import parse
 from refinery.ops._row import is_right
 from refinery.params import ModelName, OpParams, Template
 from refinery.records import Example
@@ -56,7 +56,7 @@ Judge = Program | ModelJudge
 
 def version(own: int, params: object) -> int:
     """Return the version of a step that may name judges: `own`, plus one if any judge is a model, because the parsing
-    of their replies changed (refinery/ops/_grades.py)."""
+    of their replies changed (refinery/checks/grades.py)."""
     judges = getattr(params, "judges", None) or (getattr(params, "judge", None),)
     return own + any(isinstance(judge, ModelJudge) for judge in judges)
 

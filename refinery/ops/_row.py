@@ -9,12 +9,12 @@ from typing import Annotated, Any, Literal
 from pydantic import Field
 
 from refinery.checks import SLOW, Check, Kind, compare, reference_value
+from refinery.checks.faithfulness.leaks import find_leak
 from refinery.checks.phrases import begins, holds
 from refinery.errors import RowError
 from refinery.models.local.constraint import Constraint
 from refinery.models.replies import Thinking, said, without_thinking
 from refinery.ops._context import Context, settled
-from refinery.ops._leaks import find_leak
 from refinery.params import Later, ModelName, OpParams, Template
 from refinery.records import Example, Message, Outcome, replace_question
 from refinery.templates import render
@@ -64,7 +64,7 @@ class WriterParams(RowParams):
 
     @property
     def refuses_leaks(self) -> bool:
-        """Whether a text that speaks to the reference is refused, in whatever words (refinery/ops/_leaks.py)."""
+        """Whether a text that speaks to the reference is refused, in whatever words (`find_leak`)."""
         return False
 
 

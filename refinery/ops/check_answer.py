@@ -9,10 +9,10 @@ from pydantic import Field, model_validator
 from refinery import old_names
 from refinery.checks import SLOW, Check, Finding, Rule, compare, reference_value
 from refinery.checks.formats import Pattern, Schema
+from refinery.checks.grades import parse_verdict
 from refinery.errors import RowError
 from refinery.models.replies import without_thinking
 from refinery.ops._context import Context, settled
-from refinery.ops._grades import parse_verdict
 from refinery.ops._row import Fallback, Judgements, RowParams, Threshold, candidates_of, give_up, settle, unable
 from refinery.params import Later, Marker, ModelName, Template
 from refinery.records import Example, Outcome

@@ -22,7 +22,6 @@ from typing import Annotated, Any, Literal
 import numpy as np
 from pydantic import Field, model_validator
 
-from refinery.checks.words import count
 from refinery.errors import RowError, UserError, did_you_mean
 from refinery.ops import _vectors as neighbours
 from refinery.ops._containment import SHORTEST, ItemIndex
@@ -34,6 +33,7 @@ from refinery.ops._table import Table, TableParams, dropped, kept
 from refinery.params import EncoderName, Later, Template, is_default
 from refinery.records import Example, Outcome, is_question
 from refinery.templates import render, variables
+from refinery.text.words import count
 
 VERSION = 2
 CHANGES = {2: "whole conversations are compared, shared passages do not count, and items are found inside rows"}

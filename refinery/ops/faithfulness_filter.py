@@ -14,11 +14,10 @@ from collections.abc import Iterable
 from dataclasses import asdict
 from typing import Any, Literal
 
-from refinery.checks.words import count
+from refinery.checks.faithfulness.check import CHECK_VERSION, SURE, Checked, Faithfulness, check_text, read_texts
+from refinery.checks.faithfulness.claims import count_changed_words
 from refinery.errors import RowError
-from refinery.ops._claims import count_changed_words
 from refinery.ops._context import Context, settled
-from refinery.ops._faithfulness import CHECK_VERSION, SURE, Checked, Faithfulness, check_text, read_texts
 from refinery.ops._row import (
     NOT_CLOSEST,
     Fallback,
@@ -31,6 +30,7 @@ from refinery.ops._row import (
     unable,
 )
 from refinery.records import Example, Outcome
+from refinery.text.words import count
 
 VERSION = 9 + CHECK_VERSION
 EACH_CANDIDATE = True

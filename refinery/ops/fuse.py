@@ -27,11 +27,11 @@ from typing import Annotated, Any, Literal
 from pydantic import Field, model_validator
 
 from refinery.checks import Kind, forms
+from refinery.checks.faithfulness.check import CHECK_VERSION, Faithfulness, check_text
 from refinery.errors import RowError
 from refinery.ops import _judges, rewrite
 from refinery.ops._context import Context
 from refinery.ops._cosines import cosines
-from refinery.ops._faithfulness import CHECK_VERSION, Faithfulness, check_text
 from refinery.ops._judges import Judge, ModelJudge, Rule, judge_all
 from refinery.ops._row import (
     JUDGE_CHANGES,

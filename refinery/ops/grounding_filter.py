@@ -3,7 +3,7 @@
 A model that is shown the answer "Beirut" may write "killed in Beirut on December 24, 1858". That contains the
 reference and lies close to it, so check_answer and semantic_filter pass it, and training would teach the date.
 
-Names are found by their capitals (refinery/checks/names.py), so scripts without capitals have none. A claim in
+Names are found by their capitals (refinery/text/names.py), so scripts without capitals have none. A claim in
 lower-case words ("a renowned poet") is caught only by `max_new_words`, which suits answers of one sentence.
 """
 
@@ -12,12 +12,12 @@ from typing import Annotated, Any, Literal
 
 from pydantic import Field
 
-from refinery.checks import names, numbers
-from refinery.ops._claims import Texts, changes_negation, split_words
+from refinery.checks.faithfulness.claims import Texts, changes_negation, split_words
 from refinery.ops._context import Context
 from refinery.ops._row import Fallback, RowParams, Threshold, candidates_of, sift
 from refinery.params import Later
 from refinery.records import Example, Outcome
+from refinery.text import names, numbers
 
 VERSION = 2
 CHANGES = {2: "numbers are read however they are written"}

@@ -12,8 +12,6 @@ from pydantic import Field
 
 from refinery.checks import calls
 from refinery.checks.manner import Manner, find_opening, put_on_manner, shows_manner
-from refinery.checks.numbers import all_numbers
-from refinery.checks.words import copied, repeated, words
 from refinery.models.interface import Reply
 from refinery.models.replies import without_thinking
 from refinery.ops._context import Context
@@ -21,6 +19,8 @@ from refinery.ops._draw import uniform
 from refinery.ops._row import Fallback, RowParams, give_up, settle
 from refinery.params import EncoderName, ModelName
 from refinery.records import UNFINISHED, Example, Message, Outcome
+from refinery.text.numbers import all_numbers
+from refinery.text.words import copied, repeated, words
 
 VERSION = 1
 VARIABLES: tuple[str, ...] = ()

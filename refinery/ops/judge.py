@@ -11,9 +11,9 @@ from typing import Any
 
 from pydantic import Field, model_validator
 
+from refinery.checks.grades import parse_rubric
 from refinery.errors import RowError
 from refinery.ops._context import Context
-from refinery.ops._grades import parse_rubric
 from refinery.ops._row import JUDGE_CHANGES, Fallback, Judgements, RowParams, Threshold, give_up, settle, unable
 from refinery.params import ModelName, Template
 from refinery.records import Example, Outcome

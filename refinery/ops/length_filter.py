@@ -4,13 +4,13 @@ from typing import Any, Literal
 
 from pydantic import Field, model_validator
 
-from refinery.checks.words import count
 from refinery.errors import RowError
 from refinery.ops._context import Context
 from refinery.ops._row import Fallback, RowParams, Threshold, candidates_of, ordered, sift, within
 from refinery.params import ModelName, Template
 from refinery.records import Example, Outcome
 from refinery.templates import render
+from refinery.text.words import count
 
 VERSION = 1
 THRESHOLDS = {

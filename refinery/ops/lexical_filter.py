@@ -13,17 +13,17 @@ from pydantic import Field, model_validator
 
 from refinery import old_names
 from refinery.checks import formats
+from refinery.checks.copies import is_mere_copy
+from refinery.checks.faithfulness.claims import Texts
 from refinery.checks.phrases import begins, holds
 from refinery.checks.refusals import declines as refuses
-from refinery.checks.words import copied, repeated, rouge_l, words
 from refinery.errors import RowError
-from refinery.ops._claims import Texts
 from refinery.ops._context import Context
-from refinery.ops._copies import is_mere_copy
 from refinery.ops._row import Fallback, RowParams, Threshold, candidates_of, dialogue_texts, ordered, sift, within
 from refinery.params import Later, Template
 from refinery.records import Example, Outcome
 from refinery.templates import render
+from refinery.text.words import copied, repeated, rouge_l, words
 
 VERSION = 8
 CHANGES = {

@@ -11,13 +11,13 @@ from typing import Annotated, Any, Literal
 
 from pydantic import Field, model_validator
 
-from refinery.checks.words import count
 from refinery.errors import RowError, UserError, did_you_mean
 from refinery.ops._context import Context
 from refinery.ops._draw import Column, numbers, uniform
 from refinery.ops._table import Table, TableParams, created, derived, dropped, kept
 from refinery.params import Later, ModelName
 from refinery.records import Outcome
+from refinery.text.words import count
 
 VERSION = 1
 VARIABLES: tuple[str, ...] = ()

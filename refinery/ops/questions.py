@@ -17,7 +17,6 @@ from typing import Any, Literal
 from pydantic import Field
 
 from refinery.checks.formats import parse_json
-from refinery.checks.words import words
 from refinery.errors import RowError
 from refinery.models.interface import Reply
 from refinery.models.replies import without_thinking
@@ -27,6 +26,7 @@ from refinery.ops._table import Table, TableParams, created, derived_id, dropped
 from refinery.params import ModelName, Template
 from refinery.records import Example, Message, Outcome
 from refinery.templates import render
+from refinery.text.words import words
 
 VERSION = 2
 CHANGES = {2: "a reply is not cut at a tag that it mentions"}

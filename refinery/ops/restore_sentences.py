@@ -11,18 +11,18 @@ from dataclasses import asdict, replace
 
 from pydantic import Field
 
-from refinery.checks.markdown import read_list_marks
-from refinery.checks.words import common_subsequence, count, words
+from refinery.checks.copies import is_mere_copy
+from refinery.checks.faithfulness.alignment import Passage, align_sentences, join_passages
+from refinery.checks.faithfulness.check import CHECK_VERSION, Checked, Faithfulness, check_text, read_texts
+from refinery.checks.faithfulness.claims import Doubt, count_changed_words
+from refinery.checks.faithfulness.options import remove_choice
 from refinery.errors import RowError
 from refinery.models.replies import without_thinking
-from refinery.ops._alignment import Passage, align_sentences, join_passages
-from refinery.ops._claims import Doubt, count_changed_words
 from refinery.ops._context import Context, settled
-from refinery.ops._copies import is_mere_copy
-from refinery.ops._faithfulness import CHECK_VERSION, Checked, Faithfulness, check_text, read_texts
-from refinery.ops._options import remove_choice
 from refinery.ops._row import RowParams, candidates_of, settle
 from refinery.records import Example, Outcome
+from refinery.text.markdown import read_list_marks
+from refinery.text.words import common_subsequence, count, words
 
 VERSION = 3 + CHECK_VERSION
 EACH_CANDIDATE = True

@@ -15,11 +15,11 @@ from dataclasses import dataclass, replace
 import numpy as np
 from pydantic import Field
 
+from refinery.checks.copies import is_mere_copy
+from refinery.checks.faithfulness.claims import Texts
 from refinery.errors import RowError
-from refinery.ops._claims import Texts
+from refinery.ops._constrained.hunks import Hunk, list_hunks, revert_hunks
 from refinery.ops._context import Context
-from refinery.ops._copies import is_mere_copy
-from refinery.ops._hunks import Hunk, list_hunks, revert_hunks
 from refinery.ops._row import RowParams, candidates_of, settle
 from refinery.params import ModelName
 from refinery.records import Example, Outcome

@@ -16,22 +16,22 @@ from itertools import chain, cycle, islice
 import numpy as np
 from pydantic import Field
 
-from refinery.checks.names import FUNCTION_WORDS
-from refinery.checks.numbers import all_numbers
-from refinery.checks.words import estimate_words, words
 from refinery.errors import RowError
 from refinery.models.interface import Reply
 from refinery.models.replies import without_thinking
 from refinery.ops._context import Context, settled
-from refinery.ops._intents import IntentMatch, match_intents
-from refinery.ops._openings import find_openings
 from refinery.ops._row import sampling
 from refinery.ops._table import Table, TableParams, created, derived, kept
-from refinery.ops._topics import Topics
-from refinery.ops._variants import make_variants
+from refinery.ops._variants.intents import IntentMatch, match_intents
+from refinery.ops._variants.openings import find_openings
+from refinery.ops._variants.topics import Topics
+from refinery.ops._variants.variants import make_variants
 from refinery.params import EncoderName, ModelName, Template
 from refinery.records import UNFINISHED, Example, Message, Outcome, replace_question
 from refinery.templates import render
+from refinery.text.names import FUNCTION_WORDS
+from refinery.text.numbers import all_numbers
+from refinery.text.words import estimate_words, words
 
 VERSION = 5
 CHANGES = {

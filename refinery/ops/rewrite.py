@@ -32,16 +32,15 @@ from typing import Annotated, Any, Literal
 from pydantic import Field, model_validator
 
 from refinery.checks import forms, language, programs
-from refinery.checks.words import count
+from refinery.checks.copies import is_mere_copy
+from refinery.checks.faithfulness.claims import Texts
+from refinery.checks.faithfulness.options import restore_choice
 from refinery.errors import RowError
 from refinery.models import encoder
 from refinery.models.local.constraint import SEARCH_VERSION
 from refinery.ops import _constrained
-from refinery.ops._claims import Texts
 from refinery.ops._context import Context
-from refinery.ops._copies import is_mere_copy
 from refinery.ops._copy_edit import write_copy_edit
-from refinery.ops._options import restore_choice
 from refinery.ops._row import (
     LEAK_CHANGES,
     WRITER_CHANGES,
@@ -58,6 +57,7 @@ from refinery.ops._table import Table
 from refinery.ops._trial import Trial, run_trial
 from refinery.params import EncoderName, Later, Template
 from refinery.records import Example, Outcome
+from refinery.text.words import count
 
 VERSION = 3
 CHANGES = {2: WRITER_CHANGES, 3: LEAK_CHANGES}

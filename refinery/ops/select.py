@@ -12,7 +12,6 @@ from typing import Annotated, Any, Literal
 from pydantic import Field, model_validator
 
 from refinery import old_names
-from refinery.checks.words import count
 from refinery.errors import RowError
 from refinery.ops import _judges
 from refinery.ops._context import Context, settled
@@ -22,6 +21,7 @@ from refinery.ops._row import JUDGE_CHANGES, Judgements, RowParams, candidates_o
 from refinery.params import EncoderName, ModelName, Template
 from refinery.records import Example, Outcome
 from refinery.templates import render
+from refinery.text.words import count
 
 VERSION = 2
 CHANGES = {2: JUDGE_CHANGES}

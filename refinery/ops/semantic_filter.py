@@ -18,7 +18,6 @@ from pydantic import Field, model_validator
 
 from refinery.checks import agrees
 from refinery.checks.answer_kinds import SHORT_WORDS
-from refinery.checks.words import count
 from refinery.errors import RowError
 from refinery.ops._context import Context
 from refinery.ops._cosines import cosine as cosine  # operations import it from here
@@ -28,6 +27,7 @@ from refinery.ops._table import Table
 from refinery.params import EncoderName, Later, Template
 from refinery.records import Example, Outcome
 from refinery.templates import render
+from refinery.text.words import count
 
 VERSION = 1
 THRESHOLDS = {

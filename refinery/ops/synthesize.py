@@ -20,7 +20,6 @@ from typing import Annotated, Any, Literal
 import numpy as np
 from pydantic import Field, model_validator
 
-from refinery.checks.words import count
 from refinery.errors import RowError, UserError
 from refinery.models.interface import Reply
 from refinery.models.replies import Thinking, said
@@ -32,6 +31,7 @@ from refinery.ops._vectors import SLACK, by_clusters
 from refinery.params import EncoderName, Later, ModelName, Template
 from refinery.records import Example, Outcome
 from refinery.templates import render
+from refinery.text.words import count
 
 VERSION = 2
 CHANGES = {2: "example rows are shown and compared with their whole conversation"}

@@ -5,7 +5,6 @@ from collections.abc import Iterator
 from itertools import islice
 
 from refinery.checks.answer_kinds import SHORT_WORDS, Answers, detect_kind
-from refinery.checks.words import count
 from refinery.data.files import PEEK
 from refinery.data.notes import named_in, source_notes
 from refinery.data.sources import read_raw_rows, read_source
@@ -15,6 +14,7 @@ from refinery.spec.additions import Addition
 from refinery.spec.plugins import collect_sources
 from refinery.spec.spec import Spec, train_notes
 from refinery.templates import same
+from refinery.text.words import count
 
 COUNTED = 10_000
 _QUOTED = re.compile(r"""["']([\w -]+)["']""")

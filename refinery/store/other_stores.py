@@ -14,9 +14,9 @@ from typing import Any, TypeVar
 
 import numpy as np
 
-from refinery.batching import Batcher
 from refinery.errors import UserError
 from refinery.store.answers import ANSWERS, LOOKUP_BATCH, StoredAnswers, reusable, shortened
+from refinery.store.batching import Batcher
 from refinery.store.digest_set import among
 
 FOLDER, FILE = "runs", "refinery.duckdb"

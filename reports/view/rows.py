@@ -7,9 +7,9 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import asdict, dataclass, field
 from typing import Any
 
+from refinery.checks.faithfulness.claims import Doubt
 from refinery.diagnostics._verdicts import read_doubt
 from refinery.errors import UserError
-from refinery.ops._claims import Doubt
 from refinery.store import costs, history
 from refinery.store.history import Shown, named
 from refinery.store.outcomes import ACTION, REASON

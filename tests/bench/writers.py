@@ -16,10 +16,10 @@ from contextlib import chdir
 from pathlib import Path
 from statistics import fmean
 
-from refinery.checks.words import rouge_l, words
 from refinery.diagnostics._numbers import wilson
 from refinery.recipe.refine.refine_file import refine_file
 from refinery.store.store import Store
+from refinery.text.words import rouge_l, words
 
 RESULTS = Path(__file__).parent / "results" / "writers.json"
 WORDS = (range(61), *(range(least, least + 6) for least in range(61, 103, 6)))

@@ -4,7 +4,8 @@ from fractions import Fraction
 
 import pytest
 
-from refinery.checks import Check, compare, names, numbers
+from refinery.checks import Check, compare
+from refinery.text import names, numbers
 
 
 def shares(kind, candidate, reference, **options):

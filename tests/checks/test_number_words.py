@@ -4,7 +4,7 @@ from fractions import Fraction
 
 import pytest
 
-from refinery.checks.numbers import read_implied, read_stated
+from refinery.text.numbers import read_implied, read_stated
 
 
 @pytest.mark.parametrize(

@@ -2,7 +2,7 @@
 
 import random
 
-from refinery.checks.words import common_subsequence, repeated
+from refinery.text.words import common_subsequence, repeated
 
 RANDOM = random.Random(4)
 

@@ -7,7 +7,7 @@ import pytest
 
 from refinery.checks import agrees, value_of
 from refinery.checks.phrases import begins, holds
-from refinery.checks.words import count, words
+from refinery.text.words import count, words
 
 ENGLISH = "The well-known 3.5-litre engine (it's new!) costs $1,200 — 60% more. naïve_x “quoted”\tÜber\n\nend".split(
     " "

@@ -10,8 +10,8 @@ from refinery.errors import UserError
 from refinery.models.local.constraint import Matcher
 from refinery.models.settings import ModelSpec
 from refinery.ops import rewrite
-from refinery.ops._content_words import read_senses
-from refinery.ops._thesaurus import LINKS, SYNONYMS
+from refinery.ops._constrained.content_words import read_senses
+from refinery.ops._constrained.thesaurus import LINKS, SYNONYMS
 
 ALIKE = ["ripe mature", "many some", "dover calais", "weeks months", "two three", "plums figs"]
 ALIKE += ["silent silence", "careful careless"]
@@ -23,7 +23,7 @@ EXAM = "Which tree is evergreen?\nA. Oak\nB. Holly"
 @pytest.fixture
 def ctx(fake, monkeypatch):
     """Words that are alike have a cosine of 0.8, and others none."""
-    monkeypatch.setattr("refinery.ops._lexicon.list_vocabulary", lambda name: WORDS)
+    monkeypatch.setattr("refinery.ops._constrained.lexicon.list_vocabulary", lambda name: WORDS)
     axes = iter(np.eye(40))
     vectors = defaultdict(lambda: next(axes))
     for first, second in map(str.split, ALIKE):
@@ -225,7 +225,7 @@ def test_which_edits_a_stalled_search_keeps(match, reference, text, is_intact):
 
 def test_rows_share_the_words_of_the_encoder(row, ctx, monkeypatch):
     opened, params = [], rewrite.Params(preset="constrained")
-    monkeypatch.setattr("refinery.ops._lexicon.list_vocabulary", lambda name: opened.append(name) or WORDS)
+    monkeypatch.setattr("refinery.ops._constrained.lexicon.list_vocabulary", lambda name: opened.append(name) or WORDS)
     asyncio.run(ctx.map(lambda each: rewrite.apply(each, params, ctx), [row(), row("Lyon")]))
     assert (opened, len(ctx.requests)) == (["all-MiniLM-L6-v2"], 2)
 
@@ -236,7 +236,7 @@ def test_what_cannot_be_constrained_is_refused(match, monkeypatch):
         assert len(list(rewrite.mistakes(rewrite.Params(preset=preset), [], served))) == count
     with pytest.raises(ValueError, match="samples"):
         rewrite.Params(preset="constrained", samples=2)
-    monkeypatch.setattr("refinery.ops._lexicon.list_vocabulary", lambda name: [])
+    monkeypatch.setattr("refinery.ops._constrained.lexicon.list_vocabulary", lambda name: [])
     with pytest.raises(UserError, match="WordPiece"):
         match("plums", "plums")
 

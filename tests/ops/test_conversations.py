@@ -6,9 +6,9 @@ from dataclasses import replace
 import numpy as np
 import pytest
 
-from refinery.checks.words import words
 from refinery.ops import check_answer, deduplicate, demonstrate, fuse, generate, judge, rewrite, select, self_first, sql
 from refinery.records import Example
+from refinery.text.words import words
 from tests.ops.tables import Rows, Seeded, apply, example, stay
 from trainers.data import teacher_messages
 

@@ -4,7 +4,7 @@ import time
 
 import pytest
 
-from refinery.ops._grades import parse, parse_rubric, parse_verdict
+from refinery.checks.grades import parse, parse_rubric, parse_verdict
 
 C = ["accuracy", "style"]
 

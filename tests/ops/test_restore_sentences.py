@@ -4,9 +4,9 @@ import random
 
 import pytest
 
+from refinery.checks.faithfulness.alignment import align_sentences, cut_sentences
+from refinery.checks.faithfulness.claims import Texts
 from refinery.ops import faithfulness_filter, restore_sentences
-from refinery.ops._alignment import align_sentences, cut_sentences
-from refinery.ops._claims import Texts
 from tests.ops.test_faithfulness_filter import EXAM, doubting
 
 QUESTION = "What should I know about the museum?"

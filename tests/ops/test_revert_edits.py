@@ -7,7 +7,7 @@ import pytest
 from refinery.errors import RowError
 from refinery.models.interface import Likelihood
 from refinery.ops import revert_edits
-from refinery.ops._hunks import list_hunks, revert_hunks
+from refinery.ops._constrained.hunks import list_hunks, revert_hunks
 
 FRAME = "The {} ferry to Arran {} at noon, and {} folk on board will {} a return ticket right inside."
 OLD, NEW = ("big", "starts", "many", "buy"), ("large", "begins", "numerous", "purchase")

@@ -4,11 +4,11 @@ import asyncio
 
 import pytest
 
+from refinery.checks.grades import parse_verdict
 from refinery.errors import RowError
 from refinery.models.interface import Reply
 from refinery.models.replies import said, without_thinking
 from refinery.ops import check_answer, demonstrate, fuse, generate, questions, rewrite, self_first
-from refinery.ops._grades import parse_verdict
 from tests.ops.tables import Rows
 
 THOUGHT = "<think>\nThey want the capital; the known answer has it.\n</think>\n\n"

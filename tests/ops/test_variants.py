@@ -8,11 +8,11 @@ from itertools import chain
 import numpy as np
 import pytest
 
-from refinery.checks.words import words
 from refinery.ops import reword
-from refinery.ops._intents import Intent, list_frames, read_intents
-from refinery.ops._openings import find_openings
+from refinery.ops._variants.intents import Intent, list_frames, read_intents
+from refinery.ops._variants.openings import find_openings
 from refinery.records import UNFINISHED
+from refinery.text.words import words
 from tests.ops.tables import Rows, apply, example
 from tests.ops.test_aims import list_questions
 
@@ -39,8 +39,8 @@ class BagOfWords(dict):
 @pytest.fixture
 def vary(fake, monkeypatch):
     def vary(rows=(FARE, DOGS), intents=(), written=("",), **params):
-        monkeypatch.setattr("refinery.ops._topics.list_vocabulary", lambda _: [*chain(*AXES)])
-        for module in ("_intents", "_variants"):
+        monkeypatch.setattr("refinery.ops._variants.topics.list_vocabulary", lambda _: [*chain(*AXES)])
+        for module in ("_variants.intents", "_variants.variants"):
             monkeypatch.setattr(f"refinery.ops.{module}.read_intents", lambda: (*intents, ELSEWHERE))
         ctx = fake(lambda _, chat, sample: written[sample] if "fare" in str(chat) else "", vectors=BagOfWords())
         return apply(reword, Rows("faq", rows), ctx=ctx, **{"samples": len(written), "n": 1, "variants": 20} | params)
@@ -91,13 +91,13 @@ def test_no_intent_is_taken_that_asks_for_another_answer_too(vary, answer, is_bo
 
 @pytest.mark.parametrize(("fewest", "shared"), [(0, set()), (16, {"allowed", "permitted"})])
 def test_a_word_that_two_rows_share_is_a_key_word_only_if_there_are_too_few_others(vary, monkeypatch, fewest, shared):
-    monkeypatch.setattr("refinery.ops._topics.FEWEST_WORDS", fewest)
+    monkeypatch.setattr("refinery.ops._variants.topics.FEWEST_WORDS", fewest)
     varied = list_made(vary([DOGS, example("rome", "Is Rome allowed?", "No.")]), DOGS, "varied")
     assert {*words(" ".join(varied))} & {*chain(*AXES)} == {"dogs", "pets", *shared}
 
 
 def test_shared_words_fill_the_list_of_key_words_even_if_its_own_are_heavier(vary, monkeypatch):
-    monkeypatch.setattr("refinery.ops._topics.FEWEST_WORDS", 3)
+    monkeypatch.setattr("refinery.ops._variants.topics.FEWEST_WORDS", 3)
     varied = list_made(vary([DOGS, example("rome", "Is Rome allowed?", "No.")]), DOGS, "varied")
     assert {*words(" ".join(varied))} & {*chain(*AXES)} == {"dogs", "pets", "allowed"}
 

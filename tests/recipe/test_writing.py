@@ -10,7 +10,6 @@ from transformers import AutoTokenizer, Qwen2Config
 
 import refinery
 from evals.benchmarks import heldout
-from refinery.checks.words import ngrams, words
 from refinery.data.settings import SourceSpec
 from refinery.data.sources import read_source
 from refinery.errors import UserError
@@ -22,6 +21,7 @@ from refinery.recipe.repair import write_repair_spec
 from refinery.recipe.rows import survey_rows
 from refinery.spec.notes import spec_notes
 from refinery.spec.yaml import parse
+from refinery.text.words import ngrams, words
 from tests.cli_tools import call
 from tests.own_rows import write_own_rows
 from tests.tiny import tiny_model

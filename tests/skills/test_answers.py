@@ -12,8 +12,8 @@ from evals.skills import SKILLS
 from evals.skills.inventions import claims_action, invents_result
 from evals.skills.task_forms import find_task_form
 from refinery.checks import refusals
-from refinery.checks.markdown import strip_markdown
-from refinery.checks.words import words
+from refinery.text.markdown import strip_markdown
+from refinery.text.words import words
 
 NOTE = "The pool will close in March because its roof leaks. Ms Okafor had hoped to wait until the end of June."
 TOOLS = [{"function": {"name": "water_plant"}}]

@@ -11,11 +11,11 @@ import pytest
 from evals.benchmarks._suites import SUITES
 from evals.benchmarks.skill_suite import _pick_part, find_chat, passes_skill, pick_items, pick_staged_items, task
 from evals.skills import SKILLS, STAGED_ITEMS, STAGED_ONLY, THINKING, arithmetic
-from refinery.checks.words import ngrams, words
 from refinery.data.settings import SourceSpec
 from refinery.data.sources import read_source
 from refinery.records import digest
 from refinery.spec.sections import EvaluateSpec
+from refinery.text.words import ngrams, words
 
 PROMPTS = Path(__file__).parents[2] / "refinery" / "data" / "prompts"
 SUITE = SUITES["skills"]

@@ -16,8 +16,8 @@ from evals.benchmarks import public_skills
 from evals.benchmarks.skill_suite import SOURCES, find_chat, passes_skill, pick_items, pick_staged_items
 from evals.skills import FLOOR, SKILLS, arithmetic, find_untestable, instructions, programs, questions, tools
 from evals.skills.wording import is_gibberish, mark_stock_replies, mentions
-from refinery.checks.words import words
 from refinery.models.tokens import render_prompt, skips_thoughts, switch
+from refinery.text.words import words
 from tests.tiny import tiny_model
 
 PROMPTS = Path(__file__).parents[2] / "refinery" / "data" / "prompts"

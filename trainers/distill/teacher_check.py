@@ -28,7 +28,6 @@ import numpy as np
 
 from refinery import templates
 from refinery.checks import Check, compare
-from refinery.checks.words import rouge_l, words
 from refinery.diagnostics._numbers import Interval, Row, mean_row, ratio_row, row, share_row
 from refinery.errors import RowError
 from refinery.models.local.reasoning import decode_reply
@@ -38,6 +37,7 @@ from refinery.records import Example, digest
 from refinery.spec import catalog
 from refinery.spec.sections import GateSpec, SelectSpec
 from refinery.store.store import Store
+from refinery.text.words import rouge_l, words
 from trainers.distill.params import OtherModel
 from trainers.job import TrainJob, rows_digest
 from trainers.params import TrainParams

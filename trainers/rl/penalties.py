@@ -3,9 +3,10 @@
 import re
 from collections.abc import Iterable, Sequence
 
-from refinery.checks import choice_letter, last_box, last_number, numbers
+from refinery.checks import choice_letter, last_box, last_number
 from refinery.checks.texts import last_word, letter_places
-from refinery.checks.words import rouge_l, words
+from refinery.text import numbers
+from refinery.text.words import rouge_l, words
 
 BARE = 5
 """Maximum words for a reference to count as a bare final answer, under rules that read more than one value."""

@@ -12,8 +12,8 @@ from functools import cache
 
 import torch
 
-from refinery.checks.words import common_subsequence, words
 from refinery.models.local.constraint import Constraint, Matcher
+from refinery.text.words import common_subsequence, words
 
 TOP_K = 40
 SLOT_REWARD = 1.0

@@ -10,12 +10,12 @@ from typing import get_args
 from refinery.checks.answer_kinds import FACT_PROMPT_WORDS, Answers, Detected, can_hold_out_facts
 from refinery.checks.manner import Manner
 from refinery.checks.refusals import declines_topic
-from refinery.checks.words import copied, estimate_words, words
 from refinery.models.files.asking import find_shared_system
 from refinery.models.replies import without_thinking
 from refinery.recipe.aims.traits import find_manner
 from refinery.recipe.options import AimName, RowOptions
 from refinery.records import Example
+from refinery.text.words import copied, estimate_words, words
 
 DECLINING = 0.1
 """From this share of the answers on, declining is what a file teaches."""

@@ -8,7 +8,6 @@ from typing import Any
 
 from refinery.checks.language import is_english
 from refinery.checks.manner import shows_manner
-from refinery.checks.words import estimate_words
 from refinery.errors import UserError
 from refinery.ops.reword import MIN_TESTED, can_reword
 from refinery.recipe import cure
@@ -16,6 +15,7 @@ from refinery.recipe.outline import Block, Entry, merge_blocks
 from refinery.recipe.rows import Rows
 from refinery.recipe.sections import ModelOptions, choose_encoder
 from refinery.recipe.settings import LARGE_WRITER, Settings, round_up
+from refinery.text.words import estimate_words
 from trainers.data import spread
 
 REWORDED = "reworded"

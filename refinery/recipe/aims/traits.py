@@ -9,9 +9,9 @@ from statistics import median
 from refinery.checks.answer_kinds import MOST, Answers
 from refinery.checks.language import is_english
 from refinery.checks.manner import Manner, shows_manner
-from refinery.checks.words import estimate_words, words
 from refinery.data.settings import SourceSpec
 from refinery.data.sources import read_source
+from refinery.text.words import estimate_words, words
 
 RECURRING = 0.15
 """Share of the answers that must have a word or phrase."""

@@ -7,7 +7,6 @@ from itertools import islice
 from pathlib import Path
 from typing import Any
 
-from refinery.checks.words import estimate_words
 from refinery.data import columns, files
 from refinery.data.settings import Layout
 from refinery.data.sources import plain
@@ -16,6 +15,7 @@ from refinery.errors import UserError, did_you_mean
 from refinery.recipe.columns import expressions as write
 from refinery.recipe.options import RowOptions
 from refinery.templates import same
+from refinery.text.words import estimate_words
 
 HEAD = 1000
 """Rows that the columns are chosen from."""

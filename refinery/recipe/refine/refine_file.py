@@ -7,14 +7,13 @@ from dataclasses import asdict, dataclass
 from pathlib import Path
 from typing import Any
 
-from refinery.checks.words import count as count_words
+from refinery.checks.faithfulness.claims import Doubt, split_sentences
 from refinery.data import files
 from refinery.data.formats.write_back import APART, choose_suffix, write_back
 from refinery.errors import UserError
 from refinery.graph.points import choose_point, read_points
 from refinery.graph.row_totals import Fate, fate
 from refinery.models.local.cpu import limit_spinning
-from refinery.ops._claims import Doubt, split_sentences
 from refinery.pipeline.progress import Progress
 from refinery.pipeline.run import run
 from refinery.recipe.options import RowOptions
@@ -26,6 +25,7 @@ from refinery.spec.spec import Spec
 from refinery.store import history
 from refinery.store.outcomes import EARLIER, batches
 from refinery.store.store import Row, Store
+from refinery.text.words import count as count_words
 from reports.versions import StepVersion, find_last_step
 
 DELIVERED, REJECTED = 3, 2

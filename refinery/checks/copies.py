@@ -1,11 +1,11 @@
 """Whether a rewrite is its reference again."""
 
+from refinery.checks.faithfulness.claims import Texts
+from refinery.checks.faithfulness.options import remove_choice
+from refinery.checks.spelling import find_respellings
 from refinery.checks.texts import is_within
-from refinery.checks.words import common_subsequence, rouge_l, words
 from refinery.models.local.constraint import ARTICLES
-from refinery.ops._claims import Texts
-from refinery.ops._options import remove_choice
-from refinery.ops._spelling import find_respellings
+from refinery.text.words import common_subsequence, rouge_l, words
 
 BARE_WORDS = 8
 """Of an answer that may become a sentence's subject."""

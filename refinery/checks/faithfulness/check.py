@@ -5,27 +5,35 @@ import re
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass
 from functools import partial
-from typing import Any, Literal
+from typing import Any, Literal, Protocol
 
 import numpy as np
 from pydantic import Field
 
 from refinery.checks import agrees, forms
+from refinery.checks.faithfulness.alignment import align_sentences
+from refinery.checks.faithfulness.bounds import find_changed_bound
+from refinery.checks.faithfulness.claims import (
+    Claim,
+    Doubt,
+    Texts,
+    apply_rules,
+    find_reply,
+    list_claims,
+    split_sentences,
+)
+from refinery.checks.faithfulness.lists import find_borrowed_item, find_moved_item
+from refinery.checks.faithfulness.omissions import find_omission
+from refinery.checks.faithfulness.options import compare_choice, remove_choice
+from refinery.checks.grades import parse_verdict
 from refinery.checks.language import is_english
-from refinery.checks.words import count, words
 from refinery.errors import RowError
+from refinery.models.interface import Reply
 from refinery.models.local.entailment import DEFAULT, TextPair
 from refinery.models.replies import said, without_thinking
-from refinery.ops._alignment import align_sentences
-from refinery.ops._bounds import find_changed_bound
-from refinery.ops._claims import Claim, Doubt, Texts, apply_rules, find_reply, list_claims, split_sentences
-from refinery.ops._context import Context
-from refinery.ops._grades import parse_verdict
-from refinery.ops._lists import find_borrowed_item, find_moved_item
-from refinery.ops._omissions import find_omission
-from refinery.ops._options import compare_choice, remove_choice
 from refinery.params import EncoderName, ModelName, OpParams
-from refinery.records import Example
+from refinery.records import Example, Message
+from refinery.text.words import count, words
 
 CHECK_VERSION = 12
 """Part of the version of the steps that run the check, so that none keeps the decisions of older rules."""
@@ -53,6 +61,14 @@ Method = Literal["rules", "kind", "entailment", "judge"]
 """kind: the rule for an answer of that kind, such as JSON."""
 Predict = Callable[[list[TextPair]], Awaitable[np.ndarray]]
 """See `Context.entail`."""
+
+
+class Models(Protocol):
+    """What the check needs of a step's `Context`."""
+
+    async def entail(self, cross_encoder: str, pairs: list[TextPair]) -> np.ndarray: ...
+
+    async def ask(self, model: str, messages: list[Message], *, max_tokens: int) -> Reply: ...
 
 
 class Faithfulness(OpParams):
@@ -135,7 +151,7 @@ def check_rules(texts: Texts, *, are_alone: bool = True) -> Checked:
     return Checked("kind", Doubt("disagrees", "contradicted", "".join(split_sentences(texts.response)[-1:])))
 
 
-async def check_text(example: Example, response: str, params: Faithfulness, ctx: Context) -> Checked:
+async def check_text(example: Example, response: str, params: Faithfulness, ctx: Models) -> Checked:
     """Raises RowError: empty_reference, unknown_verdict if the judge's reply is neither YES nor NO, or its failure."""
     texts = read_texts(example, response)
     if not texts.reference.strip():
@@ -152,7 +168,7 @@ async def check_text(example: Example, response: str, params: Faithfulness, ctx:
     return Checked("rules", is_unchecked=params.cross_encoder is not None)
 
 
-async def _check_english(texts: Texts, params: Faithfulness, ctx: Context) -> Checked:
+async def _check_english(texts: Texts, params: Faithfulness, ctx: Models) -> Checked:
     if doubt := _find_overlooked(texts):
         return Checked("rules", doubt)
     return await _ask_cross_encoders(texts, params, ctx)
@@ -164,7 +180,7 @@ def _find_overlooked(texts: Texts) -> Doubt | None:
     return find_omission(texts) or find_moved_item(texts) or find_borrowed_item(passages) or find_changed_bound(texts)
 
 
-async def _ask_cross_encoders(texts: Texts, params: Faithfulness, ctx: Context) -> Checked:
+async def _ask_cross_encoders(texts: Texts, params: Faithfulness, ctx: Models) -> Checked:
     """Return the reading with the lowest entailment."""
     claims, readings = list_claims(texts), list[Checked]()
     for name in filter(None, (params.cross_encoder, params.second_cross_encoder)):
@@ -200,7 +216,7 @@ async def _check_claims(claims: Sequence[Claim], predict: Predict, threshold: fl
     return Checked("entailment", doubt, lowest)
 
 
-async def _ask_judge(texts: Texts, params: Faithfulness, ctx: Context) -> Doubt | None:
+async def _ask_judge(texts: Texts, params: Faithfulness, ctx: Models) -> Doubt | None:
     assert params.judge is not None
     content = PROMPT.format(question=texts.prompt, reference=texts.reference, response=texts.response)
     reply = await ctx.ask(params.judge, [{"role": "user", "content": content}], max_tokens=params.judge_max_tokens)

@@ -13,10 +13,10 @@ from pathlib import Path
 
 import numpy as np
 
-from refinery.checks.numbers import all_numbers
-from refinery.ops._topics import MIN_LEAD, WORD, Topics, list_content_words
+from refinery.ops._variants.topics import MIN_LEAD, WORD, Topics, list_content_words
+from refinery.text.numbers import all_numbers
 
-FOLDER = Path(__file__).parents[1] / "data" / "prompts" / "intents"
+FOLDER = Path(__file__).parents[2] / "data" / "prompts" / "intents"
 """A change of these files needs a new VERSION of `reword`."""
 MAX_GAP = 0.2
 """Of an intent's cosine with a row, below that of the row's nearest intent."""

@@ -13,10 +13,10 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from itertools import islice
 from typing import NamedTuple
 
-from refinery.checks.numbers import NUMBER, all_numbers
-from refinery.ops._claims import STEM
-from refinery.ops._intents import IntentMatch, list_frames, read_intents
-from refinery.ops._topics import Topics
+from refinery.checks.faithfulness.claims import STEM
+from refinery.ops._variants.intents import IntentMatch, list_frames, read_intents
+from refinery.ops._variants.topics import Topics
+from refinery.text.numbers import NUMBER, all_numbers
 
 REPEATED_SHARE = 0.1
 """Of a row's variants: the question itself, which would otherwise get lost among the others."""

@@ -4,11 +4,11 @@ import re
 from dataclasses import dataclass
 from typing import Literal
 
-from refinery.checks import names, numbers
-from refinery.checks.markdown import strip_list_marks, strip_markdown
+from refinery.checks.faithfulness.leaks import find_leak
 from refinery.checks.texts import is_within
-from refinery.checks.words import count, words
-from refinery.ops._leaks import find_leak
+from refinery.text import names, numbers
+from refinery.text.markdown import strip_list_marks, strip_markdown
+from refinery.text.words import count, words
 
 PREMISE_WORDS = 80
 """The cross-encoder was trained on single sentences, and loses track of longer premises."""

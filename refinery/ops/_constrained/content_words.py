@@ -6,10 +6,10 @@ from collections.abc import Sequence
 from functools import cache, lru_cache
 from typing import NamedTuple
 
-from refinery.checks.markdown import strip_list_marks
-from refinery.checks.numbers import read_stated
-from refinery.ops._claims import part_words, spell_out_scales
-from refinery.ops._thesaurus import GRAMMAR, LINKS, SYNONYMS
+from refinery.checks.faithfulness.claims import part_words, spell_out_scales
+from refinery.ops._constrained.thesaurus import GRAMMAR, LINKS, SYNONYMS
+from refinery.text.markdown import strip_list_marks
+from refinery.text.numbers import read_stated
 
 PHRASE_WORDS = 3
 """Of the thesaurus's longest entry, apart from "the"."""

@@ -8,11 +8,11 @@ from typing import Self
 
 import numpy as np
 
-from refinery.checks.names import FUNCTION_WORDS
 from refinery.models.encoder import list_vocabulary
+from refinery.ops._constrained.lexicon import rank_words
 from refinery.ops._context import Context
-from refinery.ops._lexicon import rank_words
 from refinery.records import Example
+from refinery.text.names import FUNCTION_WORDS
 
 WORD = re.compile(r"(?<![\w'’])[A-Za-z]{3,}(?![\w'’])")
 MIN_LEAD = 0.04

@@ -5,8 +5,8 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
 from itertools import pairwise
 
-from refinery.ops._claims import SENTENCE_END, Texts, read_parted_stems
-from refinery.ops._options import ANNOUNCEMENT, compare_choice, read_choice
+from refinery.checks.faithfulness.claims import SENTENCE_END, Texts, read_parted_stems
+from refinery.checks.faithfulness.options import ANNOUNCEMENT, compare_choice, read_choice
 
 LINKING_SHARE = 1 / 3
 """Of a sentence's content words, which one of the other text must have to stand for it."""

@@ -6,9 +6,9 @@ from dataclasses import dataclass
 from difflib import SequenceMatcher
 from itertools import accumulate
 
-from refinery.checks.words import common_subsequence, words
-from refinery.ops._claims import part_words
-from refinery.ops._content_words import read_senses
+from refinery.checks.faithfulness.claims import part_words
+from refinery.ops._constrained.content_words import read_senses
+from refinery.text.words import common_subsequence, words
 
 CONTEXT = 1
 """Changes with at most twice as many words between them belong together: "let you go", "allow you to go"."""

@@ -2,9 +2,7 @@
 
 import re
 
-from refinery.checks.markdown import strip_list_marks
-from refinery.checks.words import count
-from refinery.ops._claims import (
+from refinery.checks.faithfulness.claims import (
     Doubt,
     Texts,
     rank_sentences,
@@ -12,6 +10,8 @@ from refinery.ops._claims import (
     read_stems,
     split_sentences,
 )
+from refinery.text.markdown import strip_list_marks
+from refinery.text.words import count
 
 LEAST_ITEMS, ITEM_WORDS = 3, 3
 """Of a list within a sentence."""

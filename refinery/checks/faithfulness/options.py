@@ -3,9 +3,9 @@
 import re
 from dataclasses import dataclass, replace
 
-from refinery.checks.markdown import strip_markdown
+from refinery.checks.faithfulness.claims import Doubt, Texts, split_sentences
 from refinery.checks.texts import LETTERS, choice_letter, letter_places
-from refinery.ops._claims import Doubt, Texts, split_sentences
+from refinery.text.markdown import strip_markdown
 
 ANNOUNCEMENT = "The correct answer is "
 _OPTION = re.compile(rf"^[ \t]*\(?([{LETTERS}])[.):][ \t]+(\S.*)$", re.MULTILINE)

@@ -4,9 +4,9 @@ import re
 from collections.abc import Sequence
 from itertools import islice, pairwise
 
-from refinery.checks.names import FUNCTION_WORDS
-from refinery.ops._alignment import Passage
-from refinery.ops._claims import Doubt, Texts, split_sentences, split_words
+from refinery.checks.faithfulness.alignment import Passage
+from refinery.checks.faithfulness.claims import Doubt, Texts, split_sentences, split_words
+from refinery.text.names import FUNCTION_WORDS
 
 _LABELLED_LIST = re.compile(r"[^:,]+: ([^:]+)")
 _SEPARATOR = re.compile(r",\s(?:and\s)?|\sand\s")

@@ -5,12 +5,12 @@ import re
 from collections.abc import Iterable, Iterator
 from itertools import filterfalse
 
+from refinery.checks.faithfulness.claims import Texts, part_words, split_sentences
+from refinery.checks.faithfulness.options import ANNOUNCEMENT, read_choice, remove_choice
 from refinery.models.local.constraint import Constraint, Slot
-from refinery.ops._claims import Texts, part_words, split_sentences
-from refinery.ops._content_words import PHRASE_WORDS, read_senses, read_words, split_plain_words, stem_word
-from refinery.ops._lexicon import CLAIMING, Lexicon, load_alternatives
-from refinery.ops._options import ANNOUNCEMENT, read_choice, remove_choice
-from refinery.ops._thesaurus import GRAMMAR, NOT_OFFERED
+from refinery.ops._constrained.content_words import PHRASE_WORDS, read_senses, read_words, split_plain_words, stem_word
+from refinery.ops._constrained.lexicon import CLAIMING, Lexicon, load_alternatives
+from refinery.ops._constrained.thesaurus import GRAMMAR, NOT_OFFERED
 
 ROOM, OPENING_ROOM = 5, 16
 """The words and marks that the writer may put between two of the reference's, and before its first."""

@@ -3,8 +3,8 @@
 import re
 from fractions import Fraction
 
-from refinery.checks.numbers import read_stated
-from refinery.ops._claims import Doubt, Texts, split_sentences
+from refinery.checks.faithfulness.claims import Doubt, Texts, split_sentences
+from refinery.text.numbers import read_stated
 
 WORDS_BEFORE, WORDS_AFTER = 8, 5
 """Around a number, where its bound may stand."""

@@ -4,8 +4,8 @@ from collections import defaultdict
 from collections.abc import Sequence
 from itertools import pairwise
 
-from refinery.checks.names import FUNCTION_WORDS
-from refinery.checks.words import common_subsequence, rouge_l
+from refinery.text.names import FUNCTION_WORDS
+from refinery.text.words import common_subsequence, rouge_l
 
 MIN_LIKENESS = 0.8
 """ROUGE-L over letters, between a typo and the word that mends it."""

@@ -4,11 +4,11 @@ answer of several sentences, and entailment overlooks many such slips."""
 import asyncio
 from weakref import WeakKeyDictionary
 
+from refinery.checks.faithfulness.check import read_texts
 from refinery.models.local.constraint import Constraint
+from refinery.ops._constrained.lexicon import Lexicon
+from refinery.ops._constrained.slots import build_constraint
 from refinery.ops._context import Context
-from refinery.ops._faithfulness import read_texts
-from refinery.ops._lexicon import Lexicon
-from refinery.ops._slots import build_constraint
 from refinery.records import Example
 
 PROMPT = """\

@@ -10,12 +10,12 @@ from typing import Self
 
 import numpy as np
 
+from refinery.checks.spelling import mends_typo
 from refinery.errors import UserError
 from refinery.models.encoder import DEFAULT, list_vocabulary
-from refinery.ops._content_words import read_words, split_plain_words, stem_word
+from refinery.ops._constrained.content_words import read_words, split_plain_words, stem_word
+from refinery.ops._constrained.thesaurus import ALTERNATIVES, LINKS, SYNONYMS
 from refinery.ops._context import Context
-from refinery.ops._spelling import mends_typo
-from refinery.ops._thesaurus import ALTERNATIVES, LINKS, SYNONYMS
 
 MIN_COSINE, NEIGHBOURS = 0.58, 60
 """Of the words that may be derived from another."""
