@@ -1,0 +1,220 @@
+"""Switch off each rule of the faithfulness check and of the constraint in turn, on rows that it was not written for.
+
+    python -m tests.bench.rules check         # reads the folder in REFINERY_DATA
+    python -m tests.bench.rules constraint
+
+The sources are SummEdits (the part that the manual does not report on) and BEGIN, which people labelled, and Alpaca's
+answers as Llama-2-7B rewrote them, which have no labels. BEGIN's labels allow omissions.
+
+check       the ids of the pairs that pass only with the rule (`passes`) or only without it (`rejects`), by the default
+            cross-encoder, and how many pairs the rule has any effect on before that (`touched`)
+constraint  how many references get another constraint (`touched`), and the texts that only the rule allows or refuses:
+            the reference itself, and the reference with each of its rewrite's edits
+"""
+
+import asyncio
+import json
+import os
+import re
+import sys
+from collections import Counter
+from contextlib import ExitStack, contextmanager
+from difflib import SequenceMatcher
+from functools import cache
+from pathlib import Path
+from types import SimpleNamespace
+from unittest.mock import patch
+
+from refinery.checks.faithfulness import check, claims
+from refinery.checks.faithfulness.claims import Texts
+from refinery.models.encoder import DEFAULT, Encoder
+from refinery.models.local.constraint import Matcher
+from refinery.models.local.entailment import EntailmentModel
+from refinery.ops._constrained import lexicon, slots
+from tests.bench.faithfulness import read_pairs
+
+RESULTS = Path(__file__).parent / "results" / "rules.json"
+NEVER = re.compile(r"(?!)()()")
+CONSTRAINED_PAIRS, CONSTRAINED_WORDS, EDITS = 150, 80, 4
+
+
+def nothing(*_):
+    return None
+
+
+def same(first, *_):
+    return first
+
+
+F, C = "refinery.checks.faithfulness.", "refinery.ops._constrained."
+SENTENCE_END = claims.SENTENCE_END.pattern
+CHECK = {
+    "speaks_to_reference": {F + "claims.find_reply": nothing},
+    "speaks_as_asker": {F + "claims._find_askers_voice": nothing},
+    "repeats_question": {F + "claims._find_echo": nothing},
+    "repeats_question: an order": {F + "claims._ORDER": NEVER},
+    "numbers": {F + "claims._find_number": nothing},
+    "numbers: counting within a line": {F + "claims._NUMBERING": NEVER},
+    "names": {F + "claims._find_name": nothing},
+    "names: openers": {F + "claims._OPENERS": frozenset()},
+    "names: temperature scales": {F + "claims._SCALE": NEVER},
+    "words that ran together": {F + "claims._RUN_TOGETHER": NEVER},
+    "sentences that ran together": {
+        F + "claims.SENTENCE_END": re.compile(SENTENCE_END.partition("|(?:(?<=[a-z]{3}")[0])
+    },
+    "clauses that ran together": {
+        F + "claims._CLAUSE_END": re.compile(r"[,;:]\s|[;*•()]|\s[-–—]\s|\b(?:and|but|which|while|because)\b")
+    },
+    "clauses": {F + "claims._list_unmatched": lambda *_: []},
+    "fillers": {F + "claims._FILLER": NEVER},
+    "labels: kept in a clause": {F + "claims._keeps_label": nothing},
+    "labels: read as a sentence": {F + "claims._read_label": claims.strip_markdown},
+    "citations": {F + "claims._CITING": NEVER},
+    "fragments": {F + "claims.is_within": nothing},
+    "options": {F + "options._OPTION": NEVER},
+    "lost_item": {F + "omissions._list_items": lambda _: []},
+    "lost_hedge": {F + "omissions._RARELY": NEVER},
+    "lost_words": {F + "omissions.LOST_WORDS": 10**6},
+    "asides": {F + "omissions._ASIDE": NEVER},
+    "moved_item: under a label": {F + "check.find_moved_item": nothing},
+    "moved_item: from another passage": {F + "check.find_borrowed_item": nothing},
+    "bounds": {F + "check.find_changed_bound": nothing},
+}
+CONSTRAINT = {
+    "lost full stops": {C + "slots._LOST_STOP": NEVER},
+    "words that ran together": {C + "slots._RUN_INTO": NEVER, F + "claims._RUN_TOGETHER": NEVER},
+    "seams": {C + "slots._is_seam": nothing},
+    "word classes": {C + "slots._keep_word_class": same},
+    "items stay apart": {C + "slots.BINDING": ()},
+    "needed grammar": {C + "slots._NEEDED": NEVER},
+    "passives": {C + "slots._PASSIVE": NEVER},
+    "participles": {C + "slots._PARTICIPLE": NEVER},
+    "an opening from the question": {C + "slots._STATEMENT": re.compile("")},
+    "quotations and code": {C + "slots._LITERAL": NEVER},
+    "list marks": {C + "slots._ITEM": NEVER},
+    "loose marks": {C + "slots._LOOSE_MARK": NEVER},
+    "spoken marks": {C + "slots.SPOKEN": {}},
+    "spellings": {C + "slots._list_spellings": lambda *_: []},
+    "derived words": {C + "lexicon.Lexicon.list_derived": lambda *_: []},
+    "short words": {C + "slots.SHORT_WORD": 0},
+    "synonyms not offered": {C + "slots.NOT_OFFERED": frozenset()},
+    "claiming fillers": {C + "slots.CLAIMING": set()},
+    "options": {F + "options._OPTION": NEVER},
+    "temperature scales": {F + "claims._SCALE": NEVER},
+    "stray marks": {"refinery.models.local.constraint._STRAY_MARK": NEVER},
+}
+
+
+@contextmanager
+def switch_off(replacements):
+    with ExitStack() as stack:
+        for name, value in replacements.items():
+            stack.enter_context(patch(name, value))
+        yield
+
+
+def read_sources():
+    """Return each source's pairs under their ids, which end in the label."""
+    folder = Path(os.environ["REFINERY_DATA"])
+    begin = map(json.loads, (folder / "faithfulness" / "begin_wow.jsonl").read_text("utf-8").splitlines())
+    sources = {
+        name: {
+            f"{row['id']} {'faithful' if row['faithful'] else 'unfaithful'}": Texts(
+                row["reference"], row["rewrite"], *[row.get("question", "")] * 2
+            )
+            for row in rows
+        }
+        for name, rows in (("summedits", read_pairs("tune")), ("begin", begin))
+    }
+    raw, rewritten = (json.loads((folder / "alpaca" / f"{n}.json").read_bytes()) for n in ALPACA)
+    sources["alpaca"] = {
+        f"{place} unlabelled": Texts(old["output"], new["output"], *[f"{old['instruction']}\n{old['input']}"] * 2)
+        for place, (old, new) in enumerate(zip(raw, rewritten, strict=True))
+        if old["output"].strip() and old["output"].split() != new["output"].split()
+    }
+    return sources
+
+
+ALPACA = "alpaca_train", "distilled_alpaca"
+
+
+def read_by_rules(texts):
+    """Return False for a rejection, else the claims that must be entailed."""
+    if (ruled := check.check_rules(texts, are_alone=False)).doubt or ruled.by == "kind":
+        return False if ruled.doubt else ()
+    texts = check.remove_choice(texts)
+    return not check._find_overlooked(texts) and tuple((c.premises, c.hypothesis) for c in claims.list_claims(texts))
+
+
+def measure_check(pairs):
+    model = EntailmentModel()
+    entails = cache(lambda *pair: model.predict([pair])[0, 0] >= check.MIN_ENTAILMENT)
+
+    def passes(read):
+        return read is not False and all(any(entails(each, said) for each in premises) for premises, said in read)
+
+    base = {key: read_by_rules(texts) for key, texts in pairs.items()}
+    yield "all", {"pairs": len(pairs), "passed": sum(map(passes, base.values()))}
+    for rule, replacements in CHECK.items():
+        with switch_off(replacements):
+            touched = {key: read for key, texts in pairs.items() if (read := read_by_rules(texts)) != base[key]}
+        changed = [key for key, read in touched.items() if passes(read) != passes(base[key])]
+        passing = [key for key in changed if passes(base[key])]
+        yield rule, {"touched": len(touched), "passes": passing, "rejects": [k for k in changed if k not in passing]}
+
+
+def list_edited(texts):
+    old, new = (re.findall(r"\s*\S+", text) for text in (texts.reference, texts.response))
+    edits = [each[1:] for each in SequenceMatcher(None, old, new, autojunk=False).get_opcodes() if each[0] != "equal"]
+    edits.sort(key=lambda edit: edit[1] - edit[0] + edit[3] - edit[2])
+    return ["".join(old[:i] + new[k:m] + old[j:]).strip() for i, j, k, m in edits[:EDITS]]
+
+
+@cache
+def load_lexicon():
+    async def embed(_, texts):
+        return Encoder(DEFAULT).encode(texts)
+
+    loaded = asyncio.run(lexicon.Lexicon.embed(DEFAULT, SimpleNamespace(embed=embed)))
+    for name in ("list_derived", "list_spellings"):
+        remembered = cache(getattr(loaded, name))
+        patch.object(lexicon.Lexicon, name, lambda _, word, remembered=remembered: remembered(word)).start()
+    return loaded
+
+
+def measure_constraint(pairs):
+    short = [(key, texts) for key, texts in pairs.items() if len(texts.reference.split()) <= CONSTRAINED_WORDS]
+    pairs, words = dict(short[:CONSTRAINED_PAIRS]), load_lexicon()
+
+    def allow(constraint, texts):
+        return [
+            Matcher(constraint).advance(text).is_complete for text in (texts.reference.strip(), *list_edited(texts))
+        ]
+
+    base = {key: slots.build_constraint(texts, words) for key, texts in pairs.items()}
+    allowed = {key: allow(base[key], texts) for key, texts in pairs.items()}
+    edits = [is_allowed for each in allowed.values() for is_allowed in each[1:]]
+    refused = sum(not each[0] for each in allowed.values())
+    yield "all", {"pairs": len(pairs), "references_refused": refused, "edits": len(edits), "edits_allowed": sum(edits)}
+    for rule, replacements in CONSTRAINT.items():
+        counts = Counter(touched=0)
+        with switch_off(replacements):
+            for key, texts in pairs.items():
+                constraint = slots.build_constraint(texts, words)
+                counts["touched"] += constraint != base[key]
+                if constraint == base[key] and not any("models" in name for name in replacements):
+                    continue
+                for place, (on, off) in enumerate(zip(allowed[key], allow(constraint, texts), strict=True)):
+                    if on != off:
+                        counts[f"{'allows' if on else 'refuses'} {key.split()[-1] if place else 'reference'}"] += 1
+        yield rule, dict(counts)
+
+
+if __name__ == "__main__":
+    part, measured = sys.argv[1], {}
+    for source, pairs in read_sources().items():
+        for rule, effect in {"check": measure_check, "constraint": measure_constraint}[part](pairs):
+            measured.setdefault(rule, {})[source] = effect
+            print(source, rule, effect, flush=True)
+    stored = json.loads(RESULTS.read_text()) if RESULTS.exists() else {}
+    RESULTS.write_text(json.dumps(stored | {part: measured}) + "\n")
