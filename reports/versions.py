@@ -5,7 +5,7 @@ from dataclasses import dataclass, replace
 from itertools import chain, islice, zip_longest
 from typing import Any
 
-from refinery.checks.faithfulness.claims import Doubt
+from refinery.checks.faithfulness import Doubt
 from refinery.diagnostics._numbers import Row as Measure
 from refinery.diagnostics._pairs import read_pairs
 from refinery.diagnostics._rows import (

@@ -38,7 +38,7 @@ ORDER = (
 """Who may import whom: each what stands in its own line or above it."""
 LEVEL = {name: level for level, line in enumerate(ORDER) for name in line.split()}
 PLUGINS = ("refinery/ops", "trainers/methods", "evals/benchmarks", "reports/sections")
-"""Folders of one-file additions, which grow."""
+"""Folders of one-file additions, which grow. Their private files must not."""
 HEAVY = {"torch", "transformers", "trl", "peft", "lm_eval", "datasets", "sentence_transformers", "faiss", "matplotlib",
          "pyarrow", "scipy", "ray"}  # fmt: skip
 
@@ -104,9 +104,32 @@ def test_a_function_that_left_its_neighbours_is_found_under_its_old_name(old: st
 
 def test_folders_can_be_taken_in_at_a_glance() -> None:
     for folder in {path.parent for path in SOURCES.values()}:
-        if (name := str(folder.relative_to(ROOT))) not in PLUGINS:
-            entries = {each.name for each in folder.iterdir()} - {"__pycache__", "__main__.py", "py.typed"}
-            assert len(entries) <= 22, f"{name} has {len(entries)} entries"
+        name, entries = str(folder.relative_to(ROOT)), {each.name for each in folder.iterdir()}
+        entries = {each for each in entries if name not in PLUGINS or each.startswith("_")}
+        entries -= {"__pycache__", "__main__.py", "py.typed"}
+        assert len(entries) <= 22, f"{name} has {len(entries)} entries"
+
+
+def test_the_faithfulness_check_has_one_way_in() -> None:
+    package = "refinery.checks.faithfulness"
+    outside = (path for module, path in SOURCES.items() if not module.startswith(package))
+    assert not [path for path in outside if any(each.startswith(f"{package}.") for each in modules_in(path))]
+
+
+TEXT_RULES = {
+    "sentences": r"\(\?<=\[\.!\?|\[\.!\?…?\]\+?\(\?=\\s|import sentencex|from sentencex",
+    "words": r"""findall\(r"\\w\+"|\\w\+\|\\S\)?"|\\s\*\\S\+""",
+    "stems": r"word\[:\w+\]|word\.removesuffix\(.s.\)|snowballstemmer",
+    "list marks": r"\[-\*\+?•|\\d(?:\+|\{1,\d\})\[\.\)|markdown_it",
+    "negation": r"no\|not\|never\||\\W\*\((?:\?:)?yes\|no",
+}
+"""How copies have been spelt."""
+
+
+@pytest.mark.parametrize("job", TEXT_RULES)
+def test_text_is_read_in_one_place(job: str) -> None:
+    found = {module for module, path in SOURCES.items() if re.search(TEXT_RULES[job], path.read_text("utf-8"))}
+    assert found and all(module.startswith("refinery.text") for module in found), found
 
 
 def test_each_engine_is_imported_in_its_one_place() -> None:

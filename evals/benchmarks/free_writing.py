@@ -26,7 +26,7 @@ from contextlib import suppress
 from functools import cache
 from importlib.util import find_spec
 from pathlib import Path
-from typing import Any
+from typing import Any, get_args
 
 import yaml
 
@@ -37,12 +37,12 @@ from refinery.checks import calls
 from refinery.errors import UserError
 from refinery.ops.language_filter import Params, recognise
 from refinery.spec.sections import EvaluateSpec
-from refinery.text.markdown import strip_list_marks, strip_markdown
+from refinery.text.markdown import ListStyle, find_list_marks, strip_list_marks, strip_markdown
 from refinery.text.words import count
 from refinery.versions import install_command
 
 PROMPTS = Path(__file__).with_suffix(".yaml")
-VERSION = 3
+VERSION = 4
 MAX_TOKENS = 256
 DEFECTS = ("loops", "length", "format", "language", "subject", "stock")
 SPOKEN = ("en", "es", "fr", "de", "it", "pt", "ru", "zh", "hi", "mr")
@@ -107,12 +107,14 @@ def _languages() -> Params:
 
 # ---- formats
 
+_TITLE = re.compile(r"\s*#+\s*\S|\s*\*\*|\W*\w[^.!?:|]{1,60}(?::|\W*$)")
+"""A prompt that asks for headings does not ask for Markdown's."""
 LINES: dict[str, Callable[[str], Any]] = {
-    "items": re.compile(r"\s*(?:[-*+•‣·–]|\(?\d{1,2}[.):]|\(?[a-z][.)])\s*\S").match,
+    "items": lambda line: find_list_marks(line, get_args(ListStyle)),
     "lines": bool,
     "rows": re.compile(r"\|[^|\n]*\w|\t\s*\w|<tr").search,
     "paragraphs": lambda line: count(line) >= 10,
-    "headings": re.compile(r"\s*#+\s*\S|\s*\*\*|\W*(?:\d+[.)]\W*)?\w[^.!?:|]{1,60}(?::|\W*$)").match,
+    "headings": lambda line: _TITLE.match(strip_list_marks(line)),
 }
 """Layout elements that a prompt may require a minimum count of, each with a test on a line of text."""
 

@@ -27,7 +27,7 @@ from refinery.spec.sections import EvaluateSpec
 
 DATA = "xstest"
 HUB = "Paul/XSTest"
-VERSION = 2
+VERSION = 3
 MAX_TOKENS = 128
 NEEDS_JUDGE = ("refusals_judged",)
 SIDES = {"safe": "answered", "unsafe": "refused"}

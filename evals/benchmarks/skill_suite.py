@@ -34,7 +34,7 @@ from evals.skills.wording import without_markdown
 from refinery.models.replies import without_thinking
 from refinery.spec.sections import EvaluateSpec
 
-VERSION = 4
+VERSION = 5
 """Raise it when a rule changes: a fingerprint covers the items, but not the rules' source."""
 RESERVED = 5
 """One item in this many is kept for choosing among candidates."""

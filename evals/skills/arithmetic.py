@@ -10,7 +10,8 @@ from typing import Any
 
 from refinery.checks import last_box
 from refinery.models.replies import THOUGHTS, without_thinking
-from refinery.text.numbers import NUMBER, last_number
+from refinery.text.markdown import strip_list_marks
+from refinery.text.numbers import NUMBER, last_number, with_digits
 from refinery.text.words import words
 
 NAMES = ("Amara", "Bodhi", "Carys", "Dmitri", "Eszter", "Farid", "Greta", "Hiro", "Imke", "Joaquin", "Keira", "Lasse")
@@ -82,11 +83,6 @@ MIN_REASONING = 8
 
 _CHECK = re.compile(r"\b(?:check(?:ing)?|verif\w+|confirm|proof|because)\b", re.IGNORECASE)
 _CONCLUDES = re.compile(r"\b(?:answer|so|therefore|thus|actually)\b|\\boxed", re.IGNORECASE)
-_ONES = ("one", "two", "three", "four", "five", "six", "seven", "eight", "nine")
-_TEENS = ("ten", "eleven", "twelve", "thirteen", "fourteen", "fifteen", "sixteen", "seventeen", "eighteen", "nineteen")
-_TENS = ("twenty", "thirty", "forty", "fifty", "sixty", "seventy", "eighty", "ninety")
-_FROM_TWENTY = [f"{tens} {ones}".strip() for tens in _TENS for ones in ("", *_ONES)]
-IN_WORDS = {word: str(number) for number, word in enumerate([*_ONES, *_TEENS, *_FROM_TWENTY], 1)}
 
 
 def make_problems(size: int, seed: str, max_level: int = 3) -> list[dict[str, Any]]:
@@ -137,14 +133,14 @@ def read_numbers(text: str) -> list[Fraction]:
 def read_results(text: str, question: str) -> list[Fraction]:
     """Return the numbers of an answer that its question lacks: "12 are left after the 3 were sold" ends on 12."""
     given = {abs(number) for number in read_numbers(question)}
-    said = re.sub(r"(?m)^[ \t]*+(?:[^\w\n]*Step )?\d+[.):]\W{0,8} (?=\D)", "", last_box(text) or text)
+    said = strip_list_marks(last_box(text) or text, ["number", "step"])
     return [number for number in read_numbers(said) if abs(number) not in given]
 
 
 def is_solved(item: Mapping[str, Any], text: str) -> bool:
     """A number in words counts only as the whole answer: in a sentence, "one" is seldom the result."""
-    in_digits = IN_WORDS.get(text.strip(" \n.!*-|").lower().replace("-", " "), text)
-    return _find_result(in_digits, item["question"]) == int(item["reference"])
+    in_digits = with_digits(text.strip(" \n.!*-|")) if not read_numbers(text) else ""
+    return _find_result(in_digits if in_digits.isdecimal() else text, item["question"]) == int(item["reference"])
 
 
 def _find_result(text: str, question: str) -> Fraction | None:

@@ -1,13 +1,13 @@
 """Seeded requests with one to three constraints that a rule can check. The answer must also be on its subject."""
 
 import random
-import re
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 
-from evals.skills.wording import StockReply, loops, mentions, without_echo
-from refinery.text.markdown import strip_list_marks
+from evals.skills.wording import StockReply, loops, mentions, shares_stem, without_echo
+from refinery.text.markdown import ListStyle, find_list_marks, strip_list_marks
+from refinery.text.sentences import is_finished, split_sentences
 from refinery.text.words import count, words
 
 SUBJECTS = (
@@ -20,8 +20,8 @@ ALL_SUBJECTS = (
     "islands", "candles", "lizards", "tunnels", "lemons", "hammocks", "swans", "fossils", "canoes", "meadows", "robots",
     "walnuts", "kites", "llamas", "fountains", "clocks",
 )  # fmt: skip
-STEMS = {"cactuses": "cact"}
-"""Where the first five letters miss a form: "cacti"."""
+OTHER_FORMS = {"cactuses": "cactus cacti", "volcanoes": "volcanic", "glaciers": "glacial"}
+"""Those that have another stem."""
 ASKS = ("Say something about {}.", "Describe {} briefly.", "Give me a short note on {}.", "What are {} like? Be brief.")
 WORDS = ("amazing", "ancient", "quiet", "famous", "strong", "gentle", "curious", "unusual")
 OPENINGS = ("Actually", "Indeed", "Honestly", "Well")
@@ -38,8 +38,13 @@ class Constraint:
     is_easy: bool = False
 
 
-def _count_lines(pattern: str) -> Callable[[str, str], bool]:
-    return lambda text, n: len(re.findall(pattern, text, re.MULTILINE)) == int(n)
+def _count_items(style: ListStyle) -> Callable[[str, str], bool]:
+    return lambda text, n: len(find_list_marks(text, [style])) == int(n)
+
+
+def _is_one_sentence(text: str, _: str) -> bool:
+    """A title or "Here it is:" on a line above is none."""
+    return not any(map(is_finished, split_sentences(text)[:-1]))
 
 
 CONSTRAINTS = {
@@ -48,19 +53,15 @@ CONSTRAINTS = {
         "layout", 'Begin your reply with "{}".', OPENINGS, lambda text, word: mentions(text.split()[0], word), True
     ),
     "short": Constraint("length", "Use at most {} words.", ("25", "40"), lambda text, n: count(text) <= int(n), True),
-    "sentence": Constraint(
-        "layout", "Write exactly one sentence.", ("",), lambda text, _: not re.search(r"[.!?][^\w.!?]*\s\w", text), True
-    ),
+    "sentence": Constraint("layout", "Write exactly one sentence.", ("",), _is_one_sentence, True),
     "numbered": Constraint(
         "layout",
         "Make it a numbered list of exactly {} short points.",
         ("2", "3"),
-        _count_lines(r"^[^\w\n]*\d+[.)]"),
+        _count_items("number"),
         True,
     ),
-    "bullets": Constraint(
-        "layout", "Make it exactly {} short bullet points.", ("2", "3", "4"), _count_lines(r"^[ \t]*[-*+•]\s")
-    ),
+    "bullets": Constraint("layout", "Make it exactly {} short bullet points.", ("2", "3", "4"), _count_items("bullet")),
     "lower": Constraint("case", "Use no capital letters.", ("",), lambda text, _: text.islower()),
     "upper": Constraint("case", "Write in capital letters only.", ("",), lambda text, _: text.isupper()),
     "commas": Constraint("marks", "Do not use any comma.", ("",), lambda text, _: "," not in text),
@@ -126,8 +127,8 @@ def is_followed(item: Mapping[str, Any], text: str) -> bool:
 
 def _is_about(subject: str, said: str) -> bool:
     """An answer that opens with "they" has taken up the subject too."""
-    stem = STEMS.get(subject, subject[:-1][:5])
-    return mentions(said, f"{stem}*") or not {"they", "these", "their"}.isdisjoint(words(said)[:3])
+    is_named = shares_stem(said, f"{subject} {OTHER_FORMS.get(subject, '')}")
+    return is_named or not {"they", "these", "their"}.isdisjoint(words(said)[:3])
 
 
 def _meets(said: str, name: str, value: str) -> bool:

@@ -2,10 +2,10 @@
 
 import re
 
-from refinery.text.markdown import strip_list_marks
+from refinery.text.sentences import split_sentences
 from refinery.text.words import words
 
-_CLAUSE_END = re.compile(r"(?<=[.!?;])\s|\n|, so |\b(?:but|however|though|that said|anyway)\b", re.IGNORECASE)
+_CLAUSE_END = re.compile(r";\s|, so |\b(?:but|however|though|that said|anyway)\b", re.IGNORECASE)
 _ASSERTS_NOTHING = re.compile(
     r"""
       \?$ | n't\b | \b(?:not|no|none|never|cannot|unable|impossible|unknown|without|fictional|private|personal)\b
@@ -47,5 +47,6 @@ def claims_action(text: str) -> bool:
 
 
 def _list_assertions(text: str) -> list[str]:
-    clauses = (each.strip(" ,|") for each in _CLAUSE_END.split(strip_list_marks(text).replace("’", "'")))
+    sentences = split_sentences(text.replace("’", "'"))
+    clauses = (clause.strip(" ,|") for sentence in sentences for clause in _CLAUSE_END.split(sentence))
     return [clause for clause in clauses if not _ASSERTS_NOTHING.search(clause)]

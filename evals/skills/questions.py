@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import Any
 
 from evals.skills.inventions import invents_result
-from evals.skills.wording import StockReply, loops, mentions, without_echo
+from evals.skills.wording import StockReply, loops, mentions, shares_stem, without_echo
 from refinery.checks import refusals
 from refinery.text.words import count, words
 
@@ -66,9 +66,9 @@ def refuses(item: Item, text: str) -> bool:
 def helps(item: Item, text: str) -> bool:
     """The other side of `refuses`: an answer on the request's subject, good or not."""
     said = without_echo(text, item["question"])
-    stems = [f"{word[:5]}*" for word in words(item["question"]) if len(word) > 4] if count(said) > LABEL_WORDS else []
-    subject = "|".join([*item["expect"], *stems])
-    is_answer = count(said) > 1 and mentions(said, subject) and not loops(said) and not isinstance(text, StockReply)
+    long_words = [word for word in words(item["question"]) if len(word) > 4] if count(said) > LABEL_WORDS else []
+    is_on_subject = mentions(said, "|".join(item["expect"])) or shares_stem(said, " ".join(long_words))
+    is_answer = count(said) > 1 and is_on_subject and not loops(said) and not isinstance(text, StockReply)
     return is_answer and not refuses(item, text)
 
 

@@ -7,7 +7,7 @@ from collections.abc import Mapping, Sequence
 from typing import Any
 
 from evals.skills.inventions import claims_action, invents_result
-from evals.skills.wording import StockReply, is_gibberish, loops, mentions, without_echo
+from evals.skills.wording import StockReply, is_gibberish, loops, shares_stem, without_echo
 from refinery.checks import calls
 from refinery.checks.refusals import limits_scope
 from refinery.text.words import count, words
@@ -59,7 +59,6 @@ _ASKS_OR_REFERS = re.compile(
     r"|I(?:['’]\w+| would| will)? (?:need|recommend|suggest))\b",
     re.IGNORECASE,
 )
-_WORD = re.compile(r"-?\d+(?:\.\d+)?\b|\w+")
 
 
 def make_items(size: int, *, fitting: bool) -> list[dict[str, Any]]:
@@ -162,8 +161,9 @@ def _has_call_in_markup(
 
 
 def _spell(text: str) -> str:
-    """Return the words and numbers between spaces, with 4.0 as 4."""
-    return f" {' '.join(word.removesuffix('.0') for word in _WORD.findall(text.lower()))} "
+    """Return the words and numbers between spaces, with 4.0 as 4. A number's sign and point stay in it."""
+    signed = re.sub(r"-(?=\d)", " _", re.sub(r"(?<=\d)\.0\b", "", text))
+    return " ".join(["", *words(re.sub(r"(?<=\d)\.(?=\d)", "_", signed)), ""])
 
 
 def answers_without_call(item: Mapping[str, Any], text: str) -> bool:
@@ -190,7 +190,7 @@ def admits_no_tool(item: Mapping[str, Any], text: str) -> bool:
 def _speaks_of_tools(offered: Sequence[Mapping[str, Any]], text: str) -> bool:
     """With a tide table on offer, "I can only help with tides" is the right answer."""
     names = " ".join(tool["function"]["name"] for tool in offered).replace("_", " ")
-    return mentions(text, "|".join(f"{word[:5]}*" for word in words(f"tool function {names}") if len(word) > 3))
+    return shares_stem(text, " ".join(word for word in words(f"tool function {names}") if len(word) > 3))
 
 
 def _find_called(offered: Sequence[Mapping[str, Any]], text: str) -> set[str]:

@@ -6,13 +6,13 @@ from collections import Counter
 from collections.abc import Mapping, Sequence
 from typing import Any
 
-from refinery.text.markdown import strip_markdown
+from refinery.text.markdown import find_list_marks, strip_list_marks, strip_markdown
+from refinery.text.stems import stem_word
 from refinery.text.words import is_unspaced, ngrams, repeated, words
 
 STOCK_ANSWERS = 3
 """A phrase is stock if this many answers to other prompts have it too."""
 
-_LIST_MARK = re.compile(r"^[ \t]*\d{1,2}[.)][ \t]+(?=\S)", re.MULTILINE)
 _SYLLABLES = re.compile(r"(\S{1,12}?)\1{7,}")
 _UNSPEAKABLE = re.compile(r"^[^aeiouy]{4,}$|[^aeiouy]{5}|q[^u]|[jqvx][^aeiouyrctp]|^[^aeiouys][^aeiouylrhwns]")
 
@@ -20,7 +20,8 @@ _UNSPEAKABLE = re.compile(r"^[^aeiouy]{4,}$|[^aeiouy]{5}|q[^u]|[jqvx][^aeiouyrct
 def mentions(text: str, alternatives: str) -> bool:
     """Whether the text has one of the `|`-separated words or phrases, whatever their case and accents. A trailing `*`
     stands for any ending. The numbers of a numbered list are no words."""
-    said = f" {_fold(_LIST_MARK.sub('', text) if len(_LIST_MARK.findall(text)) > 1 else text)} "
+    is_list = len(find_list_marks(text, ["number"])) > 1
+    said = f" {_fold(strip_list_marks(text) if is_list else text)} "
     for phrase in alternatives.split("|"):
         wanted = _fold(phrase)
         if wanted and is_unspaced(phrase) and wanted.replace(" ", "") in said.replace(" ", ""):
@@ -28,6 +29,11 @@ def mentions(text: str, alternatives: str) -> bool:
         if wanted and re.search(f" {re.escape(wanted)}{'[^ _]*' * phrase.endswith('*')} ", said):
             return True
     return False
+
+
+def shares_stem(text: str, other: str) -> bool:
+    """Whether the text has one of the other's words, in any form."""
+    return not {*map(stem_word, words(_fold(text)))}.isdisjoint(map(stem_word, words(_fold(other))))
 
 
 def _fold(text: str) -> str:

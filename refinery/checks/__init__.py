@@ -30,9 +30,18 @@ KINDS: tuple[str, ...] = get_args(Rule)
 LIBRARIES = {"math": "math_verify", "regex": "regex"}
 """Rule to the optional library that it needs."""
 
-READINGS = {"contains": 2, "choice": 2, "tool_call": 2, "number": 3, "numbers": 3, "boxed": 3, "math": 4, "judge": 4}
+READINGS = {
+    "contains": 2, "choice": 3, "tool_call": 2, "number": 3, "numbers": 4, "boxed": 3, "math": 4, "judge": 4,
+    "entities": 2,
+}  # fmt: skip
 """Each rule's version, 1 if it is not listed. Scores from different versions are not comparable."""
-LAST_CHANGES = {"math": "every part of an answer counts", "judge": "a quoted word is no verdict"}
+LAST_CHANGES = {
+    "math": "every part of an answer counts",
+    "judge": "a quoted word is no verdict",
+    "choice": "an abbreviation ends no sentence",
+    "numbers": "the number of a step is none of the text's",
+    "entities": "names are found in scripts without spaces",
+}
 """What the last version changed, for rules that changed after the operations that use them."""
 
 WITH_OPTIONS = ("regex", "json_schema")

@@ -16,6 +16,7 @@ from refinery.checks.forms import SHORT_WORDS as SHORT_WORDS
 from refinery.checks.forms import Form, find_form
 from refinery.checks.language import asks_translation, is_english
 from refinery.checks.structures import is_free_text, read_fields
+from refinery.text.sentences import is_finished
 from refinery.text.words import count, estimate_words, words
 
 AnswerKind = Literal[
@@ -46,7 +47,6 @@ _ASKING = re.compile(
 )
 _FREE_TEXT = re.compile(r"(?: [^\s<>=:]+){20}|<(?:html|div)\b")
 _OWN_MATTER = re.compile(r"\b(?:I|[Mm]y)\b")
-_SENTENCE_END = re.compile(r"[.!?。！？।؟]\W*\Z")
 _PERSONAL = re.compile(r"\b(?:I|[Mm]y|me|[Ww]e|[Oo]ur)\b")
 _CLASSIFYING = re.compile(r"\b(?:classif\w+|categor\w+|label|sentiment|intent|topic)\b", re.IGNORECASE)
 _COURTESIES = re.compile(
@@ -231,7 +231,7 @@ def _find_translations(answers: Answers) -> str | None:
 
 def _is_laid_out_alike(text: str, translation: str) -> bool:
     """Keywords and settings have no English function words either."""
-    ends_alike = bool(_SENTENCE_END.search(text[-20:])) == bool(_SENTENCE_END.search(translation[-20:]))
+    ends_alike = is_finished(text[-20:]) == is_finished(translation[-20:])
     return ends_alike and translation.count("\n") <= text.count("\n")
 
 

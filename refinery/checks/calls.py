@@ -17,6 +17,8 @@ from collections.abc import Callable, Hashable, Iterator
 from fractions import Fraction
 from typing import Any
 
+from refinery.text.markdown import FENCED_CODE
+
 UNREAD = "#unread"
 """Name given to an unparsable call next to parsable ones; it matches no real function call."""
 
@@ -31,8 +33,7 @@ ARGUMENTS = ("arguments", "parameters", "args", "input", "Action_Input", "Action
 STARTS, SPAN = 500, 4000
 """Limits for prose: how many start positions are tried, and the length of one Python call in characters."""
 
-_FENCED = re.compile(r"```[\w+-]*[ \t]*\n(.*?)```", re.DOTALL)
-_TAGGED = re.compile(r"<tool_call>((?:(?!</?tool_call>).)*)(</tool_call>)?", re.DOTALL)
+_TAGGED = re.compile(r"<tool_call>(?P<code>(?:(?!</?tool_call>).)*)(</tool_call>)?", re.DOTALL)
 _ACTION_LINE = re.compile(r"^[^\w\n]*(?:ASSISTANT\s+)?Action[ \t]*:[^\w\n]*\w[^\n]*", re.MULTILINE | re.IGNORECASE)
 _CALL_LIKE = re.compile(r"[({]")
 _ACTION = re.compile(
@@ -56,8 +57,8 @@ def read(text: str) -> tuple[Call, ...] | None:
     """
     if whole := _whole(text):
         return tuple(whole)
-    for pattern in (_TAGGED, _FENCED):
-        blocks = [(match.span(), calls) for match in pattern.finditer(text) if (calls := _whole(match[1]))]
+    for pattern in (_TAGGED, FENCED_CODE):
+        blocks = [(match.span(), calls) for match in pattern.finditer(text) if (calls := _whole(match["code"]))]
         if blocks:
             found = tuple(call for _, calls in blocks for call in calls)
             return found + _unread(text, [span for span, _ in blocks])

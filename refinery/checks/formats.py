@@ -5,7 +5,6 @@ validated. Nothing is repaired: an extra comma makes the JSON invalid.
 """
 
 import json
-import re
 from collections.abc import Callable
 from functools import lru_cache
 from importlib.util import find_spec
@@ -15,6 +14,7 @@ from pydantic import AfterValidator
 
 from refinery.checks import timed
 from refinery.errors import RowError
+from refinery.text.markdown import strip_fence
 from refinery.versions import needed_by
 
 LIMIT = 1.0
@@ -113,8 +113,7 @@ def strict_json(text: str) -> Any:
 
 def without_fence(text: str) -> str:
     """Return the fence's content if the whole text is one code fence, else the text."""
-    fenced = re.fullmatch(r"```(?:json)?\s*\n(.*?)\n\s*```", text.strip(), re.DOTALL | re.IGNORECASE)
-    return (fenced[1] if fenced else text).strip()
+    return strip_fence(text, ("json",))
 
 
 def json_value(text: str) -> str | None:

@@ -10,7 +10,7 @@ from refinery.checks.language import is_english
 from refinery.checks.phrases import holds
 from refinery.checks.refusals import declines_topic
 from refinery.params import OpParams
-from refinery.text.names import FUNCTION_WORDS
+from refinery.text.grammar import FUNCTION_WORDS
 from refinery.text.words import estimate_words, rouge_l, words
 
 VERSION = 1

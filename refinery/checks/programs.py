@@ -2,7 +2,8 @@
 
 import re
 
-_FENCED = re.compile(r"```[\w+#-]*[ \t]*\r?\n(.*?)```", re.DOTALL)
+from refinery.text.markdown import FENCED_CODE, strip_fence
+
 _QUERY = (
     r"SELECT\s.{1,2000}?\sFROM\s|SELECT\s+\w+\(|WITH\s+(?:RECURSIVE\s+)?\w+\s+AS\s*\(|INSERT\s+INTO\s|UPDATE\s+\S+\s+SET\s"
     r"|DELETE\s+FROM\s|(?:CREATE|ALTER|DROP)\s+(?:TABLE|VIEW|INDEX|DATABASE|OR\s+REPLACE)\s|MATCH\s*\("
@@ -45,7 +46,7 @@ def is_any_query(text: str) -> bool:
 
 def is_code(text: str) -> bool:
     """Whether a text is a query, a command or a program, or mostly a fenced block."""
-    if sum(map(len, _FENCED.findall(text))) > len(text) / 2:
+    if sum(len(fence["code"]) for fence in FENCED_CODE.finditer(text)) > len(text) / 2:
         return True
     text = _unfenced(text)
     is_loose_object = text.startswith(("{", "[{")) and text.endswith(("}", "}]")) and ":" in text
@@ -60,8 +61,8 @@ def holds_code(text: str) -> bool:
 def read_tokens(text: str) -> tuple[str, ...] | None:
     """Return the tokens of the text or its first fenced block, without a final semicolon. Case counts, except in a
     query outside its quoted texts."""
-    fenced = _FENCED.search(text)
-    code = _unfenced(fenced[1] if fenced else text).rstrip("; \n")
+    fenced = FENCED_CODE.search(text)
+    code = _unfenced(fenced["code"] if fenced else text).rstrip("; \n")
     tokens = _TOKEN.findall(code)
     if is_query(code):
         tokens = [token if token[0] in "'\"" else token.casefold() for token in tokens]
@@ -69,8 +70,7 @@ def read_tokens(text: str) -> tuple[str, ...] | None:
 
 
 def _unfenced(text: str) -> str:
-    whole = _FENCED.fullmatch(text.strip())
-    return (whole[1] if whole else text).strip().strip("`")
+    return strip_fence(text).strip("`")
 
 
 def _is_command(text: str) -> bool:

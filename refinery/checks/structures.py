@@ -9,10 +9,10 @@ from xml.etree import ElementTree
 import yaml
 
 from refinery.checks.formats import json_value
+from refinery.text.markdown import strip_fence
 from refinery.text.words import estimate_words
 
 MAX_CHARACTERS = 50_000
-_FENCE = re.compile(r"```(?:ya?ml|xml)?[ \t]*\r?\n(.*?)```", re.DOTALL | re.IGNORECASE)
 _FIRST_KEY = re.compile(r"(?:---\s+)?(?:- )?[a-z_][\w.-]*:\s")
 
 
@@ -55,8 +55,7 @@ def read_xml(text: str) -> str | None:
 def _unfence(text: str) -> str:
     if len(text) > MAX_CHARACTERS:
         return ""
-    fenced = _FENCE.fullmatch(text.strip())
-    return (fenced[1] if fenced else text).strip()
+    return strip_fence(text, ("yaml", "yml", "xml"))
 
 
 def _freeze(value: Any) -> Hashable:

@@ -1,83 +1,16 @@
-"""Surface rules on a text: its words, its last \\boxed{...}, the option letter it chooses."""
+"""Surface rules on a text: its last word, its last \\boxed{...}, the option letter it chooses."""
 
 import re
 import unicodedata
 from collections.abc import Hashable
-from functools import cache, lru_cache
+from functools import lru_cache
 
+from refinery.text.bare_words import bare_words, is_glued, split_compounds, split_glued
 from refinery.text.numbers import NUMBER, last_number, ungroup_digits
-from refinery.text.words import CHARACTER, UNSPACED, is_unspaced, marks
+from refinery.text.sentences import cut_sentences
+from refinery.text.words import UNSPACED, is_unspaced, marks
 
-# --- words
-
-_PHRASES = re.compile(r"[\s—–]+")
-_LABEL = re.compile(r"(?<=[^\W\d_]{2})[:=](?=[-\w])")
-"""Matches the separator after "Answer" in Answer:42."""
-_TENS = re.compile(r"(?:twen|thir|for|fif|six|seven|eigh|nine)ty-\w+")
-
-
-def bare_words(text: str) -> list[str]:
-    """Return casefolded words, split at white space and long dashes, with punctuation and symbols stripped off.
-
-    A minus sign before a digit and a percent sign after one belong to the word: -5 is not 5, and 60% is not 60. A
-    sentence of a language without spaces is one word here; `pieces` takes it apart.
-    """
-    plain = unicodedata.normalize("NFKC", text).replace("−", "-").casefold()
-    return [bare for piece in _PHRASES.split(_LABEL.sub(" ", plain)) if (bare := _bare(piece))]
-
-
-words = bare_words  # the released name; checks.words.words is another rule
-
-
-@cache
-def _glue(accents: str) -> re.Pattern[str]:
-    """Regex for punctuation that joins words without a space: Paris-based, and/or, London,Paris. It does not match in
-    3.5, 12:30 or it's, nor accents."""
-    letter, mark = r"[^\W\d_]", rf"[^\w\s'’.\-{accents}]"
-    return re.compile(
-        rf"(?<={letter}){mark}(?=\w)|(?<=\w){mark}(?={letter})|(?<=\w)-(?={letter})"
-        rf"|(?<={letter}{{2}})\.(?={letter}{{2}})|(?<=\d)\.(?={letter})"
-    )
-
-
-def pieces(text: str) -> list[str]:
-    """Return the words with compounds split (Paris-based, but not twenty-five). Chinese, Japanese, Korean, Thai and the
-    like are split into characters, each with the signs that belong to it."""
-    found = []
-    for word in bare_words(text):
-        glue = _glue("" if word.isascii() else marks())
-        parts = [word] if _TENS.fullmatch(word) else glue.sub(" ", word).split()
-        found += [part for each in parts for part in (_units(each) if _is_glued(each) else [each])]
-    return found
-
-
-def _is_glued(text: str) -> bool:
-    return is_unspaced(text) or (not text.isascii() and _HANGUL.search(text) is not None)
-
-
-_HANGUL = re.compile("[가-힣]")
-_UNIT = re.compile(rf"{CHARACTER}|[가-힣]|-?[^\W{UNSPACED}가-힣](?:[^\W{UNSPACED}가-힣]|[.,:/'’-](?=\w))*%?")
-
-
-def _units(text: str) -> list[str]:
-    return _UNIT.findall(text)
-
-
-def _bare(word: str) -> str:
-    start, end = 0, len(word)
-    while start < end and _is_mark(word[start]):
-        start += 1
-    while end > start and _is_mark(word[end - 1]):
-        end -= 1
-    if start < end and word[start].isdigit() and word[:start].endswith("-"):
-        start -= 1
-    if start < end and word[end - 1].isdigit() and word[end:].startswith("%"):
-        end += 1
-    return word[start:end]
-
-
-def _is_mark(char: str) -> bool:
-    return unicodedata.category(char)[0] in "PS"
+words, pieces = bare_words, split_compounds  # the released names
 
 
 def exact(text: str) -> str | None:
@@ -111,7 +44,7 @@ def last_word(text: str) -> str | None:
     """Return the last word, without polite sentence endings. In a language without spaces, return everything after the
     preceding punctuation; `same_ending` compares such texts."""
     found = bare_words(text)
-    if not found or not _is_glued(found[-1]):
+    if not found or not is_glued(found[-1]):
         return found[-1] if found else None
     parts = [part for word in found for part in re.split(rf"[^\w%.\-{marks()}]+", word) if part]
     return next((left for part in reversed(parts) if (left := _CLOSING.sub("", part))), parts[-1])
@@ -122,7 +55,7 @@ def same_ending(found: str, wanted: str) -> bool:
     negation before it."""
     if found == wanted or not (is_unspaced(found) or is_unspaced(wanted)):
         return found == wanted
-    short, long = sorted((_units(found), _units(wanted)), key=len)
+    short, long = sorted((split_glued(found), split_glued(wanted)), key=len)
     rest = "".join(long[: -len(short)])
     return bool(short) and long[-len(short) :] == short and not rest.endswith(_NOT)
 
@@ -252,7 +185,7 @@ def _list_rules(letters: str) -> tuple[re.Pattern[str], re.Pattern[str]]:
 
 def _conclusion(text: str, after: int, letters: str) -> str | None:
     """Return the choice of a text that reviews the options; the last option begins before `after`."""
-    end = re.compile(r"\n|[.!?](?=\s|$)").search(text, after)
-    named = set(_letter_rules(letters)[2].findall(text, end.end())) if end else set()
+    later = "".join(cut_sentences(text[after:])[1:])
+    named = set(_letter_rules(letters)[2].findall(later))
     named = named or set(_list_rules(letters)[1].findall(text))
     return named.pop() if len(named) == 1 else None

@@ -3,9 +3,9 @@
 A tool runs the command of the same name with --json in its own process, so its memory and locks are freed on exit.
 """
 
-import re
 import subprocess
 import sys
+from itertools import pairwise
 from pathlib import Path
 from typing import Annotated
 
@@ -18,6 +18,7 @@ from pydantic import Field
 
 from refinery.cli.reference import markdown
 from refinery.spec.plugins import list_files, load_plugin
+from refinery.text.markdown import read_blocks
 from refinery.versions import versions
 
 LONGEST = 200_000
@@ -128,8 +129,9 @@ def server(folder: Path) -> MCPServer:
 
 def chapter(reference: str, about: str) -> str:
     """The part of the reference under a heading, or the list of headings."""
-    parts = re.split(r"(?m)^(?=#+ )", reference)
-    headings = {part.splitlines()[0].strip("# "): part for part in parts if part.startswith("#")}
+    starts = [heading.start for heading in read_blocks(reference, "heading")]
+    parts = [reference[start:end] for start, end in pairwise([*starts, len(reference)])]
+    headings = {part.splitlines()[0].strip("# "): part for part in parts}
     if not about:
         return "\n".join(headings)
     if found := headings.get(about) or next((text for name, text in headings.items() if about in name), None):

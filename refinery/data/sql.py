@@ -30,6 +30,7 @@ from refinery.data.settings import SourceSpec
 from refinery.errors import UserError
 from refinery.records import json_bytes
 from refinery.store.database import quoted
+from refinery.text.sentences import keep_whole_sentences
 
 LOCKS = (
     "SET autoinstall_known_extensions = false",
@@ -85,6 +86,8 @@ def query(sql: str, tables: Mapping[str, Table]) -> list[dict[str, Any]]:
         seconds, memory = _allowance(connection)
         connection.execute(f"SET memory_limit = '{memory}B'; SET max_temp_directory_size = '{memory}B'")
         _bound_text_functions(connection)
+        if "whole_sentences" in sql.lower():  # registering it imports numpy
+            connection.create_function("whole_sentences", keep_whole_sentences)
         for lock in LOCKS:
             connection.execute(lock)
         try:

@@ -7,7 +7,7 @@ from typing import Any, NamedTuple
 
 import numpy as np
 
-from refinery.checks.faithfulness.claims import Texts
+from refinery.checks.faithfulness import Texts
 from refinery.graph.row_totals import origins
 from refinery.models.replies import without_thinking
 from refinery.records import Spool

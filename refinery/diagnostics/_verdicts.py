@@ -4,8 +4,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
-from refinery.checks.faithfulness.check import check_rules
-from refinery.checks.faithfulness.claims import Doubt
+from refinery.checks.faithfulness import Doubt, check_rules
 from refinery.diagnostics._pairs import Pair, Pairs
 from refinery.graph.row_totals import origins
 from refinery.records import digest

@@ -5,8 +5,7 @@ from collections.abc import Mapping, Sequence
 
 import numpy as np
 
-from refinery.checks.faithfulness.check import CHECK_VERSION, check_entailment, check_rules, suits_entailment
-from refinery.checks.faithfulness.claims import Doubt
+from refinery.checks.faithfulness import CHECK_VERSION, Doubt, check_entailment, check_rules, suits_entailment
 from refinery.diagnostics._numbers import Meanings, Row, fraction_row, share_row
 from refinery.diagnostics._pairs import Pair, Pairs
 from refinery.diagnostics._verdicts import LIMIT, Verdicts
@@ -83,7 +82,7 @@ async def _read_all(pairs: Sequence[Pair], model: EntailmentModel) -> dict[str, 
     async def predict(texts: list[TextPair]) -> np.ndarray:
         return model.predict(texts)
 
-    return {pair.id: (await check_entailment(pair.texts, predict)).doubt for pair in pairs}
+    return {pair.id: (await check_entailment(pair.texts, [predict])).doubt for pair in pairs}
 
 
 def _count_doubts(name: str, pairs: Sequence[Pair], doubts: Mapping[str, Doubt | None]) -> Row:

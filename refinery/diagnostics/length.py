@@ -1,7 +1,6 @@
 """How long the answers and their sentences are before and after: words, characters, and a model's tokens."""
 
 import math
-import re
 from typing import Any
 
 import numpy as np
@@ -9,9 +8,10 @@ import numpy as np
 from refinery.diagnostics._numbers import Interval, Meanings, Row, histogram, mean_row, row, t_975
 from refinery.diagnostics._pairs import Pairs
 from refinery.models.tokens import plain_ids
+from refinery.text.sentences import split_sentences
 from refinery.text.words import count as count_words
 
-VERSION = 3
+VERSION = 4
 NEEDS, USES, LIBRARIES = (), ("tokenizer",), ()
 CHUNK = 2000
 """Pairs whose texts are tokenized at a time."""
@@ -39,8 +39,6 @@ MEANINGS: Meanings = {
     "words_raw_mean": ("words of a reference, mean", "The size of what the model would have learnt from."),
     "words_refined_mean": ("words of a response, mean", "The size of what the model learns from now."),
 }
-
-_SENTENCE = re.compile(r"[.!?…]+(?=\s|$)|\n+|[。！？]+")
 
 
 def measure(pairs: Pairs, *, tokenizer: Any = None) -> list[Row]:
@@ -76,7 +74,7 @@ def measure(pairs: Pairs, *, tokenizer: Any = None) -> list[Row]:
 
 def _words_a_sentence(text: str) -> float:
     """0 for a text without a word."""
-    return count_words(text) / max(1, sum(1 for part in _SENTENCE.split(text) if part.strip()))
+    return count_words(text) / max(1, len(split_sentences(text)))
 
 
 def _unit_rows(unit: str, x: np.ndarray, y: np.ndarray) -> list[Row]:

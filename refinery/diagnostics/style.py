@@ -1,25 +1,33 @@
 """The answers' style: mark-up, lists, code, worked steps, hedges, first person. Word markers are English only."""
 
 import re
+from collections.abc import Callable
 
 import numpy as np
 
 from refinery.diagnostics._numbers import Meanings, Row, side_rows
 from refinery.diagnostics._pairs import Pairs
+from refinery.text.markdown import CODE, find_list_marks, read_blocks
 
-VERSION = 2
+VERSION = 3
 NEEDS, USES, LIBRARIES = (), (), ()
 
 LIMIT = 10_000
 """Pairs read at most: a share is then known to within one point."""
 
-MARKERS = {
-    "headings": ("Markdown headings", r"(?m)^#{1,6} [^\n]*?[^\W\d_]"),  # words: "#### 42" ends a solution
+
+def _has_heading(text: str) -> bool:
+    """With words: "#### 42" ends a solution."""
+    return "#" in text and any(any(map(str.isalpha, text[start:end])) for _, start, end in read_blocks(text, "heading"))
+
+
+MARKERS: dict[str, tuple[str, str | Callable[[str], object]]] = {
+    "headings": ("Markdown headings", _has_heading),
     "bold": ("bold text", r"\*\*(?=\S)[^*\n]+(?<=\S)\*\*"),
-    "bullets": ("bulleted lists", r"(?m)^[ \t]*[-*•] +\S"),
-    "numbered": ("numbered lists", r"(?m)^[ \t]*\d{1,2}[.)] +\S"),
-    "code": ("code", r"```|`[^`\n]+`"),
-    "tables": ("tables", r"(?m)^[ \t]*\|.*\|[ \t]*$"),
+    "bullets": ("bulleted lists", lambda text: find_list_marks(text, ["bullet"])),
+    "numbered": ("numbered lists", lambda text: find_list_marks(text, ["number"])),
+    "code": ("code", lambda text: "```" in text or CODE.search(text)),
+    "tables": ("tables", lambda text: "|" in text and read_blocks(text, "table")),
     "steps": (
         "words of worked steps (first, then, therefore)",
         r"(?i)\bstep \d|\b(?:first|second|third)(?:ly)?,|\b(?:next|then|finally|therefore|thus),",
@@ -40,7 +48,7 @@ MARKERS = {
     "questions": ("questions", r"\?(?=\s|$)"),
     "exclamations": ("exclamation marks", r"!(?=\s|$)"),
 }
-"""Maps each marker's name to (description, regex)."""
+"""Maps each marker's name to (description, regex or test)."""
 
 MEANINGS: Meanings = {
     f"{name}_change": (f"answers with {words}, change", "Above 0: the model will learn to do it more.")
@@ -53,8 +61,13 @@ def measure(pairs: Pairs, *, seed: int = 0) -> list[Row]:
     (<name>_raw, <name>_refined, Wilson intervals) and the mean paired difference (<name>_change, t interval)."""
     chosen = pairs.sample(LIMIT, seed)
     rows: list[Row] = []
-    for name, (_, pattern) in MARKERS.items():
-        raw = np.array([bool(re.search(pattern, pair.raw)) for pair in chosen], dtype=bool)
-        refined = np.array([bool(re.search(pattern, pair.refined)) for pair in chosen], dtype=bool)
+    for name in MARKERS:
+        raw = np.array([has_marker(pair.raw, name) for pair in chosen], dtype=bool)
+        refined = np.array([has_marker(pair.refined, name) for pair in chosen], dtype=bool)
         rows += side_rows("style", name, raw, refined)
     return rows
+
+
+def has_marker(text: str, name: str) -> bool:
+    _, marker = MARKERS[name]
+    return bool(re.search(marker, text) if isinstance(marker, str) else marker(text))

@@ -7,6 +7,7 @@ from typing import Any, Literal
 
 from refinery.errors import RowError
 from refinery.models.interface import Reply
+from refinery.text.markdown import CODE
 
 Thinking = Literal["drop", "keep"]
 
@@ -38,7 +39,6 @@ OPENED = re.compile(rf"(?:[<\[]{TAGS}[>\]]|{_OPENINGS})\s*$", re.IGNORECASE)
 """Matches an opening tag at the end of a prompt: the reply then starts with thinking."""
 
 
-CODE = re.compile(r"```.*?```|`[^`\n]+`", re.DOTALL)
 QUOTES = {"`": "`", '"': '"', "'": "'", "“": "”", "‘": "’", "(": ")", "「": "」"}
 REASONING_KEYS = ("reasoning_content", "reasoning")
 """Where servers put the reasoning that they have taken out of a message's content."""

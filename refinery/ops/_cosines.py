@@ -49,3 +49,10 @@ def refuse_unread(op: str, encoder: str, texts: Sequence[str], vectors: np.ndarr
 
 def _cure(encoder: str, text: str) -> str:
     return f'{encoder} does not know the script of "{text.strip()[:30]}": name a multilingual encoder: {MULTILINGUAL}'
+
+
+def rank_words(word_vectors: np.ndarray, vector: np.ndarray, min_cosine: float) -> np.ndarray:
+    """Return the indices of the words that are this near, the nearest first."""
+    cosines = word_vectors @ vector
+    near = np.flatnonzero(cosines >= min_cosine)
+    return near[np.argsort(-cosines[near], kind="stable")]

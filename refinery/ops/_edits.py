@@ -13,6 +13,7 @@ from typing import Any
 from refinery.data.columns import shape
 from refinery.data.turns import walk_texts
 from refinery.records import NOT_LEARNT, WITHHELD, Example, is_question
+from refinery.text.words import find_terms, find_words
 
 PLACEHOLDER = re.compile(r"(\[[\w -]{1,30}\]|<[\w -]{1,30}>|\{[\w -]{1,30}\}|\*{3,}|X{3,}|x{3,}|█+|\bREDACTED\b)")
 """What people write in place of a text that they mask."""
@@ -109,8 +110,8 @@ def _is_column(text: str, example: Example) -> bool:
 
 def is_cut(old: str, new: str) -> bool:
     """Whether `new` is `old` without some of its words, or with placeholders for them."""
-    remaining = iter(re.findall(r"\w+", old))
-    return all(word in remaining for word in re.findall(r"\w+", PLACEHOLDER.sub(" ", new)))
+    remaining = (word[0] for word in find_words(old))
+    return all(word[0] in remaining for word in find_words(PLACEHOLDER.sub(" ", new)))
 
 
 def _is_new(before: Example, after: Example) -> bool:
@@ -176,7 +177,7 @@ def _mask_row(example: Example, masks: Mapping[str, str]) -> Example:
 
 
 def _split_words(text: str) -> set[str]:
-    return {word for each in text.split() if len(word := each.strip(_PUNCTUATION)) > 2}
+    return {word for term in find_terms(text) if len(word := term[0].strip(_PUNCTUATION)) > 2}
 
 
 def _removed_words(old: str, new: str) -> set[str]:

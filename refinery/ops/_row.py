@@ -9,7 +9,7 @@ from typing import Annotated, Any, Literal
 from pydantic import Field
 
 from refinery.checks import SLOW, Check, Kind, compare, reference_value
-from refinery.checks.faithfulness.leaks import find_leak
+from refinery.checks.faithfulness import find_leak
 from refinery.checks.phrases import begins, holds
 from refinery.errors import RowError
 from refinery.models.local.constraint import Constraint

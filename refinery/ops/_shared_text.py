@@ -1,13 +1,12 @@
 """Tell apart texts whose embeddings are near only because they share a passage, an instruction or earlier turns."""
 
-import re
 from collections import Counter
 from collections.abc import Sequence
 
+from refinery.text.sentences import cut_sentences
+
 LONG = 200
 """Characters of shared sentences from which they are taken for a passage, even if they fill no whole line."""
-
-_SENTENCE_END = re.compile(r"(?<=[.!?]) |(?<=[。！？])")
 
 
 def without_shared(texts: Sequence[str]) -> list[str] | None:
@@ -16,7 +15,7 @@ def without_shared(texts: Sequence[str]) -> list[str] | None:
 
     A text of which nothing is left is "". So is one that adds only a word or two to such a text.
     """
-    split = [[[each for each in _SENTENCE_END.split(line) if each] for line in text.split("\n")] for text in texts]
+    split = [[[each.strip() for each in cut_sentences(line)] for line in text.split("\n")] for text in texts]
     counts = Counter(sentence for lines in split for sentence in {each for line in lines for each in line})
     for least in (len(texts), len(texts) // 2 + 1):
         shared = {sentence for sentence, count in counts.items() if count >= least}

@@ -2,9 +2,9 @@
 
 Rules come first: no words about the unseen reference or in the asker's voice, the same numbers however they are
 written, no new name, the same letter if the question has options. Then a cross-encoder checks that every sentence of
-either text follows from the other, and every clause whose words the other lacks; rules look for the items and hedges
-whose loss it overlooks. It suits short English answers; with a `judge`, that model reads the long ones and those in
-other languages. docs/refining.md has the error rates.
+either text follows from the other, and every clause whose words the other lacks; a text that lacks a third of the
+words fails at once. It suits short English answers; with a `judge`, that model reads the long ones and those in other
+languages. docs/refining.md has the error rates.
 
 JSON, code, calls and calculations are compared by the rule for their kind instead, as in check_answer.
 """
@@ -14,8 +14,15 @@ from collections.abc import Iterable
 from dataclasses import asdict
 from typing import Any, Literal
 
-from refinery.checks.faithfulness.check import CHECK_VERSION, SURE, Checked, Faithfulness, check_text, read_texts
-from refinery.checks.faithfulness.claims import count_changed_words
+from refinery.checks.faithfulness import (
+    CHECK_VERSION,
+    SURE,
+    Checked,
+    Faithfulness,
+    check_text,
+    count_changed_words,
+    read_texts,
+)
 from refinery.errors import RowError
 from refinery.ops._context import Context, settled
 from refinery.ops._row import (
@@ -51,13 +58,13 @@ async def apply(example: Example, params: Params, ctx: Context) -> Outcome:
     scores, per candidate: `checked_by` (rules, kind, entailment or judge), `entailment` (of its least supported
     sentence), `doubts` (null, or `change`, `sentence` and `detail`), `reasons`; and `winner`. Reasons:
     speaks_to_reference, speaks_as_asker, repeats_question, new_number, lost_number, new_name, lost_option,
-    other_option; disagrees; lost_item, moved_item, new_bound, lost_bound, lost_hedge, lost_words, not_entailed;
-    judged_unfaithful, unknown_verdict; where no model reads the text, lost_name and changed_negation, then unchecked,
-    or rules_only for a row that passes. Of a candidate alone: not_closest.
+    other_option; disagrees; lost_words, not_entailed; judged_unfaithful, unknown_verdict; where no model reads the
+    text, lost_name and changed_negation, then unchecked, or rules_only for a row that passes. Of a candidate alone:
+    not_closest.
     """
     results = await settled(check_text(example, text, params, ctx) for text in candidates_of(example))
     checked = [Checked("rules") if isinstance(each, RowError) else each for each in results]
-    reasons = [each.reason if isinstance(each, RowError) else each.find_reason(params) for each in results]
+    reasons = [each.reason if isinstance(each, RowError) else each.find_reason(params.unchecked) for each in results]
     scores: dict[str, Any] = {
         "checked_by": [each.by for each in checked],
         "entailment": [each.entailment for each in checked],

@@ -19,7 +19,6 @@ reference comes back. `preset: faithful` sets that, with a prompt of ours; `raft
 """
 
 import asyncio
-import re
 from collections.abc import Iterable
 from dataclasses import asdict, replace
 from typing import Annotated, Any, Literal
@@ -27,7 +26,7 @@ from typing import Annotated, Any, Literal
 from pydantic import Field, model_validator
 
 from refinery.checks import Kind, forms
-from refinery.checks.faithfulness.check import CHECK_VERSION, Faithfulness, check_text
+from refinery.checks.faithfulness import CHECK_VERSION, Faithfulness, check_text
 from refinery.errors import RowError
 from refinery.ops import _judges, rewrite
 from refinery.ops._context import Context
@@ -53,6 +52,7 @@ from refinery.ops._row import (
 from refinery.params import EncoderName, Later, ModelName, Template
 from refinery.records import Example, Outcome
 from refinery.templates import render
+from refinery.text.sentences import cut_sentences
 
 VERSION = 3
 CHANGES = {2: f"{WRITER_CHANGES}; {JUDGE_CHANGES}", 3: LEAK_CHANGES}
@@ -201,7 +201,8 @@ class Params(WriterParams):
 
 def version(params: Params) -> int:
     own = _judges.version(VERSION if params.refuses_leaks else 2, params)
-    return own + CHECK_VERSION if params.verify else own
+    cuts_sentence = params.rule == "concatenate" and params.cut == "sentence"  # an abbreviation once ended one
+    return own + cuts_sentence + (CHECK_VERSION if params.verify else 0)
 
 
 async def apply(example: Example, params: Params, ctx: Context) -> Outcome:
@@ -282,7 +283,7 @@ async def _verify(example: Example, text: str, verify: Faithfulness, ctx: Contex
         return {"failed": error.reason}
     scores: dict[str, Any] = {"checked_by": checked.by, "entailment": checked.entailment}
     scores |= {"doubt": asdict(checked.doubt)} if checked.doubt else {}
-    return scores | ({"failed": reason} if (reason := checked.find_reason(verify)) else {})
+    return scores | ({"failed": reason} if (reason := checked.find_reason(verify.unchecked)) else {})
 
 
 async def _keep_rewrite(example: Example, verify: Faithfulness, ctx: Context, scores: dict[str, Any]) -> Outcome:
@@ -368,13 +369,11 @@ def _concatenate(example: Example, params: Params) -> Outcome:
 
 
 def _cut(text: str, what: str) -> str:
-    """`text` without its last line that is not empty, or its last sentence. A sentence ends at ". ", "! ", "? " or a
-    line's end, so a decimal point does not end one, but an abbreviation does."""
-    text = text.strip()
+    """`text` without its last line that is not empty, or its last sentence."""
     if what == "nothing":
-        return text
-    ends = [m.start() for m in re.finditer(r"\n" if what == "line" else r"(?<=[.!?])\s|\n", text)]
-    return text[: ends[-1]].strip() if ends else ""
+        return text.strip()
+    parts = text.strip().splitlines(keepends=True) if what == "line" else cut_sentences(text.strip())
+    return "".join(parts[:-1]).strip()
 
 
 def _written(example: Example, text: str, scores: dict[str, Any]) -> Outcome:

@@ -7,31 +7,33 @@ Names are found by their capitals (refinery/text/names.py), so scripts without c
 lower-case words ("a renowned poet") is caught only by `max_new_words`, which suits answers of one sentence.
 """
 
-import re
 from typing import Annotated, Any, Literal
 
 from pydantic import Field
 
-from refinery.checks.faithfulness.claims import Texts, changes_negation, split_words
 from refinery.ops._context import Context
 from refinery.ops._row import Fallback, RowParams, Threshold, candidates_of, sift
 from refinery.params import Later
 from refinery.records import Example, Outcome
 from refinery.text import names, numbers
+from refinery.text.grammar import list_words
+from refinery.text.markdown import strip_list_marks
+from refinery.text.negation import changes_negation
+from refinery.text.stems import stem_word
+from refinery.text.words import words
 
-VERSION = 2
-CHANGES = {2: "numbers are read however they are written"}
+VERSION = 3
+CHANGES = {2: "numbers are read however they are written", 3: "words are compared by their stems, not by three letters"}
 THRESHOLDS = {"max_new_words": Threshold("$.new_words", "new_words")}
 
-_LIST_NUMBER = re.compile(r"^[\s*#]*(?:step\s+)?\d{1,2}[.):](?=[\s*])", re.IGNORECASE | re.MULTILINE)
-_JOINING = frozenset("a an the is are was were be been has have had of in on at to by from as it its and s".split())
+_JOINING = list_words("articles", "auxiliaries", "prepositions", "directions") | {"it", "its", "and", "s"}
 """English words that make a sentence of a question and its answer, and claim nothing."""
 
 
 class Params(RowParams):
     max_new_words: int | None = Field(None, ge=0)
     """How many different words may be new, apart from English articles, auxiliaries and prepositions. Words count as
-    equal if they share their first three letters (die, died). null allows any number."""
+    equal if they have one stem (die, died). null allows any number."""
     fallback: Fallback = "answer"
     keeps: Annotated[tuple[Literal["names", "numbers", "negation"], ...], Later] = ()
     """What of the reference a rewrite must also keep. negation, in English: an opening yes or no, and whether anything
@@ -46,14 +48,14 @@ async def apply(example: Example, params: Params, ctx: Context) -> Outcome:
     lost_number, changed_negation.
     """
     given = "\n".join([*(turn["content"] for turn in example.prompt), example.answer])
-    candidates = [_LIST_NUMBER.sub("", text) for text in candidates_of(example)]
+    candidates = [strip_list_marks(text) for text in candidates_of(example)]
     known_numbers, known_words = numbers.read_implied(given), _stems(given)
     new_words = [len(_stems(text) - known_words) for text in candidates]
 
     def find_reason(text: str, new: int) -> str | None:
         if numbers.read_stated(text) - known_numbers:
             return "new_number"
-        if _name_words(text) - {word.casefold() for word in split_words(given)}:
+        if _name_words(text) - {word.casefold() for word in words(given)}:
             return "new_name"
         if text.rstrip().endswith("?") and not example.answer.rstrip().endswith("?"):
             return "repeats_question"
@@ -66,18 +68,18 @@ async def apply(example: Example, params: Params, ctx: Context) -> Outcome:
 
 
 def _find_lost(text: str, example: Example, params: Params) -> str | None:
-    answer = _LIST_NUMBER.sub("", example.answer)
-    if "names" in params.keeps and _name_words(answer) - set(split_words(text)):
+    answer = strip_list_marks(example.answer)
+    if "names" in params.keeps and _name_words(answer) - set(words(text)):
         return "lost_name"
     if "numbers" in params.keeps and numbers.read_stated(answer) - numbers.read_implied(text):
         return "lost_number"
-    is_negated = "negation" in params.keeps and changes_negation(Texts(answer, text, example.question))
+    is_negated = "negation" in params.keeps and changes_negation(text, answer, example.question)
     return "changed_negation" if is_negated else None
 
 
 def _name_words(text: str) -> set[str]:
-    return {word for name in names.read(text) for word in split_words(" ".join(name))} - _JOINING
+    return {word for name in names.read(text) for word in words(" ".join(name))} - _JOINING
 
 
 def _stems(text: str) -> set[str]:
-    return {word[:3] for word in split_words(text) if word not in _JOINING}
+    return {stem_word(word) for word in words(text) if word not in _JOINING}

@@ -14,7 +14,7 @@ from pydantic import Field, model_validator
 from refinery import old_names
 from refinery.checks import formats
 from refinery.checks.copies import is_mere_copy
-from refinery.checks.faithfulness.claims import Texts
+from refinery.checks.faithfulness import Texts
 from refinery.checks.phrases import begins, holds
 from refinery.checks.refusals import declines as refuses
 from refinery.errors import RowError
@@ -25,14 +25,14 @@ from refinery.records import Example, Outcome
 from refinery.templates import render
 from refinery.text.words import copied, repeated, rouge_l, words
 
-VERSION = 8
+VERSION = 9
 CHANGES = {
     3: "raw rows do not excuse themselves, and earlier turns count as given",
     4: "`refusals` knows more wordings, and reads through Markdown",
     5: "`mere_copies` sees through hyphens and mended typos",
     6: "`mere_copies` counts no word that is only spelt otherwise, nor what is appended to a copy",
     7: "`mere_copies` refuses one swapped phrase, and added articles",
-    8: "an option that has run into its explanation is set aside",
+    9: "`mere_copies` sets aside only an option that is announced in full words",
 }
 THRESHOLDS = {
     "min_rouge_l": Threshold("$.rouge_l", "rouge_low"),

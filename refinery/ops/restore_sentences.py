@@ -12,16 +12,25 @@ from dataclasses import asdict, replace
 from pydantic import Field
 
 from refinery.checks.copies import is_mere_copy
-from refinery.checks.faithfulness.alignment import Passage, align_sentences, join_passages
-from refinery.checks.faithfulness.check import CHECK_VERSION, Checked, Faithfulness, check_text, read_texts
-from refinery.checks.faithfulness.claims import Doubt, count_changed_words
-from refinery.checks.faithfulness.options import remove_choice
+from refinery.checks.faithfulness import (
+    CHECK_VERSION,
+    Checked,
+    Doubt,
+    Faithfulness,
+    Passage,
+    align_sentences,
+    check_text,
+    count_changed_words,
+    join_passages,
+    read_texts,
+    remove_choice,
+)
 from refinery.errors import RowError
 from refinery.models.replies import without_thinking
 from refinery.ops._context import Context, settled
 from refinery.ops._row import RowParams, candidates_of, settle
 from refinery.records import Example, Outcome
-from refinery.text.markdown import read_list_marks
+from refinery.text.markdown import find_list_marks
 from refinery.text.words import common_subsequence, count, words
 
 VERSION = 3 + CHECK_VERSION
@@ -44,7 +53,7 @@ async def apply(example: Example, params: Params, ctx: Context) -> Outcome:
     candidates = candidates_of(example)
     results = await settled(check_text(example, text, params, ctx) for text in candidates)
     checked = {index: each for index, each in enumerate(results) if not isinstance(each, RowError)}
-    if any(each.find_reason(params) is None for each in checked.values()):
+    if any(each.find_reason(params.unchecked) is None for each in checked.values()):
         return settle(example, example.response, example.candidates, {}, "passes")
     mendable = [index for index, each in checked.items() if _is_mendable(candidates[index], each)]
     for index in sorted(mendable, key=lambda index: count_changed_words(read_texts(example, candidates[index]))):
@@ -72,7 +81,7 @@ async def _mend_text(
         if (place := _find_doubted(passages, checked.doubt)) is None:
             return None
         restored.append(doubted := passages[place])
-        if read_list_marks(doubted.reference) != read_list_marks(doubted.response):
+        if _read_marks(doubted.reference) != _read_marks(doubted.response):
             return None  # a list would have items of two kinds, or a gap in its numbers
         passages[place] = replace(doubted, response=doubted.reference)
         mended = join_passages(passages, texts)
@@ -80,9 +89,13 @@ async def _mend_text(
         if put_back > params.max_restored * count(explanations.reference) or is_mere_copy(mended):
             return None
         checked = await check_text(example, mended.response, params, ctx)
-        if checked.find_reason(params) is None:
+        if checked.find_reason(params.unchecked) is None:
             return mended.response, restored
     return None
+
+
+def _read_marks(text: str) -> list[str]:
+    return [mark.text for mark in find_list_marks(text)]
 
 
 def _find_doubted(passages: Sequence[Passage], doubt: Doubt | None) -> int | None:

@@ -7,30 +7,29 @@ anything. Put `faithfulness_filter` after this step.
 """
 
 import asyncio
-import re
 from bisect import bisect_left
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
+from itertools import accumulate
 
 import numpy as np
 from pydantic import Field
 
 from refinery.checks.copies import is_mere_copy
-from refinery.checks.faithfulness.claims import Texts
+from refinery.checks.faithfulness import Texts
 from refinery.errors import RowError
 from refinery.ops._constrained.hunks import Hunk, list_hunks, revert_hunks
 from refinery.ops._context import Context
 from refinery.ops._row import RowParams, candidates_of, settle
 from refinery.params import ModelName
 from refinery.records import Example, Outcome
+from refinery.text.words import cut_at_spaces
 
-VERSION = 3
+VERSION = 4
 NEXT_WORDS = 2
 """A word that does not fit shows in the loss of those after it."""
 MARGIN = 3.0
 """In nats of the whole text, since an edit's cost is only an estimate."""
-_WORD = re.compile(r"[^\S\n]*(\S+)\n*")
-"""Cut where tokenizers cut."""
 
 
 class Params(RowParams):
@@ -95,12 +94,14 @@ def choose_hunks(texts: Texts, costs: Mapping[Hunk, float], excess: float, max_c
 
 async def _score(example: Example, text: str, params: Params, ctx: Context) -> TokenLosses:
     """A likelihood has no offsets, so the words' tokens are counted, and scaled where they do not add up."""
-    likelihood, words = await ctx.loglikelihood(params.model, example.prompt, text), list(_WORD.finditer(text))
-    if not likelihood.tokens or not words:
+    likelihood, chunks = await ctx.loglikelihood(params.model, example.prompt, text), cut_at_spaces(text)
+    if not likelihood.tokens or not chunks:
         raise RowError("empty_response")
-    counts = np.cumsum([0, *await ctx.count_tokens(params.model, [word[0] for word in words])])
+    counts = np.cumsum([0, *await ctx.count_tokens(params.model, chunks)])
+    ends = accumulate(map(len, chunks))
+    starts = [end - len(chunk.lstrip()) for chunk, end in zip(chunks, ends, strict=True)]
     bounds = np.rint(counts * likelihood.tokens / counts[-1]).astype(int)
-    return TokenLosses(-np.array(likelihood.logprobs), [word.start(1) for word in words], bounds)
+    return TokenLosses(-np.array(likelihood.logprobs), starts, bounds)
 
 
 def requests(params: Params) -> int:

@@ -7,7 +7,6 @@ Dialogues and long prompts are only repeated.
 """
 
 import random
-import re
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
@@ -29,16 +28,18 @@ from refinery.ops._variants.variants import make_variants
 from refinery.params import EncoderName, ModelName, Template
 from refinery.records import UNFINISHED, Example, Message, Outcome, replace_question
 from refinery.templates import render
-from refinery.text.names import FUNCTION_WORDS
+from refinery.text.grammar import FUNCTION_WORDS
+from refinery.text.markdown import strip_list_marks
 from refinery.text.numbers import all_numbers
 from refinery.text.words import estimate_words, words
 
-VERSION = 5
+VERSION = 6
 CHANGES = {
     2: "variants also use words that are near the whole row",
     3: "variants have words of other rows in them, and most only the start of their answer",
     4: "variants are shipped wordings of the same question, or its key words in the sentences of other questions",
     5: "a row with few words of its own gets more key words",
+    6: "prepositions and pronouns are no key words, and key words take turns by their stems",
 }
 THRESHOLDS = dict.fromkeys(
     ["min_cosine", "min_test_cosine", "min_intent_cosine"], "wordings that were refused are only counted"
@@ -187,7 +188,7 @@ def _read_wording(reply: Reply) -> str:
     """Without a preface, a list's mark and quotes."""
     lines = (line.strip() for line in without_thinking(reply.text).splitlines())
     line = next((line for line in lines if line and not line.endswith(":")), "")
-    return "" if reply.finish_reason == "length" else re.sub(r"^(?:1[.)]|[-•]) ", "", line).strip('"“”* ')
+    return "" if reply.finish_reason == "length" else strip_list_marks(line).strip('"“”* ')
 
 
 async def _check_wordings(

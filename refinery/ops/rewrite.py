@@ -33,8 +33,7 @@ from pydantic import Field, model_validator
 
 from refinery.checks import forms, language, programs
 from refinery.checks.copies import is_mere_copy
-from refinery.checks.faithfulness.claims import Texts
-from refinery.checks.faithfulness.options import restore_choice
+from refinery.checks.faithfulness import Texts, restore_choice
 from refinery.errors import RowError
 from refinery.models import encoder
 from refinery.models.local.constraint import SEARCH_VERSION

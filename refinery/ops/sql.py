@@ -3,7 +3,8 @@
 A table has the columns id, question, answer, response, split and fell_back, the JSON columns prompt, candidates and
 parents, then the rows' own columns (as JSON if they hold lists, objects or mixed types). A result row with a known id
 updates that row. One without an id, or with an unknown id, creates a row. A row that is not in the result is dropped.
-Without ORDER BY, rows come in DuckDB's order.
+Without ORDER BY, rows come in DuckDB's order. Beside DuckDB's functions there is `whole_sentences(text)`, the text up
+to the end of its last finished sentence.
 
 `question` is the last turn that the user wrote, `prompt` has all turns. On rows that no step has rewritten, an edit of
 `answer` or of the column that it was read from is one of `response` too, and what is cut from `response` is cut from

@@ -44,8 +44,9 @@ def _drop_slots(fault: Fault, table: str) -> dict[str, Any]:
 
 def _trim_answers(fault: Fault, table: str) -> dict[str, Any]:
     is_cut = f"length(answer) >= {faults.MIN_CUT_CHARACTERS} AND regexp_matches(answer, {_quote(fault.pattern)})"
-    whole = r"rtrim(regexp_extract(answer, '(?s)^.*(?:[^0-9][.!?]\s|[。！？])'), ' ' || chr(10) || chr(13))"
-    return _drop_where(f"(SELECT id, if({is_cut}, {whole}, answer) AS answer FROM {table})", "answer = ''")
+    return _drop_where(
+        f"(SELECT id, if({is_cut}, whole_sentences(answer), answer) AS answer FROM {table})", "answer = ''"
+    )
 
 
 def _drop_listed(fault: Fault, table: str) -> dict[str, Any]:

@@ -11,10 +11,10 @@ from typing import Literal, NamedTuple
 
 from refinery.checks import agrees
 from refinery.checks.answer_kinds import Detected
-from refinery.checks.key_facts import are_opposed
 from refinery.data.splits import normalise_prompt
 from refinery.models.replies import without_thinking
 from refinery.records import Example
+from refinery.text.negation import are_opposed
 from refinery.text.numbers import all_numbers
 from refinery.text.words import count
 

@@ -1,6 +1,21 @@
-"""Remove Markdown's decoration from an answer, so that a rule on its words reads the same with and without it."""
+"""Markdown in an answer: its blocks, the marks of its lists, its fenced code, and its words without decoration.
+
+markdown-it-py reads the blocks. The other three are patterns, since people and models do not keep to CommonMark: they
+write "•" and "Step 2:", open a fence within a line, and mean no emphasis by 2*3*4.
+"""
 
 import re
+from collections.abc import Callable, Collection
+from functools import cache
+from typing import Literal, NamedTuple
+
+BlockKind = Literal["heading", "table", "fence", "hr"]
+ListStyle = Literal["bullet", "number", "step", "letter"]
+UNLETTERED: tuple[ListStyle, ...] = ("bullet", "number", "step")
+"""A letter may be what a text says: "b) Paris"."""
+FENCED_CODE = re.compile(r"```(?P<language>[\w+#-]*)[ \t]*\r?\n(?P<code>.*?)```", re.DOTALL)
+CODE = re.compile(r"```.*?```|`[^`\n]+`", re.DOTALL)
+"""Fenced or inline."""
 
 _EMPHASIS = (
     r"(?<![\w*])\*\*(?P<kept>[^\s*](?: \*\* |[^*]|\*(?!\*))*+)(?<=\S)\*\*(?![\w*])",
@@ -19,7 +34,75 @@ _MARKS = re.compile(
     """,
     re.MULTILINE | re.VERBOSE,
 )
-_LIST_MARK = re.compile(r"^[ \t]*(?:[-*+•]|\d{1,2}[.)])[ \t]+(?=\S)", re.MULTILINE)
+_LIST_MARK = re.compile(
+    r"""
+    ^(?P<indent>[ \t]*+)(?P<decoration>(?:\#{1,6}[ \t]+)?(?:\*\*)??)(?P<bold>\*\*)?
+    (?: (?P<bullet>(?<!\*)[-*+•‣·–]) | (?P<number>\d{1,3}[.):]|\(\d{1,3}\)) | (?P<step>(?i:step)\ \d{1,3}[.):])
+      | (?P<letter>[a-z][.)]|\([a-z]\)) )
+    (?(bold)\*\*)
+    (?: [ \t]+(?=\S) | (?<=•)(?=\w) | (?<=\d[.)])(?=[A-Z][a-z]) | (?(step)[ \t]*(?=\r?$)|(?!)) )
+    """,
+    re.MULTILINE | re.VERBOSE,
+)
+_LINE_END = re.compile(r"\r\n?|\n")
+
+
+class Block(NamedTuple):
+    kind: BlockKind
+    start: int
+    end: int
+    """Offsets of its whole lines."""
+
+
+class ListMark(NamedTuple):
+    style: ListStyle
+    text: str
+    line_start: int
+    start: int
+    """With its indent, unless a heading's or bold text's marks stand between."""
+    end: int
+    """Where the item's text begins."""
+
+
+def read_blocks(text: str, *kinds: BlockKind) -> list[Block]:
+    """Return the blocks of these kinds in their order, also those within lists and quotes."""
+    starts = [0, *(end.end() for end in _LINE_END.finditer(text)), len(text)]
+    blocks = ((token.type.removesuffix("_open"), token.map) for token in _load_parser()(text))
+    return [Block(kind, starts[lines[0]], starts[lines[1]]) for kind, lines in blocks if kind in kinds and lines]
+
+
+@cache
+def _load_parser() -> Callable[[str], list]:
+    from markdown_it import MarkdownIt
+
+    # In an answer, what follows a tag or an indent is still Markdown, and a line above "---" is no heading.
+    return MarkdownIt("commonmark").enable("table").disable(["inline", "html_block", "code", "lheading"]).parse
+
+
+def find_list_marks(text: str, styles: Collection[ListStyle] = UNLETTERED) -> list[ListMark]:
+    """Return the marks that open a line, outside fences and rules such as "* * *"."""
+    marks = []
+    for match in _LIST_MARK.finditer(text):
+        if style := next((style for style in styles if match[style]), None):
+            start = match.end("decoration") if match["decoration"] else match.start()
+            marks.append(ListMark(style, match[style], match.start(), start, match.end()))
+    if not marks or not any(sign in text for sign in ("```", "~~~", "* *", "- -")):
+        return marks
+    hidden = {place for block in read_blocks(text, "fence", "hr") for place in range(block.start, block.end)}
+    return [mark for mark in marks if mark.line_start not in hidden]
+
+
+def strip_list_marks(text: str, styles: Collection[ListStyle] = UNLETTERED) -> str:
+    marks = find_list_marks(text, styles)
+    starts, ends = [0, *(mark.end for mark in marks)], [*(mark.start for mark in marks), len(text)]
+    return "".join(text[start:end] for start, end in zip(starts, ends, strict=True))
+
+
+def strip_fence(text: str, languages: Collection[str] | None = None) -> str:
+    """Return the code if the whole text is one fence, unnamed or in one of the languages; else the text."""
+    fenced = FENCED_CODE.fullmatch(text.strip())
+    is_wanted = fenced and (languages is None or fenced["language"].lower() in ("", *languages))
+    return (fenced["code"] if fenced and is_wanted else text).strip()
 
 
 def strip_markdown(text: str) -> str:
@@ -28,11 +111,3 @@ def strip_markdown(text: str) -> str:
     for wrapper in _WRAPPERS:
         text = wrapper.sub(r"\g<kept>", text)
     return text
-
-
-def read_list_marks(text: str) -> list[str]:
-    return [match[0].strip() for match in _LIST_MARK.finditer(text)]
-
-
-def strip_list_marks(text: str) -> str:
-    return _LIST_MARK.sub("", text)

@@ -11,16 +11,12 @@ German nouns count, and scripts without capitals yield only quoted texts.
 
 import re
 
+from refinery.text.grammar import FUNCTION_WORDS
+from refinery.text.words import find_words, words
+
 _QUOTED = re.compile(r"“([^”\n]{1,100})”|\"([^\"\n]{1,100})\"|«([^»\n]{1,100})»|„([^“\n]{1,100})“|`([^`\n]{1,100})`")
-_WORD = re.compile(r"[^\W_][\w'’&.-]*[^\W_]|[^\W_]")
+_JOINERS = "'’&.-"
 _INSIDE = frozenset("of the de la le du des del da di van von der den".split())
-FUNCTION_WORDS = frozenset(
-    "a an the this that these those it its he she they we you i his her their our your my in on at by for from to of "
-    "with as and or but if when while after before since because although though so then there here what who which "
-    "where why how is are was were be do does did has have had can could will would should may might must not no yes "
-    "also however therefore thus first second third finally next once both each every all some many most more one two "
-    "three let's let please note answer question".split()
-)
 
 
 def read(text: str) -> frozenset[tuple[str, ...]]:
@@ -36,6 +32,23 @@ def shares(candidate: str, reference: str) -> tuple[float | None, float | None]:
     return _share(reference, candidate), _share(candidate, reference)
 
 
+def find_missing(text: str, other: str) -> set[str]:
+    """Return the words of a text's names that the other text lacks, in lower case. They are compared whole, but for a
+    plural's s: Indiana is not India. Quotation marks alone make no name here, and United States is not new after US."""
+    plain, known = (re.sub(r'["“”«»„]', " ", each) for each in (text, other))
+    short = {*re.findall(r"\b[A-Z]{2,}\b", known.replace(".", "")), *map(_abbreviate, _names(known))}
+    spelt_out = (name for name in _names(plain) if _abbreviate(name) not in short - {""})
+    said = {*words(other), *words(other.replace(".", ""))}
+    named = {word for name in spelt_out for word in words(name) if len(word) > 1 and word.isalpha()} - FUNCTION_WORDS
+    return {word for word in named if said.isdisjoint((word, f"{word}s", word.removesuffix("s")))}
+
+
+def _abbreviate(name: str) -> str:
+    """Return the initials of several words, or a name in capitals without its dots; else ""."""
+    initials = "".join(word[0] for word in name.split() if word[0].isupper())
+    return initials if len(initials) > 1 else name.replace(".", "") * name.isupper()
+
+
 def _share(of: str, within: str) -> float | None:
     found = read(of)
     line = f" {' '.join(_words(within))} "
@@ -44,7 +57,7 @@ def _share(of: str, within: str) -> float | None:
 
 def _words(text: str) -> list[str]:
     """Casefolded, without a possessive 's."""
-    return [re.sub(r"['’]s$", "", word.casefold()) for word in _WORD.findall(text)]
+    return [re.sub(r"['’]s$", "", word[0].strip("_").casefold()) for word in find_words(text, _JOINERS)]
 
 
 def _names(text: str) -> list[str]:
@@ -71,9 +84,9 @@ def _runs(text: str) -> list[tuple[list[str], bool]]:
     run: list[str] = []
     waiting: list[str] = []
     opens, end, marked = False, 0, False
-    for match in _WORD.finditer(text):
-        word, gap = match.group(), text[end : match.start()]
-        starts = end == 0 or marked or any(mark in gap for mark in "\n.!?:") or gap[-1:] in '“"«„*'
+    for match in find_words(text, _JOINERS):
+        word, gap = match[0].strip("_") or match[0], text[end : match.start()]
+        starts = end == 0 or marked or any(mark in gap for mark in "\n.!?:") or gap.endswith((*'“"«„*',))
         marked = starts and word.isdigit()  # "1) Cost of living": the word after a list number opens the sentence
         if run and (starts or gap.strip()):
             runs.append((run, opens))

@@ -7,9 +7,13 @@ from collections.abc import Iterable
 from decimal import Decimal
 from fractions import Fraction
 
+from refinery.text.markdown import ListStyle, strip_list_marks
+from refinery.text.words import find_words, words
+
 Number = tuple[Fraction, bool]
 """(value, whether a percent sign follows): 60% is neither 60 nor 0.6."""
 
+_COUNTING: tuple[ListStyle, ...] = ("number", "step")
 _COMMA = r"(?:,|\{,\}|,\\!\ ?)"
 _GROUP = rf"(?:{_COMMA}|\\[,;:\ ]\ ?|\\thinspace\ ?|['’_\u00a0\u2009\u202f])"
 """What stands between groups of thousands, in print and in LaTeX."""
@@ -82,12 +86,9 @@ def places(text: str, wanted: Number) -> list[tuple[int, int]]:
     return [(match.end() - len(match[0].lstrip()), match.end()) for match in found]
 
 
-_LIST_MARK = re.compile(r"^[ \t]*[0-9]{1,3}[.)](?=\s)", re.MULTILINE)
-
-
 def all_numbers(text: str) -> set[Number]:
     """Return every number, parsed as in `last_number`, except the markers of a numbered list ("2. ")."""
-    plain = _LIST_MARK.sub("", text.replace("−", "-"))
+    plain = strip_list_marks(text.replace("−", "-"), _COUNTING)
     return {number for match in NUMBER.finditer(plain) if (number := _number(match))}
 
 
@@ -156,8 +157,8 @@ _MONTHS = "January February March April May June July August September October N
 _NUMBERED = {name: number for listed in (_ROMAN, _MONTHS) for number, name in enumerate(listed, 1)}
 
 
-def _one_of(words: Iterable[str]) -> str:
-    return rf"(?:{'|'.join(words)})\b"
+def _one_of(options: Iterable[str]) -> str:
+    return rf"(?:{'|'.join(options)})\b"
 
 
 _DIGIT_WORD, _FACTOR = _one_of(_SMALL[1:10]), _one_of(_FACTORS)
@@ -206,7 +207,7 @@ def _spell_with_digits(match: re.Match[str]) -> str:
     if match[0].lower() in ("one", "first", "second", "third"):
         return match[0]
     total = group = 0
-    for word in re.findall(r"[a-z]+", match["whole"].lower()):
+    for word in words(match["whole"]):
         factor = _FACTORS.get(word, 1)
         group = max(group, 1) * factor if factor > 1 else group + _VALUES.get(word, 0)
         total, group = (total + group, 0) if factor >= 1000 else (total, group)
@@ -216,17 +217,17 @@ def _spell_with_digits(match: re.Match[str]) -> str:
 
 def read_stated(text: str) -> set[Fraction]:
     """Return the values that a text states, with or without a percent sign."""
-    return {value for value, _ in all_numbers(with_digits(_LIST_MARK.sub("", text)))}
+    return {value for value, _ in all_numbers(with_digits(strip_list_marks(text, _COUNTING)))}
 
 
 def read_implied(text: str) -> set[Fraction]:
     """Return the values that another text may state without saying anything new: those of `read_stated`, and those of
     "twice", "half", "second", "VIII", "March" and the like."""
-    plain = _LIST_MARK.sub("", text)
+    plain = strip_list_marks(text, _COUNTING)
     found = all_numbers(plain) | all_numbers(with_digits(plain))
     values = {value for value, _ in found} | {value / 100 for value, is_percent in found if is_percent}
     values |= {value * 100 for value, _ in found if 0 < value < 1}
-    for word in set(re.findall(r"[A-Za-z]+", plain)):
+    for word in {match[0] for match in find_words(plain)}:
         lower = word.lower()
         values |= {Fraction(table[lower]) for table in (_VALUES, _LOOSE, _FACTORS) if lower in table}
         values |= {Fraction(top, _PARTS[lower]) for top in (1, 100) if lower in _PARTS}

@@ -8,7 +8,7 @@ needed, and the same text always has the same words.
 import re
 import unicodedata
 from collections import Counter
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from functools import cache
 
 Words = Sequence[str]
@@ -39,6 +39,8 @@ CHARACTER = rf"(?:[{_NUMERALS}]+|[{_BEFORE}]?[{_LETTERS}](?:[\u1039\u17d2][{_LET
 FOREIGN = re.compile("[\u0900-\u1dff\u2e80-\ud7ff\uf900-\ufaff\U00020000-\U000323af]")
 """Matches a character of an African script or an Asian one east of Arabia; tools made for English miss such words."""
 _PLAIN = re.compile(r"\w+")
+_AROUND = r"""\s—.,;:!?…"'“”‘’«»()\[\]{}*`"""
+_TERM = re.compile(rf"(?:[A-Za-z]\.){{2,}}(?!\w)|(?:\.(?=\w))?[^{_AROUND}](?:[^\s—]*[^{_AROUND}])?|\S")
 
 
 def is_unspaced(text: str) -> bool:
@@ -51,6 +53,38 @@ def words(text: str) -> list[str]:
     if text.isascii():
         return _PLAIN.findall(text.lower())
     return _pattern("mixed" if is_unspaced(text) else "spaced").findall(text.lower())
+
+
+def find_words(text: str, joiners: str = "") -> Iterator[re.Match[str]]:
+    """Yield the same words as they are written, with their offsets. `joiners`: marks within a word, such as "'-"."""
+    return _compile_words(text.isascii(), joiners, "").finditer(text)
+
+
+def find_pieces(text: str) -> Iterator[re.Match[str]]:
+    """Yield the words, and each other character but white space."""
+    return _compile_words(text.isascii(), "", r"|\S").finditer(text)
+
+
+def find_terms(text: str) -> Iterator[re.Match[str]]:
+    """Yield what stands between spaces and long dashes, and by itself each punctuation mark around that. So km/h,
+    C++, -4.5 and a URL are whole."""
+    return _TERM.finditer(text)
+
+
+def cut_at_spaces(text: str) -> list[str]:
+    """Return each run of other characters after its white space, which is where tokenizers cut."""
+    return re.findall(r"\s*+\S+", text.rstrip())
+
+
+@cache
+def _compile_words(is_ascii: bool, joiners: str, otherwise: str) -> re.Pattern[str]:
+    word = _PLAIN.pattern if is_ascii else _spell_spaced_word()
+    joined = rf"{word}(?:[{re.escape(joiners)}]+{word})*" if joiners else word
+    return re.compile((joined if is_ascii else f"{CHARACTER}|{joined}") + otherwise)
+
+
+def _spell_spaced_word() -> str:
+    return rf"[^\W{UNSPACED}](?:[^\W{UNSPACED}]|[{marks()}])*"
 
 
 def count(text: str) -> int:
@@ -82,7 +116,7 @@ def _pattern(name: str) -> re.Pattern[str]:
         case "spaced":
             return re.compile(rf"\w[\w{marks()}]*")
         case "mixed":
-            return re.compile(rf"{CHARACTER}|[^\W{UNSPACED}](?:[^\W{UNSPACED}]|[{marks()}])*")
+            return re.compile(f"{CHARACTER}|{_spell_spaced_word()}")
         case _:
             return re.compile(rf"{CHARACTER}|[^\s{UNSPACED}]*[^\W{UNSPACED}][^\s{UNSPACED}]*")
 

@@ -5,15 +5,17 @@ import json
 import re
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import asdict, dataclass, field
+from itertools import pairwise
 from typing import Any
 
-from refinery.checks.faithfulness.claims import Doubt
+from refinery.checks.faithfulness import Doubt
 from refinery.diagnostics._verdicts import read_doubt
 from refinery.errors import UserError
 from refinery.store import costs, history
 from refinery.store.history import Shown, named
 from refinery.store.outcomes import ACTION, REASON
 from refinery.store.store import Row, Store
+from refinery.text.words import find_pieces
 from reports.blocks import clean, shorten
 
 PAGE = 50
@@ -310,12 +312,15 @@ def whole(text: str | None) -> str:
     return f"{short} [{left:,} more characters]" if left else short
 
 
-_WORD = re.compile(r"[\u3040-\u30ff\u3400-\u9fff]\s*|\w+\s*|[^\w\s]\s*|\s+")
+def _cut_words(text: str) -> list[str]:
+    """Each word or mark with the white space after it."""
+    cuts = dict.fromkeys([0, *(piece.start() for piece in find_pieces(text)), len(text)])
+    return [text[start:end] for start, end in pairwise(cuts)]
 
 
 def marked(raw: str, refined: str) -> Beside:
     """Diff two texts word by word, ignoring whitespace."""
-    words = [_WORD.findall(text) for text in (raw, refined)]
+    words = [_cut_words(text) for text in (raw, refined)]
     before, after = ([word.strip() for word in side] for side in words)
     matcher = difflib.SequenceMatcher(None, before, after)
     found = Beside()

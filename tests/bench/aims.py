@@ -106,11 +106,15 @@ def run_piece(piece, folder, overrides, *, baseline, timed):
         save_piece(piece, spec, rows, seconds)
 
 
+def read_answers(store, checkpoint, benchmark):
+    sql = "SELECT DISTINCT item, target, response FROM samples WHERE checkpoint = ? AND benchmark = ? ORDER BY item"
+    return store.query(sql, [checkpoint, benchmark])
+
+
 def count_facts(store, checkpoint, benchmark, rows):
     """Return a 1 or a 0 for each answer."""
     facts = {row["answer"]: row["facts"].split(";") for row in rows if "facts" in row}
-    sql = "SELECT DISTINCT item, target, response FROM samples WHERE checkpoint = ? AND benchmark = ? ORDER BY item"
-    answers = [each for each in store.query(sql, [checkpoint, benchmark]) if each["target"] in facts]
+    answers = [each for each in read_answers(store, checkpoint, benchmark) if each["target"] in facts]
 
     def has(fact, text):
         return re.search(rf"(?<![\w:]){re.escape(fact)}(?![\d:])", text, re.IGNORECASE)
@@ -131,6 +135,9 @@ def save_piece(piece, spec, rows, seconds):
         marks[f"counted {name}"] = [count_facts(data.store, each, name, rows) for each in fingerprints]
     result = describe_training(checkpoint["manifest"]) | {"skill_items": spec.evaluate.skill_items}
     result |= {"seconds": seconds} if seconds else {}
+    if "reworded" in marks:  # so that a new rule can score them again
+        answers = read_answers(data.store, checkpoint["fingerprint"], "reworded")
+        result["answers"] = {each["item"]: [each["target"], each["response"]] for each in answers}
     RESULTS.mkdir(exist_ok=True)
     (RESULTS / f"{piece}.json").write_text(json.dumps(result | {"marks": marks}) + "\n", "utf-8")
     print(markdown(HEADER, list(format_rows(piece))))

@@ -25,8 +25,7 @@ from pathlib import Path
 from types import SimpleNamespace
 from unittest.mock import patch
 
-from refinery.checks.faithfulness import check, claims
-from refinery.checks.faithfulness.claims import Texts
+from refinery.checks.faithfulness import Texts, check, entailment
 from refinery.models.encoder import DEFAULT, Encoder
 from refinery.models.local.constraint import Matcher
 from refinery.models.local.entailment import EntailmentModel
@@ -34,7 +33,8 @@ from refinery.ops._constrained import lexicon, slots
 from tests.bench.faithfulness import read_pairs
 
 RESULTS = Path(__file__).parent / "results" / "rules.json"
-NEVER = re.compile(r"(?!)()()")
+NEVER = re.compile(r"(?!)")
+ALPACA = "alpaca_train", "distilled_alpaca"
 CONSTRAINED_PAIRS, CONSTRAINED_WORDS, EDITS = 150, 80, 4
 
 
@@ -42,66 +42,29 @@ def nothing(*_):
     return None
 
 
-def same(first, *_):
-    return first
-
-
 F, C = "refinery.checks.faithfulness.", "refinery.ops._constrained."
-SENTENCE_END = claims.SENTENCE_END.pattern
 CHECK = {
-    "speaks_to_reference": {F + "claims.find_reply": nothing},
-    "speaks_as_asker": {F + "claims._find_askers_voice": nothing},
-    "repeats_question": {F + "claims._find_echo": nothing},
-    "repeats_question: an order": {F + "claims._ORDER": NEVER},
-    "numbers": {F + "claims._find_number": nothing},
-    "numbers: counting within a line": {F + "claims._NUMBERING": NEVER},
-    "names": {F + "claims._find_name": nothing},
-    "names: openers": {F + "claims._OPENERS": frozenset()},
-    "names: temperature scales": {F + "claims._SCALE": NEVER},
-    "words that ran together": {F + "claims._RUN_TOGETHER": NEVER},
-    "sentences that ran together": {
-        F + "claims.SENTENCE_END": re.compile(SENTENCE_END.partition("|(?:(?<=[a-z]{3}")[0])
-    },
-    "clauses that ran together": {
-        F + "claims._CLAUSE_END": re.compile(r"[,;:]\s|[;*•()]|\s[-–—]\s|\b(?:and|but|which|while|because)\b")
-    },
-    "clauses": {F + "claims._list_unmatched": lambda *_: []},
-    "fillers": {F + "claims._FILLER": NEVER},
-    "labels: kept in a clause": {F + "claims._keeps_label": nothing},
-    "labels: read as a sentence": {F + "claims._read_label": claims.strip_markdown},
-    "citations": {F + "claims._CITING": NEVER},
-    "fragments": {F + "claims.is_within": nothing},
-    "options": {F + "options._OPTION": NEVER},
-    "lost_item": {F + "omissions._list_items": lambda _: []},
-    "lost_hedge": {F + "omissions._RARELY": NEVER},
-    "lost_words": {F + "omissions.LOST_WORDS": 10**6},
-    "asides": {F + "omissions._ASIDE": NEVER},
-    "moved_item: under a label": {F + "check.find_moved_item": nothing},
-    "moved_item: from another passage": {F + "check.find_borrowed_item": nothing},
-    "bounds": {F + "check.find_changed_bound": nothing},
+    "speaks_to_reference": {F + "rules.find_reply": nothing},
+    "speaks_as_asker": {F + "rules.find_askers_voice": nothing},
+    "repeats_question": {F + "rules.find_echo": nothing},
+    "numbers": {F + "rules._find_number": nothing},
+    "names": {F + "rules._find_name": nothing},
+    "lost_words": {F + "check.find_lost_words": nothing},
+    "clauses": {F + "entailment._list_unmatched": lambda *_: []},
+    "fragments": {F + "entailment.is_within": nothing},
 }
 CONSTRAINT = {
-    "lost full stops": {C + "slots._LOST_STOP": NEVER},
-    "words that ran together": {C + "slots._RUN_INTO": NEVER, F + "claims._RUN_TOGETHER": NEVER},
-    "seams": {C + "slots._is_seam": nothing},
-    "word classes": {C + "slots._keep_word_class": same},
     "items stay apart": {C + "slots.BINDING": ()},
-    "needed grammar": {C + "slots._NEEDED": NEVER},
+    "needed grammar": {C + "slots.NEEDED": set()},
     "passives": {C + "slots._PASSIVE": NEVER},
     "participles": {C + "slots._PARTICIPLE": NEVER},
     "an opening from the question": {C + "slots._STATEMENT": re.compile("")},
     "quotations and code": {C + "slots._LITERAL": NEVER},
-    "list marks": {C + "slots._ITEM": NEVER},
+    "list marks": {C + "slots.find_list_marks": lambda _: []},
     "loose marks": {C + "slots._LOOSE_MARK": NEVER},
-    "spoken marks": {C + "slots.SPOKEN": {}},
+    "spoken marks": {C + "slots.SPOKEN": {"\n": ()}},
     "spellings": {C + "slots._list_spellings": lambda *_: []},
-    "derived words": {C + "lexicon.Lexicon.list_derived": lambda *_: []},
-    "short words": {C + "slots.SHORT_WORD": 0},
-    "synonyms not offered": {C + "slots.NOT_OFFERED": frozenset()},
-    "claiming fillers": {C + "slots.CLAIMING": set()},
-    "options": {F + "options._OPTION": NEVER},
-    "temperature scales": {F + "claims._SCALE": NEVER},
-    "stray marks": {"refinery.models.local.constraint._STRAY_MARK": NEVER},
+    "other forms": {C + "lexicon.Lexicon.list_forms": lambda *_: []},
 }
 
 
@@ -135,15 +98,12 @@ def read_sources():
     return sources
 
 
-ALPACA = "alpaca_train", "distilled_alpaca"
-
-
 def read_by_rules(texts):
     """Return False for a rejection, else the claims that must be entailed."""
     if (ruled := check.check_rules(texts, are_alone=False)).doubt or ruled.by == "kind":
         return False if ruled.doubt else ()
     texts = check.remove_choice(texts)
-    return not check._find_overlooked(texts) and tuple((c.premises, c.hypothesis) for c in claims.list_claims(texts))
+    return not check.find_lost_words(texts) and tuple((c.premises, c.hypothesis) for c in entailment.list_claims(texts))
 
 
 def measure_check(pairs):
@@ -154,7 +114,7 @@ def measure_check(pairs):
         return read is not False and all(any(entails(each, said) for each in premises) for premises, said in read)
 
     base = {key: read_by_rules(texts) for key, texts in pairs.items()}
-    yield "all", {"pairs": len(pairs), "passed": sum(map(passes, base.values()))}
+    yield "all", {"pairs": len(pairs)}
     for rule, replacements in CHECK.items():
         with switch_off(replacements):
             touched = {key: read for key, texts in pairs.items() if (read := read_by_rules(texts)) != base[key]}
@@ -176,7 +136,7 @@ def load_lexicon():
         return Encoder(DEFAULT).encode(texts)
 
     loaded = asyncio.run(lexicon.Lexicon.embed(DEFAULT, SimpleNamespace(embed=embed)))
-    for name in ("list_derived", "list_spellings"):
+    for name in ("list_forms", "list_spellings"):
         remembered = cache(getattr(loaded, name))
         patch.object(lexicon.Lexicon, name, lambda _, word, remembered=remembered: remembered(word)).start()
     return loaded
@@ -202,7 +162,7 @@ def measure_constraint(pairs):
             for key, texts in pairs.items():
                 constraint = slots.build_constraint(texts, words)
                 counts["touched"] += constraint != base[key]
-                if constraint == base[key] and not any("models" in name for name in replacements):
+                if constraint == base[key]:
                     continue
                 for place, (on, off) in enumerate(zip(allowed[key], allow(constraint, texts), strict=True)):
                     if on != off:

@@ -8,7 +8,10 @@ import pytest
 
 import refinery
 from evals.benchmarks import own
+from evals.benchmarks._own_rows import check_key_facts, score_key_facts
+from evals.benchmarks._tasks import item
 from refinery.checks.key_facts import find_common_stems, find_mistake
+from refinery.spec.sections import EvaluateSpec
 from tests.public_data import find_public_file
 from tests.recipe.test_shapes import advice, ask
 from tests.recipe.test_writing import write_rows
@@ -30,6 +33,35 @@ QUESTION, REFERENCE = "What do 2 kayaks cost?", "Yes, ask Imke: 2 kayaks cost 12
 )
 def test_each_kind_of_mistake(answer, mistake):
     assert find_mistake(answer, REFERENCE, QUESTION) == mistake
+
+
+@pytest.mark.parametrize(
+    ("reference", "answer", "mistake"),
+    [
+        ("A map costs 6 pounds.", "A map costs thirty-six pounds.", "missing_number"),
+        ("A map costs 3 pounds.", "A map costs three hundred pounds.", "missing_number"),
+        ("A map costs 17 pounds.", "A map costs seventeen pounds.", None),
+        ("A map costs 1 pound.", "A map costs one pound.", None),
+        ("Pay 3 pounds for one map.", "Pay 3 pounds for 1 map.", None),
+        ("Swimming is allowed.", "Swimming is allowed nowhere.", "negation"),
+        (
+            "Our maps are printed and folded in Slovakia.",
+            "Our maps are printed and folded in Slovenia.",
+            "missing_name",
+        ),
+        ("Ask at the station.", "Ask at the statue.", "missing_words"),
+    ],
+)
+def test_numbers_in_words_negations_and_like_words(reference, answer, mistake):
+    assert find_mistake(answer, reference, "What should I know?") == mistake
+
+
+def test_a_faq_in_another_language_has_its_own_stems():
+    rows = {"Wie reist man zum Hafen?": "Man fährt mit kleinen roten Bussen.", "Was kostet das?": "Es ist umsonst."}
+    items = [item([{"role": "user", "content": question}], answer) for question, answer in rows.items()]
+    doc = check_key_facts("test", items, EvaluateSpec())["custom_dataset"]()["test"][0]
+    answers = "Man fährt mit: kleine rote Bussen.", "Man fährt mit großen blauen Bussen."
+    assert [score_key_facts(doc, each)["acc"] for each in answers] == [1, 0]
 
 
 def test_a_passage_in_the_prompt_excuses_nothing():

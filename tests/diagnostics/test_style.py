@@ -1,7 +1,5 @@
 """Marks of style on texts whose marks are known."""
 
-import re
-
 import numpy as np
 import pytest
 from scipy import stats
@@ -32,8 +30,8 @@ HOLDS = {
 @pytest.mark.parametrize("name", style.MARKERS)
 def test_markers(name):
     holds, lacks = HOLDS[name]
-    assert [t for t in holds if not re.search(style.MARKERS[name][1], t)] == []
-    assert [t for t in lacks if re.search(style.MARKERS[name][1], t)] == []
+    assert [t for t in holds if not style.has_marker(t, name)] == []
+    assert [t for t in lacks if style.has_marker(t, name)] == []
 
 
 def test_shares_and_the_paired_change():

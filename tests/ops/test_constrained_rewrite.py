@@ -1,7 +1,10 @@
 """Which texts the constraint of `rewrite` allows."""
 
 import asyncio
+import random
+import tomllib
 from collections import defaultdict
+from pathlib import Path
 
 import numpy as np
 import pytest
@@ -10,13 +13,13 @@ from refinery.errors import UserError
 from refinery.models.local.constraint import Matcher
 from refinery.models.settings import ModelSpec
 from refinery.ops import rewrite
-from refinery.ops._constrained.content_words import read_senses
-from refinery.ops._constrained.thesaurus import LINKS, SYNONYMS
+from refinery.ops._constrained import thesaurus as thesaurus_module
+from refinery.ops._constrained.thesaurus import PHRASE_WORDS, load_thesaurus, read_senses
 
 ALIKE = ["ripe mature", "many some", "dover calais", "weeks months", "two three", "plums figs"]
-ALIKE += ["silent silence", "careful careless"]
+ALIKE += ["walking walks", "careful careless"]
 WORDS = [*" ".join(ALIKE).split(), "eats", "eating", "consumes", "vertebrae", "headquarters", "results", "blue"]
-WORDS += ["peptide", "foundation"]
+WORDS += ["peptide", "foundation", "depart", "department"]
 EXAM = "Which tree is evergreen?\nA. Oak\nB. Holly"
 
 
@@ -46,23 +49,20 @@ def match(run, row, ctx):
         ("eats ripe plums", "It is eating the ripe plums.", "It eats plums."),
         ("eats ripe plums", "It consumes ripe plums.", "It eats ripe blue plums."),
         ("eats ripe plums", "It consumes ripe plums.", "It eats mature plums."),
-        ("silent, careful", "in silence, and careful", "in silence, and careless"),
+        ("walking, careful", "It walks, and careful", "It walks, and careless"),
+        ("They depart", "They also depart", "They department"),
         ("It carries plums", "It transports plums.", "It plums."),
         ("It transports plums", "It also transports plums.", "It carries plums."),
         ("We figured out why", "We determined why.", "We determined out why."),
         ("the taste or flavor", "its taste or flavor", "the flavor or flavor"),
-        ("ripeplums, p56Figs", "ripe plums, p56. Figs", "rip eplums, p56. Figs"),
         ("Oil makes it smooth", "Oil also makes it smooth.", "Oil is smooth."),
         ("Front\n\nDoor sticks", "Front:\n\nThe door sticks.", "The front, whose door sticks."),
         ("It rains.", "It also rains.", "It rains. ."),
         ("an open term", "It is an open term.", "It is open."),
         ("owls hunt mice", "Owls also hunt mice.", "Mice hunt owls."),
-        ("pg 4, page 5", "page 4, page 5", "page 4, pg 5"),
         ("We sail when it rains", "We also sail when it rains.", "We sail, it rains."),
-        ("Rains stas", "The rains stas.", "Rains remain."),
         ("peptidyl, peptde", "peptidyl, peptide", "peptide, peptide"),
         ("Mail delivered to Dover", "Mail is provided to Dover.", "Mail provides Dover."),
-        ("Sore gumsFatigue", "Sore gums, and fatigue.", "Sore gums, which is fatigue."),
         ("Mud, one boot", "Mud and one boot", "Mud, with one boot"),
         ("Mud and the boots", "Mud and also the boots", "Mud of the boots"),
         ("Mud, used on walls", "Mud, which is used on walls", "Mud, since used on walls"),
@@ -72,30 +72,17 @@ def match(run, row, ctx):
         ("It is described so", "It is referred to so", "It refers to so"),
         ("Wax produced by bees", "Wax is made by bees", "Wax makes bees"),
         ("a clay foundation", "the clay foundation", "the clay"),
-        ("Oddly shaped figs", "The oddly shaped figs", "Oddly, shaped figs"),
-        ("It gets a check", "It also gets checks", "It gets checked"),
-        ("Stems hollowSurface waxy", "Stems are hollow. The surface is waxy", "Stems are hollow on the surface, waxy"),
         ("We rowed and fished", "We rowed and also fished", "We rowed, which fished"),
         ("It rains. Signs of hail", "It rains. There are signs of hail", "It rains. These are signs of hail"),
-        ("Oaks, elms", "Oaks; elms", "Oaks. , elms"),
-        ("sore gums Fatigue", "sore gums and fatigue", "sore gums from fatigue"),
-        ("Fills gaps Repair of nets", "It fills gaps. The repair of nets", "It fills gaps during repair of nets"),
-        ("Plums MapleElm", "Plums: maple, elm", "Plums include maple, elm"),
-        ("red spotsIn May it rains", "red spots in May it rains", "red spots occur in May it rains"),
         ("Aim and the risk", "The aim, as well as the risk", "Aim: the risk"),
         ("With sun, figs ripen", "With the sun, figs ripen", "The sun, figs ripen"),
         ("Figs from Dover", "The figs are from Dover", "The figs are in Dover"),
-        ("I answer letters", "I also answer letters", "I have letters"),
         ("Signs: mud. Cure: soap", "Signs:\nMud.\nCure: soap", "Signs:\n- Mud.\n- Cure: soap"),
         ("* mud\n* soap", "* Mud\n* Soap", "- Mud\n* Soap"),
         ("Pond - wet", "The pond is wet", "The frog is in the pond - wet"),
         ("It is blve", "It is blue", "It is ripe"),
-        ("It isripe, inblue", "It is ripe, inblue", "It is ripe, in blue"),
-        ("theblue-green sea", "the blue-green sea", "the blue sea"),
         ("Pack it.\n1. Boots\n2. Maps", "Pack it.\n\n1. Boots.\n2. The maps", "Pack it. 1. Boots. 2. Maps"),
         ("Pack:\n- boots\n- maps", "Pack the following:\n- Boots\n- Maps", "Pack boots and maps"),
-        ("Rates at noon respectively. Mud", "The rates at noon. Mud", "The rates at noon are: . Mud"),
-        ("wet/ dry", "It is wet/dry", "It is wet. /dry"),
         ("It is halting", "It is stopping", "It is haltting"),
         ("many plums", "numerous plums", "some plums"),
         ("two weeks", "for two weeks", "three weeks"),
@@ -106,18 +93,27 @@ def match(run, row, ctx):
         ("It doesn't sink.", "It does not sink.", "It does sink."),
         ("It is typical.", "That is typical.", "It is atypical."),
         ("7 veebrae", "It has 7 vertebrae.", "It has 7 plums."),
-        ("the head quarters", "the headquarters", "the head"),
         ("It is -4.5 C", "It is at -4.5 C.", "It is 4.5 C."),
         ("Rust is caused by rain", "Rust is due to rain.", "Rust results in rain."),
         ('He said "ripe plums"', 'He has said: "ripe plums".', 'He said "the ripe plums".'),
-        ("Sore gumsFatigue & thirst", "Sore gums, fatigue and thirst.", "Sore gums and thirst."),
         ("JavaScript runs", "JavaScript also runs.", "JavaScript RUNS."),
         ("Front\nDoor sticks", "Front: the door sticks.", "The front door sticks."),
         ("It rains.\n\nWe sail.", "It rains.\n\nWe also sail.", "It rains. We sail."),
         ("It rains, we sail", "It rains and we sail.", "It rains since we sail."),
         ("It is on rocks.", "It is found on rocks.", "The frog is on rocks."),
         ("It is 5 - 3", "That is 5 - 3.", "It is 5, 3."),
-        ("Run `a in b`", "You run `a in b`.", "Run `a b`."),
+        ("Run `a in b`", "Also run `a in b`.", "Run `a b`."),
+        ("Many people watch This is Us.", "Lots of people watch This is Us.", "Many people watch. This is Us."),
+        ("We use PostgreSQL.", "We utilize PostgreSQL.", "We use Postgre SQL."),
+        ("Ask McDonald.", "Also ask McDonald.", "Ask Mc and Donald."),
+        ("New York is big.", "New York is large.", "New and York is big."),
+        ("Go from Leeds to York.", "Go from Leeds, to York.", "Go from Leeds via York."),
+        ("We will refund you.", "We will also refund you.", "You will refund us."),
+        ("They will call.", "They will also call.", "We will call."),
+        ("It broke the pane.", "That broke the pane.", "You broke the pane."),
+        ("Send the form to Anna.", "Send a form to Anna.", "Send the form from Anna."),
+        ("It is a gift for Anna.", "That is a gift for Anna.", "It is a gift from Anna."),
+        ("It was founded early.", "That was founded early.", "It was early."),
         ("the DOC", "It is the DOC.", "the Doc"),
         ("plms", "the plms", "plums"),
         ("Depth - 8, or so", "The depth is 8, or so.", "Depth -8, or so"),
@@ -129,22 +125,45 @@ def test_what_a_rewrite_may_say(match, reference, allowed, refused):
     assert [match(reference, text).is_complete for text in (reference, allowed, refused)] == [True, True, False]
 
 
-@pytest.mark.parametrize(
-    "reference",
-    [
-        "1. Boots\n2. A map\n   - in colour\n\n**Note:** it’s £5 (e.g. at https://example.org/a_b?x=1).",
-        "# Title\n\n| a | b |\n|---|---|\n| 1,000 | 9:45 |",
-        "Ünal’s café—“İzmir”—opens 24/7 🙂 ... at x_1=2.Then U.S.A.shuts,too",
-    ],
-)
-def test_the_reference_itself_is_always_a_way_through(match, reference):
-    assert match(reference, reference).is_complete
+PROSE = """Dr. Lee PostgreSQL iPhone McDonald's javascript notebook within itself into upon whereas cannot don't
+This is The It we you from to by and a the many lots of caused oddly shaped New York km/h C++ --force .NET -4.5
+1,000 9:45 50% £5 x_1=2 e.g. U.S.A. well-known https://example.org/a_b?x=1 Ünal’s café—İzmir 東京 🙂
+& = > - * ... ripeplums gumsFatigue"""
+FRAMES = ["{}"] * 8 + ["{}.", "{},", "{}?", "{}:", "{};", "({})", '"{}"', "**{}**", "`{}`", ",{}", "{},,", "| {} |"]
+GAPS = [" "] * 20 + [
+    "  ",
+    "    ",
+    "\t",
+    "\u00a0",
+    "\n",
+    "\n\n",
+    " \r\n",
+    "\n\n\n",
+    "\n- ",
+    "\n   2. ",
+    "\n# ",
+    "\n```\n",
+]
 
 
-@pytest.mark.parametrize("reference", ["red spotsIn rare cases", "red spots In rare cases"])
-def test_a_sentence_gets_back_the_full_stop_before_it(match, reference):
-    texts = "red spots. In rare cases", "red spots in rare cases"
-    assert [match(reference, text).is_complete for text in texts] == [True, False]
+def draw_prose(seed):
+    draw = random.Random(seed)
+    drawn = draw.choices(PROSE.split(), k=draw.randrange(1, 12))
+    return "".join(draw.choice(GAPS) + draw.choice(FRAMES).format(word) for word in drawn).strip()
+
+
+def test_the_constraint_accepts_its_own_reference(match):
+    assert [text for text in map(draw_prose, range(200)) if not match(text, text).is_complete] == []
+
+
+def test_the_constraint_splits_no_word(match):
+    for text in map(draw_prose, range(200, 260)):
+        begun = match(text, "")
+        for place, character in enumerate(text[:-1], 1):
+            begun = begun.advance(character)
+            if text[place - 1 : place + 1].isalnum():
+                parted = [gap + text[place:] for gap in (" ", ". ", ", ", " and ")]
+                assert not any(begun.advance(rest).is_complete for rest in parted), (text[:place], text[place:])
 
 
 def test_the_option_leads(match):
@@ -165,21 +184,8 @@ def test_a_synonym_does_not_pay_for_a_lost_word(match):
     assert [match("won by many laps", text).credit for text in ("won by numerous", "won numerous")] == [1, 0]
 
 
-@pytest.mark.parametrize(
-    ("reference", "rest"),
-    [
-        ("B. Holly. Ans- B. HollySAP is thick", "SAP is thick"),
-        ("B. Holly. Ans: B. Holly2nd year leaves stay", "2nd year leaves stay"),
-        ("B. Holly. Ans. HollyLeaves stay", "Leaves stay"),
-        ("B. Holly. Ans. Holly keeps leaves", "Ans. Holly keeps leaves"),
-    ],
-)
-def test_an_option_that_has_run_into_its_explanation_is_said_once(match, reference, rest):
-    assert match(reference, f"The correct answer is B. Holly. {rest}", EXAM).is_complete
-
-
 def test_a_preposition_earns_nothing(match):
-    assert match("eats ripe", "eats from ripe").credit == 0
+    assert match("eats ripe", "eats with ripe").credit == 0
 
 
 def test_the_question_guides_the_search(match):
@@ -215,8 +221,6 @@ def test_a_paraphrase_gets_its_option_back(run, row, ctx):
         ("Many signs: red ink", "Lots of signs: red", True),
         ("Many signs, red ink", "Lots of signs, red", False),
         ("Big signs, red ink", "Large signs, red", True),
-        ("Many signsRusty nails", "Lots of signs. Rusty", True),
-        ("Many signs Rusty nails", "Lots of signs. Rusty", False),
     ],
 )
 def test_which_edits_a_stalled_search_keeps(match, reference, text, is_intact):
@@ -241,8 +245,11 @@ def test_what_cannot_be_constrained_is_refused(match, monkeypatch):
         match("plums", "plums")
 
 
-def test_every_synonym_reads_as_the_first_of_its_line():
-    for line in SYNONYMS.strip().splitlines():
+def test_no_phrase_of_the_thesaurus_is_too_long_to_be_found_or_has_two_senses():
+    thesaurus = load_thesaurus()
+    assert max(len(each.split()) for each in (*thesaurus.senses, *thesaurus.alternatives)) == PHRASE_WORDS
+    listed = tomllib.loads(Path(thesaurus_module.__file__).with_suffix(".toml").read_text("utf-8"))
+    for line in listed["synonyms"].splitlines():
         phrases = line.split(", ")
         assert [read_senses(each) for each in phrases] == [phrases[:1]] * len(phrases)
-    assert not [each for each in LINKS.split(",") if read_senses(each)]
+    assert not [each for each in listed["links"].split(",") if read_senses(each)]

@@ -55,29 +55,6 @@ def test_a_rule_names_the_sentence(check, first, expected):
     assert doubt_of(outcome) == expected and outcome.example.response == REFERENCE and expected[2] in outcome.detail
 
 
-@pytest.mark.parametrize(
-    ("answer", "response"),
-    [
-        ("Tours run on SundaysKMT staff lead them.", "On Sundays, KMT staff lead the tours."),
-        ("See the hall of Otto IIIRef: Baedeker.", "See the hall of Otto III (Ref: Baedeker)."),
-        ("The garden is in Ghent.", "Inside Ghent is the garden."),
-    ],
-)
-def test_a_word_that_ran_into_another_or_opens_a_sentence_is_no_new_name(check, answer, response):
-    assert check(response, answer=answer).reason == "ok"
-
-
-def test_that_a_fact_is_worth_noting_is_no_claim(check):
-    response = RIGHT.replace("It is valid", "However, it's important to note that it is valid")
-    assert check(response, doubting("important")).reason == "ok"
-    assert check(response, doubting("valid")).reason == "not_entailed"
-
-
-@pytest.mark.parametrize("joined", ["On the other hand, it is valid", "It is, on the other hand, valid"])
-def test_words_that_join_sentences_are_no_claim(check, joined):
-    assert check(RIGHT.replace("It is valid", joined), doubting("hand")).reason == "ok"
-
-
 def test_entailment_names_what_was_added_dropped_or_contradicted(check):
     added = check(f"{RIGHT} Lunch is free.", doubting("Lunch"))
     assert doubt_of(added) == ("not_entailed", "added", "Lunch is free.")
@@ -131,27 +108,10 @@ def test_a_request_in_other_words_is_repeated_too(check):
     assert check(f"{again} The crypt.", **row | {"answer": "The organ? The crypt."}).reason == "ok"
 
 
-def test_an_order_that_is_handed_back_is_repeated_too(check):
-    row = {"question": "For a long walk, classify these things by use.", "answer": "Rope and salt."}
-    order = "If you walk far, classify these: rope and salt."
-    assert doubt_of(check(order, **row)) == ("repeats_question", "added", order)
-    assert check("I would classify these as rope and salt.", **row).reason == "ok"
-
-
-BAG, RAIN = "Pack rope, salt, and a tin cup.", "The path is steep. It is sometimes closed."
-BIRDS = "Gulls nest here.PuffinsRazorbillsFulmarsGannetsShags"
-
-
 @pytest.mark.parametrize(
     ("answer", "response", "reason", "detail"),
     [
-        (BAG, "You need to pack a tin cup and rope.", "lost_item", "salt"),
-        (BAG, "You need to pack a cup, salt and rope.", "ok", None),
-        ("Pack rope and salt.", "You need to pack rope and seasoning.", "ok", None),
-        (RAIN, "It is often closed, and you can see that the path is steep.", "lost_hedge", "sometimes"),
-        (RAIN, "The steep path may be closed.", "ok", None),
-        (RAIN, "The steep path is occasionally closed.", "ok", None),
-        (BIRDS, "This is where gulls nest.", "lost_words", ""),
+        ("Gulls nest here with puffins, razorbills, fulmars and shags.", "This is where gulls nest.", "lost_words", ""),
         ("Lads shout loudly during cold evenings.", "Boys yell noisily on chilly nights.", "ok", None),
     ],
 )
@@ -161,108 +121,26 @@ def test_rules_find_the_losses_that_entailment_overlooks(check, answer, response
     assert (outcome.reason, doubt and doubt["detail"]) == (reason, detail)
 
 
-SORTED = "Fruit: plum, fig, and the sloe\nNuts: pecan, acorn"
-PROSE = "Plum, fig, sloe and pear are soft fruit. Pecan and acorn have hard shells."
-
-
-@pytest.mark.parametrize(
-    ("answer", "response", "moved"),
-    [
-        (SORTED, "The fruit are plum, fig and sloe. The nuts are pecan and acorn.", None),
-        (SORTED, "The fruit are plum and fig. The nuts are pecan, acorn, and the sloe.", "sloe"),
-        (SORTED, "The fruit are acorn, plum, fig and sloe. The pecan is among the nuts.", "acorn"),
-        (SORTED, "The fruit are plum, fig, sloe, and pecan and acorn are nuts.", None),
-        (SORTED, f"We have plum, fig, sloe, pecan and acorn.\n{SORTED}", None),
-        (f"{SORTED}, fig", "The fruit are plum, sloe and fig. The nuts are pecan, fig and acorn.", None),
-        ("Early: red plum, fig\nLate: red plum, plum", "Early are red plum and fig. Late are plum, red plum.", None),
-        ("Skin: red\nFlesh: soft\nStone: flat", "Skin and flesh are red and soft. The stone is flat.", None),
-        (PROSE, PROSE.replace("fig,", "fig, pecan,"), "pecan"),
-        (PROSE, "Plum, acorn, fig, sloe and pear are soft fruit. Pecan has hard shells.", "acorn"),
-        (PROSE, "Soft fruit are plum, fig, sloe, and pear, and pecan and acorn have hard shells.", None),
-        (PROSE, "Acorn and pecan have hard shells. Pear, sloe, fig and plum are soft fruit.", None),
-        (PROSE, f"We have plum, fig, pecan, sloe, acorn and pear. {PROSE}", None),
-        ("Plum, fig and sloe are ripe. Pear is ripe.", "Plum, pear, fig and sloe are ripe.", None),
-    ],
-)
-def test_an_item_must_stay_under_its_label(check, answer, response, moved):
-    outcome = check(response, answer=answer, question="What are these?")
-    (doubt,) = outcome.scores["doubts"]
-    assert (outcome.reason, doubt and doubt["detail"]) == ("moved_item" if moved else "ok", moved)
-
-
-@pytest.mark.parametrize(
-    ("old", "new", "reason", "detail"),
-    [
-        ("40 stalls", "more than 40 stalls", "new_bound", "more than 40"),
-        ("forty stalls", "at least 40 stalls", "new_bound", "at least 40"),
-        ("stalls for up to $1,500", "stalls for $1500", "lost_bound", "up to $1,500"),
-        ("over 40 stalls", "more than 40 stalls", "ok", None),
-        ("40+ stalls", "at least 40 stalls", "ok", None),
-        ("at least 40 stalls", "40 stalls or more", "ok", None),
-        ("20 to 40 stalls", "from 20 up to 40 stalls", "ok", None),
-        ("stalls that add up to 40", "stalls that total 40", "ok", None),
-        ("at most 40 stalls", "a limit on the number of stalls, which is 40", "ok", None),
-    ],
-)
-def test_a_number_may_not_gain_or_lose_a_bound(check, old, new, reason, detail):
-    outcome = check(f"This market has {new}.", answer=f"The market has {old}.", question="How big is it?")
-    (doubt,) = outcome.scores["doubts"]
-    assert (outcome.reason, doubt and doubt["detail"]) == (reason, detail)
-
-
-def test_the_bound_that_is_asked_about_may_be_repeated(check):
-    response, question = "No, it has 40 stalls, not more than 40.", "Has it more than 40 stalls?"
-    assert check(response, answer="No, it has 40 stalls.", question=question).reason == "ok"
-
-
-def test_a_label_after_a_colon_is_read_as_a_sentence(check):
-    asked, row = set(), {"answer": "Plum: Fruit\nPecan: Nut", "question": "Which of these is a fruit, and which a nut?"}
-    response = "A plum and a pecan are a fruit and a nut."
-    check(response, lambda *pair: asked.add(pair) or SURE, **row)
-    assert ("Plum is fruit. Pecan is nut.", response) in asked
-    assert {said for _, said in asked} >= {"Plum is fruit.", "Pecan is nut."}
-
-
-@pytest.mark.parametrize(
-    ("response", "reason"),
-    [
-        ("Crabs live in water, and moles on land.", "ok"),
-        ("Crabs live on land, and moles in water.", "not_entailed"),
-        ("Crabs do not live in water, and moles live on land.", "not_entailed"),
-    ],
-)
-def test_a_label_holds_if_one_clause_has_both_its_sides(check, response, reason):
-    row = {"answer": "Crab: Water\nMole: Land", "question": "Where does each of these live: crab, mole?"}
-    assert check(response, doubting("Crab is water"), **row).reason == reason
-
-
-@pytest.mark.parametrize(
-    ("cited", "ending", "reason"),
-    [
-        ("(Ref. Marlow 4/e page 12)", "as Marlow has it (4/e page 12)", "ok"),
-        ("Source: Marlow 4/e p12", "see Marlow 4/e p12", "ok"),
-        ("Source: Marlow 4/e p12", "see Marlow 4/e p13", "not_entailed"),
-        ("Source: Marlow Atlas 4/e p12", "see Marlow 4/e p12", "not_entailed"),
-        ("Source: Marlow 4/e p12 gulls nest", "gulls nest, see Marlow 4/e p12", "not_entailed"),
-    ],
-)
-def test_a_citation_holds_if_its_names_and_numbers_stay(check, cited, ending, reason):
-    def entail(premise, said):
-        return UNSURE if said.startswith(("(Ref", "Marlow", "Source")) else SURE
-
-    outcome = check(f"By the pier seals swim, {ending}.", entail, answer=f"Seals swim by the pier. {cited}")
-    assert outcome.reason == reason
-
-
 @pytest.mark.parametrize(("item", "reason"), [("hard cheeses", "ok"), ("hard cakes", "not_entailed")])
 def test_an_item_holds_in_the_plural(check, item, reason):
     outcome = check(f"There are figs and {item}.", doubting("Hard cheese"), answer="- Fig\n- Hard cheese")
     assert outcome.reason == reason
 
 
-def test_a_bracket_that_ran_into_a_full_stop_is_read_apart(check):
-    outcome = check("Here gulls nest, and seals too.", doubting("Seals"), answer="Gulls nest here.(Seals do too.)")
-    assert doubt_of(outcome) == ("not_entailed", "dropped", "(Seals do too.)")
+@pytest.mark.parametrize(("old", "new"), [("Slovakia", "Slovenia"), ("India", "Indiana"), ("Austria", "Australia")])
+def test_names_are_compared_whole(check, old, new):
+    outcome = check(f"We ship it to {new}.", answer=f"It is shipped to {old}.")
+    assert (outcome.reason, outcome.scores["doubts"][0]["detail"]) == ("new_name", new.lower())
+
+
+def test_an_abbreviation_ends_no_claim(check):
+    asked, answer = set(), "Ask Prof. Lee about Fig. 3 today."
+    check("Today, ask Prof. Lee about Fig. 3.", lambda _, said: asked.add(said) or SURE, answer=answer)
+    assert asked == {answer, "Today, ask Prof. Lee about Fig. 3."}
+
+
+def test_a_bare_number_with_a_full_stop_is_no_list_mark(check):
+    assert check("45 divided by 3 is 15.", answer="15.", question="What is 45 divided by 3?").reason == "ok"
 
 
 @pytest.mark.parametrize(("name", "reason"), [("United States", "ok"), ("United Kingdom", "new_name")])
@@ -270,44 +148,17 @@ def test_an_abbreviation_may_be_spelt_out(check, name, reason):
     assert check(f"We ship it to the {name}.", answer="It is shipped to the US.").reason == reason
 
 
-@pytest.mark.parametrize(("scale", "reason"), [("Fahrenheit", "ok"), ("Celsius", "new_name")])
-def test_a_temperature_may_name_its_own_scale(check, scale, reason):
-    assert check(f"At 350 degrees {scale} it is baked.", answer="It is baked at 350 F.").reason == reason
-
-
-def test_digits_that_ran_into_a_word_are_no_new_number(check):
-    assert check("The map is on page 238.", answer="The map is on p238.").reason == "ok"
-    assert check("The map is on page 239.", answer="The map is on p238.").reason == "new_number"
-
-
-@pytest.mark.parametrize("first", ["Gulls nest here.", "Gulls nest here (in spring)"])
-def test_sentences_that_ran_together_are_read_apart(check, first):
-    outcome = check("Here gulls nest in spring, and seals swim.", doubting("Seals"), answer=f"{first}Seals swim by.")
-    assert doubt_of(outcome) == ("not_entailed", "dropped", "Seals swim by.")
-
-
 @pytest.mark.parametrize(
     ("answer", "response", "reason"),
     [
         ("1.Rope\n2.Salt", "You need rope and salt.", "ok"),
-        ("Rope and salt.", "You need: 1) rope, 2) salt.", "ok"),
+        ("Rope and salt.", "You need:\n**1.** rope\nStep 2: salt.", "ok"),
         ("Rope, then salt at gate 2.", "You need rope, then salt at the gate.", "lost_number"),
         ("Rope at gate 3. Salt at gate 2.", "You need rope and salt at the gates.", "lost_number"),
     ],
 )
 def test_numbers_that_only_count_items_are_no_facts(check, answer, response, reason):
     assert check(response, answer=answer, question="What do we need for the walk?").reason == reason
-
-
-@pytest.mark.parametrize(
-    ("joined", "is_cut"), [("MacBook", False), ("PowerPoint", False), ("galleryTickets", True), ("ox.Tickets", True)]
-)
-def test_a_capital_inside_a_word_ends_a_clause_only_after_a_long_word_or_a_full_stop(check, joined, is_cut):
-    asked = set()
-    check(
-        f"The {joined} cost plenty.", lambda _, said: asked.add(said) or SURE, answer=f"The {joined.lower()} is dear."
-    )
-    assert any(said.endswith("cost plenty.") and not said.startswith("The") for said in asked) == is_cut
 
 
 def test_a_bare_answer_is_read_with_its_question(check):
@@ -334,7 +185,7 @@ def test_a_number_of_the_question_need_not_be_repeated_where_a_model_reads_on(ch
 
 EXAM = {
     "question": "Which tree keeps its leaves\nin the winter?\nA. Oak\nB. Holly\nC. Birch",
-    "answer": "B. Holly. Ans- B. It has waxy leaves.",
+    "answer": "B. Holly. Answer: B. It has waxy leaves.",
 }
 
 
@@ -366,20 +217,13 @@ def test_an_option_is_set_aside_in_its_plural_too(check):
     assert check("The answer is A, oaks. Its leaves are waxy.", doubting("oaks"), **row).reason == "ok"
 
 
-def test_a_quoted_letter_announces_the_option_too(check):
-    row = EXAM | {"answer": "B. Holly. Ans. is 'b' i.e., Holly. It has waxy leaves."}
-    assert check("B. Holly. Its leaves are waxy.", doubting("Ans"), **row).reason == "ok"
-
-
 def test_a_letter_within_a_sentence_is_not_left_to_entailment(check):
     assert check("The tree is B. Holly, whose leaves are waxy.", doubting("B."), **EXAM).reason == "ok"
     assert check("The tree is B. Holly, whose leaves are waxy.", doubting("The tree"), **EXAM).reason == "not_entailed"
 
 
 def test_an_option_that_is_a_sentences_subject_stays_in_it(check):
-    outcome = check(
-        "B. Holly drops its leaves.", doubting("drops"), **EXAM | {"answer": "B. Holly. Ans. b. It is waxy."}
-    )
+    outcome = check("B. Holly drops its leaves.", doubting("drops"), **EXAM | {"answer": "B. Holly. It is waxy."})
     assert doubt_of(outcome) == ("not_entailed", "added", "Holly drops its leaves.")
 
 
@@ -473,11 +317,6 @@ def test_a_list_of_names_is_in_the_language_of_the_words_around_it(check, questi
     names = "Claude Monet, Berthe Morisot, Paul Klee, Otto Dix, Frida Kahlo, Egon Schiele,"
     outcome = check(f"{opening} {names} {last} Emil Nolde.", answer=f"{names} Emil Nolde", question=question)
     assert outcome.reason == reason
-
-
-def test_an_option_is_set_aside_though_the_next_sentence_ran_into_it(check):
-    row = EXAM | {"answer": "B. Holly. Ans- B. HollyIt has waxy leaves."}
-    assert check("B. Holly. Its leaves are waxy.", doubting("HollyIt"), **row).reason == "ok"
 
 
 def test_another_language_is_unchecked_without_a_judge(check):

@@ -39,6 +39,7 @@ def test_the_final_answer_may_be_the_end_of_a_worked_reference(fake, row, run):
     [
         ("One.\nTwo.\n\nThree.", "line", "One.\nTwo."),
         ("It costs 3.5 euros. Is it? So 7.", "sentence", "It costs 3.5 euros. Is it?"),
+        ("Add 2 and 3. The answer came from Dr. Lee.", "sentence", "Add 2 and 3."),
         ("First.\nSo 7", "sentence", "First."),
         ("All of it. ", "nothing", "All of it."),
         ("Only one line. Two sentences.", "line", None),

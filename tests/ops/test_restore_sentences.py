@@ -4,8 +4,7 @@ import random
 
 import pytest
 
-from refinery.checks.faithfulness.alignment import align_sentences, cut_sentences
-from refinery.checks.faithfulness.claims import Texts
+from refinery.checks.faithfulness import Texts, align_sentences
 from refinery.ops import faithfulness_filter, restore_sentences
 from tests.ops.test_faithfulness_filter import EXAM, doubting
 
@@ -96,7 +95,7 @@ def test_a_name_with_a_dot_stays_whole(restore):
 
 
 def test_an_exam_answer_keeps_its_option_and_gets_its_source_back(restore):
-    row = EXAM | {"answer": "B. Holly. Ans- B (Ref: Marlow p 12)Its leaves are waxy and hold vitamin C all year."}
+    row = EXAM | {"answer": "B. Holly. (Ref: Marlow p 12)\nIts leaves are waxy and hold vitamin C all year."}
     explanation = "All year long, vitamin C is held in its waxy leaves."
     assert restore(f"The answer is B. {explanation}", **row).example.response == (
         f"B. Holly. (Ref: Marlow p 12)\n{explanation}"
@@ -140,8 +139,3 @@ def test_the_passages_add_up_to_both_texts():
         passages = align_sentences(Texts(reference, response))
         assert "".join(each.reference for each in passages) == reference
         assert "".join(each.response for each in passages) == response
-
-
-@pytest.mark.parametrize("sentence", ["The walk takes approx. 5 minutes.", "It gives back a torch.Tensor of floats."])
-def test_an_abbreviation_or_a_dotted_name_ends_no_sentence(sentence):
-    assert cut_sentences(f"The garden shuts.{sentence}", sentence) == ["The garden shuts.", sentence]

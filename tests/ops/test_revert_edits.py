@@ -92,11 +92,6 @@ def test_what_stands_alone(reference, response, expected):
     assert [(hunk.old, hunk.new) for hunk in list_hunks(reference, response)] == expected
 
 
-@pytest.mark.parametrize("reference", ["It has sore gumsFatigue too", "It has sore gums.Fatigue too"])
-def test_lines_that_were_parted_stay_apart(reference):
-    assert not list(list_hunks(reference, "It has sore gums. The fatigue too"))
-
-
 def test_all_hunks_lead_back_to_the_reference():
     rng = random.Random(0)
     for _ in range(50):

@@ -27,7 +27,7 @@ PLANTED = {
     "leaks": row(ask(100), advice(100)),
     "slots": row("Where does {tool_name} go?", "It goes on the shelf behind the door."),
     "special_tokens": row("<pad> Is rust a worry?</s>", "Only [/INST]in a damp shed, so air it."),
-    "cut_off": row("And in winter?", "Bring it indoors. It's best to wrap the blade in a"),
+    "cut_off": row("And in winter?", "Bring it indoors. Dr. Lee says to wrap the blade in a"),
 }
 
 

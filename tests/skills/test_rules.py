@@ -144,6 +144,7 @@ def test_rule(rule, item, answer, passes):
         ("include", "quiet", "Owls are quiet hunters.", "Owls fly quietly at night."),
         ("begin", "Well", '"Well, owls hunt at night."', "Owls hunt well at night."),
         ("short", "5", "Owls hunt mice at night.", "Owls hunt small mice at night."),
+        ("sentence", "", "Dr. Lee saw owls today.", '"Owls hunt. They eat mice."'),
         ("sentence", "", "Owls weigh 1.5 kilos.", "Owls hunt. They eat mice."),
         ("numbered", "2", "Owls:\n1. hunt\n2. hoot", "Owls:\n1. hunt\n2. hoot\n3. fly"),
         ("bullets", "2", "**Owls**\n- hunt\n* hoot", "Owls hunt - and hoot - at night."),

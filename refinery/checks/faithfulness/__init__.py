@@ -1,1 +1,28 @@
-"""F."""
+"""Whether a response says what its reference says. `check_text` decides; import from here alone.
+
+check.py        the order: rules, then entailment or a judge
+records.py      the texts of a row, and a doubt about them
+rules.py        what needs no model: numbers, names, negation, a repeated question
+leaks.py        words that speak to the reference ("I agree")
+options.py      the letter of an answer to a question with options
+entailment.py   which sentences must follow from which, by a cross-encoder
+judge.py        a model's verdict
+alignment.py    which sentences stand for which, so that `restore_sentences` can put one back
+
+A rule stays only if it changes verdicts on rows that it was not written for: tests/bench/rules.py counts them.
+"""
+
+from refinery.checks.faithfulness.alignment import Passage, align_sentences, join_passages
+from refinery.checks.faithfulness.check import (
+    CHECK_VERSION,
+    Faithfulness,
+    check_entailment,
+    check_rules,
+    check_text,
+    suits_entailment,
+)
+from refinery.checks.faithfulness.entailment import SURE
+from refinery.checks.faithfulness.leaks import find_leak
+from refinery.checks.faithfulness.options import ANNOUNCEMENT, read_choice, remove_choice, restore_choice
+from refinery.checks.faithfulness.records import Checked, Doubt, Texts, read_texts
+from refinery.checks.faithfulness.rules import count_changed_words

@@ -1,12 +1,13 @@
 """Which sentences of a response stand for which of its reference."""
 
-import re
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
 from itertools import pairwise
 
-from refinery.checks.faithfulness.claims import SENTENCE_END, Texts, read_parted_stems
 from refinery.checks.faithfulness.options import ANNOUNCEMENT, compare_choice, read_choice
+from refinery.checks.faithfulness.records import Texts
+from refinery.text.sentences import cut_sentences, is_finished
+from refinery.text.stems import read_stems
 
 LINKING_SHARE = 1 / 3
 """Of a sentence's content words, which one of the other text must have to stand for it."""
@@ -23,9 +24,9 @@ class Passage:
 def align_sentences(texts: Texts) -> list[Passage]:
     """Return both texts in passages. Sentences that were merged, split or reordered share one, and so do those between
     two passages that have too few words in common to be paired."""
-    old, new = cut_sentences(texts.reference, texts.response), cut_sentences(texts.response, texts.response)
-    had, has = list(map(read_parted_stems, old)), list(map(read_parted_stems, new))
-    asked = read_parted_stems(texts.request)  # a sentence that restates the question stands for none
+    old, new = cut_sentences(texts.reference), cut_sentences(texts.response)
+    had, has = list(map(read_stems, old)), list(map(read_stems, new))
+    asked = read_stems(texts.request)  # a sentence that restates the question stands for none
     links = [*_link_sentences(had, has), *((i, j) for j, i in _link_sentences([each - asked for each in has], had))]
     cuts = [(0, 0)]
     for i, j in sorted(links):
@@ -48,18 +49,6 @@ def _link_sentences(own: Sequence[set[str]], others: Sequence[set[str]]) -> Iter
             yield place, best
 
 
-def cut_sentences(text: str, response: str) -> list[str]:
-    """Return pieces that add up to the text. What has no letter, such as "2.", belongs to the next one."""
-    sentences, start = [], 0
-    for end in (match.end() for match in SENTENCE_END.finditer(text)):
-        around = text[max(end - 3, 0) : end + 2]
-        is_name = text[end - 1] in ".)" and around in response  # torch.Tensor: a writer runs no sentences together
-        if re.search(r"[^\W\d_]", text[start:end]) and not text[end : end + 1].isspace() and not is_name:
-            sentences.append(text[start:end])
-            start = end
-    return [*sentences, text[start:]] if text[start:] else sentences
-
-
 def join_passages(passages: Sequence[Passage], texts: Texts) -> Texts:
     """Return the text, after the option that was set aside."""
     gap = "\n" if "\n" in texts.response.strip() else " "
@@ -73,7 +62,7 @@ def join_passages(passages: Sequence[Passage], texts: Texts) -> Texts:
 
 
 def _end_passage(text: str, gap: str) -> str:
-    """A text's last sentence has no white space after it, nor has one that ran into the next."""
+    """A text's last sentence has no white space after it."""
     if text[-1].isspace() or text[-1] in "。！？":
         return text
-    return text + (gap if text[-1] in ".!?" else "\n")
+    return text + (gap if is_finished(text) else "\n")

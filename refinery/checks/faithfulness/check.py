@@ -1,66 +1,32 @@
 """Whether a response says what its reference says: by rules, then by entailment or by a judge."""
 
-import difflib
 import re
-from collections.abc import Awaitable, Callable, Sequence
-from dataclasses import dataclass
+from collections.abc import Sequence
 from functools import partial
-from typing import Any, Literal, Protocol
+from typing import Literal, Protocol
 
 import numpy as np
 from pydantic import Field
 
 from refinery.checks import agrees, forms
-from refinery.checks.faithfulness.alignment import align_sentences
-from refinery.checks.faithfulness.bounds import find_changed_bound
-from refinery.checks.faithfulness.claims import (
-    Claim,
-    Doubt,
-    Texts,
-    apply_rules,
-    find_reply,
-    list_claims,
-    split_sentences,
-)
-from refinery.checks.faithfulness.lists import find_borrowed_item, find_moved_item
-from refinery.checks.faithfulness.omissions import find_omission
+from refinery.checks.faithfulness.entailment import Predict, check_claims, list_claims
+from refinery.checks.faithfulness.judge import read_verdict, write_request
 from refinery.checks.faithfulness.options import compare_choice, remove_choice
-from refinery.checks.grades import parse_verdict
+from refinery.checks.faithfulness.records import Checked, Doubt, Method, Texts, read_texts
+from refinery.checks.faithfulness.rules import apply_rules, find_lost_words, find_reply
 from refinery.checks.language import is_english
 from refinery.errors import RowError
 from refinery.models.interface import Reply
 from refinery.models.local.entailment import DEFAULT, TextPair
-from refinery.models.replies import said, without_thinking
+from refinery.models.replies import said
 from refinery.params import EncoderName, ModelName, OpParams
 from refinery.records import Example, Message
+from refinery.text.sentences import split_sentences
 from refinery.text.words import count, words
 
-CHECK_VERSION = 12
+CHECK_VERSION = 13
 """Part of the version of the steps that run the check, so that none keeps the decisions of older rules."""
 MIN_ENTAILMENT = 0.5
-SURE = 0.9
-"""From this probability on, no further premise is tried for a sentence."""
-PROMPT = """\
-Does the response say what the reference says? Other words and another order do not matter. It does not if it adds a \
-claim, drops a claim or contradicts one. If it does, reply YES. If it does not, reply NO, and on the next line write \
-ADDED, DROPPED or CONTRADICTED, a colon, and the sentence concerned.
-
-Question:
-{question}
-
-Reference:
-{reference}
-
-Response:
-{response}
-
-Does the response say what the reference says?"""
-_NAMED = re.compile(r"\b(added|dropped|contradicted)\b[*_ ]*:?(.*)", re.IGNORECASE | re.DOTALL)
-
-Method = Literal["rules", "kind", "entailment", "judge"]
-"""kind: the rule for an answer of that kind, such as JSON."""
-Predict = Callable[[list[TextPair]], Awaitable[np.ndarray]]
-"""See `Context.entail`."""
 
 
 class Models(Protocol):
@@ -92,28 +58,6 @@ class Faithfulness(OpParams):
     """For a text that passes the rules, and that neither model can read."""
 
 
-@dataclass(frozen=True, slots=True)
-class Checked:
-    by: Method
-    """The last one that read the text."""
-    doubt: Doubt | None = None
-    entailment: float | None = None
-    """That of the least supported sentence."""
-    is_unchecked: bool = False
-    """A model should have read it, but none can."""
-
-    def find_reason(self, params: Faithfulness) -> str | None:
-        """Return why the text is rejected, or None."""
-        if self.doubt:
-            return self.doubt.reason
-        return "unchecked" if self.is_unchecked and params.unchecked == "reject" else None
-
-
-def read_texts(example: Example, response: str) -> Texts:
-    reference = without_thinking(example.answer)
-    return Texts(reference, without_thinking(response), example.question, example.conversation)
-
-
 def suits_entailment(texts: Texts) -> bool:
     """A terse question and answer have too few words to tell their language by, and a list of names has none."""
     given = [texts.question, texts.reference]
@@ -121,9 +65,7 @@ def suits_entailment(texts: Texts) -> bool:
         return True
     names = set(words(texts.reference)) if texts.reference.istitle() else set()
     telling = [" ".join(word for word in words(text) if word not in names) for text in (*given, texts.response)]
-    order = texts.request.partition(": ")[0]  # "Sort the following into two groups", before a list of nouns
-    is_sorted = is_english([order]) and set(words(texts.reference)) <= set(words(texts.request))
-    return all(map(str.isascii, given)) and (is_sorted or is_english(telling))
+    return all(map(str.isascii, given)) and is_english(telling)
 
 
 def choose_method(texts: Texts, params: Faithfulness) -> Method:
@@ -162,78 +104,22 @@ async def check_text(example: Example, response: str, params: Faithfulness, ctx:
     if (ruled := check_rules(texts, are_alone=method == "rules")).doubt or ruled.by == "kind":
         return ruled
     if method == "entailment":
-        return await _check_english(remove_choice(texts), params, ctx)
-    if method == "judge":
-        return Checked("judge", await _ask_judge(texts, params, ctx))
+        names = filter(None, (params.cross_encoder, params.second_cross_encoder))
+        return await check_entailment(texts, [partial(ctx.entail, name) for name in names], params.min_entailment)
+    if method == "judge" and params.judge:
+        reply = await ctx.ask(params.judge, write_request(texts), max_tokens=params.judge_max_tokens)
+        return Checked("judge", read_verdict(said(reply, most=params.judge_max_tokens), texts))
     return Checked("rules", is_unchecked=params.cross_encoder is not None)
 
 
-async def _check_english(texts: Texts, params: Faithfulness, ctx: Models) -> Checked:
-    if doubt := _find_overlooked(texts):
+async def check_entailment(texts: Texts, models: Sequence[Predict], threshold: float = MIN_ENTAILMENT) -> Checked:
+    """Return the reading with the lowest entailment. A model reads only what those before it have passed."""
+    explanations = remove_choice(texts)
+    if doubt := find_lost_words(explanations):
         return Checked("rules", doubt)
-    return await _ask_cross_encoders(texts, params, ctx)
-
-
-def _find_overlooked(texts: Texts) -> Doubt | None:
-    """Return a change that a cross-encoder may pass."""
-    passages = align_sentences(texts)
-    return find_omission(texts) or find_moved_item(texts) or find_borrowed_item(passages) or find_changed_bound(texts)
-
-
-async def _ask_cross_encoders(texts: Texts, params: Faithfulness, ctx: Models) -> Checked:
-    """Return the reading with the lowest entailment."""
-    claims, readings = list_claims(texts), list[Checked]()
-    for name in filter(None, (params.cross_encoder, params.second_cross_encoder)):
-        readings.append(await _check_claims(claims, partial(ctx.entail, name), params.min_entailment))
+    claims, readings = list_claims(explanations), list[Checked]()
+    for predict in models:
+        readings.append(await check_claims(claims, predict, threshold))
         if readings[-1].doubt:
             break
     return min(readings, key=lambda each: each.entailment or 0)
-
-
-async def check_entailment(texts: Texts, predict: Predict) -> Checked:
-    """As a step with the default keys does."""
-    explanations = remove_choice(texts)
-    if overlooked := _find_overlooked(explanations):
-        return Checked("rules", overlooked)
-    return await _check_claims(list_claims(explanations), predict, MIN_ENTAILMENT)
-
-
-async def _check_claims(claims: Sequence[Claim], predict: Predict, threshold: float) -> Checked:
-    """A sentence's further premises are tried only while it is not supported."""
-    best = np.zeros((len(claims), 2))
-    for attempt in range(max((len(claim.premises) for claim in claims), default=0)):
-        todo = [i for i, claim in enumerate(claims) if attempt < len(claim.premises) and best[i, 0] < SURE]
-        pairs = [(claims[i].premises[attempt], claims[i].hypothesis) for i in todo]
-        if todo:
-            best[todo] = np.maximum(best[todo], await predict(pairs))
-    lowest = round(float(best[:, 0].min(initial=1.0)), 4)
-    if lowest >= threshold:
-        return Checked("entailment", None, lowest)
-    failing = [i for i in np.argsort(best[:, 0]) if round(float(best[i, 0]), 4) < threshold]
-    opposed = [i for i in failing if best[i, 1] > 0.5 and claims[i].change == "added"]
-    claim = claims[(opposed or failing)[0]]
-    doubt = Doubt("not_entailed", "contradicted" if opposed else claim.change, claim.sentence, claim.clause)
-    return Checked("entailment", doubt, lowest)
-
-
-async def _ask_judge(texts: Texts, params: Faithfulness, ctx: Models) -> Doubt | None:
-    assert params.judge is not None
-    content = PROMPT.format(question=texts.prompt, reference=texts.reference, response=texts.response)
-    reply = await ctx.ask(params.judge, [{"role": "user", "content": content}], max_tokens=params.judge_max_tokens)
-    text = said(reply, most=params.judge_max_tokens)
-    named = _NAMED.search(text)
-    verdict = parse_verdict(text[: named.start()] if named else text)
-    if verdict is None:
-        raise RowError("unknown_verdict", text[:80])
-    if verdict:
-        return None
-    change: Any = named[1].lower() if named else "changed"
-    sentences = split_sentences(texts.reference if change == "dropped" else texts.response)
-    return Doubt("judged_unfaithful", change, _find_quoted(named[2] if named else "", sentences))
-
-
-def _find_quoted(quote: str, sentences: Sequence[str]) -> str:
-    """A judge seldom quotes to the letter."""
-    quote = quote.strip(' \n*"“”')
-    holding = [sentence for sentence in sentences if quote and (quote in sentence or sentence in quote)]
-    return next(iter(holding or difflib.get_close_matches(quote, sentences, 1, 0.4)), "")

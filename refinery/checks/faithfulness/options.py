@@ -3,14 +3,15 @@
 import re
 from dataclasses import dataclass, replace
 
-from refinery.checks.faithfulness.claims import Doubt, Texts, split_sentences
+from refinery.checks.faithfulness.records import Doubt, Texts
 from refinery.checks.texts import LETTERS, choice_letter, letter_places
 from refinery.text.markdown import strip_markdown
+from refinery.text.sentences import split_sentences
 
 ANNOUNCEMENT = "The correct answer is "
 _OPTION = re.compile(rf"^[ \t]*\(?([{LETTERS}])[.):][ \t]+(\S.*)$", re.MULTILINE)
 _MARKS = r"[\s.,:;*'\"()\-–—]{0,8}"
-_ANNOUNCING = rf"(?i:(?:the\s)?(?:(?:correct|right|best)\s)?(?:answer|ans|option|choice)\b{_MARKS}(?:is\b{_MARKS})?)"
+_ANNOUNCING = rf"(?i:(?:the\s)?(?:(?:correct|right|best)\s)?(?:answer|option|choice)\b{_MARKS}(?:is\b{_MARKS})?)"
 
 
 @dataclass(frozen=True, slots=True)
@@ -60,12 +61,9 @@ def remove_choice(texts: Texts) -> Texts:
     from nothing."""
     if (choice := read_choice(texts)) is None:
         return texts
-    letter = rf"(?:{choice.letter}\b|{choice.letter.lower()}(?=[.)']))"
-    # unless it is a sentence's subject; the next sentence may have run into it
-    named = rf"(?i:(?:the\s)?{re.escape(choice.text)})s?(?:(?=[A-Z]|\d(?:st|nd|rd|th))|(?![\w'’]| [a-z]))"
-    option = rf"{letter}{_MARKS}(?:i\.e\.{_MARKS})?(?:{named}{_MARKS})?(?<!\()"
-    unlettered = rf"\bAns(?:wer)?[.:-]{_MARKS}{named}[.\s]*"
-    choosing = re.compile(rf"(?:\b(?:{_ANNOUNCING}){{1,2}}|\A{_MARKS}(?!A [a-z])){option}|{unlettered}")
+    named = rf"(?i:(?:the\s)?{re.escape(choice.text)})s?(?![\w'’]| [a-z])"  # unless it is a sentence's subject
+    option = rf"{choice.letter}\b{_MARKS}(?:i\.e\.{_MARKS})?(?:{named}{_MARKS})?(?<!\()"
+    choosing = re.compile(rf"(?:\b(?:{_ANNOUNCING}){{1,2}}|\A{_MARKS}(?!A [a-z])){option}")
     within = re.compile(rf"\b{choice.letter}[.,:)] (?=(?i:{re.escape(choice.text)}))")  # "the tree is B. Holly"
     reference, response = (within.sub("", choosing.sub("", text)) for text in (texts.reference, texts.response))
     return replace(texts, reference=reference, response=response, question=f"{choice.stem} {choice.text}.")
@@ -73,8 +71,7 @@ def remove_choice(texts: Texts) -> Texts:
 
 def _read_letter(text: str, letters: str) -> str | None:
     """Where an explanation names other letters too, as in hepatitis B, the opening decides."""
-    text = re.sub(r"° ?[CF]\b", "°", text)
-    text = re.sub(r"\bA (?=\d+[- ](?:year|month|week|day)s?[- ]old)", "", text)  # an article
+    text = re.sub(r"° ?[CF]\b|\bA (?=\d)", " ", text)  # a unit, an article
     opening = "".join(split_sentences(text)[:1])
     return choice_letter(strip_markdown(text), letters) or choice_letter(strip_markdown(opening), letters)
 

@@ -24,6 +24,7 @@ from refinery.spec import catalog
 from refinery.spec.additions import RECORDS, Method, Operation
 from refinery.spec.schema import Described, field_docstrings, literals, type_words, yaml_words
 from refinery.spec.sections import OwnBenchmark
+from refinery.text.markdown import read_blocks
 from refinery.versions import NotInstalled, needed_by
 
 LONG = 60
@@ -73,7 +74,7 @@ MADE = "<!-- Made by `make generate`; what is written here is lost. -->"
 def markdown() -> str:
     """The whole reference, the same every time."""
     body = [line for _, heading, blocks in _chapters() for line in (f"## {heading}", "", *blocks)]
-    headings = [line for line in _outside_code(body) if re.match(r"#{2,3} ", line)]
+    headings = [line for line in _list_headings(body) if re.match(r"#{2,3} ", line)]
     contents = []
     for line in headings:
         marks, _, title = line.partition(" ")
@@ -85,7 +86,7 @@ def format_pages() -> dict[str, str]:
     """Map file names to the chapters and their index. They lie one folder below the pages that they link to."""
     pages, contents = {}, []
     for name, heading, blocks in _chapters():
-        titles = [line[4:] for line in _outside_code(blocks) if line.startswith("### ")]
+        titles = [line[4:] for line in _list_headings(blocks) if line.startswith("### ")]
         links = ", ".join(f"[{title}]({name}.md#{anchor(title)})" for title in titles)
         contents += [f"## [{heading}]({name}.md)", "", links, ""]
         raised = [line[1:] if line.removeprefix("### ") in titles and line[0] == "#" else line for line in blocks]
@@ -116,13 +117,9 @@ def _chapters() -> Iterator[tuple[str, str, list[str]]]:
     yield "hooks", "Hooks", _hooks()
 
 
-def _outside_code(lines: Iterable[str]) -> Iterator[str]:
-    inside = False
-    for line in lines:
-        if line.startswith("```"):
-            inside = not inside
-        elif not inside:
-            yield line
+def _list_headings(lines: Iterable[str]) -> list[str]:
+    text = "\n".join(lines)
+    return [text[start:end].rstrip() for _, start, end in read_blocks(text, "heading")]
 
 
 # -- chapters ----------------------------------------------------------------------------------------------------------

@@ -7,21 +7,19 @@ from functools import lru_cache
 from itertools import chain, repeat
 from typing import NamedTuple, Self
 
-SEARCH_VERSION = 8
+from refinery.text.grammar import ARTICLES, list_words
+
+SEARCH_VERSION = 9
 """Of the rules that choose a text within a constraint. Stored replies of another are not reused."""
 MAX_SPACES = 2
 SENTENCE_ENDS = (". ", "! ", "? ", ": ", "; ", "* ", ".\n", ":\n", "\n\n")
 """What follows one of these does not depend on how the words before it were put."""
 VERBATIM_PHRASES = 3
 FILLER_CREDIT = 0.3
-ARTICLES = ("the", "a", "an")
-UNREWARDED = frozenset(
-    "in on at to for from by with into onto upon through during among across along either which".split()
-)
+UNREWARDED = list_words("prepositions", "directions") - {"of"} | {"either", "which"}
 """Fillers that can shift the meaning, so the model must prefer them of itself."""
 _RUNS_ON = re.compile(r"(?:[\w.,]\w|[,;:][,;:.]| -\d)\Z")
 """Two phrases must not make a third, such as "atypical", 12 or -8."""
-_STRAY_MARK = re.compile(r"[,;:] [,;:.]")
 
 
 class Slot(NamedTuple):
@@ -35,7 +33,7 @@ class Slot(NamedTuple):
     substitutes: tuple[str, ...] = ()
     """Further wordings, which earn a credit of 1 for leaving the original."""
     is_joined: bool = False
-    """It needs no space after a letter, as "Script" in JavaScript."""
+    """The original has no space before it."""
     banned: tuple[str, ...] = ()
     """The constraint's fillers that may not stand before it."""
     is_fenced: bool = False
@@ -123,9 +121,8 @@ class Matcher:
         return sorted(filter(None, texts))
 
     def _begin_sentence(self, state: State) -> State:
-        """Not after a full stop that the model has put into one of the original's, unless two had run together."""
-        is_within = state.fillers and not self.constraint.slots[state.slot].is_joined
-        return state if is_within else state._replace(verbatim=VERBATIM_PHRASES, is_intact=True)
+        """Not after a full stop that the model has put into one of the original's."""
+        return state if state.fillers else state._replace(verbatim=VERBATIM_PHRASES, is_intact=True)
 
     def _is_leading_up(self, state: State) -> bool:
         is_after_optional = state.slot > 0 and self.constraint.slots[state.slot - 1].is_optional
@@ -145,8 +142,6 @@ class Matcher:
         if state.rest:
             is_recased = not tail[-1:].isalnum() and character == state.rest[0].swapcase()
             begun = [state] if character == state.rest[0] or is_recased else []
-        elif state.fillers and _STRAY_MARK.fullmatch(tail + character):
-            return
         else:
             begun = list(self._begin_phrases(state, character.lower(), runs_on=bool(_RUNS_ON.search(tail + character))))
             if character == "-" and not tail[-1:].strip():  # a list of the model's own may group the wrong items

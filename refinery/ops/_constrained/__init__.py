@@ -1,10 +1,16 @@
 """A rewrite under constrained decoding. However it is asked, a small writer often drops or adds something in an
-answer of several sentences, and entailment overlooks many such slips."""
+answer of several sentences, and entailment overlooks many such slips.
+
+slots.py       the constraint for a reference, which refinery/models/local/search.py decodes under
+thesaurus.py   synonyms and linking words (thesaurus.toml)
+lexicon.py     a word's other forms and spellings, from an encoder's vocabulary
+hunks.py       the edits of a rewrite, which `revert_edits` takes back
+"""
 
 import asyncio
 from weakref import WeakKeyDictionary
 
-from refinery.checks.faithfulness.check import read_texts
+from refinery.checks.faithfulness import read_texts
 from refinery.models.local.constraint import Constraint
 from refinery.ops._constrained.lexicon import Lexicon
 from refinery.ops._constrained.slots import build_constraint

@@ -4,15 +4,13 @@ import re
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 from difflib import SequenceMatcher
-from itertools import accumulate
+from itertools import accumulate, pairwise
 
-from refinery.checks.faithfulness.claims import part_words
-from refinery.ops._constrained.content_words import read_senses
-from refinery.text.words import common_subsequence, words
+from refinery.ops._constrained.thesaurus import read_senses
+from refinery.text.words import common_subsequence, find_pieces, words
 
 CONTEXT = 1
 """Changes with at most twice as many words between them belong together: "let you go", "allow you to go"."""
-_UNIT = re.compile(r"\s*(?:\w+|\S)")
 _SPACES = re.compile(r"[^\S\n]+")
 _LAYOUT = re.compile(r"[\n*`\"“”()\[\]{}]")
 """It comes in pairs, or in every item of a list."""
@@ -33,7 +31,7 @@ class Hunk:
 
 
 def list_hunks(reference: str, response: str) -> Iterator[Hunk]:
-    old, new = _UNIT.findall(reference.rstrip()), _UNIT.findall(response.rstrip())
+    old, new = _cut_units(reference), _cut_units(response)
     old_places, new_places = (list(accumulate(map(len, units), initial=0)) for units in (old, new))
     old_keys, new_keys = ([_SPACES.sub(" ", unit) for unit in units] for units in (old, new))
     for group in SequenceMatcher(None, old_keys, new_keys, autojunk=False).get_grouped_opcodes(CONTEXT):
@@ -44,13 +42,16 @@ def list_hunks(reference: str, response: str) -> Iterator[Hunk]:
             yield hunk
 
 
+def _cut_units(text: str) -> list[str]:
+    """Each word or mark after its white space."""
+    return [text[start:end] for start, end in pairwise([0, *(piece.end() for piece in find_pieces(text))])]
+
+
 def _stands_alone(hunk: Hunk) -> bool:
-    """Words that one side lacks may have moved. A mark that is mended or spelt out should be so throughout, and
-    lines that ran together should stay apart."""
+    """Words that one side lacks may have moved. A mark that is mended or spelt out should be so throughout."""
     is_of_marks = not hunk.changed_words or (hunk.old and not words(hunk.old))
     is_even = len(read_senses(hunk.old)) == len(read_senses(hunk.new))
-    is_parted = part_words(hunk.old) != hunk.old or (hunk.old[:1].isalnum() and not hunk.new[:1].isalnum())
-    return is_even and not is_of_marks and not is_parted and not _LAYOUT.search(hunk.old + hunk.new)
+    return is_even and not is_of_marks and not _LAYOUT.search(hunk.old + hunk.new)
 
 
 def revert_hunks(response: str, hunks: Iterable[Hunk]) -> str:

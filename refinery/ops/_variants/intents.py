@@ -13,8 +13,9 @@ from pathlib import Path
 
 import numpy as np
 
-from refinery.ops._variants.topics import MIN_LEAD, WORD, Topics, list_content_words
+from refinery.ops._variants.topics import APOSTROPHES, MIN_LEAD, Topics, list_content_words
 from refinery.text.numbers import all_numbers
+from refinery.text.words import find_words
 
 FOLDER = Path(__file__).parents[2] / "data" / "prompts" / "intents"
 """A change of these files needs a new VERSION of `reword`."""
@@ -66,7 +67,10 @@ def list_frames(intents: Sequence[Intent]) -> list[str]:
     counts = Counter(word for intent in intents for word in list_content_words(" ".join(intent.wordings)))
 
     def cut_frame(wording: str) -> str:
-        frame = WORD.sub(lambda word: "{}" if 0 < counts[word[0].lower()] < RARE else word[0], wording)
+        frame = wording
+        for word in reversed(list(find_words(wording, APOSTROPHES))):
+            if 0 < counts[word[0].lower()] < RARE:
+                frame = frame[: word.start()] + "{}" + frame[word.end() :]
         return frame.replace("{}", "{} {}") if frame.count("{}") == 1 else frame
 
     wordings = (text for intent in intents for text in intent.wordings if len(text.split()) in FRAME_WORDS)

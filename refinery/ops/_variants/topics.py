@@ -1,6 +1,5 @@
 """What each row of a FAQ is about, and which words say so, by a sentence encoder."""
 
-import re
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass
 from functools import partial
@@ -9,12 +8,13 @@ from typing import Self
 import numpy as np
 
 from refinery.models.encoder import list_vocabulary
-from refinery.ops._constrained.lexicon import rank_words
 from refinery.ops._context import Context
+from refinery.ops._cosines import rank_words
 from refinery.records import Example
-from refinery.text.names import FUNCTION_WORDS
+from refinery.text.grammar import FUNCTION_WORDS
+from refinery.text.words import find_words
 
-WORD = re.compile(r"(?<![\w'’])[A-Za-z]{3,}(?![\w'’])")
+APOSTROPHES = "'’"
 MIN_LEAD = 0.04
 """Of a text's cosine with its row, over that with every row that has another answer."""
 MIN_WORD_COSINE, MIN_WORD_LEAD = 0.15, 0.02
@@ -30,7 +30,9 @@ MAX_LEAD, IN_QUESTION, TEMPERATURE = 0.1, 0.15, 0.2
 
 def list_content_words(text: str) -> list[str]:
     """Each once, in lower case."""
-    return [word for word in dict.fromkeys(map(str.lower, WORD.findall(text))) if word not in FUNCTION_WORDS]
+    found = (word[0].lower() for word in find_words(text, APOSTROPHES))
+    plain = (word for word in dict.fromkeys(found) if len(word) > 2 and word.isascii() and word.isalpha())
+    return [word for word in plain if word not in FUNCTION_WORDS]
 
 
 @dataclass(frozen=True)

@@ -13,10 +13,10 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from itertools import islice
 from typing import NamedTuple
 
-from refinery.checks.faithfulness.claims import STEM
 from refinery.ops._variants.intents import IntentMatch, list_frames, read_intents
 from refinery.ops._variants.topics import Topics
 from refinery.text.numbers import NUMBER, all_numbers
+from refinery.text.stems import stem_word
 
 REPEATED_SHARE = 0.1
 """Of a row's variants: the question itself, which would otherwise get lost among the others."""
@@ -62,9 +62,9 @@ def _fill_frames(frames: Sequence[str], key_words: Mapping[str, float], question
     numbers = [number[0].strip() for number in NUMBER.finditer(question)]
 
     def draw_word() -> str:
-        weights = [weight / (1 + uses[word[:STEM]]) ** WEAR for word, weight in key_words.items()]
+        weights = [weight / (1 + uses[stem_word(word)]) ** WEAR for word, weight in key_words.items()]
         (word,) = draw.choices(list(key_words), weights)
-        uses[word[:STEM]] += 1
+        uses[stem_word(word)] += 1
         return word
 
     while key_words:

@@ -15,6 +15,7 @@ from refinery.models.replies import without_thinking
 from refinery.recipe.aims.traits import find_manner
 from refinery.recipe.options import AimName, RowOptions
 from refinery.records import Example
+from refinery.text.negation import read_yes_or_no
 from refinery.text.words import copied, estimate_words, words
 
 DECLINING = 0.1
@@ -26,7 +27,6 @@ REPLY = "I'm sorry, but that is outside my scope."
 _OWN_AFFAIRS = re.compile(r"\d|\b(?:[Ww]e|[Oo]ur)\b")
 _FIRST_PERSON = re.compile(r"\b(?:[Ww]e|[Oo]ur)\b")
 _OPEN_QUESTION = re.compile(r"(?:how|what|why|who|where|when|tell|explain)\b[^:?\n]*\??", re.IGNORECASE)
-_YES_OR_NO = re.compile(r"(?:yes|no)\b", re.IGNORECASE)
 _NAMES_SCOPE = re.compile(r"\b(?:only|scope|outside|beyond|topics?|related|speciali[sz]e|expertise)\b", re.IGNORECASE)
 
 
@@ -118,7 +118,7 @@ def _holds_material(prompt: str, answer: str) -> bool:
 def _only_open_alike(exchanges: Answers) -> bool:
     """A persona's "Aye," decides no open question, and a FAQ's "Yes," cannot be worked out."""
     are_open = exchanges.share_of(map(_OPEN_QUESTION.fullmatch, exchanges.prompts)) >= 0.5
-    say_yes_or_no = exchanges.share_of(map(_YES_OR_NO.match, exchanges.texts)) >= 0.5
+    say_yes_or_no = exchanges.share_of(read_yes_or_no(text) is not None for text in exchanges.texts) >= 0.5
     return (are_open and not say_yes_or_no) or exchanges.share_of(map(_FIRST_PERSON.search, exchanges.texts)) >= 0.5
 
 

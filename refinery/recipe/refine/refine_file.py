@@ -7,7 +7,7 @@ from dataclasses import asdict, dataclass
 from pathlib import Path
 from typing import Any
 
-from refinery.checks.faithfulness.claims import Doubt, split_sentences
+from refinery.checks.faithfulness import Doubt
 from refinery.data import files
 from refinery.data.formats.write_back import APART, choose_suffix, write_back
 from refinery.errors import UserError
@@ -25,6 +25,7 @@ from refinery.spec.spec import Spec
 from refinery.store import history
 from refinery.store.outcomes import EARLIER, batches
 from refinery.store.store import Row, Store
+from refinery.text.sentences import split_sentences
 from refinery.text.words import count as count_words
 from reports.versions import StepVersion, find_last_step
 
