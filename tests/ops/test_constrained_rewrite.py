@@ -249,7 +249,7 @@ def test_no_phrase_of_the_thesaurus_is_too_long_to_be_found_or_has_two_senses():
     thesaurus = load_thesaurus()
     assert max(len(each.split()) for each in (*thesaurus.senses, *thesaurus.alternatives)) == PHRASE_WORDS
     listed = tomllib.loads(Path(thesaurus_module.__file__).with_suffix(".toml").read_text("utf-8"))
-    for line in listed["synonyms"].splitlines():
+    for line in "; ".join(listed["synonyms"].splitlines()).split("; "):
         phrases = line.split(", ")
         assert [read_senses(each) for each in phrases] == [phrases[:1]] * len(phrases)
     assert not [each for each in listed["links"].split(",") if read_senses(each)]

@@ -21,7 +21,7 @@ _DOUBLING = re.compile(r"[^aeiou][aeiou][bgmnprt]$")
 @dataclass(frozen=True)
 class Thesaurus:
     senses: dict[str, str]
-    """Each form of a phrase, with the first phrase of its line."""
+    """Each form of a phrase, with the first phrase of its group."""
     forms: dict[str, set[str]]
     """By sense."""
     alternatives: dict[str, set[str]]
@@ -33,19 +33,23 @@ class Thesaurus:
 @cache
 def load_thesaurus() -> Thesaurus:
     lists = tomllib.loads(Path(__file__).with_suffix(".toml").read_text("utf-8"))
-    lines = {LINK: lists["links"]} | {line.partition(",")[0]: line for line in lists["synonyms"].splitlines()}
-    listed = {phrase: sense for sense, line in lines.items() for phrase in _split_list(line)}
+    groups = {LINK: lists["links"]} | {group.partition(",")[0]: group for group in _split_groups(lists["synonyms"])}
+    listed = {phrase: sense for sense, group in groups.items() for phrase in _split_list(group)}
     others = {*_split_list(lists["not_inflections"]), *FUNCTION_WORDS}
     senses = {form: sense for phrase, sense in listed.items() for form in _inflect(phrase) if form not in others}
     senses |= listed
     forms, alternatives = defaultdict[str, set[str]](set), defaultdict[str, set[str]](set)
     for form, sense in senses.items():
         forms[sense].add(form)
-    for phrase, offered in re.findall(r"(\w[\w ]*): ([^;\n]+)", lists["alternatives"]):
+    for phrase, offered in (group.split(": ") for group in _split_groups(lists["alternatives"])):
         for form in _inflect(phrase):
             alternatives[form].update(*map(_inflect, _split_list(offered)))
     claiming, not_offered = (frozenset(_split_list(lists[key])) for key in ("claiming", "not_offered"))
     return Thesaurus(senses, dict(forms), dict(alternatives), claiming, not_offered)
+
+
+def _split_groups(text: str) -> list[str]:
+    return re.split(r"; |\n", text.strip())
 
 
 def _split_list(text: str) -> list[str]:
