@@ -6,6 +6,7 @@ Nothing here imports torch.
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
+from functools import cached_property
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Literal
 
@@ -81,6 +82,12 @@ class TrainJob:
     validation: Sequence[Example] = ()
     """For `schedule: until_learnt`, which otherwise reads training rows."""
 
+    @cached_property
+    def _rows_digests(self) -> tuple[str, str, dict[str, str]]:
+        """Of `examples`, `validation` and `extra`. Other rows need another job: `replace` does not copy this."""
+        extra = {name: rows_digest(rows) for name, rows in self.extra.items()}
+        return rows_digest(self.examples), rows_digest(self.validation), extra
+
     @property
     def start(self) -> ModelRef:
         """The weights that training starts from: the spec's model, an earlier stage, or `init`."""
@@ -107,19 +114,20 @@ def configuration(job: TrainJob) -> dict[str, Any]:
     named = {str(path[0]) for path, _ in marked(job.params, "step")}
     shaping = job.params.shaping() | ({"teacher": job.teacher_identity} if job.teacher_identity else {})
     shaping |= {"init": job.init_identity} if job.init_identity else {}
+    examples_digest, validation_digest, extra_digests = job._rows_digests
     found = {
         "method": job.method,
         "method_version": catalog.method(job.method).VERSION + _has_teacher_after_tools(job),
         "params": {key: value for key, value in shaping.items() if key not in named},
         "seed": job.seed,
         "data": job.data_fingerprint,
-        "rows_digest": rows_digest(job.examples),
+        "rows_digest": examples_digest,
         "base": job.base_identity,
     }
     found |= {"chat_template_kwargs": dict(job.chat_template_kwargs)} if job.chat_template_kwargs else {}
     found |= {} if job.fast_paths else {"fast_paths": False}
-    found |= {"validation": rows_digest(job.validation)} if job.validation else {}
-    extra = {name: rows_digest(job.extra[name]) for name in sorted(named - WATCHING)}
+    found |= {"validation": validation_digest} if job.validation else {}
+    extra = {name: extra_digests[name] for name in sorted(named - WATCHING)}
     return {**found, "extra": extra} if extra else found
 
 

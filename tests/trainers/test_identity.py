@@ -4,9 +4,11 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
+import pytest
+
 from refinery.records import Example
 from refinery.spec.catalog import METHODS, module
-from trainers.job import TrainJob, configuration, fingerprint
+from trainers.job import TrainJob, configuration, directory, fingerprint, rows_digest
 
 
 def one(method: str, **params: Any) -> TrainJob:
@@ -27,6 +29,17 @@ def test_fingerprints_are_those_of_before() -> None:
     assert fingerprint(one("sft")) == "74557df550e2c71643c158be9eb60e27"
     assert fingerprint(one("sft", learning_rate=1e-3, lora={"rank": 4})) == "a7abc07ec4467795b665298c9ea49f7c"
     assert fingerprint(one("raft")) == "86125d6d6007c48106bed9c2dc9041a8"
+
+
+def test_a_job_hashes_its_rows_once_and_a_copy_with_other_rows_has_another_fingerprint(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    job, hashed = one("sft"), []
+    monkeypatch.setattr("trainers.job.rows_digest", lambda rows: hashed.extend(rows) or rows_digest(rows))
+    assert directory(job).name == fingerprint(job) == fingerprint(job) and hashed == job.examples
+    others = [replace(job.examples[0], response="other")]
+    copies = [replace(job, examples=others), replace(job, validation=others), replace(job, seed=1)]
+    assert len({fingerprint(each) for each in (job, *copies)}) == 4
 
 
 def test_a_switch_of_the_chat_template_is_part_of_it_where_it_is_set() -> None:
