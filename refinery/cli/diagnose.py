@@ -279,9 +279,9 @@ def attribute(
         ),
     ] = "",
 ) -> None:
-    from refinery.pipeline import prove as proving
     from refinery.pipeline.attribute import COLUMNS
     from refinery.pipeline.attribute import attribute as attributed
+    from refinery.recipe.external import prove as proving
 
     if prove and rehearse:
         raise UserError("--prove tests the training rows and --rehearse ranks other rows: give one of them")

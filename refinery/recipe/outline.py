@@ -37,12 +37,18 @@ class Verbatim(str):
     """A text in which ${NAME} goes on naming an environment variable."""
 
 
+class Exact(float):
+    """A number that the user gave: it is not rounded to six digits."""
+
+
 def outline_data(data: Any) -> Any:
     """Return parsed YAML as an outline that is rendered with the same meaning."""
     if isinstance(data, Mapping) and data:
         return Block({key: outline_data(value) for key, value in data.items()})
     if isinstance(data, list):
         return list(map(outline_data, data))
+    if isinstance(data, float) and float(format_value(data)) != data:
+        return Exact(data)
     return Verbatim(data) if isinstance(data, str) else data
 
 
@@ -95,7 +101,7 @@ def format_value(value: Any) -> str:
         return "{" + ", ".join(f"{format_value(key)}: {format_value(each)}" for key, each in value.items()) + "}"
     if isinstance(value, list | tuple):
         return "[" + ", ".join(map(format_value, value)) + "]"
-    if isinstance(value, float):
+    if isinstance(value, float) and not isinstance(value, Exact):
         return f"{value:.0e}".replace("e-0", "e-") if value <= 1e-3 and float(f"{value:.0e}") == value else f"{value:g}"
     if isinstance(value, str) and re.fullmatch(r"[A-Za-z_/][\w./-]*", value) and yaml.safe_load(value) == value:
         return value

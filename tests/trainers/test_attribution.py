@@ -2,6 +2,7 @@
 rows of which it is known which ones do harm."""
 
 import json
+from collections import Counter
 from pathlib import Path
 from random import Random
 
@@ -11,10 +12,11 @@ import torch
 
 from evals.compare.pairs import Line
 from evals.stats import t_mean
+from refinery.errors import UserError
 from refinery.lab import skills
 from refinery.pipeline.attribute import Attribution, Cost, _found
-from refinery.pipeline.prove import Proof
 from refinery.pipeline.run import run
+from refinery.recipe.external import prove
 from refinery.records import Example
 from refinery.spec.load import load_spec
 from refinery.store.store import Store
@@ -135,7 +137,7 @@ def difference(*points: float) -> Line:
     ],
 )
 def test_only_what_was_seen_beyond_chance_is_said(lost: tuple, left: tuple, spared: tuple, said: str) -> None:
-    assert said in str(Proof(Path("spec.yaml"), 10, *(difference(*each) for each in (lost, left, spared))))
+    assert said in str(prove.Proof(Path("spec.yaml"), 10, *(difference(*each) for each in (lost, left, spared))))
 
 
 HARMFUL = """
@@ -159,6 +161,29 @@ def test_a_mistaken_setting_is_told_before_anything_is_asked_or_trained(tmp_path
         patch.chdir(tmp_path)
         done = call("attribute", "spec.yaml", "--prove", "--set", "train.defaults.learnin_rate=1e-3")
     assert done.code == 2 and 'did you mean "learning_rate"?' in done.err
+
+
+def test_the_spec_of_the_proof_is_written_as_other_specs_are_and_keeps_its_settings(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.chdir(tmp_path)
+    Path("spec.yaml").write_text(HARMFUL)
+    for name in ("rows", "general", "costs"):
+        Path(f"{name}.jsonl").write_text(json.dumps({"question": "q", "answer": "a", "cost": 1.0}))
+    spec, found = load_spec("spec.yaml"), Attribution("sft", 0, Counter(), Counter(), [])
+    Store(spec.store_path)
+    monkeypatch.setattr(Store, "checkpoint", lambda *_: {"params": {}})
+    planned = prove.plan(spec, found, Path("costs.jsonl"), ["train.defaults.learning_rate=3.3333333e-5"])
+    path = Path("without-sft-0/spec.yaml")
+    assert path.read_text().startswith(f"# Run: refinery run {path}\n# Written by: refinery attribute --prove\n")
+    assert load_spec(path).public() == planned.public()
+    assert planned.train.methods[prove.ALL].params.learning_rate == 3.3333333e-5
+
+    path.write_text(path.read_text().replace("seeds: [0, 1, 2]", "seeds: [7]"))
+    assert prove.plan(spec, found, Path("costs.jsonl")).train.seeds == [7]
+    Path("without-sft-1").touch()
+    with pytest.raises(UserError, match="cannot be written"):
+        prove.plan(spec, Attribution("sft", 1, Counter(), Counter(), []), Path("costs.jsonl"))
 
 
 def test_a_file_called_like_a_step_is_read_itself(tmp_path: Path) -> None:

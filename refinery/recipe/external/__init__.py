@@ -1,1 +1,1 @@
-"""For other trainers: anchors and rows to give them, and the evaluation of their weights."""
+"""For other trainers: anchors and rows to give them, the evaluation of their weights, and `attribute --prove`."""

@@ -17,6 +17,8 @@ from refinery.pipeline.attribute import Attribution
 from refinery.pipeline.compare import Asked, Place, compared
 from refinery.pipeline.progress import Progress
 from refinery.pipeline.run import run
+from refinery.recipe.outline import Entry, outline_data
+from refinery.recipe.spec_file import format_command, write_spec
 from refinery.records import SOURCE
 from refinery.spec.load import checked, load_spec
 from refinery.spec.spec import Spec
@@ -28,10 +30,7 @@ from reports import numbers
 ALL, WITHOUT, OTHERS = "all_rows", "without_costliest", "without_others"
 WITHOUT_THEM = "cheap"
 """The step with all rows but the costliest."""
-HEAD = """\
-# Tests whether the most harmful rows caused the loss. `refinery attribute` wrote this file and will not overwrite it.
-# Edit the training settings, the seeds or the share of rows that is left out; then run `--prove` again.
-"""
+ABOUT = "Tests whether the most harmful rows caused the loss. After an edit, `--prove` gives the verdict again."
 
 
 @dataclass(frozen=True)
@@ -119,9 +118,9 @@ def plan(spec: Spec, found: Attribution, costs: Path, settings: Sequence[str] = 
         return load_spec(path, [*(f"{key}={json.dumps(str(file))}" for key, file in here.items() if moved), *settings])
     text = yaml.safe_dump(_written(spec, found, costs, path.parent), sort_keys=False)
     planned = checked(parse(text, str(path), settings), path)
-    path.parent.mkdir(parents=True, exist_ok=True)
-    data = parse(text, str(path), settings, environment=False).data  # no key is written out
-    path.write_text(HEAD + yaml.safe_dump(data, sort_keys=False), "utf-8")
+    outline = outline_data(parse(text, str(path), settings, environment=False).data)  # no key is written out
+    outline["graph"] = Entry(outline["graph"], ABOUT)
+    write_spec(path, format_command("attribute", prove=True), outline, None)
     return planned
 
 
