@@ -15,6 +15,7 @@ import pytest
 
 from refinery.data.public import publishers
 from refinery.store.database import ENGINE, Database
+from tests import skips
 
 if signal.getsignal(signal.SIGINT) == signal.SIG_IGN:  # as a shell starts what runs in the background
     signal.signal(signal.SIGINT, signal.default_int_handler)
@@ -32,6 +33,7 @@ LONGEST = """
 
 def pytest_configure(config: pytest.Config) -> None:
     """DuckDB waits for the disk at every commit, which doubles the time of a small write."""
+    config.pluginmanager.register(skips)
     if config.option.markexpr == "not slow":  # its stores are too small for a second thread, and both cores are taken
         ENGINE["threads"] = 1
         gc.set_threshold(50_000, 20, 20)

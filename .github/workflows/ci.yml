@@ -12,6 +12,8 @@ jobs:
   ci:
     runs-on: ubuntu-latest
     timeout-minutes: 90
+    env:
+      REFINERY_DATA: ${{ github.workspace }}/.cache/data
     steps:
       - uses: actions/checkout@v5
       - uses: actions/setup-python@v6
@@ -19,5 +21,10 @@ jobs:
           python-version: "3.11"
           cache: pip
           cache-dependency-path: constraints.txt
-      - uses: mamba-org/setup-micromamba@v2 # for llama-server and MinIO
+      - uses: mamba-org/setup-micromamba@v2 # for llama-server, Ollama and MinIO
+      - uses: actions/cache@v4
+        with:
+          path: .cache/data
+          key: data-${{ hashFiles('tests/fetch_data.py', 'tests/data/sampled_ids.json', 'refinery/data/public/publishers.py') }}
+      - run: make data
       - run: .ci/run

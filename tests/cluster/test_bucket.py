@@ -78,7 +78,6 @@ def stored(path):
 
 
 @pytest.mark.slow
-@pytest.mark.long
 def test_a_worker_the_driver_and_the_bucket_die(s3, calm, tmp_path):
     with ray_nodes(2, tmp_path / "log") as nodes, serve(**PLAYING) as server:
         path = with_output(project(tmp_path / "far", server.url, ROWS), "s3://rows/run")

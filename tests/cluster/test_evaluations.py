@@ -119,7 +119,6 @@ def test_weights_from_elsewhere_that_a_machine_lacks_leave_the_others_alone(proj
 
 
 @pytest.mark.slow
-@pytest.mark.long
 def test_two_nodes_score_as_one_process_though_a_worker_dies(project, tmp_path):
     """The command itself; the first worker is killed at its first answers."""
     run = [sys.executable, "-m", "refinery", "run", "spec.yaml", "--stage", "evaluate", "--set"]

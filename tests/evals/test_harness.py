@@ -109,7 +109,6 @@ def test_lm_eval_alone_gives_the_stored_scores(store: Store, monkeypatch: pytest
 
 
 @pytest.mark.slow
-@pytest.mark.long
 def test_the_command_line_of_lm_eval_gives_the_stored_scores(store: Store, tmp_path: Path) -> None:
     names = ["lab_clinic", "lab_sums", "lab_choice"]
     stored = harness.evaluate("ckpt", str(BASE), names, EvaluateSpec(), store=store)

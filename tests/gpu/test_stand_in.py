@@ -7,7 +7,7 @@ from tests.gpu.launch import ROOT, run_on_stand_in
 
 @pytest.mark.slow
 @pytest.mark.timeout(3000)
-@pytest.mark.parametrize("kind", [pytest.param("cuda", marks=pytest.mark.long), "mps"])
+@pytest.mark.parametrize("kind", ["cuda", "mps"])
 def test_on_the_stand_in(kind: str) -> None:
     arguments = ["-m", "pytest", f"tests/gpu/on_{kind}.py", "--tb=short", "-p", "no:cacheprovider", "--timeout=1500"]
     output = run_on_stand_in(*arguments, cwd=ROOT, kind=kind, PRETEND_BITSANDBYTES="1" if kind == "cuda" else "")

@@ -375,7 +375,6 @@ def test_a_file_that_may_not_grow(tmp_path, monkeypatch):
 
 
 @pytest.mark.parametrize("megabytes", [5, 7, 9])
-@pytest.mark.long
 def test_a_full_disk(tmp_path, monkeypatch, megabytes):
     disk = tmp_path / "disk"
     disk.mkdir()

@@ -164,7 +164,6 @@ def lost_to_kills(tmp_path, rows, kills, seed):
 
 
 @pytest.mark.slow
-@pytest.mark.long
 def test_fifty_kills(tmp_path):
     requests, lost, steps = lost_to_kills(tmp_path, rows=300, kills=50, seed=0)
     print(f"{requests} requests, {len(lost)} kills, {sum(lost)} asked again; lost to each: {lost}; in {sorted(steps)}")

@@ -407,8 +407,6 @@ def test_a_hub_model_that_is_not_here_goes_by_its_name() -> None:
 def test_lab_is_the_shipped_base() -> None:
     from refinery.lab import BASE
 
-    if not (BASE / "config.json").exists():
-        pytest.skip("the lab's weights are not there yet")
     assert resolve("lab") == str(BASE)
     prompt = user("What is 2 plus 3?")
 

@@ -137,7 +137,6 @@ def test_eval_names_repair_and_takes_the_bases_answers_from_the_other_spec(train
     assert f"refinery repair {TUNED} --base lab --rows FILE" in done.out and len(asked) == 1
 
 
-@pytest.mark.long
 def test_repair_resumes_and_brings_general_skill_back(trained):
     kill_while_training(REPAIR, "repaired")
     done = call(*REPAIR)
@@ -191,7 +190,6 @@ def test_prose_is_measured_by_loss_and_similarity(tmp_path):
     assert loss.value == pytest.approx(-logprobs.sum().item() / math.log(2) / len(loss.target.encode()), rel=1e-3)
 
 
-@pytest.mark.long
 def test_quickstart_shows_a_gain_and_a_loss(tmp_path):
     with working_in(tmp_path):
         call("init", "quickstart")

@@ -86,7 +86,7 @@ def test_two_hyphens_stay_two() -> None:
 @pytest.mark.skipif(not shutil.which("kpsewhich") or not shutil.which("pdflatex"), reason="no pdflatex")
 def test_latex_compiles_and_no_table_leaves_the_page(built: dict[str, Path], tmp_path: Path) -> None:
     if not subprocess.run(["kpsewhich", "booktabs.sty"], capture_output=True).stdout:
-        pytest.skip("no booktabs")
+        pytest.skip("no pdflatex with booktabs")
     wide = Table([Column(f"{text} title") for text in ATTACKS], [ATTACKS, [Mono(text) for text in ATTACKS]], "", "--x")
     (tmp_path / "attacks.tex").write_text(latex.render("attacks", [Heading("λ [%]"), wide]), "utf-8")
     main = tmp_path / "main.tex"

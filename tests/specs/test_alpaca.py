@@ -6,7 +6,6 @@ without them these tests are skipped.
 
 import functools
 import json
-import os
 import re
 import time
 from collections import Counter
@@ -19,25 +18,21 @@ from refinery.diagnostics import REFINED_ONLY, run
 from refinery.models.encoder import Encoder
 from refinery.ops.rewrite import BANNED
 from tests.loopback_rewrites import Recorded, serving
+from tests.public_data import find_public_file
 
 pytest.importorskip("sentence_transformers")
 
 ROOT = Path(__file__).parents[2]
-FOLDERS = [Path(os.environ["REFINERY_DATA"])] if "REFINERY_DATA" in os.environ else []
-FOLDER = next((f / "alpaca" for f in FOLDERS if (f / "alpaca" / "distilled_alpaca.json").is_file()), None)
 LIMIT = 150
 """Rows that are refined: under 768, where a Fréchet distance of 384 numbers a vector is not estimable."""
 WINDOW = 254
 """Tokens of a text that all-MiniLM-L6-v2 reads at once, without its two special tokens."""
 
-pytestmark = [
-    pytest.mark.slow,
-    pytest.mark.skipif(FOLDER is None, reason="no alpaca rows: set REFINERY_DATA to the folder above alpaca/"),
-]
+pytestmark = pytest.mark.slow
 
 
 def load(name: str) -> list[dict[str, str]]:
-    return json.loads((FOLDER / name).read_text("utf-8"))
+    return json.loads(find_public_file(f"alpaca/{name}").read_text("utf-8"))
 
 
 @pytest.fixture(scope="module")
@@ -50,7 +45,6 @@ def refined(tmp_path_factory):
     recorded, store = Recorded(load("distilled_alpaca.json")), Store(tmp_path_factory.mktemp("alpaca") / "db")
     with serving(recorded) as url, pytest.MonkeyPatch.context() as patch:
         patch.setenv("REFINERY_SERVER", url)
-        patch.setenv("REFINERY_DATA", str(FOLDER.parent))
         spec = load_spec(ROOT / "specs" / "alpaca.yaml", [f"source.limit={LIMIT}"])
         start = time.monotonic()
         results = run_graph(spec, store)

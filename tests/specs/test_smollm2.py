@@ -30,7 +30,6 @@ SLICE = [
 
 
 @pytest.mark.slow
-@pytest.mark.long
 def test_a_slice_runs_from_rows_to_report(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     spec = init_public_spec("smollm2", tmp_path)
     monkeypatch.chdir(tmp_path)

@@ -78,7 +78,7 @@ def test_the_gradient_loses_its_part_along_the_directions(model, monkeypatch, to
         assert [len(call.args[1]) for call in spy.call_args_list] == [min(tokens, len(plain))] * len(are_ours)
 
 
-@pytest.mark.skipif(not linears._has_onednn(), reason="only our own product offers the inputs' side")
+@pytest.mark.skipif(not linears._has_onednn(), reason="needs an x86 CPU")
 def test_layers_that_read_one_tensor_have_it_projected_once(model, monkeypatch):
     def take_gradients(start):
         model.zero_grad()

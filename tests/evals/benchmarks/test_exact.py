@@ -6,7 +6,6 @@ have the hub's columns (`hub_rows`).
 
 import hashlib
 import json
-import os
 from collections.abc import Iterator, Mapping
 from pathlib import Path
 from typing import Any
@@ -20,6 +19,7 @@ from refinery.lab import BASE
 from refinery.spec.sections import EvaluateSpec
 from refinery.store.store import Store
 from tests.evals.benchmark_files import hub_rows, make
+from tests.public_data import find_public_folder
 from tests.tiny import make_tiny_model
 
 lm_eval = pytest.importorskip("lm_eval")
@@ -231,14 +231,8 @@ def test_prompts_have_the_template_only_where_they_should(data: Path, qwen: Path
         assert prompts and all(("<|user|>" in prompt) == chat for prompt in prompts), name
 
 
-REAL = os.environ.get("REFINERY_TEST_DATA")
-
-
 @pytest.mark.slow
-@pytest.mark.skipif(not REAL, reason="REFINERY_TEST_DATA is not set")
-@pytest.mark.parametrize("name", TASKS)
+@pytest.mark.parametrize("name", [name for name in TASKS if name != "math500"])  # not among the public data
 def test_on_real_files(name: str, qwen: Path, tmp_path: Path) -> None:
-    if not (Path(str(REAL)) / ("math" if name == "math500" else name.split("_")[0])).is_dir():
-        pytest.skip(f"no {name} among the files")
     limit = {"ifeval": 8, "humaneval": 4, "mbpp": 16}.get(name, 40)
-    assert compare(Store(tmp_path / "store.duckdb"), Path(str(REAL)), qwen, name, tmp_path, limit) == limit
+    assert compare(Store(tmp_path / "store.duckdb"), find_public_folder(), qwen, name, tmp_path, limit) == limit

@@ -1,8 +1,7 @@
 """Every benchmark accepts its own reference answers and none that is mangled: on made-up files always, on the real ones
-where REFINERY_TEST_DATA names a folder that has them."""
+where REFINERY_DATA names a folder that has them."""
 
 import functools
-import os
 import re
 from collections.abc import Callable, Mapping
 from pathlib import Path
@@ -19,23 +18,15 @@ from refinery.checks import agrees
 from refinery.spec.sections import EvaluateSpec, SelectSpec
 from refinery.store.store import Store
 from tests.evals.benchmark_files import make
+from tests.public_data import find_public_folder
 from tests.tiny import tiny_model
 
 pytest.importorskip("datasets")
-REAL = os.environ.get("REFINERY_TEST_DATA")
 
 
-@pytest.fixture(
-    scope="module",
-    params=[
-        "made up",
-        pytest.param(
-            "real", marks=[pytest.mark.slow, pytest.mark.skipif(not REAL, reason="REFINERY_TEST_DATA is not set")]
-        ),
-    ],
-)
+@pytest.fixture(scope="module", params=["made up", pytest.param("real", marks=pytest.mark.slow)])
 def data(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Path:
-    return Path(str(REAL)) if request.param == "real" else make(tmp_path_factory.mktemp("data"))
+    return find_public_folder() if request.param == "real" else make(tmp_path_factory.mktemp("data"))
 
 
 def items(module: Any, name: str, data: Path) -> list[dict[str, Any]]:
@@ -81,9 +72,9 @@ def test_sciknoweval(data: Path, record_property: Any) -> None:
     assert all(tagged(form.format(f"{row['reference']}: it")) is None for row in rows)
 
 
-def test_math(data: Path, record_property: Any) -> None:
-    if not (data / "math").is_dir():
-        pytest.skip("no MATH among the files")
+def test_math(tmp_path: Path, record_property: Any) -> None:
+    """On made-up files alone: MATH is not among the public data."""
+    data = make(tmp_path)
     rows = [
         row | {"answer": row["solution"].split("\\boxed{")[1].split("}$")[0]} for row in items(math500, "math500", data)
     ]
