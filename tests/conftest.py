@@ -1,13 +1,15 @@
 """The tests' surroundings. Ctrl-C reaches the programs that tests start. For speed, temporary files live in memory,
-garbage collection skips imported libraries, and new stores are copies of an empty one."""
+garbage collection skips imported libraries, new stores are copies of an empty one, and most charts are not laid out."""
 
 import functools
 import gc
 import os
 import signal
+import sys
 import tempfile
 from collections.abc import Iterator
 from contextlib import suppress
+from html import escape
 from pathlib import Path
 from typing import Any
 
@@ -15,6 +17,7 @@ import pytest
 
 from refinery.data.public import publishers
 from refinery.store.database import ENGINE, Database
+from reports.charts import svg
 from tests import skips
 
 if signal.getsignal(signal.SIGINT) == signal.SIG_IGN:  # as a shell starts what runs in the background
@@ -29,6 +32,8 @@ LONGEST = """
     trainers/test_rewriting trainers/test_weight_methods trainers/test_split_weights
 """.split()
 """The second tier's longest files. A worker takes whole files, so that it sets up their fixtures once."""
+WITH_CHARTS = ("tests/reports/", "tests/recipe/test_whole_runs.py", "tests/specs/test_smollm2.py")
+"""The tests that look at charts, and some whole runs."""
 
 
 def pytest_configure(config: pytest.Config) -> None:
@@ -36,7 +41,7 @@ def pytest_configure(config: pytest.Config) -> None:
     config.pluginmanager.register(skips)
     if config.option.markexpr == "not slow":  # its stores are too small for a second thread, and both cores are taken
         ENGINE["threads"] = 1
-        gc.set_threshold(50_000, 20, 20)
+    gc.set_threshold(50_000, 20, 20)
     with suppress(OSError, AttributeError):  # not Linux
         there = os.statvfs(MEMORY)
         if there.f_bavail * there.f_frsize > ROOM and not there.f_flag & (os.ST_NOEXEC | os.ST_RDONLY):
@@ -69,6 +74,33 @@ def _what_stays_is_frozen() -> None:
     """Libraries that earlier tests loaded: accelerate collects garbage several times a training."""
     gc.collect()
     gc.freeze()
+
+
+@pytest.fixture(autouse=True)
+def _new_libraries_are_frozen() -> Iterator[None]:
+    modules = len(sys.modules)
+    yield
+    if len(sys.modules) > modules + 100:
+        gc.collect()
+        gc.freeze()
+
+
+def _draw_without_layout(name: str, title: str, description: str, draw: Any, width: int, height: int) -> str:
+    """In place of svg._drawing, of which matplotlib's layout and its SVG take four fifths."""
+    from matplotlib import rc_context
+    from matplotlib.figure import Figure
+
+    with rc_context(svg.STYLE):
+        draw(Figure(figsize=(width / 72, height / 72)), width)
+    return f'<svg class="chart {name.rsplit("-", 1)[-1]}"><title>{escape(title)}</title></svg>'
+
+
+@pytest.fixture(scope="module", autouse=True)
+def _charts_without_layout(request: pytest.FixtureRequest) -> Iterator[None]:
+    with pytest.MonkeyPatch.context() as patch:
+        if not request.node.nodeid.startswith(WITH_CHARTS):
+            patch.setattr(svg, "_drawing", _draw_without_layout)
+        yield
 
 
 @pytest.fixture(scope="module", autouse=True)
