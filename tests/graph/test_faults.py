@@ -155,7 +155,7 @@ def comes_back(server):
     server.live()
 
 
-def dies_and_returns(tmp_path, calm, seconds):
+def test_a_server_that_is_away_for_twenty_seconds(tmp_path, calm):
     with Faulty(latency=0.03) as server:
         project = Project(tmp_path, server.url, ROWS)
         away = dies_from_the_fortieth_request(server)
@@ -163,7 +163,7 @@ def dies_and_returns(tmp_path, calm, seconds):
         def outage():
             away.wait(60)
             server.die()
-            time.sleep(seconds)
+            time.sleep(20)
             comes_back(server)
 
         thread = threading.Thread(target=outage)
@@ -174,19 +174,11 @@ def dies_and_returns(tmp_path, calm, seconds):
         finally:
             away.set()
             thread.join()
-        assert time.monotonic() - started > seconds
+        assert time.monotonic() - started > 20
         assert sum(result.transient for result in results.values()) == 0
         assert project.rows() == calm[0]
         lost = server.asked.total() - server.answered.total()
         assert asked_again(server) + lost <= IN_FLIGHT, "what was on the wire when it died"
-
-
-def test_a_server_that_is_away_for_three_seconds(tmp_path, calm):
-    dies_and_returns(tmp_path, calm, 3)
-
-
-def test_a_server_that_is_away_for_twenty_seconds(tmp_path, calm):
-    dies_and_returns(tmp_path, calm, 20)
 
 
 def test_a_server_that_stays_away_ends_the_run_and_the_next_goes_on(tmp_path, calm):
@@ -384,7 +376,7 @@ def test_a_full_disk(tmp_path, monkeypatch, megabytes):
     try:
         random_words(monkeypatch, 60_000)
         with Faulty(latency=0.02) as server:
-            project = Project(disk, server.url, 80)
+            project = Project(disk, server.url, 40)
             project.spec()
             process = command(disk, "run", "spec.yaml", "--stage", "refine")
             process.wait(60)

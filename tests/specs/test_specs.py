@@ -1,5 +1,6 @@
 """The ready specs: all of them load, together they use everything there is, and they run on the small model."""
 
+import functools
 import json
 import shutil
 from collections.abc import Iterator
@@ -16,6 +17,7 @@ from refinery.models.settings import ModelSpec
 from refinery.ops import check_answer, fuse, rewrite, select, self_first, synthesize
 from refinery.spec import catalog, yaml
 from refinery.spec.load import load_spec
+from refinery.spec.spec import Spec
 from refinery.store.store import Store
 from tests.bench import lab_data
 from tests.cli_tools import call
@@ -34,12 +36,10 @@ LAB = [
     "knowledge_qa",
     "magpie",
     "ssr",
-    "filters",
-    "shaping",
     "judged",
     "aims",
 ]
-"""They run on the shipped model as they are."""
+"""They run on the shipped model as they are; so do filters and shaping, which have tests of their own."""
 
 
 def load(name: str, overrides: list[str] | tuple[str, ...] = ()):
@@ -101,10 +101,15 @@ def test_loads_and_says_how_to_run_it(path: Path) -> None:
     assert spec.name == path.stem
 
 
+@functools.cache
+def load_all() -> dict[str, Spec]:
+    return {path.stem: load(path.stem) for path in SPECS}
+
+
 def steps() -> Iterator[tuple[str, str, object]]:
-    for path in SPECS:
-        for name, step in load(path.stem).graph.items():
-            yield f"{path.stem}.{name}", step.op, step.params
+    for stem, spec in load_all().items():
+        for name, step in spec.graph.items():
+            yield f"{stem}.{name}", step.op, step.params
 
 
 def test_every_op_has_a_spec() -> None:
@@ -115,7 +120,7 @@ def test_every_op_has_a_spec() -> None:
 @pytest.mark.slow
 def test_every_backend_has_a_spec() -> None:
     known = set(ModelSpec.model_fields["backend"].annotation.__args__)
-    assert {model.backend for path in SPECS for model in load(path.stem).models.values()} == known
+    assert {model.backend for spec in load_all().values() for model in spec.models.values()} == known
 
 
 @pytest.mark.slow
@@ -156,7 +161,8 @@ def test_the_papers_presets_have_specs() -> None:
 @pytest.mark.slow
 def test_filters(folder: Path) -> None:
     """Which draft each check lets through, worked out by reading the rows."""
-    _, store = refine("filters", folder)
+    results, store = refine("filters", folder)
+    assert all(sum(result.counts.values()) for result in results.values())
     spec = load("filters")
     rows = {}
     for name in spec.graph:
@@ -205,6 +211,7 @@ def exported(path: Path) -> list[dict]:
 @pytest.mark.slow
 def test_shaping(folder: Path) -> None:
     results, store = refine("shaping", folder)
+    assert all(sum(result.counts.values()) for result in results.values())
     dropped = {reason: n for (action, reason), n in results["clean"].counts.items() if action == "dropped"}
     assert dropped["contaminated"] >= 20  # all twenty test items stand in the source
     tests = {o.example.question for o in _outcomes(store, "heldout")}
@@ -284,8 +291,8 @@ def test_served(folder: Path, url: str, monkeypatch) -> None:
 @pytest.mark.slow
 @pytest.mark.parametrize("name", LAB)
 def test_runs_on_the_small_model(name: str, folder: Path) -> None:
-    """Twenty rows, and something came of it at every step. (Of the thirty drafts every kind has its own two.)"""
-    results, _ = refine(name, folder, f"source.limit={30 if name == 'filters' else 20}")
+    """Twenty rows, and something came of it at every step."""
+    results, _ = refine(name, folder, "source.limit=20")
     for step, result in results.items():
         assert sum(result.counts.values()) > 0, step
     happened = sum(
@@ -296,9 +303,9 @@ def test_runs_on_the_small_model(name: str, folder: Path) -> None:
 
 @pytest.mark.slow
 def test_the_list_of_specs_for_the_small_model_is_whole() -> None:
-    trained = {path.stem for path in SPECS if load(path.stem).train}
+    trained = {stem for stem, spec in load_all().items() if spec.train}
     servers = {"alpaca", "served"}
-    assert set(LAB) == {path.stem for path in SPECS} - trained - servers
+    assert {*LAB, "filters", "shaping"} == {path.stem for path in SPECS} - trained - servers
 
 
 @pytest.mark.slow

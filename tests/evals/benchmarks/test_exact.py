@@ -39,10 +39,6 @@ TASKS: dict[str, tuple[str, bool, dict[str, str]]] = {
     "mbpp": ("mbpp/mbpp.yaml", False, {"test": "mbpp/mbpp*"}),
 }
 """Benchmark to lm-eval's file, whether the chat template is on, and the files of its splits."""
-OFTEN = [
-    name if name in ("hellaswag", "gsm8k", "mbpp") else pytest.param(name, marks=pytest.mark.slow) for name in TASKS
-]
-"""One that ranks, one that writes and one that runs code in the first tier, the others in the second."""
 WRITTEN = ("ifeval", "gsm8k", "math500", "humaneval", "mbpp")
 LONG = ("ifeval", "humaneval")
 """Of those, the ones that say how long answers may be: longer than the lab's whole context."""
@@ -179,7 +175,7 @@ def agree(store: Store, name: str, ours: dict[str, float], theirs: dict[str, Any
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("name", OFTEN)
+@pytest.mark.parametrize("name", TASKS)
 def test_a_random_qwen_scores_as_in_lm_eval_alone(name: str, data: Path, qwen: Path, tmp_path: Path) -> None:
     store = Store(tmp_path / "store.duckdb")
     limit = {"ifeval": 4, "humaneval": 2}.get(name)
@@ -190,8 +186,9 @@ def test_a_random_qwen_scores_as_in_lm_eval_alone(name: str, data: Path, qwen: P
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("name", OFTEN)
+@pytest.mark.parametrize("name", ["hellaswag", "gsm8k", "mbpp", *LONG])
 def test_the_lab_scores_as_in_lm_eval_alone(name: str, data: Path, tmp_path: Path) -> None:
+    """Another tokenizer and a short context, on each kind of task: ranked, written and run as code."""
     store = Store(tmp_path / "store.duckdb")
     compare(store, data, BASE, name, tmp_path)
     if name in LONG:

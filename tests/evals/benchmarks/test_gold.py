@@ -118,7 +118,7 @@ def test_mbpp(data: Path, record_property: Any) -> None:
     again = verdicts([(row["code"], "\n".join([row["test_setup_code"], *row["test_list"]])) for row in left])
     assert all(again)
     record_property("out of reach", [row["task_id"] for row in left])
-    empty = verdicts([("", "\n".join(row["test_list"])) for row in rows])
+    empty = verdicts([("", "\n".join(row["test_list"])) for row in rows[:50]])  # all end in the same NameError
     assert not any(empty)
 
 
@@ -214,6 +214,7 @@ def test_the_right_choice(
 
 def evaluated(name: str, data: Path, folder: Path, monkeypatch: Any, likely: Callable[[str, str], float]) -> Any:
     from lm_eval.api.model import LM
+    from lm_eval.utils import env
 
     class Knowing(LM):
         tokenizer_name = "knowing"
@@ -231,6 +232,7 @@ def evaluated(name: str, data: Path, folder: Path, monkeypatch: Any, likely: Cal
             return "".join(turn["content"] for turn in chat)
 
     model = Knowing()
+    monkeypatch.setattr(env, "from_string", functools.cache(env.from_string))  # lm-eval compiles anew for each item
     monkeypatch.setattr(subjects.Weights, "lm", property(lambda self: model))
     monkeypatch.setattr(subjects.Weights, "context", 4096)
     folder.mkdir()
