@@ -146,8 +146,9 @@ def compare(store: Store, data: Path, model: Path, name: str, folder: Path, limi
     return agree(store, name, {s.metric: s.value for s in scores}, theirs, name)
 
 
-ROUNDING = 1e-5
-"""Of shares of likelihood (truthfulqa_mc2): rows lie otherwise in our batches. One item more or less is far more."""
+ROUNDING = 2e-4
+"""Of shares of likelihood (truthfulqa_mc2): rows lie otherwise in our batches, and float32 holds a long answer's
+log-likelihood to about 1e-4. One item more or less is far more."""
 
 
 def by_prompt(store: Store, benchmark: str, metric: str) -> list[tuple[str, float]]:
