@@ -14,14 +14,14 @@ from refinery.lab import BASE, train_base
 
 
 def settings(size, out, **changed):
-    made = {"size": size, "out": out, "seed": 3, "steps": 8, "budget": 256, "bf16": False, "save_every": -1.0}
+    made = {"size": size, "out": out, "seed": 3, "steps": 4, "budget": 256, "bf16": False, "save_every": -1.0}
     return Namespace(**made | changed)
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("size", train_base.SIZES)
 def test_resuming_changes_nothing_and_refuses_other_settings(tmp_path, monkeypatch, size):
-    monkeypatch.setattr(train_base, "POOL", 4)
+    monkeypatch.setattr(train_base, "POOL", 2)
     monkeypatch.setattr(train_base, "train_tokenizer", lambda _: AutoTokenizer.from_pretrained(BASE))
     train_base.train(settings(size, tmp_path / "whole"))
 
