@@ -32,7 +32,7 @@ LONGEST = """
     trainers/test_rewriting trainers/test_weight_methods trainers/test_split_weights
 """.split()
 """The second tier's longest files. A worker takes whole files, so that it sets up their fixtures once."""
-WITH_CHARTS = ("tests/reports/", "tests/recipe/test_whole_runs.py", "tests/specs/test_smollm2.py")
+WITH_CHARTS = ("tests/reports/", "tests/test_old_", "tests/recipe/test_whole_runs.py", "tests/specs/test_smollm2.py")
 """The tests that look at charts, and some whole runs."""
 
 
