@@ -6,7 +6,6 @@ have the hub's columns (`hub_rows`).
 
 import hashlib
 import json
-import os
 from collections.abc import Iterator, Mapping
 from pathlib import Path
 from typing import Any
@@ -20,6 +19,7 @@ from refinery.lab import BASE
 from refinery.spec.sections import EvaluateSpec
 from refinery.store.store import Store
 from tests.evals.benchmark_files import hub_rows, make
+from tests.public_data import find_public_folder
 from tests.tiny import make_tiny_model
 
 lm_eval = pytest.importorskip("lm_eval")
@@ -39,10 +39,6 @@ TASKS: dict[str, tuple[str, bool, dict[str, str]]] = {
     "mbpp": ("mbpp/mbpp.yaml", False, {"test": "mbpp/mbpp*"}),
 }
 """Benchmark to lm-eval's file, whether the chat template is on, and the files of its splits."""
-OFTEN = [
-    name if name in ("hellaswag", "gsm8k", "mbpp") else pytest.param(name, marks=pytest.mark.slow) for name in TASKS
-]
-"""One that ranks, one that writes and one that runs code in the first tier, the others in the second."""
 WRITTEN = ("ifeval", "gsm8k", "math500", "humaneval", "mbpp")
 LONG = ("ifeval", "humaneval")
 """Of those, the ones that say how long answers may be: longer than the lab's whole context."""
@@ -150,8 +146,9 @@ def compare(store: Store, data: Path, model: Path, name: str, folder: Path, limi
     return agree(store, name, {s.metric: s.value for s in scores}, theirs, name)
 
 
-ROUNDING = 1e-5
-"""Of shares of likelihood (truthfulqa_mc2): rows lie otherwise in our batches. One item more or less is far more."""
+ROUNDING = 2e-4
+"""Of shares of likelihood (truthfulqa_mc2): rows lie otherwise in our batches, and float32 holds a long answer's
+log-likelihood to about 1e-4. One item more or less is far more."""
 
 
 def by_prompt(store: Store, benchmark: str, metric: str) -> list[tuple[str, float]]:
@@ -179,7 +176,7 @@ def agree(store: Store, name: str, ours: dict[str, float], theirs: dict[str, Any
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("name", OFTEN)
+@pytest.mark.parametrize("name", TASKS)
 def test_a_random_qwen_scores_as_in_lm_eval_alone(name: str, data: Path, qwen: Path, tmp_path: Path) -> None:
     store = Store(tmp_path / "store.duckdb")
     limit = {"ifeval": 4, "humaneval": 2}.get(name)
@@ -190,8 +187,9 @@ def test_a_random_qwen_scores_as_in_lm_eval_alone(name: str, data: Path, qwen: P
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("name", OFTEN)
+@pytest.mark.parametrize("name", ["hellaswag", "gsm8k", "mbpp", *LONG])
 def test_the_lab_scores_as_in_lm_eval_alone(name: str, data: Path, tmp_path: Path) -> None:
+    """Another tokenizer and a short context, on each kind of task: ranked, written and run as code."""
     store = Store(tmp_path / "store.duckdb")
     compare(store, data, BASE, name, tmp_path)
     if name in LONG:
@@ -231,14 +229,8 @@ def test_prompts_have_the_template_only_where_they_should(data: Path, qwen: Path
         assert prompts and all(("<|user|>" in prompt) == chat for prompt in prompts), name
 
 
-REAL = os.environ.get("REFINERY_TEST_DATA")
-
-
 @pytest.mark.slow
-@pytest.mark.skipif(not REAL, reason="REFINERY_TEST_DATA is not set")
-@pytest.mark.parametrize("name", TASKS)
+@pytest.mark.parametrize("name", [name for name in TASKS if name != "math500"])  # not among the public data
 def test_on_real_files(name: str, qwen: Path, tmp_path: Path) -> None:
-    if not (Path(str(REAL)) / ("math" if name == "math500" else name.split("_")[0])).is_dir():
-        pytest.skip(f"no {name} among the files")
     limit = {"ifeval": 8, "humaneval": 4, "mbpp": 16}.get(name, 40)
-    assert compare(Store(tmp_path / "store.duckdb"), Path(str(REAL)), qwen, name, tmp_path, limit) == limit
+    assert compare(Store(tmp_path / "store.duckdb"), find_public_folder(), qwen, name, tmp_path, limit) == limit

@@ -1,8 +1,7 @@
 """Every benchmark accepts its own reference answers and none that is mangled: on made-up files always, on the real ones
-where REFINERY_TEST_DATA names a folder that has them."""
+where REFINERY_DATA names a folder that has them."""
 
 import functools
-import os
 import re
 from collections.abc import Callable, Mapping
 from pathlib import Path
@@ -19,23 +18,15 @@ from refinery.checks import agrees
 from refinery.spec.sections import EvaluateSpec, SelectSpec
 from refinery.store.store import Store
 from tests.evals.benchmark_files import make
+from tests.public_data import find_public_folder
 from tests.tiny import tiny_model
 
 pytest.importorskip("datasets")
-REAL = os.environ.get("REFINERY_TEST_DATA")
 
 
-@pytest.fixture(
-    scope="module",
-    params=[
-        "made up",
-        pytest.param(
-            "real", marks=[pytest.mark.slow, pytest.mark.skipif(not REAL, reason="REFINERY_TEST_DATA is not set")]
-        ),
-    ],
-)
+@pytest.fixture(scope="module", params=["made up", pytest.param("real", marks=pytest.mark.slow)])
 def data(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Path:
-    return Path(str(REAL)) if request.param == "real" else make(tmp_path_factory.mktemp("data"))
+    return find_public_folder() if request.param == "real" else make(tmp_path_factory.mktemp("data"))
 
 
 def items(module: Any, name: str, data: Path) -> list[dict[str, Any]]:
@@ -81,9 +72,9 @@ def test_sciknoweval(data: Path, record_property: Any) -> None:
     assert all(tagged(form.format(f"{row['reference']}: it")) is None for row in rows)
 
 
-def test_math(data: Path, record_property: Any) -> None:
-    if not (data / "math").is_dir():
-        pytest.skip("no MATH among the files")
+def test_math(tmp_path: Path, record_property: Any) -> None:
+    """On made-up files alone: MATH is not among the public data."""
+    data = make(tmp_path)
     rows = [
         row | {"answer": row["solution"].split("\\boxed{")[1].split("}$")[0]} for row in items(math500, "math500", data)
     ]
@@ -127,7 +118,7 @@ def test_mbpp(data: Path, record_property: Any) -> None:
     again = verdicts([(row["code"], "\n".join([row["test_setup_code"], *row["test_list"]])) for row in left])
     assert all(again)
     record_property("out of reach", [row["task_id"] for row in left])
-    empty = verdicts([("", "\n".join(row["test_list"])) for row in rows])
+    empty = verdicts([("", "\n".join(row["test_list"])) for row in rows[:50]])  # all end in the same NameError
     assert not any(empty)
 
 
@@ -223,6 +214,7 @@ def test_the_right_choice(
 
 def evaluated(name: str, data: Path, folder: Path, monkeypatch: Any, likely: Callable[[str, str], float]) -> Any:
     from lm_eval.api.model import LM
+    from lm_eval.utils import env
 
     class Knowing(LM):
         tokenizer_name = "knowing"
@@ -240,6 +232,7 @@ def evaluated(name: str, data: Path, folder: Path, monkeypatch: Any, likely: Cal
             return "".join(turn["content"] for turn in chat)
 
     model = Knowing()
+    monkeypatch.setattr(env, "from_string", functools.cache(env.from_string))  # lm-eval compiles anew for each item
     monkeypatch.setattr(subjects.Weights, "lm", property(lambda self: model))
     monkeypatch.setattr(subjects.Weights, "context", 4096)
     folder.mkdir()
