@@ -113,7 +113,8 @@ def strict_json(text: str) -> Any:
 
 def without_fence(text: str) -> str:
     """Return the fence's content if the whole text is one code fence, else the text."""
-    return strip_fence(text, ("json",))
+    is_closed_on_its_line = text.strip().rpartition("\n")[2].strip() == "```"
+    return strip_fence(text, ("json",)) if is_closed_on_its_line else text.strip()
 
 
 def json_value(text: str) -> str | None:

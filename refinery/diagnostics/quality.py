@@ -10,7 +10,7 @@ from refinery.diagnostics._numbers import Meanings, Row, fraction_row, row, shar
 from refinery.diagnostics._pairs import Pairs
 from refinery.text import names, numbers
 
-VERSION = 3
+VERSION = 4
 NEEDS, USES, LIBRARIES = (), ("reference", "gates"), ()
 
 LIMIT = 5000

@@ -25,7 +25,8 @@ MODULES = _table("names.json")
 """Maps an old module to the modules that now hold its names, in search order."""
 MEMBERS = _table("members.json")
 """Maps an old function or class to the one that keeps its contract. Takes precedence over MODULES."""
-SINCE, SINCE_BY_PREFIX = "0.2.0", {"refinery.checks.": "0.4.0", "refinery.batching.": "0.4.0"}
+SINCE = "0.2.0"
+SINCE_BY_PREFIX = dict.fromkeys(["refinery.checks.", "refinery.batching.", "refinery.pipeline.prove."], "0.4.0")
 """The version that deprecated them."""
 
 

@@ -35,18 +35,16 @@ def shares(candidate: str, reference: str) -> tuple[float | None, float | None]:
 def find_missing(text: str, other: str) -> set[str]:
     """Return the words of a text's names that the other text lacks, in lower case. They are compared whole, but for a
     plural's s: Indiana is not India. Quotation marks alone make no name here, and United States is not new after US."""
-    plain, known = (re.sub(r'["“”«»„]', " ", each) for each in (text, other))
-    short = {*re.findall(r"\b[A-Z]{2,}\b", known.replace(".", "")), *map(_abbreviate, _names(known))}
-    spelt_out = (name for name in _names(plain) if _abbreviate(name) not in short - {""})
-    said = {*words(other), *words(other.replace(".", ""))}
+    own, others = (_names(re.sub(r'["“”«»„]', " ", each)) for each in (text, other))
+    said, short = {*words(other), *words(other.replace(".", ""))}, re.findall(r"\b[A-Z]{2,}\b", other.replace(".", ""))
+    said |= {_abbreviate(name).lower() for name in others} & {name.lower() for name in own if name.isupper()}
+    spelt_out = (name for name in own if _abbreviate(name) not in short)
     named = {word for name in spelt_out for word in words(name) if len(word) > 1 and word.isalpha()} - FUNCTION_WORDS
     return {word for word in named if said.isdisjoint((word, f"{word}s", word.removesuffix("s")))}
 
 
 def _abbreviate(name: str) -> str:
-    """Return the initials of several words, or a name in capitals without its dots; else ""."""
-    initials = "".join(word[0] for word in name.split() if word[0].isupper())
-    return initials if len(initials) > 1 else name.replace(".", "") * name.isupper()
+    return "".join(word[0] for word in name.split() if word[0].isupper())
 
 
 def _share(of: str, within: str) -> float | None:

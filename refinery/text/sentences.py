@@ -13,11 +13,15 @@ from refinery.text.words import find_words
 _UNSPACED_STOPS = "。！？"
 _STOP = re.compile(rf"[.!?…।؟۔։።{_UNSPACED_STOPS}]")
 _CLOSING = r"\"'”’»«“)\]）」』*_`"
-_HIDDEN = re.compile(rf"(?!(?<=\w)['’_]\w)[{_CLOSING}‘„(\[（「『\ud800-\udfff]")
-"""sentencex ends no sentence within quotes or brackets, though a whole answer may stand in them."""
+_HIDDEN = re.compile(rf"[^\S ]|(?!(?<=\w)['’_]\w)[{_CLOSING}‘„(\[（「『\ud800-\udfff]")
+"""sentencex ends no sentence within quotes or brackets, though a whole answer may stand in them. Some other spaces
+make it panic."""
 _FINISHED = re.compile(rf"{_STOP.pattern}[{_CLOSING}]*+\s*+\Z")
 _ABBREVIATION = re.compile(r"\b(?:[Aa]pprox|max|incl|excl|[Vv]ol|[Tt]el|est)\.\Z")
 """Those that sentencex lacks."""
+_MAY_GO_ON = re.compile(rf"(?:[{_CLOSING}]|\b[^\W\d]{{1,3}}\.)\Z")
+"""In lower case: "Why?" she asked, or 2 lbs. of flour."""
+_COUNTED = re.compile(r"\b\d{1,2}\.\s+\Z")
 _GAP = re.compile(rf"[{_CLOSING}]*+(?:\[\d+\])*+\s++")
 _UNSPACED_GAP = re.compile(r"[”’）」』]*\s*")
 
@@ -38,9 +42,10 @@ def is_finished(sentence: str) -> bool:
 
 
 def keep_whole_sentences(text: str) -> str:
-    """Return the text up to the end of its last finished sentence, or ""."""
-    sentences = cut_sentences(text)
-    while sentences and not is_finished(sentences[-1]):
+    """Return the text up to the end of its last finished sentence, or "". A small number before the cut may be an
+    ordinal or count an item, so it finishes none."""
+    sentences = cut_sentences(text.rstrip())
+    while sentences and (not is_finished(sentences[-1]) or _COUNTED.search(sentences[-1])):
         sentences.pop()
     return "".join(sentences).rstrip()
 
@@ -65,7 +70,8 @@ def _find_starts_in_line(line: str) -> list[int]:
         gap = (_UNSPACED_GAP if line[end - 1] in _UNSPACED_STOPS else _GAP).match(line, end)
         if not gap or gap.end() == len(line):  # ASP.NET
             continue
-        goes_on = line[gap.end()].islower() and not is_lower_case  # "Why?" she asked.
-        if not goes_on and not _ABBREVIATION.search(line, max(end - 8, 0), end):
+        before = line[max(end - 8, 0) : gap.end()].rstrip()
+        goes_on = line[gap.end()].islower() and not is_lower_case and _MAY_GO_ON.search(before)
+        if not goes_on and not _ABBREVIATION.search(before):
             starts.append(gap.end())
     return sorted(set(starts))

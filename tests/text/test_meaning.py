@@ -31,6 +31,7 @@ def test_each_language_has_its_stemmer():
         ("We ship to the United States.", "We ship to the U.S.", set()),
         ("We ship to the UK.", "We ship to the United Kingdom.", set()),
         ("We ship to the UK.", "We ship to the United States.", {"uk"}),
+        ("We fly to Saudi Arabia.", "We fly to South Africa.", {"saudi", "arabia"}),
         ("我们在Paris见面", "我们在Lyon见面", {"paris"}),
     ],
 )

@@ -16,6 +16,7 @@ from refinery.text.sentences import cut_sentences, keep_whole_sentences, split_s
         ["We use ASP.NET and torch.Tensor.", "See example.org/a.b?x=1."],
         ['"It is late.', 'Go home."', "**It rains.**", "(So it does.)", "It is so.[1]", "Well!"],
         ['"Why?" she asked.', "It's the boys' toy."],
+        ["We sell phones.", "iPhones weigh 2 lbs. or less.", "La vitamine C\u00a0."],
         ["i am sorry.", "i cannot do it."],
         ["यह घर है।", "هل أنت هنا؟", "Yes"],
     ],
@@ -35,7 +36,7 @@ def test_a_line_ends_a_sentence_and_a_list_mark_does_not():
 
 
 def test_the_pieces_add_up_and_part_no_word():
-    draw, parts = random.Random(0), [*"aA1.!?\"'()*- \n\r\t…é🙂\ud83d", ". ", "Dr. ", "The ", "1. "]
+    draw, parts = random.Random(0), [*"aA1.!?\"'()*- \n\r\t…é🙂\u00a0\u2028\ud83d", ". ", "Dr. ", "The ", "1. "]
     for _ in range(2000):
         text = "".join(draw.choices(parts, k=draw.randrange(20)))
         pieces = cut_sentences(text)
@@ -49,6 +50,8 @@ def test_the_pieces_add_up_and_part_no_word():
         ("Do this.\n1. Rest\n2. See a", "Do this."),
         ('He said "Go." Then he', 'He said "Go."'),
         ("It ends in 2024. Then the", "It ends in 2024."),
+        ("Das ist gut. Am 3. Mai kam er und", "Das ist gut."),
+        ("It is 3.", "It is 3."),
         ("休息一周。然后", "休息一周。"),
         ("See Dr. Lee and the", ""),
         ("It is whole!", "It is whole!"),

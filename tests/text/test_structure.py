@@ -14,6 +14,8 @@ from refinery.text.markdown import find_list_marks, read_blocks, strip_fence, st
         ("12) salt", "number", "salt"),
         ("(1) salt", "number", "salt"),
         ("1.Salt", "number", "Salt"),
+        ("1.苹果", "number", "苹果"),
+        ("-Salt", "bullet", "Salt"),
         ("**1.** salt", "number", "salt"),
         ("**1. salt**", "number", "**salt**"),
         ("### Step 2: salt", "step", "### salt"),
@@ -28,7 +30,19 @@ def test_list_marks(line, style, left):
 
 @pytest.mark.parametrize(
     "text",
-    ["-5 degrees", "15.", "15.\nSo it is", "1.5 kg", "1999. Then", "9:45", "**bold** x", "* * *", "```\n- a\n```"],
+    [
+        "-5 degrees",
+        "15.",
+        "15.\nSo it is",
+        "1.5 kg",
+        "1999. Then",
+        "9:45",
+        "404: gone",
+        "-v is short",
+        "**bold** x",
+        "* * *",
+        "```\n- a\n```",
+    ],
 )
 def test_what_is_no_list(text):
     assert not find_list_marks(text)
