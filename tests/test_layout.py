@@ -118,17 +118,22 @@ def test_the_faithfulness_check_has_one_way_in() -> None:
 
 TEXT_RULES = {
     "sentences": r"\(\?<=\[\.!\?|\[\.!\?…?\]\+?\(\?=\\s|import sentencex|from sentencex",
-    "words": r"""findall\(r"\\w\+"|\\w\+\|\\S\)?"|\\s\*\\S\+""",
+    "words": r"""\(r"(?:\\s\*\+?)?(?:\(\?:)?\\[wS]\+(?:\|\\S\)?)?"[,)]""",
     "stems": r"word\[:\w+\]|word\.removesuffix\(.s.\)|snowballstemmer",
     "list marks": r"\[-\*\+?•|\\d(?:\+|\{1,\d\})\[\.\)|markdown_it",
     "negation": r"no\|not\|never\||\\W\*\((?:\?:)?yes\|no",
 }
 """How copies have been spelt."""
+WITHIN_PHRASES = {
+    "sentences": {"refinery.checks.texts"},  # an option's letter after a full stop
+    "list marks": {"refinery.checks.refusals", "refinery.ops.questions"},  # "anyway: 1." and "2. Question:"
+}
 
 
 @pytest.mark.parametrize("job", TEXT_RULES)
 def test_text_is_read_in_one_place(job: str) -> None:
     found = {module for module, path in SOURCES.items() if re.search(TEXT_RULES[job], path.read_text("utf-8"))}
+    found -= WITHIN_PHRASES.get(job, set())
     assert found and all(module.startswith("refinery.text") for module in found), found
 
 
