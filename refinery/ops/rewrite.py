@@ -26,6 +26,7 @@ The sdft2024 presets ban the phrases of the paper's own acceptance test, as whol
 reference contains them. The paper's test of the task's answer is a separate step: check_answer.
 """
 
+import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Annotated, Any, Literal
 
@@ -37,6 +38,7 @@ from refinery.checks.faithfulness import Texts, restore_choice
 from refinery.errors import RowError
 from refinery.models import encoder
 from refinery.models.local.constraint import SEARCH_VERSION
+from refinery.models.replies import THOUGHTS
 from refinery.ops import _constrained
 from refinery.ops._context import Context
 from refinery.ops._copy_edit import write_copy_edit
@@ -60,6 +62,8 @@ from refinery.text.words import count
 
 VERSION = 3
 CHANGES = {2: WRITER_CHANGES, 3: LEAK_CHANGES}
+_CLOSING_MARK = re.compile(r"[<\[]/\w+[>\]]|<\|\w+\|>")
+"""Data sets put reasoning between marks of their own, such as <scratchpad> or <|begin_of_thought|>."""
 SHORT_WORDS = 30
 
 PROMPT = """\
@@ -265,7 +269,8 @@ class Params(WriterParams):
     samples: int = Field(1, ge=1, le=64)
     """Candidates for each row, with sample indices 0 to samples - 1. The usable ones become `candidates`."""
     only_prose: Annotated[bool, Later] = False
-    """A row keeps its answer, as not_prose, if that holds code, a call or JSON, or if it is a translation."""
+    """A row keeps its answer, as not_prose, if that holds reasoning, tags, code, a call or JSON, or is a
+    translation."""
     keep_option: Annotated[bool, Later] = False
     """If the question has lettered options and a text names none, the reference's goes before it: "B. Holly."."""
     trial: Annotated[Trial | None, Later] = None
@@ -298,7 +303,7 @@ class Params(WriterParams):
 
 
 def version(params: Params) -> int:
-    own = VERSION if params.refuses_leaks else 2
+    own = (VERSION if params.refuses_leaks else 2) + params.only_prose  # it once let reasoning be replaced
     return own + (params.trial.version if params.trial else 0) + (SEARCH_VERSION if params.word_encoder else 0)
 
 
@@ -317,7 +322,8 @@ def _keeps_wording(example: Example, params: Params) -> bool:
     if not params.only_prose:
         return False
     has_form = forms.find_form(example.answer) in ("calls", "json") or programs.holds_code(example.answer)
-    return has_form or language.asks_translation(example.question)
+    has_marks = THOUGHTS.search(example.answer) or _CLOSING_MARK.search(example.answer)
+    return has_form or bool(has_marks) or language.asks_translation(example.question)
 
 
 async def apply(example: Example, params: Params, ctx: Context) -> Outcome:

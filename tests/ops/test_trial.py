@@ -72,3 +72,19 @@ def test_a_trial_is_stored_without_the_later_filters_that_it_does_not_use():
     released = {"rows", "min_usable", "check_answer", "semantic_filter", "grounding_filter"}
     assert set(rewrite.Params(**TRIAL).model_dump()["trial"]) == released
     assert "faithfulness_filter" in rewrite.Params(trial={"faithfulness_filter": {}}).model_dump()["trial"]
+
+
+@pytest.mark.parametrize(
+    "reasoning",
+    [
+        "<think>\nIt is dark.\n</think>",
+        "It is dark.\n</think>",
+        "<|begin_of_thought|>It is dark.<|end_of_thought|>",
+        "<scratchpad>It is dark.</scratchpad>",
+        "◁think▷It is dark.◁/think▷",
+    ],
+)
+def test_only_prose_leaves_a_row_with_reasoning(fake, row, run, reasoning):
+    answer = f"{reasoning}\n\nOwls hunt at night, when mice are out."
+    outcome = run(rewrite, row(answer), fake(lambda *_: "Other words."), only_prose=True)
+    assert (outcome.reason, outcome.example.response) == ("not_prose", answer)
