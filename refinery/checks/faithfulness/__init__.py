@@ -9,7 +9,7 @@ entailment.py   which sentences must follow from which, by a cross-encoder
 judge.py        a model's verdict
 alignment.py    which sentences stand for which, so that `restore_sentences` can put one back
 
-A rule stays only if it changes verdicts on rows that it was not written for: tests/bench/rules.py counts them.
+Before adding a rule, count the verdicts that it changes on rows that it was not written for: tests/bench/rules.py.
 """
 
 from refinery.checks.faithfulness.alignment import Passage, align_sentences, join_passages
