@@ -370,10 +370,10 @@ def _concatenate(example: Example, params: Params) -> Outcome:
 
 def _cut(text: str, what: str) -> str:
     """`text` without its last line that is not empty, or its last sentence."""
+    text = text.strip()
     if what == "nothing":
-        return text.strip()
-    parts = text.strip().splitlines(keepends=True) if what == "line" else cut_sentences(text.strip())
-    return "".join(parts[:-1]).strip()
+        return text
+    return (text.rpartition("\n")[0] if what == "line" else "".join(cut_sentences(text)[:-1])).strip()
 
 
 def _written(example: Example, text: str, scores: dict[str, Any]) -> Outcome:
