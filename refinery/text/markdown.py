@@ -36,7 +36,7 @@ _MARKS = re.compile(
 )
 _LIST_MARK = re.compile(
     r"""
-    ^(?P<indent>[ \t]*+)(?P<decoration>(?:\#{1,6}[ \t]+)?(?:\*\*)??)(?P<bold>\*\*)?
+    ^[ \t]*+(?P<decoration>(?:\#{1,6}[ \t]+)?(?:\*\*)??)(?P<bold>\*\*)?
     (?: (?P<bullet>(?<!\*)[-*+•‣·–]) | (?P<number>\d{1,3}[.)]|\(\d{1,3}\)) | (?P<step>(?i:step)\ \d{1,3}[.):])
       | (?P<letter>[a-z][.)]|\([a-z]\)) )
     (?(bold)\*\*)

@@ -28,6 +28,6 @@ def stem_word(word: str, language: str = "en") -> str:
     return getattr(import_module(f"snowballstemmer.{name}_stemmer"), f"{name.title()}Stemmer")().stemWord(word)
 
 
-def read_stems(text: str, language: str = "en") -> set[str]:
+def read_stems(text: str) -> set[str]:
     """Return the stems of all but the English function words."""
-    return {stem_word(word, language) for word in words(text) if word not in FUNCTION_WORDS}
+    return {stem_word(word) for word in words(text) if word not in FUNCTION_WORDS}

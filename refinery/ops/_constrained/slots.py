@@ -26,6 +26,8 @@ MARKS = (",", ":", ";", "-")
 ROLES = list_words("persons", "directions")
 """They say who, and which way. So they stay, and the writer adds none but the "to" of an infinitive."""
 NEEDED = ROLES | {"when", "since", "than"}
+NEEDED_FIRST = list_words("prepositions") | {"while"}
+"""Without its first word, an opening phrase would be taken for the subject."""
 BINDING = (
     *sorted(list_words("prepositions", "interrogatives")),
     "to",
@@ -158,8 +160,7 @@ def _choose_slot(phrase: str, lexicon: Lexicon, used: set[str], *, is_name: bool
         return Slot((phrase,), room=ROOM)
     listed = tuple(sorted(load_thesaurus().alternatives.get(word, ())))
     if not read_senses(phrase):
-        # Without its preposition, an opening phrase would be taken for the subject.
-        is_needed = word in NEEDED or (phrase != word and word in {*list_words("prepositions"), "while"})
+        is_needed = word in NEEDED or (phrase != word and word in NEEDED_FIRST)
         return Slot((phrase,), not is_needed, ROOM, substitutes=listed)
     if _PASSIVE.fullmatch(phrase):  # its verb's synonyms could turn it round: "results in" for "caused by"
         return Slot((phrase,), room=ROOM, substitutes=listed)
