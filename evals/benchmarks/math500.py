@@ -11,7 +11,7 @@ from typing import Any
 
 from evals.benchmarks._files import splits
 from evals.benchmarks._tasks import Changed, Scored, Task, builtin
-from refinery.checks import agrees
+from refinery.checks import READINGS, agrees
 from refinery.spec.sections import EvaluateSpec
 
 DATA = "math"
@@ -35,6 +35,7 @@ def task(name: str, *, settings: EvaluateSpec, **_: Any) -> Task:
         {"test": tests} if tests else {},
         chat=True,
         primary="math",
+        metadata={"version": READINGS["math"]},
         process_results=Changed(Both),
         metric_list=Changed(lambda metrics: [*metrics, {**metrics[0], "metric": "math"}]),
     )

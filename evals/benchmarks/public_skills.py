@@ -38,7 +38,7 @@ from refinery.text.markdown import strip_markdown
 
 DATA = "skills"
 RANKED = ("public_mmlu",)
-VERSION = 5
+VERSION = 6
 SIZE = 100
 HUB = {
     "gsm8k": ("openai/gsm8k", ("main",), "test"),

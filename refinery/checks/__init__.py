@@ -13,14 +13,18 @@ from refinery import old_names
 from refinery.checks import calls, formats, forms, labels, maths, programs, structures, texts
 from refinery.checks.structures import compare_fields
 from refinery.checks.texts import choice_letter, last_box
+from refinery.checks.worked.final import read_final_number
+from refinery.checks.worked.units import have_other_units
+from refinery.models.replies import read_answer
 from refinery.params import Marker
 from refinery.text import names as name_rules
 from refinery.text import numbers as number_rules
-from refinery.text.numbers import last_number
+from refinery.text.numbers import last_number as last_number
 
 Rule = Literal[
     "last_word", "exact", "contains", "number", "boxed", "choice", "math", "tool_call", "numbers", "entities", "json",
     "label", "label_set", "decision", "rating", "code", "call_or_words", "own_kind", "yaml", "xml", "json_fields",
+    "final",
 ]  # fmt: skip
 """The rules that need nothing but the two texts."""
 Kind = Annotated[Rule, Marker("check")]
@@ -31,12 +35,16 @@ LIBRARIES = {"math": "math_verify", "regex": "regex"}
 """Rule to the optional library that it needs."""
 
 READINGS = {
-    "contains": 2, "choice": 3, "tool_call": 2, "number": 3, "numbers": 4, "boxed": 3, "math": 4, "judge": 4,
-    "entities": 2,
+    "contains": 2, "choice": 3, "tool_call": 2, "number": 4, "numbers": 4, "boxed": 3, "math": 5, "judge": 4,
+    "entities": 2, "code": 2, "own_kind": 2, "call_or_words": 2,
 }  # fmt: skip
 """Each rule's version, 1 if it is not listed. Scores from different versions are not comparable."""
 LAST_CHANGES = {
-    "math": "every part of an answer counts",
+    "math": "small values, mixed numbers and a last letter are read rightly",
+    "number": "a marked answer goes before the last number, and another unit is wrong",
+    "code": "Python's indentation counts",
+    "own_kind": "marked answers and indentation are read",
+    "call_or_words": "f(4) in a calculation is no call",
     "judge": "a quoted word is no verdict",
     "choice": "an abbreviation ends no sentence",
     "numbers": "the number of a step is none of the text's",
@@ -105,13 +113,15 @@ def compare(check: Check, candidate: str, reference: str) -> Finding:
     All rules are symmetric but these: `contains` looks for the whole reference inside the candidate, `boxed` and
     `regex` take a reference without a box or match as the bare value, `math` reads an assignment x = 5 in the candidate
     as 5, `numbers` and `entities` measure recall and precision, `json_schema` does not look at the reference, and
-    `own_kind` takes the rule for the reference's form (refinery/checks/forms.py).
+    `own_kind` and `final` take the rule for the reference's form (refinery/checks/forms.py).
     """
     match check.kind:
         case "call_or_words" if forms.is_call(reference):
             return compare(Check("tool_call"), candidate, reference)
         case "own_kind":
             return compare(Check(forms.RULES.get(forms.find_form(reference), "label")), candidate, reference)
+        case "final":
+            return _compare_final(read_answer(candidate), read_answer(reference))
         case "math":
             return Finding(*maths.same(candidate, reference))
         case "json_schema":
@@ -131,12 +141,19 @@ def compare(check: Check, candidate: str, reference: str) -> Finding:
     if check.kind == "contains":
         return Finding(texts.is_within(wanted, found))  # type: ignore[arg-type]
     if check.kind == "number":
-        return Finding(number_rules.near(found, wanted, check.tolerance))  # type: ignore[arg-type]
+        is_near = number_rules.near(found, wanted, check.tolerance)  # type: ignore[arg-type]
+        return Finding(is_near and not have_other_units(candidate, reference, wanted))  # type: ignore[arg-type]
     if check.kind == "json_fields":
         return Finding(all(compare_fields(candidate, reference).values()))
     if check.kind == "rating":
         return Finding(abs(found - wanted) <= labels.RATING_TOLERANCE + 1e-9)  # type: ignore[operator]
     return Finding(found == wanted)
+
+
+def _compare_final(candidate: str, reference: str) -> Finding:
+    """A model that reasons in plain text gives a short answer at the end of it."""
+    finding, label = compare(Check("own_kind"), candidate, reference), labels.read_label(reference)
+    return Finding(True) if label and labels.read_closing_decision(candidate) == label else finding
 
 
 def _shares(check: Check, recall: float | None, precision: float | None, readable: bool) -> Finding:
@@ -161,10 +178,11 @@ def value_of(check: Check | str, text: str) -> Hashable | None:
     exact        the text with white space collapsed to single spaces; case and punctuation count
     contains     the words as a sequence; whole words only, but "it is not Paris" does contain "Paris", and so does
                  "Paris-based"
-    number       (value, is_percent) of the last number; `60%` is neither 60 nor 0.6, units and currency are ignored
+    number       (value, is_percent) of the answer in tags, after ####, in a box, after "the answer is" or in bold type,
+                 else of the last number; `60%` is neither 60 nor 0.6; a unit may be missing, but not another
     boxed        the content of the last \\boxed{...}, as a number where it is one; an unclosed last box gives None
     choice       one letter A to E (`choices`); several different letters, or "B or C" after "answer", give None
-    math         the last expression, as math-verify prints it; what counts as equal is decided by `compare`
+    math         that answer or the last expression, as math-verify prints it; `compare` decides what is equal
     tool_call    the function calls, in order (refinery/checks/calls.py)
     numbers      all numbers; the empty set is a value too, None only if the text is blank
     entities     all proper names and quoted texts (refinery/text/names.py); the empty set is a value too
@@ -176,9 +194,11 @@ def value_of(check: Check | str, text: str) -> Hashable | None:
     label_set    the set of such labels in a JSON list, or between commas, semicolons, bars or lines
     decision     up to three words after a closing "the answer is" or "verdict:", else before the first punctuation
     rating       the first number; two agree within half a point
-    code         the tokens of a program, query or command; spacing does not count, nor case in a query's keywords
+    code         the tokens of a program, query or command; spacing does not count, nor case in a query's keywords, but
+                 Python's blocks do
     call_or_words  the function calls, or just that there are words and no call
     own_kind     the text; see `compare`
+    final        what follows the reasoning, or stands in <answer> tags; a label may follow a closing "the answer is"
     regex        the last match of the pattern, with white space collapsed; raises TimeoutError
     json_schema  the text, which is not compared with anything
 
@@ -205,7 +225,7 @@ _READERS: dict[str, Callable[[str, Check], Hashable | None]] = {
     "last_word": lambda text, _: texts.last_word(text),
     "exact": lambda text, _: texts.exact(text),
     "contains": lambda text, _: tuple(texts.pieces(text)) or None,
-    "number": lambda text, _: last_number(text),
+    "number": lambda text, _: read_final_number(text),
     "boxed": lambda text, _: None if (content := last_box(text)) is None else texts.box_value(content),
     "choice": lambda text, check: choice_letter(text, check.choices),
     "math": lambda text, _: maths.read(text),
@@ -223,6 +243,7 @@ _READERS: dict[str, Callable[[str, Check], Hashable | None]] = {
     "code": lambda text, _: programs.read_tokens(text),
     "call_or_words": lambda text, _: _read_call_or_words(text),
     "own_kind": lambda text, _: texts.exact(text),
+    "final": lambda text, _: texts.exact(read_answer(text)),
     "regex": lambda text, check: formats.last_match(check.pattern, text),
     "json_schema": lambda text, _: text,
 }

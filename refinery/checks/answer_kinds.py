@@ -6,6 +6,7 @@ from collections import Counter, defaultdict
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
 from functools import cached_property, partial
+from importlib.util import find_spec
 from itertools import takewhile
 from math import sqrt
 from statistics import fmean, median
@@ -13,9 +14,13 @@ from typing import Literal, get_args
 
 from refinery.checks import calls, labels, programs, structures, texts
 from refinery.checks.forms import SHORT_WORDS as SHORT_WORDS
-from refinery.checks.forms import Form, find_form
+from refinery.checks.forms import Form, find_form, strip_functions
 from refinery.checks.language import asks_translation, is_english
 from refinery.checks.structures import is_free_text, read_fields
+from refinery.checks.worked.equations import find_equations
+from refinery.checks.worked.final import find_final, read_final_number
+from refinery.checks.worked.units import UNITS
+from refinery.text.numbers import NUMBER, read_stated
 from refinery.text.sentences import is_finished
 from refinery.text.words import count, estimate_words, words
 
@@ -39,6 +44,19 @@ FACT_PROMPT_WORDS = 40
 _DIGIT = re.compile(r"(?<![A-Za-z])\d")
 """Not that of a name, such as Sentence1."""
 _FORMULA = re.compile(r"\$[^$]*[\\^=][^$]*\$|\\[a-z]{3,}|\d ?[+*×÷^=] ?[\d(a-z]")
+_DELIMITED = re.compile(r"(?:(?:\$\$?[^$]+\$\$?|\\\(.+?\\\)|\\\[.+?\\\])(?:[,;. ]|and |or )*)+", re.DOTALL)
+_TERMS = re.compile(
+    r"(?:\\[A-Za-z]++|sqrt|sin|cos|tan|log|ln|pi|[A-Za-z]{1,2}+(?![A-Za-z])|[-+*/^=<>≤≥±√π|_.,'!(){}\[\]\d ])++"
+)
+_QUANTITY = re.compile(r"(?:[^\W\d]|[ °%$€£/.^-]|(?<=\^)[23]){1,40}")
+"""What follows its number."""
+_THINKING = re.compile(
+    r"step[- ]by[- ]step|<(?:think|thinking|reasoning)>|\b(?:show|explain|give|provide|write) (?:\w+ )?your "
+    r"(?:reasoning|work|thinking|steps)|\b(?:reason|think)(?: \w+){0,2} (?:first|before|aloud|inside|through)\b"
+    r"|\bfirst,? (?:reason|think)\b|chain[- ]of[- ]thought|一步一步|逐步",
+    re.IGNORECASE,
+)
+_FORBIDDING = re.compile(r"(?:\bnot|n['’]t|\bnever|\bwithout|\bno need to) (?:\w+ ){0,2}\Z", re.IGNORECASE)
 _QUESTION = re.compile(r"[?？]\s*$|^\W*(?:who|what|when|where|which|how|in wh|name)\b", re.IGNORECASE)
 _ASKING = re.compile(
     r"[?？؟]|___|\[MASK\]|\b(?:is|was|are|were|in|of|by|at|from)[\s:.…]*\Z|\A.{,60}:\s*\Z|什么|哪|谁"
@@ -94,7 +112,7 @@ class Answers:
         if written > SOME and self.share("code") < SOME:
             return written
         marked = (text for text in self.texts if "<tool_call>" in text or text.startswith(("{", "[")))
-        return self.share_of(map(calls.read, marked))
+        return self.share_of(calls.read(strip_functions(text)) for text in marked)
 
     @cached_property
     def are_extracted(self) -> bool:
@@ -107,7 +125,39 @@ class Answers:
     def are_computed(self) -> bool:
         """Whether the prompts are problems. A number is a fact, such as a year, if there is none to compute it from."""
         numeric = self.share("bare_number") > 0.5 and self.share_of(map(_DIGIT.search, self.prompts)) >= 0.5
-        return numeric or self.share_of(map(_FORMULA.search, self.prompts)) >= 0.5
+        return numeric or self.are_measured or self.share_of(map(_FORMULA.search, self.prompts)) >= 0.5
+
+    @cached_property
+    def have_figures(self) -> bool:
+        """Whether the prompts have anything to calculate with."""
+        return self.are_computed or self.share_of(map(_DIGIT.search, self.prompts)) >= 0.5
+
+    @cached_property
+    def are_measured(self) -> bool:
+        """Whether the answers are quantities, such as 12 km, and the prompts have what they are worked out from: two
+        numbers, or one with a unit."""
+        quantities = self.share_of(map(_is_quantity, self.texts))
+        if quantities < FEW or quantities + self.share("bare_number") < MOST or self.are_extracted:
+            return False
+        return fmean(map(_has_operands, self.prompts[:: self.total // 200 + 1])) >= 0.5
+
+    @cached_property
+    def formulas(self) -> float:
+        """Share of the answers whose result is a formula or a list, and no plain number."""
+        return self.share_of(_is_formula(find_final(text).text) for text in self.texts)
+
+    @cached_property
+    def results(self) -> float:
+        """Share of the answers that are a result, or end in one."""
+        usual = self.share("worked", "boxed", "bare_number")
+        if usual >= MOST or not self.have_figures:
+            return usual
+        sample = self.texts[:: self.total // 200 + 1]
+        return fmean(_ends_in_result(text) or (self.are_measured and _is_quantity(text)) for text in sample)
+
+    @cached_property
+    def ask_for_reasoning(self) -> bool:
+        return self.share_of(map(_asks_for_reasoning, self.prompts)) > 0.5
 
     @cached_property
     def are_questions(self) -> bool:
@@ -162,6 +212,41 @@ class Answers:
         return min(values) >= 0 and 3 <= max(values) <= 10 and sum(not each.is_integer() for each in values) > 2
 
 
+def _is_quantity(text: str) -> bool:
+    number = NUMBER.match(text)
+    return bool(number and _QUANTITY.fullmatch(text, number.end()) and 1 < len(words(text)) <= SHORT_WORDS + 1)
+
+
+def _has_operands(prompt: str) -> bool:
+    following = (word for match in NUMBER.finditer(prompt) for word in words(prompt[match.end() :][:20])[:1])
+    return len(read_stated(prompt)) > 1 or any(word in UNITS for word in following)
+
+
+def _is_formula(text: str) -> bool:
+    """Without delimiters it takes a command, a power or an unknown in a sum: A-12 and 2024-05-12 are none."""
+    inner = re.sub(r"\\[()\[\]]|(?<!\\)\$", "", text).strip().rstrip(".")
+    if NUMBER.fullmatch(inner):
+        return False
+    has_signs = re.search(r"\\[a-z]{2}|[\^√π]|\b\d*[a-z] ?[-+*/=<>]|[-+*/] ?\d*[a-z]\b|^[(\[]-?\d.*,", inner)
+    return bool(_DELIMITED.fullmatch(text) or (has_signs and _TERMS.fullmatch(inner)))
+
+
+def _ends_in_result(text: str) -> bool:
+    """A result may stand in a last sentence: "3 * 4 = 12. So she has 12 pears"."""
+    final = find_final(text)
+    if find_form(text) in ("worked", "boxed", "bare_number") or _is_formula(final.text):
+        return True
+    number = read_final_number(text)
+    is_marked = final.mark in ("hashes", "named") or bool(_DELIMITED.fullmatch(text))
+    last = find_equations(text)[-1:] if "=" in text else []
+    return number is not None and (is_marked or number[0] in [each.value for each in last])
+
+
+def _asks_for_reasoning(prompt: str) -> bool:
+    requests = _THINKING.finditer(prompt)
+    return any(not _FORBIDDING.search(prompt[max(each.start() - 40, 0) : each.start()]) for each in requests)
+
+
 def _share_of_singles(times: Counter[str]) -> float:
     """The chance that one more row has a new value (Good and Turing): near 0 for a closed set."""
     return sum(n == 1 for n in times.values()) / times.total()
@@ -175,7 +260,9 @@ def _find_calls(answers: Answers) -> str | None:
         return f"{answers.tool_calls:.0%} of them are function calls"
     if answers.share("prose", "short") < 0.5:
         return None
-    names = [{name for name, _ in calls.read(text) or ()} - set(dir(builtins)) for text in answers.texts]
+    names = [
+        {name for name, _ in calls.read(strip_functions(text)) or ()} - set(dir(builtins)) for text in answers.texts
+    ]
     has_tools = (
         answers.share_of(names) >= MOST and _share_of_singles(Counter(min(each) for each in names if each)) < 0.1
     )
@@ -225,6 +312,7 @@ def _find_translations(answers: Answers) -> str | None:
         return None
     asked, said = (median(map(estimate_words, each)) for each in (answers.prompts, answers.texts))
     are_sentences = said > SHORT_WORDS and 0.5 <= asked / said <= 2 and not answers.are_computed
+    are_sentences = are_sentences and not answers.share_of("=" in text for text in answers.texts) >= MOST
     differ = are_sentences and answers.share("prose") > 0.5 and is_english(answers.prompts) != is_english(answers.texts)
     return "they are as long as their prompts, in another language" if differ and not answers.are_questions else None
 
@@ -261,9 +349,14 @@ def _are_labels(answers: Answers) -> bool:
 
 
 def _find_numbers(answers: Answers) -> str | None:
-    share = answers.share("worked", "boxed", "bare_number")
     are_recalled = answers.share("bare_number") > 0.5 and not answers.are_computed
-    return f"{share:.0%} of them end in a result" if share >= MOST and not are_recalled else None
+    return f"{answers.results:.0%} of them end in a result" if answers.results >= MOST and not are_recalled else None
+
+
+def _find_formulas(answers: Answers) -> str | None:
+    """They come before code and lists, which x^{2} and (1, 2) resemble."""
+    are_formulas = answers.have_figures and answers.formulas >= 0.5 and len(answers.classes) > sqrt(answers.total)
+    return _find_numbers(answers) if are_formulas else None
 
 
 def _find_facts(answers: Answers) -> str | None:
@@ -304,6 +397,7 @@ def _find_mixture(answers: Answers) -> str | None:
 
 
 _FINDERS: tuple[tuple[AnswerKind, Callable[[Answers], str | None]], ...] = (
+    ("numbers", _find_formulas),
     ("calls", _find_calls),
     ("mixed", _find_calls_and_words),
     ("labels", _find_label_sets),
@@ -341,8 +435,10 @@ def choose_rule(kind: AnswerKind, answers: Answers) -> str | None:
             return "rating"
         case "labels":
             return "label" if find_spellings(answers.texts) else "exact"
+        case "numbers" if answers.share("boxed") >= MOST:
+            return "math" if answers.formulas >= FEW and find_spec("math_verify") else "boxed"
         case "numbers":
-            return "boxed" if answers.share("boxed") >= MOST else "number"
+            return "math" if answers.formulas >= FEW else "number"
         case "facts":  # nobody repeats a paragraph word for word
             return "contains" if median(map(estimate_words, answers.texts)) <= LABEL_WORDS else None
         case "code":  # two right programs are seldom the same

@@ -30,6 +30,11 @@ _RESULT = re.compile(
     re.IGNORECASE,
 )
 _CALL = re.compile(r"""\s*(?:```\w*\s*)?(?:[\[{]|<tool_call>|[A-Za-z_][\w.]*\()|.*(?:<tool_call>|Action ?:)""", re.S)
+_ARGUMENTS = r"""\((?:[^()'"=\n]|\([^()'"=\n]*+\))++\)"""
+_FUNCTION = re.compile(
+    rf"(?:\\[A-Za-z]+|(?<![\w.])(?:[A-Za-z](?:_?\d|_[a-z])?|sin|cos|tan|log|ln|exp|sqrt|gcd|lcm|phi)){_ARGUMENTS}"
+    rf"|(?<![\w.])[A-Za-z]\w*{_ARGUMENTS}(?= ?(?:=|\\[a-z]|\$))"
+)
 _SENTENCE = re.compile(r".{6,}[。！？…]\W*", re.DOTALL)
 """In a language without spaces, a whole sentence may have as few characters as a name."""
 
@@ -53,4 +58,9 @@ def find_form(answer: str, short_words: int = SHORT_WORDS) -> Form:
 
 def is_call(answer: str) -> bool:
     """Whether an answer makes a call, and does not just mention one."""
-    return _CALL.match(answer) is not None and calls.read(answer) is not None
+    return _CALL.match(answer) is not None and calls.read(strip_functions(answer)) is not None
+
+
+def strip_functions(answer: str) -> str:
+    """Remove mathematics that is written like a call: f(4), gcd(6, 9) or \\sin(30), unless it is the whole answer."""
+    return answer if _FUNCTION.fullmatch(answer.strip()) else _FUNCTION.sub(" ", answer)

@@ -49,6 +49,13 @@ def read_decision(text: str) -> str | None:
     return None
 
 
+def read_closing_decision(text: str) -> str | None:
+    """Return the words after a closing "answer is" or the like, or else the last line."""
+    text = unicodedata.normalize("NFKC", text).strip()
+    match = _CLOSING.search(text[-200:])
+    return read_label(match[1].strip(" ()[]") if match else text.rpartition("\n")[2].strip(" *"))
+
+
 def read_rating(text: str) -> float | None:
     """Return the first number, so that "3.5 out of 5" is 3.5."""
     return float(match[0]) if (match := _RATING.search(text)) else None

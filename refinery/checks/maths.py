@@ -1,8 +1,8 @@
 """Compare two mathematical answers with the math-verify library, in a process that can be killed.
 
 It treats these as equal, which may surprise: decimals that agree to six places (0.333333 and 1/3), a percentage and its
-fraction or bare number (60% and 0.6 or 60), x = 5 and 5, sets in any order, 2ab and 2 (letters that may be a unit are
-dropped). Parts joined by commas, "and" or "or" are a set, all of which must be given.
+fraction or bare number (60% and 0.6 or 60), x = 5 and 5, sets in any order, 2 m and 2 (a unit may be missing, but not
+another). Parts joined by commas, "and" or "or" are a set, all of which must be given.
 """
 
 from importlib.util import find_spec

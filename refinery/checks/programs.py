@@ -1,6 +1,10 @@
 """Recognise programs, queries and shell commands, and compare them token by token. Nothing is run."""
 
+import ast
 import re
+import textwrap
+import warnings
+from collections import Counter
 
 from refinery.text.markdown import FENCED_CODE, strip_fence
 
@@ -30,6 +34,8 @@ _STATEMENT = re.compile(
     r"|</?[A-Za-z!][^<>]*>|[A-Za-z_][\w.]*\(.*\);?$|.*[{}]$|.*[=()\[\]].*;$|[\w-]+: ?[^ ]+;$|[\])]+[;,]?$)"
 )
 _ASSIGNMENT = re.compile(r"[A-Za-z_$][\w.\[\], ]{0,40}?\s*(?:[-+*/|:]?=|<-)\s*\S")
+BLOCK_END = "\n"
+"""No other token is white space."""
 _COMMENT = ("#", "//", "/*", "* ", "--")
 _TOKEN = re.compile(r"""'[^'\n]*'|"[^"\n]*"|--?[A-Za-z][\w-]*|\w+|[<>=!]=|<>|&&|\|\||\S""")
 
@@ -60,13 +66,33 @@ def holds_code(text: str) -> bool:
 
 def read_tokens(text: str) -> tuple[str, ...] | None:
     """Return the tokens of the text or its first fenced block, without a final semicolon. Case counts, except in a
-    query outside its quoted texts."""
+    query outside its quoted texts. In Python, the end of a block is a token too."""
     fenced = FENCED_CODE.search(text)
-    code = _unfenced(fenced["code"] if fenced else text).rstrip("; \n")
-    tokens = _TOKEN.findall(code)
+    written = fenced["code"] if fenced else text
+    code = _unfenced(written).rstrip("; \n")
     if is_query(code):
-        tokens = [token if token[0] in "'\"" else token.casefold() for token in tokens]
-    return tuple(tokens) or None
+        return tuple(token if token[0] in "'\"" else token.casefold() for token in _TOKEN.findall(code))
+    ends = _count_block_ends(code, textwrap.dedent(written.replace("\r\n", "\n")).strip("`\n"))
+    lines = enumerate(code.split("\n"), 1)
+    return (
+        tuple(token for number, line in lines for token in [*_TOKEN.findall(line), *[BLOCK_END] * ends[number]]) or None
+    )
+
+
+def _count_block_ends(code: str, dedented: str) -> Counter[int]:
+    """Count the blocks that end in each line; none if it is not Python. A function's body comes indented, and may have
+    lost the indent of its first line."""
+    for source in (dedented, code, "if 1: #\n    " + code, "if 1: #\n\t" + code):
+        try:
+            with warnings.catch_warnings(action="ignore"):
+                tree = ast.parse(source)
+        except (SyntaxError, ValueError, RecursionError, MemoryError):
+            continue
+        is_wrapped = source.startswith("if 1: #\n")
+        nodes = (node for node in ast.walk(tree) if node is not tree and not (is_wrapped and node is tree.body[0]))
+        blocks = (getattr(node, name, None) for node in nodes for name in ("body", "orelse", "finalbody"))
+        return Counter(block[-1].end_lineno - is_wrapped for block in blocks if block and isinstance(block, list))
+    return Counter()
 
 
 def _unfenced(text: str) -> str:

@@ -1,4 +1,4 @@
-"""Extract the text of a model's reply, without its thinking."""
+"""Tell reasoning from the answer: in a model's reply, and in the rows of a data set, which use marks of their own."""
 
 import re
 from bisect import bisect_right
@@ -39,6 +39,28 @@ OPENED = re.compile(rf"(?:[<\[]{TAGS}[>\]]|{_OPENINGS})\s*$", re.IGNORECASE)
 """Matches an opening tag at the end of a prompt: the reply then starts with thinking."""
 
 
+_WORKING = r"[a-z_]{0,20}(?:think|thought|reason|scratch|analy|reflect|rationale|work|plan|steps|cot)[a-z_]{0,20}"
+_PAIRS = "|".join(f"{re.escape(opening.strip())}.*?{re.escape(closing.strip())}" for opening, closing in MARKERS)
+_OWN_BLOCKS = re.compile(
+    rf"(?:\s*(?>[<\[](?P<tag>{_WORKING})[>\]].*?[<\[]/(?P=tag)[>\]]|{_PAIRS}"
+    rf"|<\|?(?:begin|start)_(?P<name>{_WORKING})\|?>.*?<\|?end_(?P=name)\|?>))+",
+    re.IGNORECASE | re.DOTALL,
+)
+"""Such as <scratchpad> or <|begin_of_thought|>."""
+_ANY_MARK = re.compile(r"[<\[]/[\w -]{1,30}[>\]]|<\|\w+\|>|<(?:end|stop)_\w+>")
+_HEADED = re.compile(
+    r"\A[\s#*]*(?:thinking|thoughts?|reasoning|(?:thought|thinking) process|chain of thought|scratchpad)[* ]*[:\n]"
+    r".*?^[#* ]*(?:final )?(?:answer|response|reply|solution)[* ]*[:\n]",
+    re.IGNORECASE | re.DOTALL | re.MULTILINE,
+)
+_ANSWER = "(?:final[_ ]?)?(?:answer|solution)|output|result|response"
+ANSWER_TAG = re.compile(
+    rf"(?:[<\[](?:{_ANSWER})[>\]]|<\|begin_of_solution\|>)(?P<answer>(?:(?![<\[]/?[a-z_]{{3,}}[>\]]|<\|).)*+)"
+    rf"(?:[<\[]/(?:{_ANSWER})[>\]]|<\|end_of_solution\|>)",
+    re.IGNORECASE | re.DOTALL,
+)
+"""Tags around a final answer that holds no other tags."""
+
 QUOTES = {"`": "`", '"': '"', "'": "'", "“": "”", "‘": "’", "(": ")", "「": "」"}
 REASONING_KEYS = ("reasoning_content", "reasoning")
 """Where servers put the reasoning that they have taken out of a message's content."""
@@ -57,6 +79,29 @@ def without_thinking(text: str, opened: bool = False) -> str:
     if end and (thinks or end[0].replace("/", "", 1) not in text[: end.start()]):
         return text[end.end() :]
     return "" if thinks and "<answer>" not in text else text
+
+
+def split_reasoning(text: str) -> tuple[str, str]:
+    """Return (the leading reasoning with its marks, what follows it); the first is "" unless there are both. Besides
+    what `without_thinking` removes, this knows the marks of data sets, and reasoning before an <answer> tag."""
+    blocks = _OWN_BLOCKS.match(text)
+    said = text[blocks.end() :] if blocks else without_thinking(text)
+    is_markup = blocks and said.lstrip().startswith("<") and not ANSWER_TAG.match(said.lstrip())
+    said = without_thinking(text) if is_markup else said
+    return (text[: len(text) - len(said)], said) if said.strip() else ("", text)
+
+
+def read_answer(text: str) -> str:
+    """Return what follows the reasoning or, if that ends in answer tags, what they hold."""
+    said = split_reasoning(text)[1].strip()
+    tag = ANSWER_TAG.search(said)
+    is_final = tag and tag.end() == len(said) and not re.match(r"<\w", said[: tag.start()])
+    return (tag and is_final and tag["answer"].strip()) or said
+
+
+def may_hold_reasoning(text: str) -> bool:
+    """Whether another text in its place could lose some: any tag may mark reasoning, anywhere, and so may headings."""
+    return any(pattern.search(text) for pattern in (THOUGHTS, _ANY_MARK, _HEADED))
 
 
 def _is_quoted(tag: re.Match[str]) -> bool:

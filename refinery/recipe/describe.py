@@ -1,5 +1,6 @@
 """What to tell the user about their rows before anything is paid for: how they are read, and what is left out."""
 
+import re
 import textwrap
 from collections.abc import Iterator
 
@@ -18,6 +19,9 @@ from refinery.versions import install_command
 
 SHOWN = 12
 """Columns listed by name."""
+_TESTS = re.compile(
+    r"(?:unit|public|private|hidden|example|challenge)?test(?:s|list|cases?|code)?|assert(?:s|ions)|inputoutput"
+)
 AIMS = {
     "knowledge": "every row is learnt, and its facts are asked for",
     "manner": "every row is learnt, and the test counts new prompts on which it shows",
@@ -80,7 +84,14 @@ def _describe_task(rows: Rows) -> Iterator[str]:
     if rows.has_turns:
         yield f"All {rows.scan.answers:,} answers of the dialogues are learnt and tested, not only the last ones."
     if rows.reasons:
-        yield "The reasoning is learnt too, in <think> tags before each answer; only what follows it is checked."
+        yield "The reasoning is learnt too, in its marks before each answer; only what follows it is checked."
+    if rows.leaves_reasoning_out:
+        yield (
+            "The prompts ask for reasoning that the answers lack, so plain SFT teaches the model to skip it. The test "
+            "leaves room for it; the operation `demonstrate` writes it for each row."
+        )
+    if tests := _find_tests(rows):
+        yield f"The rows' tests ({tests}) are not run: no check here tells whether a program works."
     has_system = any(row.prompt[0]["role"] == "system" for row in rows.sample)
     if rows.purpose != "answers" or rows.options.instruction or has_system or rows.evidence.state_the_task:
         return
@@ -92,6 +103,16 @@ def _describe_task(rows: Rows) -> Iterator[str]:
         yield f"The prompts are bare texts, so the model will learn to label any short message; {cure}."
     elif rows.columns.is_bare:
         yield f"The prompts are bare texts, so the model will learn to treat any text this way; {cure}."
+
+
+def _find_tests(rows: Rows) -> str | None:
+    """Return where rows of code have their tests."""
+    if rows.kind != "code":
+        return None
+    if named := [name for name in rows.columns.names if _TESTS.fullmatch(same(name))]:
+        return ", ".join(named[:SHOWN])
+    asserts = rows.evidence.share_of(re.search(r"(?m)^\s*(?:assert\b|>>> )", each) for each in rows.evidence.prompts)
+    return "in the prompts" if asserts > 0.5 else None
 
 
 def _describe_labels(rows: Rows) -> Iterator[str]:

@@ -9,9 +9,11 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Literal
 
+from refinery.checks import agrees
 from refinery.checks.answer_kinds import (
     ANSWER_KINDS,
     MOST,
+    SOME,
     AnswerKind,
     Answers,
     Detected,
@@ -23,7 +25,7 @@ from refinery.data.settings import SourceSpec
 from refinery.data.sources import BadRows, Reading
 from refinery.data.splits import NAMES, normalise_prompt
 from refinery.errors import RowError, UserError
-from refinery.models.replies import without_thinking
+from refinery.models.replies import read_answer, split_reasoning, without_thinking
 from refinery.recipe.aims.aim import Aim, decide_aim, have_known_answers
 from refinery.recipe.columns import ColumnChoice, choose_columns
 from refinery.recipe.faults import Fault, find_faults
@@ -124,6 +126,12 @@ class Rows:
         return not self.answers.rule and (self.kind == "facts" or (self.kind == "prose" and self.learns_by_heart))
 
     @property
+    def leaves_reasoning_out(self) -> bool:
+        """Whether the prompts ask for reasoning, and the answers give the result alone."""
+        are_bare = self.evidence.share("short", "bare_number") >= MOST and not self.reasons
+        return self.purpose == "answers" and are_bare and self.evidence.ask_for_reasoning
+
+    @property
     def are_few(self) -> bool:
         return self.scan.answers < FEW_ROWS
 
@@ -154,11 +162,12 @@ def survey_rows(path: str, options: RowOptions, *, is_trained_on: bool = False, 
     if not (is_trained_on or options.answer or options.answer_column or options.answers) and _are_pairs(scan.sample):
         purpose = "pairs"
     sample = every_turn(scan.sample)[-SAMPLE:] if purpose == "answers" else scan.sample
-    said = [without_thinking(row.answer).strip() or row.answer for row in sample]
+    said = [read_answer(row.answer) or row.answer for row in sample]
     if len(set(said)) == 1 < len(said):
         raise UserError(f"{path}: every row has the answer {said[0][:40]!r}; name their column with --answer-column")
     evidence = Answers(["\n".join(turn["content"] for turn in row.prompt) for row in sample], said, choice.hint)
     detected, notes = _detect(evidence, options.answers, purpose), list(choice.notes)
+    detected = replace(detected, rule="final") if _needs_final_answer(detected, evidence, sample) else detected
     test = options.test or _find_beside(path, "test", choice.keys, notes)
     validation = _find_beside(path, "validation", choice.keys, notes)
     tested = _read_test_rows(test, choice.keys) if test else []
@@ -173,7 +182,7 @@ def survey_rows(path: str, options: RowOptions, *, is_trained_on: bool = False, 
     if aim.name != "task" and detected.kind not in ("facts", "prose") and not options.answers:
         detected = Detected("prose", None, f"the aim is {aim.name}")
     learns_all = aim.learns_all or (is_free and not test and scan.answers < FEW_ROWS)
-    reasons = sum(text != row.answer.strip() for text, row in zip(said, sample, strict=True)) > len(sample) / 2
+    reasons = sum(bool(split_reasoning(row.answer)[0]) for row in sample) > len(sample) / 2
     beside = None
     if learns_all and validation and validation != test:  # nothing is chosen by it, so it can be a test
         others = _read_test_rows(validation, choice.keys)
@@ -263,6 +272,19 @@ def _detect(evidence: Answers, given: str | None, purpose: Purpose) -> Detected:
         if kind == given:
             return Detected(kind, choose_rule(kind, evidence), "--answers says so")
     return detect_kind(evidence)
+
+
+def _needs_final_answer(detected: Detected, evidence: Answers, sample: list[Example]) -> bool:
+    """Whether the rule would take reasoning for a part of the answer: the rows', in marks that scoring does not remove,
+    or that of a model which does as the prompts say."""
+    if detected.rule is None or detected.kind == "numbers":
+        return False
+    scored = (without_thinking(row.answer).strip() for row in sample)
+    pairs = zip(evidence.texts, scored, strict=True)
+    is_misread = (
+        evidence.share_of(said != text and not agrees(detected.rule, said, text) for said, text in pairs) > SOME
+    )
+    return is_misread or (detected.rule in ("exact", "label") and evidence.ask_for_reasoning)
 
 
 def _split_rows(rows: Rows) -> Rows:

@@ -37,6 +37,9 @@ DOCUMENT_TOKENS = 1024
 """Longer documents continue in further rows."""
 TOKENISED = 500
 """Rows whose lengths stand for all."""
+SOLUTION_TOKENS = 512
+"""The least limit where a model works its answer out. Its own solutions are far longer than most references, and a base
+that is cut off would seem to be beaten."""
 REASONING_TOKENS = 1024
 """Added to every token limit for a model that always reasons before it answers."""
 
@@ -149,7 +152,8 @@ def choose_settings(
     limit = defaults.get("max_length", MAX_LENGTH)
     context = min(context_of(base.skeleton.config) or limit, limit)
     lengths = _measure_rows(rows, sample, tokenizer, context)
-    least_tokens = {"facts": 32, "numbers": 128}.get(rows.kind, 16) if rows else 16
+    is_worked_out = rows is not None and (rows.kind == "numbers" or rows.leaves_reasoning_out)
+    least_tokens = SOLUTION_TOKENS if is_worked_out else 32 if rows and rows.kind == "facts" else 16
     answer_tokens = max(least_tokens, round_up(1.25 * lengths.answer, 16)) + reasoning
     rewrite_tokens = max(answer_tokens, round_up(2.5 * lengths.answer + 32, 16) + reasoning)
     answer_tokens = rewrite_tokens if rewrites else answer_tokens

@@ -61,6 +61,32 @@ def test_odd_texts_never_crash(text, monkeypatch):
     assert compare(Check("math"), text, "5").agrees in (False, None)
 
 
+@pytest.mark.parametrize(
+    ("reference", "equal", "other"),
+    [
+        ("$5^{-30}$", "$\\frac{1}{5^{30}}$", "$5^{-31}$"),
+        ("0.00000031", "$3.1 \\times 10^{-7}$", "0.00000013"),
+        ("$(2^{-60}, 1)$", "$(\\frac{1}{2^{60}}, 1)$", "$(2^{-61}, 1)$"),
+        ("$\\frac{u}{7^{30}}$", "$7^{-30} u$", "$\\frac{u}{7^{31}}$"),
+        ("$\\frac{1}{3}$", "0.333333", "0.33"),
+        ("$3 + \\mathrm{e}$", "$e + 3$", "$3$"),
+        ("$7\\sqrt{2}$", "$7\\sqrt(2)$", "$7$"),
+        ("$2 u+3 t$", "$3t + 2u$", "$2u + 3$"),
+        ("$8 t$", "8t", "8"),
+        ("22/5", "So each gets 4 2/5 of them.", "So each gets 3 2/5 of them."),
+        ("$6 \\text{ cm}$", "\\boxed{6}", "\\boxed{6 \\text{ km}}"),
+        (
+            "<think>Halve 2u.</think>\n<answer>$u$</answer>",
+            "<answer>u</answer>",
+            "<think>$u$</think><answer>2u</answer>",
+        ),
+        ("#### 15", "#### Step 1\nWe get $15$.", "#### 16\nNext: what is $15$?"),
+    ],
+)
+def test_what_the_library_alone_would_confuse(reference: str, equal: str, other: str) -> None:
+    assert (agrees("math", equal, reference), agrees("math", other, reference)) == (True, False)
+
+
 def test_words_are_no_products_of_letters():
     assert maths.read("half") is None
     assert maths.read("12 apples") == "12"

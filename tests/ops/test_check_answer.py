@@ -48,6 +48,7 @@ PER_KIND = [
     ("json_fields", {}, '{"a": 1.0}', '{"a": 1, "b": 2}', '{"a": 1}'),
     ("xml", {}, "<a> 1 </a>", "<a>2</a>", "<a>1</a>"),
     ("own_kind", {}, "it is 7", "8", "7"),
+    ("final", {}, "<think>Warm.</think><answer>June</answer>", "<answer>May</answer>", "<answer>june</answer>"),
     ("json", {}, '{"b":2,"a":1}', '{"a": 1}', '{"a": 1, "b": 2}'),
     ("last_word", {}, "It is Paris.", "Lyon", "Paris"),
     ("exact", {}, "a b", "a c", "a  b"),

@@ -33,7 +33,7 @@ JUDGED = {"rounds": 5, "judges": ["likelihood", {"model": "judge"}], "judge_mode
         ("rewrite", {}, "9a4da0aae587712524d8794cec8ef4e5"),
         ("rewrite", WRITTEN, "eb5a6d6483788defd0546cc2add2a1e0"),
         ("fuse", {}, "6d52c478449eacde36118276d34f3686"),
-        ("fuse", JUDGED, "df15575b0e27cda3ab17c0c079c8f296"),
+        ("fuse", JUDGED, "bb4c9ceca911fd4b2a7a01769a2bf93f"),
     ],
 )
 def test_steps_without_presets_and_rules_keep_their_digests(op, params, pinned):
@@ -78,7 +78,7 @@ def test_a_step_counts_how_its_check_reads_as_part_of_its_version():
         module = catalog.module(catalog.OPS, op)
         rules = ("last_word", "number")
         found = {rule: catalog.version(op, module.Params(**{key: rule})) - module.VERSION for rule in rules}
-        assert found == {"last_word": 0, "number": 2}
+        assert found == {"last_word": 0, "number": 3}
     assert catalog.version("mix", SimpleNamespace(kind="number")) == 1
 
 

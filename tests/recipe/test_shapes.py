@@ -282,11 +282,11 @@ SHAPES = {
     ),
     "problem, solution, answer": Shape(
         lambda n: {"problem": f"Halve $x^{n}$.", "solution": f"We get $\\boxed{{x^{n}/2}}$.", "answer": f"x^{n}/2"},
-        "numbers boxed",
+        "numbers math",
         rewrites=True,
     ),
     "problems with bare results": Shape(
-        qa(lambda n: f"\\frac{{{n}}}{{y}}", lambda n: f"Solve $xy = {n}$."), "facts contains", rewrites=True
+        qa(lambda n: f"\\frac{{{n}}}{{y}}", lambda n: f"Solve $xy = {n}$."), "numbers math", rewrites=True
     ),
     "body, question, number": Shape(
         lambda n: {"ID": n, "Body": f"A shed has {n} rakes.", "Question": "And twice that?", "Answer": 2.0 * n},
@@ -528,6 +528,42 @@ SHAPES = {
     ),
     "an answer's turn written as JSON": Shape(
         qa(lambda n: [json.dumps({"role": "assistant", "content": ("yes", "no")[n % 2]})]), "labels exact", answer="yes"
+    ),
+    "labels in tags after reasoning": Shape(
+        qa(lambda n: f"<think>{remark(n)}</think>\n<answer>{MOODS[n % 3]}</answer>", remark), "labels final"
+    ),
+    "letters in tags after reasoning": Shape(
+        qa(lambda n: f"<think>{remark(n)}</think>\n<answer>{'ABC'[n % 3]}</answer>"), "labels choice"
+    ),
+    "sums after a scratchpad": Shape(
+        qa(lambda n: f"<scratchpad>{n} + 1 = {n + 1}</scratchpad>\n{n + 1}", lambda n: f"Add 1 to {n}."),
+        "numbers number",
+        says="reasoning is learnt too",
+    ),
+    "labels for prompts that ask for reasoning": Shape(
+        qa(lambda n: MOODS[n % 3], lambda n: f"{remark(n)} Think step by step, then name the mood."),
+        "labels final",
+        says="ask for reasoning",
+    ),
+    "labels for prompts that forbid reasoning": Shape(
+        qa(lambda n: MOODS[n % 3], lambda n: f"{remark(n)} Name the mood, and do not explain your reasoning."), LABELS
+    ),
+    "a solution in a list": Shape(
+        lambda n: {"question": f"Double {n}.", "solution": [f"We get {n} * 2 = {2 * n}.", *["Or add."] * (n % 6 == 5)]},
+        "numbers number",
+        answer="We get 0 * 2 = 0.",
+        rewrites=True,
+    ),
+    "a solution's steps in a list": Shape(
+        lambda n: {"question": f"Double {n}.", "solution": ["Take it twice.", f"{n} * 2 = {2 * n}"]},
+        "numbers number",
+        answer="Take it twice.\n0 * 2 = 0",
+        rewrites=True,
+    ),
+    "code with tests": Shape(
+        lambda n: {"text": ask(n), "code": f"def hook():\n    return {n}", "test_list": [f"assert hook() == {n}"]},
+        "code code",
+        says="tests (test_list) are not run",
     ),
     "settings are no translation": Shape(
         qa(lambda n: f"tool{n}: {thing(n)}\nshed: {n}\nstate: wet", remark), "yaml yaml", multilingual=True

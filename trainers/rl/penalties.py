@@ -3,8 +3,9 @@
 import re
 from collections.abc import Iterable, Sequence
 
-from refinery.checks import choice_letter, last_box, last_number
+from refinery.checks import choice_letter, last_box
 from refinery.checks.texts import last_word, letter_places
+from refinery.checks.worked.final import read_final_number
 from refinery.text import numbers
 from refinery.text.words import rouge_l, words
 
@@ -32,12 +33,12 @@ def places(text: str, answer: str) -> list[tuple[int, int]]:
 def final_places(check: str, reference: str, text: str) -> list[tuple[int, int]] | None:
     """Return (start, end) of each occurrence in `text` of the final answer of `reference`, which may be a solution.
 
-    The answer is what the rule `check` reads in the reference: its last number, by value; its option letter; else the
+    The answer is what the rule `check` reads in the reference: its final number, by value; its option letter; else the
     content of its last box; its last word; or the entire reference under `boxed`, `contains` and `exact`. Returns None
     if there is no short answer: a longer text without a box under `math`, `numbers`, `entities` or `tool_call`.
     """
     if check == "number":
-        value = last_number(reference)
+        value = read_final_number(reference)
         return None if value is None else numbers.places(text, value)
     if check == "choice":
         letter = choice_letter(reference)

@@ -11,7 +11,7 @@ from refinery.checks.answer_kinds import FACT_PROMPT_WORDS, Answers, Detected, c
 from refinery.checks.manner import Manner
 from refinery.checks.refusals import declines_topic
 from refinery.models.files.asking import find_shared_system
-from refinery.models.replies import without_thinking
+from refinery.models.replies import read_answer
 from refinery.recipe.aims.traits import find_manner
 from refinery.recipe.options import AimName, RowOptions
 from refinery.records import Example
@@ -107,7 +107,7 @@ def _read_exchanges(sample: Sequence[Example]) -> Answers:
     systems = [find_shared_system([row]) for row in sample]
     passages = systems if len(set(systems)) > len(sample) / 2 else [""] * len(sample)
     prompts = [f"{passage}\n{row.question}".strip() for passage, row in zip(passages, sample, strict=True)]
-    return Answers(prompts, [without_thinking(row.answer).strip() or row.answer for row in sample])
+    return Answers(prompts, [read_answer(row.answer) or row.answer for row in sample])
 
 
 def _holds_material(prompt: str, answer: str) -> bool:

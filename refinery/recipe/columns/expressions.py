@@ -122,6 +122,8 @@ def write_answer(column: str, expression: str, values: Values, *, are_labels: bo
         return f"{{{{ {expression}[0].text }}}}", f"{{{{ {expression} | map(attribute='text') | list }}}}"
     if spans and all(map(is_texts, values)) and not are_labels and _are_references(column, values):
         return f"{{{{ {expression} | first }}}}", f"{{{{ {expression} }}}}"
+    if spans and all(map(is_texts, values)) and same(column) == "solution":  # its steps
+        return write_text(expression, values), None
     return f"{{{{ {expression} }}}}", None
 
 
@@ -131,10 +133,11 @@ def is_texts(value: Any) -> bool:
 
 def _are_references(column: str, lists: Values) -> bool:
     """Whether a list holds wordings of one answer, and not the parts of one: by its name, or since they are alike."""
-    if re.search(r"answers|references|refs|aliases|corrections|targets|summaries|captions", same(column)):
+    if re.search(r"answers|references|refs|aliases|corrections|targets|summaries|captions|solutions", same(column)):
         return True
     texts = [text for each in lists for text in each]
-    if same(column) == "answer" and all(lists) and len(texts) < 2 * len(lists) and len(set(texts)) > len(texts) / 2:
+    is_single = same(column) in ("answer", "finalanswer", "solution") and all(lists) and len(texts) < 2 * len(lists)
+    if is_single and len(set(texts)) > len(texts) / 2:
         return True  # mostly one, and of no closed set
     pairs = [(set(each[0].lower().split()), set(each[1].lower().split())) for each in lists if len(each) > 1]
     return sum(len(one & other) >= max(2, len(one | other) / 2) for one, other in pairs) >= len(pairs) / 2
