@@ -252,7 +252,7 @@ class ServedLM(TemplateLM):
                 return reply
             return replace(reply, text=decode_reply(self.tokenizer, self.tok_encode(reply.text, False)))
         except RowError as error:
-            if error.reason in ("empty_response", "refused"):
+            if error.reason in ("empty_response", "cut_off", "refused"):
                 return Reply("", "length" if "length" in error.detail else "stop", 0, 0)
             raise
 

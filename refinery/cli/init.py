@@ -101,6 +101,7 @@ def init(
     aim: options.Aim = None,
     writer: options.WriterModel = None,
     writer_url: options.WriterUrl = None,
+    purpose: options.Purpose = None,
 ) -> None:
     about_rows = options.row_options(locals())
     about_rows |= {"to": to} if model else {}

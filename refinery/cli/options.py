@@ -90,11 +90,25 @@ Aim = Annotated[
 ]
 WriterModel = Annotated[
     str | None,
-    typer.Option("--writer", help="A stronger model for rewording: a hub id, a folder, or its name at --writer-url."),
+    typer.Option(
+        "--writer",
+        help="A stronger model for rewording: a hub id, a folder, a server's URL, or its name at --writer-url.",
+    ),
 ]
 WriterUrl = Annotated[
     str | None,
     typer.Option("--writer-url", help="The writer's OpenAI-compatible server, up to /v1; its key is $OPENAI_API_KEY."),
+]
+Purpose = Annotated[
+    str | None,
+    typer.Option(
+        "--purpose",
+        help="What the answers are rewritten for: closer (to the model; the default), mend (spelling and grammar), "
+        "shorten, translate:LANGUAGE, or an instruction of your own. It sets the prompt and the checks.",
+    ),
+]
+DryRun = Annotated[
+    bool, typer.Option("--dry-run", help="Write the spec, print the requests, tokens and cost, and send nothing.")
 ]
 JudgeModel = Annotated[
     str | None,
@@ -126,7 +140,7 @@ FailUnless = Annotated[
 
 ROW_OPTIONS = (
     *("test", "answers", "prompt_column", "answer_column", "prompt", "answer", "instruction", "system"),
-    *("rewrite", "judge", "judge_url", "baseline", "clean", "aim", "writer", "writer_url"),
+    *("rewrite", "judge", "judge_url", "baseline", "clean", "aim", "writer", "writer_url", "purpose"),
 )
 
 

@@ -61,12 +61,20 @@ def run(
     aim: options.Aim = None,
     writer: options.WriterModel = None,
     writer_url: options.WriterUrl = None,
+    purpose: options.Purpose = None,
+    dry_run: options.DryRun = False,
 ) -> None:
     about_rows = options.row_options(locals())
     loaded = load_spec(options.write_spec_for_rows(spec, model, set_, **about_rows) or spec, set_)
     if model is None:  # else writing or finding the spec has looked at its rows
         warn_of_changed_rows(loaded, to_stderr)
     gates = gates_after(loaded, fail_if, fail_unless)
+    if dry_run or (model and loaded.graph and any(each.backend == "openai" for each in loaded.models.values())):
+        from refinery.plan.forecast import describe_forecast, forecast_requests
+
+        to_stderr("\n".join(describe_forecast(loaded, forecast_requests(loaded))))
+    if dry_run:
+        return
     with interruptible(loaded, *(["--on", on] if on else [])):
         run_pipeline(loaded, stage, Display(), on=on, processes=processes)
     gates()
@@ -88,9 +96,7 @@ def refine_command(
     fuse: Annotated[bool, typer.Option("--fuse", help="Also merge each rewrite with its reference.")] = False,
     judge: Annotated[
         str | None,
-        typer.Option(
-            "--judge", help="A model that checks long answers and other languages; or its name at --judge-url."
-        ),
+        typer.Option("--judge", help="A model that checks every rewrite: as --model, or its name at --judge-url."),
     ] = None,
     judge_url: options.JudgeUrl = None,
     answers: options.AnswerKind = None,
@@ -100,16 +106,30 @@ def refine_command(
     answer: options.AnswerTemplate = None,
     set_: Overrides = [],  # noqa: B006
     json: Json = False,
+    purpose: options.Purpose = None,
+    dry_run: options.DryRun = False,
 ) -> None:
     about_rows = options.row_options(locals())
-    from refinery.recipe.refine.refine_file import refine_file
+    from refinery.recipe.refine.refine_file import PlannedFile, refine_file
 
     message = "interrupted: what was finished is stored; the same command goes on from there"
     with ending_with(message), prompt_exit(message):
         refined = refine_file(
-            rows, model, model_url=model_url, to=to, fuse=fuse, overrides=set_, progress=Display(), **about_rows
+            rows,
+            model,
+            model_url=model_url,
+            to=to,
+            fuse=fuse,
+            overrides=set_,
+            progress=Display(),
+            dry_run=dry_run,
+            **about_rows,
         )
-    return print_json(refined.plain()) if json else _print_refined(refined)
+    if json:
+        return print_json(refined.plain())
+    if isinstance(refined, PlannedFile):
+        return echo(f"nothing was sent; read or edit {refined.spec._file}, and repeat the command without --dry-run")
+    return _print_refined(refined)
 
 
 def _print_refined(refined: "RefinedFile") -> None:

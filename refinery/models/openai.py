@@ -6,6 +6,7 @@ import re
 import threading
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
+from dataclasses import replace
 from functools import partial
 from typing import Any, NoReturn, TypeVar, cast
 
@@ -19,7 +20,7 @@ from refinery.models.fields import Fields
 from refinery.models.http import DEEPEST_BODY, MOST_TOKENS, Failure, is_too_deep, load_json
 from refinery.models.interface import Likelihood, Prompt, Reply, Request, Sampling, check_text, continues, texts_of
 from refinery.models.refusals import NO_ENDPOINT, VERSIONED, heard
-from refinery.models.replies import read_reasoning, with_thinking
+from refinery.models.replies import read_reasoning, with_thinking, without_thinking
 from refinery.models.servers import ServerPool
 from refinery.models.settings import ModelSpec
 from refinery.records import Message
@@ -42,6 +43,10 @@ SPACELESS = re.compile(r"[\u0e00-\u0eff\u1000-\u109f\u1780-\u17ff\u3040-\u30ff\u
 """Letters of languages that put no spaces between words."""
 
 
+class _NeedsRoom(RowError):
+    """Reasoning has cut a reply short, and the model's entry allows more tokens."""
+
+
 class OpenAIModel:
     """A served model. Raises RowError if one request failed permanently, and UserError if all would: a wrong key, model
     or address, a server that is down or always fails, a spent budget."""
@@ -59,6 +64,7 @@ class OpenAIModel:
         self.fields = Fields(self.place, spec.body)
         self._loading = threading.Lock()
         self._tokenizer: Any = None
+        self._reasons = False
 
     async def generate(self, prompt: Prompt, sampling: Sampling, sample: int = 0) -> Reply:
         check_text(*texts_of(prompt))
@@ -108,7 +114,26 @@ class OpenAIModel:
         return tokens.prompt_ids(self._tokenizer or await asyncio.to_thread(self._tokens), prompt, options)
 
     async def _write(self, prompt: Prompt | list[int], sampling: Sampling, name: str) -> Reply:
-        return await self._send(prompt, {}, sampling, name, partial(self.read_reply, prompt, sampling))
+        """A model that is seen to reason gets more tokens. They are not asked for at once, since a small server refuses
+        a limit beyond its context, and a model that repeats itself would use them up."""
+
+        def send(room: int, may_retry: bool = False) -> Awaitable[Reply]:
+            limited = replace(sampling, max_tokens=sampling.max_tokens + room) if room else sampling
+            return self._send(prompt, {}, limited, name, partial(self.read_reply, prompt, limited, may_retry=may_retry))
+
+        room = self.spec.reasoning_tokens
+        if not self._reasons:
+            try:
+                return await send(0, may_retry=room > 0)
+            except _NeedsRoom:
+                self._reasons = True
+        while True:
+            try:
+                return await send(room)
+            except RowError as error:
+                if not room or error.reason not in ("prompt_too_long", "bad_request"):
+                    raise
+                room = room // 2 if room > sampling.max_tokens else 0
 
     def _send(
         self,
@@ -201,9 +226,16 @@ class OpenAIModel:
     # ---- what comes back
 
     def read_reply(
-        self, prompt: Prompt | list[int], sampling: Sampling, content: bytes, batched: bool = False
+        self,
+        prompt: Prompt | list[int],
+        sampling: Sampling,
+        content: bytes,
+        batched: bool = False,
+        *,
+        may_retry: bool = False,
     ) -> Reply:
-        """Parse a response's body and charge its tokens. Raises Failure if another try may succeed, else RowError."""
+        """Parse a response's body and charge its tokens. Raises Failure if another try may succeed, else RowError.
+        `may_retry`: the request can be sent again with room to reason."""
         data = self._parsed(content)
         try:
             read, written = self._spent(data.get("usage"), batched)
@@ -226,9 +258,13 @@ class OpenAIModel:
         for stop in sampling.stop:  # not every service supports stop texts
             text, found, _ = (text or "").partition(stop)
             reason = "stop" if found else reason
+        if may_retry and reason in CUT and _has_reasoned(text or "", message, data.get("usage")):
+            raise _NeedsRoom("cut_off")
         if not text or not text.strip():
-            cure = ", all of it reasoning: raise `max_tokens`, or turn thinking off" if reason in CUT else ""
-            raise RowError("empty_response", f"finish_reason {reason or None}{cure}")
+            if reason in CUT and "message" in choice:
+                used = f"finish_reason length after {written or sampling.max_tokens:,} tokens, all of it reasoning"
+                raise RowError("cut_off", f"{used}: raise `max_tokens`, or turn thinking off")
+            raise RowError("empty_response", f"finish_reason {reason or None}")
         if not reason:
             raise Failure("unfinished", f"no finish_reason after {len(text)} characters")
         if SURELY <= read < (least := tokens_at_least(prompt)):
@@ -327,6 +363,13 @@ def _encode_prompt(prompt: Prompt | list[int]) -> tuple[str, str]:
         return "/completions", f'"prompt":{json.dumps(prompt)}'
     messages = cast(list[Message], prompt)
     return CHAT, f'"messages":{canonical_messages(messages)}{GO_ON if continues(messages) else ""}'
+
+
+def _has_reasoned(text: str, message: dict[str, Any], usage: Any) -> bool:
+    """A service may hide the reasoning and only count it, send it apart, or leave it in the text."""
+    details = usage.get("completion_tokens_details") if isinstance(usage, dict) else None
+    is_counted = isinstance(details, dict) and details.get("reasoning_tokens")
+    return bool(is_counted or read_reasoning(message) or not text.strip() or without_thinking(text) != text)
 
 
 def _text(content: Any) -> Any:

@@ -62,6 +62,9 @@ class ModelSpec(Section):
     counts as a failure."""
     price: Price | None = None
     """For plan and budget; a cost is unknown without it."""
+    reasoning_tokens: int = Field(default=0, ge=0)
+    """openai: once reasoning has cut a reply short, that request and all later ones may use this many tokens more than
+    their `max_tokens`, or as many as the server allows. Changing it does not rerun any step."""
     budget: PositiveFloat | None = None
     """USD that one run may spend on this model; needs a price. Requests in flight at the limit are still billed."""
     batch: bool = False

@@ -36,6 +36,8 @@ class Context:
         self.step, self.seed, self.window = step, seed, window
         self.prepared: Any = None
         """The result of the op's `prepare` over all rows, if it has one."""
+        self.remembered: dict[str, Any] = {}
+        """What a step works out once, for all its rows in this process."""
         self.note: Callable[[RowError | None], None] = lambda _: None
         """Called by `map` with each item's failure, or None; an exception from it stops the remaining items."""
         self._provider = provider

@@ -1,10 +1,10 @@
 """Keep a text only if it says what its reference says, and store which sentence was added, dropped or contradicted.
 
 Rules come first: no words about the unseen reference or in the asker's voice, the same numbers however they are
-written, no new name, the same letter if the question has options. Then a cross-encoder checks that every sentence of
-either text follows from the other, and every clause whose words the other lacks; a text that lacks a third of the
-words fails at once. It suits short English answers; with a `judge`, that model reads the long ones and those in other
-languages. docs/refining.md has the error rates.
+written, no new name, the same letter if the question has options, numbered steps and a table's cells in their places.
+Then a cross-encoder checks that every sentence of either text follows from the other; a text that lacks a third of the
+words fails at once. A greeting is no claim. That suits short English answers; a `judge` reads the others, or with
+`judge_reads: all` every row. docs/refining.md has the error rates.
 
 JSON, code, calls and calculations are compared by the rule for their kind instead, as in check_answer.
 """
@@ -16,12 +16,15 @@ from typing import Any, Literal
 
 from refinery.checks.faithfulness import (
     CHECK_VERSION,
+    CROSS_ENCODER_RIGHT,
+    KNOWN_PAIRS,
     SURE,
     Checked,
     Faithfulness,
     check_text,
     count_changed_words,
     read_texts,
+    score_judge,
 )
 from refinery.errors import RowError
 from refinery.ops._context import Context, settled
@@ -56,10 +59,11 @@ async def apply(example: Example, params: Params, ctx: Context) -> Outcome:
     """Faithful candidates stay in their order; the first becomes the response.
 
     scores, per candidate: `checked_by` (rules, kind, entailment or judge), `entailment` (of its least supported
-    sentence), `doubts` (null, or `change`, `sentence` and `detail`), `reasons`; and `winner`. Reasons:
-    speaks_to_reference, speaks_as_asker, repeats_question, new_number, lost_number, new_name, lost_option,
-    other_option; disagrees; lost_words, not_entailed; judged_unfaithful, unknown_verdict; where no model reads the
-    text, lost_name and changed_negation, then unchecked, or rules_only for a row that passes. Of a candidate alone:
+    sentence), `doubts` (null, or `change`, `sentence` and `detail`), `reasons`; `winner`; and `judge_trial`, the known
+    pairs that the judge got right. Reasons: changed_layout, speaks_to_reference, speaks_as_asker, repeats_question,
+    new_number, lost_number, new_name, moved_step, moved_cell, lost_option, other_option; disagrees; lost_words,
+    not_entailed; judged_unfaithful, ignores_instruction, unknown_verdict, judge_cut_off; where no model reads the text,
+    lost_name and changed_negation, then unchecked, or rules_only for a row that passes. Of a candidate alone:
     not_closest.
     """
     results = await settled(check_text(example, text, params, ctx) for text in candidates_of(example))
@@ -70,6 +74,8 @@ async def apply(example: Example, params: Params, ctx: Context) -> Outcome:
         "entailment": [each.entailment for each in checked],
         "doubts": [each.doubt and asdict(each.doubt) for each in checked],
     }
+    if (score := await score_judge(params, ctx)) is not None:
+        scores["judge_trial"] = score
     if None in reasons:
         if params.keep == "closest":
             reasons = _reject_farther(example, checked, reasons)
@@ -92,9 +98,10 @@ def _reject_farther(example: Example, checked: list[Checked], reasons: list[str 
 
 
 def advice(params: Params, outcomes: Iterable[Outcome]) -> str | None:
-    """Return a note after the run on rows that entailment could not read, or does not suit."""
-    counts: Counter[str] = Counter()
+    """Return a note after the run on the judge's trial, and on rows that could not be read."""
+    counts, score = Counter[str](), None
     for outcome in outcomes:
+        score = outcome.scores.get("judge_trial", score)
         is_long = outcome.example is not None and count(outcome.example.answer) > params.max_words
         counts["long" if is_long and outcome.reason == "not_entailed" else outcome.reason] += 1
     notes = {
@@ -103,7 +110,21 @@ def advice(params: Params, outcomes: Iterable[Outcome]) -> str | None:
         "long": f"of over {params.max_words} words fell back, where entailment rejects many right texts",
     }
     found = [f"{counts[key]:,} {note}" for key, note in notes.items() if counts[key]]
-    return f"of {counts.total():,} rows, {'; '.join(found)}; a `judge` reads such rows" if found else None
+    lines = [] if score is None else [_describe_trial(params, score)]
+    lines += [f"of {counts.total():,} rows, {'; '.join(found)}; a `judge` reads such rows"] * bool(found)
+    if cut := counts["judge_cut_off"]:
+        lines.append(f"the judge used up its tokens on {cut:,} rows; raise `judge_max_tokens`, or turn thinking off")
+    return "; ".join(lines) or None
+
+
+def _describe_trial(params: Params, score: int) -> str:
+    result = f"as a judge, models.{params.judge} got {score} of {len(KNOWN_PAIRS)} known pairs right"
+    result += f" and the cross-encoder {CROSS_ENCODER_RIGHT}"
+    if score > CROSS_ENCODER_RIGHT:
+        return f"{result}, so it checked the rows (a model that judges its own texts may overlook its own mistakes)"
+    checks = "rules" if params.translation or params.cross_encoder is None else "rules and entailment"
+    unread = ", and nothing checked that the instruction was followed" * bool(params.instruction)
+    return f"{result}, so {checks} checked the rows instead{unread}"
 
 
 def requests(params: Params) -> int:
@@ -113,7 +134,7 @@ def requests(params: Params) -> int:
 
 def judgements(params: Params) -> Judgements:
     """Return the function that `pairs` uses to read judgements from the scores."""
-    by_reason = {None: 1.0, NOT_CLOSEST: 1.0, "unchecked": None, "unknown_verdict": None}
+    by_reason = {None: 1.0, NOT_CLOSEST: 1.0, "unchecked": None, "unknown_verdict": None, "judge_cut_off": None}
     return lambda scores: [by_reason.get(reason, 0.0) for reason in scores["reasons"]]
 
 

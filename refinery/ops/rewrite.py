@@ -27,6 +27,8 @@ reference contains them. The paper's test of the task's answer is a separate ste
 """
 
 import re
+import string
+from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Annotated, Any, Literal
 
@@ -97,9 +99,9 @@ BANNED = (
 )
 
 
-FAITHFUL = """\
+_FAITHFUL = string.Template("""\
 Paraphrase the notes as your own reply to the question. Never copy them: choose other words and another sentence \
-structure, and write lists and fragments as full sentences. Keep every fact, name, number and item, and the notes' \
+structure, and write $layout. Keep every fact, name, number and item, and the notes' \
 language. If the notes choose an option, begin with its letter. Add nothing. Reply with the paraphrase only.
 
 Question: Why is the bridge closed in winter?
@@ -110,7 +112,7 @@ Question: What do I need for the hike?
 Notes: - boots
 - 2 litres of water
 - a map
-Paraphrase: For the hike, you will need boots, 2 litres of water, and a map.
+Paraphrase: For the hike, you will need$items
 
 Question: Which metal is a liquid?
 A. Iron
@@ -128,8 +130,15 @@ Paraphrase: The answer is C, ascorbic acid. The body needs it to make collagen, 
 
 Question: {{ question }}
 Notes: {{ answer }}
-Paraphrase:"""
+Paraphrase:""")
 """What all rows share comes first, so that an engine reads it once. Asked to reword an "answer", SmolLM3-3B copies."""
+FAITHFUL = _FAITHFUL.substitute(
+    layout="lists and fragments as full sentences", items=" boots, 2 litres of water, and a map."
+)
+FAITHFUL_IN_LAYOUT = _FAITHFUL.substitute(
+    layout="fragments as full sentences. Lists, tables, code and a closing line keep their layout and order",
+    items=":\n- a pair of boots\n- 2 litres of water to drink\n- a map",
+)
 FAITHFUL_BANNED = ("the notes", "paraphrase")
 
 SDFT_USING = """\
@@ -374,10 +383,14 @@ def _list_usable(example: Example, samples: Sequence[str | RowError], params: Pa
 
 
 def advice(params: Params, outcomes: Iterable[Outcome]) -> str | None:
-    """Return a note after the run if the trial failed."""
-    why = next((outcome.detail for outcome in outcomes if outcome.reason == "trial_failed"), None)
-    cure = "raise `max_tokens`" if why and "(cut_off" in why else "name a stronger `model` or another `prompt`"
-    return why and f"{why}, so rewriting stopped and all rows keep their answers; to rewrite them, {cure}"
+    """Return a note after the run if the trial failed, or if texts reached their limit."""
+    counts = Counter((each.reason, each.detail if each.reason == "trial_failed" else "") for each in outcomes)
+    if why := next((detail for _, detail in counts if detail), None):
+        cures = {"(cut_off": "raise `max_tokens`", "(judge_cut_off": "raise `judge_max_tokens`, here and in the filter"}
+        cure = next((cures[key] for key in cures if key in why), "name a stronger `model` or another `prompt`")
+        return f"{why}, so rewriting stopped and all rows keep their answers; to rewrite them, {cure}"
+    cut = counts["cut_off", ""]
+    return f"{cut:,} of {counts.total():,} rows used up `max_tokens` ({params.max_tokens:,}); raise it" if cut else None
 
 
 def requests(params: Params) -> int:

@@ -59,6 +59,7 @@ def init(
     aim: str | None = None,
     writer: str | None = None,
     writer_url: str | None = None,
+    purpose: str | None = None,
 ) -> Spec:
     """Write a spec that fine-tunes `model` on a file of rows, as ROWS.yaml in the folder `to`, and return it for
     `refinery.run`. If the same call has written it before, it is loaded with any edits.
@@ -70,7 +71,8 @@ def init(
     OpenAI-compatible server. `overrides`: as `--set`; settings are chosen with them. `baseline`: whether plain SFT is
     trained too. `clean`: whether all faults of the training rows are cured, or none; by default copies alone.
     `aim`: knowledge, manner, scope or task, if not to be detected. `writer`, `writer_url`: as for the judge, a model
-    that rewords questions and answers in place of `model`.
+    that rewords questions and answers in place of `model`. `purpose`: what the answers are rewritten for, as in
+    `refinery.refine`.
     Raises UserError for unusable rows before anything is downloaded, and if another file has that name.
     """
     limit_spinning()
@@ -80,7 +82,7 @@ def init(
     test = provide_optional_file(test)
     options = RowOptions(test, answers, prompt_column, answer_column, prompt, answer, instruction, system, aim)
     given = {**asdict(options), "rewrite": rewrite, "judge": judge, "judge_url": judge_url, "clean": clean}
-    given |= {"writer": writer, "writer_url": writer_url, "baseline": None if baseline else False}
+    given |= {"writer": writer, "writer_url": writer_url, "baseline": None if baseline else False, "purpose": purpose}
     command, target = format_command("init", path, model=model, **given), Path(to, f"{name}.yaml")
     if target.resolve() == Path(path).resolve():  # the rows are a YAML list
         target = target.with_name(f"{name}_spec.yaml")
@@ -88,9 +90,11 @@ def init(
         return load_written(target, overrides, log)
     surveyed = survey_rows(path, options)
     grader.check(surveyed)
-    rewriting = decide_rewriting(surveyed, grader, rewrite)
-    check_writer(reworder := ModelOptions(writer, writer_url), surveyed, rewrites=rewriting.is_on)
-    for option, weights in {"model": model, "writer": None if writer_url else writer}.items():
+    (reworder := ModelOptions(writer, writer_url)).check_url("writer")
+    grader, reworder = grader.find_at_server("judge"), reworder.find_at_server("writer")
+    rewriting = decide_rewriting(surveyed, grader, rewrite, purpose, reworder)
+    check_writer(reworder, surveyed, rewrites=rewriting.is_on)
+    for option, weights in {"model": model, "writer": None if reworder.url else writer}.items():
         if weights and ("/" in weights or Path(weights).exists()) and (wrong := no_weights(weights)):
             raise UserError(f"--{option}: {wrong}")
     cleaning = decide_cleaning(surveyed, clean)
@@ -167,7 +171,7 @@ def outline_spec(
     return merge_blocks(
         shared,
         outline_cleaning(cleaning),
-        outline_rewriting(rows, judge, rewriting, settings, cleaning.last_step, has_writer=bool(writer.model)),
+        outline_rewriting(rows, judge, rewriting, settings, cleaning.last_step, writer),
         training.outline,
         outline_rehearsal(earlier, training.data),
         Block(train=Block(defaults=until_learnt)),

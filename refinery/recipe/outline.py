@@ -37,6 +37,10 @@ class Verbatim(str):
     """A text in which ${NAME} goes on naming an environment variable."""
 
 
+class Lines(str):
+    """A text of several lines, written as a block so that it can be read and edited."""
+
+
 class Exact(float):
     """A number that the user gave: it is not rounded to six digits."""
 
@@ -86,6 +90,10 @@ def _render_entry(key: str, entry: Entry, indent: int) -> Iterator[str]:
             inner = _as_entry(value)
             yield from _render_entry(name, replace(inner, enabled=inner.enabled and entry.enabled), indent + 2)
         return
+    if isinstance(entry.value, Lines) and entry.enabled and entry.value.replace("\n", "").isprintable():
+        yield from [*format_comment(comment, indent), f"{line} |-"]
+        yield from (each and " " * (indent + 2) + each for each in _escape_variables(entry.value).split("\n"))
+        return
     line += f" {format_value(entry.value)}"
     if len(line) + len(comment) + 3 > WIDTH or not comment.isprintable():
         yield from [*format_comment(comment, indent), line]
@@ -106,7 +114,11 @@ def format_value(value: Any) -> str:
     if isinstance(value, str) and re.fullmatch(r"[A-Za-z_/][\w./-]*", value) and yaml.safe_load(value) == value:
         return value
     text = json.dumps(value, ensure_ascii=isinstance(value, str) and not value.isprintable())
-    return text if isinstance(value, Verbatim) else re.sub(r"\$\{[A-Z_]", r"$\g<0>", text)  # else it names a variable
+    return text if isinstance(value, Verbatim) else _escape_variables(text)
+
+
+def _escape_variables(text: str) -> str:
+    return re.sub(r"\$\{[A-Z_]", r"$\g<0>", text)
 
 
 def format_comment(text: str, indent: int = 0) -> list[str]:

@@ -4,12 +4,25 @@ from dataclasses import dataclass
 from typing import Any
 
 from refinery.checks.answer_kinds import AnswerKind
+from refinery.checks.faithfulness import KNOWN_PAIRS
 from refinery.checks.language import is_english
 from refinery.errors import UserError
 from refinery.lab import PROMPTS
-from refinery.recipe.outline import Block, Entry
+from refinery.ops._trial import Trial
+from refinery.recipe.outline import Block, Entry, Lines
+from refinery.recipe.refine.purposes import (
+    CLOSER,
+    SAME,
+    RewritePurpose,
+    choose_purpose,
+    describe_purpose,
+    outline_form_filters,
+    outline_prompt,
+    outline_terms,
+    outline_wording,
+)
 from refinery.recipe.rows import Rows
-from refinery.recipe.sections import JudgeOptions, choose_encoder
+from refinery.recipe.sections import JudgeOptions, ModelOptions, choose_encoder
 from refinery.recipe.settings import Settings
 
 NEVER: dict[AnswerKind, str] = {
@@ -34,6 +47,8 @@ class Rewriting:
     is_possible: bool
     reason: str
     """A sentence for the user."""
+    purpose: RewritePurpose | None = None
+    """The one that the user has named."""
 
 
 def find_obstacle(rows: Rows) -> str | None:
@@ -43,11 +58,25 @@ def find_obstacle(rows: Rows) -> str | None:
     return "their wording is the manner" if rows.aim.name == "manner" else never
 
 
-def decide_rewriting(rows: Rows, judge: JudgeOptions, wanted: bool | None) -> Rewriting:
-    """`wanted`: --rewrite or --no-rewrite. Raises UserError if it asks for what would do harm."""
-    never = find_obstacle(rows)
-    if never and wanted:
-        raise UserError(f"{rows.path}: --rewrite: these answers are not reworded, since {never}; leave it out")
+def decide_rewriting(
+    rows: Rows, judge: JudgeOptions, wanted: bool | None, purpose: str | None = None, writer: ModelOptions | None = None
+) -> Rewriting:
+    """`wanted`: --rewrite or --no-rewrite; a `purpose` asks for rewriting too. Raises UserError if either asks for what
+    would do harm."""
+    never, writer = find_obstacle(rows), writer or ModelOptions()
+    if purpose is not None and wanted is False:
+        raise UserError(
+            "--purpose says how the answers are rewritten, and --no-rewrite that they are not; leave one out"
+        )
+    if never and (wanted or purpose is not None):
+        option = "--rewrite" if wanted else "--purpose"
+        raise UserError(f"{rows.path}: {option}: these answers are not reworded, since {never}; leave it out")
+    if purpose is not None:
+        chosen = choose_purpose(purpose, are_english=are_english(rows))
+        tested = "Rows that are tested or validated on keep theirs; to change those too, run `refinery refine` first."
+        return Rewriting(
+            True, True, f"{describe_purpose(chosen)} {describe_checks(rows, chosen, judge, writer)} {tested}", chosen
+        )
     if never:
         return Rewriting(False, False, f"The answers are not rewritten: {never}.")
     doubt = _find_doubt(rows, judge)
@@ -55,7 +84,8 @@ def decide_rewriting(rows: Rows, judge: JudgeOptions, wanted: bool | None) -> Re
         why = "--no-rewrite says so" if wanted is False else f"{doubt} (--rewrite does it all the same)"
         return Rewriting(False, True, f"The answers are not rewritten: {why}.")
     risk = f"; note that {doubt}" if doubt else " (--no-rewrite keeps them as they are)"
-    return Rewriting(True, True, f"The model says each answer in its own words, which changes it less{risk}.")
+    does = "The model says each answer in its own words, which changes it less"
+    return Rewriting(True, True, f"{'The writer rewords each answer' if writer.model else does}{risk}.")
 
 
 def _find_doubt(rows: Rows, judge: JudgeOptions) -> str | None:
@@ -74,7 +104,7 @@ def _find_doubt(rows: Rows, judge: JudgeOptions) -> str | None:
 
 
 def outline_rewriting(
-    rows: Rows, judge: JudgeOptions, rewriting: Rewriting, settings: Settings, data: str, *, has_writer: bool
+    rows: Rows, judge: JudgeOptions, rewriting: Rewriting, settings: Settings, data: str, writer: ModelOptions
 ) -> Block:
     """Steps that are off stand in the spec as comments. `data`: the step whose rows are rewritten."""
     if not rewriting.is_possible:
@@ -87,16 +117,27 @@ def outline_rewriting(
     rewrite: dict[str, Any] = {"op": "rewrite", "from": data, "only_prose": True}
     rewrite |= {"samples": 4 if settings.tier != "cpu" else 3 if is_short else 1, "max_tokens": settings.rewrite_tokens}
     rewrite |= {"prompt": PROMPTS["rewrite"]} if settings.tier == "lab" else {"prompt": SENTENCE} if is_short else {}
-    rewrite |= {"model": "writer"} if has_writer else {}
+    rewrite |= {"model": "writer"} if writer.model else {}
     filters = {"verified": (op, verify), LAST_STEP: ("grounding_filter", ground)}
-    if not rows.answers.rule and settings.tier != "lab":
-        rewrite |= {} if is_short else {"preset": "faithful"}
-        check = {"cross_encoder": None, "judge": "judge"} if judge.model else outline_check(rows, judge, is_lab=False)
+    purpose = rewriting.purpose or CLOSER
+    check = outline_check(
+        rows, judge, purpose, is_lab=settings.tier == "lab", on_trial="writer" if writer.url else None
+    )
+    if not purpose.lowers_loss:
+        rewrite |= {"samples": 1, **outline_prompt(purpose, 2), "max_tokens": choose_rewrite_tokens(purpose, settings)}
+        forms = {name: (keys.pop("op"), keys) for name, keys in outline_form_filters(purpose).items()}
+        filters = {
+            "worded": ("lexical_filter", outline_wording(purpose)),
+            **forms,
+            LAST_STEP: ("faithfulness_filter", check),
+        }
+    elif not rows.answers.rule and settings.tier != "lab":
+        rewrite |= {} if is_short else {"preset": "faithful", "prompt": Lines(purpose.prompt)}
         filters[LAST_STEP] = "faithfulness_filter", check
         if "unchecked" not in check:  # where rules are all there is, a cosine still sees a change of subject
             del filters["verified"]
     trial = "If hardly any of 16 rewrites passes these filters, the other rows keep their answers."
-    rewrite["trial"] = Entry(Block(filters.values()), trial)
+    rewrite["trial"] = Entry(Block(each for each in filters.values() if each[0] in Trial.model_fields), trial)
     steps: dict[str, tuple[Any, str]] = {"rewritten": (Block(rewrite), "")}
     for name, (op, keys) in filters.items():
         steps[name] = (
@@ -115,13 +156,47 @@ def are_english(rows: Rows) -> bool:
     return is_english([*rows.evidence.prompts[:250], *rows.evidence.texts[:250]])
 
 
-def outline_check(rows: Rows, judge: JudgeOptions, *, is_lab: bool) -> dict[str, Any]:
-    """Return the keys of a `faithfulness_filter`. The cross-encoder does not know the lab's words. In a file of another
-    language it reads nothing, so that without a judge the rules have to do."""
-    keys: dict[str, Any] = {"cross_encoder": None} if is_lab else {}
+def choose_rewrite_tokens(purpose: RewritePurpose, settings: Settings) -> int:
+    """For a local writer. Another language may take far more tokens."""
+    return (
+        settings.rewrite_tokens if purpose.language == SAME else min(2 * settings.rewrite_tokens, settings.context // 2)
+    )
+
+
+def outline_check(
+    rows: Rows, judge: JudgeOptions, purpose: RewritePurpose, *, is_lab: bool, on_trial: str | None
+) -> dict[str, Any]:
+    """Return the keys of a `faithfulness_filter`. `on_trial`: the name of a served writer, which may do as a judge.
+    The cross-encoder does not know the lab's words. In another language it reads nothing, so that without a judge the
+    rules have to do."""
+    keys = outline_terms(purpose) | ({"cross_encoder": None} if is_lab else {})
     if judge.model:
-        return keys | {"judge": "judge"}
-    return keys if is_lab or are_english(rows) else {"unchecked": "pass"}
+        return keys | {"judge": "judge", "judge_reads": "all"}
+    keys |= {"judge": on_trial, "judge_reads": "all", "judge_trial": True} if on_trial else {}
+    return keys if is_lab or _can_entail(rows, purpose) else keys | {"unchecked": "pass"}
+
+
+def _can_entail(rows: Rows, purpose: RewritePurpose) -> bool:
+    return purpose.language == SAME and are_english(rows)
+
+
+def describe_checks(rows: Rows, purpose: RewritePurpose, judge: JudgeOptions, writer: ModelOptions) -> str:
+    """Say what `outline_check` sets up."""
+    plain = (
+        "rules, then by entailment"
+        if _can_entail(rows, purpose)
+        else "rules alone, since entailment reads only English"
+    )
+    plain += " (neither can tell whether the instruction was followed; a --judge can)" * bool(purpose.instruction)
+    keeps = "a row whose rewrite fails keeps its answer"
+    if judge.model:
+        is_writer = (judge.model, judge.url) == (writer.model, writer.url)
+        who = "the writer, which judges itself and may overlook its own mistakes" if is_writer else "the judge"
+        return f"Each rewrite is checked by rules, then by {who}; {keeps}."
+    if not writer.url:
+        return f"Each rewrite is checked by {plain}; {keeps}."
+    trial = f"The writer is tried as a judge on {len(KNOWN_PAIRS)} known pairs, and judges itself if it does better"
+    return f"{trial} than the cross-encoder. Else each rewrite is checked by {plain}; {keeps}."
 
 
 def _choose_verifier(rows: Rows, judge: JudgeOptions) -> tuple[str, dict[str, Any]]:

@@ -3,6 +3,7 @@
 import re
 import shlex
 from collections.abc import Callable, Sequence
+from itertools import count
 from pathlib import Path
 from typing import Any
 
@@ -44,6 +45,17 @@ def is_written(path: Path, command: str, cure: str) -> bool:
         by = f", written by `{earlier}`" if earlier else ""
         raise UserError(f"{path} exists{by}, and is never overwritten; edit it and run it, or {cure}")
     return True
+
+
+def has_other_purpose(path: Path, command: str) -> bool:
+    """Whether the spec was written by a command that differs in its last option alone, --purpose."""
+    earlier = (_read_header(path, WRITTEN_BY) if path.is_file() else None) or command
+    return earlier != command and earlier.partition(" --purpose ")[0] == command.partition(" --purpose ")[0]
+
+
+def set_aside(path: Path) -> Path:
+    """Give a spec the next free number, and return its new path."""
+    return path.rename(next(new for n in count(1) if not (new := path.with_stem(f"{path.stem}_{n}")).exists()))
 
 
 def load_written(path: Path, overrides: Sequence[str], log: Callable[[str], None]) -> Spec:

@@ -50,7 +50,8 @@ CHECK = {
     "numbers": {F + "rules._find_number": nothing},
     "names": {F + "rules._find_name": nothing},
     "lost_words": {F + "check.find_lost_words": nothing},
-    "clauses": {F + "entailment._list_unmatched": lambda *_: []},
+    "steps and cells": {F + "rules.find_moved_step": nothing, F + "rules.find_moved_cell": nothing},
+    "courtesies": {F + "check.strip_courtesies": lambda text, **_: text},
     "fragments": {F + "entailment.is_within": nothing},
 }
 CONSTRAINT = {
@@ -100,9 +101,9 @@ def read_sources():
 
 def read_by_rules(texts):
     """Return False for a rejection, else the claims that must be entailed."""
-    if (ruled := check.check_rules(texts, are_alone=False)).doubt or ruled.by == "kind":
+    if (ruled := check.check_rules(texts, "entailment")).doubt or ruled.by == "kind":
         return False if ruled.doubt else ()
-    texts = check.remove_choice(texts)
+    texts = check.remove_choice(check._strip_courtesies(texts))
     return not check.find_lost_words(texts) and tuple((c.premises, c.hypothesis) for c in entailment.list_claims(texts))
 
 

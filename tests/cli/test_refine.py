@@ -40,6 +40,8 @@ def read_lines(name: str) -> list[dict]:
 
 def reword(prompt: str) -> str:
     """Right, except for a changed number (5), a changed direction (6) and a copy (7)."""
+    if "reply YES" in prompt:
+        return "I cannot judge."
     n = int(re.findall(r"stop (\d+)", prompt)[-1])
     if "Corrected draft" in prompt:
         return (
@@ -82,7 +84,7 @@ def test_refine_writes_the_file_with_only_checked_answers(writer: list[str]) -> 
     again = call("refine", "bus.jsonl", *writer, "--json")
     assert again.json["reasons"] == {"new_number": 1, "not_entailed": 1, "mere_copy": 1}
     assert [row["is_delivered"] for row in again.json["rows_to_read"]] == [True] * 3 + [False] * 2
-    assert "rewritten: 6 rows" in again.err and again.err.count("up to date") == 4
+    assert "rewritten: 6 rows" in again.err and again.err.count("up to date") == 5
 
 
 @pytest.mark.slow
@@ -129,6 +131,8 @@ def test_a_writer_that_only_copies_is_not_paid_for_every_row(monkeypatch, reply,
     prompts = set()
 
     def answer(prompt):
+        if "reply YES" in prompt:
+            return "I cannot judge."
         prompts.add(prompt)
         return reply.format(re.findall(r"stop (\d+)", prompt)[-1])
 
@@ -147,8 +151,8 @@ def test_a_limit_is_said_and_the_unread_rows_stay(writer: list[str]) -> None:
 @pytest.mark.parametrize(
     ("family", "is_large", "expected"),
     [
-        (None, True, ("faithful", 2, False, None, "reworded")),
-        ("Llama", False, ("faithful", 2, False, None, "reworded")),
+        (None, True, ("faithful", 2, False, None, "in_language")),
+        ("Llama", False, ("faithful", 2, False, None, "in_language")),
         ("Llama", True, ("constrained", 1, False, None, "restored")),
         ("Gemma 2", True, ("faithful", 4, True, "cross-encoder/nli-deberta-v3-large", "restored")),
     ],

@@ -179,7 +179,7 @@ def test_a_slow_server_times_out() -> None:
 def test_garbage_fails_the_row(garbage: str) -> None:
     expected = {"null": "empty_response", "empty": "empty_response", "surrogate": "invalid_text", "refusal": "refused"}
     expected |= {"filtered": "refused", "unfinished": "unfinished", "aborted": "server_error"}
-    expected |= {"error_in_200": "server_error", "thoughts": "empty_response"}
+    expected |= {"error_in_200": "server_error", "thoughts": "cut_off"}
     with serve(garbage_every=1, garbage=garbage) as server:
         results = run(spec(server.url, retries=1), ask_many(2))
         stats = server.stats()

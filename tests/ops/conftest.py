@@ -23,6 +23,7 @@ class FakeContext:
     requests: list = field(default_factory=list)
     scored: list = field(default_factory=list)
     prepared: object = None
+    remembered: dict = field(default_factory=dict)
 
     async def ask(self, model, messages, *, sample=0, **sampling):
         self.requests.append({"model": model, "messages": messages, "sample": sample, **sampling})

@@ -64,20 +64,10 @@ def test_entailment_names_what_was_added_dropped_or_contradicted(check):
     assert doubt_of(opposed) == ("not_entailed", "contradicted", "The garden is extra.")
 
 
-@pytest.mark.parametrize("joint", [", and ", "; ", " * "])
-def test_a_clause_whose_words_the_other_text_lacks_must_follow_by_itself(check, joint):
-    def passes_what_mostly_follows(premise, hypothesis):
-        return UNSURE if hypothesis.startswith("lockers") else SURE
-
-    short, long = "The ticket includes the garden.", f"The ticket includes the garden{joint}lockers need coins."
-    dropped = check("The garden is included in the ticket.", passes_what_mostly_follows, answer=long)
-    assert doubt_of(dropped) == ("not_entailed", "dropped", long)
-    assert dropped.scores["doubts"][0]["detail"] == "lockers need coins."
-    assert doubt_of(check(long, passes_what_mostly_follows, answer=short))[:2] == ("not_entailed", "added")
-    assert (
-        check("Coins go in lockers, as the garden is in the ticket.", passes_what_mostly_follows, answer=long).reason
-        == "ok"
-    )
+def test_a_clause_is_read_within_its_sentence(check):
+    asked, answer, response = set(), "Fill the pot, cover, and wait.", "Fill the pot, shut its lid tightly, and wait."
+    assert check(response, lambda _, said: asked.add(said) or SURE, answer=answer).reason == "ok"
+    assert asked == {answer, response}
 
 
 @pytest.mark.parametrize(

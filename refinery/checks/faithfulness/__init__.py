@@ -3,10 +3,12 @@
 check.py        the order: rules, then entailment or a judge
 records.py      the texts of a row, and a doubt about them
 rules.py        what needs no model: numbers, names, negation, a repeated question
+layout.py       lists, tables, code and closing lines; the order of steps, and the places of cells
 leaks.py        words that speak to the reference ("I agree")
 options.py      the letter of an answer to a question with options
 entailment.py   which sentences must follow from which, by a cross-encoder
 judge.py        a model's verdict
+known_pairs.py  what a model is tried on before it judges
 alignment.py    which sentences stand for which, so that `restore_sentences` can put one back
 
 Before adding a rule, count the verdicts that it changes on rows that it was not written for: tests/bench/rules.py.
@@ -19,9 +21,13 @@ from refinery.checks.faithfulness.check import (
     check_entailment,
     check_rules,
     check_text,
+    score_judge,
     suits_entailment,
 )
 from refinery.checks.faithfulness.entailment import SURE
+from refinery.checks.faithfulness.judge import write_request
+from refinery.checks.faithfulness.known_pairs import CROSS_ENCODER_RIGHT, KNOWN_PAIRS
+from refinery.checks.faithfulness.layout import Part
 from refinery.checks.faithfulness.leaks import find_leak
 from refinery.checks.faithfulness.options import ANNOUNCEMENT, read_choice, remove_choice, restore_choice
 from refinery.checks.faithfulness.records import Checked, Doubt, Texts, read_texts

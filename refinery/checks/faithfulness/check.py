@@ -1,9 +1,11 @@
 """Whether a response says what its reference says: by rules, then by entailment or by a judge."""
 
+import asyncio
 import re
 from collections.abc import Sequence
+from dataclasses import replace
 from functools import partial
-from typing import Literal, Protocol
+from typing import Annotated, Any, Literal, Protocol
 
 import numpy as np
 from pydantic import Field
@@ -11,26 +13,32 @@ from pydantic import Field
 from refinery.checks import agrees, forms
 from refinery.checks.faithfulness.entailment import Predict, check_claims, list_claims
 from refinery.checks.faithfulness.judge import read_verdict, write_request
+from refinery.checks.faithfulness.known_pairs import CROSS_ENCODER_RIGHT, KNOWN_PAIRS
+from refinery.checks.faithfulness.layout import Part, find_changed_layout
 from refinery.checks.faithfulness.options import compare_choice, remove_choice
-from refinery.checks.faithfulness.records import Checked, Doubt, Method, Texts, read_texts
+from refinery.checks.faithfulness.records import STRICT, Checked, Doubt, Leeway, Method, Texts, read_texts
 from refinery.checks.faithfulness.rules import apply_rules, find_lost_words, find_reply
 from refinery.checks.language import is_english
 from refinery.errors import RowError
 from refinery.models.interface import Reply
 from refinery.models.local.entailment import DEFAULT, TextPair
 from refinery.models.replies import said
-from refinery.params import EncoderName, ModelName, OpParams
+from refinery.params import EncoderName, Later, ModelName, OpParams
 from refinery.records import Example, Message
+from refinery.text.courtesy import strip_courtesies
+from refinery.text.negation import is_negated
 from refinery.text.sentences import split_sentences
 from refinery.text.words import count, words
 
-CHECK_VERSION = 13
+CHECK_VERSION = 14
 """Part of the version of the steps that run the check, so that none keeps the decisions of older rules."""
 MIN_ENTAILMENT = 0.5
 
 
 class Models(Protocol):
     """What the check needs of a step's `Context`."""
+
+    remembered: dict[str, Any]
 
     async def entail(self, cross_encoder: str, pairs: list[TextPair]) -> np.ndarray: ...
 
@@ -49,13 +57,33 @@ class Faithfulness(OpParams):
     min_entailment: float = Field(MIN_ENTAILMENT, ge=0, le=1)
     """Every sentence of either text must follow from the other text with this probability."""
     judge: ModelName | None = None
-    """A model that reads the rows that entailment does not suit: long ones, and those in other languages."""
+    """A model that reads the rows in place of entailment."""
+    judge_reads: Annotated[Literal["rest", "all"], Later] = "rest"
+    """rest: the rows that entailment does not suit, long ones and those in other languages. all: every row,
+    calculations too, and no rule on names rejects one first."""
+    judge_trial: Annotated[bool, Later] = False
+    """Try the judge on 20 pairs whose verdict is known, and use it only if it gets more right than the default
+    cross-encoder."""
     max_words: int = Field(60, ge=0)
     """A longer reference goes to the judge, if there is one."""
     judge_max_tokens: int = Field(256, ge=1)
-    """A reasoning model needs more."""
+    """A reasoning model needs more, or `reasoning_tokens` in its entry under `models`."""
     unchecked: Literal["reject", "pass"] = "reject"
     """For a text that passes the rules, and that neither model can read."""
+    allow: Annotated[tuple[Literal["added", "dropped"], ...], Later] = ()
+    """Claims that are no fault: added ones, dropped ones. None may be contradicted."""
+    keeps_layout: Annotated[tuple[Part, ...], Later] = ()
+    """What must keep its form: a list its items, a table its rows and columns, code its text, and a closing line such
+    as "#### 12" or "Source: ..." its mark."""
+    translation: Annotated[bool, Later] = False
+    """The text is in another language than its reference. Only a judge can read it; rules compare its digits."""
+    instruction: Annotated[str | None, Later] = None
+    """What the writer was told. The judge also says whether it was followed, and allows the changes that it asks for.
+    Its numbers and names are not new."""
+
+    @property
+    def leeway(self) -> Leeway:
+        return Leeway("added" in self.allow, "dropped" in self.allow, self.translation, self.instruction or "")
 
 
 def suits_entailment(texts: Texts) -> bool:
@@ -68,9 +96,10 @@ def suits_entailment(texts: Texts) -> bool:
     return all(map(str.isascii, given)) and is_english(telling)
 
 
-def choose_method(texts: Texts, params: Faithfulness) -> Method:
-    is_readable = params.cross_encoder is not None and suits_entailment(texts)
-    if params.judge and not (is_readable and count(texts.reference) <= params.max_words):
+def choose_method(texts: Texts, params: Faithfulness, *, has_judge: bool) -> Method:
+    is_readable = params.cross_encoder is not None and not params.translation and suits_entailment(texts)
+    is_short = params.judge_reads == "rest" and count(texts.reference) <= params.max_words
+    if has_judge and not (is_readable and is_short):
         return "judge"
     return "entailment" if is_readable else "rules"
 
@@ -82,44 +111,98 @@ def find_checked_form(reference: str) -> forms.Form | None:
     return None if is_prose else form
 
 
-def check_rules(texts: Texts, *, are_alone: bool = True) -> Checked:
+def check_rules(texts: Texts, reader: Method = "rules", leeway: Leeway = STRICT) -> Checked:
     """Code, JSON and calls must be the same; a calculation may take other steps to the same result."""
     if doubt := compare_choice(texts):
         return Checked("rules", doubt)
     if (form := find_checked_form(texts.reference)) is None:
-        return Checked("rules", apply_rules(texts, are_alone=are_alone))
+        return Checked("rules", apply_rules(_strip_courtesies(texts), reader, leeway))
     if agrees(forms.RULES[form], texts.response, texts.reference):
         return Checked("kind", find_reply(texts))
     return Checked("kind", Doubt("disagrees", "contradicted", "".join(split_sentences(texts.response)[-1:])))
 
 
+def _strip_courtesies(texts: Texts) -> Texts:
+    strip = partial(strip_courtesies, with_assent=not is_negated("".join(split_sentences(texts.reference)[:1])))
+    return replace(texts, reference=strip(texts.reference), response=strip(texts.response))
+
+
 async def check_text(example: Example, response: str, params: Faithfulness, ctx: Models) -> Checked:
-    """Raises RowError: empty_reference, unknown_verdict if the judge's reply is neither YES nor NO, or its failure."""
-    texts = read_texts(example, response)
+    """Raises RowError: empty_reference, unknown_verdict if the judge's reply is neither YES nor NO, judge_cut_off, or
+    the judge's failure."""
+    texts, leeway = read_texts(example, response), params.leeway
     if not texts.reference.strip():
         raise RowError("empty_reference")
     if texts.response.split() == texts.reference.split():
         return Checked("rules")
-    method = choose_method(texts, params)
-    if (ruled := check_rules(texts, are_alone=method == "rules")).doubt or ruled.by == "kind":
+    if doubt := find_changed_layout(texts, params.keeps_layout, leeway):
+        return Checked("rules", doubt)
+    score = await score_judge(params, ctx)
+    has_judge = params.judge is not None and (score is None or score > CROSS_ENCODER_RIGHT)
+    method, reads_all = choose_method(texts, params, has_judge=has_judge), params.judge_reads == "all"
+    reader = "entailment" if method == "judge" and not reads_all else method
+    ruled = check_rules(replace(texts, prompt=f"{texts.prompt}\n{leeway.instruction}"), reader, leeway)
+    if ruled.doubt or (ruled.by == "kind" and not (has_judge and reads_all)):
         return ruled
     if method == "entailment":
-        names = filter(None, (params.cross_encoder, params.second_cross_encoder))
-        return await check_entailment(texts, [partial(ctx.entail, name) for name in names], params.min_entailment)
-    if method == "judge" and params.judge:
-        reply = await ctx.ask(params.judge, write_request(texts), max_tokens=params.judge_max_tokens)
-        return Checked("judge", read_verdict(said(reply, most=params.judge_max_tokens), texts))
+        models = [partial(ctx.entail, name) for name in (params.cross_encoder, params.second_cross_encoder) if name]
+        return await check_entailment(texts, models, params.min_entailment, leeway)
+    if method == "judge":
+        return Checked("judge", await _ask_judge(texts, leeway, params, ctx))
     return Checked("rules", is_unchecked=params.cross_encoder is not None)
 
 
-async def check_entailment(texts: Texts, models: Sequence[Predict], threshold: float = MIN_ENTAILMENT) -> Checked:
+async def _ask_judge(texts: Texts, leeway: Leeway, params: Faithfulness, ctx: Models) -> Doubt | None:
+    assert params.judge is not None
+    try:
+        reply = await ctx.ask(params.judge, write_request(texts, leeway), max_tokens=params.judge_max_tokens)
+        return read_verdict(said(reply, most=params.judge_max_tokens), texts)
+    except RowError as error:
+        if error.reason != "cut_off":
+            raise
+        used = f"the judge used up `judge_max_tokens` ({params.judge_max_tokens:,})"
+        raise RowError("judge_cut_off", f"{used}: raise it, or turn thinking off") from None
+
+
+async def score_judge(params: Faithfulness, ctx: Models) -> int | None:
+    """Return how many of the known pairs the judge gets right, or None if it is not on trial."""
+
+    async def is_right(texts: Texts, is_faithful: bool) -> bool:
+        try:
+            return (await _ask_judge(texts, STRICT, params, ctx) is None) == is_faithful
+        except RowError as error:
+            if error.transient:
+                raise
+            return False
+
+    if not (params.judge and params.judge_trial):
+        return None
+    key = f"{params.judge} {params.judge_max_tokens}"
+    if key not in ctx.remembered:  # the first rows all ask, and equal requests are sent once
+        results = await asyncio.gather(*(is_right(*pair) for pair in KNOWN_PAIRS), return_exceptions=True)
+        if error := next((each for each in results if isinstance(each, BaseException)), None):
+            raise error
+        ctx.remembered.setdefault(key, results.count(True))
+    return int(ctx.remembered[key])
+
+
+async def check_entailment(
+    texts: Texts, models: Sequence[Predict], threshold: float = MIN_ENTAILMENT, leeway: Leeway = STRICT
+) -> Checked:
     """Return the reading with the lowest entailment. A model reads only what those before it have passed."""
-    explanations = remove_choice(texts)
-    if doubt := find_lost_words(explanations):
+    explanations = remove_choice(_strip_courtesies(texts))
+    if not leeway.may_drop and (doubt := find_lost_words(explanations)):
         return Checked("rules", doubt)
-    claims, readings = list_claims(explanations), list[Checked]()
+    claims, readings = list_claims(explanations, leeway), list[Checked]()
     for predict in models:
-        readings.append(await check_claims(claims, predict, threshold))
+        supports = partial(_predict_consistency, predict) if leeway.may_add and leeway.may_drop else predict
+        readings.append(await check_claims(claims, supports, threshold))
         if readings[-1].doubt:
             break
     return min(readings, key=lambda each: each.entailment or 0)
+
+
+async def _predict_consistency(predict: Predict, pairs: list[TextPair]) -> np.ndarray:
+    """Where claims may come and go, one holds unless it is contradicted."""
+    contradiction = (await predict(pairs))[:, 1]
+    return np.stack([1 - contradiction, contradiction], axis=1)

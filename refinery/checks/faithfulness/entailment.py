@@ -1,12 +1,11 @@
 """Whether each sentence of either text follows from the other text, by a cross-encoder."""
 
-import re
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass
 
 import numpy as np
 
-from refinery.checks.faithfulness.records import Change, Checked, Doubt, Texts
+from refinery.checks.faithfulness.records import STRICT, Change, Checked, Doubt, Leeway, Texts
 from refinery.checks.texts import is_within
 from refinery.models.local.entailment import TextPair
 from refinery.text.markdown import strip_markdown
@@ -19,11 +18,8 @@ PREMISE_WORDS = 80
 QUESTION_WORDS = 40
 FRAGMENT_WORDS = 4
 """An item of a list, a heading or a bare answer is no statement that could follow from anything."""
-CLAUSE_WORDS, CLAUSE_SHARE = 2, 2 / 3
-"""A clause is read by itself if the other text lacks this many of its content words, and this share of them."""
 SURE = 0.9
 """From this probability on, no further premise is tried for a sentence."""
-_CLAUSE_END = re.compile(r"[,;:]\s|[;*•()]|\s[-–—]\s|\b(?:and|but|which|while|because)\b")
 
 Predict = Callable[[list[TextPair]], Awaitable[np.ndarray]]
 """See `Context.entail`."""
@@ -37,49 +33,36 @@ class Claim:
     """What it is if none does."""
     sentence: str
     premises: tuple[str, ...]
-    clause: str = ""
-    """The part of the sentence that must follow, if not the whole."""
 
     @property
     def hypothesis(self) -> str:
-        return strip_markdown(self.clause or self.sentence)
+        return strip_markdown(self.sentence)
 
 
-def list_claims(texts: Texts) -> list[Claim]:
-    """Return the sentences of either text whose words do not show that the other has them, and their unmatched
-    clauses."""
+def list_claims(texts: Texts, leeway: Leeway = STRICT) -> list[Claim]:
+    """Return the sentences of either text whose words do not show that the other has them. A clause is not read by
+    itself: out of its sentence, a right one seldom follows."""
     question = texts.request if count(texts.request) <= QUESTION_WORDS else ""
     sides: dict[Change, tuple[str, str]] = {
         "added": (texts.response, texts.reference),
         "dropped": (texts.reference, texts.response),
     }
+    if leeway.may_drop or leeway.may_add:
+        del sides["dropped" if leeway.may_drop else "added"]
     claims = []
     for change, (own, other) in sides.items():
-        others, stems = split_sentences(other), read_stems(f"{question} {other}")
+        others = split_sentences(other)
         same, running = {tuple(words(each)) for each in others}, _stem_all(other)
         for sentence in split_sentences(own):
             said, stemmed = tuple(words(sentence)), _stem_all(sentence)
             is_repeated = said in same or (len(said) <= FRAGMENT_WORDS and is_within(stemmed, running))
             if not is_repeated:
-                premises, clauses = _list_premises(sentence, others, question), _list_unmatched(sentence, stems)
-                claims += [Claim(change, sentence, premises, clause) for clause in ("", *clauses)]
+                claims.append(Claim(change, sentence, _list_premises(sentence, others, question)))
     return claims
 
 
 def _stem_all(text: str) -> tuple[str, ...]:
     return tuple(map(stem_word, words(text)))
-
-
-def _list_unmatched(sentence: str, known: set[str]) -> list[str]:
-    """Return the clauses that have few of the `known` stems. The cross-encoder passes a long sentence if most of it
-    follows."""
-    clauses = {clause.strip(): read_stems(clause) for clause in _CLAUSE_END.split(strip_markdown(sentence))}
-    unmatched = (
-        clause
-        for clause, stems in clauses.items()
-        if len(stems - known) >= max(CLAUSE_WORDS, CLAUSE_SHARE * len(stems))
-    )
-    return list(unmatched) if len(clauses) > 1 else []
 
 
 def _list_premises(sentence: str, others: list[str], question: str) -> tuple[str, ...]:
@@ -115,5 +98,5 @@ async def check_claims(claims: Sequence[Claim], predict: Predict, threshold: flo
     failing = [i for i in np.argsort(best[:, 0]) if round(float(best[i, 0]), 4) < threshold]
     opposed = [i for i in failing if best[i, 1] > 0.5 and claims[i].change == "added"]
     claim = claims[(opposed or failing)[0]]
-    doubt = Doubt("not_entailed", "contradicted" if opposed else claim.change, claim.sentence, claim.clause)
+    doubt = Doubt("not_entailed", "contradicted" if opposed else claim.change, claim.sentence)
     return Checked("entailment", doubt, lowest)

@@ -5,18 +5,18 @@ import re
 from collections.abc import Sequence
 from typing import Any
 
-from refinery.checks.faithfulness.records import Doubt, Texts
+from refinery.checks.faithfulness.records import STRICT, Doubt, Leeway, Texts
 from refinery.checks.grades import parse_verdict
 from refinery.errors import RowError
 from refinery.records import Message
 from refinery.text.sentences import split_sentences
 
 PROMPT = """\
-Does the response say what the reference says? Other words and another order do not matter. It does not if it adds a \
-claim, drops a claim or contradicts one. If it does, reply YES. If it does not, reply NO, and on the next line write \
-ADDED, DROPPED or CONTRADICTED, a colon, and the sentence concerned.
+{ask} Other words do not matter, nor does the order of claims unless they are steps. A greeting is no claim. \
+{allowed}It does not if it {faults}. If it does, reply YES. If it does not, reply NO, and on the next line write \
+{labels} or CONTRADICTED, a colon, and the sentence concerned.
 
-Question:
+{instruction}Question:
 {question}
 
 Reference:
@@ -25,12 +25,36 @@ Reference:
 Response:
 {response}
 
-Does the response say what the reference says?"""
-_NAMED = re.compile(r"\b(added|dropped|contradicted)\b[*_ ]*:?(.*)", re.IGNORECASE | re.DOTALL)
+{ask}"""
+SAYS_THE_SAME = "Does the response say what the reference says?"
+STAYS_TRUE = "Does the response stay true to the reference?"
+FOLLOWS = "Does the response follow the instruction and stay true to the reference?"
+_NAMED = re.compile(r"\b(added|dropped|contradicted|ignored)\b[*_ ]*:?(.*)", re.IGNORECASE | re.DOTALL)
 
 
-def write_request(texts: Texts) -> list[Message]:
-    content = PROMPT.format(question=texts.prompt, reference=texts.reference, response=texts.response)
+def write_request(texts: Texts, leeway: Leeway = STRICT) -> list[Message]:
+    allowed = {
+        "The response is a translation. ": leeway.is_translation,
+        "It may say more. ": leeway.may_add,
+        "It may leave details out, but not the answer itself or a condition of what it keeps. ": leeway.may_drop,
+        "What the instruction asks for is no fault. ": leeway.instruction,
+    }
+    faults = {
+        ("IGNORED", "ignores the instruction"): leeway.instruction,
+        ("ADDED", "adds a claim"): not leeway.may_add,
+        ("DROPPED", "drops a condition" if leeway.may_drop else "drops a claim"): True,
+    }
+    labels, phrases = zip(*(fault for fault, counts in faults.items() if counts), strict=True)
+    content = PROMPT.format(
+        ask=FOLLOWS if leeway.instruction else STAYS_TRUE if leeway.may_add or leeway.may_drop else SAYS_THE_SAME,
+        allowed="".join(sentence for sentence, holds in allowed.items() if holds),
+        faults=", ".join([*phrases, "contradicts a claim", "puts steps in another order or calculates wrongly"]),
+        labels=", ".join(labels),
+        instruction=f"Instruction:\n{leeway.instruction}\n\n" if leeway.instruction else "",
+        question=texts.prompt,
+        reference=texts.reference,
+        response=texts.response,
+    )
     return [{"role": "user", "content": content}]
 
 
@@ -43,6 +67,8 @@ def read_verdict(text: str, texts: Texts) -> Doubt | None:
     if verdict:
         return None
     change: Any = named[1].lower() if named else "changed"
+    if change == "ignored":
+        return Doubt("ignores_instruction", "changed", "")
     sentences = split_sentences(texts.reference if change == "dropped" else texts.response)
     return Doubt("judged_unfaithful", change, _find_quoted(named[2] if named else "", sentences))
 

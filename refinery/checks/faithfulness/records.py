@@ -27,6 +27,20 @@ class Texts:
 
 
 @dataclass(frozen=True, slots=True)
+class Leeway:
+    """How a response may differ from its reference. It may never contradict it."""
+
+    may_add: bool = False
+    may_drop: bool = False
+    is_translation: bool = False
+    instruction: str = ""
+    """What the writer was told. Only a judge can tell what that allows."""
+
+
+STRICT = Leeway()
+
+
+@dataclass(frozen=True, slots=True)
 class Doubt:
     """Why a response may not say what its reference says."""
 
@@ -35,7 +49,7 @@ class Doubt:
     sentence: str
     """As it stands in the reference if it was dropped, else in the response; "" if none is known."""
     detail: str = ""
-    """The number, name or phrase that a rule found, or the clause that does not follow."""
+    """The number, name or phrase that a rule found."""
 
     @property
     def label(self) -> str:

@@ -2,11 +2,14 @@
 
 import re
 from collections.abc import Callable
+from dataclasses import replace
 from functools import partial
 
 from refinery.checks.faithfulness.entailment import FRAGMENT_WORDS, rank_sentences
+from refinery.checks.faithfulness.layout import find_moved_cell, find_moved_step
 from refinery.checks.faithfulness.leaks import find_leak
-from refinery.checks.faithfulness.records import Doubt, Texts
+from refinery.checks.faithfulness.records import STRICT, Doubt, Leeway, Method, Texts
+from refinery.checks.language import is_english
 from refinery.text import names, numbers
 from refinery.text.markdown import strip_list_marks, strip_markdown
 from refinery.text.negation import changes_negation, is_negated
@@ -17,17 +20,35 @@ from refinery.text.words import words
 LOST_WORDS, LOST_SHARE = 4, 1 / 3
 """Too much is lost if the response lacks this many content words more than it brings, and this share of them all."""
 _FIRST_PERSON = re.compile(r"\b(?:I(?= [a-z]|['’])|[Mm]y)\b")
+_THOUSANDS = re.compile(r"(?<=\d)[.,'’\u00a0\u202f ](?=\d{3}(?!\d))")
 
 Rule = Callable[[Texts], Doubt | None]
 
 
-def apply_rules(texts: Texts, *, are_alone: bool = True) -> Doubt | None:
-    """Return the first doubt. `are_alone`: no model reads the texts afterwards, so lost names, negation and lost
-    numbers that the question has count too, at which a model errs less."""
-    rules: list[Rule] = [find_reply, find_askers_voice, find_echo, find_new_number]
-    rules += [partial(find_lost_number, excused="" if are_alone else texts.question), find_new_name]
-    rules += [find_lost_name, find_changed_negation] if are_alone else []
-    return next(filter(None, (rule(texts) for rule in rules)), None)
+def apply_rules(texts: Texts, reader: Method = "rules", leeway: Leeway = STRICT) -> Doubt | None:
+    """Return the first doubt. `reader`: what reads the texts afterwards. A rule that guesses is left to a reader that
+    errs less: lost names and negation to either model, new names and places to a judge."""
+    is_alone, is_judged = reader == "rules", reader == "judge"
+    is_directed = is_judged and bool(leeway.instruction)
+    reads_numbers = not leeway.is_translation and (not is_judged or is_english([texts.question, texts.reference]))
+    reads_names = not (is_judged or leeway.is_translation)
+    rules: list[tuple[Rule, bool]] = [
+        (find_reply, True),
+        (find_askers_voice, not is_directed),
+        (find_echo, not is_directed),
+        (find_new_number, reads_numbers and not leeway.may_add),
+        (
+            partial(find_lost_number, excused="" if is_alone else texts.question),
+            reads_numbers and not (leeway.may_drop or is_directed),
+        ),
+        (partial(find_changed_digits, must_stay=is_alone and not leeway.may_drop), not reads_numbers),
+        (find_new_name, reads_names and not leeway.may_add),
+        (find_lost_name, reads_names and is_alone and not leeway.may_drop),
+        (find_changed_negation, is_alone and not leeway.is_translation),
+        (find_moved_step, not is_judged),
+        (find_moved_cell, not is_judged),
+    ]
+    return next(filter(None, (rule(texts) for rule, applies in rules if applies)), None)
 
 
 def find_reply(texts: Texts) -> Doubt | None:
@@ -66,6 +87,17 @@ def find_new_number(texts: Texts) -> Doubt | None:
 def find_lost_number(texts: Texts, excused: str = "") -> Doubt | None:
     lost = _find_number(texts.reference, f"{texts.response}\n{excused}")
     return Doubt("lost_number", "dropped", *lost) if lost else None
+
+
+def find_changed_digits(texts: Texts, *, must_stay: bool) -> Doubt | None:
+    """For texts whose number words cannot be read, and which may write 1,000 as 1.000: a number in digits that has
+    given way to another, or with `must_stay` to anything."""
+    reference, response = (_THOUSANDS.sub("", text) for text in (texts.reference, texts.response))
+    plain = replace(texts, reference=reference, response=response)
+    lost = find_lost_number(replace(plain, reference=re.sub(r"[^\W\d]{3,}", "…", reference)))
+    if lost is None or not ((added := find_new_number(plain)) or must_stay):
+        return None
+    return added or replace(lost, sentence="")
 
 
 def find_new_name(texts: Texts) -> Doubt | None:

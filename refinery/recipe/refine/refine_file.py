@@ -1,6 +1,7 @@
 """`refinery refine FILE --model MODEL`: write the spec for a file, run it, and write the file again."""
 
 import heapq
+import re
 from collections import Counter
 from collections.abc import Iterator, Sequence
 from dataclasses import asdict, dataclass
@@ -16,6 +17,7 @@ from refinery.graph.row_totals import Fate, fate
 from refinery.models.local.cpu import limit_spinning
 from refinery.pipeline.progress import Progress
 from refinery.pipeline.run import run
+from refinery.plan.forecast import StepForecast, describe_forecast, forecast_requests
 from refinery.recipe.options import RowOptions
 from refinery.recipe.refine.spec import name_spec, write_refining_spec
 from refinery.recipe.sections import JudgeOptions, ModelOptions
@@ -64,6 +66,18 @@ class RefinedFile:
         return {"path": str(self.path), "spec": str(self.spec._file), "counts": asdict(self.counts), **rest}
 
 
+@dataclass(frozen=True)
+class PlannedFile:
+    """The result of a dry run."""
+
+    spec: Spec
+    forecast: list[StepForecast]
+
+    def plain(self) -> dict[str, Any]:
+        """Return a dict for JSON."""
+        return {"spec": str(self.spec._file), "forecast": self.forecast}
+
+
 def refine_file(
     path: Path | str,
     model: str,
@@ -75,29 +89,40 @@ def refine_file(
     judge_url: str | None = None,
     overrides: Sequence[str] = (),
     progress: Progress | None = None,
+    purpose: str | None = None,
+    dry_run: bool = False,
     **options: Any,
-) -> RefinedFile:
+) -> RefinedFile | PlannedFile:
     """Have `model` reword the answers of a file, and write the file again with the rewrites that pass the checks. The
     spec goes to NAME_refine.yaml; the same call finds it again with any edits, and resumes.
 
     `model`: a hub id, a folder, the URL of an OpenAI-compatible server that has one model, or with `model_url` a name
     there. `to`: by default NAME_refined in the current folder. `fuse`: the model also merges each rewrite with its
-    reference. `judge`, `judge_url`: a model that checks long answers and those in other languages. `overrides`: as
-    `--set`. `options`: answers, prompt_column, answer_column, prompt and answer, as in `refinery.init`.
+    reference. `judge`, `judge_url`: a model that checks every rewrite. `overrides`: as `--set`. `purpose`: closer,
+    mend, shorten, translate:LANGUAGE or an instruction. `dry_run`: stop at the forecast, before anything is sent.
+    `options`: answers, prompt_column, answer_column, prompt and answer, as in `refinery.init`.
     Raises UserError for a file that cannot be refined or written, before anything is paid for.
     """
     limit_spinning()
     progress, rows = progress or Progress(), str(Path(path))
     writer, grader = ModelOptions(model, model_url), JudgeOptions(judge, judge_url)
     target = _choose_target(rows, to)
-    spec = write_refining_spec(rows, writer, grader, RowOptions(**options), overrides, fuse=fuse, log=progress.note)
+    spec = write_refining_spec(
+        rows, writer, grader, RowOptions(**options), overrides, fuse=fuse, log=progress.note, purpose=purpose
+    )
+    forecast = forecast_requests(spec)
+    for line in [*describe_forecast(spec, forecast), *_warn_of_unseen_answers(spec)]:
+        progress.note(line)
+    if dry_run:
+        return PlannedFile(spec, forecast)
     store = run(spec, ["refine"], progress)
     point = choose_point(read_points(store, spec, ""))
     last = StepVersion("", store, point.steps, find_last_step([point]))
     assert spec.source is not None
     written = write_back(spec.source, _list_answers(store, history.named(point.steps, SOURCE), last.step), target)
     reasons, passing = _count_reasons(store, last.lineage)
-    partly = _count_partly_reworded(store, last.step)
+    wants_new_words = any(getattr(step.params, "mere_copies", False) for step in spec.graph.values())
+    partly = _count_partly_reworded(store, last.step) if wants_new_words else 0
     notes = {
         "of the refined rows are reworded in part, and keep a whole sentence of their reference": partly,
         f"new answers are in the column {APART}, since the old ones are not one column's text": written.apart,
@@ -106,6 +131,12 @@ def refine_file(
     }
     said = [f"{count:,} {note}" for note, count in notes.items() if count]
     return RefinedFile(target, spec, fate(store, last.step), reasons, _choose_rows(store, last.lineage), said)
+
+
+def _warn_of_unseen_answers(spec: Spec) -> Iterator[str]:
+    for name, step in spec.graph.items():
+        if step.op == "rewrite" and not re.search(r"\{\{[^}]*\b(?:answer|response)\b", step.params.prompt):  # type: ignore[attr-defined]
+            yield f"warning: the prompt of {name} has no {{{{ answer }}}}, so the writer may not see the answers"
 
 
 def _choose_target(rows: str, to: Path | str | None) -> Path:

@@ -1,0 +1,107 @@
+"""What refining will send, and what that costs, told before anything is sent."""
+
+from collections.abc import Iterable
+from dataclasses import dataclass
+from typing import Any
+
+from refinery.checks.faithfulness import KNOWN_PAIRS, Faithfulness, Texts, write_request
+from refinery.graph.steps import readings
+from refinery.params import marked
+from refinery.plan.longest_prompts import AROUND, CHARACTERS
+from refinery.plan.plan import StepPlan, plan
+from refinery.records import SOURCE, Outcome
+from refinery.spec.spec import Spec
+from refinery.store.store import looked_at
+
+VERDICT_TOKENS = 16
+"""Of a judge's reply: mostly YES, at times NO and a sentence."""
+
+
+@dataclass(frozen=True, slots=True)
+class StepForecast:
+    step: str
+    model: str
+    """Its name under `models`."""
+    requests: int
+    """At most, and without those that the store has answered."""
+    prompt_tokens: int
+    completion_tokens: int
+    """Both are estimates from the rows' length, for texts as long as their references, without reasoning."""
+    cost: float | None
+    """USD; None without a price."""
+
+
+@dataclass(frozen=True, slots=True)
+class _MeanRow:
+    """In tokens."""
+
+    prompt: float
+    answer: float
+
+
+def forecast_requests(spec: Spec) -> list[StepForecast]:
+    """Return a forecast for each step that will send requests. Reads the rows, calls no model and creates no store."""
+    with looked_at(spec.store_path) as store:
+        if not (sending := [step for step in plan(spec, store) if step.requests and step.name in spec.graph]):
+            return []
+        with readings(spec, store) as read:
+            source = read[SOURCE]
+            row = _measure_rows(
+                (each for _, each in store.stream(source)) if isinstance(source, str) else source.outcomes()
+            )
+    return [_forecast_step(spec, step, row) for step in sending]
+
+
+def _estimate_tokens(text: str) -> float:
+    """By bytes, since a character of another script is a token or more."""
+    return len(text.encode("utf-8", "replace")) / CHARACTERS
+
+
+def _measure_rows(outcomes: Iterable[Outcome]) -> _MeanRow:
+    rows, prompts, answers = 0, 0.0, 0.0
+    for row in (each.example for each in outcomes if each.example and each.example.split == "train"):
+        rows += 1
+        prompts += sum(_estimate_tokens(turn["content"]) + AROUND for turn in row.prompt)
+        answers += _estimate_tokens(row.answer)
+    return _MeanRow(prompts / max(rows, 1), answers / max(rows, 1))
+
+
+def _forecast_step(spec: Spec, step: StepPlan, row: _MeanRow) -> StepForecast:
+    params: Any = spec.graph[step.name].params
+    model, requests = next((name for _, name in marked(params, "model")), "self"), step.requests
+    if isinstance(params, Faithfulness):
+        requests += len(KNOWN_PAIRS) * (params.judge_trial and not step.answered)
+        template, texts, reply = write_request(Texts("", ""), params.leeway)[0]["content"], 2, float(VERDICT_TOKENS)
+    else:
+        template, reply = getattr(params, "prompt", None) or "", row.answer
+        texts = 1 + (step.op == "fuse")
+    read, written = (
+        round(requests * (_estimate_tokens(template) + row.prompt + texts * row.answer)),
+        round(requests * reply),
+    )
+    entry = spec.models[model]
+    return StepForecast(step.name, model, requests, read, written, entry.cost(read, written, batched=entry.batch))
+
+
+def describe_forecast(spec: Spec, steps: list[StepForecast]) -> list[str]:
+    if not steps:
+        return ["No request is to be sent."]
+    each = ", ".join(f"{step.step} {step.requests:,}" for step in steps)
+    read, written = sum(step.prompt_tokens for step in steps), sum(step.completion_tokens for step in steps)
+    line = f"To send: at most {sum(step.requests for step in steps):,} requests ({each})"
+    line += f", about {_round(read)} tokens in and {_round(written)} out"
+    if costs := [step.cost for step in steps if step.cost is not None]:
+        line += f"; cost about ${sum(costs):,.2f}" if sum(costs) >= 0.1 else f"; cost about ${sum(costs):.4f}"
+    entries = {step.model: spec.models[step.model] for step in steps}
+    unpriced = [name for name, entry in entries.items() if entry.backend == "openai" and not entry.price]
+    prices = " ".join(f"--set 'models.{name}.price={{input: 2.5, output: 10}}'" for name in unpriced)
+    room = max(entry.reasoning_tokens for entry in entries.values())
+    notes = {
+        f"For the {'rest of the ' * bool(costs)}cost, give USD per million tokens: {prices}": unpriced,
+        f"A model that reasons also writes up to {room:,} tokens of that a request (`reasoning_tokens`).": room,
+    }
+    return [f"{line}.", *(note for note, applies in notes.items() if applies)]
+
+
+def _round(tokens: int) -> str:
+    return f"{float(f'{tokens:.2g}'):,.0f}"

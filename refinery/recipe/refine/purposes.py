@@ -1,0 +1,188 @@
+"""What answers are rewritten for. A purpose is a prompt and what must hold; it becomes steps of the written spec."""
+
+import json
+import re
+from dataclasses import dataclass, replace
+from importlib.util import find_spec
+from typing import Any, get_args
+
+from refinery.checks.faithfulness import Part
+from refinery.checks.language import asks_translation
+from refinery.errors import UserError, did_you_mean
+from refinery.ops.rewrite import FAITHFUL_IN_LAYOUT
+from refinery.recipe.outline import Entry, Lines
+from refinery.text import stems
+from refinery.text.words import words
+from refinery.versions import install_command
+
+LANGUAGES = {name: code for code, name in stems.LANGUAGES.items()} | {
+    "afrikaans": "af", "bengali": "bn", "bulgarian": "bg", "chinese": "zh", "croatian": "hr", "hebrew": "he",
+    "icelandic": "is", "japanese": "ja", "korean": "ko", "latvian": "lv", "malay": "ms", "slovak": "sk",
+    "slovenian": "sl", "swahili": "sw", "tagalog": "tl", "thai": "th", "urdu": "ur", "vietnamese": "vi", "welsh": "cy",
+}  # fmt: skip
+"""Their ISO 639-1 codes. Answers can be translated into others too, but no step then checks the language."""
+SAME, ANY = "same", "any"
+SURE_LANGUAGE = 0.8
+"""Below it the identifier may take a short text for a related language."""
+MAX_SHORTENED = 0.9
+
+TASK = """\
+A text answers this question, which you neither repeat nor answer yourself:
+{{{{ question }}}}
+
+The text:
+{{{{ answer }}}}
+
+{task}
+Reply with the new text only."""
+"""The task comes last, where a small model heeds it."""
+LAYOUT = "\nLists, tables and code keep their layout, and so does a last line with a result, a source or a signature."
+_NAMING_BLOCKS = r"list|bullet|step|table|paragraph|sentence|prose|line|layout|format|markdown|plain text|words"
+NAMES_LAYOUT: dict[Part, str] = {
+    "lists": _NAMING_BLOCKS,
+    "tables": _NAMING_BLOCKS,
+    "code": r"code|format|markdown|plain text",
+    "closing_line": r"clos|last|final|end\b|sign|source|####|format|layout",
+}
+"""An instruction with such a word may ask for another layout of that part."""
+_TRANSLATE = re.compile(r"translate(?:\s*[:=]\s*(?P<named>.*)|(?:\s+(?:in)?to)?\s*(?P<word>\w*)\.?)", re.IGNORECASE)
+_IN_LANGUAGE = re.compile(rf"\b(?:in|into|to) (?:\w+ )?({'|'.join(LANGUAGES)})\b", re.IGNORECASE)
+
+
+@dataclass(frozen=True)
+class RewritePurpose:
+    """Under every purpose, nothing may be contradicted."""
+
+    summary: str
+    """What becomes of each answer, for the user."""
+    prompt: str
+    allow: tuple[str, ...] = ()
+    """Claims that may be "added" or "dropped"."""
+    language: str = SAME
+    """Or a code, or ANY if it changes to one that has none."""
+    layout: tuple[Part, ...] = get_args(Part)
+    must_differ: bool = False
+    """A light edit is no use."""
+    max_length: float | None = None
+    """As a share of the reference's."""
+    is_greedy: bool = False
+    """There is one right text, so none is sampled."""
+    instruction: str | None = None
+    """For the judge."""
+    lowers_loss: bool = False
+    """The text is to be likelier under the model, so a local one searches for it, and may prefer the reference."""
+
+
+CLOSER = RewritePurpose("is said in the model's own words", FAITHFUL_IN_LAYOUT, must_differ=True, lowers_loss=True)
+PURPOSES = {
+    "closer": CLOSER,
+    "mend": RewritePurpose(
+        "has its spelling and grammar mended",
+        TASK.format(
+            task="Correct the spelling, grammar and punctuation of the text. Change nothing else:\nkeep its words, its "
+            f"language and every name and number. If it has no mistake, repeat it.{LAYOUT}"
+        ),
+        is_greedy=True,
+    ),
+    "shorten": RewritePurpose(
+        "is shortened, and may lose details",
+        TASK.format(
+            task="Shorten the text to about half its length, in its own language.\nKeep what answers the question, "
+            f"with its conditions, names and numbers; leave out filler and side remarks. Add nothing.{LAYOUT}"
+        ),
+        allow=("dropped",),
+        max_length=MAX_SHORTENED,
+    ),
+}
+"""And translate:LANGUAGE."""
+
+
+def choose_purpose(given: str | None, *, are_english: bool) -> RewritePurpose:
+    """`given`: the value of --purpose. Raises UserError if it is empty, or lacks a language."""
+    text = "closer" if given is None else given.strip()
+    if not text:
+        raise UserError(f"--purpose is empty; give one of {', '.join(PURPOSES)}, translate:LANGUAGE, or an instruction")
+    if named := PURPOSES.get(text.lower()):
+        return named
+    if found := _TRANSLATE.fullmatch(text):
+        if not (found["named"] or found["word"]):
+            raise UserError("--purpose translate needs a language, as in --purpose translate:German")
+        if found["named"] or _find_code(found["word"]):
+            return _translate_into(found["named"] or found["word"])
+    return _follow(text, are_english)
+
+
+def _find_code(language: str) -> str | None:
+    """Of "German", "de" or "Brazilian Portuguese"."""
+    if language.lower() in LANGUAGES.values():
+        return language.lower()
+    return next(filter(None, map(LANGUAGES.get, reversed(words(language)))), None)
+
+
+def _translate_into(language: str) -> RewritePurpose:
+    name = next((name.title() for name, code in LANGUAGES.items() if code == language.lower()), language)
+    task = f"Translate the text into {_quote(name)}. Add nothing and leave nothing out; digits stay digits.{LAYOUT}"
+    code = _find_code(language) or ANY
+    return RewritePurpose(f"is translated into {name}", TASK.format(task=task), language=code, is_greedy=True)
+
+
+def _follow(instruction: str, are_english: bool) -> RewritePurpose:
+    task = (
+        "Rewrite the text by the instruction below. Unless it says otherwise, keep every fact, name and number,\n"
+        f"the language and the layout, and add no fact.\n\nThe instruction:\n{_quote(instruction)}\n"
+    )
+    hint = did_you_mean(instruction, [*PURPOSES, "translate"]) if instruction.isalpha() else ""
+    summary = f'is rewritten as "{" ".join(instruction.split())}"{hint} says'
+    layout = tuple(
+        part for part, names in NAMES_LAYOUT.items() if not re.search(rf"(?i)(?<!\w)(?:{names})", instruction)
+    )
+    purpose = RewritePurpose(summary, TASK.format(task=task), layout=layout, instruction=instruction)
+    if not (named := _IN_LANGUAGE.search(instruction)):
+        return replace(purpose, language=ANY if asks_translation(instruction) else SAME)
+    code = LANGUAGES[named[1].lower()]
+    return purpose if code == "en" and are_english else replace(purpose, language=code)
+
+
+def _quote(text: str) -> str:
+    """The user's words are text, and no template."""
+    return f"{{{{ {json.dumps(text, ensure_ascii=False)} }}}}" if "{" in text else text
+
+
+def outline_prompt(purpose: RewritePurpose, samples: int) -> dict[str, Any]:
+    """Return the keys of a `rewrite`."""
+    several = {"samples": Entry(samples, "more give a row more chances to pass")}
+    return {
+        "preset": "faithful",
+        "prompt": Lines(purpose.prompt),
+        **({"temperature": 0} if purpose.is_greedy else several),
+    }
+
+
+def outline_terms(purpose: RewritePurpose) -> dict[str, Any]:
+    """Return the keys of a `faithfulness_filter`."""
+    keys = {"allow": purpose.allow, "keeps_layout": purpose.layout, "translation": purpose.language != SAME}
+    return {key: value for key, value in (keys | {"instruction": purpose.instruction}).items() if value}
+
+
+def outline_wording(purpose: RewritePurpose) -> dict[str, Any]:
+    """Return the keys of a `lexical_filter`."""
+    return {"mere_copies": purpose.must_differ, "refusals": True}
+
+
+def outline_form_filters(purpose: RewritePurpose) -> dict[str, dict[str, Any]]:
+    """Return the steps that check length and language, by name and without `from`."""
+    steps: dict[str, dict[str, Any]] = {}
+    if purpose.max_length:
+        steps["shorter"] = {"op": "length_filter", "unit": "characters", "max_ratio": purpose.max_length}
+    if purpose.language != ANY and find_spec("py3langid"):
+        wanted = {"same_as": "answer"} if purpose.language == SAME else {"languages": [purpose.language]}
+        steps["in_language"] = {"op": "language_filter", **wanted, "min_confidence": SURE_LANGUAGE}
+    return steps
+
+
+def describe_purpose(purpose: RewritePurpose) -> str:
+    sentence = f"Each answer {purpose.summary}."
+    if purpose.language != SAME and "in_language" not in outline_form_filters(purpose):
+        cure = "" if purpose.language == ANY else f" ({install_command('checks')} adds one)"
+        sentence += f" No step checks which language it is then in{cure}."
+    return sentence
