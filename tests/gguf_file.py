@@ -80,4 +80,4 @@ def _write_tokenizer(out: Any, folder: Path, config: Any) -> None:
     out.add_eos_token_id(config.eos_token_id)
     out.add_pad_token_id(config.pad_token_id)
     out.add_add_bos_token(False)
-    out.add_chat_template((folder / "chat_template.jinja").read_text("utf-8"))
+    out.add_chat_template(gguf.SpecialVocab(folder).chat_template)  # as the converter reads it

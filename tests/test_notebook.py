@@ -3,6 +3,9 @@
 import ast
 import asyncio
 import json
+import re
+import subprocess
+import sys
 from pathlib import Path
 from typing import Any
 
@@ -40,6 +43,23 @@ def run_t4_notebook(**given: Any) -> dict[str, str]:
     *_, outcomes, report = asyncio.run(run_cells(others, **given))
     assert "Verdict" in report._repr_html_()
     return outcomes
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("is_removed", [False, True])
+def test_the_t4_notebook_removes_the_torchvision_of_an_older_torch(tmp_path: Path, is_removed: bool) -> None:
+    """Kaggle's image has one. pip replaces torch alone, and transformers imports whichever it finds."""
+    notebook = (Path(__file__).parents[1] / "docs" / "t4.ipynb").read_text("utf-8")
+    removed = re.search(r"%pip uninstall --quiet --yes ([\w ]+)", notebook)[1].split() if is_removed else []
+    for name in {"torchvision"} - {*removed}:
+        (tmp_path / f"{name}.py").write_text('raise RuntimeError("operator torchvision::nms does not exist")')
+        (about := tmp_path / f"{name}-0.25.0.dist-info").mkdir()
+        (about / "METADATA").write_text(f"Name: {name}\nVersion: 0.25.0\n")
+    code = (
+        f"import sys; sys.path.append({str(tmp_path)!r}); from refinery.models.loading import load; load('lab-small')"
+    )
+    ended = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=False)
+    assert (ended.returncode == 0) == is_removed and ("torchvision::nms" in ended.stderr) != is_removed
 
 
 @pytest.mark.slow

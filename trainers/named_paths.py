@@ -17,6 +17,7 @@ from refinery.models.files.modelfile import is_generated_modelfile, write_modelf
 from refinery.models.files.reference import ModelRef
 from refinery.models.weights import is_adapter
 from trainers.folder import CONFIGURATION, MANIFEST, STATE, open_to_readers, read_json, write_json
+from trainers.weights.tokenizer_files import pin_template_for_converter
 from trainers.weights.unmerged import merge_in_place
 
 LINKS, CHOSEN = "models", "model"
@@ -54,6 +55,7 @@ def deliver_checkpoint(checkpoint: Path, folder: Path, system: str = "", base: M
         kept = merge_in_place(partial, base, folder)
         files = [each.name for each in partial.iterdir()]
         write_json(partial / MANIFEST, {**(read_json(partial / MANIFEST) or {}), **kept, FILES: files})
+    pin_template_for_converter(partial)
     open_to_readers(partial)  # a checkpoint of an earlier version is not
     if earlier:
         origin = checkpoint.with_name(earlier["fingerprint"])

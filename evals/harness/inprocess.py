@@ -19,8 +19,8 @@ from tqdm import tqdm
 from evals.harness.greedy import decode_stream
 from refinery.models.interface import Sampling
 from refinery.models.local import decoding, fast_paths, likelihood
-from refinery.models.local.devices import CACHE_SHARE, find_host_memory, is_out_of_memory, release_memory
-from refinery.models.local.dimensions import Dimensions
+from refinery.models.local.devices import is_out_of_memory, release_memory
+from refinery.models.local.dimensions import count_cache_room
 from refinery.models.local.kv_cache import rope_switch
 from refinery.models.local.likelihood import can_score_unpadded, score_unpadded
 from refinery.models.local.meter import report_tokens
@@ -65,8 +65,7 @@ class InProcess(HFLM):
         """The padded tokens that a batch may have, by kind of request."""
         budgets = BATCH_TOKENS
         if self.device.type == "cpu":
-            token_bytes = Dimensions.of(self.model).count_cache_bytes(self.model.dtype.itemsize)
-            budgets = dict.fromkeys(budgets, int(CACHE_SHARE * find_host_memory() / token_bytes))
+            budgets = dict.fromkeys(budgets, int(count_cache_room(self.model)))
         by_logits = BATCH_LOGITS // self.model.config.get_text_config().vocab_size
         return budgets | {"loglikelihood": min(budgets["loglikelihood"], by_logits)}
 

@@ -19,7 +19,8 @@ from transformers import AutoTokenizer, TrainerCallback
 
 from refinery.anchors.divergence import group_pairs, in_mode, predict_answers, sum_divergence
 from refinery.anchors.file import Pair, load_anchors
-from refinery.anchors.projection import measure_directions, project_away
+from refinery.anchors.projection import Bases, measure_directions, project_away
+from refinery.anchors.unfused import calling_layers
 from refinery.errors import UserError
 
 INITIAL = Path("_anchors", "initial.safetensors")
@@ -77,9 +78,13 @@ class AnchorCallback(TrainerCallback):
         else:
             self._initial = {name: weight.detach().clone() for name, weight in trained.items()}
         if self.protected_rank:
-            self._protect_layers(model, {id(weight) for weight in trained.values()}, is_new=not state.global_step)
+            trained_ids = {id(weight) for weight in trained.values()}
+            missed = self._protect_layers(model, trained_ids, is_new=not state.global_step)
             if not self._protected:
                 _say(state, "warning: no trained linear layer was reached, so gradients are not projected")
+            elif missed:
+                layers = f"{len(missed):,} trained linear layers, such as {missed[0]}"
+                _say(state, f"warning: general prompts did not reach {layers}, so their gradients are not projected")
 
     def _check_tokenizer(self, model: Any, processor: Any) -> None:
         try:
@@ -92,24 +97,27 @@ class AnchorCallback(TrainerCallback):
             raise UserError(f"{self.path}: the anchors are of {self.file.model}, which has another tokenizer; {cure}")
 
     @torch.no_grad()
-    def _protect_layers(self, model: Any, trained: set[int], *, is_new: bool) -> None:
+    def _protect_layers(self, model: Any, trained: set[int], *, is_new: bool) -> list[str]:
+        """Return the names of the trained layers that stay unprotected."""
+
         def forward(ids: list[int]) -> None:
             predict_answers(model, [(ids, [0])], self._initial)
 
         layers = _find_trained_layers(model, trained)
         linears = {name: getattr(layer, "base_layer", layer) for name, layer in layers.items()}
-        with in_mode(model, training=False):
+        with in_mode(model, training=False), calling_layers(model, layers):
             shuffled = self.file.draw(0, len(self.file.anchors), 0)
             directions = measure_directions(linears, forward, shuffled, self.protected_rank)
-        for name, basis in directions.items():
-            layer = layers[name]
+        on_device = Bases()
+        for name, directions_on_host in directions.items():
+            layer, basis = layers[name], on_device.place(directions_on_host, linears[name].weight.device)
             if distributed.is_available() and distributed.is_initialized():  # rounding must not part the replicas
-                distributed.broadcast(basis := basis.to(linears[name].weight.device), 0)
-                basis = basis.cpu()
+                distributed.broadcast(basis, 0)
             self._protected += [(weight, basis) for weight in _list_input_weights(layer) if id(weight) in trained]
             for adapter, first in getattr(layer, "lora_A", {}).items():
                 if is_new and not layer.lora_B[adapter].weight.any():  # while B is zero, A has no effect
                     first.weight.copy_(project_away(basis, first.weight))
+        return [name for name in layers if name not in directions]
 
     def on_step_begin(self, args: Any, state: Any, control: Any, **trainer: Any) -> None:
         if not self.mu:

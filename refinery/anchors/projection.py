@@ -14,6 +14,7 @@ from typing import Any
 import torch
 from torch import Tensor
 from torch.nn import Linear
+from torch.nn.functional import linear
 
 from refinery.anchors.file import Pair
 
@@ -35,7 +36,8 @@ class _Inputs:
         if sum(map(len, self.parts)) > HELD_TOKENS + self.rank:
             values, directions = self.decompose()
             self.parts = [(directions * values).T]
-        self.parts.append(inputs.to("cpu", torch.bfloat16, copy=True))
+        # not in one call: from a slice on an Apple GPU, torch 2.13 then reads the wrong address (pytorch#194344)
+        self.parts.append(inputs.to("cpu").to(torch.bfloat16, copy=True))
 
     def decompose(self) -> tuple[Tensor, Tensor]:
         """Return the singular values and the (width, rank) directions."""
@@ -91,8 +93,21 @@ def _count_shared(ids: list[int], other: list[int]) -> int:
     return next((index for index in range(limit) if ids[index] != other[index]), limit)
 
 
-def project_away(basis: Tensor, matrix: Tensor) -> Tensor:
-    """Return the (outputs, width) matrix without its part along the (width, rank) basis."""
+class Bases:
+    """Moves each basis to a device once, however many layers share it and however often they ask."""
+
+    def __init__(self) -> None:
+        self._moved: dict[tuple[int, Any], tuple[Tensor, Tensor]] = {}
+
+    def place(self, basis: Tensor, device: Any) -> Tensor:
+        if (key := (id(basis), device)) not in self._moved:
+            self._moved[key] = basis, basis.to(device)  # the original is held so that no other gets its id
+        return self._moved[key][1]
+
+
+def project_away(basis: Tensor, matrix: Tensor, multiply: Callable[[Tensor, Tensor], Tensor] = linear) -> Tensor:
+    """Return the (outputs, width) matrix without its part along the (width, rank) basis. `multiply`: what
+    torch's `linear` computes."""
     basis, whole = basis.to(matrix.device), matrix.float()
     with torch.autocast(matrix.device.type, enabled=False):
-        return torch.addmm(whole, whole @ basis, basis.T, alpha=-1).to(matrix.dtype)
+        return (whole - multiply(multiply(whole, basis.T), basis)).to(matrix.dtype)

@@ -23,8 +23,9 @@ from refinery.models.cache import Counts
 from refinery.models.local.devices import release_memory, using_device
 from refinery.models.services import Services
 from refinery.models.settings import ModelSpec
-from refinery.models.vllm import share_gpus
+from refinery.models.vllm import leave_room, share_gpus
 from refinery.ops._context import Provider
+from refinery.params import marked
 from refinery.records import SOURCE, digest
 from refinery.spec.spec import Spec
 from refinery.store.graphs import record_graph
@@ -80,7 +81,7 @@ def run_graph(
                 there = [step for step in steps if not step.is_table and not stands(store, step.fingerprint)]
                 cluster.check({name: spec.models[name] for step in there for name in step.models})
             models = located(spec, found)
-            models = models if cluster else share_gpus(models, [step.models for step in steps])
+            models = models if cluster else _share_devices(models, steps)
             if point is not None:
                 record_graph(store, point, found)
             async with _services(models, store, journal, identities, provider) as services:
@@ -103,6 +104,17 @@ def run_graph(
         stack.enter_context(using_device(spec.device))
         take_left(store)
         return event_loop.run(bring_up(stack.enter_context(Journal(store)), run_id))
+
+
+def _share_devices(models: dict[str, ModelSpec], steps: Sequence[Step]) -> dict[str, ModelSpec]:
+    """Encoders stay loaded until the graph ends, so all of them count beside any engine."""
+    if all(models[name].backend != "vllm" for step in steps for name in step.models):
+        return models
+    from refinery.models.encoder import estimate_encoder_bytes
+
+    scoring = {name for step in steps for name in step.operation.scored_by(step.params)}
+    encoders = {name for step in steps for _, name in marked(step.params, "encoder")}
+    return leave_room(share_gpus(models, [step.models for step in steps]), scoring, estimate_encoder_bytes(encoders))
 
 
 async def _release_idle(services: Services, step: Step, remaining: Sequence[Step]) -> None:

@@ -6,9 +6,10 @@ answers with the same opening would count as equal. Here a longer text is encode
 """
 
 import hashlib
+import math
 import re
 import threading
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from functools import cached_property, lru_cache
 from importlib.util import find_spec
 from pathlib import Path
@@ -22,6 +23,7 @@ from refinery.models.local.devices import device_lock, is_out_of_memory
 from refinery.models.quiet import late_bar
 from refinery.models.tokens import plain_ids
 from refinery.models.weights import settings_in
+from refinery.models.weights import shapes as read_shapes
 from refinery.records import digest, file_digest
 from refinery.text.words import FOREIGN
 from refinery.versions import NotInstalled, install_command
@@ -41,6 +43,11 @@ CHUNKING = 1
 BATCH_TOKENS, BATCH_TOKENS_GPU = 2048, 32768
 """Padded tokens per forward pass, so that memory does not depend on the encoder's window. On a CPU, small passes fit in
 its cache (8192 took a third longer)."""
+
+BATCH_BYTES = 2**29
+"""What such a pass needs beside the weights."""
+USUAL_WEIGHTS = {"MiniLM": 120_000_000, "small": 145_000_000, "base": 280_000_000, "large": 560_000_000}
+"""Of an encoder that is not downloaded yet, by the word for its size; those of the multilingual ones."""
 
 _ALONE = re.compile("[\u3040-\u30ff\u3400-\u9fff]")
 LOOKED_AT = 200
@@ -196,6 +203,20 @@ def resolve(name: str) -> Path:
         where = f'encoder "{name}" is not on this machine and the hub cannot be reached or lacks it'
         raise UserError(f"{where}: bring its folder from a machine that reaches {hub_id}, and name it")
     return found
+
+
+def estimate_encoder_bytes(names: Iterable[str]) -> int:
+    """Return the memory of these encoders and cross-encoders, loaded side by side. Downloads nothing."""
+
+    def count_weights(name: str) -> int:
+        hub_id = name if "/" in name else f"sentence-transformers/{name}"
+        folder = Path(name).expanduser() if Path(name).expanduser().is_dir() else _from_hub(hub_id, local_only=True)
+        parts = {file.parent for file in _weights(folder)} if folder else ()
+        counted = sum(math.prod(shape) for part in parts for shape in read_shapes(part).values())
+        return counted or next((size for word, size in USUAL_WEIGHTS.items() if word in name), USUAL_WEIGHTS["large"])
+
+    weights = sum(map(count_weights, set(names)))
+    return weights and 4 * weights + BATCH_BYTES
 
 
 def _packaged() -> Path | None:

@@ -9,12 +9,14 @@ import asyncio
 import email.utils
 import json
 import math
+import os
 import random
 import re
 import time
 from collections.abc import Sequence
 from contextlib import suppress
 from datetime import timedelta
+from pathlib import Path
 from typing import Any, NamedTuple
 from urllib.parse import urlsplit
 
@@ -35,6 +37,9 @@ CONNECT = 10.0
 CONNECTING = "(Connect)"
 """Marks an error raised while connecting; the exception's class does not distinguish that from a later reset."""
 LOOPBACK = {"localhost", "127.0.0.1", "::1"}
+BUNDLES = ("REQUESTS_CA_BUNDLE", "CURL_CA_BUNDLE")
+"""Variables that name further authorities for requests, and so on many firms' machines. SSL_CERT_FILE needs no help."""
+UNKNOWN_ISSUER = "name the file of your authority's certificate in SSL_CERT_FILE"
 
 
 class Failure(Exception):
@@ -64,6 +69,8 @@ class Wire:
         builder = builder.pool_idle_timeout(timedelta(seconds=IDLE)).connect_timeout(timedelta(seconds=CONNECT))
         if {urlsplit(url).hostname for url in urls} <= LOOPBACK:
             builder = builder.no_proxy()
+        for certificate in _read_authorities() if any(url.startswith("https:") for url in urls) else ():
+            builder = builder.add_root_certificate_pem(certificate)
         self._client = builder.build()
 
     async def post(self, url: str, body: bytes, timeout: float) -> Answer:
@@ -92,10 +99,19 @@ class Wire:
             if isinstance(error, RequestTimeoutError):
                 late = f"no connection to {url} in time" if connecting else f"no answer within {timeout:g} s"
                 raise Failure("unreachable" if connecting else "timeout", late) from None
-            raise Failure("unreachable" if connecting else "server_error", causes[-1]) from None  # reset, torn, no HTTP
+            cause = causes[-1] + f"; {UNKNOWN_ISSUER}" * ("UnknownIssuer" in causes[-1])
+            raise Failure("unreachable" if connecting else "server_error", cause) from None  # reset, torn, no HTTP
 
     async def close(self) -> None:
         await self._client.close()
+
+
+def _read_authorities() -> list[bytes]:
+    """A bundle that cannot be read adds none; a server that needs it then fails with the cure."""
+    with suppress(OSError):
+        if path := next(filter(None, map(os.environ.get, BUNDLES)), None):
+            return re.findall(rb"(?s)-----BEGIN CERTIFICATE-----.+?-----END CERTIFICATE-----", Path(path).read_bytes())
+    return []
 
 
 def cancel_again() -> None:

@@ -1,5 +1,6 @@
 """The one loader of all stages. A checkpoint whose weights do not all fit the model is rejected."""
 
+import logging
 import re
 import warnings
 from collections import Counter
@@ -94,6 +95,7 @@ def load_encoder(encoder_class: Any, folder: Path, device: str = "auto") -> Any:
             if device == "cpu" or not is_out_of_memory(error):
                 raise
         release_memory()  # a step's writer may fill the card, and an encoder is small enough for the CPU
+        logging.getLogger("refinery").warning(f"the GPU has no room for the encoder in {folder}; it runs on the CPU")
         return read(device="cpu").eval()
 
 

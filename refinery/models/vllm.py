@@ -19,6 +19,7 @@ import time
 import urllib.error
 import urllib.request
 from collections.abc import Collection, Iterable, Mapping
+from importlib.util import find_spec
 from pathlib import Path
 from typing import Any
 
@@ -26,7 +27,8 @@ from pydantic import SecretStr
 
 from refinery.errors import UserError
 from refinery.models.interface import Likelihood
-from refinery.models.local.devices import release_memory
+from refinery.models.local.cpu import CPU_INFO, has_bfloat16
+from refinery.models.local.devices import Machine, default_device, find_machine, release_memory
 from refinery.models.openai import OpenAIModel
 from refinery.models.settings import ModelSpec, program
 from refinery.models.weights import adapter_folder, folder_here, resolve, tokenizer_place, weight_files
@@ -284,6 +286,27 @@ def share_gpus(models: Mapping[str, ModelSpec], groups: Iterable[Collection[str]
     return {name: with_share(spec, min(least[name])) if least[name] else spec for name, spec in models.items()}
 
 
+def leave_room(models: Mapping[str, ModelSpec], scoring: Collection[str], encoder_bytes: int) -> dict[str, ModelSpec]:
+    """Return the models with a smaller share than vLLM's 92% for each engine that has a GPU to itself, but scores text
+    (`scoring`), or stays while encoders load. An engine whose weights would not fit that share keeps its own."""
+    engines = {name: spec for name, spec in models.items() if spec.backend == "vllm" and declared_share(spec) is None}
+    if not engines or not (scoring or encoder_bytes) or (machine := _find_gpu()) is None:
+        return dict(models)
+    beside_encoders = ALL_ENGINES - encoder_bytes / machine.memory if encoder_bytes else 1.0
+    scorers = [models[name] for name in scoring]  # equal entries are one model, and must stay equal
+    smaller = {}
+    for name, spec in engines.items():
+        share = min(SCORING_SHARE if spec in scorers else 1.0, 1.0 if _gpu_index(spec.device) else beside_encoders)
+        if share < 1 and share * machine.memory >= _weight_bytes(spec) + ENGINE_BYTES:
+            smaller[name] = with_share(spec, share)
+    return {**models, **smaller}
+
+
+def _find_gpu() -> Machine | None:
+    """vLLM may live in another environment, and this one have no torch."""
+    return find_machine() if find_spec("torch") and default_device() == "cuda" else None
+
+
 def _weight_bytes(spec: ModelSpec) -> int:
     """0 if the weights are not on this machine."""
     place = folder_here(spec.model, spec.revision)
@@ -305,13 +328,11 @@ def _visible_gpu(device: str, place: str) -> dict[str, str]:
     return {"CUDA_VISIBLE_DEVICES": str(index) if visible is None else visible.split(",")[index]}
 
 
-def arithmetic(dtype: str, devices: Path = Path("/dev"), processor: Path = Path("/proc/cpuinfo")) -> str:
+def arithmetic(dtype: str, devices: Path = Path("/dev"), processor: Path = CPU_INFO) -> str:
     """Return the dtype to serve in. Auto means the weights' dtype, often bfloat16. A CPU without bfloat16 instructions
     gets float32, in which prefill is five times and decoding thirteen times as fast."""
-    if dtype != "auto" or any(next(devices.glob(name), None) for name in ACCELERATORS) or not processor.exists():
-        return dtype
-    narrow = re.search(r"\b(avx512_bf16|amx_bf16|bf16)\b", processor.read_text("utf-8", "replace"))
-    return dtype if narrow else "float32"
+    on_cpu = not any(next(devices.glob(name), None) for name in ACCELERATORS)
+    return "float32" if dtype == "auto" and on_cpu and has_bfloat16(processor) is False else dtype
 
 
 def _free_port() -> int:

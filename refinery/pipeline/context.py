@@ -1,21 +1,27 @@
 """What the stages of one run share."""
 
-from collections.abc import Iterator, Mapping
+import time
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 from functools import partial
+from typing import TYPE_CHECKING
 
 from refinery.errors import UserError
 from refinery.graph.rows import Cluster
 from refinery.graph.run import StepProgress, StepResult, run_graph
 from refinery.graph.steps import Resolved, is_complete, resolved
 from refinery.models.local.devices import describe_device, is_out_of_memory
+from refinery.models.local.resident import keeping_below
 from refinery.params import marked
 from refinery.pipeline.progress import Progress
 from refinery.records import SOURCE, Example
 from refinery.spec.spec import Point, Spec
 from refinery.store.store import Row, Store
 from trainers import processes
+
+if TYPE_CHECKING:
+    from trainers.memory.forecast import RunForecast
 
 
 class NotRefined(UserError):
@@ -37,6 +43,10 @@ class RunContext:
     fallen: dict[str, str] | None = None
     """Training runs not to retry, as fingerprint to reason: they crashed the processes of parallel_training.py, which
     then starts new ones. None outside those processes."""
+    forecast: "RunForecast | None" = None
+    """As announced at the start."""
+    corrected: "RunForecast | None" = None
+    """The same at the pace of the first training steps."""
     _noted: set[str] = field(default_factory=set, init=False)
 
     def steps(self, spec: Spec) -> Mapping[str, str]:
@@ -97,6 +107,23 @@ class RunContext:
             model = spec.models[name]
             if model.backend == "transformers":
                 self.note_once(f"{model.model} (models.{name}) runs on {describe_device(model.device, model.dtype)}")
+
+    @contextmanager
+    def measuring(self, stage: str) -> Iterator[None]:
+        """Keep the block under the memory that was announced for the stage, and store what it took."""
+        announced, started = self.forecast and self.forecast.stages[stage], time.monotonic()
+        with keeping_below(announced.memory if announced else None) as peak:
+            yield
+        row: Row = {"run_id": self.id, "stage": stage, "seconds": time.monotonic() - started}
+        row |= {"peak_bytes": peak.resident, "forecast_bytes": announced and announced.memory}
+        row |= {"forecast_seconds": announced and announced.seconds}
+        self.store.add_run_stage(row | {"corrected_seconds": self.corrected and self.corrected.stages[stage].seconds})
+
+    def correct_forecast(self, method: str, step_seconds: Sequence[float]) -> None:
+        """`step_seconds`: of a training run of that method, so far. The first run with enough steps decides."""
+        if self.forecast and not self.corrected and (corrected := self.forecast.correct(method, step_seconds)):
+            self.corrected = corrected
+            self.progress.note(f"at the pace of these steps, training and evaluation take {corrected.describe_rest()}")
 
     def note_once(self, line: str) -> None:
         if line not in self._noted:

@@ -6,6 +6,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, nullcontext, suppress
 from itertools import islice
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 from refinery.data.notes import named_in, unused
 from refinery.errors import UserError, check_known, together
@@ -18,7 +19,7 @@ from refinery.graph.steps import Resolved
 from refinery.lab import MODELS
 from refinery.models.files.asking import find_shared_system, write_asking
 from refinery.models.local.cpu import limit_spinning
-from refinery.models.local.devices import find_machine, release_memory, using_device
+from refinery.models.local.devices import find_machine, format_bytes, release_memory, using_device
 from refinery.pipeline.context import RunContext
 from refinery.pipeline.progress import Progress, describe, seconds
 from refinery.pipeline.rewriters import train_rewriters
@@ -35,6 +36,9 @@ from refinery.store.store import Store
 from refinery.versions import versions
 from trainers.named_paths import CHOSEN, deliver_checkpoint
 from trainers.processes import count, first
+
+if TYPE_CHECKING:
+    from trainers.memory.check import Pending
 
 
 def run(
@@ -82,10 +86,11 @@ def run(
                 if stage == "report" and stage == wanted[-1]:
                     store.finish_run(run_id, "complete")  # so that the report shows this status
                 wants = stage in ON_CLUSTER and getattr(spec, stage, True) is not None
-                with progress.during(stage), connected(on if wants else "") as current.cluster:
-                    failed[stage] = STAGES[stage](spec, current)
-                if stage == "train":
-                    failed["export"] = export_chosen(spec, current)
+                with current.measuring(stage):
+                    with progress.during(stage), connected(on if wants else "") as current.cluster:
+                        failed[stage] = STAGES[stage](spec, current)
+                    if stage == "train":
+                        failed["export"] = export_chosen(spec, current)
                 if stage != wanted[-1]:
                     release_memory()
                 is_omitted = getattr(spec, stage, True) is None
@@ -126,11 +131,7 @@ def _check_before(spec: Spec, run: RunContext, stages: Sequence[str]) -> None:
     if findings and (unused_gpu := find_unusable_gpu(spec.device)):
         run.progress.note(f"warning: {unused_gpu.message}; {unused_gpu.cure}")
     if "evaluate" in stages and (pending := pending_methods(spec, run.store, stages)):
-        from trainers.memory.forecast import forecast_run
-
-        with suppress(UserError):  # the stage that needs the model or the rows reports it
-            if forecast := forecast_run(spec, pending, find_machine()):
-                run.progress.note(str(forecast))
+        _announce(spec, run, pending)
     for point in spec.points if "evaluate" in stages else ():
         if point.spec.evaluate and pending_methods(point.spec, run.store, stages):
             from refinery.pipeline.evaluate import load_benchmarks
@@ -138,6 +139,22 @@ def _check_before(spec: Spec, run: RunContext, stages: Sequence[str]) -> None:
             run.progress.doing = "loading the benchmarks"
             with run.apart(point, "evaluate", []):
                 load_benchmarks(point.spec, run.store)
+
+
+def _announce(spec: Spec, run: RunContext, pending: Sequence["Pending"]) -> None:
+    """Log the forecast. Raises UserError if a container would end the run on the way."""
+    from trainers.memory.forecast import forecast_run
+
+    machine = find_machine()
+    with suppress(UserError):  # the stage that needs the model or the rows reports it
+        run.forecast = forecast_run(spec, pending, machine)
+    if run.forecast is None:
+        return
+    name, largest = max(run.forecast.stages.items(), key=lambda each: each[1].memory)
+    if machine.is_limited and largest.memory > machine.memory:
+        needs = f"the stage {name} needs up to {format_bytes(largest.memory)} of memory, more than {machine}"
+        raise UserError(f"{needs}; raise its limit, take smaller models, or have the spec written anew in it")
+    run.progress.note(str(run.forecast))
 
 
 def _failures(spec: Spec, failed: Mapping[str, list[str]]) -> list[str]:

@@ -5,9 +5,10 @@ training run does not stop the others; the store records why it failed, and the 
 """
 
 import itertools
+import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from functools import cache, cached_property, partial
 from pathlib import Path
 from typing import Any, cast
@@ -28,6 +29,7 @@ from trainers.distill import teacher_check as gate
 from trainers.distill.params import OtherModel
 from trainers.job import Role, TrainJob, directory
 from trainers.memory.fitting import colocated_vllm_share
+from trainers.memory.forecast import PACE_STEPS
 from trainers.memory.retry import Restart
 from trainers.named_paths import link_checkpoints
 from trainers.params import TrainParams
@@ -101,13 +103,19 @@ class StepLine:
     """The progress of a training run: each step's loss, and beside it the last drift that was read."""
 
     update: Callable[[int, int, str], None]
+    show_pace: Callable[[Sequence[float]], None] = lambda step_seconds: None
     drift: str = ""
+    ends: list[float] = field(default_factory=list)
+    """When each of the first steps ended."""
 
     def show_drift(self, drift: float) -> None:
         self.drift = f", drift {drift:.3f}"
 
     def show_step(self, done: int, total: int, loss: float) -> None:
         self.update(done, total, f"loss {loss:.3f}{self.drift}")
+        if len(self.ends) <= PACE_STEPS:
+            self.ends.append(time.monotonic())
+            self.show_pace([end - start for start, end in itertools.pairwise(self.ends)])
 
 
 class Jobs:
@@ -334,7 +342,7 @@ class Training:
 
             if job.params.schedule == "until_learnt":
                 self.say.budgeted.add(words)
-            line = StepLine(partial(self.say.update, words))
+            line = StepLine(partial(self.say.update, words), partial(self.run.correct_forecast, job.name))
             try:
                 if is_new:
                     self.run.note_once(f"training on {describe_device(dtype=job.params.dtype)}")

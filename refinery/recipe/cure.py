@@ -284,4 +284,6 @@ def outline_general_test(settings: Settings, earlier: Sequence[str] = (), change
         return Block(evaluate=Block(general=general))
     general = Entry([*earlier, *skills], "shipped items, checked by rules; public_skills adds public benchmarks")
     size = Entry(STAGED, "more items where the verdict is open; few takes half the time")
+    if settings.vllm_context and settings.tier == "gpu":
+        size = Entry("all", "vLLM answers them sooner than it starts again for each stage of `staged`")
     return Block(evaluate=Block(general=general, skill_items=size))

@@ -22,6 +22,7 @@ from trainers.job import Course
 from trainers.memory import fitting
 from trainers.memory.check import Samples, pending_methods
 from trainers.memory.inference import FEW_ROWS, Inference, choose_inference
+from trainers.memory.peak import estimate_encoders
 
 PREMISES = (
     *((key,) for key in ("model", "revision", "trust_remote_code", "chat_template_kwargs", "device")),
@@ -57,12 +58,15 @@ def fit_outline(
             settings = replace(settings, lora=lora)
             spec = _load_outline(build(settings), overrides, path)
             needed = _estimate_training(spec, base, settings)
-            if fitting.fits(needed, machine.memory) or "lora" in defaults:  # the run warns of the user's own choice
-                settings = replace(settings, memory=needed, inference=_fit_inference(base, settings, log))
+            if (
+                fitting.fits(needed, fitting.find_model_memory(machine)) or "lora" in defaults
+            ):  # the run warns of the user's own choice
+                settings = replace(settings, memory=needed, inference=_fit_inference(spec, base, settings, log))
                 settings = replace(settings, vllm_context=choose_vllm_context(start, base, settings, overrides, log))
                 return merge_blocks(build(settings), premises), settings
+    peak = format_bytes(fitting.add_headroom(needed, machine) if machine.device == "cpu" else needed)
     raise UserError(
-        f"model {base.name}: even with LoRA and one row at a time, training needs about {format_bytes(needed)}, "
+        f"model {base.name}: even with LoRA and one row at a time, training needs about {peak}, "
         f"too much for {machine}; take a smaller model, or shorter rows"
     )
 
@@ -97,9 +101,10 @@ def _estimate_training(spec: Spec, base: BaseShapes, settings: Settings) -> int:
     return max((choice.memory for choice in choices if choice), default=0)
 
 
-def _fit_inference(base: BaseShapes, settings: Settings, log: Callable[[str], None]) -> Inference:
+def _fit_inference(spec: Spec, base: BaseShapes, settings: Settings, log: Callable[[str], None]) -> Inference:
     """Raises UserError if not even one of the longest rows fits beside the weights."""
-    inference = choose_inference(base.skeleton, choose_max_length(settings), settings.machine)
+    encoders = estimate_encoders(spec) if settings.machine.device == "cpu" else 0
+    inference = choose_inference(base.skeleton, choose_max_length(settings), settings.machine, encoders)
     if not inference.batch_size:
         needs = f"generation and evaluation need about {format_bytes(inference.memory)}"
         raise UserError(f"model {base.name}: {needs}, too much for {settings.machine}; take a smaller model")

@@ -194,6 +194,10 @@ def outline_defaults(rows: Rows | None, settings: Settings) -> Block:
         defaults["turns"] = Entry("all", "every answer of a dialogue is learnt")
     if in_float16 := settings.inference.dtype == "float16":
         defaults["dtype"] = Entry("float16", "this card has no bfloat16, and is far slower in float32")
+    elif settings.inference.dtype == "bfloat16":
+        defaults["dtype"] = Entry(
+            "bfloat16", "this CPU is faster in it; one without it needs auto, wherever this stands"
+        )
     if settings.lora:
         defaults["lora"] = outline_lora(settings, "all weights would not fit")
         if settings.machine.device == "cuda" and not settings.machine.native_bfloat16 and not in_float16:

@@ -70,6 +70,17 @@ class Store(StoredRows, StoredAnswers):
         finally:
             self.finish_run(run_id, status)
 
+    def add_run_stage(self, row: Row) -> None:
+        self.replace("run_stages", [row], ["run_id", "stage"])
+
+    def run_stages(self) -> list[Row]:
+        """Return, of each stage, the run that worked longest on it since the last one with a forecast began: a command
+        that is repeated finds the work done."""
+        timed = "WITH timed AS (SELECT s.*, r.started_at FROM run_stages s JOIN runs r ON r.id = s.run_id)"
+        since = "SELECT coalesce(max(started_at), '-infinity') FROM timed WHERE forecast_seconds IS NOT NULL"
+        longest = "row_number() OVER (PARTITION BY stage ORDER BY seconds DESC) = 1"
+        return self.query(f"{timed} FROM timed WHERE started_at >= ({since}) QUALIFY {longest}")
+
     def runs(self) -> list[Row]:
         """Newest first."""
         return self.query("SELECT * FROM runs ORDER BY started_at DESC")

@@ -5,6 +5,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from typing import NamedTuple
 
 from evals.compare.items import ANSWERS
+from refinery.models.local.devices import format_bytes
 from refinery.store.store import Row
 from reports import numbers
 from reports.blocks import Block, Cells, Heading, Mono, Paragraph, Table
@@ -22,7 +23,7 @@ def render(data: ReportData) -> list[Block]:
     answering = evaluated(data)
     if not (data.requests or data.steps or data.trained or answering):
         return []
-    tables = [_requests(data), _steps(data), _trainings(data), _evaluations(answering)]
+    tables = [_stages(data), _requests(data), _steps(data), _trainings(data), _evaluations(answering)]
     return [Heading("Cost"), Paragraph(_whole(data, answering)), *(table for table in tables if table.rows)]
 
 
@@ -48,6 +49,34 @@ def _whole(data: ReportData, answering: Mapping[str, Sequence[Answering]]) -> st
         parts.append(f"{numbers.energy(sum(known))}{whose}")
     text = "; ".join(parts) or "No request was sent and nothing was trained"
     return f"{text}." + ("" if known or not trainings else " Energy was not measured.")
+
+
+def _stages(data: ReportData) -> Table:
+    """The report's own stage has not ended when it is written."""
+    measured = {row["stage"]: row for row in data.store.run_stages()}
+    columns = {
+        "Time": ("seconds", numbers.duration),
+        "Time forecast": ("forecast_seconds", numbers.duration),
+        "After the first steps": ("corrected_seconds", numbers.duration),
+        "Peak memory": ("peak_bytes", _format_memory),
+        "Memory forecast": ("forecast_bytes", _format_memory),
+    }
+    known = {title: each for title, each in columns.items() if any(row[each[0]] for row in measured.values())}
+    rows: list[Cells] = [
+        {"Stage": Mono(stage), **{title: show(measured[stage][key]) for title, (key, show) in known.items()}}
+        for stage in ("refine", "train", "evaluate")
+        if stage in measured and (stage == "refine" or getattr(data.spec, stage))
+    ]
+    note = (
+        "Of the command that worked longest on the stage. Memory is the host's, and of Refinery's own process. The "
+        "forecast is from scratch, and for the usual number of training steps."
+    )
+    return Table.of(rows, "Stages", note, "cost-stages")
+
+
+def _format_memory(size: float | None) -> str:
+    """In the units of the announcement."""
+    return format_bytes(size) if size else numbers.ABSENT
 
 
 def _requests(data: ReportData) -> Table:

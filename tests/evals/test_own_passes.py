@@ -9,9 +9,8 @@ import torch
 from lm_eval.models.huggingface import HFLM
 from transformers import AutoModelForCausalLM, AutoTokenizer
 
-from evals.harness import inprocess
 from evals.harness.inprocess import InProcess
-from refinery.models.local import batch, cpu, kv_cache, passes
+from refinery.models.local import dimensions, kv_cache, passes
 from tests.tiny import tiny_model
 
 
@@ -102,7 +101,7 @@ def test_the_cache_keeps_to_its_share_of_a_small_host(monkeypatch: pytest.Monkey
 
     monkeypatch.setattr(kv_cache.Layer, "_view", record)
     whole = measure_cache()
-    monkeypatch.setattr(inprocess, "find_host_memory", lambda: whole / 2 / inprocess.CACHE_SHARE)
+    monkeypatch.setattr(dimensions, "find_host_memory", lambda: whole / 2 / dimensions.CACHE_SHARE)
     assert whole / 4 < measure_cache() <= whole / 2
 
 
@@ -117,19 +116,6 @@ def test_the_batch_grows_once_the_long_row_has_ended(monkeypatch, limit, most_ro
     monkeypatch.setattr(kv_cache.Layer, "_view", lambda layer, *shape: (shapes.append(shape), view(layer, *shape)))
     assert ours.generate_until(asked) == expected
     assert max(shapes)[0] in most_rows and max(rows * width for rows, width in shapes) <= budget
-
-
-@pytest.mark.skipif(not cpu.PAGES.exists(), reason="needs Linux")
-@pytest.mark.parametrize(("memory", "trims"), [(2**50, 0), (2**20, 3)])
-def test_decoding_trims_the_heap_where_memory_runs_short(monkeypatch, memory, trims):
-    calls = []
-    monkeypatch.setattr(cpu, "trim_heap", lambda: calls.append(1))
-    monkeypatch.setattr(batch, "find_host_memory", lambda: memory)
-    with torch.inference_mode():
-        rows = batch.Batch(both()[0].model, [[5, 6, 7]], 0)
-        for token in (8, 9, 10):
-            rows.step([token], [0])
-    assert len(calls) == trims
 
 
 @pytest.mark.parametrize(("rows", "width", "is_in_place"), [(2, 3, True), (1, 5, True), (3, 3, False), (1, 6, False)])

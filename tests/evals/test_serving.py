@@ -208,6 +208,25 @@ def test_a_server_that_thinks_is_named_and_the_cure_works(checkpoint: Path, tmp_
 
 
 @pytest.mark.slow
+def test_a_delivered_model_does_not_think_though_the_server_turns_it_on(checkpoint: Path, tmp_path: Path):
+    from transformers import AutoModelForCausalLM, AutoTokenizer
+
+    from trainers.named_paths import deliver_checkpoint
+
+    trained, folder = Path(shutil.copytree(checkpoint, tmp_path / "trained")), tmp_path / "model"
+    template = (trained / "chat_template.jinja").read_text("utf-8")
+    template += "{% if add_generation_prompt and not enable_thinking %}<think></think>{% endif %}"
+    (trained / "chat_template.jinja").write_text(switched(template, {"enable_thinking": False}), "utf-8")
+    deliver_checkpoint(trained, folder)
+    file = gguf_file.write(AutoModelForCausalLM.from_pretrained(folder), folder, tmp_path / "delivered.gguf")
+    with llama_server(file, "--reasoning", "on") as url:
+        assert results(evaluate(folder, url)[1])[0]
+    asked = {"tokenize": False, "add_generation_prompt": True, "enable_thinking": True}
+    prompt = AutoTokenizer.from_pretrained(folder).apply_chat_template([{"role": "user", "content": "?"}], **asked)
+    assert "<think>" not in prompt and "never thinks" in (folder / "Modelfile").read_text("utf-8")
+
+
+@pytest.mark.slow
 def test_a_missing_stop_token_is_named(checkpoint: Path):
     with llama_server(checkpoint.with_name("endless.gguf")) as url:
         done, report = evaluate(checkpoint, url)

@@ -15,6 +15,7 @@ from evals.measures import movement
 from refinery.errors import UserError
 from refinery.models.loading import load
 from refinery.models.local.devices import release_memory
+from refinery.models.local.entailment import EntailmentModel
 from refinery.records import Example
 from refinery.spec.catalog import METHODS, module
 from refinery.spec.load import load_spec
@@ -26,6 +27,7 @@ from tests.models.server import serve
 from tests.test_notebook import run_t4_notebook
 from tests.trainers.test_train import Killed, killer
 from trainers.job import TrainJob
+from trainers.steering.rate import NextRate
 from trainers.train import train
 from trainers.watch import loop
 
@@ -228,6 +230,48 @@ def test_overflows_lower_the_loss_scale_and_end_training_only_at_1(twin: Twin, m
     monkeypatch.setattr(torch.nn.functional, "silu", lambda hidden, **_: hidden * torch.inf)
     with pytest.raises(UserError, match=r"no finite gradient .* at step 7 .*`dtype: float32`"):
         train(replace(job, seed=1))
+
+
+def test_a_trial_whose_steps_overflow_is_repeated_at_a_lower_scale(twin: Twin, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("trainers.steering.probe.choose_rate", lambda trials: NextRate(trials[0].rate, True))
+    keys = {"dtype": "float16", "lora": {"rank": 1, "layers": ["v_proj"]}, "learning_rate": "auto"}
+    keys |= {"max_length": 32, "drift_prompts": "lab_prompts"}
+    (usual,) = read_manifest(train(job_on(twin, "sft", 1, **keys)))["rate_probe"]
+    monkeypatch.setattr(loop, "FIRST_SCALE", 2.0**40)
+    monkeypatch.setattr("trainers.steering.probe.SCALE_LEAP", 2.0**30)
+    (repeated,) = read_manifest(train(job_on(twin, "sft", 1, out="overflows", **keys)))["rate_probe"]
+    assert repeated == usual and usual["loss"] < usual["loss_before"]
+    monkeypatch.setattr(loop, "FIRST_SCALE", 1.0)
+    monkeypatch.setattr(torch.Tensor, "backward", poison_gradients(torch.Tensor.backward))
+    with pytest.raises(UserError, match=r"no learning rate is measured; set `dtype: float32`"):
+        train(job_on(twin, "sft", 1, out="hopeless", **keys))
+
+
+def poison_gradients(backward: Any) -> Any:
+    return lambda loss, *args, **options: backward(loss * torch.inf, *args, **options)
+
+
+def test_protected_directions_are_uploaded_once(twin: Twin) -> None:
+    def count_uploads(steps: int) -> int:
+        job = job_on(twin, "lwf", 1, prompts="general", answers="stored", protected_rank=2, kl_rows=1, lora={"rank": 1})
+        params = job.params.model_copy(update={"max_steps": steps})
+        card.waits.clear()
+        train(replace(job, params=params, extra={"prompts": job.examples}))
+        return sum(n for (line, why), n in card.waits.items() if "projection.py" in line and why == "copy to the card")
+
+    assert 0 < count_uploads(1) == count_uploads(3)
+
+
+def test_a_cross_encoder_halves_its_batch_and_says_when_it_leaves_the_card(caplog: pytest.LogCaptureFixture) -> None:
+    pairs = [(f"The shop opens at {n}." + " It is closed on Sundays." * 4, "The shop opens.") for n in range(16)]
+    checker = EntailmentModel()
+    checker.predict(pairs[:1])
+    loaded = card.peak = card.live
+    expected = checker.predict(pairs)
+    card.capacity = (loaded + card.peak) // 2
+    assert checker.predict(pairs) == pytest.approx(expected, abs=1e-4) and checker._batch_limit < len(pairs)
+    assert "no room" not in caplog.text
+    assert EntailmentModel().predict(pairs[:1]) == pytest.approx(expected[:1], abs=1e-4) and "no room" in caplog.text
 
 
 @pytest.mark.parametrize(

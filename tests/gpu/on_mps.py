@@ -4,10 +4,13 @@ by name: tests/gpu/test_stand_in.py starts the process."""
 from pathlib import Path
 
 import pytest
+import torch
 from sitecustomize import card
 
+from refinery.models.loading import load
 from refinery.store.store import Store
 from tests.cli_tools import call
+from trainers.sft.projection import find_directions
 
 SPEC = """
 model: lab-small
@@ -36,3 +39,12 @@ def test_a_whole_run_ends_with_its_report(tmp_path: Path, monkeypatch: pytest.Mo
     distances = store.query("SELECT value FROM scores WHERE metric = 'relative_distance'")
     assert len(distances) == 2 and all(row["value"] > 0 for row in distances)
     assert store.query("SELECT count(*) AS n FROM embeddings")[0]["n"]
+
+
+def test_the_protected_directions_are_those_of_the_cpu() -> None:
+    """The second text begins like the first, so only a slice of its inputs is kept."""
+    pairs, directions = [([5, 6, 7], [8, 9]), ([5, 6, 7, 20, 21], [22, 23])], []
+    for device in ("cpu", "mps"):
+        basis = find_directions(load("lab-small", device=device)[0], pairs, 4)["model.layers.0.self_attn.q_proj"]
+        directions.append(basis @ basis.T)
+    torch.testing.assert_close(*directions, atol=1e-4, rtol=0)

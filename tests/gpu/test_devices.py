@@ -9,10 +9,10 @@ from typing import Any
 
 import pytest
 import torch
-from transformers import Gemma3Config
+from transformers import AutoConfig, Gemma3Config
 
 from refinery.errors import UserError
-from refinery.models.local.devices import arithmetic, is_out_of_memory, using_device
+from refinery.models.local.devices import Machine, arithmetic, is_out_of_memory, using_device
 from refinery.plan.doctor_devices import device_findings, explain_missing_cuda
 from refinery.spec.spec import Spec
 from tests.trainers.conftest import JobMaker, examples, job
@@ -117,3 +117,11 @@ def test_float16_is_refused_without_a_scaler_and_for_families_that_overflow(job:
         training.train(one)
     with pytest.raises(UserError, match="overflows in float16"):
         training._check_float16(one, Gemma3Config(), torch.device("cuda"))
+
+
+@pytest.mark.parametrize(
+    ("family", "dtype"),
+    [*((each, "auto") for each in ("gemma4", "qwen3_5", "qwen3_5_moe", "qwen3_moe", "gpt_oss")), ("qwen3", "float16")],
+)
+def test_a_t4_takes_float16_only_for_families_that_do_not_overflow(family: str, dtype: str) -> None:
+    assert Machine("cuda", 2**34, native_bfloat16=False).choose_fast_dtype(AutoConfig.for_model(family)) == dtype

@@ -15,10 +15,14 @@ import yaml
 
 from evals.harness import served_models
 from refinery.errors import UserError
+from refinery.graph.run import _share_devices
+from refinery.graph.steps import resolve as resolve_steps
 from refinery.models import identity
+from refinery.models.local.devices import Machine
 from refinery.models.settings import ModelSpec
 from refinery.models.vllm import VllmServer, declared_share, share_gpus
 from refinery.models.weights import folder, resolve
+from refinery.spec.load import load_spec
 from tests.cli_tools import call
 from tests.gpu.launch import STAND_IN
 
@@ -57,6 +61,25 @@ def test_a_small_judge_gets_more_than_its_weights(monkeypatch: pytest.MonkeyPatc
     monkeypatch.setattr("refinery.models.vllm._weight_bytes", lambda spec: sizes[spec.model])
     shared = share_gpus({name: engine(name) for name in sizes}, [sizes])
     assert all(24 * 2**30 * declared_share(shared[name]) > size + 2**31 for name, size in sizes.items())
+
+
+@pytest.mark.parametrize(
+    ("step", "weights", "share"),
+    [
+        ({"op": "generate"}, 8, None),
+        ({"op": "select", "by": "likelihood", "model": "self"}, 8, 0.8),
+        ({"op": "faithfulness_filter", "cross_encoder": "org/nli-large"}, 8, 0.7),
+        ({"op": "faithfulness_filter", "cross_encoder": "org/nli-large"}, 11, None),
+    ],
+)
+def test_an_engine_leaves_a_t4_room_for_likelihoods_and_checkers(tmp_path, monkeypatch, step, weights, share) -> None:
+    monkeypatch.setattr("refinery.models.vllm._find_gpu", lambda: Machine("cuda", int(14.74 * 2**30)))
+    monkeypatch.setattr("refinery.models.vllm._weight_bytes", lambda spec: weights * 2**30)
+    graph = {"written": {"op": "rewrite", "from": "source"}, "last": {**step, "from": "written"}}
+    keys = {"name": "a", "source": {"lab": "clinic"}, "models": {"self": {"backend": "vllm"}}, "graph": graph}
+    (tmp_path / "spec.yaml").write_text(yaml.safe_dump(keys))
+    spec = load_spec(tmp_path / "spec.yaml")
+    assert declared_share(_share_devices(spec.models, resolve_steps(spec, {"source": "rows"}))["self"]) == share
 
 
 def test_a_declared_share_and_another_card_are_respected() -> None:

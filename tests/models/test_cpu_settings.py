@@ -1,13 +1,13 @@
-"""What a run sets of OpenMP and malloc."""
+"""What a run sets of OpenMP, and when it takes bfloat16."""
 
 import os
-import platform
-import subprocess
-import sys
+from functools import partial
 
 import pytest
+from transformers import LlamaConfig
 
-from refinery.models.local import cpu
+from refinery.models.local import cpu, linears
+from refinery.models.local.devices import find_machine
 
 
 @pytest.mark.parametrize(
@@ -30,21 +30,15 @@ def test_threads_spin_longer_only_on_an_idle_machine(tmp_path, monkeypatch, load
     assert os.environ.get("GOMP_SPINCOUNT") == spins
 
 
-FREES_A_BLOCK = """
-import re, sys
-from refinery.models.local import cpu
-
-cpu.reuse_freed_memory()
-block = b"x" * 2**28
-del block
-cpu.trim_heap_above(int(sys.argv[1]))
-print(re.search(r"VmRSS:\\s*(\\d+) kB", open("/proc/self/status").read())[1])
-"""
-
-
-@pytest.mark.skipif(platform.libc_ver()[0] != "glibc", reason="only glibc's malloc is set")
-@pytest.mark.parametrize(("limit", "is_kept"), [(2**29, True), (2**28, False)])
-def test_freed_memory_goes_back_to_the_system_only_above_the_limit(limit, is_kept):
-    untuned = {name: value for name, value in os.environ.items() if not name.startswith(("MALLOC_", "GLIBC_"))}
-    resident = subprocess.check_output([sys.executable, "-c", FREES_A_BLOCK, str(limit)], env=untuned)
-    assert (int(resident) * 1024 > 2**28) == is_kept
+@pytest.mark.parametrize(
+    ("flags", "gain", "dtype"),
+    [("avx512f avx512_bf16", 2, "bfloat16"), ("amx_bf16", 1.2, "auto"), ("avx512f avx512_bf16x", 2, "auto")],
+)
+def test_bfloat16_needs_its_instructions_and_a_timed_gain(tmp_path, monkeypatch, flags, gain, dtype):
+    (info := tmp_path / "cpuinfo").write_text(f"flags\t: fpu {flags} rdpid\n")
+    linears._list_dtypes()  # cached from the real CPU
+    monkeypatch.setattr(linears, "has_bfloat16", partial(cpu.has_bfloat16, info))
+    monkeypatch.setattr(linears, "time_product", {"float32": gain, "bfloat16": 1}.get)
+    machine = find_machine()
+    assert machine.choose_fast_dtype(LlamaConfig()) == dtype and machine.resolve_dtype("auto") == "float32"
+    assert machine.choose_fast_dtype(LlamaConfig(hidden_size=128)) == "auto"

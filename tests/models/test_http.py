@@ -109,8 +109,10 @@ class Quiet(BaseHTTPRequestHandler):
         pass
 
 
-def test_a_certificate_must_be_known(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """One's own authority is named by SSL_CERT_FILE, as everywhere."""
+@pytest.mark.parametrize("variable", ["SSL_CERT_FILE", *http.BUNDLES])
+def test_a_certificate_must_be_known(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, variable: str) -> None:
+    for name in http.BUNDLES:
+        monkeypatch.delenv(name, raising=False)
     authority, context = trustme.CA(), ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     authority.issue_cert("localhost").configure_cert(context)
     authority.cert_pem.write_to_path(tmp_path / "ca.pem")
@@ -119,8 +121,8 @@ def test_a_certificate_must_be_known(tmp_path: Path, monkeypatch: pytest.MonkeyP
         threading.Thread(target=server.serve_forever, args=(0.01,), daemon=True).start()
         url = f"https://localhost:{server.server_port}/v1"
         reason, detail = failure(url)
-        assert reason == "unreachable" and "certificate" in detail
-        monkeypatch.setenv("SSL_CERT_FILE", str(tmp_path / "ca.pem"))
+        assert reason == "unreachable" and "certificate in SSL_CERT_FILE" in detail
+        monkeypatch.setenv(variable, str(tmp_path / "ca.pem"))
         assert post(url, key="secret") == Answer(200, None, b"Bearer secret")
         server.shutdown()
 

@@ -9,7 +9,7 @@ import datasets
 import pytest
 import yaml
 
-from refinery.models.local.devices import Machine
+from refinery.models.local.devices import Machine, format_bytes
 from refinery.spec.load import load_spec
 from refinery.store.store import Store
 from tests.cli_tools import call
@@ -157,6 +157,40 @@ def test_disk_host_memory_and_bitsandbytes(monkeypatch, lora, disk, host, missin
     train |= {"defaults": {"lora": lora}, "select": {"among": ["a", "b"]}}
     spec = write_spec(model=write_shapes(Path("model"), "Qwen/Qwen2.5-7B-Instruct"), train=train)
     assert [(each.level, each.what) for each in host_check.check_host(spec, None)] == expected
+
+
+def test_a_container_refuses_what_a_host_only_warns_of(monkeypatch) -> None:
+    monkeypatch.setattr(memory_check, "training_machine", lambda processes: Machine("cpu", 24 * GIB, is_limited=True))
+    spec = write_spec(model=write_shapes(Path("model"), "Qwen/Qwen2.5-7B-Instruct"), train=TRAIN)
+    (finding,) = memory_check.check_memory(spec, None)
+    assert finding.level == "fail" and "this container's 24 GiB" in finding.message
+
+
+STEERED = {**TRAIN, "defaults": {"max_steps": 9, "batch_size": 2, "schedule": "until_learnt", "min_epochs": 9}}
+SCORED = {"general": ["lab_choice"], "limit": 2}
+
+
+def test_a_run_that_a_container_would_end_is_refused_before_its_first_stage(monkeypatch) -> None:
+    monkeypatch.setattr("refinery.pipeline.run.find_machine", lambda: Machine("cpu", GIB, is_limited=True))
+    spec = write_spec(train=STEERED, evaluate=SCORED)
+    done = call("run", "spec.yaml")
+    assert done.code == 2 and "more than this container's 1.0 GiB" in done.err
+    assert not Store(spec.store_path).run_stages()
+
+
+@pytest.mark.slow
+def test_each_stages_time_and_peak_stand_beside_the_forecast_and_outlast_a_repeated_command() -> None:
+    spec = write_spec(train=STEERED, evaluate=SCORED)
+    assert "at the pace of these steps" in call("run", "spec.yaml").err
+    stages = {row["stage"]: row for row in Store(spec.store_path).run_stages()}
+    assert all(
+        row["seconds"] > 0 and row["forecast_bytes"] > GIB and row["peak_bytes"] > GIB / 4 for row in stages.values()
+    )
+    assert [name for name, row in sorted(stages.items()) if row["corrected_seconds"] is None] == ["refine"]
+    assert call("run", "spec.yaml").code == 0 and stages["train"] in Store(spec.store_path).run_stages()
+    report = spec.store_path.with_name("report.md").read_text("utf-8")
+    (line,) = (line for line in report.splitlines() if line.startswith("| `train`"))
+    assert all(format_bytes(stages["train"][key]) in line for key in ("peak_bytes", "forecast_bytes"))
 
 
 @pytest.mark.parametrize(

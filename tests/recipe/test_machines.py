@@ -17,6 +17,8 @@ from tests.cli_tools import call
 from tests.gpu.twins import GIB, SHAPES, write_shapes
 from tests.models import server as loopback
 from tests.models.test_likelihoods import VLLM, small_vllm  # noqa: F401
+from trainers.memory.check import pending_methods
+from trainers.memory.forecast import forecast_run
 from trainers.memory.inference import choose_inference
 
 T4 = Machine("cuda", int(14.74 * GIB), native_bfloat16=False)
@@ -74,6 +76,44 @@ def test_a_long_row_shrinks_the_batch_only_where_running_out_of_memory_is_fatal(
     short, long = (choose_inference(shapes, tokens, machine) for tokens in (1024, 7680))
     assert 0 < long.longest_rows < short.longest_rows / 6
     assert long.batch_size == (long.longest_rows if follows_longest else short.batch_size)
+
+
+def test_one_long_row_does_not_quantise_all():
+    shapes = ModelRef(write_model("Qwen/Qwen3-4B")).load_shapes()[1]
+    chosen = choose_inference(shapes, 16384, T4)
+    assert chosen.bits is None and 0 < chosen.longest_rows < 4 < chosen.batch_size
+
+
+@pytest.mark.slow
+def test_a_cpu_that_is_faster_in_bfloat16_generates_trains_and_scores_in_it(monkeypatch):
+    monkeypatch.setattr("refinery.recipe.fit.find_machine", lambda: Machine("cpu", 64 * GIB, fast_bfloat16=True))
+    spec = refinery.init("rows.jsonl", write_model("Qwen/Qwen2.5-1.5B-Instruct"))
+    trained = [method.params.dtype for method in spec.train.methods.values()]
+    assert {spec.models["self"].dtype, spec.evaluate.dtype, *trained} == {"bfloat16"}
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("gib", "has_lora"), [(64, False), (30, True), (12, True), (6, None)])
+def test_in_a_container_a_run_announces_no_more_than_the_limit_or_is_refused(monkeypatch, gib, has_lora):
+    machine, model = Machine("cpu", gib * GIB, is_limited=True), write_model("Qwen/Qwen2.5-1.5B-Instruct")
+    monkeypatch.setattr("refinery.recipe.fit.find_machine", lambda: machine)
+    if has_lora is None:
+        with pytest.raises(refinery.UserError, match=r"too much for this container's 6\.0 GiB"):
+            refinery.init("rows.jsonl", model)
+        return
+    spec = refinery.init("rows.jsonl", model)
+    assert (spec.train.methods["sft"].params.lora is not None) == has_lora
+    assert forecast_run(spec, pending_methods(spec, None, ["train"]), machine).memory <= machine.memory
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("machine", "items"), [(Machine("cuda", 24 * GIB), "all"), (Machine("cpu", 64 * GIB), "staged")]
+)
+def test_vllm_on_a_gpu_is_asked_all_items_at_one_start(monkeypatch, machine, items):
+    monkeypatch.setattr("refinery.recipe.fit.find_machine", lambda: machine)
+    monkeypatch.setattr("refinery.recipe.fit.choose_vllm_context", lambda *_: 4096)
+    assert refinery.init("rows.jsonl", write_model("Qwen/Qwen2.5-1.5B-Instruct")).evaluate.skill_items == items
 
 
 def install(monkeypatch, script):

@@ -10,6 +10,7 @@ import refinery
 from refinery.models.local.devices import Machine
 from refinery.pipeline.context import RunContext
 from refinery.pipeline.progress import Progress
+from refinery.pipeline.run import STAGES
 from refinery.pipeline.train import Cells
 from refinery.recipe.repair import write_repair_spec
 from refinery.store.store import Store
@@ -20,7 +21,6 @@ from tests.trainers.conftest import make_examples
 from trainers.data import Row
 from trainers.memory import forecast
 from trainers.memory.check import pending_methods
-from trainers.memory.estimate import Footprint
 
 PAGE = (Path(__file__).parents[2] / "docs" / "recipe.md").read_text("utf-8")
 CPU, GPU = (Machine(device, 24 * 2**30) for device in ("cpu", "cuda"))
@@ -106,7 +106,7 @@ def test_validation_is_read_unless_the_answers_are_reworded(is_reworded, read, m
 
 @pytest.mark.slow
 def test_the_forecast_counts_seeds_and_budget_and_needs_a_cpu(monkeypatch):
-    monkeypatch.setattr(forecast, "time_token", lambda model: 1e-3)
+    monkeypatch.setattr(forecast, "time_token", lambda model, dtype: 1e-3)
     refinery.init(write_rows("rows.jsonl", labelled(400)), "lab")
 
     def foresee(*overrides, machine=CPU):
@@ -122,15 +122,11 @@ def test_the_forecast_counts_seeds_and_budget_and_needs_a_cpu(monkeypatch):
     assert early.seconds < late.seconds == late.most_seconds < early.most_seconds
 
 
-def test_the_forecast_counts_the_weights_once_and_gaps_only_beside_them(monkeypatch):
-    refinery.init(write_rows("rows.jsonl", labelled(40)), "lab")
-    spec = refinery.load_spec("rows.yaml")
-
-    def foresee(gib):
-        monkeypatch.setattr(forecast, "estimate_inference", lambda *_, **__: Footprint(gib * 2**30, 0, 0, 0))
-        memory = forecast.forecast_run(spec, pending_methods(spec, None, ["train"]), CPU).memory
-        return (memory - forecast.LIBRARIES) / 2**30
-
-    packed_copies = {1: 1, 12: 24 / 16}
-    for weights, packed in packed_copies.items():
-        assert foresee(weights) == pytest.approx(weights + forecast.HEAP * packed)
+def test_the_first_steps_correct_what_is_still_to_come():
+    stages = {name: forecast.StageForecast(60, 600 if name == "train" else 60, 1) for name in STAGES}
+    announced = forecast.RunForecast(stages, {"sft": 2.0})
+    steps = [6.0] * (forecast.PACE_STEPS - 1)
+    assert announced.correct("sft", steps) is None and announced.correct("other", [*steps, 6.0]) is None
+    corrected = announced.correct("sft", [*steps, 900.0])  # one step that saved a checkpoint
+    assert [stage.seconds for stage in corrected.stages.values()] == [60, 180, 180, 60]
+    assert corrected.describe_rest().startswith("about 6 min (33 min if")

@@ -20,6 +20,7 @@ from transformers import (
     TrainerCallback,
     TrainingArguments,
 )
+from transformers.models.llama.modeling_llama import apply_rotary_pos_emb
 
 from refinery import AnchorCallback, UserError
 from refinery.anchors import divergence
@@ -159,6 +160,58 @@ def test_an_adapter_stays_blind_to_what_the_anchors_give_it(tmp_path):
         return (inputs @ change.T).norm() / (inputs.norm() * change.norm())
 
     assert measure_share(4) < 0.02 * measure_share(0)
+
+
+def multiply_fused(layer, states):
+    """As unsloth's kernels: from the weights, without a call of any module."""
+    update = states @ layer.lora_A.default.weight.T @ layer.lora_B.default.weight.T * layer.scaling["default"]
+    return states @ layer.base_layer.weight.T + update
+
+
+def fuse_like_unsloth(model, *, attention):
+    def mlp(self, states):
+        gated = F.silu(multiply_fused(self.gate_proj, states)) * multiply_fused(self.up_proj, states)
+        return multiply_fused(self.down_proj, gated)
+
+    def apply_qkv(self, states):
+        return [multiply_fused(each, states) for each in (self.q_proj, self.k_proj, self.v_proj)]
+
+    def attend(self, hidden_states, position_embeddings, **_):
+        heads = [
+            each.unflatten(-1, (-1, self.head_dim)).transpose(1, 2) for each in self.apply_qkv(self, hidden_states)
+        ]
+        query, key = apply_rotary_pos_emb(*heads[:2], *position_embeddings)
+        mixed = F.scaled_dot_product_attention(query, key, heads[2], is_causal=True, enable_gqa=True)
+        return self.apply_o(self, mixed.transpose(1, 2).flatten(2)), None
+
+    for layer in model.get_base_model().model.layers:
+        layer.mlp.forward = MethodType(mlp, layer.mlp)
+        if attention:
+            block = layer.self_attn
+            block.apply_qkv, block.apply_o = apply_qkv, lambda self, states: multiply_fused(self.o_proj, states)
+            block.forward = MethodType(attend, block)
+    return model
+
+
+def load_adapted():
+    torch.manual_seed(0)
+    return get_peft_model(AutoModelForCausalLM.from_pretrained(tiny_model()), LoraConfig(target_modules="all-linear"))
+
+
+@pytest.mark.parametrize("attention", [False, True])
+def test_fused_layers_are_protected_like_plain_ones(tmp_path, anchors, attention, capsys):
+    fused = fuse_like_unsloth(load_adapted(), attention=attention)
+    kernel = fused.get_base_model().model.layers[0].mlp.forward
+    trainers = (make_trainer(tmp_path, AnchorCallback(anchors), model=each) for each in (fused, load_adapted()))
+    assert_same(*map(finish, trainers), atol=1e-4)
+    assert fused.get_base_model().model.layers[0].mlp.forward is kernel and "warning" not in capsys.readouterr().err
+
+
+def test_layers_that_stay_unprotected_are_counted(tmp_path, anchors, capsys, monkeypatch):
+    monkeypatch.setattr("refinery.anchors.unfused._list_fused", lambda block: [])
+    model = fuse_like_unsloth(load_adapted(), attention=False)
+    make_trainer(tmp_path, AnchorCallback(anchors), model=model, max_steps=1).train()
+    assert "did not reach 6 trained linear layers, such as" in capsys.readouterr().err
 
 
 def test_a_forward_pass_that_is_bound_to_the_model_still_gives_the_base(tmp_path, anchors):

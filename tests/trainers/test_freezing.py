@@ -27,6 +27,20 @@ def test_gradient_checkpointing_still_reaches_the_last_layers(job):
     assert plain != recomputed and gap(plain, recomputed) < 1e-5 < gap(plain, tiny_model())
 
 
+@pytest.mark.parametrize("method", ["sft", "raft"])
+def test_gradient_checkpointing_does_not_go_back_through_frozen_layers(job, method):
+    """RAFT turns checkpointing off for each rollout, and on again."""
+    differentiated = set()
+
+    def watch(module, inputs, output):
+        if isinstance(module, torch.nn.Linear) and output.requires_grad:
+            differentiated.add(module.weight.requires_grad)
+
+    with torch.nn.modules.module.register_module_forward_hook(watch):
+        train(job(method, freeze_layers=0.5, gradient_checkpointing=True))
+    assert differentiated == {True}
+
+
 def test_a_long_list_of_experts_is_not_taken_for_the_layers():
     model = AutoModelForCausalLM.from_pretrained(tiny_model())
     model.model.layers[0].experts = torch.nn.ModuleList(torch.nn.Linear(2, 2) for _ in range(64))

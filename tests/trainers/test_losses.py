@@ -196,8 +196,8 @@ def test_autocast_keeps_logits_wide() -> None:
     hidden, weight = states(15, ROWS, 64).requires_grad_(), states(16, WORDS, 64)
     with torch.autocast("cpu", torch.bfloat16):
         got = cross_entropy(hidden, Head(weight), torch.zeros(ROWS, dtype=torch.long))
-    rounded = hidden.detach().bfloat16().double() @ weight.bfloat16().double().T
-    expected = F.cross_entropy(rounded, torch.zeros(ROWS, dtype=torch.long), reduction="none")
+    exact = hidden.detach().double() @ weight.double().T
+    expected = F.cross_entropy(exact, torch.zeros(ROWS, dtype=torch.long), reduction="none")
     assert got.dtype == torch.float32
     assert torch.allclose(got.double(), expected, atol=1e-4)
 

@@ -182,6 +182,31 @@ def test_onednn_gives_the_gradients_of_the_plain_model(monkeypatch, checkpointin
     assert ("mkldnn::_linear_pointwise" in operators) != (checkpointing or is_intel)
 
 
+@pytest.mark.parametrize("stored", [torch.float32, torch.bfloat16], ids=["whole weights", "under an adapter"])
+def test_bfloat16_gives_the_gradients_of_autocast(monkeypatch, stored):
+    """Without the CPU's instructions this compares the fallback, since oneDNN then has no kernel."""
+    monkeypatch.setattr(linears, "LARGE", 1)
+    model = AutoModelForCausalLM.from_pretrained(tiny_model(), dtype=stored, attention_bias=True).train()
+    with torch.autocast("cpu", torch.bfloat16), torch.profiler.profile() as profile:
+        plain = model.model(torch.tensor([[*PROMPTS[0], 20]])).last_hidden_state[0, -2:]
+        ours = passes.states(model, PROMPTS[:1], [[20, 21]], [0], 0)
+    assert ("_Product" in {event.key for event in profile.key_averages()}) == (torch.bfloat16 in linears._list_dtypes())
+    weights = list(model.model.parameters())
+    actual, expected = (torch.autograd.grad(states.sin().mean(), weights) for states in (ours, plain))
+    assert {each.dtype for each in actual} == {stored}
+    actual, expected = (torch.cat([each.float().flatten() for each in side]) for side in (actual, expected))
+    assert (actual - expected).norm() < 0.02 * expected.norm()
+
+
+@pytest.mark.parametrize("dtype", [torch.float32, torch.bfloat16, torch.float64])
+@pytest.mark.parametrize("rows", [0, 1, 300])
+def test_a_product_equals_numpys_whichever_library_makes_it(dtype, rows):
+    states, weight = torch.randn(400, rows).to(dtype).T, torch.randn(400, 260).to(dtype).T
+    expected = torch.from_numpy(states.double().numpy() @ weight.double().numpy().T)
+    torch.testing.assert_close(linears.multiply(states, weight), expected.to(dtype), atol=1e-3, rtol=1e-2)
+    assert linears.multiply(states, weight.requires_grad_()).requires_grad
+
+
 @pytest.mark.skipif(not linears._has_onednn(), reason="needs an x86 CPU")
 @pytest.mark.parametrize(
     ("is_intel", "rows", "is_packed", "takes_onednn"),

@@ -232,6 +232,8 @@ def test_late_anchors_get_the_whole_budget_and_one_reading_where_it_stops(job, t
         (0.9, 0.5, 0.2, False),
         (0.3, 0.5, 0.2, True),
         (0, 9, None, False),
+        (0.1, float("nan"), 0.2, True),
+        (float("nan"), 0.3, 0.2, True),
     ],
 )
 def test_wrecking_is_a_drift_that_is_high_and_rising(before, drift, limit, expected):

@@ -1,14 +1,19 @@
 """Every method of weights, targets and replay on the tiny model: it trains, it resumes, it repeats."""
 
+import shutil
 from pathlib import Path
 from typing import Any
 
 import pytest
 import torch
+from safetensors.torch import save_file
 
+from refinery.models import loading
 from refinery.records import Example
+from tests.tiny import tiny_model
 from tests.trainers.conftest import JobMaker, gap, weights
 from tests.trainers.test_train import Killed, killer
+from trainers.memory import host
 from trainers.train import train
 
 GENERAL = [
@@ -85,3 +90,20 @@ def test_mixed_precision_and_recomputed_activations(job: JobMaker, method: str, 
     }
     found = weights(train(job(method, learning_rate=3e-3, **options)))
     assert all(value.dtype == torch.bfloat16 and value.isfinite().all() for value in found.values())
+
+
+@pytest.mark.parametrize(("prefix", "loads"), [("", 1), ("_orig_mod.", 2)], ids=["as loaded", "renamed"])
+def test_the_base_is_interpolated_tensor_by_tensor_where_its_files_allow(job, tmp_path, monkeypatch, prefix, loads):
+    base, tuned = (Path(shutil.copytree(tiny_model(), tmp_path / name)) for name in ("base", "tuned"))
+    before = {name: each.bfloat16() for name, each in weights(base).items()}
+    after = {name: each.float() + 0.25 for name, each in before.items()}
+    save_file({prefix + name: each for name, each in before.items()}, base / "model.safetensors", {"format": "pt"})
+    save_file(after, tuned / "model.safetensors", {"format": "pt"})
+    loaded, load = [], loading.load
+    monkeypatch.setattr(loading, "load", lambda name, *rest: loaded.append(name) or load(name, *rest))
+    merged = weights(train(job("wise_ft", init=str(tuned), coefficient=0.5, _model=str(base))))
+    torch.testing.assert_close(merged, {name: each - 0.125 for name, each in after.items()})
+    shapes = loading.skeleton(str(base))
+    assert len(loaded) == loads
+    monkeypatch.setattr(host, "MERGING_BYTES", 0)
+    assert host._count_merging_bytes(shapes, base) == 4 * loads * shapes.num_parameters()

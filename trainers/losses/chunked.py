@@ -10,6 +10,7 @@ import torch.nn.functional as F
 from torch import Tensor
 
 from refinery.models.local.head import Head, Room
+from refinery.models.local.linears import multiply
 from trainers.losses.divergences import (
     Divergence,
     TokenDivergence,
@@ -84,8 +85,11 @@ def rows_per_chunk(vocabulary: int, cuda: bool) -> int:
 
 
 def dtype_of(hidden: Tensor) -> torch.dtype:
-    """Return the dtype for products with `hidden`: autocast's, if enabled. Autocast is off inside the chunks."""
+    """Return the dtype for products with `hidden`: autocast's, if enabled. Autocast is off inside the chunks. A
+    CPU has no product that takes 16 bits and gives 32, so there the head is widened once, and not for each chunk."""
     device = hidden.device.type
+    if device == "cpu":
+        return torch.promote_types(hidden.dtype, torch.float32)
     return torch.get_autocast_dtype(device) if torch.is_autocast_enabled(device) else hidden.dtype
 
 
@@ -123,7 +127,7 @@ class _Gradients:
                 return self._add_few(head, states, rows, gradient)
             gradient = gradient.dense(len(head.weight))
         if self.hidden is not None:
-            self.hidden[rows] = (gradient.to(states.dtype) @ head.weight).mul_(head.scale)
+            self.hidden[rows] = multiply(gradient.to(states.dtype), head.weight.T).mul_(head.scale)
         if self.weight is not None and states.is_cuda and states.itemsize == 2 and self.weight.dtype == torch.float32:
             narrow = gradient.t().to(states.dtype)  # tensor cores multiply in 16 bits and sum in 32
             torch.addmm(self.weight, narrow, states, out_dtype=torch.float32, alpha=head.scale, out=self.weight)

@@ -100,7 +100,8 @@ def check_memory(
     spec: Spec, store: Store | None, stages: Sequence[str] = STAGES, processes: int | None = None
 ) -> Iterator[Finding]:
     """Yield findings on what these stages still have to do. A finding fails only if weights and optimiser state alone
-    exceed a GPU; what is merely tight is a warning, since activations are estimated and a CPU can swap."""
+    exceed a GPU or a container's limit; what is merely tight is a warning, since activations are estimated and a host
+    can swap."""
     with using_device(spec.device), needed_by("training and evaluation"):
         for point in spec.points:
             pending = pending_methods(point.spec, store, stages)
@@ -190,7 +191,8 @@ def _judge_training(workloads: Sequence[Workload], machine: Machine) -> Iterator
 
 def _is_certain(model: Any, machine: Machine) -> bool:
     """Whether exceeding the memory must fail. A checkpoint that is stored quantised may be smaller than its shapes."""
-    return machine.device == "cuda" and getattr(model.config, "quantization_config", None) is None
+    is_bounded = machine.device == "cuda" or machine.is_limited
+    return is_bounded and getattr(model.config, "quantization_config", None) is None
 
 
 def _evaluates_here(spec: Spec, store: Store | None) -> bool:

@@ -5,7 +5,8 @@
                   an EMA teacher, unless it is offloaded
     training      12 bytes per trained weight: its gradient and the two moments of AdamW, in float32; 6 if the
                   moments are in 8 bits, except for embeddings, and 4 if they can be paged out
-    method        what a method keeps besides: a copy for l2sp, a copy and the Fisher diagonal for ewc
+    method        what a method keeps besides: a copy for l2sp, a copy and the Fisher diagonal for ewc, the
+                  protected directions for lwf
     activations   rows x tokens x layers x what a layer saves for the backward pass, for the longest row and
                   full-length rollouts; with gradient_checkpointing one hidden state per layer plus one layer and its
                   gradients. Rows that are packed, or that a CPU computes without padding
@@ -142,10 +143,12 @@ def estimate_training(
     buffers = max(
         buffers, generation - activations - GRADIENT * student.trained // shards
     )  # gradients are freed by then
+    widths = [sizes.hidden] * 3 + [sizes.inner]  # the inputs of attention, its output, the MLP and its output
+    bases = 4 * sizes.layers * sum(width * min(use.directions, width // 4) for width in widths)
     return Footprint(
         (student.size + 4 * student.trained * is_lora) // shards + _frozen_bytes(use, params, student, machine),
         _training(params, student.trained, model) // shards,
-        4 * max(0, use.copies - is_lora) * student.changed,  # adapters start at zero, so they need no copy
+        4 * max(0, use.copies - is_lora) * student.changed + bases,  # adapters start at zero, so they need no copy
         activations,
         buffers,
     )

@@ -4,6 +4,7 @@ Settings that change results only by rounding are chosen (`choose_settings`); th
 change results are proposed to the user (`propose`).
 """
 
+import math
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
 from typing import Any
@@ -19,6 +20,8 @@ from trainers.memory.estimate import estimate_training
 
 ROOM = 0.15
 """Headroom as a share of the estimate, for the CUDA context, kernels' workspaces and fragmentation."""
+LIBRARIES = 5 * 2**28
+"""Bytes of torch, transformers and the rest, which on a CPU share the model's memory."""
 TEACHER_SHARE = 0.4
 """Share of the GPU for a teacher with `backend: vllm`, unless its `args` name one."""
 
@@ -56,13 +59,23 @@ def fits(needed: int, there: int) -> bool:
     return needed * (1 + ROOM) <= there
 
 
+def find_model_memory(machine: Machine) -> int:
+    """Return the bytes of a device that the libraries leave to models."""
+    return machine.memory - LIBRARIES * (machine.device == "cpu")
+
+
+def add_headroom(needed: int, machine: Machine) -> int:
+    """Return the bytes of the smallest such machine that `needed` fits."""
+    return math.ceil(needed * (1 + ROOM)) + machine.memory - find_model_memory(machine)
+
+
 def usable_memory(job: TrainJob, machine: Machine) -> int:
     """Return the bytes of a device that vLLM's engines leave to training."""
     share = colocated_vllm_share(job.params) if not _vllm_sleeps(job.params) else 0.0
     teacher = job.teacher_server
     if teacher and teacher.backend == "vllm" and teacher.device in ("auto", "cuda", "cuda:0"):
         share += declared_share(teacher) or TEACHER_SHARE
-    return int(machine.memory * (1 - share)) if machine.device == "cuda" else machine.memory
+    return int(machine.memory * (1 - share)) if machine.device == "cuda" else find_model_memory(machine)
 
 
 def colocated_vllm_share(params: Any) -> float:

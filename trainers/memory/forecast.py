@@ -1,28 +1,28 @@
 """About how long a run of the recipe takes on this CPU, and how much memory. Loads no weights.
 
 Work is counted in tokens of a forward pass, and one such token is scaled from the time of a matrix product. The
-factors are fitted to one run each of SmolLM2-135M and Granite-350M. A GPU has no forecast: none was measured.
+factors are fitted to runs of SmolLM2-135M and Granite-350M, and a run's first steps correct the scale. A GPU has no
+forecast: none was measured.
 """
 
 import math
-import time
 from collections import Counter
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from statistics import fmean, median
 from typing import Any
 
 from evals.skills import SKILLS, SUITE
 from refinery.data.sources import read_source
 from refinery.lab.benchmarks import SKILL_ITEMS
-from refinery.models.local.devices import CACHE_SHARE, PACKED_SHARE, Machine, format_bytes
+from refinery.models.local.devices import Machine, format_bytes
 from refinery.models.local.dimensions import Dimensions
 from refinery.spec import catalog
 from refinery.spec.spec import Spec
 from trainers import data
 from trainers.memory.check import Pending, Samples
-from trainers.memory.estimate import estimate_inference
-from trainers.memory.fitting import Workload, choose_settings
+from trainers.memory.fitting import Workload
+from trainers.memory.peak import estimate_peaks
 from trainers.steering.pace import INTERVAL, TASK_ROWS
 
 USUAL_STEPS, USUAL_SIZE = 45, 135e6
@@ -32,27 +32,68 @@ BACKWARD, DECODED = 3.0, 2.5
 OPTIMISER, DRIFT_READING = 150, 1000
 ITEM_PROMPT, ANSWER_SHARE = 40, 0.6
 """Tokens of a general item's prompt, and the share of its token limit that an answer takes."""
-PRODUCTS, OVERHEAD = 0.7, 250
-"""A wide model's pass takes this share of the timed product; one of this width takes as long again beside it."""
-START_SECONDS = 40
-HEAP = 1.4
-"""Freed tensors leave gaps in the heap that later ones do not fit. The weights are never freed."""
-LIBRARIES = 2**30
-"""Bytes of torch, transformers and the rest."""
+CHOOSING = 0.25
+"""The items for choosing among methods, as a share of the suite's `few`."""
+OVERHEAD = 150
+"""A model of this width spends as long beside its products as they take in float32."""
+STAGE_SECONDS = 8
+PACE_STEPS = 7
+"""Steps after a training run's first, whose median corrects the forecast."""
 
 
 @dataclass(frozen=True)
-class RunForecast:
+class StageForecast:
     seconds: float
     most_seconds: float
     """If every training run spends its budget."""
     memory: int
     """Bytes at the peak."""
 
+
+@dataclass(frozen=True)
+class RunForecast:
+    stages: dict[str, StageForecast]
+    step_seconds: dict[str, float]
+    """Of one of the first steps, by the method's name in the spec."""
+
+    @property
+    def seconds(self) -> float:
+        return sum(stage.seconds for stage in self.stages.values())
+
+    @property
+    def most_seconds(self) -> float:
+        return sum(stage.most_seconds for stage in self.stages.values())
+
+    @property
+    def memory(self) -> int:
+        return max(stage.memory for stage in self.stages.values())
+
+    def correct(self, method: str, step_seconds: Sequence[float]) -> "RunForecast | None":
+        """Return the forecast at the pace of these steps; None while they are too few. What slows a step, such as
+        another program or a family's layers, slows scoring too."""
+        if len(step_seconds) < PACE_STEPS or method not in self.step_seconds:
+            return None
+        factor = median(step_seconds) / self.step_seconds[method]
+        paced = {
+            name: replace(stage, seconds=factor * stage.seconds, most_seconds=factor * stage.most_seconds)
+            for name, stage in self.stages.items()
+            if name in ("train", "evaluate")
+        }
+        return replace(self, stages=self.stages | paced)
+
+    def describe_rest(self) -> str:
+        """Of training and evaluation."""
+        return _describe_time([self.stages["train"], self.stages["evaluate"]])
+
     def __str__(self) -> str:
-        usual, most = (_format_minutes(each) for each in (self.seconds, self.most_seconds))
-        slow = f" ({most} if the task needs its whole budget of steps)" if most != usual else ""
-        return f"from scratch, this takes about {usual}{slow}, and up to {format_bytes(self.memory)} of memory"
+        time = _describe_time(list(self.stages.values()))
+        return f"from scratch, this takes {time}, and up to {format_bytes(self.memory)} of memory"
+
+
+def _describe_time(stages: Sequence[StageForecast]) -> str:
+    usual = _format_minutes(sum(stage.seconds for stage in stages))
+    most = _format_minutes(sum(stage.most_seconds for stage in stages))
+    return f"about {usual}" + f" ({most} if the task needs its whole budget of steps)" * (most != usual)
 
 
 def _format_minutes(seconds: float) -> str:
@@ -72,30 +113,30 @@ def forecast_run(spec: Spec, pending: Sequence[Pending], machine: Machine) -> Ru
     model, seeds, rows = samples.shapes[1], len(spec.train.seeds), workloads[0].course.prepared.rows
     sizes = {each.name: _count_rows(spec, each.method.data, splits["train"]) for each in pending}
     trained = [(each, Counter({**splits, "train": sizes.get(each.job.name, splits["train"])})) for each in workloads]
-    usual, most = (seeds * sum(_count_training(*each, whole=whole) for each in trained) for whole in (False, True))
     task_item = count_own_tokens(rows) + (DECODED - 1) * fmean(len(row.answer) for row in rows)
     models = 1 + len(spec.checkpoints) + seeds * len(pending)
-    scoring = models * (_count_general(spec) + task_item * (splits["validation"] + (splits["test"] or 100)))
-    rest, token = scoring + _count_refining(spec, splits["train"], task_item), time_token(model)
-    return RunForecast(
-        START_SECONDS + token * (rest + usual),
-        START_SECONDS + token * (rest + most),
-        _estimate_peak(spec, workloads, machine),
-    )
+    choosing = models * (task_item * splits["validation"] + _count_choosing(spec))
+    usual, most = (seeds * sum(_count_training(*each, whole=whole) for each in trained) for whole in (False, True))
+    refining = _count_refining(spec, splits["train"], task_item)
+    scoring = models * (_count_general(spec) + task_item * (splits["test"] or 100))
+    work = {"refine": (refining, refining), "train": (choosing + usual, choosing + most), "evaluate": (scoring,) * 2}
+    token = time_token(model, machine.resolve_dtype(workloads[0].job.params.dtype))
+    stages = {
+        stage: StageForecast(*(STAGE_SECONDS + token * tokens for tokens in work.get(stage, (0, 0))), memory=peak)
+        for stage, peak in estimate_peaks(spec, pending, workloads, machine).items()
+    }
+    first_steps = {
+        each.job.name: _count_step(each, float(not each.job.params.count_unanchored_steps(100))) for each in workloads
+    }
+    return RunForecast(stages, {name: token * tokens for name, tokens in first_steps.items()})
 
 
-def time_token(model: Any) -> float:
-    """Return the seconds of one token's forward pass."""
-    import torch
+def time_token(model: Any, dtype: str = "float32") -> float:
+    """Return the seconds of one token's forward pass. bfloat16 shortens the products alone."""
+    from refinery.models.local.linears import time_product
 
-    sizes, times = Dimensions.of(model), []
-    states, weight = torch.ones(256, 1024), torch.ones(1024, 1024)
-    for _ in range(15):
-        started = time.perf_counter()
-        torch.mm(states, weight)
-        times.append(time.perf_counter() - started)
-    per_weight = PRODUCTS * median(times) / len(states) / weight.numel()
-    return float(per_weight * model.num_parameters() * (1 + OVERHEAD / sizes.hidden))
+    beside = time_product("float32") * OVERHEAD / Dimensions.of(model).hidden
+    return float((time_product(dtype) + beside) * model.num_parameters())
 
 
 def count_own_tokens(rows: Sequence[data.Row]) -> float:
@@ -122,26 +163,38 @@ def _count_training(workload: Workload, splits: Counter[Any], *, whole: bool) ->
     if params.schedule == "until_learnt" and not (whole or late_share):
         slowness = max(1.0, (USUAL_SIZE / workload.model.num_parameters()) ** (1 / 3))
         steps = min(steps, max(USUAL_STEPS * slowness, params.min_epochs * splits["train"] / params.batch_size))
-    row = count_own_tokens(rows)
-    anchors = workload.course.other_lengths.get("prompts", [0])
+    reading = (
+        0 if late_share else DRIFT_READING + count_own_tokens(rows) * min(TASK_ROWS, splits["validation"] or TASK_ROWS)
+    )
+    return (steps + 5) * (_count_step(workload, 1 - late_share) + reading / INTERVAL)
+
+
+def _count_step(workload: Workload, anchored_share: float) -> float:
+    params, anchors = workload.job.params, workload.course.other_lengths.get("prompts", [0])
     anchor_tokens = (getattr(params, "kl_rows", None) or params.batch_size) * ANSWER_SHARE * fmean(anchors)
-    anchor_tokens *= 1 - late_share
     unfrozen = 1 - params.freeze_layers
     trained, update = (BACKWARD - 1, 0.0) if params.lora else (1 + (BACKWARD - 1) * unfrozen, OPTIMISER * unfrozen)
-    reading = 0 if late_share else DRIFT_READING + row * min(TASK_ROWS, splits["validation"] or TASK_ROWS)
-    return (steps + 5) * float(
-        trained * params.batch_size * row + (trained + 1) * anchor_tokens + update + reading / INTERVAL
-    )
+    own_tokens = params.batch_size * count_own_tokens(workload.course.prepared.rows)
+    return float(trained * own_tokens + (trained + 1) * anchored_share * anchor_tokens + update)
+
+
+def _count_choosing(spec: Spec) -> float:
+    """Of one model."""
+    is_contest = spec.train is not None and len(spec.train.select.among) > 1 and spec.train.select.sets_items_aside
+    return is_contest * CHOOSING * _count_suite()
+
+
+def _count_suite() -> float:
+    return sum(skill.few * (ITEM_PROMPT + DECODED * ANSWER_SHARE * skill.few_tokens) for skill in SKILLS.values())
 
 
 def _count_general(spec: Spec) -> float:
     """Of one model. A benchmark beside the suite counts like one of the lab's."""
     if (settings := spec.evaluate) is None:
         return 0.0
-    suite = sum(skill.few * (ITEM_PROMPT + DECODED * ANSWER_SHARE * skill.few_tokens) for skill in SKILLS.values())
     others = [name for name in settings.general if name not in (SUITE, *SKILLS)]
     has_suite, times = len(others) < len(settings.general), {"few": 1, "staged": 1.6, "all": 4}[settings.skill_items]
-    return has_suite * times * suite + len(others) * (settings.limit or SKILL_ITEMS) * 2 * ITEM_PROMPT
+    return has_suite * times * _count_suite() + len(others) * (settings.limit or SKILL_ITEMS) * 2 * ITEM_PROMPT
 
 
 def _count_refining(spec: Spec, rows: int, task_item: float) -> float:
@@ -154,13 +207,3 @@ def _count_refining(spec: Spec, rows: int, task_item: float) -> float:
         prompt = ITEM_PROMPT if source and source.shipped else task_item
         work += count * (prompt + getattr(step.params, "samples", 1) * DECODED * ANSWER_SHARE * tokens)
     return work
-
-
-def _estimate_peak(spec: Spec, workloads: Sequence[Workload], machine: Machine) -> int:
-    """Generation keeps a packed copy of the weights that there is room for, and its KV cache is copied as it grows."""
-    training = max(chosen.memory for each in workloads if (chosen := choose_settings(each, machine)))
-    batch_size = spec.evaluate.batch_size if spec.evaluate else 1
-    inference = estimate_inference(workloads[0].model, batch_size, workloads[0].job.params.max_length, narrow=False)
-    packed = min(inference.weights, PACKED_SHARE * machine.memory)
-    generation = inference.weights + packed + min(1.5 * inference.activations, CACHE_SHARE * machine.memory)
-    return round(LIBRARIES + inference.weights + HEAP * (max(training, generation) - inference.weights))

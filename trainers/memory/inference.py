@@ -4,13 +4,14 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Any, Literal
 
-from refinery.models.local.devices import Machine
-from trainers.memory.estimate import Footprint, estimate_inference
-from trainers.memory.fitting import ROOM
+from refinery.models.local.devices import CACHE_SHARE, Machine
+from refinery.models.local.resident import PACKED_SHARE
+from trainers.memory.estimate import LOGIT, Footprint, estimate_inference
+from trainers.memory.fitting import ROOM, find_model_memory, fits
 
 MAX_BATCH = {"cuda": 256, "mps": 80, "cpu": 160}
 FEW_ROWS = 4
-"""Whole weights that leave room for fewer rows than this take hours longer than quantised ones."""
+"""Whole weights that leave room for fewer usual rows than this take hours longer than quantised ones."""
 SHORT_ROW = 1024
 """Tokens of a usual item of the suite, with its answer. On CUDA a batch is sized for rows no longer than this: where it
 holds longer ones, generation and scoring divide it by a budget of tokens. Elsewhere running out of memory is fatal."""
@@ -32,16 +33,21 @@ class Inference:
         return ({} if self.dtype == "auto" else {"dtype": self.dtype}) | ({"bits": self.bits} if self.bits else {})
 
 
-def choose_inference(model: Any, tokens: int, machine: Machine) -> Inference:
-    """Take 16 bits on a GPU where the family allows it, and 4 bits where whole weights leave no room. `model`: from
-    `skeleton`. `tokens`: of the longest prompt with its answer."""
+def choose_inference(model: Any, tokens: int, machine: Machine, beside: int = 0) -> Inference:
+    """Take 16 bits where they are faster and the family allows it, and on CUDA 4 bits where whole weights leave no
+    room. `model`: from `skeleton`. `tokens`: of the longest prompt with its answer. `beside`: bytes of the encoders
+    that a CPU holds meanwhile."""
     is_cuda, dtype = machine.device == "cuda", machine.choose_fast_dtype(model.config)
     estimate_row = partial(estimate_inference, model, 1, narrow=machine.resolve_dtype(dtype) != "float32")
+    estimate_batch = partial(estimate_generation, model, tokens=tokens, dtype=dtype, machine=machine)
+    usable = find_model_memory(machine)
 
     def count_rows(one: Footprint) -> int:
-        rows = int((machine.memory / (1 + ROOM) - one.weights) / one.activations)
-        least = int(not is_cuda and one.total <= machine.memory)  # only CUDA needs the headroom for certain
-        return max(least, min(MAX_BATCH[machine.device], rows))
+        rows = min(MAX_BATCH[machine.device], int((usable / (1 + ROOM) - one.weights) / one.activations))
+        while machine.device == "cpu" and rows > 0 and not fits(estimate_batch(rows) + beside, usable):
+            rows -= 1
+        least = int(not is_cuda and not machine.is_limited and one.total <= machine.memory)  # such a host can swap
+        return max(least, rows)
 
     def fit(bits: Literal[4] | None) -> Inference:
         longest = estimate_row(tokens, bits=bits)
@@ -51,4 +57,12 @@ def choose_inference(model: Any, tokens: int, machine: Machine) -> Inference:
 
     whole = fit(None)
     is_quantised = getattr(model.config, "quantization_config", None) is not None
-    return whole if whole.longest_rows >= FEW_ROWS or not is_cuda or is_quantised else fit(4)
+    return whole if whole.batch_size >= FEW_ROWS or not is_cuda or is_quantised else fit(4)
+
+
+def estimate_generation(model: Any, rows: int, tokens: int, dtype: str, machine: Machine) -> int:
+    """Return the bytes of generating on a CPU, which also keeps packed copies of the weights, and bounds its cache."""
+    whole = estimate_inference(model, rows, tokens, narrow=machine.resolve_dtype(dtype) != "float32")
+    logits = rows * LOGIT * len(model.get_output_embeddings().weight)
+    cache = min(whole.activations - logits, CACHE_SHARE * machine.memory)
+    return int(whole.weights + min(whole.weights, PACKED_SHARE * machine.memory) + cache + logits)

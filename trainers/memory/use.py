@@ -52,6 +52,8 @@ class MemoryUse:
     """Of a pass without gradients."""
     copies: int = 0
     """Float32 copies of the trained weights."""
+    directions: int = 0
+    """Protected directions of each input of a linear layer, in float32."""
     rollouts: int = 0
     """Answers that the trained model generates at once, on one device."""
     rollout_tokens: int = 0

@@ -68,7 +68,7 @@ class Params(TrainParams):
         lengths = batch.other_lengths.get("prompts", sampled) if self.answers == "stored" else sampled
         rows = math.ceil((self.kl_rows or self.batch_size) * batch.rows / self.batch_size)
         tokens = super().declare_memory(batch).tokens + batch.count_tokens(lengths, rows)
-        return MemoryUse(tokens, frozen="base" if self.init else "start")
+        return MemoryUse(tokens, frozen="base" if self.init else "start", directions=self.protected_rank)
 
 
 def build(run: Run) -> Any:

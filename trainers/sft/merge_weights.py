@@ -14,9 +14,7 @@ from torch import Tensor
 from refinery.errors import UserError
 from trainers.job import TrainJob
 from trainers.weights.rounding import remember_weights
-
-Weights = dict[str, Tensor]
-"""Name to weight, as `state_dict` gives them; a tied weight appears under each of its names."""
+from trainers.weights.stored import list_floats, open_weights
 
 
 def changed(job: TrainJob, tuned: Path, change: Callable[[str, Tensor, Tensor], Tensor]) -> tuple[Any, Any]:
@@ -25,17 +23,13 @@ def changed(job: TrainJob, tuned: Path, change: Callable[[str, Tensor, Tensor], 
     Non-float weights keep their fine-tuned values. Raises UserError if the two models' weights do not match.
     """
     model, tokenizer = job.start.load_checkpoint(tuned, "float32", "cpu")
-    before: Weights = job.start.load("float32", "cpu")[0].state_dict()
-    remember_weights(model, before)
-    done: set[int] = set()
+    read_before = open_weights(job.start, like=model)
     with torch.no_grad():
-        for name, weight in model.state_dict().items():
-            if weight.data_ptr() in done or not weight.is_floating_point():
-                continue
-            if name not in before or before[name].shape != weight.shape:
+        for name, weight in list_floats(model).items():
+            if (before := read_before(name)) is None or before.shape != weight.shape:
                 raise UserError(f"{job.name}: {name} is not the same weight before and after training")
-            done.add(weight.data_ptr())
-            weight.copy_(change(name, before[name], weight))
+            remember_weights(model, {name: before})
+            weight.copy_(change(name, before, weight))
     return model, tokenizer
 
 

@@ -9,9 +9,9 @@ from torch import Tensor
 from torch.nn import Linear
 from torch.utils.weak import WeakIdKeyDictionary
 
-from refinery.anchors.projection import measure_directions, project_away
+from refinery.anchors.projection import Bases, measure_directions, project_away
 from refinery.models.local.head import backbone
-from refinery.models.local.linears import with_onednn
+from refinery.models.local.linears import multiply, with_onednn
 from refinery.models.local.packing import Pair
 from trainers.teachers import evaluating
 
@@ -45,7 +45,7 @@ class _LastInputs:
     def project(self, basis: Tensor, states: Tensor) -> Tensor:
         key = id(basis), states.data_ptr(), states.shape, states.stride()
         if key != self.key:
-            self.key, self.tensors = key, (states.detach(), project_away(basis, states))
+            self.key, self.tensors = key, (states.detach(), project_away(basis, states, multiply))
         return self.tensors[1]
 
 
@@ -54,8 +54,8 @@ class _Projection:
     our own product (refinery/models/local/linears.py) offers that side. After any other, the whole gradient is
     projected. `outputs`: of all layers that read this X."""
 
-    def __init__(self, basis: Tensor, outputs: int, last: _LastInputs):
-        self.basis, self.outputs, self.last = basis, outputs, last
+    def __init__(self, basis: Tensor, outputs: int, last: _LastInputs, bases: Bases):
+        self.basis, self.outputs, self.last, self.bases = basis, outputs, last, bases
         self.passes = self.projected_passes = 0
         self.hooked: Any = WeakIdKeyDictionary()
 
@@ -68,19 +68,20 @@ class _Projection:
     def differentiate_weight(self, gradient: Tensor, states: Tensor) -> Tensor:
         self.projected_passes += 1
         if len(states) < self.outputs:
-            return gradient.T @ self.last.project(self.basis, states)
-        return project_away(self.basis, gradient.T @ states)
+            return multiply(gradient.T, self.last.project(self.basis, states).T)
+        return project_away(self.basis, multiply(gradient.T, states.T), multiply)
 
     def project_sum(self, gradient: Tensor) -> Tensor | None:
         is_projected = 0 < self.projected_passes == self.passes
         self.passes = self.projected_passes = 0
-        return None if is_projected else project_away(self.basis, gradient)
+        return None if is_projected else project_away(self.bases.place(self.basis, gradient.device), gradient, multiply)
 
 
 def project_gradients(model: Any, directions: Mapping[str, Tensor]) -> None:
     """From now on, project the gradient of these layers or, with LoRA, of their A. Call it before the weights are
     sharded, and while B is zero."""
     bases, outputs, last = dict[Any, Tensor](), Counter[int](), _LastInputs()
+    on_device = Bases()
     for name, basis in directions.items():
         layer = model.get_submodule(name)
         adapters = list(getattr(layer, "lora_A", {}).values())
@@ -90,6 +91,6 @@ def project_gradients(model: Any, directions: Mapping[str, Tensor]) -> None:
             bases[trained] = basis
             outputs[id(basis)] += trained.out_features
     for trained, basis in bases.items():
-        projection = _Projection(basis, outputs[id(basis)], last)
+        projection = _Projection(basis, outputs[id(basis)], last, on_device)
         trained.differentiate_weight = projection.differentiate_weight
         trained.register_forward_pre_hook(projection.hook_weight)

@@ -92,7 +92,8 @@ def _logits_together(model: Any, pairs: Sequence[Pair]) -> Iterator[Tensor]:
     hidden = states_unpadded(model, pairs).split(lengths)
     head, rows = head_of(model), TASK_TOKENS // max(lengths)  # each product reads the whole head
     for start in range(0, len(pairs), rows):
-        logits = head.cap(head.project(torch.cat(hidden[start : start + rows])))
+        with torch.autocast("cpu", enabled=False):  # rounded logits would read as drift
+            logits = head.cap(head.project(torch.cat(hidden[start : start + rows])))
         yield from logits.split(lengths[start : start + rows])
 
 

@@ -101,5 +101,5 @@ def after_fit(pace: Pace, step: int, fit: TaskFit, min_steps: int, answer_loss: 
 
 
 def is_wrecking(pace: Pace, drift: float, limit: float | None) -> bool:
-    """A repair starts far from the base, so the drift must also have risen."""
-    return limit is not None and drift > max(limit, pace.drift or 0.0)
+    """A repair starts far from the base, so the drift must also have risen. One that overflows is above all."""
+    return limit is not None and (math.isnan(drift) or drift > max(limit, pace.drift or 0.0))

@@ -2,11 +2,13 @@
 learn the same rows share them."""
 
 from collections.abc import Callable
+from contextlib import nullcontext
 from dataclasses import asdict, dataclass, replace
 from functools import partial
 from statistics import median
 from typing import Any
 
+from refinery.errors import UserError
 from refinery.models.local.devices import release_memory
 from refinery.records import digest
 from trainers import data, processes
@@ -18,6 +20,7 @@ from trainers.steering.rate import RateTrial, choose_rate, guess_rate
 
 VERSION = 1
 STEPS, READ_ROWS = 3, 16
+SCALE_LEAP = 32
 FOLDER = "rates"
 SHARED = {"batch_size", "max_length", "lora", "freeze_layers", "optimizer", "dtype", "weight_decay", "drift_prompts"}
 """The job's parameters that a trial's result depends on."""
@@ -49,6 +52,8 @@ def probe_rate(workload: Workload, tokenizer: Any, load: Callable[[Workload], Ru
     while not (trials and choose_rate(trials).is_final):
         trial = bench.try_rate(load(plain), choose_rate(trials).rate if trials else None)
         release_memory()
+        if trial is None:
+            continue
         trials.append(processes.shared(partial(replace, trial)))
         if processes.first():
             file.parent.mkdir(exist_ok=True)
@@ -74,10 +79,13 @@ class _Bench:
 
     reference: Any = None
     loss_before = 0.0
+    loss_scale: float | None = None
+    """In float16, once the usual one has overflowed."""
 
-    def try_rate(self, run: Run, rate: float | None) -> RateTrial:
+    def try_rate(self, run: Run, rate: float | None) -> RateTrial | None:
         """`rate`: None for the guess. The loss is that of rows that the trial learns, since facts teach nothing about
-        other rows."""
+        other rows. Returns None if the trial must be repeated: a step that overflows in float16 is skipped, and the
+        rate would seem to do too little."""
         from transformers.trainer_callback import PrinterCallback
 
         from trainers.losses.fused_head import adapt_trainer
@@ -92,9 +100,19 @@ class _Bench:
         trainer: Any = supervised(run)
         adapt_trainer(trainer, run)
         trainer.remove_callback(PrinterCallback)
+        if self.loss_scale:
+            trainer.set_loss_scale(self.loss_scale)
+        scale = trainer.loss_scale
         trainer.train()
+        if trainer.broken and scale > 1:
+            self.loss_scale = max(1.0, scale / SCALE_LEAP)
+            return None
+        if trainer.broken == STEPS:
+            cure = "set `dtype: float32`" if run.arguments["fp16"] else "check that the model answers at all"
+            raise UserError(f"{run.job.name}: no step has a finite gradient, so no learning rate is measured; {cure}")
         model = trainer.deepspeed or trainer.model
-        with trainer.accelerator.autocast():
+        # Three steps move most weights by less than bfloat16 resolves, so rounded ones would hide what the rate does.
+        with nullcontext() if run.arguments["use_cpu"] else trainer.accelerator.autocast():
             return RateTrial(
                 rate, self.loss_before, measure_fit(model, rows).loss, measure_drift(model, self.reference)
             )

@@ -92,8 +92,7 @@ class Loop:
         """Use one GPU unless accelerate started this process: transformers would add the others, which TRL refuses."""
         args._n_gpu = min(args.n_gpu, 1)
         super().__init__(args=args, **options)  # type: ignore[call-arg]
-        if scaler := self.accelerator.scaler:
-            scaler.load_state_dict({**scaler.state_dict(), "scale": FIRST_SCALE})
+        self.set_loss_scale(FIRST_SCALE)
         if getattr(self.model, "is_quantized", False):  # type: ignore[attr-defined]
             # TRL casts adapters to bfloat16, which loses small updates: keep all trained weights in float32
             for weight in self.model.parameters():  # type: ignore[attr-defined]
@@ -111,6 +110,10 @@ class Loop:
     def loss_scale(self) -> float:
         """What the gradients are multiplied by until they are clipped, so that float16 does not flush them to 0."""
         return float(self.accelerator.scaler.get_scale()) if self.accelerator.scaler else 1.0
+
+    def set_loss_scale(self, scale: float) -> None:
+        if scaler := self.accelerator.scaler:
+            scaler.load_state_dict({**scaler.state_dict(), "scale": scale})
 
     def extra_state(self) -> dict[str, Any]:
         """Return the JSON state that a checkpoint keeps besides weights, optimiser, schedule and RNG states."""

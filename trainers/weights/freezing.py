@@ -10,3 +10,6 @@ def freeze_layers(model: Any, share: float) -> None:
     layers = find_layers(model)
     model.requires_grad_(False)
     layers[int(share * len(layers)) :].requires_grad_(True)
+    # Gradient checkpointing calls this, and the backward pass would then go through all frozen layers. Only the
+    # reentrant kind needs it, which TRL takes for adapters alone.
+    vars(model)["enable_input_require_grads"] = lambda: None

@@ -28,7 +28,7 @@ def _sample(weight: Any) -> Any:
 
 def remember_weights(model: Any, before: Mapping[str, Any]) -> None:
     """Keep a sample of the weights `before` training with the model, for `full_updates`."""
-    model.sampled_weights = {name: _sample(weight) for name, weight in before.items()}
+    vars(model).setdefault("sampled_weights", {}).update({name: _sample(weight) for name, weight in before.items()})
 
 
 def full_updates(model: Any) -> Iterator[Update]:

@@ -8,6 +8,7 @@ import shutil
 from pathlib import Path
 from typing import Any
 
+from refinery.models.files.chat_template import pin_no_thinking, template_in
 from refinery.models.loading import tokenizer_of
 from refinery.models.weights import settings_in
 from trainers.folder import write_json
@@ -35,6 +36,14 @@ def write_tokenizer(tokenizer: Any, folder: Path, base: Path | None, origin: Pat
     write_json(folder / CONFIG, _with_tokens_in_use(config, tokenizer))
     if special := settings_in(folder / SPECIAL):
         write_json(folder / SPECIAL, _with_tokens_in_use(special, tokenizer))
+
+
+def pin_template_for_converter(folder: Path) -> None:
+    """Make a GGUF file of this folder answer without thinking, if the model was trained so. llama-server and Ollama
+    turn thinking on whatever the template's default is, and Ollama then prefers that template to the Modelfile's.
+    The converter reads the template in tokenizer_config.json first; transformers and vLLM read the other one."""
+    if (folder / "chat_template.jinja").is_file() and (pinned := pin_no_thinking(template_in(folder))):
+        write_json(folder / CONFIG, settings_in(folder / CONFIG) | {"chat_template": pinned})
 
 
 def _is_same(tokenizer: Any, place: Path) -> bool:

@@ -73,11 +73,18 @@ def with_system(template: str, system: str) -> str:
     return f"{{% if {condition} %}}{{% set messages = [{turn!r}] + messages %}}{{% endif %}}\n{template}"
 
 
+def pin_no_thinking(template: str) -> str | None:
+    """Return the template with thinking off whatever a call says, if `switched` has made that its default."""
+    is_off = _write_default("enable_thinking", False) in template
+    return "{% set enable_thinking = false %}" + template if is_off else None
+
+
+def _write_default(name: str, value: Any) -> str:
+    return f"{{% if {name} is not defined %}}{{% set {name} = {value!r} %}}{{% endif %}}\n"
+
+
 def switched(template: str, switches: Mapping[str, Any]) -> str:
     """Return the template with these switches as its defaults. Unknown switches are ignored."""
     known = {name: switches[name] for name in sorted(switches.keys() - unknown(template, switches).keys())}
-    lines = "".join(
-        f"{{% if {name} is not defined %}}{{% set {name} = {value!r} %}}{{% endif %}}\n"
-        for name, value in known.items()
-    )
+    lines = "".join(_write_default(name, value) for name, value in known.items())
     return template if template.startswith(lines) else lines + template

@@ -13,6 +13,7 @@ from typing import Any
 from jinja2 import TemplateError
 
 from refinery.errors import UserError, one_line
+from refinery.models.files.chat_template import pin_no_thinking, template_in
 from refinery.models.files.go_template import find_frame, write_go_template
 from refinery.models.loading import tokenizer_of
 from refinery.models.tokens import end_tokens, skips_thoughts
@@ -34,6 +35,10 @@ SEAL = "# A run replaces this file unless it is edited: "
 NO_THINKING = (
     "# It was trained without thinking. llama-server needs --reasoning off. Ollama prefers the GGUF file's template,\n"
     "# which thinks, to TEMPLATE: send think: false, or start it with OLLAMA_GO_TEMPLATE=1."
+)
+PINNED = (
+    "# It was trained without thinking, and a GGUF file of this folder never thinks. To let it, give llama-server\n"
+    "# --chat-template-file chat_template.jinja."
 )
 NO_TOOLS = (
     "# The prompt of training. It has no tools; without it, Ollama 0.30 and later can take the GGUF file's template."
@@ -76,7 +81,7 @@ def read_system(folder: Path) -> str:
 
 def render_modelfile(folder: Path, system: str = "") -> str:
     tokenizer = tokenizer_of(str(folder), trust_remote_code=False)
-    lines = [*_template_lines(tokenizer), *_system_lines(system), *_parameter_lines(folder, tokenizer)]
+    lines = [*_template_lines(folder, tokenizer), *_system_lines(system), *_parameter_lines(folder, tokenizer)]
     text = HEAD + "".join(f"{line}\n" for line in lines)
     return f"{SEAL}{digest(text)}\n{text}"
 
@@ -87,10 +92,12 @@ def _render_unsealed(folder: Path) -> str:
     return HEAD + "".join(re.sub(r"(repeat_last_n) \d+", r"\1 -1", line) + "\n" for line in lines)
 
 
-def _template_lines(tokenizer: Any) -> list[str]:
+def _template_lines(folder: Path, tokenizer: Any) -> list[str]:
     if not tokenizer.chat_template:
         return []
-    lines, frame = [NO_THINKING] * skips_thoughts(tokenizer), find_frame(tokenizer)
+    for_converter = settings_in(folder / "tokenizer_config.json").get("chat_template", "")
+    is_pinned = for_converter == pin_no_thinking(template_in(folder))
+    lines, frame = [PINNED if is_pinned else NO_THINKING] * skips_thoughts(tokenizer), find_frame(tokenizer)
     return [*lines, NO_TOOLS, f'TEMPLATE """{write_go_template(frame)}"""'] if frame else [*lines, NO_TEMPLATE]
 
 

@@ -1,7 +1,7 @@
 """Attention that skips what its mask hides: for one new token a row, and for several texts in one row."""
 
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, nullcontext
 from functools import partial
 from typing import Any
 
@@ -38,11 +38,15 @@ def _attend_in_blocks(
 ) -> torch.Tensor:
     dropout, scale = options.get("dropout", 0.0), options.get("scaling")
     attend = partial(torch.nn.functional.scaled_dot_product_attention, dropout_p=dropout, scale=scale, enable_gqa=True)
-    parts = [
-        attend(part, key.index_select(2, columns), value.index_select(2, columns), attn_mask=mask).transpose(1, 2)
-        for part, (columns, mask) in zip(query.split(BLOCK, dim=2), blocks, strict=True)
-    ]
-    return torch.cat(parts, dim=1)
+    dtype = value.dtype
+    if value.requires_grad and value.device.type == "cpu":  # its backward pass takes over twice as long in bfloat16
+        query, key, value = (each.to(torch.promote_types(dtype, torch.float32)) for each in (query, key, value))
+    with torch.autocast("cpu", enabled=False) if value.dtype != dtype else nullcontext():
+        parts = [
+            attend(part, key.index_select(2, columns), value.index_select(2, columns), attn_mask=mask).transpose(1, 2)
+            for part, (columns, mask) in zip(query.split(BLOCK, dim=2), blocks, strict=True)
+        ]
+    return torch.cat(parts, dim=1).to(dtype)
 
 
 BLOCK = 64

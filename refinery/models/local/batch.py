@@ -12,8 +12,6 @@ import torch
 from transformers import DynamicCache
 
 from refinery.models.local.attention import mask_one_token
-from refinery.models.local.cpu import trim_heap_above
-from refinery.models.local.devices import CROWDED_SHARE, find_host_memory
 from refinery.models.local.kv_cache import can_join, name_cache_argument, one_token, roomy, takes_masks
 from refinery.models.local.linears import TURNED, pack_weights, with_onednn
 from refinery.models.local.passes import prefill
@@ -38,7 +36,6 @@ class Batch:
         self._sdpa = self._plain and takes_masks(model)
         """Whether the model accepts a ready-made mask, so that it need not be rebuilt for every token."""
         self._steps, self._packed = 0, dict[torch.nn.Linear, torch.Tensor]()
-        self._crowded = CROWDED_SHARE * find_host_memory()
         if self._sdpa and len(places) > 1 and grouped:
             with with_onednn(model):
                 self.cache, self.logits = prefill(model, list(places), pad)
@@ -67,7 +64,6 @@ class Batch:
                 self.mask = self.mask[:, spare:]
                 for layer in self.cache.layers:
                     layer.forget(spare)
-        trim_heap_above(self._crowded)
         self._steps += 1
         if self._plain and self._steps == PACK_AT:
             self._packed = pack_weights(self.model)  # valid as long as the cache is

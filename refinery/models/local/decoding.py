@@ -20,6 +20,7 @@ from refinery.models.interface import FinishReason, Sampling
 from refinery.models.local import fast_paths
 from refinery.models.local.batch import Batch, left_padded, padded_logits, positions
 from refinery.models.local.devices import is_out_of_memory, release_memory
+from refinery.models.local.dimensions import count_cache_room
 from refinery.models.local.kv_cache import can_join, rope_switch, split_at_rope_switch
 from refinery.models.local.likelihood import can_score_unpadded, score_unpadded
 from refinery.models.local.meter import report_tokens
@@ -87,7 +88,7 @@ class Decoder:
         """Asked after each token of a row that would go on."""
         self._steps = self.joins or fast_paths.allows(model, "decoder")
         self._ends, self._pad = end_tokens(model, tokenizer), tokenizer.pad_token_id or 0
-        self._switch, self._token_budget = rope_switch(model), math.inf
+        self._switch, self._token_budget = rope_switch(model), count_cache_room(model)
         self._active: list[Row] = []
         self._waiting: list[Row] = []
         self._batch: Batch | None = None

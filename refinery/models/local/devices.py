@@ -8,23 +8,22 @@ import threading
 from collections.abc import Iterator
 from contextlib import AbstractContextManager, contextmanager, nullcontext, suppress
 from dataclasses import dataclass
-from pathlib import Path
 from typing import Any
 
 from refinery.errors import UserError
 from refinery.models.local.cpu import trim_heap
+from refinery.models.local.resident import find_host_memory as find_host_memory
+from refinery.models.local.resident import find_physical_memory
 
 DEVICE_VARIABLE = "REFINERY_DEVICE"
 """What device `auto` means, if set. An environment variable, so that child processes inherit it."""
 DEVICES = ("auto", "cpu", "cuda", "mps")
 CACHE_SHARE = 0.25
 """Of the host's memory, for a batch's KV cache on a CPU. There the kernel ends a process that runs out."""
-PACKED_SHARE = 1 / 16
-"""Of the host's memory, for packed copies of weights: they must fit into what the memory estimates leave spare."""
-CROWDED_SHARE = 0.8
-"""Of the host's memory. Above it, decoding gives back the gaps that a growing KV cache leaves in the heap."""
-NO_FLOAT16 = ("gemma2", "gemma3", "glm4")
-"""Beginnings of the model types whose activations overflow in float16; vLLM refuses it for them too."""
+NO_FLOAT16 = ("gemma2", "gemma3", "gemma4", "glm4", "gpt_oss", "qwen3_5", "qwen3_moe")
+"""Beginnings of the model types whose activations or gradients overflow in float16, by vLLM's and unsloth's lists."""
+WIDE = 512
+"""The hidden size from which a CPU spends most of a pass on products, so that bfloat16 can pay."""
 
 _MPS_LOCK = threading.RLock()
 LOADING_LOCK = threading.RLock()
@@ -34,8 +33,8 @@ Take it after `device_lock`."""
 
 def arithmetic(device: str = "auto", dtype: str = "auto") -> tuple[Any, Any]:
     """Return (torch.device, torch.dtype). Device auto is a GPU (including Apple's) if there is one, unless
-    REFINERY_DEVICE names another. Dtype auto is bfloat16 on a GPU with native support, else float32, since bfloat16 is
-    many times slower there."""
+    REFINERY_DEVICE names another. Dtype auto is bfloat16 on a GPU with native support, else float32: a spec
+    that says nothing must compute alike on every CPU."""
     import torch
 
     where = torch.device(default_device() if device == "auto" else device)
@@ -113,6 +112,10 @@ class Machine:
     """Devices that train together."""
     native_bfloat16: bool = True
     """False for CUDA cards before Ampere."""
+    fast_bfloat16: bool = False
+    """Whether it is a CPU that was timed, and is faster in bfloat16."""
+    is_limited: bool = False
+    """Whether `memory` is a container's limit, beyond which the process is ended."""
 
     @property
     def auto_is_bfloat16(self) -> bool:
@@ -124,7 +127,9 @@ class Machine:
 
     def choose_fast_dtype(self, config: Any) -> str:
         """Return the setting with which a model computes fastest here: float16 on a card without bfloat16, unless its
-        family overflows in that; else auto."""
+        family overflows in that; bfloat16 on a CPU that is faster in it, unless the model is tiny; else auto."""
+        if self.fast_bfloat16 and getattr(config.get_text_config(), "hidden_size", 0) >= WIDE:
+            return "bfloat16"
         takes_float16 = self.device == "cuda" and not self.native_bfloat16 and not overflows_float16(config)
         return "float16" if takes_float16 else "auto"
 
@@ -132,6 +137,8 @@ class Machine:
         size = format_bytes(self.memory)
         if self.count > 1:
             return f"{self.count} GPUs of {size}"
+        if self.is_limited:
+            return f"this container's {size}"
         return f"the CPU's {size}" if self.device == "cpu" else f"a GPU of {size}"
 
 
@@ -139,22 +146,18 @@ def find_machine() -> Machine:
     """Describe the default device. Of several GPUs the smallest counts, and the CPU has what its container allows."""
     import torch
 
+    from refinery.models.local.linears import is_faster_in_bfloat16
+
     device, dtype = arithmetic()
     if device.type == "cuda":
         cards = map(torch.cuda.get_device_properties, range(torch.cuda.device_count()))
         return Machine("cuda", min(card.total_memory for card in cards), native_bfloat16=dtype == torch.bfloat16)
     memory = find_host_memory()
-    if device.type == "mps":
-        with suppress(AttributeError, RuntimeError):  # without Metal's own figure: it shares the CPU's memory
-            memory = torch.mps.recommended_max_memory()
+    if device.type == "cpu":
+        return Machine("cpu", memory, fast_bfloat16=is_faster_in_bfloat16(), is_limited=memory < find_physical_memory())
+    with suppress(AttributeError, RuntimeError):  # without Metal's own figure: it shares the CPU's memory
+        memory = torch.mps.recommended_max_memory()
     return Machine(device.type, memory)
-
-
-def find_host_memory() -> int:
-    memory = os.sysconf("SC_PAGE_SIZE") * os.sysconf("SC_PHYS_PAGES")
-    with suppress(OSError, ValueError):  # no container, or one without a limit ("max")
-        return min(memory, int(Path("/sys/fs/cgroup/memory.max").read_text("ascii")))
-    return memory
 
 
 def free_memory(device: Any) -> int | None:

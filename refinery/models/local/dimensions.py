@@ -1,8 +1,10 @@
 """The sizes of a model that decide how much memory a token takes."""
 
+import math
 from dataclasses import dataclass
 from typing import Any
 
+from refinery.models.local.devices import CACHE_SHARE, find_host_memory
 from refinery.models.tokens import context_of
 
 
@@ -38,3 +40,9 @@ class Dimensions:
     def count_cache_bytes(self, itemsize: int) -> int:
         """Return the size of one token's keys and values in all layers."""
         return 2 * self.layers * self.key_value * itemsize
+
+
+def count_cache_room(model: Any) -> float:
+    """Return the padded tokens that a batch's KV cache may hold. Infinite on a GPU, where running out is no end."""
+    token_bytes = Dimensions.of(model).count_cache_bytes(model.dtype.itemsize)
+    return CACHE_SHARE * find_host_memory() // token_bytes if model.device.type == "cpu" else math.inf

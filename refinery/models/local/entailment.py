@@ -11,7 +11,7 @@ import numpy as np
 from refinery.errors import UserError
 from refinery.models.encoder import resolve, text_key
 from refinery.models.loading import load_encoder
-from refinery.models.local.devices import device_lock
+from refinery.models.local.devices import device_lock, is_out_of_memory, release_memory
 from refinery.models.weights import settings_in, weights_digest
 from refinery.versions import NotInstalled, install_command
 
@@ -42,6 +42,8 @@ class EntailmentModel:
         if LABELS[0] not in self._columns:
             raise UserError(f'"{name}" has no label "entailment"; name a cross-encoder for NLI, such as {DEFAULT}')
         self._lock = threading.Lock()
+        self._batch_limit = BATCH_GPU
+        """Halved after running out of memory."""
 
     @cached_property
     def identity(self) -> str:
@@ -63,15 +65,24 @@ class EntailmentModel:
         order = np.argsort([len(premise) + len(hypothesis) for premise, hypothesis in pairs])  # for little padding
         with self._lock:
             model = self._model
-            size = BATCH if model.device.type == "cpu" else BATCH_GPU
-            ordered = [pairs[index] for index in order]
             with device_lock(model.device):
-                rows = model.predict(ordered, batch_size=size, apply_softmax=True, show_progress_bar=False)
+                rows = self._predict_within_memory(model, [pairs[index] for index in order])
         result = np.zeros((len(pairs), len(LABELS)), dtype=np.float32)
         for column, label in enumerate(LABELS):
             if label in self._columns:
                 result[order, column] = rows[:, self._columns[label]]
         return result
+
+    def _predict_within_memory(self, model: Any, pairs: Sequence[TextPair]) -> Any:
+        while True:
+            size = min(self._batch_limit, BATCH if model.device.type == "cpu" else BATCH_GPU)
+            try:
+                return model.predict(pairs, batch_size=size, apply_softmax=True, show_progress_bar=False)
+            except RuntimeError as error:
+                if not is_out_of_memory(error) or size == 1:
+                    raise
+            self._batch_limit = size // 2
+            release_memory()
 
     @cached_property
     def _model(self) -> Any:

@@ -10,6 +10,7 @@ import torch
 from torch import Tensor
 
 from refinery.errors import UserError
+from refinery.models.local.linears import is_faster_in_onednn, multiply
 
 SCALES = {"logit_scale": 1, "output_multiplier": 1, "lm_head_multiplier": 1, "logits_scaling": -1}
 """Configuration keys that scale the logits, each with its usual exponent: Granite divides by `logits_scaling`."""
@@ -52,15 +53,17 @@ class Head(NamedTuple):
     def project(self, hidden: Tensor, room: Room | None = None, name: str = "") -> Tensor:
         """(n, V) products before the cap, in float32 at least: bfloat16 logits near 20 would be rounded to eighths. The
         scale is applied to the (n, H) states, since scaling the logits would allocate a tensor of their size. With
-        `room`, the product is written to its buffer `name`."""
+        `room`, the product may be written to its buffer `name`."""
         states = hidden if self.scale == 1.0 else hidden * self.scale
         if states.is_cuda and states.dtype in (torch.bfloat16, torch.float16):
             product = torch.mm(states, self.weight.t(), out_dtype=torch.float32)
         else:
             wide = torch.promote_types(states.dtype, torch.float32)
             weight, states = self.weight.to(wide), states.to(wide)
-            out = None if room is None else room(name, len(states), len(weight), states)
-            product = torch.mm(states, weight.t(), out=out)
+            if room is None or is_faster_in_onednn(states, weight):
+                product = multiply(states, weight)
+            else:
+                product = torch.mm(states, weight.t(), out=room(name, len(states), len(weight), states))
         return product if self.bias is None else product.add_(self.bias.to(product.dtype), alpha=self.scale)
 
     def cap(self, product: Tensor) -> Tensor:

@@ -1,28 +1,33 @@
-"""Faster linear layers in float32 on a CPU: through oneDNN on x86, or with the product turned.
+"""Faster products on a CPU: through oneDNN on x86, or with the product turned.
 
-torch multiplies float32 with MKL, which on an AMD processor takes up to twice as long for a few rows.
+torch multiplies float32 with MKL, which on an AMD processor takes over twice as long. In bfloat16 it takes oneDNN
+itself, but packs the weights anew for each token.
 """
 
 import platform
+import time
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import AbstractContextManager, contextmanager, suppress
 from functools import cache, partial
-from pathlib import Path
 from typing import Any
 
 import torch
 from torch import Tensor
 from torch.nn import Linear, Parameter
 
-from refinery.models.local.devices import PACKED_SHARE, find_host_memory
+from refinery.models.local.cpu import CPU_INFO, has_bfloat16
+from refinery.models.local.resident import PACKED_SHARE, find_host_memory
 
-CPU_INFO = Path("/proc/cpuinfo")
 LARGE = 100_000
 """Weights from which the product takes longer than the call."""
+LARGE_PRODUCT = 4_000_000
+"""The same in rows times weights, for a matrix that oneDNN must lay out anew."""
 PACKED_FOR_ROWS = 64
 MANY_ROWS = 128
 TURNED = range(4, 49)
 """Row counts for which `_turned` is faster."""
+BFLOAT16_GAIN = 1.4
+"""How much faster its products must be. They are about two thirds of a pass, and casting takes some of the gain."""
 
 
 def with_onednn(model: Any, packed: Mapping[Linear, Tensor] | None = None) -> AbstractContextManager[None]:
@@ -67,6 +72,14 @@ def _has_onednn() -> bool:
 
 
 @cache
+def _list_dtypes() -> tuple[torch.dtype, ...]:
+    """Those that oneDNN multiplies on this CPU."""
+    if not _has_onednn():
+        return ()
+    return (torch.float32, torch.bfloat16) if has_bfloat16() else (torch.float32,)
+
+
+@cache
 def _is_intel() -> bool:
     """There MKL is faster than oneDNN for many rows, and up to twice as fast with a transposed weight."""
     with suppress(OSError):
@@ -85,17 +98,33 @@ def _is_plain(module: Any) -> bool:
 
 def _is_large_and_plain(module: Any) -> bool:
     is_plain = _is_plain(module) and type(module.weight) is Parameter
-    return is_plain and module.weight.dtype == torch.float32 and module.weight.numel() >= LARGE
+    return is_plain and module.weight.dtype in _list_dtypes() and module.weight.numel() >= LARGE
 
 
 def _forward(linear: Linear, packed: Tensor | None, states: Tensor) -> Tensor:
-    if torch.is_autocast_enabled("cpu"):  # the operator does not know it
+    """The operator does not know autocast, so the casts are made here."""
+    dtype = torch.get_autocast_dtype("cpu") if torch.is_autocast_enabled("cpu") else linear.weight.dtype
+    if dtype not in _list_dtypes():
         return Linear.forward(linear, states)
+    states, bias = states.to(dtype), None if linear.bias is None else linear.bias.to(dtype)
     if not torch.is_grad_enabled():
-        return _multiply(states, linear.weight if packed is None else packed, linear.bias)
+        is_packed = packed is not None and packed.dtype == dtype
+        return _multiply(states, packed if is_packed else linear.weight.to(dtype), bias)  # type: ignore[arg-type]
     differentiate = getattr(linear, "differentiate_weight", _differentiate_weight)  # trainers/sft/projection.py sets it
     product: Tensor = _Product.apply(states, linear.weight, differentiate)  # type: ignore[no-untyped-call]
-    return product if linear.bias is None else product + linear.bias
+    return product if bias is None else product + bias
+
+
+def is_faster_in_onednn(states: Tensor, weight: Tensor) -> bool:
+    is_supported = states.device.type == "cpu" and states.dtype == weight.dtype and weight.dtype in _list_dtypes()
+    needs_gradient = torch.is_grad_enabled() and (states.requires_grad or weight.requires_grad)
+    is_large = states.shape[:-1].numel() * weight.numel() >= LARGE_PRODUCT
+    return is_supported and is_large and not needs_gradient and not _is_intel()
+
+
+def multiply(states: Tensor, weight: Tensor) -> Tensor:
+    """Return `states @ weight.T`, on any device."""
+    return _multiply(states, weight) if is_faster_in_onednn(states, weight) else states @ weight.T
 
 
 def _turned(linear: Linear, states: Tensor) -> Tensor:
@@ -113,7 +142,7 @@ def _multiply(states: Tensor, weight: Tensor, bias: Tensor | None = None) -> Ten
 
 def _differentiate_weight(gradient: Tensor, states: Tensor) -> Tensor:
     """`gradient`: (tokens, outputs). `states`: (tokens, inputs)."""
-    return gradient.T @ states
+    return multiply(gradient.T, states.T)
 
 
 class _Product(torch.autograd.Function):
@@ -121,12 +150,31 @@ class _Product(torch.autograd.Function):
 
     @staticmethod
     def forward(ctx: Any, states: Tensor, weight: Tensor, differentiate: Callable[[Tensor, Tensor], Tensor]) -> Tensor:
-        ctx.differentiate = differentiate
-        ctx.save_for_backward(states if weight.requires_grad else None, weight)
-        return _multiply(states, weight)
+        """Autograd casts the weight's gradient back to the weight's dtype."""
+        ctx.differentiate, cast = differentiate, weight.to(states.dtype)
+        ctx.save_for_backward(states if weight.requires_grad else None, cast)
+        return _multiply(states, cast)
 
     @staticmethod
     def backward(ctx: Any, *gradients: Tensor) -> tuple[Tensor, Tensor | None, None]:
         (states, weight), (gradient,) = ctx.saved_tensors, gradients
         of_weight = None if states is None else ctx.differentiate(gradient.flatten(0, -2), states.flatten(0, -2))
         return gradient @ weight if _is_intel() else _multiply(gradient, weight.T), of_weight, None
+
+
+@cache
+def time_product(dtype: str) -> float:
+    """Return the seconds that one weight of a linear layer takes for one token. The fastest of several tries, since
+    other programs may interrupt any."""
+    states, weight = (torch.ones(rows, 1024, dtype=getattr(torch, dtype)) for rows in (256, 1024))
+    times = []
+    for _ in range(15):
+        started = time.perf_counter()
+        multiply(states, weight)
+        times.append(time.perf_counter() - started)
+    return min(times) / len(states) / weight.numel()
+
+
+def is_faster_in_bfloat16() -> bool:
+    """A build of torch may lack kernels for what the CPU has, and a virtual machine may hide them."""
+    return bool(has_bfloat16()) and time_product("float32") >= BFLOAT16_GAIN * time_product("bfloat16")

@@ -1,0 +1,57 @@
+"""The most memory that each stage of a run holds on a CPU. Loads no weights.
+
+It adds to the estimates that settings are fitted by (fitting.py, inference.py) exactly the headroom that they are
+fitted with, so a run that fits announces no more than the machine has.
+"""
+
+from collections.abc import Sequence
+from contextlib import suppress
+
+from refinery.errors import UserError
+from refinery.models.encoder import DEFAULT as ENCODER
+from refinery.models.encoder import estimate_encoder_bytes
+from refinery.models.files.reference import ModelRef
+from refinery.models.local.devices import Machine
+from refinery.models.local.entailment import DEFAULT as CROSS_ENCODER
+from refinery.params import marked
+from refinery.spec.spec import Spec
+from trainers.memory.check import Pending
+from trainers.memory.fitting import Workload, add_headroom, choose_settings
+from trainers.memory.host import estimate_host
+from trainers.memory.inference import estimate_generation
+
+
+def estimate_peaks(
+    spec: Spec, pending: Sequence[Pending], workloads: Sequence[Workload], machine: Machine
+) -> dict[str, int]:
+    """Return bytes by stage. `workloads`: of `pending`, at least one."""
+    model, tokens, settings = workloads[0].model, workloads[0].job.params.max_length, spec.evaluate
+    rows, dtype = (settings.batch_size, settings.dtype) if settings else (1, "auto")
+    scoring = estimate_generation(model, rows, tokens, dtype, machine)
+    training = max(chosen.memory for each in workloads if (chosen := choose_settings(each, machine)))
+    encoders = estimate_encoders(spec)
+    needs = {
+        "refine": _estimate_writers(spec, tokens, machine) + encoders,
+        "train": max(training, scoring, estimate_host(spec, pending, machine).memory),
+        "evaluate": scoring + encoders,
+        "report": estimate_encoder_bytes([ENCODER, CROSS_ENCODER]),  # for the diagnostics of the rows
+    }
+    return {stage: add_headroom(needed, machine) for stage, needed in needs.items()}
+
+
+def estimate_encoders(spec: Spec) -> int:
+    """Those of the graph, and the one that scores similarity."""
+    named = (name for step in spec.graph.values() for _, name in marked(step.params, "encoder"))
+    return estimate_encoder_bytes([ENCODER, *named])
+
+
+def _estimate_writers(spec: Spec, tokens: int, machine: Machine) -> int:
+    """Of the step whose models need most: one that a step does not use is closed."""
+    by_step = [{name for _, name in marked(step.params, "model")} for step in spec.graph.values()]
+    needs = {}
+    for name in set().union(*by_step):
+        entry = spec.models[name]
+        with suppress(UserError):  # the step that needs the model reports it
+            shapes = ModelRef.of(entry).load_shapes()[1] if entry.backend == "transformers" else None
+            needs[name] = estimate_generation(shapes, entry.batch_size, tokens, entry.dtype, machine) if shapes else 0
+    return max((sum(needs.get(name, 0) for name in names) for names in by_step), default=0)
