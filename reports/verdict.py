@@ -1,7 +1,7 @@
 """Present the verdict on one method: a few answers before and after, one table, and up to three sentences.
 evals/compare/verdict.py decides it; reports/sentences.py and reports/verdict_table.py word it."""
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, replace
 from pathlib import Path
 
@@ -9,9 +9,10 @@ from evals.compare.items import BASE
 from evals.compare.outcomes import ModelVerdict
 from evals.compare.results import Comparison
 from evals.skills import EVERYDAY
+from refinery.records import Score
 from reports import numbers, sentences
 from reports.blocks import Block, Paragraph, clean, shorten
-from reports.data import ReportData, is_primary
+from reports.data import VALIDATION, ReportData, is_primary
 from reports.formats import terminal
 from reports.gather.items import Example, pick_before_and_after
 from reports.gather.models import read_choice
@@ -150,6 +151,8 @@ def _describe_losses(data: ReportData, arms: list[str]) -> str:
 def _advise(data: ReportData, chosen: ModelVerdict, verdicts: dict[str, ModelVerdict]) -> Iterator[str]:
     assert data.spec.train is not None
     file = data.spec._file or "the spec"
+    if data.spec.train.select.against_base and (warning := warn_of_base(_read_validation(data))):
+        yield warning
     if chosen.has_lost:
         if others := [name for name in data.trained if name in verdicts and _has_succeeded(verdicts[name])]:
             link = data.spec.store_path.parent / "models" / f"{others[0]}-seed{data.spec.train.seeds[0]}"
@@ -159,6 +162,25 @@ def _advise(data: ReportData, chosen: ModelVerdict, verdicts: dict[str, ModelVer
     ending = (data.arms[chosen.model][0]["manifest"] or {}).get("ending")
     if advice := advise_on_task(chosen, ending):
         yield advice.format(file=file, tuned=chosen.tuned)
+
+
+def _read_validation(data: ReportData) -> dict[str, Score]:
+    """Return the validation score of the base, and of each candidate's first seed."""
+    assert data.spec.train is not None
+    arms = [arm for arm in (BASE, *data.spec.train.select.among) if data.arms.get(arm)]
+    stored = {arm: data.scores.get((data.arms[arm][0]["fingerprint"], VALIDATION), ()) for arm in arms}
+    return {arm: score for arm, scores in stored.items() for score in scores if is_primary(score)}
+
+
+def warn_of_base(scores: Mapping[str, Score]) -> str:
+    """Return a sentence if no candidate has a better validation score than the base; else ""."""
+    base, others = scores.get(BASE), [score for arm, score in scores.items() if arm != BASE]
+    if base is None or not others:
+        return ""
+    if any(each.value > base.value if base.higher_is_better else each.value < base.value for each in others):
+        return ""
+    listed = ", ".join(f"{arm} {score.value:.2f} [{score.low:.2f}, {score.high:.2f}]" for arm, score in scores.items())
+    return f"No candidate beats the base on the {base.n:,} validation rows ({listed}); the base may serve as well."
 
 
 def _has_succeeded(verdict: ModelVerdict) -> bool:

@@ -33,6 +33,9 @@ class Fate:
     """Rows created along the way: newly written (from any source), or copied from the trunk's rows."""
     mixed_in: dict[str, int] = field(default_factory=dict)
     """Other source to its row count, copies included."""
+    authors: dict[str, int] = field(default_factory=dict)
+    """After a `self_first` step, the rows by who wrote the response: own, guided (with the reference in view) and
+    original. Else empty."""
 
     def words(self) -> str:
         """ "60 of 70 rows refined (4 unchanged, 3 fell back, 3 dropped), 25 mixed in from general"."""
@@ -42,7 +45,13 @@ class Fate:
         said = f"{self.refined:,} of {self.of:,} rows refined" if self.of else "no rows to refine"
         said += f" ({others})" if others else ""
         beside = [f"{n:,} mixed in from {name}" for name, n in self.mixed_in.items()]
-        return ", ".join([said, *beside, *([f"{self.made:,} made"] if self.made else [])])
+        said = ", ".join([said, *beside, *([f"{self.made:,} made"] if self.made else [])])
+        return f"{said}; {describe_authors(self.authors)}" if self.authors else said
+
+
+def describe_authors(authors: Mapping[str, int]) -> str:
+    """ "40 own (57%), 20 guided (29%), 10 original (14%)"."""
+    return ", ".join(f"{n:,} {author} ({n / sum(authors.values()):.0%})" for author, n in authors.items())
 
 
 @dataclass(frozen=True, slots=True)
@@ -102,7 +111,18 @@ def fate(store: Store, step: Row) -> Fate:
     own = {word: counts[word] for word in ("refined", "unchanged", "fell_back", "held_out")}
     made = mixed.pop("", 0)
     beside = {name: n for name, n in mixed.items() if n}
-    return Fate(step["name"], of, **own, dropped=of - sum(own.values()), made=made, mixed_in=beside)
+    authors = count_authors(store, step["fingerprint"])
+    return Fate(step["name"], of, **own, dropped=of - sum(own.values()), made=made, mixed_in=beside, authors=authors)
+
+
+def count_authors(store: Store, fingerprint: str) -> dict[str, int]:
+    """Return `Fate.authors` of a step."""
+    step = store.step(fingerprint)
+    while step is not None and step["op"] != "self_first":
+        step = store.step(step["upstream"][0]) if step["upstream"] else None
+    rows = store.query(_AUTHORS, [step["fingerprint"], fingerprint]) if step else []
+    counts = {row["author"]: row["n"] for row in rows}
+    return {author: counts.get(author, 0) for author in ("own", "guided", "original")} if counts else {}
 
 
 def _held_before(store: Store, fingerprint: str, found: Origins) -> int:
@@ -192,6 +212,12 @@ _OWN = """
     FROM outcomes WHERE step = ? AND split IS NOT NULL GROUP BY ALL
 """
 """Replaces `_COUNTS` if all rows are from the trunk. Avoids the join on ids, whose memory grows with the rows."""
+_AUTHORS = """
+    SELECT CASE WHEN last.fell_back OR last.as_given OR first.fell_back THEN 'original'
+                WHEN first.reason = 'self' THEN 'own' ELSE 'guided' END AS author, count(*) AS n
+    FROM outcomes first JOIN outcomes last USING (example_id)
+    WHERE first.step = $1 AND last.step = $2 AND last.split = 'train' GROUP BY ALL
+"""
 _MAKES = "SELECT 1 AS one FROM outcomes WHERE list_contains(?::VARCHAR[], step) AND action = 'created' LIMIT 1"
 _TRAIN = "SELECT count(*) AS n FROM outcomes WHERE step = ? AND split = 'train'"
 _MOVES = "SELECT 1 AS one FROM outcomes WHERE list_contains(?::VARCHAR[], step) AND split <> 'train' LIMIT 1"

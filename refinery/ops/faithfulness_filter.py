@@ -6,7 +6,8 @@ Then a cross-encoder checks that every sentence of either text follows from the 
 words fails at once. A greeting is no claim. That suits short English answers; a `judge` reads the others, or with
 `judge_reads: all` every row. docs/refining.md has the error rates.
 
-JSON, code, calls and calculations are compared by the rule for their kind instead, as in check_answer.
+JSON, code, calls and calculations are compared by the rule for their kind instead, as in check_answer. A calculation
+must also keep its working and its unit, and no text may state a false equation.
 """
 
 from collections import Counter
@@ -61,10 +62,10 @@ async def apply(example: Example, params: Params, ctx: Context) -> Outcome:
     scores, per candidate: `checked_by` (rules, kind, entailment or judge), `entailment` (of its least supported
     sentence), `doubts` (null, or `change`, `sentence` and `detail`), `reasons`; `winner`; and `judge_trial`, the known
     pairs that the judge got right. Reasons: changed_layout, speaks_to_reference, speaks_as_asker, repeats_question,
-    new_number, lost_number, new_name, moved_step, moved_cell, lost_option, other_option; disagrees; lost_words,
-    not_entailed; judged_unfaithful, ignores_instruction, unknown_verdict, judge_cut_off; where no model reads the text,
-    lost_name and changed_negation, then unchecked, or rules_only for a row that passes. Of a candidate alone:
-    not_closest.
+    new_number, lost_number, new_name, moved_step, moved_cell, lost_option, other_option; disagrees; false_equation and
+    the other flaws that `self_first` lists; lost_words, not_entailed; judged_unfaithful, ignores_instruction,
+    unknown_verdict, judge_cut_off; where no model reads the text, lost_name and changed_negation, then unchecked, or
+    rules_only for a row that passes. Of a candidate alone: not_closest.
     """
     results = await settled(check_text(example, text, params, ctx) for text in candidates_of(example))
     checked = [Checked("rules") if isinstance(each, RowError) else each for each in results]
@@ -144,6 +145,6 @@ def checks(params: Params) -> bool:
 
 
 def notes(params: Params) -> list[str]:
-    if params.cross_encoder or params.judge:
+    if params.cross_encoder or params.judge or params.worked:
         return []
     return ["rules alone see numbers, names and negation, but no other change of a fact"]

@@ -22,8 +22,12 @@ from refinery.text.negation import changes_negation
 from refinery.text.stems import stem_word
 from refinery.text.words import words
 
-VERSION = 3
-CHANGES = {2: "numbers are read however they are written", 3: "words are compared by their stems, not by three letters"}
+VERSION = 4
+CHANGES = {
+    2: "numbers are read however they are written",
+    3: "words are compared by their stems, not by three letters",
+    4: 'a heading such as "Final Answer" is no name',
+}
 THRESHOLDS = {"max_new_words": Threshold("$.new_words", "new_words")}
 
 _JOINING = list_words("articles", "auxiliaries", "prepositions", "directions") | {"it", "its", "and", "s"}
@@ -78,7 +82,7 @@ def _find_lost(text: str, example: Example, params: Params) -> str | None:
 
 
 def _name_words(text: str) -> set[str]:
-    return {word for name in names.read(text) for word in words(" ".join(name))} - _JOINING
+    return {word for name in names.read(names.strip_signposts(text)) for word in words(" ".join(name))} - _JOINING
 
 
 def _stems(text: str) -> set[str]:

@@ -26,7 +26,6 @@ The sdft2024 presets ban the phrases of the paper's own acceptance test, as whol
 reference contains them. The paper's test of the task's answer is a separate step: check_answer.
 """
 
-import re
 import string
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping, Sequence
@@ -34,13 +33,15 @@ from typing import Annotated, Any, Literal
 
 from pydantic import Field, model_validator
 
-from refinery.checks import forms, language, programs
+from refinery.checks import agrees, forms, language, programs
 from refinery.checks.copies import is_mere_copy
 from refinery.checks.faithfulness import Texts, restore_choice
+from refinery.checks.worked.closing import restore_form
+from refinery.checks.worked.review import has_own_reasoning, read_result
 from refinery.errors import RowError
 from refinery.models import encoder
 from refinery.models.local.constraint import SEARCH_VERSION
-from refinery.models.replies import THOUGHTS
+from refinery.models.replies import may_hold_reasoning
 from refinery.ops import _constrained
 from refinery.ops._context import Context
 from refinery.ops._copy_edit import write_copy_edit
@@ -64,8 +65,6 @@ from refinery.text.words import count
 
 VERSION = 3
 CHANGES = {2: WRITER_CHANGES, 3: LEAK_CHANGES}
-_CLOSING_MARK = re.compile(r"[<\[]/\w+[>\]]|<\|\w+\|>")
-"""Data sets put reasoning between marks of their own, such as <scratchpad> or <|begin_of_thought|>."""
 SHORT_WORDS = 30
 
 PROMPT = """\
@@ -282,6 +281,8 @@ class Params(WriterParams):
     translation."""
     keep_option: Annotated[bool, Later] = False
     """If the question has lettered options and a text names none, the reference's goes before it: "B. Holly."."""
+    keep_form: Annotated[bool, Later] = False
+    """A text that ends in the reference's number gets its closing "#### 72", box or tags."""
     trial: Annotated[Trial | None, Later] = None
     """Rewrite 16 rows first. If hardly any rewrite is usable, no more are requested, and every row keeps its answer as
     trial_failed."""
@@ -312,7 +313,7 @@ class Params(WriterParams):
 
 
 def version(params: Params) -> int:
-    own = (VERSION if params.refuses_leaks else 2) + params.only_prose  # it once let reasoning be replaced
+    own = (VERSION if params.refuses_leaks else 2) + 2 * params.only_prose  # it once let reasoning be replaced
     return own + (params.trial.version if params.trial else 0) + (SEARCH_VERSION if params.word_encoder else 0)
 
 
@@ -331,8 +332,8 @@ def _keeps_wording(example: Example, params: Params) -> bool:
     if not params.only_prose:
         return False
     has_form = forms.find_form(example.answer) in ("calls", "json") or programs.holds_code(example.answer)
-    has_marks = THOUGHTS.search(example.answer) or _CLOSING_MARK.search(example.answer)
-    return has_form or bool(has_marks) or language.asks_translation(example.question)
+    has_marks = has_own_reasoning(example.answer) if params.keep_form else may_hold_reasoning(example.answer)
+    return has_form or has_marks or language.asks_translation(example.question)
 
 
 async def apply(example: Example, params: Params, ctx: Context) -> Outcome:
@@ -377,6 +378,10 @@ async def _write_paraphrases(example: Example, params: Params, ctx: Context) -> 
 
 def _list_usable(example: Example, samples: Sequence[str | RowError], params: Params) -> list[str]:
     texts = [sample for sample in samples if isinstance(sample, str)]
+    if params.keep_form and read_result(example.answer):
+        texts = [
+            restore_form(each, example.answer) if agrees("number", each, example.answer) else each for each in texts
+        ]
     if not params.keep_option:
         return texts
     return [restore_choice(Texts(example.answer, text, example.question)) for text in texts]

@@ -13,18 +13,26 @@ prompts are ours):
     mind_the_gap              self, guided; 4 samples         Mind the Gap (arXiv:2509.15157), which uses a check; its
                                                               number of samples is not public
     selective_self_rehearsal  self; 1 sample                  Selective Self-Rehearsal (arXiv:2409.04787)
+    worked                    self, guided; 1 sample          ours, for calculations: it sets `worked`
 
-The first and the last of these papers use a model as judge, as `judge` does here. Without one, a text is accepted if
+S3FT and Selective Self-Rehearsal use a model as judge, as `judge` does here. Without one, a text is accepted if
 `check` finds its answer right, which costs nothing and cannot be swayed by persuasive wording.
 """
 
 import asyncio
-from typing import Any, Literal
+from collections import Counter
+from collections.abc import Iterable, Sequence
+from typing import Annotated, Any, Literal
 
 from pydantic import Field, model_validator
 
 from refinery.checks import Kind
+from refinery.checks.faithfulness import find_leak
+from refinery.checks.worked import review
+from refinery.checks.worked.closing import restore_form
+from refinery.checks.worked.equations import strip_calculator_notes
 from refinery.errors import RowError
+from refinery.models.replies import without_thinking
 from refinery.ops import _judges, rewrite
 from refinery.ops._context import Context
 from refinery.ops._judges import ModelJudge, judge_all
@@ -43,8 +51,11 @@ from refinery.ops._row import (
     with_preset,
     write_all,
 )
-from refinery.params import Template
+from refinery.ops._solving import CUT_OFF, SolvingTrial, TrialResult, try_solving
+from refinery.ops._table import Table
+from refinery.params import Later, Template
 from refinery.records import Example, Outcome
+from refinery.templates import render
 
 VERSION = 2
 CHANGES = {2: f"{WRITER_CHANGES}; {JUDGE_CHANGES}"}
@@ -68,16 +79,35 @@ Known answer:
 Read the known answer until you see why it holds. Then answer the question afresh, the way you would explain it \
 yourself, and come to the same conclusion. Write as if you had not been shown it."""
 
+GUIDED_WORKING = """\
+Below are a problem and a solution to it that is known to be right.
+
+Problem:
+{{ question }}
+
+Known solution:
+{{ answer }}
+
+Now solve the problem yourself, step by step and in its language. Write out every calculation, and end with the same \
+result. Write as if you had not been shown a solution."""
+
 PRESETS: dict[str, dict[str, Any]] = {
     "s3ft": {"stages": ("self", "paraphrase"), "samples": 1},
     "mind_the_gap": {"stages": ("self", "guided"), "samples": 4},
     "selective_self_rehearsal": {"stages": ("self",), "samples": 1},
+    "worked": {
+        "stages": ("self", "guided"),
+        "samples": 1,
+        "worked": True,
+        "guided_prompt": GUIDED_WORKING,
+        "banned": (*rewrite.BANNED, *(f"{word} solution" for word in ("known", "given", "provided", "reference"))),
+    },
 }
 
 
 class Params(WriterParams):
-    preset: Literal["s3ft", "mind_the_gap", "selective_self_rehearsal"] = "s3ft"
-    """A published order of stages; keys that are set explicitly override it."""
+    preset: Literal["s3ft", "mind_the_gap", "selective_self_rehearsal", "worked"] = "s3ft"
+    """An order of stages; keys that are set explicitly override it."""
     stages: tuple[Stage, ...] = Field(("self", "paraphrase"), min_length=1)
     """The stages, in the order in which they are tried."""
     samples: int = Field(1, ge=1, le=64)
@@ -98,6 +128,14 @@ class Params(WriterParams):
     min_score: float = Field(0.5, ge=0, le=1)
     """The lowest grade at which the judge accepts a text."""
     fallback: Fallback = "answer"
+    worked: Annotated[bool, Later] = False
+    """A right answer is not enough: a text must show its working if the reference does, have no false equation, lead to
+    its result, and keep the unit and the language. It gets the reference's closing "#### 72", box or tags. A row with
+    reasoning in marks keeps its answer, as has_reasoning."""
+    trial: Annotated[SolvingTrial | None, Later] = None
+    """Try the first stage on 32 rows. If hardly any is accepted, no more is requested, and every row keeps its answer
+    as trial_failed. Else the token limit is twice the longest of these texts, or what the longest reference needs, and
+    at most `max_tokens`."""
 
     @model_validator(mode="before")
     @classmethod
@@ -117,7 +155,31 @@ class Params(WriterParams):
 
 
 def version(params: Params) -> int:
-    return _judges.version(VERSION, params)
+    return _judges.version(VERSION, params) + review.VERSION * params.worked
+
+
+def needs_all(params: Params) -> bool:
+    return params.trial is not None
+
+
+async def prepare(tables: Sequence[Table], params: Params, ctx: Context) -> TrialResult:
+    assert params.trial is not None
+
+    async def solve(row: Example, ctx: Context) -> bool | None:
+        try:
+            entry, _ = await _run_stage(row, params.stages[0], await _read_key(row, params), params, ctx)
+        except RowError:  # of the row or the server
+            return None
+        return any(entry["accepted"])
+
+    def list_rows() -> Iterable[Example]:
+        return (row for row in tables[0] if not row.fell_back and not _keeps_reasoning(row, params))
+
+    return await try_solving(params.trial, list_rows, solve, params.model, params.max_tokens, ctx)
+
+
+def _keeps_reasoning(example: Example, params: Params) -> bool:
+    return params.worked and review.has_own_reasoning(example.answer)
 
 
 async def apply(example: Example, params: Params, ctx: Context) -> Outcome:
@@ -125,25 +187,64 @@ async def apply(example: Example, params: Params, ctx: Context) -> Outcome:
 
     scores: `stage` (the one that won, or None), `winner` (its sample index), and `stages`, for each stage reached:
     `stage`, `accepted` (per sample: True, False, or None if the text was unusable or the judge could not decide),
-    `grades` if a judge gave them, and `unknown` (sample to reason). The outcome's reason is the winning stage;
-    none_accepted if nothing was accepted; the first failure's reason if there was no usable text; no_judge_score if no
-    text could be judged; or unreadable_reference.
+    `grades` if a judge gave them, `unknown` (sample to reason), and with `worked` `flaws` (sample to the reason for
+    which a right answer was refused); `trial` holds its counts. The outcome's reason is the winning stage; if nothing
+    was accepted, the last flaw or else none_accepted; the first failure's reason if there was no usable text;
+    no_judge_score if no text could be judged; or unreadable_reference. Flaws: false_equation, lost_working,
+    unsupported_result, other_result, other_unit, lost_unit, other_language, other_marks, speaks_to_reference, copied.
     """
-    fields = example.fields()
-    key = await answer_key(params.check, params.of, fields) if params.judge is None else ""
+    if _keeps_reasoning(example, params):
+        return give_up(example, "answer", "has_reasoning")
+    trial: TrialResult | None = ctx.prepared if params.trial else None
     log: list[dict[str, Any]] = []
+    scores = {"stage": None, "winner": None, "stages": log} | ({"trial": trial.as_scores()} if trial else {})
+    if trial and trial.is_stopped:
+        return give_up(example, "answer", "trial_failed", scores)
+    if trial and example.id not in trial.ids:
+        params = params.model_copy(update={"max_tokens": trial.max_tokens})
+    key = await _read_key(example, params)
     for stage in params.stages:
-        messages = conversation(example, getattr(params, PROMPTS[stage]), params.system, fields)
-        banned = () if stage == "self" else params.banned
-        texts = await write_all(example, params, ctx, messages, range(params.samples), banned=banned)
-        entry = {"stage": stage, **await _accepted(example, texts, key, params, ctx)}
+        entry, accepted = await _run_stage(example, stage, key, params, ctx)
         log.append(entry)
-        right = [number for number, verdict in enumerate(entry["accepted"]) if verdict]
-        if right:
-            scores = {"stage": stage, "winner": right[0], "stages": log}
-            found = [str(texts[number]) for number in right]
-            return settle(example, found[0], found, scores, stage)
-    return _nothing(example, params, log)
+        if accepted:
+            scores |= {"stage": stage, "winner": entry["accepted"].index(True)}
+            return settle(example, accepted[0], accepted, scores, stage)
+    return _nothing(example, params, scores)
+
+
+async def _read_key(example: Example, params: Params) -> str:
+    if params.worked and params.check == "number" and review.read_result(render(params.of, example.fields())) is None:
+        raise RowError("unreadable_reference", "its result is not one number; `check: math` compares formulas")
+    return await answer_key(params.check, params.of, example.fields()) if params.judge is None else ""
+
+
+async def _run_stage(
+    example: Example, stage: Stage, key: str, params: Params, ctx: Context
+) -> tuple[dict[str, Any], list[str]]:
+    """Return the stage's entry in the scores, and its accepted texts."""
+    fields = example.fields()
+    if params.worked:  # a model would imitate the notes
+        fields["answer"] = strip_calculator_notes(example.answer)
+    messages = conversation(example, getattr(params, PROMPTS[stage]), params.system, fields)
+    banned = () if stage == "self" else params.banned
+    texts = await write_all(example, params, ctx, messages, range(params.samples), banned=banned)
+    entry = {"stage": stage, **await _accepted(example, texts, key, params, ctx)}
+    right = {number: str(texts[number]) for number, verdict in enumerate(entry["accepted"]) if verdict}
+    if not params.worked:
+        return entry, list(right.values())
+    for number, text in right.items():
+        if flaw := _find_flaw(without_thinking(text), example, stage):
+            entry["accepted"][number] = False
+            entry.setdefault("flaws", {})[str(number)] = flaw
+    return entry, [restore_form(text, example.answer) for number, text in right.items() if entry["accepted"][number]]
+
+
+def _find_flaw(text: str, example: Example, stage: Stage) -> str | None:
+    if stage != "self" and find_leak(text, example.answer, example.conversation):
+        return "speaks_to_reference"
+    if flaw := review.find_flaw(text, example.answer, example.conversation):
+        return flaw.reason
+    return "copied" if stage != "self" and review.is_copy(restore_form(text, example.answer), example.answer) else None
 
 
 async def _accepted(
@@ -170,12 +271,30 @@ async def _grade(example: Example, text: str | RowError, judge: ModelJudge, ctx:
     return verdict.mean, next(iter(verdict.unknown.values()), "")
 
 
-def _nothing(example: Example, params: Params, log: list[dict[str, Any]]) -> Outcome:
-    scores = {"stage": None, "winner": None, "stages": log}
+def _nothing(example: Example, params: Params, scores: dict[str, Any]) -> Outcome:
+    log = scores["stages"]
     if any(verdict is False for entry in log for verdict in entry["accepted"]):
-        return give_up(example, params.fallback, "none_accepted", scores)
+        flaws = [flaw for entry in log for flaw in entry.get("flaws", {}).values()]
+        return give_up(example, params.fallback, flaws[-1] if flaws else "none_accepted", scores)
     reason = next(iter(log[0].get("unknown", {}).values()), "none_accepted")
     return unable(example, params.on_error, "no_judge_score" if reason == "unparsable" else reason, scores)
+
+
+def advice(params: Params, outcomes: Iterable[Outcome]) -> str | None:
+    """Return a note after the run on what the trial showed."""
+    reasons, trial = Counter[str](), None
+    for outcome in outcomes:
+        reasons[outcome.reason] += 1
+        trial = outcome.scores.get("trial", trial)
+    if not (trial and trial["rows"]):
+        return None
+    solved, rows, cut_off = trial["solved"], trial["rows"], trial["cut_off"]
+    parts = [f"the model solved {solved} of the first {rows} rows ({solved / rows:.0%})"]
+    if reasons["trial_failed"]:
+        parts.append("so all rows keep their answers and no more was requested (`trial: null` goes on regardless)")
+    if cut_off >= CUT_OFF * rows:
+        parts.append(f"and {cut_off} used up `max_tokens` ({params.max_tokens:,}): raise it, and that of any test")
+    return ", ".join(parts)
 
 
 def requests(params: Params) -> int:

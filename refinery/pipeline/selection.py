@@ -48,12 +48,7 @@ class Selection:
         """The base model's score on the items set aside of each testable general benchmark; empty if none are."""
 
         def score_base() -> dict[str, float]:
-            base = record_base(self.spec, self.run.store, self.run.id)
-            row = self.run.store.checkpoint(base)
-            assert row is not None
-            scores = general_scores(
-                self._scores(base, row["path"], "the base", [*map(choosing, self.settings.general)])
-            )
+            scores = general_scores(self._score_base([*map(choosing, self.settings.general)]))
             return {name: scores[name] for name in without_untestable(scores, scores)}
 
         return processes.shared(score_base) if self.select.sets_items_aside else {}
@@ -66,10 +61,14 @@ class Selection:
         return point
 
     def choose_method(self, candidates: Sequence[Candidate]) -> list[Row]:
-        """Return a row of the table `choices` for each candidate; a single one is not scored."""
+        """Return a row of the table `choices` for each candidate; a single one is scored only against the base."""
         is_contest, has_rows = len(candidates) > 1, bool(candidates and self.validation_rows())
         measures_general = is_contest and self.select.sets_items_aside
-        tried = [self.score(each, has_rows=is_contest and has_rows, general=measures_general) for each in candidates]
+        if validates_base := self.select.against_base and has_rows:
+            base = processes.shared(partial(self._score_base, [VALIDATION]))[0]
+            self.run.progress.note(f"the base: {self._describe_validation(base)}")
+        has_rows = has_rows and (is_contest or validates_base)
+        tried = [self.score(each, has_rows=has_rows, general=measures_general) for each in candidates]
         winner, warning = (
             (weigh(tried, self.select), "") if self.select.weigh else choose(tried, self.select, by_interval=True)
         )
@@ -99,11 +98,20 @@ class Selection:
         )
         score = next((each for each in scores if each.benchmark == VALIDATION), None)
         kept = general_change(general_scores(scores), base, with_gains=not self.select.weigh) if general else 0.0
-        measure = "validation loss" if self.select.by == "loss" else "validation"
-        parts = [f"{measure} {score.value:.3f} [{score.low:.3f}, {score.high:.3f}]"] if score else []
+        parts = [self._describe_validation(score)] if score else []
         parts += [f"general {100 * kept:+.1f} points against the base"] if general else []
         self.run.progress.note(f"{candidate.label}: {', '.join(parts)}")
         return Tried(candidate.point, score, kept)
+
+    def _describe_validation(self, score: Score) -> str:
+        measure = "validation loss" if self.select.by == "loss" else "validation"
+        return f"{measure} {score.value:.3f} [{score.low:.3f}, {score.high:.3f}]"
+
+    def _score_base(self, benchmarks: Sequence[str]) -> list[Score]:
+        base = record_base(self.spec, self.run.store, self.run.id)
+        row = self.run.store.checkpoint(base)
+        assert row is not None
+        return self._scores(base, row["path"], "the base", benchmarks)
 
     def _scores(self, checkpoint: str, path: str, name: str, benchmarks: Sequence[str]) -> list[Score]:
         progress, base = self.run.progress, self.spec.model_ref

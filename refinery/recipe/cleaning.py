@@ -4,6 +4,7 @@ from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from typing import Any
 
+from refinery.checks.worked.equations import CALCULATOR_NOTE
 from refinery.data.sources import locate_rows
 from refinery.recipe import faults
 from refinery.recipe.faults import Fault, FaultKind
@@ -36,6 +37,12 @@ def _strip_tokens(fault: Fault, table: str) -> dict[str, Any]:
     tokens = f"(SELECT id, question, answer, {_quote(faults.SPECIAL_TOKEN)} AS token FROM {table})"
     edited = f"(SELECT id, {edits} FROM (SELECT *, {has_token} AS has_token FROM {tokens}))"
     return _drop_where(edited, "question = '' OR answer = ''")
+
+
+def write_stripping(table: str, column: str = "answer") -> dict[str, Any]:
+    """Return the step that removes calculator notes."""
+    stripped = f"regexp_replace({column}, {_quote(CALCULATOR_NOTE)}, '', 'g')"
+    return {"op": "sql", "query": f"SELECT * REPLACE ({stripped} AS {column}) FROM {table}"}
 
 
 def _drop_slots(fault: Fault, table: str) -> dict[str, Any]:
@@ -74,6 +81,9 @@ CURES: dict[FaultKind, Cure] = {
     "leaks": Cure("are trained on and give a test row away", "unleaked", "leaves them out", _drop_listed),
     "slots": Cure("have an unfilled template slot", "filled", "leaves them out", _drop_slots),
     "special_tokens": Cure("hold a model's special tokens", "untagged", "removes those", _strip_tokens, drops=False),
+    "calculator_notes": Cure(
+        "have calculator notes", "unnoted", "removes those", lambda _, table: write_stripping(table), drops=False
+    ),
     "cut_off": Cure("have an answer that was cut off", "finished", "keeps whole sentences", _trim_answers, drops=False),
 }
 

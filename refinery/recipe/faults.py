@@ -1,4 +1,4 @@
-"""What is wrong with readable rows: copies, conflicts, cut-off answers, template slots, special tokens and leaks.
+"""What is wrong with readable rows: copies, conflicts, cut-off answers, slots, special tokens, leaks, calculator notes.
 
 The patterns mean the same to Python and to DuckDB, whose queries cure what is counted here (cleaning.py).
 """
@@ -11,6 +11,7 @@ from typing import Literal, NamedTuple
 
 from refinery.checks import agrees
 from refinery.checks.answer_kinds import Detected
+from refinery.checks.worked.equations import CALCULATOR_NOTE
 from refinery.data.splits import normalise_prompt
 from refinery.models.replies import without_thinking
 from refinery.records import Example
@@ -18,7 +19,7 @@ from refinery.text.negation import are_opposed
 from refinery.text.numbers import all_numbers
 from refinery.text.words import count
 
-FaultKind = Literal["special_tokens", "slots", "cut_off", "leaks", "copies", "conflicts"]
+FaultKind = Literal["special_tokens", "slots", "cut_off", "leaks", "copies", "conflicts", "calculator_notes"]
 
 SPECIAL_TOKEN = (
     r"<\|(?:im_start|start_header_id)\|>(?:system|user|assistant)|<start_of_turn>(?:user|model)"
@@ -76,6 +77,7 @@ def find_faults(rows: Iterable[tuple[int, Example]], tested: Sequence[Example], 
         Fault("leaks", faulty["leaks"], total),
         Fault("slots", faulty["slots"], total),
         Fault("special_tokens", faulty["special_tokens"], total),
+        Fault("calculator_notes", faulty["calculator_notes"], total),
         Fault("cut_off", faulty[sign], total, pattern),
     ]
     return [fault for fault in faults if fault.rows]
@@ -88,6 +90,8 @@ def _read_signs(row: Example, answers: Detected) -> Iterator[tuple[str, str]]:
         yield "special_tokens", token[0]
     if answers.kind != "code" and "{" in text and (slot := re.search(SLOT, text)) and not re.search(CODE, text):
         yield "slots", slot[0][slot[0].index("{") :]
+    if answers.kind in ("numbers", "mixed") and (note := re.search(CALCULATOR_NOTE, row.answer)):
+        yield "calculator_notes", note[0]
     if answers.kind != "prose" or len(ending) < MIN_CUT_CHARACTERS or ending.endswith("."):
         return
     if is_dangling := re.search(DANGLING, ending):

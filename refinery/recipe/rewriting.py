@@ -1,6 +1,6 @@
 """Whether the model says the answers in its own words before it learns them, and the steps that verify the result."""
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Any
 
 from refinery.checks.answer_kinds import AnswerKind
@@ -9,6 +9,7 @@ from refinery.checks.language import is_english
 from refinery.errors import UserError
 from refinery.lab import PROMPTS
 from refinery.ops._trial import Trial
+from refinery.recipe.aims.solving import can_solve, describe_solving, outline_solving
 from refinery.recipe.outline import Block, Entry, Lines
 from refinery.recipe.refine.purposes import (
     CLOSER,
@@ -74,9 +75,10 @@ def decide_rewriting(
     if purpose is not None:
         chosen = choose_purpose(purpose, are_english=are_english(rows))
         tested = "Rows that are tested or validated on keep theirs; to change those too, run `refinery refine` first."
-        return Rewriting(
-            True, True, f"{describe_purpose(chosen)} {describe_checks(rows, chosen, judge, writer)} {tested}", chosen
-        )
+        described = f"{describe_purpose(chosen)} {describe_checks(rows, chosen, judge, writer)}"
+        if chosen is CLOSER and can_solve(rows):
+            described = f"{describe_solving(rows, has_writer=bool(writer.model))}."
+        return Rewriting(True, True, f"{described} {tested}", chosen)
     if never:
         return Rewriting(False, False, f"The answers are not rewritten: {never}.")
     doubt = _find_doubt(rows, judge)
@@ -84,6 +86,8 @@ def decide_rewriting(
         why = "--no-rewrite says so" if wanted is False else f"{doubt} (--rewrite does it all the same)"
         return Rewriting(False, True, f"The answers are not rewritten: {why}.")
     risk = f"; note that {doubt}" if doubt else " (--no-rewrite keeps them as they are)"
+    if can_solve(rows):
+        return Rewriting(True, True, f"{describe_solving(rows, has_writer=bool(writer.model))}{risk}.")
     does = "The model says each answer in its own words, which changes it less"
     return Rewriting(True, True, f"{'The writer rewords each answer' if writer.model else does}{risk}.")
 
@@ -109,11 +113,26 @@ def outline_rewriting(
     """Steps that are off stand in the spec as comments. `data`: the step whose rows are rewritten."""
     if not rewriting.is_possible:
         return Block(graph=Entry(Block(), rewriting.reason))
+    if can_solve(rows) and rewriting.purpose in (None, CLOSER):
+        tier, tokens, has_writer = settings.tier, settings.rewrite_tokens, bool(writer.model)
+        steps = outline_solving(rows, judge, data, LAST_STEP, tier=tier, max_tokens=tokens, has_writer=has_writer)
+    else:
+        steps = _outline_rewording(rows, judge, rewriting, settings, data, writer)
+    graph = Block({name: replace(step, enabled=rewriting.is_on) for name, step in steps.items()})
+    if not rewriting.is_on:
+        how = f"To rewrite them, uncomment these steps and give a method `data: {LAST_STEP}`."
+        return Block(graph=Entry(graph, f"{rewriting.reason} {how}"))
+    failed = Entry({"failed": 0.9}, "a row whose rewrite fails keeps its answer, so the run can go on")
+    return Block(graph=Entry(graph, rewriting.reason), limits=failed)
+
+
+def _outline_rewording(
+    rows: Rows, judge: JudgeOptions, rewriting: Rewriting, settings: Settings, data: str, writer: ModelOptions
+) -> dict[str, Entry]:
     is_short = rows.evidence.share("short", "bare_number") > 0.5
     op, verify = _choose_verifier(rows, judge)
     ground: dict[str, Any] = {"max_new_words": 1} if is_short else {}
-    if rows.kind != "numbers":  # working may take other steps to the same result
-        ground["keeps"] = ["names", "numbers", "negation"]
+    ground["keeps"] = ["names", "numbers", "negation"]
     rewrite: dict[str, Any] = {"op": "rewrite", "from": data, "only_prose": True}
     rewrite |= {"samples": 4 if settings.tier != "cpu" else 3 if is_short else 1, "max_tokens": settings.rewrite_tokens}
     rewrite |= {"prompt": PROMPTS["rewrite"]} if settings.tier == "lab" else {"prompt": SENTENCE} if is_short else {}
@@ -125,6 +144,7 @@ def outline_rewriting(
     )
     if not purpose.lowers_loss:
         rewrite |= {"samples": 1, **outline_prompt(purpose, 2), "max_tokens": choose_rewrite_tokens(purpose, settings)}
+        rewrite |= outline_form(rows, purpose)
         forms = {name: (keys.pop("op"), keys) for name, keys in outline_form_filters(purpose).items()}
         filters = {
             "worded": ("lexical_filter", outline_wording(purpose)),
@@ -138,18 +158,17 @@ def outline_rewriting(
             del filters["verified"]
     trial = "If hardly any of 16 rewrites passes these filters, the other rows keep their answers."
     rewrite["trial"] = Entry(Block(each for each in filters.values() if each[0] in Trial.model_fields), trial)
-    steps: dict[str, tuple[Any, str]] = {"rewritten": (Block(rewrite), "")}
+    steps = {"rewritten": Entry(Block(rewrite))}
     for name, (op, keys) in filters.items():
-        steps[name] = (
-            {"op": op, "from": list(steps)[-1], **keys},
-            "no names or numbers of its own" if op == "grounding_filter" else GIVES_WAY,
-        )
-    graph = Block({name: Entry(step, comment, rewriting.is_on) for name, (step, comment) in steps.items()})
-    if not rewriting.is_on:
-        how = f"To rewrite them, uncomment these steps and give a method `data: {LAST_STEP}`."
-        return Block(graph=Entry(graph, f"{rewriting.reason} {how}"))
-    limits = Entry({"failed": 0.9}, "a row whose rewrite fails keeps its answer, so the run can go on")
-    return Block(graph=Entry(graph, rewriting.reason), limits=limits)
+        comment = "no names or numbers of its own" if op == "grounding_filter" else GIVES_WAY
+        steps[name] = Entry({"op": op, "from": list(steps)[-1], **keys}, comment)
+    return steps
+
+
+def outline_form(rows: Rows, purpose: RewritePurpose) -> dict[str, bool]:
+    """Return the key with which a `rewrite` of a calculation gets its closing line back. That is not translated."""
+    keeps_form = rows.kind in ("numbers", "mixed") and "closing_line" in purpose.layout and purpose.language == SAME
+    return {"keep_form": True} if keeps_form else {}
 
 
 def are_english(rows: Rows) -> bool:

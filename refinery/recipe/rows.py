@@ -132,6 +132,11 @@ class Rows:
         return self.purpose == "answers" and are_bare and self.evidence.ask_for_reasoning
 
     @property
+    def is_worked_out(self) -> bool:
+        """Whether a model would write its working, however short the answers are."""
+        return self.kind == "numbers" or self.leaves_reasoning_out
+
+    @property
     def are_few(self) -> bool:
         return self.scan.answers < FEW_ROWS
 

@@ -21,7 +21,9 @@ CHECKS = {
     "exact": "an answer is right if it is exactly the label",
     "choice": "an answer is right if it names the same letter",
     "contains": "an answer is right if it contains the reference",
-    "number": "an answer is right if its last number is the reference's",
+    "number": "an answer is right if its final number is the reference's",
+    "math": "an answer is right if its result is mathematically equal to the reference's",
+    "final": "an answer is right if what follows its reasoning, or stands in <answer> tags, is the reference's",
     "boxed": "an answer is right if its last box holds the reference's",
     "tool_call": "an answer is right if it makes the same calls with the same arguments",
     "json": "an answer is right if it is the same JSON, in any order of keys",
@@ -32,7 +34,7 @@ CHECKS = {
     "label_set": "an answer is right if it lists the same labels, in any order",
     "rating": "an answer is right if it is within half a point",
     "decision": "an answer is right if it comes to the same decision, whatever its reason",
-    "code": "an answer is right if it is the same apart from spacing; nothing is run",
+    "code": "an answer is right if it is the same apart from spacing within its blocks; nothing is run",
     "call_or_words": "a call is right if it is the same call, and words are right where the row has no call",
     "key_facts": "an answer is right if it has the reference's numbers, names and key words, and no other number",
     "own_kind": "each row is checked by the rule for its own kind, and prose by held-out loss",
@@ -220,7 +222,10 @@ def outline_validation(rows: Rows | None, judge: JudgeOptions) -> Block:
     if rows is None:
         return Block()
     rule = get_validation_rule(rows)
-    return Block(train=Block(select=Block(check=rule) if rule else Block(by="judge" if judge.model else "loss")))
+    select = Block(check=rule) if rule else Block(by="judge" if judge.model else "loss")
+    if rows.kind == "numbers" and rows.count_in("validation"):
+        select["against_base"] = Entry(True, "training on solutions can leave a model worse at them")
+    return Block(train=Block(select=select))
 
 
 def outline_evaluation(rows: Rows | None, settings: Settings, judge: JudgeOptions) -> Block:
@@ -280,5 +285,7 @@ def _outline_domain_test(rows: Rows, settings: Settings, judge: JudgeOptions) ->
         evaluate["check"] = rows.answers.rule
     evaluate["domain"] = Entry(names, describe_check(rows, judge))
     tokens = max(settings.answer_tokens, 96 if settings.tier == "lab" else 0)
-    evaluate["max_tokens"] = Entry(tokens, "room for 95% of the answers that are learnt, and a quarter more")
+    room = "95% of the answers that are learnt, and a quarter more"
+    room = "the model's own working" if rows.is_worked_out else room
+    evaluate["max_tokens"] = Entry(tokens, f"room for {room}")
     return evaluate

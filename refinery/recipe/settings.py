@@ -37,7 +37,7 @@ DOCUMENT_TOKENS = 1024
 """Longer documents continue in further rows."""
 TOKENISED = 500
 """Rows whose lengths stand for all."""
-SOLUTION_TOKENS = 512
+SOLUTION_TOKENS: dict[Tier, int] = {"lab": 128, "cpu": 512, "gpu": 1024}
 """The least limit where a model works its answer out. Its own solutions are far longer than most references, and a base
 that is cut off would seem to be beaten."""
 REASONING_TOKENS = 1024
@@ -152,8 +152,9 @@ def choose_settings(
     limit = defaults.get("max_length", MAX_LENGTH)
     context = min(context_of(base.skeleton.config) or limit, limit)
     lengths = _measure_rows(rows, sample, tokenizer, context)
-    is_worked_out = rows is not None and (rows.kind == "numbers" or rows.leaves_reasoning_out)
-    least_tokens = SOLUTION_TOKENS if is_worked_out else 32 if rows and rows.kind == "facts" else 16
+    tier: Tier = "lab" if base.name in MODELS else "cpu" if machine.device == "cpu" else "gpu"
+    least_tokens = 32 if rows and rows.kind == "facts" else 16
+    least_tokens = SOLUTION_TOKENS[tier] if rows and rows.is_worked_out else least_tokens
     answer_tokens = max(least_tokens, round_up(1.25 * lengths.answer, 16)) + reasoning
     rewrite_tokens = max(answer_tokens, round_up(2.5 * lengths.answer + 32, 16) + reasoning)
     answer_tokens = rewrite_tokens if rewrites else answer_tokens
@@ -163,7 +164,7 @@ def choose_settings(
     min_epochs, epochs = choose_epochs(rows, count, batch_size) if rows else (1, 1)
     return Settings(
         machine=machine,
-        tier="lab" if base.name in MODELS else "cpu" if machine.device == "cpu" else "gpu",
+        tier=tier,
         parameters=parameters,
         chat_template_kwargs=switches,
         reasons=may_reason and THOUGHTS.search(template) is not None,

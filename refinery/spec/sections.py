@@ -67,6 +67,9 @@ class SelectSpec(Section):
     items that the final test does not use, as with `keep`; a gain counts as 0. Tuned settings go by validation
     alone."""
 
+    against_base: bool = False
+    """With `among`: score the base model on the validation rows too. The verdict then says if no candidate beats it."""
+
     @property
     def sets_items_aside(self) -> bool:
         return bool(self.keep or self.weigh)
@@ -75,6 +78,8 @@ class SelectSpec(Section):
     def _floor_of_what(self) -> "SelectSpec":
         if self.weigh and (self.keep or not self.among):
             raise ValueError("weigh chooses one of `among`, in place of `keep`")
+        if self.against_base and not self.among:
+            raise ValueError("against_base has no effect without `among`")
         if self.floor is not None and self.keep is None:
             raise ValueError("floor has no effect without keep: general")
         return self

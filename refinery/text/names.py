@@ -17,6 +17,15 @@ from refinery.text.words import find_words, words
 _QUOTED = re.compile(r"“([^”\n]{1,100})”|\"([^\"\n]{1,100})\"|«([^»\n]{1,100})»|„([^“\n]{1,100})“|`([^`\n]{1,100})`")
 _JOINERS = "'’&.-"
 _INSIDE = frozenset("of the de la le du des del da di van von der den".split())
+_SIGNPOST = (
+    r"(?:Final|Short|Detailed|Given|Step(?:[- ][Bb]y[- ]Step|s)?|Answer|Solution|Result|Explanation|Calculations?)"
+)
+_SIGNPOSTS = re.compile(rf"\b{_SIGNPOST}(?: {_SIGNPOST})*\b(?=[ *_]*(?:\d+[ *_]*)?(?::|$))", re.MULTILINE)
+
+
+def strip_signposts(text: str) -> str:
+    """Remove headings such as "Final Answer:", which name nobody."""
+    return _SIGNPOSTS.sub("", text)
 
 
 def read(text: str) -> frozenset[tuple[str, ...]]:
@@ -35,7 +44,7 @@ def shares(candidate: str, reference: str) -> tuple[float | None, float | None]:
 def find_missing(text: str, other: str) -> set[str]:
     """Return the words of a text's names that the other text lacks, in lower case. They are compared whole, but for a
     plural's s: Indiana is not India. Quotation marks alone make no name here, and United States is not new after US."""
-    own, others = (_names(re.sub(r'["“”«»„]', " ", each)) for each in (text, other))
+    own, others = (_names(re.sub(r'["“”«»„]', " ", each)) for each in (strip_signposts(text), other))
     said, short = {*words(other), *words(other.replace(".", ""))}, re.findall(r"\b[A-Z]{2,}\b", other.replace(".", ""))
     said |= {_abbreviate(name).lower() for name in others} & {name.lower() for name in own if name.isupper()}
     spelt_out = (name for name in own if _abbreviate(name) not in short)

@@ -1,6 +1,6 @@
 """What became of every row: the refinement funnel, step by step."""
 
-from refinery.graph.row_totals import final_steps
+from refinery.graph.row_totals import count_authors, final_steps
 from refinery.records import SOURCE
 from refinery.store.outcomes import EARLIER
 from reports import numbers
@@ -19,7 +19,7 @@ def render(data: ReportData) -> list[Block]:
     if not steps:
         return [*blocks, Paragraph("The spec has no refinement steps: the methods learn from the references.")]
     if data.final is not None:
-        blocks.append(outcome(data, data.final))
+        blocks += [outcome(data, data.final), *_describe_authors(data, data.final)]
     blocks.append(_figure(steps))
     for step in steps:
         if step.transient:
@@ -64,6 +64,14 @@ def outcome(data: ReportData, final: Step) -> Paragraph:
     if row["mixed"]:
         text.append(f"; {numbers.counted(row['mixed'], 'row')} of other sources came in beside them")
     return Paragraph([*text, f". {_ADDS_UP}"])
+
+
+def _describe_authors(data: ReportData, final: Step) -> list[Block]:
+    if not (authors := count_authors(data.store, final.fingerprint)):
+        return []
+    own, guided, original = (numbers.part(n, sum(authors.values())) for n in authors.values())
+    text = f"The model's own answers are {own} of the rows, those that it wrote with the reference in view {guided}"
+    return [Paragraph(f"{text}, and the original answers {original}.")]
 
 
 _ADDS_UP = "Every row has exactly one outcome at every step, so each step of the table adds up."

@@ -10,12 +10,13 @@ from urllib.parse import parse_qsl, urlsplit
 from refinery.errors import UserError
 from refinery.errors.secrets import mask_spec
 from refinery.graph.points import PointSteps, have_same_rows, read_points
+from refinery.graph.row_totals import count_authors, describe_authors
 from refinery.records import json_bytes
 from refinery.spec.spec import Spec
 from refinery.spec.yaml import read_text
 from refinery.store import costs
 from refinery.store.database import Held
-from refinery.store.history import funnel, named
+from refinery.store.history import Funnel, funnel, named
 from refinery.store.runs import holder, spec_and_overrides, status_of
 from refinery.store.store import Row, Store
 from reports.formats.html import colours
@@ -66,12 +67,16 @@ class Run:
         `points` has the steps of each point of a matrix, and `steps` those of the first."""
         points = [
             {"number": each.point.number, "title": each.title, "last": find_last_step([each])}
-            | {"steps": [{"rows": step.rows, **asdict(step)} for step in funnel(self.store, each.steps)]}
+            | {"steps": [self._describe_step(step) for step in funnel(self.store, each.steps)]}
             for each in self.read_points()
         ]
         status = status_of(self.store, [step["name"] for step in self.steps])
         known = {"evaluated": items.checkpoints(self.store), "costs": costs.count(self.store)}
         return {**asdict(status), "name": self.name, "steps": points[0]["steps"], "points": points, **known}
+
+    def _describe_step(self, step: Funnel) -> dict[str, Any]:
+        authors = count_authors(self.store, step.fingerprint)
+        return {"rows": step.rows, **asdict(step), "authors": describe_authors(authors)}
 
     def written(self) -> tuple[str, str]:
         """Return the spec's (text, file): from disk if the file exists, else from the store's last run."""

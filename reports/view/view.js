@@ -258,7 +258,8 @@ function steps(place, reasons) {
       const words = part.reason === "ok" ? plain(part.action) : plain(part.reason);
       return make("li", {}, make("button", { type: "button", onclick: pick, "aria-pressed": on, title: plain(part.action) }, dot(part.action), words, make("span", { className: "number" }, count(part.rows))));
     }));
-    return make("li", {}, button, list || null);
+    const authors = list && step.authors && make("p", { className: "quiet" }, step.authors);
+    return make("li", {}, button, list || null, authors || null);
   }));
   if (place.dataset.step !== chosen.name) $("[aria-current]", place).scrollIntoView({ block: "nearest", inline: "nearest" });
   place.dataset.step = chosen.name;

@@ -51,3 +51,11 @@ def test_keeps_refuses_what_a_rewrite_loses(fake, row, run, answer, rewrite, rea
     example = row(answer, rewrite, QUESTION)
     assert run(grounding_filter, example, fake(), keeps=["names", "numbers", "negation"]).reason == reason
     assert run(grounding_filter, example, fake()).reason == "ok"
+
+
+def test_a_signpost_is_no_name_but_a_name_in_a_heading_is(fake, row, run):
+    def find_reason(heading):
+        return run(grounding_filter, row(response=f"{heading}\nIt is Paris."), fake()).reason
+
+    assert {find_reason(each) for each in ("**Final Answer:**", "### Step-by-Step Solution")} == {"ok"}
+    assert find_reason("### Victor Hugo") == "new_name"

@@ -1,6 +1,10 @@
+import asyncio
+from dataclasses import replace
+
 import pytest
 
 from refinery.errors import RowError
+from refinery.models.interface import Reply
 from refinery.ops import self_first
 
 WORDS = {"self": "own {{ question }}", "guided": "guided {{ answer }}", "paraphrase": "say {{ answer }}"}
@@ -125,3 +129,52 @@ def test_mistakes_and_notes(fake, row, run):
         run(self_first, row(), fake(), check="number")
     notes = self_first.notes(self_first.Params(preset="mind_the_gap", judge={"model": "self"}))
     assert notes[0] == "tries self, then guided, then the reference" and "judges its own" in notes[1]
+
+
+SUM = {"question": "What do 6 pens at $4 cost?", "answer": "They cost 6 * 4 = <<6*4=24>>$24.\n#### 24"}
+WORKED = {"preset": "worked", "check": "number", **prompts("self", "guided")}
+
+
+@pytest.mark.parametrize(
+    ("own", "guided", "reason"),
+    [
+        ("4 * 6 = $24", "", "self"),
+        ("24", "4 * 6 = $24", "guided"),
+        ("4 + 6 = 11, and 4 * 6 = $24", "It is 9.", "false_equation"),
+        ("It is 9.", "I agree: 4 * 6 = $24", "speaks_to_reference"),
+        ("It is 9.", "They cost 6 * 4 = $24.", "copied"),
+        ("It is 9.", "It is 9.", "none_accepted"),
+    ],
+)
+def test_worked_takes_only_sound_solutions_and_closes_them(fake, row, run, own, guided, reason):
+    ctx = fake(staged(own=own, guided=guided))
+    outcome = run(self_first, row(**SUM), ctx, **WORKED)
+    response = "4 * 6 = $24\n#### 24" if reason in ("self", "guided") else SUM["answer"]
+    assert (outcome.reason, outcome.example.response) == (reason, response)
+    assert "<<" not in ctx.requests[-1]["messages"][0]["content"]
+
+
+def test_worked_does_not_take_a_number_out_of_a_formula(fake, row, run):
+    with pytest.raises(RowError, match="unreadable_reference"):
+        run(self_first, row("So \\boxed{x + 1}."), fake(), **WORKED)
+
+
+@pytest.mark.parametrize(
+    ("reply", "limit", "advice"),
+    [
+        (Reply("4 * 6 = $24", "stop", 5, 90), 180, "solved 4 of the first 4"),
+        (Reply("4 * 6 = $24", "stop", 5, 9), len(SUM["answer"]), "100%"),
+        (Reply("4 * 6 = $24", "stop", 5, 400), 500, "100%"),
+        (Reply("4 * 6", "length", 5, 500), None, "4 used up `max_tokens`"),
+        (RowError("server_error", transient=True), 500, ""),
+    ],
+)
+def test_the_trial_sets_the_limit_of_the_other_rows_or_stops_them(fake, row, reply, limit, advice):
+    rows, ctx = [replace(row(**SUM), id=str(n)) for n in range(5)], fake(lambda *_: reply)
+    params = self_first.Params(**WORKED, max_tokens=500, trial={"rows": 4})
+    ctx.prepared = asyncio.run(self_first.prepare([rows], params, ctx))
+    ctx.answers = lambda *_: "4 * 6 = $24"
+    outcome = asyncio.run(self_first.apply(rows[4], params, ctx))
+    assert [request["max_tokens"] for request in ctx.requests] == [500] * 4 + [limit] * bool(limit)
+    assert outcome.reason == ("self" if limit else "trial_failed")
+    assert advice in (self_first.advice(params, [outcome]) or "")

@@ -9,6 +9,7 @@ from refinery.pipeline import selection
 from refinery.pipeline.choice import Tried, choose, general_change, weigh
 from refinery.records import Score
 from refinery.spec.sections import SelectSpec
+from reports.verdict import warn_of_base
 
 GRID = {
     "high": (0.95, 0.90, -0.30),
@@ -98,3 +99,9 @@ def test_the_best_method_is_chosen_wherever_it_is_listed(rule, monkeypatch):
     monkeypatch.setattr(contest, "score", lambda one, **_: Tried(one.point, tried(one.name).domain, GRID[one.name][2]))
     rows = contest.choose_method([selection.Candidate(name, {"method": name}, name, name) for name in names])
     assert [row["method"] for row in rows if row["chosen"]] == ["low"]
+
+
+@pytest.mark.parametrize(("base", "warns"), [("high", True), ("middle", True), ("low", False)])
+def test_the_verdict_says_if_no_candidate_beats_the_base(base, warns):
+    scores = {"base": tried(base).domain, "sft": tried("least").domain, "anchored": tried("middle").domain}
+    assert ("No candidate beats the base on the 99 validation rows" in warn_of_base(scores)) is warns

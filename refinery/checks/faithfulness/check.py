@@ -19,6 +19,8 @@ from refinery.checks.faithfulness.options import compare_choice, remove_choice
 from refinery.checks.faithfulness.records import STRICT, Checked, Doubt, Leeway, Method, Texts, read_texts
 from refinery.checks.faithfulness.rules import apply_rules, find_lost_words, find_reply
 from refinery.checks.language import is_english
+from refinery.checks.worked import review
+from refinery.checks.worked.equations import find_false_equation
 from refinery.errors import RowError
 from refinery.models.interface import Reply
 from refinery.models.local.entailment import DEFAULT, TextPair
@@ -30,7 +32,7 @@ from refinery.text.negation import is_negated
 from refinery.text.sentences import split_sentences
 from refinery.text.words import count, words
 
-CHECK_VERSION = 14
+CHECK_VERSION = 14 + review.VERSION
 """Part of the version of the steps that run the check, so that none keeps the decisions of older rules."""
 MIN_ENTAILMENT = 0.5
 
@@ -80,6 +82,9 @@ class Faithfulness(OpParams):
     instruction: Annotated[str | None, Later] = None
     """What the writer was told. The judge also says whether it was followed, and allows the changes that it asks for.
     Its numbers and names are not new."""
+    worked: Annotated[Literal["number", "boxed", "math"] | None, Later] = None
+    """Every text is a solution, which may take other steps than its reference, even if that is a bare result. This rule
+    compares the results. Entailment reads nothing."""
 
     @property
     def leeway(self) -> Leeway:
@@ -116,10 +121,29 @@ def check_rules(texts: Texts, reader: Method = "rules", leeway: Leeway = STRICT)
     if doubt := compare_choice(texts):
         return Checked("rules", doubt)
     if (form := find_checked_form(texts.reference)) is None:
-        return Checked("rules", apply_rules(_strip_courtesies(texts), reader, leeway))
-    if agrees(forms.RULES[form], texts.response, texts.reference):
-        return Checked("kind", find_reply(texts))
-    return Checked("kind", Doubt("disagrees", "contradicted", "".join(split_sentences(texts.response)[-1:])))
+        return Checked("rules", apply_rules(_strip_courtesies(texts), reader, leeway) or _find_false_equation(texts))
+    return _check_kind(texts, forms.RULES[form], leeway)
+
+
+def _check_kind(texts: Texts, rule: str, leeway: Leeway) -> Checked:
+    if not agrees(rule, texts.response, texts.reference):
+        return Checked("kind", Doubt("disagrees", "contradicted", "".join(split_sentences(texts.response)[-1:])))
+    is_calculation = rule in ("number", "boxed", "math")
+    return Checked("kind", find_reply(texts) or (_find_flaw(texts, leeway) if is_calculation else None))
+
+
+def _find_false_equation(texts: Texts) -> Doubt | None:
+    equation = find_false_equation(texts.response, f"{texts.prompt}\n{texts.reference}")
+    return Doubt("false_equation", "contradicted", "", equation) if equation else None
+
+
+def _find_flaw(texts: Texts, leeway: Leeway) -> Doubt | None:
+    """An instruction may ask for anything but a false equation, and the rules on working read English."""
+    if leeway.instruction or leeway.is_translation:
+        return _find_false_equation(texts)
+    if (flaw := review.find_flaw(texts.response, texts.reference, texts.prompt or texts.question)) is None:
+        return None
+    return Doubt(flaw.reason, "dropped" if flaw.reason.startswith("lost_") else "contradicted", "", flaw.detail)
 
 
 def _strip_courtesies(texts: Texts) -> Texts:
@@ -141,7 +165,10 @@ async def check_text(example: Example, response: str, params: Faithfulness, ctx:
     has_judge = params.judge is not None and (score is None or score > CROSS_ENCODER_RIGHT)
     method, reads_all = choose_method(texts, params, has_judge=has_judge), params.judge_reads == "all"
     reader = "entailment" if method == "judge" and not reads_all else method
-    ruled = check_rules(replace(texts, prompt=f"{texts.prompt}\n{leeway.instruction}"), reader, leeway)
+    if params.worked:  # math may take seconds
+        ruled = await asyncio.to_thread(_check_kind, texts, params.worked, leeway)
+    else:
+        ruled = check_rules(replace(texts, prompt=f"{texts.prompt}\n{leeway.instruction}"), reader, leeway)
     if ruled.doubt or (ruled.by == "kind" and not (has_judge and reads_all)):
         return ruled
     if method == "entailment":

@@ -71,6 +71,7 @@ _TOKEN = re.compile(
       | (?P<sign>[−+*/÷^]) | (?P<open>[(\[]) | (?P<close>[)\]]) | (?P<equals>[=≈]) | \S""",
     re.VERBOSE,
 )
+_MAY_CALCULATE = re.compile(r"[=≈+*×÷]|\\approx|\d [-−–/x] \d|\b(?:equals?|times|plus|minus|multiplied|divided)\b")
 _OTHER_ARITHMETIC = re.compile(r"mod(?:ulo)?\b|binary|base[ −]\d|octal|hexadecimal", re.IGNORECASE)
 _ROUNDED = re.compile(r"≈|round|remain|left over|approx|about|\d ?r ?\d", re.IGNORECASE)
 _RECURRING = re.compile(r"\.(?:\d{3,}|33|6[67])$")
@@ -110,6 +111,8 @@ def strip_calculator_notes(text: str) -> str:
 def find_equations(text: str) -> list[Equation]:
     """Return the equations that can be worked out, outside code: those of the text in their order, then its calculator
     notes. Of a chain a = b = c each link is one."""
+    if not _MAY_CALCULATE.search(text):
+        return []
     notes = [note.strip("<>") for note in re.findall(CALCULATOR_NOTE, text)]
     plain = _write_plainly("\n".join([strip_list_marks(CODE.sub(" ", strip_calculator_notes(text))), *notes]))
     lines = (line for line in plain.splitlines() if re.search("[=≈]", line) and not _OTHER_ARITHMETIC.search(line))

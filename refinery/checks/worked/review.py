@@ -14,7 +14,7 @@ from refinery.checks.worked.final import find_final, list_marks, read_final_numb
 from refinery.checks.worked.units import UNITS, find_unit, read_words_after
 from refinery.models.replies import may_hold_reasoning
 from refinery.text.grammar import FUNCTION_WORDS
-from refinery.text.numbers import NUMBER, Number, last_number, places, read_implied, read_stated
+from refinery.text.numbers import NUMBER, Number, last_number, places, read_implied, read_stated, ungroup_digits
 from refinery.text.stems import stem_word
 from refinery.text.words import estimate_words, is_unspaced, words
 
@@ -27,6 +27,9 @@ LANGUAGE_WORDS = 20
 TAGGED_WORDS = 12
 """Tags around more than this hold a solution, not its result."""
 
+_FRACTION = re.compile(r"\\[dt]?frac\{(\d+)\}\{(\d+)\}")
+_AROUND_NUMBER = re.compile(r"\\(?:text|textbf|mathrm|mbox|[()\[\]$%,;! ])|\^\{?\\circ|(?<=[m}])\^\{?[23]")
+_FORMULA = re.compile(r"[\\^]|\d[a-z]\b(?<![mgshl])|\b[a-z] ?[-+]|[-+] ?[a-z]\b")
 _ALGEBRA = re.compile(r"(?:[-+*/×÷^]|\\(?:cdot|times|div|d?frac|sqrt))[^=\n]{1,80}=|=[^=\n]{0,80}[\w)}] ?[-+*/×÷^\\]")
 _OPERATION = re.compile(
     r"\b(?:add|sum|plus|subtract|minus|differen|multipl|times|product|divid|quotient|hal[fv]|twice|doubl|tripl)"
@@ -92,7 +95,7 @@ def find_flaw(text: str, reference: str, question: str) -> Flaw | None:
     lost_unit, other_language."""
     if equation := find_false_equation(text, f"{question}\n{reference}"):
         return Flaw("false_equation", equation)
-    new, old = (Solution(strip_calculator_notes(each), question, _read_result(reference)) for each in (text, reference))
+    new, old = (Solution(strip_calculator_notes(each), question, read_result(reference)) for each in (text, reference))
     return next(filter(None, (rule(new, old) for rule in _RULES)), None)
 
 
@@ -100,13 +103,13 @@ def is_copy(text: str, reference: str) -> bool:
     return words(strip_calculator_notes(text)) == words(strip_calculator_notes(reference))
 
 
-def _read_result(reference: str) -> Number | None:
+def read_result(reference: str) -> Number | None:
+    """Return the result if it is one number, and None for a formula or a list."""
     final = find_final(reference)
-    plain = re.sub(
-        r"\\(?:text|mathrm|[dt]?frac)|\^\{?\\circ|(?<=m)\^\d", "", final.text if final.mark else final.text[-12:]
-    )
-    is_formula = re.search(r"[\\^]|\d[a-z]\b(?<![mgshl])|\b[a-z] ?[-+]|[-+] ?[a-z]\b", plain)
-    is_list = final.mark and "=" not in final.text and len(NUMBER.findall(final.text)) > 1
+    side = final.text.rpartition("=")[2]
+    plain = _AROUND_NUMBER.sub("", _FRACTION.sub(r" \1/\2", ungroup_digits(side)))
+    is_formula = _FORMULA.search(plain if final.mark else plain[-12:])
+    is_list = final.mark and len(NUMBER.findall(plain)) > 1
     return None if is_formula or is_list else read_final_number(reference)
 
 

@@ -157,9 +157,12 @@ def _list_answers(store: Store, source: Row, step: Row) -> Iterator[str | None]:
     """Yield the new answer of each of the source's rows, or None."""
     for batch in batches(store.stream(source["fingerprint"])):
         ids = [outcome.example_id for _, outcome in batch]
-        found = store.picked("outcomes", "example_id", ids, "step = ? AND NOT as_given", step["fingerprint"])
+        is_new = "step = ? AND (NOT as_given OR action = 'changed')"  # a query's cut reaches the reference too
+        found = store.picked("outcomes", "example_id", ids, is_new, step["fingerprint"])
         responses = {row["example_id"]: row["response"] for row in found}
-        yield from map(responses.get, ids)
+        for _, outcome in batch:
+            response = responses.get(outcome.example_id)
+            yield None if outcome.example and response == outcome.example.answer else response
 
 
 def _count_reasons(store: Store, steps: Sequence[Row]) -> tuple[dict[str, int], int]:

@@ -11,12 +11,14 @@ from refinery.models.local.devices import find_machine, format_bytes, using_devi
 from refinery.models.local.entailment import LARGE
 from refinery.models.weights import no_weights
 from refinery.recipe import sections
+from refinery.recipe.aims import solving
 from refinery.recipe.describe import describe_example
 from refinery.recipe.engine import choose_vllm_context
 from refinery.recipe.fit import read_premises
 from refinery.recipe.options import RowOptions
 from refinery.recipe.outline import Block, Entry, merge_blocks
 from refinery.recipe.refine.purposes import (
+    CLOSER,
     RewritePurpose,
     choose_purpose,
     describe_purpose,
@@ -24,7 +26,14 @@ from refinery.recipe.refine.purposes import (
     outline_prompt,
     outline_wording,
 )
-from refinery.recipe.rewriting import are_english, choose_rewrite_tokens, describe_checks, find_obstacle, outline_check
+from refinery.recipe.rewriting import (
+    are_english,
+    choose_rewrite_tokens,
+    describe_checks,
+    find_obstacle,
+    outline_check,
+    outline_form,
+)
 from refinery.recipe.rows import Rows, survey_rows
 from refinery.recipe.sections import JudgeOptions, ModelOptions
 from refinery.recipe.settings import LARGE_WRITER, Settings, choose_settings, load_base, round_up
@@ -95,15 +104,29 @@ def write_refining_spec(
     writer = writer.find_at_server("model")
     judge = _find_judge(judge, writer)
     turns = ["Of a dialogue, only the last answer is reworded."] * rows.has_turns
-    checks = describe_checks(rows, chosen, judge, writer)
-    for line in [describe_example(rows), *rows.columns.notes, describe_purpose(chosen), checks, *turns]:
+    solves = chosen is CLOSER and solving.can_solve(rows) and not (fuse or _read_preset(overrides))
+    plan = [describe_purpose(chosen), describe_checks(rows, chosen, judge, writer)]
+    plan = [f"{solving.describe_solving(rows)}.", *["The judge reads it too."] * bool(judge.model)] if solves else plan
+    for line in [
+        describe_example(rows),
+        *rows.columns.notes,
+        *plan,
+        *turns,
+        *solving.describe_notes(rows, str(target)),
+    ]:
         log(line)
     if writer.url:
         local, models = None, Block(models=merge_blocks(writer.outline_entry("self"), judge.outline_entry("judge")))
     else:
-        local = _fit_writer(model, rows, overrides, target, log, may_search=chosen.lowers_loss)
+        local = _fit_writer(model, rows, overrides, target, log, may_search=chosen.lowers_loss and not solves)
         models = merge_blocks(sections.outline_models(model, local.settings, judge), local.premises)
-    steps = _outline_steps(rows, chosen, judge, local, _read_preset(overrides), fuse=fuse)
+    if solves:
+        tier, tokens = local.settings.tier if local else "server", _choose_tokens(rows, chosen, local)
+        graph = Block(solving.outline_solving(rows, judge, "source", "faithful", tier=tier, max_tokens=tokens))
+    else:
+        graph = _outline_steps(rows, chosen, judge, local, _read_preset(overrides), fuse=fuse)
+    graph |= solving.outline_stripping(rows, list(graph)[-1])
+    steps = Block(graph=graph, limits=Entry({"failed": 0.9}, "a row whose rewrite fails keeps its answer"))
     if is_new_purpose:
         compare = format_command("diff", str(target))
         log(f"the spec of the earlier purpose is now {set_aside(target)}; afterwards `{compare}` compares the rows")
@@ -179,6 +202,12 @@ def _outline_drafts(purpose: RewritePurpose, local: LocalWriter | None, preset: 
     )
 
 
+def _choose_tokens(rows: Rows, purpose: RewritePurpose, local: LocalWriter | None) -> int:
+    if local:
+        return choose_rewrite_tokens(purpose, local.settings)
+    return max(1024, min(4096, round_up(max(len(row.answer) for row in rows.scan.longest) / 2, 256)))
+
+
 def _outline_steps(
     rows: Rows,
     purpose: RewritePurpose,
@@ -191,15 +220,14 @@ def _outline_steps(
     """`local`: None for a server, which gives no likelihoods."""
     settings = local.settings if local else None
     tier = settings.tier if settings else "server"
-    longest = max(len(row.answer) for row in rows.scan.longest)
-    tokens = choose_rewrite_tokens(purpose, settings) if settings else max(1024, min(4096, round_up(longest / 2, 256)))
+    tokens = _choose_tokens(rows, purpose, local)
     is_constrained = local is not None and local.is_constrained
     plain_check = outline_check(rows, judge, purpose, is_lab=tier == "lab", on_trial=None if local else "self")
     plain_check |= EXACT if is_constrained else {}
     is_strict = purpose.lowers_loss and settings is not None and _is_strict(settings, rows)
     check = plain_check | (STRICT if is_strict and not is_constrained else {})
     rewrite = {"op": "rewrite", "from": "source", **_outline_drafts(purpose, local, preset), "only_prose": True}
-    rewrite["max_tokens"] = tokens
+    rewrite |= {"max_tokens": tokens, **outline_form(rows, purpose)}
     if rows.count > TRIAL_ROWS:
         trial = "If hardly any of 16 rewrites passes, the other rows keep their answers."
         filters = Block(lexical_filter=outline_wording(purpose), faithfulness_filter=plain_check)  # it restores nothing
@@ -225,4 +253,4 @@ def _outline_steps(
     if settings and purpose.lowers_loss:
         pick = {"op": "fuse", "from": list(graph)[-1], "rule": "pick", "among": "reference_and_candidates"}
         graph["likeliest"] = Entry(pick, "The text with the lowest loss under the model, which may be the reference.")
-    return Block(graph=graph, limits=Entry({"failed": 0.9}, "a row whose rewrite fails keeps its answer"))
+    return graph

@@ -1,0 +1,106 @@
+"""Calculations in `refinery refine` and `refinery init`, with a scripted model."""
+
+import json
+import re
+from pathlib import Path
+
+import pytest
+
+import refinery
+from reports.gather.rows import gather
+from reports.sections import funnel
+from reports.view.server import Run
+from tests.cli_tools import call
+from tests.models.server import saying
+
+pytestmark = pytest.mark.slow
+
+
+def make_row(n):
+    answer = f"They hold {n} * 7 = <<{n}*7={7 * n}>>{7 * n} jars.\n#### {7 * n}"
+    return {"question": f"How many jars do {n} shelves of 7 hold?", "answer": answer}
+
+
+def write_rows(rows):
+    Path("jars.jsonl").write_text("".join(json.dumps(row) + "\n" for row in rows))
+
+
+def read_answers():
+    return [json.loads(line)["answer"] for line in Path("jars_refined.jsonl").read_text().splitlines()]
+
+
+def solve(prompt):
+    """Right by itself (2, 3), right with the reference (4), with a false sum (5), and without working (6)."""
+    n, is_guided = int(re.findall(r"do (\d+) shelves", prompt)[0]), "Known solution" in prompt
+    texts = {4: "7 * 4 = 28." if is_guided else "7 + 4 = 11.", 5: "7 * 5 = 36, so 35.", 6: "42"}
+    return texts.get(n, f"So 7 * {n} = \\boxed{{{7 * n}}}.")
+
+
+@pytest.fixture(autouse=True)
+def in_an_empty_folder(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+
+
+def test_refine_takes_the_own_solution_else_a_guided_one_else_the_reference():
+    reasoned = {
+        "question": "How many jars do 8 shelves of 7 hold?",
+        "answer": "<scratchpad>8 * 7</scratchpad>\n#### 56",
+    }
+    write_rows(rows := [*map(make_row, range(2, 7)), reasoned])
+    with saying(solve) as url:
+        command = ["refine", "jars.jsonl", "--model", "m", "--model-url", url]
+        done = call(*command)
+        new = ["So 7 * 2 = 14.\n#### 14", "So 7 * 3 = 21.\n#### 21", "7 * 4 = 28.\n#### 28"]
+        assert read_answers() == [*new, *(row["answer"] for row in rows[3:])]
+        shares = "2 own (33%), 1 guided (17%), 3 original (50%)"
+        assert shares in done.out and "solved 2 of the first 5 rows" in done.err and "calculator notes" in done.err
+        assert call(*command, "--json").json["reasons"] == {"false_equation": 1, "lost_working": 1, "has_reasoning": 1}
+
+        spec = Path("jars_refine.yaml")
+        loaded = refinery.load_spec(spec)
+        store = refinery.open_store(loaded.store_path)
+        assert re.search(
+            "own answers are 2 .* in view 1 .* original answers 3", str(funnel.render(gather(store, loaded)))
+        )
+        assert Run("jars", store, loaded).state()["steps"][-1]["authors"] == shares
+
+        spec.write_text(spec.read_text().replace("# unnoted:", "unnoted:"))
+        assert shares in call(*command).out
+    assert read_answers()[2:5] == [new[2], "They hold 5 * 7 = 35 jars.\n#### 35", "They hold 6 * 7 = 42 jars.\n#### 42"]
+
+
+def test_a_model_that_solves_hardly_any_is_not_paid_for_the_rest():
+    write_rows(rows := list(map(make_row, range(2, 102))))
+    asked = []
+    with saying(lambda prompt: asked.append(prompt) or "It is 1.") as url:
+        done = call("refine", "jars.jsonl", "--model", "m", "--model-url", url, "--set", "graph.rewritten.samples=1")
+    assert read_answers() == [row["answer"] for row in rows] and len(asked) == 32
+    assert "solved 0 of the first 32 rows" in done.err and "100 original" in done.out
+
+
+def test_another_purpose_rewrites_and_keeps_the_closing_line_and_true_equations():
+    write_rows(list(map(make_row, range(3, 6))))
+    with saying(lambda prompt: solve(prompt) if "shelves" in prompt else "?") as url:
+        keys = ["--set", "graph.faithful.cross_encoder=null"]
+        done = call("refine", "jars.jsonl", "--model", "m", "--model-url", url, "--purpose", "shorten", *keys, "--json")
+    assert read_answers()[0] == "So 7 * 3 = 21.\n#### 21" and not done.json["counts"]["authors"]
+    assert done.json["reasons"] == {"changed_layout": 1, "false_equation": 1}
+
+
+def test_the_written_spec_learns_solutions_and_chooses_by_accuracy_against_the_base():
+    write_rows(list(map(make_row, range(2, 62))))
+    said = []
+    spec = refinery.init("jars.jsonl", "lab", clean=True, log=said.append)
+    assert [spec.graph[name].op for name in ("unnoted", "rewritten", "grounded")] == [
+        "sql",
+        "self_first",
+        "faithfulness_filter",
+    ]
+    select, solving = spec.train.select, spec.graph["rewritten"].params
+    assert (select.by, select.check, select.against_base) == ("check", "number", True)
+    assert spec.train.methods["anchored"].data == "grounded" and solving.worked
+    assert spec.evaluate.max_tokens >= solving.max_tokens and "60 of 60 rows have calculator notes" in "\n".join(said)
+    store = refinery.run(
+        refinery.load_spec(spec._file, ["graph.rewritten.trial.rows=2", "sources.general.limit=2"]), ["refine"]
+    )
+    assert not any("<<" in row.answer + row.response for row in store.examples("unnoted"))
