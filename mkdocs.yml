@@ -15,6 +15,7 @@ nav:
   - Guides:
       - docs/recipe.md
       - docs/aims.md
+      - docs/refined_file.md
       - docs/own_trainer.md
       - docs/specs.md
       - docs/inspecting.md

@@ -10,7 +10,17 @@ import pytest
 from refinery import cli
 from refinery.checks import agrees
 from refinery.spec import load_spec
-from tests.bench import aims, families, forgetting_tables, one_command, own_trainer, retrieval, step_cost, writers
+from tests.bench import (
+    aims,
+    families,
+    forgetting_tables,
+    one_command,
+    own_trainer,
+    retrieval,
+    step_cost,
+    write_back,
+    writers,
+)
 from tests.bench.forgetting_scores import load_runs
 
 ROOT = Path(__file__).parent.parent
@@ -94,7 +104,13 @@ def test_the_one_commands_times_are_those_that_were_stored() -> None:
 
 
 @pytest.mark.parametrize(
-    ("bench", "page"), [(own_trainer, "own_trainer.md"), (step_cost, "benchmarks.md"), (writers, "refining.md")]
+    ("bench", "page"),
+    [
+        (own_trainer, "own_trainer.md"),
+        (step_cost, "benchmarks.md"),
+        (writers, "refining.md"),
+        (write_back, "benchmarks.md"),
+    ],
 )
 def test_a_benchs_table_is_that_of_its_stored_results(bench, page: str) -> None:
     assert bench.format_table() in (ROOT / "docs" / page).read_text("utf-8")

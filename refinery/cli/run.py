@@ -108,6 +108,12 @@ def refine_command(
     json: Json = False,
     purpose: options.Purpose = None,
     dry_run: options.DryRun = False,
+    whole: Annotated[
+        bool,
+        typer.Option(
+            "--whole", help="Write a workbook, a JSON object or a folder as such, not as CSV, an array or one file."
+        ),
+    ] = False,
 ) -> None:
     about_rows = options.row_options(locals())
     from refinery.recipe.refine.refine_file import PlannedFile, refine_file
@@ -119,6 +125,7 @@ def refine_command(
             model,
             model_url=model_url,
             to=to,
+            whole=whole,
             fuse=fuse,
             overrides=set_,
             progress=Display(),

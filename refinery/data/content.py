@@ -43,15 +43,15 @@ NO_DATA = {
 }
 
 
-def _open_zstd(file: BinaryIO) -> Any:
+def open_zstd(file: BinaryIO | Path, mode: str = "rb") -> Any:
     if sys.version_info >= (3, 14):
         from compression import zstd
     else:
         from backports import zstd
-    return zstd.open(file, "rb")
+    return zstd.open(file, mode)  # type: ignore[call-overload]
 
 
-PACKED = {b"\x1f\x8b": gzip.open, b"\x28\xb5\x2f\xfd": _open_zstd, b"BZh": bz2.open, b"\xfd7zXZ\0": lzma.open}
+PACKED = {b"\x1f\x8b": gzip.open, b"\x28\xb5\x2f\xfd": open_zstd, b"BZh": bz2.open, b"\xfd7zXZ\0": lzma.open}
 
 
 class _Unpacking(io.RawIOBase):

@@ -13,7 +13,7 @@ from typing import Literal, NamedTuple
 
 from refinery.data import Raw, json_rows, tables
 from refinery.data.columns import tells
-from refinery.data.content import look, readable, text_of, unchanged
+from refinery.data.content import Content, look, readable, text_of, unchanged
 from refinery.data.hub import read_saved
 from refinery.data.limits import bounded_rows
 from refinery.data.public.samples import draw_if_missing
@@ -27,6 +27,7 @@ YAML = (".yaml", ".yml")
 SUFFIXES = (*JSON, ".csv", ".tsv", ".tab", ".parquet", *SHEETS, *YAML)
 KINDS = "JSON lines, a JSON array, CSV, TSV, Parquet, a workbook, a YAML list"
 PACKED = (".gz", ".zst", ".bz2", ".xz")
+LINE_END = r"(?>\r\n|\r|\n)"
 PEEK = 100
 """Rows sampled to find the columns of a file that does not declare them."""
 SPLIT = re.compile(r"(?:^|[^a-z])(train|test|valid|validation|dev|eval)(?:[^a-z]|$)")
@@ -36,6 +37,8 @@ OTHERS = {
     b"PK\x03\x04": "a zip archive: unpack it",
     b"\x80": "a Python pickle, which may run code: save its rows as JSON lines",
 }
+
+Syntax = Literal["parquet", "workbook", "delimited", "paragraphs", "yaml", "json_lines", "json_values"]
 
 
 def names_rows(text: str) -> bool:
@@ -171,41 +174,66 @@ def kind(path: Path) -> str:
     return "json" if is_saved(path.expanduser()) else opened(files_of(path)[0][0]).kind
 
 
-def opened(path: Path, layout: Layout = "auto") -> Opened:
-    """Open one data file. Raises UserError if its format is not supported."""
-    content, suffix = look(path), _suffix(path)
-    head = content.head
+def detect_syntax(content: Content, layout: Layout = "auto") -> Syntax:
+    """Raises UserError if the file's format is not supported."""
+    path, head, suffix = content.path, content.head, _suffix(content.path)
     if head.startswith(b"PAR1"):
-        return Opened("parquet", _parquet(path))
+        return "parquet"
     if head.startswith((b"PK\x03\x04", b"\xd0\xcf\x11\xe0")) and (suffix in SHEETS or b"xl/" in head):
-        return Opened("table", tables.sheet(path, has_header=layout == "auto"))
+        return "workbook"
     if what := next((what for mark, what in OTHERS.items() if head.startswith(mark)), None):
         raise UserError(f"{path} is {what}")
     if head[257:262] == b"ustar":
         raise UserError(f"{path} is a tar archive: unpack it")
-    separator = "\t" if suffix in (".tsv", ".tab") else ","
     if layout != "auto":
-        rows = _read_paragraphs(path) if layout == "text" else tables.read_headerless(content, separator)
-        return Opened("table", rows, content.note())
+        return "paragraphs" if layout == "text" else "delimited"
     if suffix in YAML:
-        from refinery.data.yaml_rows import read_yaml
-
-        return Opened("json", read_yaml(path), content.note())
+        return "yaml"
     start = content.beginning()[:1]
     if suffix in JSON or (start and start in "[{" and json_rows.begins(content)):
-        lines = json_rows.is_lines(content) if start in "[{" else suffix != ".json"
-        if not lines:
-            return Opened("json", json_rows.read_values(content), content.note())
-        return Opened("lines" if content.is_plain() else "json", json_rows.read_lines(content), content.note())
+        is_lines = json_rows.is_lines(content) if start in "[{" else suffix != ".json"
+        return "json_lines" if is_lines else "json_values"
     if suffix not in SUFFIXES and not tables.is_table(content):
         raise UserError(f"{path} is none of {KINDS}, nor a folder written by save_to_disk")
-    return Opened("table", tables.separated(content, separator), content.note())
+    return "delimited"
+
+
+def suggest_separator(path: Path) -> str:
+    return "\t" if _suffix(path) in (".tsv", ".tab") else ","
+
+
+def opened(path: Path, layout: Layout = "auto") -> Opened:
+    """Open one data file. Raises UserError if its format is not supported."""
+    content = look(path)
+    match detect_syntax(content, layout):
+        case "parquet":
+            return Opened("parquet", _parquet(path))
+        case "workbook":
+            return Opened("table", tables.sheet(path, has_header=layout == "auto"))
+        case "delimited":
+            read = tables.separated if layout == "auto" else tables.read_headerless
+            return Opened("table", read(content, suggest_separator(path)), content.note())
+        case "paragraphs":
+            return Opened("table", _read_paragraphs(path), content.note())
+        case "yaml":
+            from refinery.data.yaml_rows import read_yaml
+
+            return Opened("json", read_yaml(path), content.note())
+        case "json_lines":
+            return Opened("lines" if content.is_plain() else "json", json_rows.read_lines(content), content.note())
+        case "json_values":
+            return Opened("json", json_rows.read_values(content), content.note())
+
+
+def split_paragraphs(text: str) -> list[str]:
+    """Return the paragraphs and what parts them, by turns. Without a blank line, each line is a paragraph."""
+    has_blank_lines = re.search(rf"{LINE_END}[ \t]*{LINE_END}", text.strip()) is not None
+    return re.split(rf"({LINE_END}\s*{LINE_END})" if has_blank_lines else f"({LINE_END})", text)
 
 
 def _read_paragraphs(path: Path) -> Iterator[Raw]:
-    text, line = text_of(path).removeprefix("\ufeff"), 1
-    has_blank_lines = re.search(r"\n[ \t]*\n", text.strip()) is not None
-    for part in re.split(r"(\n\s*\n)" if has_blank_lines else r"(\n)", text):
+    line = 1
+    for part in split_paragraphs(text_of(path).removeprefix("\ufeff")):
         if part.strip():
             yield Raw(f"{path}:{line}", {"text": part.strip()})
         line += part.count("\n")

@@ -4,7 +4,8 @@ import json
 import re
 from collections.abc import Iterable, Iterator, Mapping
 from contextlib import suppress
-from typing import Any, TextIO
+from itertools import chain, islice
+from typing import Any, Literal, NamedTuple, TextIO
 
 import orjson
 
@@ -28,6 +29,22 @@ SLIPS = {
 
 _DECODER = json.JSONDecoder(parse_constant=lambda _: None)
 """NaN, which Python writes for a missing value, is null."""
+
+Span = tuple[int, int]
+"""The characters of a text from the first offset up to the second."""
+
+
+class ObjectTable(NamedTuple):
+    """A JSON object that holds all rows."""
+
+    rows: list[Any]
+    orient: Literal["records", "split", "index", "columns"]
+    """As pandas names them."""
+    note: str
+    key: str = ""
+    """Of the list of rows, for records and split."""
+    columns: tuple[str, ...] = ()
+    """For split and columns, whose rows do not name them."""
 
 
 def begins(content: Content) -> bool:
@@ -141,35 +158,40 @@ def read_values(content: Content) -> Iterator[Raw]:
 
     A single object that holds a list of rows (under "data"), or one list per column, is expanded into those rows.
     """
+    return (raw for raw, _ in locate_values(content))
+
+
+def locate_values(content: Content) -> Iterator[tuple[Raw, Span | ObjectTable]]:
+    """Yield the rows of `read_values`, each with its span in `content.text()` or the object that it is part of."""
     with content.text() as file:
-        found = _Values(content, file)
-        rows = iter(found)
-        first = next(rows, None)
-        second = next(rows, None)
-        if first and second is None and not found.had_array and isinstance(first[1], Mapping):
-            inner, note = _inner(first[1])
-            if not first[1]:
+        scanner = _Values(content, file)
+        values = iter(scanner)
+        leading = list(islice(values, 2))
+        if len(leading) == 1 and not scanner.had_array and isinstance(whole := leading[0][1], Mapping):
+            if not whole:
                 raise UserError(f"{content.path}: a .json file must be an array of rows, and this holds none")
-            if inner is not None:
-                for number, value in enumerate(inner, 1):
-                    yield _row(f"{content.path}, row {number}", value, f"{content.path}: {note}" if number == 1 else "")
+            if table := _find_table(whole):
+                del scanner  # it holds the whole text
+                for number, value in enumerate(table.rows, 1):
+                    note = f"{content.path}: {table.note}" if number == 1 else ""
+                    yield _row(f"{content.path}, row {number}", value, note), table
                 return
-        for each in (first, second):
-            if each:
-                yield _row(f"{content.path}:{each[0]}", each[1])
-        for line, value in rows:
-            yield _row(f"{content.path}:{line}", value)
+        for line, value, span in chain(leading, values):
+            yield _row(f"{content.path}:{line}", value), span
 
 
 class _Values:
-    """Iterates over (line, value) for each JSON value in a text, reading in chunks."""
+    """Iterates over (line, value, span) for each JSON value in a text, reading in chunks."""
 
     def __init__(self, content: Content, file: TextIO):
         self.content, self.path, self.file = content, content.path, file
-        self.text, self.at, self.line, self.seen = file.read(CHUNK).removeprefix("\ufeff"), 0, 1, 0
+        self.text, self.line, self.seen = file.read(CHUNK), 1, 0
+        self.at = int(self.text.startswith("\ufeff"))
+        self.offset = 0
+        """Of `text` in the file."""
         self.had_array = False
 
-    def __iter__(self) -> Iterator[tuple[int, Any]]:
+    def __iter__(self) -> Iterator[tuple[int, Any, Span]]:
         inside, comma = False, True
         while mark := self._next():
             if mark == "[" and not inside:
@@ -201,6 +223,7 @@ class _Values:
         more = self.file.read(size)
         if more:
             self._count()
+            self.offset += self.at
             self.text, self.at, self.seen = self.text[self.at :] + more, 0, 0
         return bool(more)
 
@@ -208,7 +231,7 @@ class _Values:
         self.line += self.text.count("\n", self.seen, self.at)
         self.seen = self.at
 
-    def _value(self) -> tuple[int, Any]:
+    def _value(self) -> tuple[int, Any, Span]:
         size = CHUNK
         while True:
             try:
@@ -227,8 +250,8 @@ class _Values:
         if brackets > DEEPEST and _is_deep(self.text[self.at : end]):
             raise self._over(limits.too_deep("").cause)
         self._count()
-        self.at = end
-        return self.line, value
+        start, self.at = self.at, end
+        return self.line, value, (self.offset + start, self.offset + end)
 
     def _allowed(self, size: int) -> int:
         """Return how many more characters to read for the current value, `size` at most if it is a row. Raises
@@ -252,25 +275,26 @@ class _Values:
         return UserError(f"{self.path}:{self.line}: not JSON: {what}")
 
 
-def _inner(value: Mapping[str, Any]) -> tuple[list[Any] | None, str]:
-    """Return (rows, how they were found) if the object is a whole table, else (None, "")."""
+def _find_table(value: Mapping[str, Any]) -> ObjectTable | None:
+    """None if the object is one row."""
     lists = {key: each for key, each in value.items() if isinstance(each, list) and each and isinstance(each[0], dict)}
     key = "train" if "train" in lists else next(iter(lists), "")
     if key == "train" or (len(lists) == 1 and not _is_chat(key, lists[key][0])):
         left = "".join(f", not {other}" for other in lists if other != key)
-        return lists[key], f'the rows are those of its key "{key}"{left}'
+        return ObjectTable(lists[key], "records", f'the rows are those of its key "{key}"{left}', key)
     names, table = value.get("columns"), value.get("data")  # as pandas and Weights & Biases write a table
     if isinstance(names, list) and isinstance(table, list) and table:
         if all(isinstance(row, list) and len(row) == len(names) for row in table):
-            return [dict(zip(map(str, names), row, strict=True)) for row in table], "it names the columns apart"
+            rows = [dict(zip(map(str, names), row, strict=True)) for row in table]
+            return ObjectTable(rows, "split", "it names the columns apart", "data", tuple(map(str, names)))
     if value and all(isinstance(each, dict) for each in value.values()) and _are_rows(list(value.values())):
-        return list(value.values()), "each of its keys holds a row"
+        return ObjectTable(list(value.values()), "index", "each of its keys holds a row")
     columns = [list(each.values()) if isinstance(each, dict) else each for each in value.values()]
     even = len(columns) > 1 and all(isinstance(each, list) and len(each) == len(columns[0]) for each in columns)
     if even and not any(isinstance(cell, dict | list) for each in columns for cell in each):
         rows = [dict(zip(value, row, strict=True)) for row in zip(*columns, strict=True)]
-        return rows, "it holds a list for each column"
-    return None, ""
+        return ObjectTable(rows, "columns", "it holds a list for each column", columns=tuple(value))
+    return None
 
 
 def _are_rows(objects: list[dict[str, Any]]) -> bool:

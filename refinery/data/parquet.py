@@ -1,15 +1,15 @@
 """Parquet files, read by DuckDB."""
 
 import json
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
 import duckdb
 
+from refinery import old_names
 from refinery.data import limits
 from refinery.errors import UserError
-from refinery.store.database import quoted
 
 BATCH = 8
 """Rows converted at a time: few, as each may repeat a long value that the file holds once."""
@@ -37,27 +37,6 @@ def parquet_columns(path: Path) -> list[str]:
         raise UserError(f"{path}: {plainly(error)}") from None
 
 
-def replace_columns(path: Path, values: Path, names: Sequence[str], to: Path) -> None:
-    """Copy a Parquet file with the columns `names` from the JSON lines `values`, row for row. Every column keeps its
-    type, and a new one is text. Raises UserError on failure."""
-    try:
-        with connected() as connection:
-            described = connection.execute("DESCRIBE SELECT * FROM read_parquet(?)", [str(path)]).fetchall()
-            types = dict.fromkeys(names, "VARCHAR") | {name: kind for name, kind, *_ in described}
-            order = dict.fromkeys([*(name for name, *_ in described), *names])
-            chosen = ", ".join(
-                ("new." if name in names else "old.") + '"' + name.replace('"', '""') + '"' for name in order
-            )
-            query, given = f"SELECT {chosen} FROM read_parquet(?) old", [str(path)]
-            if names:
-                typed = ", ".join(f"{quoted(name)}: {quoted(types[name])}" for name in names)
-                query += f" POSITIONAL JOIN read_json(?, format='newline_delimited', columns={{{typed}}}) new"
-                given.append(str(values))
-            connection.execute(f"COPY ({query}) TO {quoted(to)} (FORMAT parquet, COMPRESSION zstd)", given)
-    except duckdb.Error as error:
-        raise UserError(f"{path}: {plainly(error)}") from None
-
-
 def check_parquet(connection: duckdb.DuckDBPyConnection, path: Path) -> None:
     """Raise UserError if the footer shows that the file is over a limit."""
     root = connection.execute("SELECT num_children FROM parquet_schema(?) LIMIT 1", [str(path)]).fetchall()
@@ -68,7 +47,8 @@ def check_parquet(connection: duckdb.DuckDBPyConnection, path: Path) -> None:
 
 
 def connected() -> duckdb.DuckDBPyConnection:
-    return duckdb.connect(":memory:", config={"python_enable_replacements": "false", "threads": "2"})
+    connection = duckdb.connect(":memory:", config={"python_enable_replacements": "false", "threads": "2"})
+    return connection.execute("SET enable_progress_bar = false")  # it would print while rows are read
 
 
 def rows_of(connection: duckdb.DuckDBPyConnection) -> Iterator[dict[str, Any]]:
@@ -84,3 +64,6 @@ def plainly(error: duckdb.Error | UserError) -> str:
     first = next((line for line in str(error).splitlines() if line.strip()), "failed").strip()
     kind, _, rest = first.partition(": ")
     return rest if rest and kind.endswith("Error") else first
+
+
+old_names.keep(__name__)

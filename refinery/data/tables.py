@@ -13,8 +13,9 @@ from functools import partial
 from io import StringIO
 from itertools import chain, islice
 from pathlib import Path
-from typing import Any
+from typing import Any, NamedTuple
 
+from refinery import old_names
 from refinery.data import Raw, limits
 from refinery.data.columns import is_header, names_label, tells
 from refinery.data.content import HEAD, Content
@@ -35,33 +36,65 @@ Record = tuple[int, list[str] | None, str]
 the record is TOO_LONG."""
 
 
+class Records(NamedTuple):
+    """A table before its header is read."""
+
+    records: Iterator[Record]
+    above: int
+    """Records above the header. A table without one has a header of numbered columns, as its record 0."""
+    where: str
+    """What a place begins with."""
+
+    def read_rows(self) -> Iterator[Raw]:
+        return _rows(self.records, self.above, self.where)
+
+    def pair_rows(self) -> Iterator[tuple[Record, Raw | None]]:
+        """Yield every record with the row that it is read as; None for a title, a header or an empty record."""
+        taken = deque[Record]()
+
+        def take() -> Iterator[Record]:
+            for record in self.records:
+                taken.append(record)
+                yield record
+
+        for raw in _rows(take(), self.above, self.where):
+            while len(taken) > 1:
+                yield taken.popleft(), None
+            yield taken.pop(), raw
+        yield from ((record, None) for record in taken)
+
+
 def separated(content: Content, usual: str) -> Iterator[Raw]:
     """Yield the rows of a delimited file, every value as text. `usual`: the separator its name suggests."""
-    separator, above, header = _layout(content, usual)
-    spaced = len(header) > 1 and all(name.startswith(" ") for name in header[1:])
-    csv.field_size_limit(MOST)
-    with content.text() as file:
-        lines = (line or LONG_LINE for line in limits.bounded_lines(file))
-        records = _records(lines, separator, len(header), spaced, partial(_quoted_lines, content, separator))
-        yield from _rows(records, above, f"{content.path}:")
-
-
-def find_separator(content: Content, usual: str) -> str:
-    return _layout(content, usual)[0]
+    yield from open_delimited(content, usual)[0].read_rows()
 
 
 def read_headerless(content: Content, usual: str) -> Iterator[Raw]:
     """Like `separated`, for a file whose first line is a row. It is as wide as most of its first rows."""
+    yield from open_delimited(content, usual, has_header=False)[0].read_rows()
+
+
+def open_delimited(content: Content, usual: str, *, has_header: bool = True) -> tuple[Records, str]:
+    """Return the records and the separator."""
+    where = f"{content.path}:"
+    if has_header:
+        separator, above, header = _layout(content, usual)
+        spaced = len(header) > 1 and all(name.startswith(" ") for name in header[1:])
+        return Records(_read_records(content, separator, len(header), spaced), above, where), separator
     text = content.head.decode(content.encoding, "replace").removeprefix("\ufeff")
     fits = {each: _find_width(_sample(text, each)) for each in [usual, *SEPARATORS.replace(usual, "")]}
     separator = max(fits, key=lambda each: fits[each][1])
     width = fits[separator][0]
+    records = _read_records(content, separator, width, False)
+    joined = ((line, cells and _join_single_quoted(cells, separator, width), how) for line, cells, how in records)
+    return Records(_under_numbers(joined, width), 0, where), separator
+
+
+def _read_records(content: Content, separator: str, width: int, spaced: bool) -> Iterator[Record]:
     csv.field_size_limit(MOST)
     with content.text() as file:
         lines = (line or LONG_LINE for line in limits.bounded_lines(file))
-        records = _records(lines, separator, width, False, partial(_quoted_lines, content, separator))
-        joined = ((line, cells and _join_single_quoted(cells, separator, width), how) for line, cells, how in records)
-        yield from _rows(_under_numbers(joined, width), 0, f"{content.path}:")
+        yield from _records(lines, separator, width, spaced, partial(_quoted_lines, content, separator))
 
 
 def _find_width(rows: Sequence[Sequence[str]]) -> tuple[int, float]:
@@ -91,29 +124,57 @@ def is_table(content: Content) -> bool:
     return len(header) > 1 and (not rows or any(len(row) == len(header) for row in rows))
 
 
+class Sheet(NamedTuple):
+    """The sheet of a workbook that its rows are read from. Rows and columns count from 0."""
+
+    path: Path
+    name: str
+    values: list[list[Any]]
+    cells: list[list[str]]
+    """The values as text."""
+    merged: list[tuple[tuple[int, int], tuple[int, int]]]
+    """The first and last (row, column) of each merged cell."""
+    other_tables: list[str]
+    other_sheets: list[str]
+    """Hidden and empty ones too."""
+
+    def open_records(self, *, has_header: bool) -> Records:
+        records: Iterator[Record] = ((number, row, "") for number, row in enumerate(self.cells, 1))
+        if has_header:
+            return Records(records, _header(self.cells), f"{self.path}, row ")
+        return Records(_under_numbers(records, len(self.cells[0])), 0, f"{self.path}, row ")
+
+
 def sheet(path: Path, *, has_header: bool = True) -> Iterator[Raw]:
     """Yield the rows of a workbook's first sheet with a table, every value as text."""
+    chosen = load_sheet(path)
+    note = f'{path}: read its sheet "{chosen.name}" alone, not {", ".join(chosen.other_tables)}'
+    for number, raw in enumerate(chosen.open_records(has_header=has_header).read_rows()):
+        yield raw._replace(note=note) if number == 0 and chosen.other_tables else raw
+
+
+def load_sheet(path: Path) -> Sheet:
     import python_calamine as calamine
 
     from refinery.data.formats.workbooks import check_workbook
 
     check_workbook(path)
+    values, merged = {}, {}
     try:
         book = calamine.CalamineWorkbook.from_path(str(path))
-        shown = [each.name for each in book.sheets_metadata if each.visible == calamine.SheetVisibleEnum.Visible]
-        tables = {name: _unmerged(book.get_sheet_by_name(name)) for name in shown}
+        for name in (each.name for each in book.sheets_metadata if each.visible == calamine.SheetVisibleEnum.Visible):
+            shown = book.get_sheet_by_name(name)
+            values[name], merged[name] = _unmerged(shown), shown.merged_cell_ranges or []
+            del shown  # it holds every cell once more
     except (calamine.CalamineError, OSError) as error:
         raise UserError(f"{path}: no workbook that can be read: {one_line(error)}") from None
-    found = {name: [_cells(row) for row in rows] for name, rows in tables.items()}
-    found = {name: rows for name, rows in found.items() if sum(any(row) for row in rows) > 1}
-    if not found:
+    cells = {name: [_cells(row) for row in rows] for name, rows in values.items()}
+    cells = {name: rows for name, rows in cells.items() if sum(any(row) for row in rows) > 1}
+    if not cells:
         raise UserError(f"{path}: no sheet has a header and a row under it")
-    name = next((name for name, rows in found.items() if tells(rows[_header(rows)])), next(iter(found)))
-    note = f'{path}: read its sheet "{name}" alone, not {", ".join(each for each in found if each != name)}'
-    records: Iterator[Record] = ((number, row, "") for number, row in enumerate(found[name], 1))
-    records = records if has_header else _under_numbers(records, len(found[name][0]))
-    for number, raw in enumerate(_rows(records, _header(found[name]) if has_header else 0, f"{path}, row ")):
-        yield raw._replace(note=note) if number == 0 and len(found) > 1 else raw
+    name = next((name for name, rows in cells.items() if tells(rows[_header(rows)])), next(iter(cells)))
+    other_tables, other_sheets = ([each for each in names if each != name] for names in (cells, book.sheet_names))
+    return Sheet(path, name, values[name], cells[name], merged[name], other_tables, other_sheets)
 
 
 def _unmerged(sheet: Any) -> list[list[Any]]:
@@ -305,3 +366,6 @@ def _mended(taken: Sequence[str], separator: str, width: int) -> tuple[list[str]
             if len(cells) == width:
                 return cells, reader.line_num, how
     return None, 1, ""
+
+
+old_names.keep(__name__)

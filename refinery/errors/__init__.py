@@ -69,6 +69,10 @@ def one_line(error: BaseException, most: int = 300) -> str:
     return text if len(text) <= most else f"{text[: most - 4]} ..."
 
 
+def list_some(names: Sequence[str], shown: int = 8) -> str:
+    return ", ".join(names[:shown]) + f" and {len(names) - shown:,} more" * (len(names) > shown)
+
+
 def closest(word: str, known: Iterable[str]) -> str:
     """Return the most similar known word, ignoring case and character width; "" if none is close."""
     names = {_folded(each): str(each) for each in known}

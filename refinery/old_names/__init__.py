@@ -26,7 +26,16 @@ MODULES = _table("names.json")
 MEMBERS = _table("members.json")
 """Maps an old function or class to the one that keeps its contract. Takes precedence over MODULES."""
 SINCE = "0.2.0"
-SINCE_BY_PREFIX = dict.fromkeys(["refinery.checks.", "refinery.batching.", "refinery.pipeline.prove."], "0.4.0")
+SINCE_BY_PREFIX = dict.fromkeys(
+    [
+        "refinery.checks.",
+        "refinery.batching.",
+        "refinery.pipeline.prove.",
+        "refinery.data.parquet.",
+        "refinery.data.tables.",
+    ],
+    "0.4.0",
+)
 """The version that deprecated them."""
 
 

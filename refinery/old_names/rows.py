@@ -1,6 +1,7 @@
 """Old signatures for reading rows, comparing texts and laying out a store."""
 
 import asyncio
+import json
 import re
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from concurrent.futures import Future
@@ -14,8 +15,9 @@ import numpy as np
 from refinery.checks import formats
 from refinery.data import Raw, json_rows, tables
 from refinery.data.columns import ANSWERS, CHAT_COLUMNS, PROMPTS, shape
-from refinery.data.content import look, readable
+from refinery.data.content import Content, look, readable
 from refinery.data.sources import Reading, read_source
+from refinery.errors import UserError, one_line
 from refinery.graph import load_sources
 from refinery.models.replies import without_thinking
 from refinery.old_names import Alike
@@ -44,6 +46,29 @@ def read_json(path: Path, head: int | None = None) -> Iterator[Raw]:
 def read_csv(path: Path) -> Iterator[Raw]:
     with readable(path):
         yield from tables.separated(look(path), "\t" if path.suffix.lower() == ".tsv" else ",")
+
+
+def find_separator(content: Content, usual: str) -> str:
+    return tables.open_delimited(content, usual)[1]
+
+
+def replace_columns(path: Path, values: Path, names: Sequence[str], to: Path) -> None:
+    """Copy a Parquet file with the columns `names` from the JSON lines `values`, row for row. Every column keeps its
+    type, and a new one is text. Raises UserError on failure."""
+    import pyarrow as pa
+    import pyarrow.parquet as pq
+
+    try:
+        table, rows = pq.read_table(path), [json.loads(line) for line in values.read_bytes().splitlines()]
+        for name in names:
+            index, cells = table.schema.get_field_index(name), [row.get(name) for row in rows]
+            if index < 0:
+                table = table.append_column(name, pa.array(cells, pa.string()))
+            else:
+                table = table.set_column(index, table.field(index), pa.array(cells).cast(table.field(index).type))
+        pq.write_table(table, to, compression="zstd")
+    except (pa.ArrowException, OSError, ValueError) as error:
+        raise UserError(f"{path}: {one_line(error)}") from None
 
 
 def load(spec: Spec) -> list[Outcome]:

@@ -1,18 +1,14 @@
 """`refinery refine FILE` and `refinery diagnose BEFORE AFTER`, with a scripted writer."""
 
-import csv
 import json
 import re
 from collections.abc import Iterator
 from pathlib import Path
 
-import duckdb
 import numpy as np
 import pytest
 import yaml
 
-from refinery.data.formats.write_back import write_back
-from refinery.data.settings import SourceSpec
 from refinery.errors import UserError
 from refinery.models.local.entailment import EntailmentModel
 from refinery.recipe.options import RowOptions
@@ -27,7 +23,6 @@ ROWS = [
     {"id": n, "question": f"When does the bus to stop {n} leave?", "answer": f"The bus leaves at {n} from the square."}
     for n in range(4, 10)
 ]
-NEW = 'At 4, "the" bus\nleaves.'
 
 
 def write_lines(name: str, rows: list[dict]) -> None:
@@ -194,53 +189,6 @@ def test_refine_refuses_before_any_request() -> None:
             done = call("refine", *arguments, "--model", url)
             assert done.code == 2 and cure in done.err.splitlines()[-1]
     assert Path("bus_refined.jsonl").read_text() == "mine"
-
-
-# --- the file's own layout
-
-
-def written(name: str, to: str, **keys: str):
-    return write_back(SourceSpec(path=name, **keys), [NEW], Path(to))
-
-
-def chat(row: dict, answer: str) -> list[dict]:
-    turns = [("human", "Hello"), ("gpt", row["answer"]), ("human", row["question"]), ("gpt", answer)]
-    return [{"from": role, "value": text} for role, text in turns]
-
-
-def test_only_the_last_answer_of_a_chat_changes() -> None:
-    Path("a.json").write_text(json.dumps([{"conversations": chat(row, row["answer"])} for row in ROWS], indent=1))
-    written("a.json", "b.json")
-    assert [row["conversations"] for row in json.loads(Path("b.json").read_text())[:2]] == [
-        chat(ROWS[0], NEW),
-        chat(ROWS[1], ROWS[1]["answer"]),
-    ]
-
-
-def test_a_table_keeps_its_separator_and_runs_no_formula() -> None:
-    lines = ["id;Question;Answer", *(";".join(map(str, row.values())) for row in ROWS)]
-    Path("a.csv").write_bytes("\r\n".join(lines).encode("utf-8-sig"))
-    write_back(SourceSpec(path="a.csv"), [NEW, "=1+1"], Path("b.csv"))
-    with Path("b.csv").open(encoding="utf-8-sig", newline="") as file:
-        answers = [row["Answer"] for row in csv.DictReader(file, delimiter=";")]
-    assert answers == [NEW, " =1+1", *(row["answer"] for row in ROWS[2:])]
-
-
-def test_parquet_keeps_its_types_and_yaml_its_rows() -> None:
-    duckdb.sql("COPY (SELECT *, DATE '2020-01-02' AS day, 1.5::DECIMAL(3, 1) AS fare FROM 'bus.jsonl') TO 'a.parquet'")
-    written("a.parquet", "b.parquet")
-    old, new = (duckdb.sql(f"SELECT * FROM '{name}.parquet'").fetchall() for name in "ab")
-    assert new == [(*old[0][:2], NEW, *old[0][3:]), *old[1:]]
-    Path("a.yaml").write_text(yaml.safe_dump(ROWS))
-    written("a.yaml", "b.yaml")
-    assert yaml.safe_load(Path("b.yaml").read_text()) == [ROWS[0] | {"answer": NEW}, *ROWS[1:]]
-
-
-def test_an_answer_made_of_several_columns_goes_apart_and_a_broken_line_is_counted() -> None:
-    Path("bus.jsonl").write_text(Path("bus.jsonl").read_text() + "{broken\n")
-    result = written("bus.jsonl", "b.jsonl", answer="{{ id }}: {{ answer }}")
-    assert (result.apart, result.unreadable) == (1, 1)
-    assert read_lines("b.jsonl") == [ROWS[0] | {"refined_answer": NEW}, *ROWS[1:]]
 
 
 # --- diagnostics

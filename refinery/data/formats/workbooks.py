@@ -36,9 +36,9 @@ def check_workbook(path: Path) -> None:
         for sheet, rows, columns in _extents(archive):
             if rows * columns > limits.CELLS:
                 raise UserError(
-                    f'{path}: the sheet "{sheet}" is used up to row {rows:,} and column {_letters(columns)}, which is '
-                    f"more than the limit of {limits.CELLS:,} cells; delete stray cells (Ctrl+End finds the last), or "
-                    "save the sheet as CSV"
+                    f'{path}: the sheet "{sheet}" is used up to row {rows:,} and column {name_column(columns)}, which '
+                    f"is more than the limit of {limits.CELLS:,} cells; delete stray cells (Ctrl+End finds the last), "
+                    "or save the sheet as CSV"
                 )
 
 
@@ -48,7 +48,7 @@ def _extents(archive: zipfile.ZipFile) -> Iterator[Extent]:
         with archive.open("content.xml") as file:
             yield from _open_document_extents(file)
     elif "xl/workbook.xml" in names:
-        for sheet, member in _visible_sheets(archive):
+        for sheet, member in list_visible_sheets(archive):
             with archive.open(member) as file:
                 yield sheet, *_xml_extent(file)
     else:
@@ -57,7 +57,7 @@ def _extents(archive: zipfile.ZipFile) -> Iterator[Extent]:
                 yield Path(member).stem, *_binary_extent(file)
 
 
-def _visible_sheets(archive: zipfile.ZipFile) -> Iterator[tuple[str, str]]:
+def list_visible_sheets(archive: zipfile.ZipFile) -> Iterator[tuple[str, str]]:
     """Yield (name, member of the archive)."""
     relations = ElementTree.fromstring(archive.read("xl/_rels/workbook.xml.rels"))
     targets = {each.attrib["Id"]: each.attrib["Target"] for each in relations}
@@ -74,8 +74,7 @@ def _xml_extent(file: IO[bytes]) -> tuple[int, int]:
         rows = max([rows, *(int(row) for _, row in cells)])
         letters.update(column for column, _ in cells)
         overlap = chunk[-500:]
-    numbers = (sum((code - 64) * 26**power for power, code in enumerate(each[::-1])) for each in letters)
-    return rows, max(numbers, default=0)
+    return rows, max((number_column(each.decode()) for each in letters), default=0)
 
 
 def _binary_extent(file: IO[bytes]) -> tuple[int, int]:
@@ -124,6 +123,10 @@ def _open_document_extents(file: IO[bytes]) -> list[Extent]:
     return extents
 
 
-def _letters(column: int) -> str:
-    """A column's name: A for 1, AA for 27."""
-    return _letters((column - 1) // 26) + chr(65 + (column - 1) % 26) if column else ""
+def name_column(column: int) -> str:
+    """A for 1, AA for 27."""
+    return name_column((column - 1) // 26) + chr(65 + (column - 1) % 26) if column else ""
+
+
+def number_column(letters: str) -> int:
+    return sum((ord(letter) - 64) * 26**power for power, letter in enumerate(letters[::-1]))

@@ -45,6 +45,9 @@ def refuse_columns(head: Head, prompt: str | None, answer: str | None) -> UserEr
 def _refuse_single_column(head: Head, names: Sequence[str]) -> UserError:
     only = f"the rows have no answers, only the column {list_names(names or head.all_names)}"
     cure = "add a column `answer`, or train on the texts with --answers documents"
+    if names and _find_by_name(_LIKELY_ANSWER, names):
+        only = f"the rows have no prompts, only the column {list_names(names)}"
+        cure = "add a column `question`, or train on the texts with --answers documents"
     if names and (values := head.values(names[0])) and all(is_texts(each) and len(each) > 1 for each in values):
         cure = "if its texts are the user's and the assistant's by turns, rename it to `conversations`"
     return UserError(f"{head.path}: {only}; {cure}")

@@ -9,9 +9,9 @@ from pathlib import Path
 from typing import Any
 
 from refinery.checks.faithfulness import Doubt
-from refinery.data import files
-from refinery.data.formats.write_back import APART, choose_suffix, write_back
-from refinery.errors import UserError
+from refinery.data.content import unchanged
+from refinery.data.formats.write_back import write_back
+from refinery.data.sources import train_files
 from refinery.graph.points import choose_point, read_points
 from refinery.graph.row_totals import Fate, fate
 from refinery.models.local.cpu import limit_spinning
@@ -19,9 +19,9 @@ from refinery.pipeline.progress import Progress
 from refinery.pipeline.run import run
 from refinery.plan.forecast import StepForecast, describe_forecast, forecast_requests
 from refinery.recipe.options import RowOptions
-from refinery.recipe.refine.spec import name_spec, write_refining_spec
+from refinery.recipe.refine.spec import write_refining_spec
+from refinery.recipe.refine.target import choose_target
 from refinery.recipe.sections import JudgeOptions, ModelOptions
-from refinery.recipe.spec_file import name_after
 from refinery.records import SOURCE, Outcome
 from refinery.spec.spec import Spec
 from refinery.store import history
@@ -84,6 +84,7 @@ def refine_file(
     *,
     model_url: str | None = None,
     to: Path | str | None = None,
+    whole: bool = False,
     fuse: bool = False,
     judge: str | None = None,
     judge_url: str | None = None,
@@ -100,13 +101,14 @@ def refine_file(
     there. `to`: by default NAME_refined in the current folder. `fuse`: the model also merges each rewrite with its
     reference. `judge`, `judge_url`: a model that checks every rewrite. `overrides`: as `--set`. `purpose`: closer,
     mend, shorten, translate:LANGUAGE or an instruction. `dry_run`: stop at the forecast, before anything is sent.
+    `whole`: a workbook, a JSON object or a folder comes back as such, and not as CSV, a bare array or one file.
     `options`: answers, prompt_column, answer_column, prompt and answer, as in `refinery.init`.
     Raises UserError for a file that cannot be refined or written, before anything is paid for.
     """
     limit_spinning()
     progress, rows = progress or Progress(), str(Path(path))
     writer, grader = ModelOptions(model, model_url), JudgeOptions(judge, judge_url)
-    target = _choose_target(rows, to)
+    target, whole = choose_target(rows, to, whole=whole)
     spec = write_refining_spec(
         rows, writer, grader, RowOptions(**options), overrides, fuse=fuse, log=progress.note, purpose=purpose
     )
@@ -115,21 +117,21 @@ def refine_file(
         progress.note(line)
     if dry_run:
         return PlannedFile(spec, forecast)
-    store = run(spec, ["refine"], progress)
+    assert spec.source is not None
+    with unchanged(train_files(spec.source)[0]):  # answers find their rows by position
+        store = run(spec, ["refine"], progress)
     point = choose_point(read_points(store, spec, ""))
     last = StepVersion("", store, point.steps, find_last_step([point]))
-    assert spec.source is not None
-    written = write_back(spec.source, _list_answers(store, history.named(point.steps, SOURCE), last.step), target)
+    answers = _list_answers(store, history.named(point.steps, SOURCE), last.step)
+    written = write_back(spec.source, answers, target, whole=whole)
     reasons, passing = _count_reasons(store, last.lineage)
     wants_new_words = any(getattr(step.params, "mere_copies", False) for step in spec.graph.values())
     partly = _count_partly_reworded(store, last.step) if wants_new_words else 0
     notes = {
         "of the refined rows are reworded in part, and keep a whole sentence of their reference": partly,
-        f"new answers are in the column {APART}, since the old ones are not one column's text": written.apart,
-        f"rows of {rows} cannot be read, and are not in {target}": written.unreadable,
         "rewrites are not in English, and only rules checked them; --judge names a model that reads them": passing,
     }
-    said = [f"{count:,} {note}" for note, count in notes.items() if count]
+    said = [f"{count:,} {note}" for note, count in notes.items() if count] + written.notes
     return RefinedFile(target, spec, fate(store, last.step), reasons, _choose_rows(store, last.lineage), said)
 
 
@@ -137,20 +139,6 @@ def _warn_of_unseen_answers(spec: Spec) -> Iterator[str]:
     for name, step in spec.graph.items():
         if step.op == "rewrite" and not re.search(r"\{\{[^}]*\b(?:answer|response)\b", step.params.prompt):  # type: ignore[attr-defined]
             yield f"warning: the prompt of {name} has no {{{{ answer }}}}, so the writer may not see the answers"
-
-
-def _choose_target(rows: str, to: Path | str | None) -> Path:
-    if wrong := files.unreadable(Path(rows)):
-        raise UserError(wrong)
-    suffix = choose_suffix(Path(rows).expanduser())
-    target = Path(to).expanduser() if to else Path(f"{name_after(rows)}_refined{suffix}")
-    if target.resolve() in [file.resolve() for file in files.files_of(Path(rows))[0]]:
-        raise UserError(f"--to {target}: that is what the rows are read from; name another file")
-    if target.suffix.lower() != suffix.lower() or target.is_dir():
-        raise UserError(f"--to {target}: name a {suffix} file; `refinery export` writes other formats afterwards")
-    if not to and target.exists() and not name_spec(rows).exists():
-        raise UserError(f"{target} exists, and no spec here has written it; move it away, or name a file with --to")
-    return target
 
 
 def _list_answers(store: Store, source: Row, step: Row) -> Iterator[str | None]:

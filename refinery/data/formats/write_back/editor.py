@@ -1,0 +1,159 @@
+"""Decide which texts of a row change: its answer, and the copies of it that a trainer may read instead."""
+
+import json
+from collections import Counter
+from collections.abc import Collection, Iterable, Iterator
+from typing import Any
+
+from refinery.data import Raw, columns
+from refinery.data.formats.chats import parsed
+from refinery.data.formats.write_back.json_text import patch_json, uses_escapes
+from refinery.data.formats.write_back.splicing import Changes
+from refinery.data.settings import SourceSpec
+from refinery.data.sources import plain
+from refinery.data.turns import convert, laid_open, open_nested, walk_texts, without_end
+from refinery.errors import RowError
+from refinery.records import Message
+from refinery.templates import same
+
+APART = "refined_answer"
+"""The column of a new answer whose old one has no place of its own."""
+ANSWER_COPIES = frozenset(map(same, (*columns.ANSWERS, *columns.OTHER_ANSWERS, "generation")))
+ROW_COPIES = frozenset(map(same, (*columns.CHAT_COLUMNS, *columns.OTHER_CHATS, "text")))
+"""Columns that trainers read. In another, such as `original` or `passage`, the old text may be meant to stay."""
+TOKEN_COPY = "input_ids"
+MIN_QUOTED = 20
+"""Characters. A shorter answer stands inside other texts by chance."""
+
+Exchange = tuple[list[Message], str]
+"""(prompt, answer)."""
+
+
+class Editor:
+    """Hands out the changes of a source's rows, and counts them."""
+
+    def __init__(self, source: SourceSpec, answers: Iterable[str | None]):
+        self.source, self._answers = source, iter(answers)
+        self.rows = self.apart = 0
+        self.unreadable = 0
+        self.first_unreadable = ""
+        self.renewed, self.stale = Counter[str](), Counter[str]()
+        """Rows by the column that held a second copy of the answer."""
+
+    def edit_row(self, raw: Raw, fixed: Collection[str] = ()) -> Changes:
+        """Call it once for each row, in order. `fixed`: columns that cannot take a new text in this row."""
+        answer = next(self._answers, None)
+        if raw.values is None:
+            self.unreadable += 1
+            self.first_unreadable = self.first_unreadable or raw.place
+            return {}
+        self.rows += 1
+        if answer is None:
+            return {}
+        row = plain(raw.values)
+        old = _read_exchange(self.source, row)
+        if old and old[1].strip() == answer.strip():
+            return {}
+        changed = old and _place_answer(self.source, row, old, answer, fixed)
+        if not old or not changed:
+            self.apart += 1
+            return {APART: answer}
+        own = [name for name in row if changed[name] is not row[name]]  # a thought or later turn there is no copy
+        return _find_changes(row, self._renew_copies(changed, old, answer, [*fixed, *own]))
+
+    def _renew_copies(self, row: dict[str, Any], old: Exchange, answer: str, fixed: Collection[str]) -> dict[str, Any]:
+        for name, value in list(row.items()):
+            renewed = _replace_in_column(self.source, row, name, old[1].strip(), answer.strip(), (old[0], answer))
+            if renewed and name not in fixed and _is_trained_copy(name, value, old):
+                row = renewed
+                self.renewed[name] += 1
+            elif name == TOKEN_COPY or (renewed and (len(old[1]) >= MIN_QUOTED or _has_text(value, old[1]))):
+                self.stale[name] += 1
+        return row
+
+
+def replace_answer(source: SourceSpec, row: dict[str, Any], answer: str) -> dict[str, Any] | None:
+    """Return the row with `answer` where its old one stood; None if it stood in no one place."""
+    old = _read_exchange(source, row)
+    return old and _place_answer(source, row, old, answer)
+
+
+def _read_exchange(source: SourceSpec, row: dict[str, Any]) -> Exchange | None:
+    is_templated = source.prompt is not None and source.answer is not None
+    opened = (open_nested if is_templated else laid_open)(Raw("", row)).values or {}
+    try:
+        return convert(source, () if is_templated else tuple(opened), opened)
+    except RowError:
+        return None
+
+
+def _place_answer(
+    source: SourceSpec, row: dict[str, Any], old: Exchange, answer: str, fixed: Collection[str] = ()
+) -> dict[str, Any] | None:
+    shape = columns.shape(tuple(row))
+    likely, has_templates = shape.answer or "", source.prompt or source.answer or source.system
+    if row.get(likely) is old[1] and not (shape.chat or has_templates or likely in fixed):  # saves a third of the time
+        return {**row, likely: answer}
+    for name in sorted(row, key=lambda name: name != likely):
+        if name not in fixed and (changed := _replace_in_column(source, row, name, old[1], answer, (old[0], answer))):
+            return changed
+    return None
+
+
+def _replace_in_column(
+    source: SourceSpec, row: dict[str, Any], name: str, old: str, new: str, wanted: Exchange
+) -> dict[str, Any] | None:
+    """Each place that holds the old text is tried, until the source reads the row as `wanted`. So every shape of row
+    that it knows works here, and a prompt that quotes the answer stays."""
+    for value in _substitute(row[name], old, new):
+        read = _read_exchange(source, changed := {**row, name: value})
+        if read and read[0] == wanted[0] and read[1].strip() == without_end(wanted[1]).strip():
+            return changed
+    return None
+
+
+def _substitute(value: Any, old: str, new: str) -> Iterator[Any]:
+    """Yield `value` with `new` in each one place that holds `old`, the last first."""
+    if isinstance(value, dict):
+        for key in reversed(value):
+            yield from ({**value, key: each} for each in _substitute(value[key], old, new))
+    elif isinstance(value, list | tuple):
+        for index in reversed(range(len(value))):
+            for each in _substitute(value[index], old, new):
+                yield type(value)([*value[:index], each, *value[index + 1 :]])
+    elif isinstance(value, str):
+        if (inner := parsed(value)) is not value:  # a cell may hold a whole chat, as JSON or as Python prints it
+            yield from (_format_like(value, inner, each) for each in _substitute(inner, old, new))
+        before, found, after = value.rpartition(old)
+        if found:
+            yield before + new + after
+
+
+def _format_like(text: str, old: Any, new: Any) -> str:
+    try:
+        json.loads(text)
+    except ValueError:
+        return repr(new)
+    return patch_json(text, _find_changes(old, new), is_ascii=uses_escapes(text))
+
+
+def _find_changes(old: Any, new: Any) -> Any:
+    """`_substitute` copies only what lies on the way to a new text, so identity tells the rest."""
+    if isinstance(new, str):
+        return new
+    keys = new if isinstance(new, dict) else range(len(new))
+    return {key: _find_changes(old[key], new[key]) for key in keys if new[key] is not old[key]}
+
+
+def _is_trained_copy(name: str, value: Any, old: Exchange) -> bool:
+    """Whether a column is the answer once more, or the whole row once more. A `text` without the question may be the
+    passage that the answer was taken from."""
+    if same(name) in ANSWER_COPIES and _has_text(value, old[1]):
+        return True
+    lines = list(filter(None, map(str.strip, old[0][-1]["content"].splitlines())))
+    texts = [text.replace(old[1].strip(), "") for text in walk_texts(parsed(value))]
+    return same(name) in ROW_COPIES and any(line in text for line in lines for text in texts)
+
+
+def _has_text(value: Any, text: str) -> bool:
+    return any(without_end(each).strip() == text.strip() for each in walk_texts(parsed(value)))
