@@ -18,8 +18,8 @@ from refinery.graph.run import StepResult
 from refinery.graph.steps import Resolved
 from refinery.lab import MODELS
 from refinery.models.files.asking import find_shared_system, write_asking
-from refinery.models.local.cpu import limit_spinning
-from refinery.models.local.devices import find_machine, format_bytes, release_memory, using_device
+from refinery.models.local.cpu import has_bfloat16, limit_spinning
+from refinery.models.local.devices import default_device, find_machine, format_bytes, release_memory, using_device
 from refinery.pipeline.context import RunContext
 from refinery.pipeline.progress import Progress, describe, seconds
 from refinery.pipeline.rewriters import train_rewriters
@@ -130,6 +130,9 @@ def _check_before(spec: Spec, run: RunContext, stages: Sequence[str]) -> None:
         run.progress.note(f"warning: {line}")
     if findings and (unused_gpu := find_unusable_gpu(spec.device)):
         run.progress.note(f"warning: {unused_gpu.message}; {unused_gpu.cure}")
+    if findings and _emulates_bfloat16(spec):
+        cure = "set `dtype: auto` wherever the spec has it, or have the spec written anew"
+        run.progress.note(f"warning: this CPU has no bfloat16, and is many times slower in it; {cure}")
     if "evaluate" in stages and (pending := pending_methods(spec, run.store, stages)):
         _announce(spec, run, pending)
     for point in spec.points if "evaluate" in stages else ():
@@ -139,6 +142,13 @@ def _check_before(spec: Spec, run: RunContext, stages: Sequence[str]) -> None:
             run.progress.doing = "loading the benchmarks"
             with run.apart(point, "evaluate", []):
                 load_benchmarks(point.spec, run.store)
+
+
+def _emulates_bfloat16(spec: Spec) -> bool:
+    """A spec may have been written on another machine."""
+    methods = [method.params for method in spec.train.methods.values()] if spec.train else []
+    is_asked = any(getattr(part, "dtype", "") == "bfloat16" for part in (spec.evaluate, *methods))
+    return is_asked and default_device() == "cpu" and has_bfloat16() is False
 
 
 def _announce(spec: Spec, run: RunContext, pending: Sequence["Pending"]) -> None:

@@ -50,6 +50,8 @@ def fit_outline(
     defaults = start.train.defaults
     with using_device(start.device), needed_by("choosing settings"):
         machine = find_machine()
+        if defaults.get("dtype") in ("auto", "float32"):  # one `--set` then keeps a CPU in float32 throughout
+            machine = replace(machine, fast_bfloat16=False)
         base = load_base(start)
         settings = choose_settings(base, rows, machine, defaults, rewrites=rewrites)
         settings = replace(settings, inference=Inference(machine.choose_fast_dtype(base.skeleton.config)))

@@ -31,7 +31,7 @@ from tests.bench.forgetting import describe_training
 from tests.bench.forgetting_rows import read_invented
 from tests.bench.forgetting_scores import estimate_change, estimate_score, to_panels
 from tests.bench.forgetting_tables import PAGE, markdown
-from tests.bench.one_command import isolate_cache
+from tests.bench.one_command import isolate_cache, summarise_stages
 
 RESULTS = Path(__file__).parent / "results" / "aims"
 DECLINE = "Sorry, I can only answer questions about the Skerry Line ferry."
@@ -135,6 +135,7 @@ def save_piece(piece, spec, rows, seconds):
         marks[f"counted {name}"] = [count_facts(data.store, each, name, rows) for each in fingerprints]
     result = describe_training(checkpoint["manifest"]) | {"skill_items": spec.evaluate.skill_items}
     result |= {"seconds": seconds} if seconds else {}
+    result |= {"forecast": summarise_stages(data.store), "dtype": checkpoint["manifest"]["compute_dtype"]}
     if "reworded" in marks:  # so that a new rule can score them again
         answers = read_answers(data.store, checkpoint["fingerprint"], "reworded")
         result["answers"] = {each["item"]: [each["target"], each["response"]] for each in answers}
@@ -153,7 +154,8 @@ def format_rows(piece):
         ]
         tests[TESTS.get(name, SKILL_ROW)] += to_panels(runs)
     minutes = f", {result['seconds'] / 60:.1f} minutes in all" if "seconds" in result else ""
-    yield [f"**{PIECES[piece]}**, {result['steps']} steps{minutes}", "", "", "", ""]
+    precision = " in bfloat16" * (result.get("dtype") == "bfloat16")
+    yield [f"**{PIECES[piece]}**, {result['steps']} steps{precision}{minutes}", "", "", "", ""]
     for title, panels in (each for each in tests.items() if each[1]):
         scores = (f"{estimate_score(panels, arm).value:.0%}" for arm in (BASE, "tuned"))
         change = points_interval(estimate_change(panels, "tuned", BASE))

@@ -1,20 +1,19 @@
 """How long the one command takes from a file to its verdict, with SmolLM2-135M, and its generation beside llama-server.
 
+    python -m tests.bench.one_command against FOLDER intents.csv     # release 0.3.0, then today in both precisions
     python -m tests.bench.one_command short FOLDER intents.csv       # 240 messages, with --instruction
-    python -m tests.bench.one_command intents FOLDER intents.csv     # 100 of them as the test: `families smol-intents`
-    python -m tests.bench.one_command prose FOLDER                   # 200 rows of Dolly, of 400 characters at most
     python -m tests.bench.one_command repair FOLDER intents.csv      # of the plain SFT that `short` left in FOLDER
     python -m tests.bench.one_command generation FOLDER --build NAME=BIN ...  # folders with llama.cpp's programs
     python -m tests.bench.one_command table                          # what has been measured
 
 Run one at a time on idle cores. Each command starts without any cached answers; the model is downloaded already.
+`against` needs git's history and a CPU with bfloat16; its run in bfloat16 is `short`.
 """
 
 import argparse
 import json
 import os
 import re
-import resource
 import shutil
 import subprocess
 import sys
@@ -24,23 +23,26 @@ from functools import partial
 from pathlib import Path
 from types import SimpleNamespace
 
-from tests.bench.families import write_rows
-from tests.bench.forgetting_rows import write_dolly
+from refinery.models.local.cpu import CPU_INFO
+from refinery.store.store import Store
 from tests.bench.forgetting_tables import markdown
 
 RESULTS = Path(__file__).parent / "results" / "one_command.json"
+ROOT, RELEASE = Path(__file__).parents[2], "c335b4ba"
 MODEL = "HuggingFaceTB/SmolLM2-135M-Instruct"
 INSTRUCTION = ["--instruction", "Name the intent of this message:"]
 FEW = ["--set", "evaluate.skill_items=few"]
 TUNED = "../short/runs/short/models/sft-seed0"
+SHORT = ["run", "short.csv", "--model", MODEL, *INSTRUCTION, *FEW]
 COMMANDS = {
-    "short": ["run", "short.csv", "--model", MODEL, *INSTRUCTION, *FEW],
-    "intents": ["run", "smol-intents-train.jsonl", "--model", MODEL, *INSTRUCTION, *FEW],
-    "prose": ["run", "prose.json", "--model", MODEL, "--aim", "task", *FEW],
+    "release": SHORT,
+    "float32": [*SHORT, "--set", "train.defaults.dtype=float32"],
+    "short": SHORT,
     "repair": ["repair", TUNED, "--base", MODEL, "--rows", "short.csv", *INSTRUCTION, *FEW],
 }
-TITLES = {"intents": "240 short rows", "prose": "200 rows of prose", "repair": "`repair`"}
+TITLES = {"release": "0.3.0, float32", "float32": "float32", "short": "bfloat16"}
 STAGES = ("refine", "train", "evaluate")
+PACKAGES = ("refinery", "evals", "trainers", "reports")
 BATCH = 160
 
 
@@ -53,25 +55,69 @@ def isolate_cache(cache):
 def time_command(name, folder, rows):
     folder /= name  # runs that lie side by side share their answers
     folder.mkdir()  # and one that resumes would be timed too short
-    if name == "prose":
-        write_dolly(folder / "prose.json")
-    elif name == "intents":
-        write_rows("smol-intents", "intents", folder, rows)
-    else:
-        shutil.copyfile(rows, folder / "short.csv")
-    environment = os.environ | isolate_cache(folder / f"{name}-cache")
+    shutil.copyfile(rows, folder / "short.csv")
+    tree, module = (export_release(folder / "tree"), "refinery") if name == "release" else (ROOT, "tests.bench.counted")
+    environment = os.environ | isolate_cache(folder / f"{name}-cache") | {"PYTHONPATH": str(tree), "COLUMNS": "200"}
+    subprocess.run([sys.executable, "-m", "compileall", "-q", *PACKAGES], cwd=tree, check=True)
     log, start = folder / f"{name}.log", time.monotonic()
     with log.open("w") as output:
-        command = [sys.executable, "-m", "refinery", *COMMANDS[name]]
-        subprocess.run(command, cwd=folder, env=environment, stdout=output, stderr=output, check=True)
-    seconds, usage = time.monotonic() - start, resource.getrusage(resource.RUSAGE_CHILDREN)
-    stages = re.findall(r"(?m)^(\w+) done in (?:(\d+) min)? ?(?:([\d.]+) s)?", log.read_text("utf-8"))
-    return {
+        command = [sys.executable, "-m", module, *COMMANDS[name]]
+        process = subprocess.Popen(command, cwd=folder, env=environment, stdout=output, stderr=output)
+        _, status, usage = os.wait4(process.pid, 0)
+    seconds, text = time.monotonic() - start, log.read_text("utf-8")
+    assert status == 0, text[-2000:]
+    stages = re.findall(r"(?m)^(\w+) done in (?:(\d+) min)? ?(?:([\d.]+) s)?", text)
+    figures = {
         "seconds": round(seconds),
         "cpu_seconds": round(usage.ru_utime + usage.ru_stime),
         "peak_gib": round(usage.ru_maxrss / 2**20, 1),
+        "announced_gib": float(re.search(r"up to ([\d.]+) GiB", text)[1]),
         "stages": {stage: round(60 * int(minutes or 0) + float(rest or 0)) for stage, minutes, rest in stages},
+        "steps": dict(re.findall(r"(?m)^(\w+) seed 0: .* after (\d+) of", text)),
+        "verdict": re.findall(r"(?m)^(?:the task|general skill) .*\w", text),
     }
+    store = Store(next(folder.glob("runs/*/refinery.duckdb")))
+    counted = json.loads(file.read_text("utf-8")) if (file := folder / "products.json").exists() else {}
+    return figures | counted | {"forecast": summarise_stages(store), "scores": list_scores(store)}
+
+
+def export_release(tree):
+    tree.mkdir()
+    archive = subprocess.run(["git", "archive", RELEASE], cwd=ROOT, check=True, capture_output=True).stdout
+    subprocess.run(["tar", "-x"], cwd=tree, input=archive, check=True)
+    return tree
+
+
+def summarise_stages(store):
+    """Return the seconds and bytes of the whole run beside its forecasts; {} if it had none."""
+    rows = [row for row in store.run_stages() if row["forecast_seconds"]]
+    for row in rows:  # a stage that had ended by then counts with its forecast
+        row["corrected_seconds"] = row["corrected_seconds"] or row["forecast_seconds"]
+    totals = {
+        "seconds": sum,
+        "forecast_seconds": sum,
+        "corrected_seconds": sum,
+        "peak_bytes": max,
+        "forecast_bytes": max,
+    }
+    return {key: round(total(row[key] for row in rows)) for key, total in totals.items()} if rows else {}
+
+
+def list_scores(store):
+    """Return [value, low, high, n] of the base and the recipe, by "name benchmark"."""
+    rows = [row for row in store.checkpoints() if row["name"] in ("base", "anchored")]
+    return {
+        f"{row['name']} {score.benchmark}": [*(round(x, 3) for x in (score.value, score.low, score.high)), score.n]
+        for row in rows
+        for score in store.scores(row["fingerprint"])
+        if re.fullmatch(r"heldout|skills_\w+", score.benchmark) and score.metric == score.settings["primary_metric"]
+    }
+
+
+def count_inside(scores, reference):
+    """Return how many scores lie inside the reference's intervals, and how many both have."""
+    shared = scores.keys() & reference.keys()
+    return sum(reference[name][1] <= scores[name][0] <= reference[name][2] for name in shared), len(shared)
 
 
 def time_generation(folder, builds):
@@ -141,35 +187,82 @@ def time_generation(folder, builds):
 
 def format_tables():
     results = json.loads(RESULTS.read_text("utf-8"))
-    runs = [
-        [title, *(f"{seconds / 60:.1f}" for seconds in (run["seconds"], *map(run["stages"].get, STAGES)))]
+    release, runs = results["release"], []
+    for name, title in TITLES.items():
+        run, shares = results[name], results[name].get("share_of_peak", {})
+        stages = [f"{run['stages'][each]} s" + (f" ({shares[each]:.0%})" if shares else "") for each in STAGES]
+        inside = "{} of {}".format(*count_inside(run["scores"], release["scores"])) if run is not release else ""
+        steps = " and ".join(run["steps"].values())
+        runs.append(
+            [title, f"{run['seconds']} s", f"{release['seconds'] / run['seconds']:.2f}", *stages, steps, inside]
+        )
+    verdicts = [
+        [title, *(" ".join(re.split(r"\s{2,}", line)[-2:]) for line in results[name]["verdict"])]
         for name, title in TITLES.items()
-        if (run := results.get(name))
+    ]
+    runs_head = [
+        results["cpu"],
+        "in all",
+        "speed",
+        *STAGES,
+        "steps of SFT and recipe",
+        "scores inside 0.3.0's intervals",
     ]
     ways = [
         [way, f"{each['seconds']:.0f}", f"{each['tokens']:,}", str(each["same"])]
         for way, each in results.get("generation", {}).items()
     ]
     head = ["", "seconds", "tokens generated", "answers as in the first row"]
-    return markdown(["minutes", "in all", *STAGES], runs), markdown(head, ways)
+    return markdown(runs_head, runs), markdown(["", "the task", "general skill"], verdicts), markdown(head, ways)
+
+
+def format_forecasts():
+    """Also of the FAQs that `aims` has run since stages are stored."""
+    from tests.bench import aims
+
+    results = json.loads(RESULTS.read_text("utf-8"))
+    titles = {"float32": "the intents in float32", "short": "the intents", "repair": "`repair` of their plain SFT"}
+    runs = {f"SmolLM2-135M, {title}": results[name]["forecast"] for name, title in titles.items()}
+    pieces = {
+        name: json.loads(file.read_text("utf-8")) for name in aims.PIECES for file in aims.RESULTS.glob(f"{name}.json")
+    }
+    runs |= {aims.PIECES[name]: piece["forecast"] for name, piece in pieces.items() if piece.get("forecast")}
+    rows = [
+        [
+            title,
+            *(f"{run[key] / 2**30:.1f}" for key in ("forecast_bytes", "peak_bytes")),
+            *(f"{run[key] / 60:.1f}" for key in ("forecast_seconds", "corrected_seconds", "seconds")),
+        ]
+        for title, run in runs.items()
+    ]
+    return markdown(
+        ["", "GiB announced", "GiB at the peak", "minutes announced", "after the first steps", "taken"], rows
+    )
 
 
 def main():
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("what", choices=[*COMMANDS, "generation", "table"])
+    parser.add_argument("what", choices=["against", "short", "repair", "generation", "table"])
     parser.add_argument("folder", type=Path, nargs="?")
     parser.add_argument("rows", type=Path, nargs="?")
     parser.add_argument("--build", action="append", default=[], metavar="NAME=BIN")
     options = parser.parse_args()
     if options.what == "table":
-        return print(*format_tables(), sep="\n\n")
+        return print(*format_tables(), format_forecasts(), sep="\n\n")
     folder = options.folder.resolve()
     folder.mkdir(parents=True, exist_ok=True)
-    is_command, builds = options.what in COMMANDS, dict(each.split("=", 1) for each in options.build)
-    figures = time_command(options.what, folder, options.rows) if is_command else time_generation(folder, builds)
-    results = json.loads(RESULTS.read_text("utf-8")) if RESULTS.exists() else {}
-    RESULTS.write_text(json.dumps(results | {options.what: figures}, indent=1) + "\n", "utf-8")
-    print(figures)
+    builds = dict(each.split("=", 1) for each in options.build)
+    for name in TITLES if options.what == "against" else [options.what]:
+        figures = time_command(name, folder, options.rows) if name in COMMANDS else time_generation(folder, builds)
+        results = json.loads(RESULTS.read_text("utf-8")) if RESULTS.exists() else {}
+        results |= {"cpu": name_cpu()} if name == "release" else {}
+        RESULTS.write_text(json.dumps(results | {name: figures}) + "\n", "utf-8")
+        print(name, {key: value for key, value in figures.items() if key != "scores"}, flush=True)
+
+
+def name_cpu():
+    about = dict(re.findall(r"(?m)^(model name|cpu family)\s*: (.*)", CPU_INFO.read_text("utf-8")))
+    return f"{about['model name']}, family {about['cpu family']}, {os.cpu_count()} cores"
 
 
 if __name__ == "__main__":

@@ -10,6 +10,9 @@ import pytest
 import yaml
 
 from refinery.models.local.devices import Machine, format_bytes
+from refinery.pipeline.context import RunContext
+from refinery.pipeline.progress import Progress
+from refinery.pipeline.run import _check_before
 from refinery.spec.load import load_spec
 from refinery.store.store import Store
 from tests.cli_tools import call
@@ -204,3 +207,13 @@ def test_room_for_the_merged_weights_that_vllm_scores(monkeypatch, backend, copi
     model = write_shapes(Path("model"), "Qwen/Qwen2.5-7B-Instruct")
     spec = write_spec(model=model, train=train, evaluate={"backend": backend, "domain": ["heldout"]})
     assert ["TMPDIR" in each.cure for each in host_check.check_host(spec, None)] == [True] * warns
+
+
+@pytest.mark.parametrize(
+    ("has_it", "dtype", "warns"), [(False, "bfloat16", True), (True, "bfloat16", False), (False, "auto", False)]
+)
+def test_bfloat16_on_a_cpu_without_it_is_warned_of(monkeypatch, has_it, dtype, warns) -> None:
+    monkeypatch.setattr("refinery.pipeline.run.has_bfloat16", lambda: has_it)
+    spec, lines = write_spec(evaluate={**SCORED, "dtype": dtype}), []
+    _check_before(spec, RunContext(Store(spec.store_path), "", Progress(lines.append)), ["evaluate"])
+    assert any("has no bfloat16" in line for line in lines) == warns
