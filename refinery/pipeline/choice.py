@@ -63,6 +63,20 @@ def weigh(tried: Sequence[Tried], select: SelectSpec) -> dict[str, Any] | None:
     return max(tried, key=worth).point if tried else None
 
 
+def find_only_sound(drifts: Sequence[float | None], select: SelectSpec) -> int | None:
+    """Return the index of the one candidate within `select.max_drift`; None unless all others are known to be above."""
+    if not select.weigh or select.max_drift is None or None in drifts:
+        return None
+    sound = [index for index, drift in enumerate(drifts) if drift is not None and drift <= select.max_drift]
+    return sound[0] if len(sound) == 1 else None
+
+
+def leads(candidate: Tried, tried: Sequence[Tried]) -> bool:
+    """Whether none has a better validation score."""
+    own = candidate.domain
+    return own is not None and all(_rising(each.domain).value <= _rising(own).value for each in tried if each.domain)
+
+
 def general_scores(scores: Sequence[Score]) -> dict[str, float]:
     """Map each general benchmark to its score on the items set aside for selection. Raises UserError for a benchmark
     where lower is better."""

@@ -11,13 +11,14 @@ from evals.harness import score as harness
 from evals.harness.models import Weights
 from evals.harness.parts import choosing
 from evals.skills import without_untestable
-from refinery.pipeline.choice import Tried, choose, general_change, general_scores, weigh
+from refinery.pipeline.choice import Tried, choose, find_only_sound, general_change, general_scores, leads, weigh
 from refinery.pipeline.context import RunContext
 from refinery.pipeline.evaluate import record_base
 from refinery.records import Example, Score
 from refinery.spec.spec import EvaluateSpec, Spec
 from refinery.store.store import Row
 from trainers import processes
+from trainers.folder import MANIFEST, read_json
 from trainers.job import TrainJob, directory, fingerprint
 
 VALIDATION = "heldout_validation"
@@ -68,10 +69,13 @@ class Selection:
             base = processes.shared(partial(self._score_base, [VALIDATION]))[0]
             self.run.progress.note(f"the base: {self._describe_validation(base)}")
         has_rows = has_rows and (is_contest or validates_base)
-        tried = [self.score(each, has_rows=has_rows, general=measures_general) for each in candidates]
-        winner, warning = (
-            (weigh(tried, self.select), "") if self.select.weigh else choose(tried, self.select, by_interval=True)
-        )
+        if measures_general and has_rows and (clear := self._choose_by_drift(candidates)):
+            (winner, tried), warning, measures_general = clear, "", False
+        else:
+            tried = [self.score(each, has_rows=has_rows, general=measures_general) for each in candidates]
+            winner, warning = (
+                (weigh(tried, self.select), "") if self.select.weigh else choose(tried, self.select, by_interval=True)
+            )
         if warning:
             self.run.progress.note(f"warning: select.among: {warning}")
         rows = []
@@ -82,6 +86,19 @@ class Selection:
             row |= {"general": scores.general if measures_general else None}
             rows.append(row | {"purpose": "repair" if tuned else "finetune", "tuned": tuned})
         return rows
+
+    def _choose_by_drift(self, candidates: Sequence[Candidate]) -> tuple[dict[str, Any] | None, list[Tried]] | None:
+        """Return the winner and the validation scores, if `select.max_drift` decides."""
+        manifests = (read_json(directory(each.job) / MANIFEST) or {} for each in candidates)
+        drifts = processes.shared(lambda: [each.get("drift") for each in manifests]) if self.select.max_drift else []
+        if (index := find_only_sound(drifts, self.select)) is None:
+            return None
+        tried = [self.score(each, general=False) for each in candidates]
+        if not leads(tried[index], tried):
+            return None
+        reason = f"none validates better, and only its drift is within {self.select.max_drift:g}"
+        self.run.progress.note(f"{candidates[index].label}: {reason}")
+        return tried[index].point, tried
 
     def score(self, candidate: Candidate, *, has_rows: bool = True, general: bool | None = None) -> Tried:
         """`has_rows`: whether there are validation rows. `general`: whether to measure general skill; by default, as

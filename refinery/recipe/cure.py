@@ -194,6 +194,8 @@ def outline_finetuning(
     choice = "The weights for runs/NAME/model: the highest validation score minus `weigh` times the drop in general"
     choice += " skill, both on items that the final test does not use."
     select = Block(among=Entry(["anchored", "sft"] if baseline else ["anchored"], choice), weigh=WEIGH)
+    if baseline:
+        select["max_drift"] = Entry(HOLDING["max_drift"], "one that drifts further must validate better to be weighed")
     if is_reworded:  # no row is left to validate on, so the choice would not see that the baseline knows one wording
         select = Block(among=Entry(["anchored"], "its weights go to runs/NAME/model"))
     steps = steps or settings.steps * settings.min_epochs / settings.epochs

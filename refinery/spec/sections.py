@@ -8,6 +8,7 @@ from pydantic import (
     Field,
     NonNegativeFloat,
     NonNegativeInt,
+    PositiveFloat,
     PositiveInt,
     SerializeAsAny,
     model_validator,
@@ -67,6 +68,9 @@ class SelectSpec(Section):
     items that the final test does not use, as with `keep`; a gain counts as 0. Tuned settings go by validation
     alone."""
 
+    max_drift: PositiveFloat | None = None
+    """With `weigh`: if one candidate's drift ended within this and every other's above it, and none of those has a
+    better validation score, it is chosen without the items of general skill. Needs `drift_prompts`."""
     against_base: bool = False
     """With `among`: score the base model on the validation rows too. The verdict then says if no candidate beats it."""
 

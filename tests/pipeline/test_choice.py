@@ -1,12 +1,15 @@
 """Of a grid the point that learns nearly as much as the best and keeps most."""
 
+import json
 import math
+from dataclasses import replace
 from types import SimpleNamespace
 
 import pytest
 
 from refinery.pipeline import selection
 from refinery.pipeline.choice import Tried, choose, general_change, weigh
+from refinery.pipeline.progress import Progress
 from refinery.records import Score
 from refinery.spec.sections import SelectSpec
 from reports.verdict import warn_of_base
@@ -105,3 +108,42 @@ def test_the_best_method_is_chosen_wherever_it_is_listed(rule, monkeypatch):
 def test_the_verdict_says_if_no_candidate_beats_the_base(base, warns):
     scores = {"base": tried(base).domain, "sft": tried("least").domain, "anchored": tried("middle").domain}
     assert ("No candidate beats the base on the 99 validation rows" in warn_of_base(scores)) is warns
+
+
+@pytest.mark.parametrize(
+    ("drifts", "scores", "is_loss", "weighed"),
+    [
+        ((0.01, 0.5), (0.9, 0.9), False, False),
+        ((0.01, 0.5), (0.9, 0.95), False, True),
+        ((0.01, 0.5), (0.9, 0.95), True, False),
+        ((0.01, 0.1), (0.9, 0.9), False, True),
+        ((0.2, 0.5), (0.9, 0.9), False, True),
+        ((0.01, None), (0.9, 0.9), False, True),
+    ],
+)
+def test_general_skill_is_weighed_unless_drift_and_validation_agree(
+    tmp_path, monkeypatch, drifts, scores, is_loss, weighed
+):
+    names, asked = ["recipe", "plain"], []
+    for name, drift in zip(names, drifts, strict=True):
+        (tmp_path / name).mkdir()
+        (tmp_path / name / "manifest.json").write_text(json.dumps({"drift": drift}))
+
+    def score(one, general, **_):
+        asked.append(general)
+        value = scores[names.index(one.name)]
+        return Tried(
+            one.point,
+            replace(tried("high").domain, value=value, higher_is_better=not is_loss),
+            -0.5 * general * (one.name == "plain"),
+        )
+
+    train = SimpleNamespace(select=SelectSpec(among=names[::-1], weigh=0.5, max_drift=0.15))
+    spec = SimpleNamespace(train=train, evaluate=None, repairs={}, point=SimpleNamespace(id=""))
+    contest = selection.Selection(spec, SimpleNamespace(store=None, progress=Progress([].append)), lambda: ["a row"])
+    monkeypatch.setattr(selection, "fingerprint", str)
+    monkeypatch.setattr(selection, "directory", tmp_path.joinpath)
+    monkeypatch.setattr(contest, "score", score)
+    rows = contest.choose_method([selection.Candidate(name, {"method": name}, name, name) for name in names[::-1]])
+    assert [row["method"] for row in rows if row["chosen"]] == ["recipe"]
+    assert any(asked) == weighed == all(row["general"] is not None for row in rows)
