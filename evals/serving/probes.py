@@ -206,7 +206,13 @@ class _VerbatimModel(OpenAIModel):
     """An empty answer, or one that is all reasoning, is no failure here: it is a symptom."""
 
     def read_reply(
-        self, prompt: Prompt | list[int], sampling: Sampling, content: bytes, batched: bool = False
+        self,
+        prompt: Prompt | list[int],
+        sampling: Sampling,
+        content: bytes,
+        batched: bool = False,
+        *,
+        may_retry: bool = False,
     ) -> Reply:
         try:
             data = load_json(content)

@@ -119,8 +119,8 @@ class OpenAIModel:
 
         def send(room: int, may_retry: bool = False) -> Awaitable[Reply]:
             limited = replace(sampling, max_tokens=sampling.max_tokens + room) if room else sampling
-            options = {"may_retry": True} if may_retry else {}  # a subclass may read replies without it
-            return self._send(prompt, {}, limited, name, partial(self.read_reply, prompt, limited, **options))
+            read = partial(self.read_reply, prompt, limited)  # a subclass may have it without `may_retry`
+            return self._send(prompt, {}, limited, name, partial(read, may_retry=True) if may_retry else read)
 
         room = self.spec.reasoning_tokens
         if not self._reasons:

@@ -29,9 +29,11 @@ USUAL_STEPS, USUAL_SIZE = 45, 135e6
 """Steps that a task usually takes, from this many parameters on. A smaller model needs more."""
 BACKWARD, DECODED = 3.0, 2.5
 """The work of a trained and of a generated token."""
-OPTIMISER, DRIFT_READING = 150, 1000
+OPTIMISER, DRIFT_READING = 300, 1000
 ITEM_PROMPT, ANSWER_SHARE = 40, 0.6
 """Tokens of a general item's prompt, and the share of its token limit that an answer takes."""
+TUNED_SHARE = 0.6
+"""Of the work of scoring the base. A tuned model is not asked the skills that the base lacks, and answers shorter."""
 CHOOSING = 0.25
 """The items for choosing among methods, as a share of the suite's `few`."""
 OVERHEAD = 150
@@ -114,17 +116,17 @@ def forecast_run(spec: Spec, pending: Sequence[Pending], machine: Machine) -> Ru
     sizes = {each.name: _count_rows(spec, each.method.data, splits["train"]) for each in pending}
     trained = [(each, Counter({**splits, "train": sizes.get(each.job.name, splits["train"])})) for each in workloads]
     task_item = count_own_tokens(rows) + (DECODED - 1) * fmean(len(row.answer) for row in rows)
-    models = 1 + len(spec.checkpoints) + seeds * len(pending)
+    models = 1 + TUNED_SHARE * (len(spec.checkpoints) + seeds * len(pending))
     choosing = models * (task_item * splits["validation"] + _count_choosing(spec))
     usual, most = (seeds * sum(_count_training(*each, whole=whole) for each in trained) for whole in (False, True))
     refining = _count_refining(spec, splits["train"], task_item)
     scoring = models * (_count_general(spec) + task_item * (splits["test"] or 100))
     work = {"refine": (refining, refining), "train": (choosing + usual, choosing + most), "evaluate": (scoring,) * 2}
     token = time_token(model, machine.resolve_dtype(workloads[0].job.params.dtype))
-    stages = {
-        stage: StageForecast(*(STAGE_SECONDS + token * tokens for tokens in work.get(stage, (0, 0))), memory=peak)
-        for stage, peak in estimate_peaks(spec, pending, workloads, machine).items()
-    }
+    stages = {}
+    for stage, peak in estimate_peaks(spec, pending, workloads, machine).items():
+        least, longest = (STAGE_SECONDS + token * tokens for tokens in work.get(stage, (0, 0)))
+        stages[stage] = StageForecast(least, longest, peak)
     first_steps = {
         each.job.name: _count_step(each, float(not each.job.params.count_unanchored_steps(100))) for each in workloads
     }
@@ -193,7 +195,7 @@ def _count_general(spec: Spec) -> float:
     if (settings := spec.evaluate) is None:
         return 0.0
     others = [name for name in settings.general if name not in (SUITE, *SKILLS)]
-    has_suite, times = len(others) < len(settings.general), {"few": 1, "staged": 1.6, "all": 4}[settings.skill_items]
+    has_suite, times = len(others) < len(settings.general), {"few": 1, "staged": 2.3, "all": 4}[settings.skill_items]
     return has_suite * times * _count_suite() + len(others) * (settings.limit or SKILL_ITEMS) * 2 * ITEM_PROMPT
 
 
