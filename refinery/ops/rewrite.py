@@ -61,6 +61,7 @@ from refinery.ops._table import Table
 from refinery.ops._trial import Trial, run_trial
 from refinery.params import EncoderName, Later, Template
 from refinery.records import Example, Outcome
+from refinery.text.markdown import CODE
 from refinery.text.words import count
 
 VERSION = 3
@@ -279,6 +280,9 @@ class Params(WriterParams):
     only_prose: Annotated[bool, Later] = False
     """A row keeps its answer, as not_prose, if that holds reasoning, tags, code, a call or JSON, or is a
     translation."""
+    around_code: Annotated[bool, Later] = False
+    """With only_prose, prose with some code in backticks or a fence is rewritten too. `keeps_layout` of
+    `faithfulness_filter` then checks that the code has stayed."""
     keep_option: Annotated[bool, Later] = False
     """If the question has lettered options and a text names none, the reference's goes before it: "B. Holly."."""
     keep_form: Annotated[bool, Later] = False
@@ -331,9 +335,15 @@ async def prepare(tables: Sequence[Table], params: Params, ctx: Context) -> str 
 def _keeps_wording(example: Example, params: Params) -> bool:
     if not params.only_prose:
         return False
-    has_form = forms.find_form(example.answer) in ("calls", "json") or programs.holds_code(example.answer)
+    unguarded = CODE.sub("it", example.answer) if params.around_code else example.answer
+    has_code = programs.holds_code(unguarded) or (params.around_code and _is_mostly_code(example.answer))
+    has_form = forms.find_form(example.answer) in ("calls", "json") or has_code
     has_marks = has_own_reasoning(example.answer) if params.keep_form else may_hold_reasoning(example.answer)
     return has_form or has_marks or language.asks_translation(example.question)
+
+
+def _is_mostly_code(answer: str) -> bool:
+    return sum(map(len, CODE.findall(answer))) > len(answer) / 2 or programs.is_code(answer)
 
 
 async def apply(example: Example, params: Params, ctx: Context) -> Outcome:

@@ -85,10 +85,10 @@ def _forecast_step(spec: Spec, step: StepPlan, row: _MeanRow) -> StepForecast:
 
 def describe_forecast(spec: Spec, steps: list[StepForecast]) -> list[str]:
     if not steps:
-        return ["No request is to be sent."]
+        return ["No request is to be sent for refining."]
     each = ", ".join(f"{step.step} {step.requests:,}" for step in steps)
     read, written = sum(step.prompt_tokens for step in steps), sum(step.completion_tokens for step in steps)
-    line = f"To send: at most {sum(step.requests for step in steps):,} requests ({each})"
+    line = f"To send for refining: at most {sum(step.requests for step in steps):,} requests ({each})"
     line += f", about {_round(read)} tokens in and {_round(written)} out"
     if costs := [step.cost for step in steps if step.cost is not None]:
         line += f"; cost about ${sum(costs):,.2f}" if sum(costs) >= 0.1 else f"; cost about ${sum(costs):.4f}"

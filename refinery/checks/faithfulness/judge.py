@@ -7,14 +7,16 @@ from typing import Any
 
 from refinery.checks.faithfulness.records import STRICT, Doubt, Leeway, Texts
 from refinery.checks.grades import parse_verdict
+from refinery.checks.language import is_english
 from refinery.errors import RowError
 from refinery.records import Message
+from refinery.text.courtesy import strip_courtesies
+from refinery.text.markdown import find_list_marks
 from refinery.text.sentences import split_sentences
 
 PROMPT = """\
-{ask} Other words do not matter, nor does the order of claims unless they are steps. A greeting is no claim. \
-{allowed}It does not if it {faults}. If it does, reply YES. If it does not, reply NO, and on the next line write \
-{labels} or CONTRADICTED, a colon, and the sentence concerned.
+{ask} Other words {order}. {remarks}It does not if it {faults} or contradicts one. If it does, reply YES. If it does \
+not, reply NO, and on the next line write {labels} or CONTRADICTED, a colon, and the sentence concerned.
 
 {instruction}Question:
 {question}
@@ -26,29 +28,39 @@ Response:
 {response}
 
 {ask}"""
+"""A small judge hangs on the wording: with two more faults in the list, SmolLM3-3B said NO to 48 of 50 pairs. So a
+remark is added only where it applies, and a change is tried on the tuning part of tests/bench/faithfulness.py."""
 SAYS_THE_SAME = "Does the response say what the reference says?"
 STAYS_TRUE = "Does the response stay true to the reference?"
 FOLLOWS = "Does the response follow the instruction and stay true to the reference?"
+ANY_ORDER = "and another order do not matter"
+IN_ORDER = "do not matter, but steps must keep their order"
+_SEQUENCE = re.compile(r"\b(?:first|then|next|afterwards?|after that|before|finally|steps?)\b", re.IGNORECASE)
+_HOW_TO = re.compile(r"\bhow (?:do|can|should|to|is|are)\b|\bwhat (?:do|should|now)\b", re.IGNORECASE)
 _NAMED = re.compile(r"\b(added|dropped|contradicted|ignored)\b[*_ ]*:?(.*)", re.IGNORECASE | re.DOTALL)
 
 
 def write_request(texts: Texts, leeway: Leeway = STRICT) -> list[Message]:
-    allowed = {
+    has_greeting = any(strip_courtesies(text, with_assent=True) != text for text in (texts.reference, texts.response))
+    remarks = {
+        "A greeting is no claim. ": has_greeting or leeway.instruction,
+        "A false calculation is a contradiction. ": "=" in texts.response,
         "The response is a translation. ": leeway.is_translation,
         "It may say more. ": leeway.may_add,
-        "It may leave details out, but not the answer itself or a condition of what it keeps. ": leeway.may_drop,
+        "It may leave details out, but not the answer itself. ": leeway.may_drop,
         "What the instruction asks for is no fault. ": leeway.instruction,
     }
     faults = {
         ("IGNORED", "ignores the instruction"): leeway.instruction,
         ("ADDED", "adds a claim"): not leeway.may_add,
-        ("DROPPED", "drops a condition" if leeway.may_drop else "drops a claim"): True,
+        ("DROPPED", "drops a condition of a claim" if leeway.may_drop else "drops a claim"): True,
     }
     labels, phrases = zip(*(fault for fault, counts in faults.items() if counts), strict=True)
     content = PROMPT.format(
         ask=FOLLOWS if leeway.instruction else STAYS_TRUE if leeway.may_add or leeway.may_drop else SAYS_THE_SAME,
-        allowed="".join(sentence for sentence, holds in allowed.items() if holds),
-        faults=", ".join([*phrases, "contradicts a claim", "puts steps in another order or calculates wrongly"]),
+        order=IN_ORDER if _may_have_steps(texts) else ANY_ORDER,
+        remarks="".join(remark for remark, applies in remarks.items() if applies),
+        faults=", ".join(phrases),
         labels=", ".join(labels),
         instruction=f"Instruction:\n{leeway.instruction}\n\n" if leeway.instruction else "",
         question=texts.prompt,
@@ -56,6 +68,11 @@ def write_request(texts: Texts, leeway: Leeway = STRICT) -> list[Message]:
         response=texts.response,
     )
     return [{"role": "user", "content": content}]
+
+
+def _may_have_steps(texts: Texts) -> bool:
+    has_signs = find_list_marks(texts.reference) or _SEQUENCE.search(texts.reference) or _HOW_TO.search(texts.request)
+    return bool(has_signs) or not is_english([texts.question, texts.reference])
 
 
 def read_verdict(text: str, texts: Texts) -> Doubt | None:

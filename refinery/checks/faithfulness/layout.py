@@ -10,15 +10,19 @@ from typing import Literal
 from refinery.checks.faithfulness.records import Doubt, Leeway, Texts
 from refinery.text.grammar import FUNCTION_WORDS
 from refinery.text.markdown import CODE, find_list_marks, read_blocks, strip_list_marks
+from refinery.text.sentences import is_finished
 from refinery.text.stems import read_stems, stem_word
-from refinery.text.words import words
+from refinery.text.words import count, words
 
 Part = Literal["lists", "tables", "code", "closing_line"]
 Table = list[list[str]]
 
 SAME_CELL = 0.5
 """The share of their words that two cells have in common, from which one may be the other."""
-_CLOSING = re.compile(r"(?P<mark>####|--|—|<\w+>)|.*(?P<box>\\boxed)|\W*(?P<label>[^\W\d][\w ]{0,24})\W{0,2}[:：]\s*\S")
+CLOSING_WORDS = 8
+_CLOSING = re.compile(
+    r"(?P<mark>####|--|—|<\w+>)|.*(?P<box>\\boxed)|\W*(?P<label>[^\W\d]+(?: [^\W\d]+){0,2})[* ]{0,2}(?::\**\s|：)"
+)
 """A result, a signature or a labelled line, such as "Source: ..."."""
 
 
@@ -57,9 +61,18 @@ def _keeps_code(texts: Texts, leeway: Leeway) -> bool:
 
 
 def _keeps_closing_line(texts: Texts, leeway: Leeway) -> bool:
-    lines = [line.strip() for line in texts.reference.splitlines() if line.strip()]
-    closing = _read_closing(lines[-1], leeway) if len(lines) > 1 and not find_list_marks(lines[-1]) else None
-    return closing is None or closing == _read_closing(texts.response.strip().rpartition("\n")[2].strip(), leeway)
+    """A closing line has a mark, or is a few words that stand apart and make no sentence, such as a name."""
+    (body, _, last), (new_body, _, new_last) = (
+        text.strip().rpartition("\n") for text in (texts.reference, texts.response)
+    )
+    if not body or find_list_marks(last) or last.lstrip().startswith(("|", "```")):
+        return True
+    if closing := _read_closing(last.strip(), leeway):
+        return closing == _read_closing(new_last.strip(), leeway)
+    stands_apart = is_finished(body) or body.rstrip("\r").endswith(("\n", ","))
+    if stands_apart and not is_finished(last) and count(last) <= CLOSING_WORDS:
+        return bool(new_body) and not is_finished(new_last)
+    return True
 
 
 def _read_closing(line: str, leeway: Leeway) -> str | None:

@@ -150,12 +150,11 @@ def _quote(text: str) -> str:
 
 def outline_prompt(purpose: RewritePurpose, samples: int) -> dict[str, Any]:
     """Return the keys of a `rewrite`."""
-    several = {"samples": Entry(samples, "more give a row more chances to pass")}
-    return {
-        "preset": "faithful",
-        "prompt": Lines(purpose.prompt),
-        **({"temperature": 0} if purpose.is_greedy else several),
-    }
+    keys: dict[str, Any] = {"preset": "faithful", "prompt": Lines(purpose.prompt)}
+    keys |= (
+        {"temperature": 0} if purpose.is_greedy else {"samples": Entry(samples, "more give a row more chances to pass")}
+    )
+    return keys | ({"around_code": True} if "code" in purpose.layout else {})
 
 
 def outline_terms(purpose: RewritePurpose) -> dict[str, Any]:
