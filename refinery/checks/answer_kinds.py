@@ -37,6 +37,7 @@ FEW = 0.02
 """Tool calls are what a file teaches even at this share."""
 LABEL_WORDS = 12
 """An answer that recurs may be a label up to this length."""
+QUANTITY_WORDS = 7
 MAX_DECISIONS = 12
 FACT_PROMPT_WORDS = 40
 """A longer prompt holds what the answer is worked out from."""
@@ -44,12 +45,15 @@ FACT_PROMPT_WORDS = 40
 _DIGIT = re.compile(r"(?<![A-Za-z])\d")
 """Not that of a name, such as Sentence1."""
 _FORMULA = re.compile(r"\$[^$]*[\\^=][^$]*\$|\\[a-z]{3,}|\d ?[+*×÷^=] ?[\d(a-z]")
+_ALGEBRA = re.compile(r"\b\d*[a-z] ?[+*^=] ?[\d(]|\b\d*[a-z] [-+*=] \d*[a-z]\b")
+_LATEX = re.compile(r"\A\$.*\$|\\(?:[(\[]|d?frac|sqrt|boxed|pi\b|circ)")
 _DELIMITED = re.compile(r"(?:(?:\$\$?[^$]+\$\$?|\\\(.+?\\\)|\\\[.+?\\\])(?:[,;. ]|and |or )*)+", re.DOTALL)
 _TERMS = re.compile(
     r"(?:\\[A-Za-z]++|sqrt|sin|cos|tan|log|ln|pi|[A-Za-z]{1,2}+(?![A-Za-z])|[-+*/^=<>≤≥±√π|_.,'!(){}\[\]\d ])++"
 )
-_QUANTITY = re.compile(r"(?:[^\W\d]|[ °%$€£/.^-]|(?<=\^)[23]){1,40}")
+_QUANTITY = re.compile(r"(?:[^\W\d]|[ °%$€£/.^)-]|(?<=\^)[23]){1,40}")
 """What follows its number."""
+_HOW_MUCH = re.compile(r"\bhow (?:many|much|far|long|old|fast)\b", re.IGNORECASE)
 _THINKING = re.compile(
     r"step[- ]by[- ]step|<(?:think|thinking|reasoning)>|\b(?:show|explain|give|provide|write) (?:\w+ )?your "
     r"(?:reasoning|work|thinking|steps)|\b(?:reason|think)(?: \w+){0,2} (?:first|before|aloud|inside|through)\b"
@@ -136,7 +140,7 @@ class Answers:
     def are_measured(self) -> bool:
         """Whether the answers are quantities, such as 12 km, and the prompts have what they are worked out from: two
         numbers, or one with a unit."""
-        quantities = self.share_of(map(_is_quantity, self.texts))
+        quantities = self.share_of(map(_is_quantity, self.prompts, self.texts))
         if quantities < FEW or quantities + self.share("bare_number") < MOST or self.are_extracted:
             return False
         return fmean(map(_has_operands, self.prompts[:: self.total // 200 + 1])) >= 0.5
@@ -152,8 +156,8 @@ class Answers:
         usual = self.share("worked", "boxed", "bare_number")
         if usual >= MOST or not self.have_figures:
             return usual
-        sample = self.texts[:: self.total // 200 + 1]
-        return fmean(_ends_in_result(text) or (self.are_measured and _is_quantity(text)) for text in sample)
+        sample = list(zip(self.prompts, self.texts, strict=True))[:: self.total // 200 + 1]
+        return fmean((self.are_measured and _is_quantity(*row)) or _ends_in_result(row[1]) for row in sample)
 
     @cached_property
     def ask_for_reasoning(self) -> bool:
@@ -212,9 +216,14 @@ class Answers:
         return min(values) >= 0 and 3 <= max(values) <= 10 and sum(not each.is_integer() for each in values) > 2
 
 
-def _is_quantity(text: str) -> bool:
-    number = NUMBER.match(text)
-    return bool(number and _QUANTITY.fullmatch(text, number.end()) and 1 < len(words(text)) <= SHORT_WORDS + 1)
+def _is_quantity(prompt: str, text: str) -> bool:
+    """ "12 km" or "9 (apples)", and after "how many" also "He has 9 apples". "3 Baker Street" is none."""
+    numbers = list(NUMBER.finditer(text)) if len(text) < 80 else []
+    if not numbers or not 1 < len(words(text)) <= QUANTITY_WORDS:
+        return False
+    rest = text[numbers[0].end() :].strip(" (")
+    is_counted = _QUANTITY.fullmatch(rest) and not (rest.istitle() and rest.lower() not in UNITS)
+    return bool(is_counted and (numbers[0].start() == 0 or _HOW_MUCH.search(prompt)))
 
 
 def _has_operands(prompt: str) -> bool:
@@ -225,7 +234,7 @@ def _has_operands(prompt: str) -> bool:
 def _is_formula(text: str) -> bool:
     """Without delimiters it takes a command, a power or an unknown in a sum: A-12 and 2024-05-12 are none."""
     inner = re.sub(r"\\[()\[\]]|(?<!\\)\$", "", text).strip().rstrip(".")
-    if NUMBER.fullmatch(inner):
+    if NUMBER.fullmatch(inner) or inner.startswith("^"):  # a regular expression
         return False
     has_signs = re.search(r"\\[a-z]{2}|[\^√π]|\b\d*[a-z] ?[-+*/=<>]|[-+*/] ?\d*[a-z]\b|^[(\[]-?\d.*,", inner)
     return bool(_DELIMITED.fullmatch(text) or (has_signs and _TERMS.fullmatch(inner)))
@@ -355,7 +364,11 @@ def _find_numbers(answers: Answers) -> str | None:
 
 def _find_formulas(answers: Answers) -> str | None:
     """They come before code and lists, which x^{2} and (1, 2) resemble."""
-    are_formulas = answers.have_figures and answers.formulas >= 0.5 and len(answers.classes) > sqrt(answers.total)
+    if not answers.have_figures or answers.share("json") >= MOST:
+        return None
+    is_posed = answers.are_computed or answers.share_of(map(_ALGEBRA.search, answers.prompts)) >= 0.5
+    is_mathematics = is_posed or answers.share_of(map(_LATEX.search, answers.texts)) >= 0.5
+    are_formulas = is_mathematics and answers.formulas >= 0.5 and len(answers.classes) > sqrt(answers.total)
     return _find_numbers(answers) if are_formulas else None
 
 

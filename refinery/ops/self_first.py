@@ -20,6 +20,7 @@ S3FT and Selective Self-Rehearsal use a model as judge, as `judge` does here. Wi
 """
 
 import asyncio
+import re
 from collections import Counter
 from collections.abc import Iterable, Sequence
 from typing import Annotated, Any, Literal
@@ -91,6 +92,15 @@ Known solution:
 Now solve the problem yourself, step by step and in its language. Write out every calculation, and end with the same \
 result. Write as if you had not been shown a solution."""
 
+_SHOWN = ("known", "given", "provided", "reference", "above")
+WORKING_BANNED = (
+    *rewrite.BANNED,
+    *(f"{word} solution" for word in _SHOWN),
+    *("solution provided", "solution given", "solution above", "been shown a"),
+)
+_ECHO = re.compile(r"\A.*?^[#* ]*Problem[* ]*:.*?^[#* ]*Solution[* ]*:[* ]*\s*", re.DOTALL | re.MULTILINE)
+"""A small model imitates the prompt's layout, and writes the problem out again."""
+
 PRESETS: dict[str, dict[str, Any]] = {
     "s3ft": {"stages": ("self", "paraphrase"), "samples": 1},
     "mind_the_gap": {"stages": ("self", "guided"), "samples": 4},
@@ -100,7 +110,7 @@ PRESETS: dict[str, dict[str, Any]] = {
         "samples": 1,
         "worked": True,
         "guided_prompt": GUIDED_WORKING,
-        "banned": (*rewrite.BANNED, *(f"{word} solution" for word in ("known", "given", "provided", "reference"))),
+        "banned": WORKING_BANNED,
     },
 }
 
@@ -197,7 +207,8 @@ async def apply(example: Example, params: Params, ctx: Context) -> Outcome:
         return give_up(example, "answer", "has_reasoning")
     trial: TrialResult | None = ctx.prepared if params.trial else None
     log: list[dict[str, Any]] = []
-    scores = {"stage": None, "winner": None, "stages": log} | ({"trial": trial.as_scores()} if trial else {})
+    scores: dict[str, Any] = {"stage": None, "winner": None, "stages": log}
+    scores |= {"trial": trial.as_scores()} if trial else {}
     if trial and trial.is_stopped:
         return give_up(example, "answer", "trial_failed", scores)
     if trial and example.id not in trial.ids:
@@ -232,6 +243,7 @@ async def _run_stage(
     right = {number: str(texts[number]) for number, verdict in enumerate(entry["accepted"]) if verdict}
     if not params.worked:
         return entry, list(right.values())
+    right = {number: _ECHO.sub("", text) if stage != "self" else text for number, text in right.items()}
     for number, text in right.items():
         if flaw := _find_flaw(without_thinking(text), example, stage):
             entry["accepted"][number] = False

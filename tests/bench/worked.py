@@ -151,7 +151,7 @@ def format_tables():
     ]
     arms = [[NAMES[arm], *(format_estimate(estimate_score(side, arm)) for side in sides)] for arm in ARMS]
     for line, run in zip(arms, runs, strict=True):
-        line += [f"{run['learning_rate']:.1e}" if "learning_rate" in run else "", f"{run['cut_off']:.0%}"]
+        line += [f"{run['learning_rate']:.1e}" if run.get("learning_rate") else "", f"{run['cut_off']:.0%}"]
     changes = {pair: [estimate_change(side, *pair) for side in sides] for pair in CONTRASTS}
     contrasts = [
         [f"{NAMES[arm]} minus {NAMES[other]}", *(format_estimate(each, "+") for each in estimates)]

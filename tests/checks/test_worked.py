@@ -25,6 +25,7 @@ REFERENCE = "The van carries 7 * 9 = <<7*9=63>>63 melons.\nThen 63 - 13 = <<63-1
         "So 63 - 13 = 50.\n#### 50\nThat took 2 steps.",
         "#### 1. Multiply\n7 * 9 = 63\n#### 2. Subtract\nThat leaves 50",
         "#### Step 1\n7 * 9 = 63\n#### Final Answer\n50",
+        "#### 50 (checked 2 times)\nDone.",
         "There are $\\boxed{50}$ left in the 7 crates.",
         "<think>Is it \\boxed{49}?</think>\n<answer>50</answer> (2 steps)",
         "<scratchpad>The answer is 49. No.</scratchpad>\nIt is 50.",

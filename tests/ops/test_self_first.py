@@ -143,6 +143,8 @@ WORKED = {"preset": "worked", "check": "number", **prompts("self", "guided")}
         ("4 + 6 = 11, and 4 * 6 = $24", "It is 9.", "false_equation"),
         ("It is 9.", "I agree: 4 * 6 = $24", "speaks_to_reference"),
         ("It is 9.", "They cost 6 * 4 = $24.", "copied"),
+        ("It is 9.", "Sure.\nProblem:\nPens?\n\n**Solution:**\n4 * 6 = $24", "guided"),
+        ("It is 9.", "As in the solution provided, 4 * 6 = $24", "none_accepted"),
         ("It is 9.", "It is 9.", "none_accepted"),
     ],
 )

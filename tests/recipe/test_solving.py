@@ -100,7 +100,10 @@ def test_the_written_spec_learns_solutions_and_chooses_by_accuracy_against_the_b
     assert (select.by, select.check, select.against_base) == ("check", "number", True)
     assert spec.train.methods["anchored"].data == "grounded" and solving.worked
     assert spec.evaluate.max_tokens >= solving.max_tokens and "60 of 60 rows have calculator notes" in "\n".join(said)
-    store = refinery.run(
-        refinery.load_spec(spec._file, ["graph.rewritten.trial.rows=2", "sources.general.limit=2"]), ["refine"]
+    quick = ["graph.rewritten.trial.rows=2", "sources.general.limit=8", "evaluate.general=[lab_format]"]
+    quick += ["evaluate.limit=8", "train.defaults.max_steps=1", "train.defaults.learning_rate=1e-7"]
+    done = call("run", str(spec._file), *(f"--set={each}" for each in quick))
+    assert "No candidate beats the base on the 6 validation rows" in " ".join(done.out.split())
+    assert not any(
+        "<<" in row.answer + row.response for row in refinery.open_store(spec.store_path).examples("unnoted")
     )
-    assert not any("<<" in row.answer + row.response for row in store.examples("unnoted"))

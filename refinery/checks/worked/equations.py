@@ -48,6 +48,7 @@ _SIGNS = (
     (r"³", "^3"),
     (r"(?<![A-Za-z])[-–]|[-–](?![A-Za-z])", "−"),  # `with_digits` would read 9 - 4 as a range
 )
+_IN_WORDS = {"times": " * ", "multiplied by": " * ", "divided by": " ÷ ", "plus": " + ", "minus": " − "}
 _PARTS = "half|third|quarter|fourth|fifth|tenth|percent|root|square|cube|remainder|average|mean|value"
 """What is taken of a calculation."""
 _SIGNS_IN_DIGITS = (
@@ -61,7 +62,6 @@ _SIGNS_IN_DIGITS = (
     (r" (?:equals|is equal to) ", " = "),
     (r"([+*÷] +\d[\d,.]*|\d +[−/] +\d[\d,.]*) +(?:is|makes|gives|comes to)(?: us)? +(?=\d)", r"\1 = "),
 )
-_IN_WORDS = {"times": " * ", "multiplied by": " * ", "divided by": " ÷ ", "plus": " + ", "minus": " − "}
 _TOKEN = re.compile(
     rf"""(?P<unknown>\d+(?::\d+)+|\d+(?:\.\d+){{2,}}|\\[A-Za-z]+|[<>!=]=|=>|\.\.\.|!(?=\s*[−+*/=)]))
       | (?P<number>(?:\d{{1,3}}(?:,\d{{3}})+(?!\d)|\d+)(?:\.\d+)?|\.\d+)

@@ -83,8 +83,10 @@ def _find_hashes(text: str) -> Final | None:
     """Four hashes also open a heading in Markdown, but no text ends with one."""
     for match in reversed(list(_HASHES.finditer(text))):
         answer, is_last = match["answer"], match.end() >= len(text.rstrip())
-        is_value = _VALUE.match(answer.lstrip("*")) and len(answer.split()) <= 3
-        if is_last or (is_value and not _is_heading(answer)):
+        clause = _CLAUSE.match(answer) if _VALUE.match(answer.lstrip("*")) and not _is_heading(answer) else None
+        if clause and (is_last or len(clause[0].split()) <= 3):
+            return Final(clause[0], "hashes", *match.span())
+        if is_last:
             return Final(answer, "hashes", *match.span())
     return None
 

@@ -9,7 +9,7 @@ from refinery.checks.answer_kinds import FEW
 from refinery.checks.worked.closing import FORMS, find_common_form
 from refinery.checks.worked.equations import CALCULATOR_NOTE
 from refinery.lab import PROMPTS
-from refinery.ops.self_first import GUIDED_WORKING, PRESETS
+from refinery.ops.self_first import GUIDED_WORKING, WORKING_BANNED
 from refinery.recipe.cleaning import CURES, write_stripping
 from refinery.recipe.outline import Block, Entry, Lines
 from refinery.recipe.rows import Rows
@@ -51,7 +51,7 @@ def outline_solving(
     check |= {"judge": "judge", "judge_reads": "all", "allow": ["added", "dropped"]} if judge.model else {}
     if has_writer:
         first = Block({"op": "rewrite", "from": data, "model": "writer", "prompt": Lines(GUIDED_WORKING)})
-        first |= {"banned": PRESETS["worked"]["banned"], "only_prose": True, "keep_form": True}
+        first |= {"banned": WORKING_BANNED, "only_prose": True, "keep_form": True}
         trial = Entry({"faithfulness_filter": check}, "If hardly any of 16 passes, the other rows keep their answers.")
     else:
         first = Block({"op": "self_first", "from": data, "preset": "worked", "check": rule})

@@ -212,4 +212,4 @@ def _read_support(outcome: Outcome) -> tuple[float, str] | None:
         by, entailment = by[scores["winner"]], entailment[scores["winner"]]
     if entailment is not None:
         return entailment, f"its least supported sentence follows with probability {entailment:.2f}"
-    return (0.0, "only rules have checked it") if by == "rules" else (0.9, f"it passed the check by {by}")
+    return (0.0, "only rules have checked it") if by in ("rules", "kind") else (0.9, f"it passed the check by {by}")
