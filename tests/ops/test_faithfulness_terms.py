@@ -182,7 +182,8 @@ def test_of_a_translation_rules_read_the_digits_alone(check, response, alone, ju
     ],
 )
 def test_the_judge_is_told_what_applies_to_the_row(check, answer, remarks):
-    assert check(answer, f"Well.\n{answer}", "YES") == "ok"
+    question = "Was nun?" if "Deckel" in answer else "What is there to know?"
+    assert check(answer, f"Well.\n{answer}", "YES", question=question) == "ok"
     prompt = check.ctx.requests[0]["messages"][0]["content"]
     assert [each for each in ("keep their order", "greeting", "calculation") if each in prompt] == remarks
 
