@@ -16,6 +16,7 @@ nav:
       - docs/recipe.md
       - docs/aims.md
       - docs/refined_file.md
+      - docs/worked.md
       - docs/own_trainer.md
       - docs/specs.md
       - docs/inspecting.md

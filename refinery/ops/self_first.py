@@ -113,6 +113,8 @@ PRESETS: dict[str, dict[str, Any]] = {
         "banned": WORKING_BANNED,
     },
 }
+_OF_GUIDED = {"guided_prompt", "banned"}
+"""What a preset sets for that stage, which the user may leave out."""
 
 
 class Params(WriterParams):
@@ -150,7 +152,11 @@ class Params(WriterParams):
     @model_validator(mode="before")
     @classmethod
     def _preset(cls, data: Any) -> Any:
-        return with_preset(data, PRESETS, "s3ft")
+        stages = data.get("stages") if isinstance(data, dict) else None
+        if not isinstance(stages, list | tuple) or "guided" in stages:
+            return with_preset(data, PRESETS, "s3ft")
+        unguided = {name: {key: keys[key] for key in keys.keys() - _OF_GUIDED} for name, keys in PRESETS.items()}
+        return with_preset(data, unguided, "s3ft")
 
     @model_validator(mode="after")
     def _consistent(self) -> "Params":

@@ -68,6 +68,7 @@ def test_the_final_number_is_the_marked_one_or_else_the_last(text):
         "21/50 * 100 = {}%",
         "3(10 + 4) = {}",
         "6 (bags) * 7 (plums) = {}",
+        "12 (third day) + 30 (fourth day) = {}",
         "10 1/2 * 4 = {}",
         "28 ÷ 2/3 = {}",
         "6² + \\sqrt{{36}} = {}",

@@ -156,6 +156,12 @@ def test_worked_takes_only_sound_solutions_and_closes_them(fake, row, run, own, 
     assert "<<" not in ctx.requests[-1]["messages"][0]["content"]
 
 
+def test_worked_can_do_without_guided_solutions(fake, row, run):
+    ctx = fake(lambda *_: "It is 9.")
+    assert run(self_first, row(**SUM), ctx, preset="worked", check="number", stages=["self"]).reason == "none_accepted"
+    assert len(ctx.requests) == 1
+
+
 def test_worked_does_not_take_a_number_out_of_a_formula(fake, row, run):
     with pytest.raises(RowError, match="unreadable_reference"):
         run(self_first, row("So \\boxed{x + 1}."), fake(), **WORKED)

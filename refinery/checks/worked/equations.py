@@ -44,6 +44,7 @@ _SIGNS = (
     (r"\\div|÷", "÷"),
     (r"\\approx", "≈"),
     (r"\bdozen\b", "dozens"),  # a unit here, and no factor
+    (r"\((?:[A-Za-z]{2,}+[ /]?){1,4}\)", " "),  # 5 (bags) * 3
     (r"²", "^2"),
     (r"³", "^3"),
     (r"(?<![A-Za-z])[-–]|[-–](?![A-Za-z])", "−"),  # `with_digits` would read 9 - 4 as a range
@@ -53,7 +54,6 @@ _PARTS = "half|third|quarter|fourth|fifth|tenth|percent|root|square|cube|remaind
 """What is taken of a calculation."""
 _SIGNS_IN_DIGITS = (
     (r"(?<![\d./])(\d+) (\d+)/(\d+)", r"(\1+\2/\3)"),
-    (r"\((?:[A-Za-z]{2,}[ /]?){1,4}\)", " "),  # 5 (bags) * 3
     (r"(?<=[\d)%]) ?[xX] ?(?=[\d(.])|(?<=[a-z]{2}) [xX] (?=[\d(.])", " * "),
     (r"(?:(?<=%)|(?<=/\d)|(?<=/\d\))|(?<=/\(\d\)\))) +of +(?=\d)", " * "),
     (r"(?<=[\d)%]) +(times|multiplied by|divided by|plus|minus) +(?=[\d(])", lambda word: _IN_WORDS[word[1]]),
