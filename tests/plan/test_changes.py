@@ -268,5 +268,5 @@ def test_a_new_version_of_a_check_is_explained_by_its_own_change() -> None:
 
     params = Params(kind="math")
     now = catalog.version("check_answer", params)
-    assert _version("check_answer", params, now - 1)[0].endswith("(every part of an answer counts)")
+    assert _version("check_answer", params, now - 1)[0].endswith("a last letter are read rightly)")
     assert "without their reasoning" in _version("check_answer", params, now - 2)[0]

@@ -107,3 +107,13 @@ def test_the_written_spec_learns_solutions_and_chooses_by_accuracy_against_the_b
     assert not any(
         "<<" in row.answer + row.response for row in refinery.open_store(spec.store_path).examples("unnoted")
     )
+
+
+def test_a_writer_rewrites_under_the_same_checks():
+    write_rows(list(map(make_row, range(2, 14))))
+    with saying(solve) as url:
+        written = refinery.init("jars.jsonl", "lab", writer="w", writer_url=url, log=lambda _: None)
+        store = refinery.run(refinery.load_spec(written._file, ["sources.general.limit=2"]), ["refine"])
+    learnt = {row.question: row.response for row in store.examples("grounded")}
+    expected = ["7 * 4 = 28.\n#### 28", make_row(5)["answer"], make_row(6)["answer"]]
+    assert [learnt[make_row(n)["question"]] for n in (4, 5, 6)] == expected
