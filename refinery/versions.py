@@ -28,6 +28,7 @@ EXTRAS = {
     **dict.fromkeys(("math_verify", "regex", "py3langid"), "checks"),
     **dict.fromkeys(("datasets", "huggingface_hub", "pandas"), "hub"),
     **dict.fromkeys(("mcp", "anyio"), "mcp"),
+    **dict.fromkeys(("mammoth", "pdfplumber", "pdfminer"), "documents"),
     "gguf": "gguf",
     "openai": "batch",
     **dict.fromkeys(("ray", "pyarrow"), "ray"),

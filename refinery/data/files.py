@@ -5,6 +5,7 @@ column to value, and `Raw.place` is the row's location. Unreadable rows are yiel
 """
 
 import json
+import os
 import re
 from collections.abc import Iterator
 from itertools import islice
@@ -14,12 +15,13 @@ from typing import Literal, NamedTuple
 from refinery.data import Raw, json_rows, tables
 from refinery.data.columns import tells
 from refinery.data.content import Content, look, readable, text_of, unchanged
+from refinery.data.formats import documents
 from refinery.data.hub import read_saved
 from refinery.data.limits import bounded_rows
 from refinery.data.public.samples import draw_if_missing
 from refinery.data.settings import Layout
 from refinery.data.turns import laid_open
-from refinery.errors import UserError, did_you_mean
+from refinery.errors import UserError, did_you_mean, list_some
 
 JSON = (".json", ".jsonl", ".ndjson")
 SHEETS = (".xlsx", ".xlsm", ".xlsb", ".xls", ".ods")
@@ -46,11 +48,13 @@ def names_rows(text: str) -> bool:
     return _suffix(Path(text)) in SUFFIXES
 
 
-def read_path(path: Path, layout: Layout = "auto") -> Iterator[Raw]:
+def read_path(path: Path, layout: Layout = "auto", passage_words: int = documents.PASSAGE_WORDS) -> Iterator[Raw]:
     """Iterate over the rows of a file, a folder, a glob pattern (parts/*.jsonl), or a save_to_disk folder. Raises
     UserError if there is nothing to read."""
-    if message := absent(path):
+    if message := _lacks_documents(path) if layout == "passages" else absent(path):
         raise UserError(message)
+    if layout == "passages":
+        return bounded_rows(documents.read_passages(files_of(path, layout)[0], passage_words))
     path = path.expanduser()
     return bounded_rows(read_saved(path)) if is_saved(path) else _each(path, layout)
 
@@ -64,7 +68,7 @@ def head(path: Path, layout: Layout = "auto") -> tuple[list[tuple[str, ...]], li
     path. Reads as little as possible."""
     path = path.expanduser()
     names: list[str] = []
-    files, note = ([], "") if is_saved(path) else files_of(path)
+    files, note = ([], "") if is_saved(path) or layout == "passages" else files_of(path)
     if is_saved(path) and (info := next(iter(sorted(path.rglob("dataset_info.json"))), None)):
         names = list(json.loads(info.read_text("utf-8")).get("features") or {})
     elif files and look(files[0]).head.startswith(b"PAR1"):
@@ -94,9 +98,11 @@ def _each(path: Path, layout: Layout) -> Iterator[Raw]:
             yield from found.rows
 
 
-def files_of(path: Path) -> tuple[list[Path], str]:
+def files_of(path: Path, layout: Layout = "auto") -> tuple[list[Path], str]:
     """Return (files, note on skipped files) for a file, a folder or a glob pattern."""
     path = path.expanduser()
+    if layout == "passages":
+        return _list_documents(path)
     if path.is_file():
         return [path], ""
     if not path.is_dir():
@@ -109,6 +115,32 @@ def files_of(path: Path) -> tuple[list[Path], str]:
     if not train or not left:
         return list(found), ""
     return train, f"{path}: only the files of its split train are read, not {', '.join(left)}"
+
+
+def _list_documents(path: Path) -> tuple[list[Path], str]:
+    """Of a folder, without what tools have put there: hidden files, _build, node_modules and our own runs."""
+    found = [] if path.is_dir() else files_of(path)[0]
+    for folder, folders, names in os.walk(path):
+        built = [name for name in folders if name[0] in "._" or name == "node_modules"]
+        ours = [name for name in folders if name == "runs" and any(Path(folder, name).glob("*/*.duckdb"))]
+        folders[:] = set(folders) - {*built, *ours}
+        found += [file for name in names if name[0] != "." and (file := Path(folder, name)).is_file()]
+    others = [str(file) for file in sorted(found, key=_order) if not documents.is_document(file)]
+    note = f"Left out, since they are no documents: {list_some(others, 5)}." * bool(others)
+    return sorted(filter(documents.is_document, found), key=_order), note
+
+
+def _lacks_documents(path: Path, spec: Path | None = None) -> str | None:
+    if files_of(path, "passages")[0]:
+        return None
+    none = f"{path} has no documents: their names end in {', '.join(documents.CONVERTERS)}"
+    return none if path.expanduser().is_dir() else absent(path, spec) or none
+
+
+def names_documents(path: Path) -> bool:
+    """Whether most of the files that could be read at all are documents. A README does not make a data set one."""
+    found = files_of(path, "passages")[0]
+    return len(found) > len(set(files_of(path)[0]) - set(found))
 
 
 def _order(file: Path) -> list[str | int]:
@@ -127,14 +159,15 @@ def unreadable(path: Path, spec: Path | None = None, layout: Layout = "auto") ->
     A clone's sample of public data is drawn here, on its first use; raises UserError if that fails.
     """
     draw_if_missing(path)
-    if message := absent(path, spec):
-        return message
+    if layout == "passages":
+        return _lacks_documents(path, spec)
+    message = absent(path, spec)
     try:
-        if not is_saved(path.expanduser()):
+        if not message and not is_saved(path.expanduser()):
             opened(files_of(path)[0][0], layout)
     except UserError as error:
-        return str(error)
-    return None
+        message = str(error)
+    return message and message + "; `layout: passages` reads documents" * bool(spec and names_documents(path))
 
 
 def absent(path: Path, spec: Path | None = None) -> str | None:

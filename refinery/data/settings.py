@@ -24,7 +24,7 @@ Shipped = Literal[
     "test_prompts",
     "unanswered_prompts",
 ]
-Layout = Literal["auto", "headerless", "text"]
+Layout = Literal["auto", "headerless", "text", "passages"]
 
 
 class StoredSection(Section):
@@ -147,7 +147,12 @@ class SourceSpec(StoredSection):
     layout: Annotated[Layout, Later] = "auto"
     """For a file whose content does not show it. headerless: a table whose first line is a row; its columns are
     column1, column2, ... text: each paragraph, or each line if there are no blank ones, is a row with the column
-    `text`."""
+    `text`. passages: the path names documents (Markdown, text, HTML, Word, PDF), which are cut at their headings into
+    rows with the columns `file`, `heading` (from the title down), `passage`, and `text`, which is the last two. A file
+    that cannot be read is the bad row unreadable_document."""
+    passage_words: Annotated[PositiveInt, Later] = 150
+    """With layout: passages, paragraphs are joined up to this length. A table, a list or code is never cut, nor a
+    paragraph of up to 200 words."""
     instruction: Annotated[str | None, Later] = None
     """Text that states the task. It is put before each row's first user turn, with a blank line between them."""
     prompt: Template | None = None

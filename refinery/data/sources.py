@@ -11,6 +11,7 @@ import json
 from array import array
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import ExitStack, suppress
+from functools import partial
 from itertools import islice
 from pathlib import Path
 from typing import Any
@@ -20,6 +21,7 @@ import numpy as np
 from refinery.data import Raw, files
 from refinery.data.columns import CHAT_COLUMNS, of_row, shape
 from refinery.data.columns import unreadable as unreadable_columns
+from refinery.data.formats import documents
 from refinery.data.formats.chats import LeftOut, is_empty
 from refinery.data.hub import read_hub
 from refinery.data.limits import bounded_rows
@@ -217,8 +219,8 @@ def train_files(source: SourceSpec) -> tuple[list[Path], list[str]]:
     path = Path(source.path or "")
     if source.path is None or files.is_saved(path.expanduser()):
         return [], []
-    every = files.files_of(path)[0]
-    return without_held_out(every, source.path) if source.holds_out else (every, [])
+    every = files.files_of(path, source.layout)[0]
+    return without_held_out(every, source.path) if source.holds_out and source.layout != "passages" else (every, [])
 
 
 def _held_out_files(source: SourceSpec) -> bool:
@@ -236,12 +238,14 @@ def reading_key(source: SourceSpec) -> str | None:
     named = [source.path] if source.path else list(source.sql.tables.values()) if source.sql else []
     named += [str(_shipped_file(source.shipped))] if source.shipped else []
     named += [source.validation_path] if source.validation_path else []
-    read = [files.files_of(Path(name))[0] for name in named]
+    read = [files.files_of(Path(name), source.layout)[0] for name in named]
     if source.hub is not None or not all(read) or any(files.is_saved(Path(name)) for name in named):
         return None
     found = [file_digest(file) for each in read for file in each]
     version = [CHAT_VERSION, 2] if source.sql else CHAT_VERSION
     found += [file.name for file in train_files(source)[0]] if _held_out_files(source) else []
+    if source.layout == "passages":  # a file's name is a column
+        found += [str(documents.VERSION), *(str(file) for each in read for file in each)]
     return digest({"version": version, "files": found, "settings": source.model_dump(mode="json")})
 
 
@@ -300,9 +304,10 @@ def _shipped_file(name: str) -> Path:
 def read_raw_rows(source: SourceSpec) -> Iterator[Raw]:
     """Yield the rows as their file has them, one for each outcome of a `Reading`, and those past its `limit`."""
     if source.path is not None:
+        read = partial(files.read_path, layout=source.layout, passage_words=source.passage_words)
         for path in train_files(source)[0] if _held_out_files(source) else [Path(source.path)]:
-            yield from files.read_path(path, source.layout)
-        for raw in files.read_path(Path(source.validation_path), source.layout) if source.validation_path else ():
+            yield from read(path)
+        for raw in read(Path(source.validation_path)) if source.validation_path else ():
             yield raw._replace(values=raw.values and {"refinery_split": "validation", **raw.values})
     elif source.shipped:
         yield from files.read_path(_shipped_file(source.shipped))

@@ -161,7 +161,8 @@ def _describe_left_out(rows: Rows) -> Iterator[str]:
             yield f"Left out of {count:,} rows: {PARTS[label]} {keys}".rstrip() + "."
     if unwanted := rows.scan.bad[UNWANTED]:
         yield f"Left out: {unwanted:,} rows that are marked as bad answers, which no method here learns from."
-    if unreadable := rows.scan.bad.total() - unwanted:
+    yield from (f"Left out: {cause}." for cause in rows.scan.unread)
+    if unreadable := rows.scan.bad.total() - unwanted - len(rows.scan.unread):
         yield f"Left out: {unreadable:,} rows that cannot be read (the first: {rows.scan.first_bad})."
 
 

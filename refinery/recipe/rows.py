@@ -21,6 +21,7 @@ from refinery.checks.answer_kinds import (
     detect_kind,
 )
 from refinery.data import columns, files, pairs
+from refinery.data.formats.documents import UNREADABLE
 from refinery.data.settings import SourceSpec
 from refinery.data.sources import BadRows, Reading
 from refinery.data.splits import NAMES, normalise_prompt
@@ -56,6 +57,8 @@ class Scan:
     bad: Counter[str] = field(default_factory=Counter)
     """Rows that are left out, by reason."""
     first_bad: str = ""
+    unread: list[str] = field(default_factory=list)
+    """Each document that cannot be read, with the cause. However many there are, the others go on."""
     remarks: Counter[str] = field(default_factory=Counter)
     """Usable rows by what is left out of them, or looks wrong in them."""
     sample: list[Example] = field(default_factory=list)
@@ -154,10 +157,17 @@ class Rows:
         return round(self.counts["train"] * (self.scan.answers / self.count if self.has_turns else 1))
 
 
-def survey_rows(path: str, options: RowOptions, *, is_trained_on: bool = False, min_rows: int = MIN_ROWS) -> Rows:
+def survey_rows(
+    path: str,
+    options: RowOptions,
+    *,
+    is_trained_on: bool = False,
+    min_rows: int = MIN_ROWS,
+    choice: ColumnChoice | None = None,
+) -> Rows:
     """`is_trained_on`: a model has seen all the rows already. Raises UserError, in one line, for a file that is
     missing, empty, tiny or unlabelled."""
-    choice = choose_columns(path, options)
+    choice = choice or choose_columns(path, options)
     scan = _scan(path, choice.keys)
     if _has_reasoning_apart(choice, scan, options):
         choice = replace(choice, keys=choice.keys | {"thinking": "keep"})
@@ -225,7 +235,9 @@ def _scan(path: str, keys: dict[str, str], split: dict[str, float] | None = None
         for outcome in reading.outcomes():
             if (row := outcome.example) is None:
                 scan.bad[outcome.reason] += 1
-                if not scan.first_bad and outcome.reason != UNWANTED:
+                if outcome.reason == UNREADABLE:
+                    scan.unread.append(outcome.detail)
+                elif not scan.first_bad and outcome.reason != UNWANTED:
                     scan.first_bad = f"{outcome.reason} at {outcome.detail}"
                 continue
             scan.splits[row.split] += 1
@@ -244,7 +256,7 @@ def _scan(path: str, keys: dict[str, str], split: dict[str, float] | None = None
 
 
 def _check_usable(path: str, scan: Scan, min_rows: int) -> None:
-    count, bad = scan.splits.total(), scan.bad.total() - scan.bad[UNWANTED]
+    count, bad = scan.splits.total(), scan.bad.total() - scan.bad[UNWANTED] - len(scan.unread)
     if bad > MAX_BAD * (count + bad):
         share = f"{bad:,} of {count + bad:,} rows cannot be trained on (the first: {scan.first_bad})"
         raise UserError(f"{path}: {share}; give each a prompt and an answer, or remove it")

@@ -3,10 +3,13 @@
 import re
 from collections import Counter
 from dataclasses import dataclass, field, replace
+from pathlib import Path
+from typing import Any
 
 from refinery import templates
 from refinery.checks.answer_kinds import AnswerKind
-from refinery.data import columns
+from refinery.data import columns, files, limits
+from refinery.data.formats import documents
 from refinery.data.formats.chats import holds_turns, is_empty, parsed
 from refinery.data.turns import is_plain_texts
 from refinery.errors import UserError
@@ -55,7 +58,7 @@ _ANSWER_MARKS = [
 
 @dataclass(frozen=True)
 class ColumnChoice:
-    keys: dict[str, str]
+    keys: dict[str, Any]
     """Of a source: layout, prompt, answer and so on, as far as they are needed."""
     references: str | None = None
     """A template for the list of all right answers."""
@@ -72,7 +75,47 @@ class ColumnChoice:
 
 
 def choose_columns(path: str, options: RowOptions) -> ColumnChoice:
-    """Raises UserError, with options that would do, if the file does not show its prompts and answers."""
+    """Raises UserError, with options that would do, if the file does not show its prompts and answers. What is read as
+    rows is rows, whatever its name; documents are the rest."""
+    may_be_documents = not options.names_columns and files.names_documents(Path(path))
+    found = files.files_of(Path(path), "passages")[0] if may_be_documents else []
+    is_folder = may_be_documents and Path(path).expanduser().is_dir()
+    has_structure = is_folder or any(file.suffix.lower() not in documents.TEXT for file in found)  # .txt may be a table
+    if is_folder and options.answers == "documents":
+        return _choose_paragraphs(path)
+    try:
+        choice = _choose_among_columns(path, options)
+    except UserError:
+        if not has_structure:
+            raise
+        return _choose_paragraphs(path)
+    layout = choice.keys.get("layout")
+    is_prose = (layout == "text" and choice.document) or (layout == "headerless" and not is_folder)
+    if has_structure and is_prose and all(file.stat().st_size <= limits.PROSE_BYTES for file in found):
+        return _choose_paragraphs(path)
+    if is_folder:
+        note = f"The rows in {path} are read, and not its documents; --answers documents reads those instead."
+        return replace(choice, notes=[*choice.notes, note])
+    return choice
+
+
+def choose_passages(path: str) -> ColumnChoice:
+    """Return the choice for documents that are asked about."""
+    keys = {"layout": "passages", "prompt": "{{ heading }}", "answer": "{{ passage }}"}
+    return ColumnChoice(
+        keys, document="{{ text }}", notes=list(filter(None, files.files_of(Path(path), "passages")[1:]))
+    )
+
+
+def _choose_paragraphs(path: str) -> ColumnChoice:
+    """For documents that are learnt as text. Whole sections would be too few to hold some out."""
+    cut = "[(passage | length) // 2, 200] | min"
+    keys = {"prompt": f"{CONTINUE}{{{{ heading }}}}\n\n{{{{ passage[:{cut}] }}}}", "passage_words": 1}
+    choice = choose_passages(path)
+    return replace(choice, keys=choice.keys | keys | {"answer": f"{{{{ passage[{cut}:][:1200] }}}}"})
+
+
+def _choose_among_columns(path: str, options: RowOptions) -> ColumnChoice:
     head = Head(path, find_layout(path, options))
     choice = _split_single_text(head, options) or _join_columns(head, options)
     keys: dict[str, str] = {"layout": head.layout} if head.layout != "auto" else {}

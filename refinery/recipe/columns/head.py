@@ -28,6 +28,8 @@ class Head:
     def __init__(self, path: str, layout: Layout):
         self.path, self.layout = path, layout
         raws = list(map(laid_open, islice(files.read_path(Path(path), layout), HEAD)))
+        self.lines = len(raws)
+        """Bad rows too."""
         self.rows: list[dict[str, Any]] = [plain(raw.values) for raw in raws if raw.values]
         if not self.rows:
             first = f" ({raws[0].reason} at {raws[0].place}: {raws[0].cause or raws[0].detail})" if raws else ""
@@ -111,7 +113,9 @@ def find_layout(path: str, options: RowOptions) -> Layout:
         return "auto"
     has_labels = any(head.is_closed(name) and not head.values(name)[0].startswith(" ") for name in head.names)
     is_spaced = sum(each.startswith(" ") for name in head.names[1:2] for each in head.values(name)) > len(head.rows) / 2
-    if is_text and (is_spaced or not has_labels) and not options.names_columns:
+    filled = min((len(head.values(name)) for name in head.names[:2]), default=0)
+    is_regular = len(head.names) > 1 and filled >= max(3, 0.9 * head.lines)
+    if is_text and (is_spaced or not (has_labels or is_regular)) and not options.names_columns:
         return "text"  # prose has commas too
     return "headerless" if _begins_with_a_row(head) else "auto"
 
