@@ -42,6 +42,7 @@ outcomes: step position example_id action reason detail transient scores body re
 points: point number label keys
 preferences: step against example_id rater kind first choice texts model created_at
 readings: key fingerprint
+run_stages: run_id stage seconds peak_bytes forecast_seconds corrected_seconds forecast_bytes
 runs: id name spec spec_digest versions status started_at finished_at
 samples: checkpoint benchmark metric item value prompt target response fingerprint
 scores: checkpoint benchmark metric value low high n fingerprint higher_is_better settings
@@ -123,7 +124,9 @@ def test_a_store_of_the_first_layout_is_brought_up_to_date(tmp_path: Path, monke
     assert upgraded.runs()[0]["machine"] is None
     names = [row["name"] for row in upgraded.query("SELECT name FROM migrations ORDER BY applied_at")]
     assert names == [
-        *"initial readings preferences embeddings cells names passed costs cost_inputs choices graphs later".split()
+        *"initial readings preferences embeddings cells names passed costs cost_inputs choices graphs".split(),
+        "run_stages",
+        "later",
     ]
     assert described(path)[1] == []
 

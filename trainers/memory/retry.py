@@ -10,7 +10,7 @@ from refinery.errors import UserError
 from refinery.models.local.devices import Machine, find_machine, format_bytes, free_memory
 from trainers import processes
 from trainers.folder import OUT_OF_MEMORY, STATE, read_json, write_json
-from trainers.memory.fitting import Fitting, Workload, advise, choose_settings
+from trainers.memory.fitting import Fitting, Workload, advise, choose_settings, find_model_memory
 
 
 class Restart(UserError):
@@ -49,7 +49,8 @@ def note_out_of_memory(
         others = (
             f"other programs hold {format_bytes(taken)} of the GPU: end them, or " if taken > machine.memory / 5 else ""
         )
-        advice = advise([workload], replace(machine, memory=min(machine.memory, chosen.memory)))
+        too_little = chosen.memory + machine.memory - find_model_memory(machine)
+        advice = advise([workload], replace(machine, memory=min(machine.memory, too_little)))
         raise UserError(f"{job.name} seed {job.seed}: out of memory on {machine}; {others}{advice}")
     with contextlib.suppress(FileNotFoundError):  # another process may be writing it too
         note.parent.mkdir(exist_ok=True)
