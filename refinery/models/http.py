@@ -107,11 +107,21 @@ class Wire:
 
 
 def _read_authorities() -> list[bytes]:
-    """A bundle that cannot be read adds none; a server that needs it then fails with the cure."""
+    """What cannot be read of a bundle is left out; a server that needs it then fails with the cure."""
     with suppress(OSError):
         if path := next(filter(None, map(os.environ.get, BUNDLES)), None):
-            return re.findall(rb"(?s)-----BEGIN CERTIFICATE-----.+?-----END CERTIFICATE-----", Path(path).read_bytes())
+            found = re.findall(rb"(?s)-----BEGIN CERTIFICATE-----.+?-----END CERTIFICATE-----", Path(path).read_bytes())
+            return list(filter(_is_certificate, found))
     return []
+
+
+def _is_certificate(text: bytes) -> bool:
+    import ssl
+
+    with suppress(ssl.SSLError, ValueError):
+        ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT).load_verify_locations(cadata=text.decode("ascii"))
+        return True
+    return False
 
 
 def cancel_again() -> None:

@@ -4,6 +4,7 @@ import time
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, nullcontext, suppress
+from importlib.util import find_spec
 from itertools import islice
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -116,6 +117,9 @@ def _keeping_datasets(spec: Spec) -> AbstractContextManager[object]:
 
 def _check_before(spec: Spec, run: RunContext, stages: Sequence[str]) -> None:
     """Raise UserError, before anything is paid for, if a stage cannot run here or a benchmark cannot be loaded."""
+    if _emulates_bfloat16(spec):
+        cure = "set `dtype: auto` wherever the spec has it, or have the spec written anew"
+        run.progress.note(f"warning: this CPU has no bfloat16, and is many times slower in it; {cure}")
     if not (spec.train or spec.rewriters or spec.evaluate) or count() > 1:
         return
     from trainers.memory.check import check_memory, pending_methods
@@ -130,11 +134,8 @@ def _check_before(spec: Spec, run: RunContext, stages: Sequence[str]) -> None:
         run.progress.note(f"warning: {line}")
     if findings and (unused_gpu := find_unusable_gpu(spec.device)):
         run.progress.note(f"warning: {unused_gpu.message}; {unused_gpu.cure}")
-    if findings and _emulates_bfloat16(spec):
-        cure = "set `dtype: auto` wherever the spec has it, or have the spec written anew"
-        run.progress.note(f"warning: this CPU has no bfloat16, and is many times slower in it; {cure}")
     if "evaluate" in stages and (pending := pending_methods(spec, run.store, stages)):
-        _announce(spec, run, pending)
+        _announce(spec, run, pending, stages)
     for point in spec.points if "evaluate" in stages else ():
         if point.spec.evaluate and pending_methods(point.spec, run.store, stages):
             from refinery.pipeline.evaluate import load_benchmarks
@@ -147,11 +148,12 @@ def _check_before(spec: Spec, run: RunContext, stages: Sequence[str]) -> None:
 def _emulates_bfloat16(spec: Spec) -> bool:
     """A spec may have been written on another machine."""
     methods = [method.params for method in spec.train.methods.values()] if spec.train else []
-    is_asked = any(getattr(part, "dtype", "") == "bfloat16" for part in (spec.evaluate, *methods))
-    return is_asked and default_device() == "cpu" and has_bfloat16() is False
+    local = [entry for entry in spec.models.values() if entry.backend == "transformers"]
+    is_asked = any(getattr(part, "dtype", "") == "bfloat16" for part in (spec.evaluate, *methods, *local))
+    return is_asked and has_bfloat16() is False and bool(find_spec("torch")) and default_device() == "cpu"
 
 
-def _announce(spec: Spec, run: RunContext, pending: Sequence["Pending"]) -> None:
+def _announce(spec: Spec, run: RunContext, pending: Sequence["Pending"], stages: Sequence[str]) -> None:
     """Log the forecast. Raises UserError if a container would end the run on the way."""
     from trainers.memory.forecast import forecast_run
 
@@ -160,10 +162,14 @@ def _announce(spec: Spec, run: RunContext, pending: Sequence["Pending"]) -> None
         run.forecast = forecast_run(spec, pending, machine)
     if run.forecast is None:
         return
-    name, largest = max(run.forecast.stages.items(), key=lambda each: each[1].memory)
-    if machine.is_limited and largest.memory > machine.memory:
-        needs = f"the stage {name} needs up to {format_bytes(largest.memory)} of memory, more than {machine}"
-        raise UserError(f"{needs}; raise its limit, take smaller models, or have the spec written anew in it")
+    needs = {name: run.forecast.stages[name].memory for name in stages if name != "report"}  # by then all is stored
+    if (excess := max(needs.values()) - machine.memory) > 0:
+        name = max(needs, key=needs.__getitem__)
+        problem = f"the stage {name} may need {format_bytes(excess)} more than {machine}"
+        line = f"{problem}; take smaller models, or a lower `batch_size` under `evaluate` and `models`"
+        if machine.is_limited:
+            raise UserError(f"{line}, or raise the limit")
+        run.progress.note(f"warning: {line}")
     run.progress.note(str(run.forecast))
 
 

@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import Any
 
 from refinery.errors import UserError
-from refinery.models.local.devices import find_machine, format_bytes, using_device
+from refinery.models.local.devices import Machine, find_machine, format_bytes, using_device
 from refinery.pipeline.progress import to_stderr
 from refinery.recipe.engine import choose_vllm_context
 from refinery.recipe.outline import Block, Entry, merge_blocks, render_yaml
@@ -49,9 +49,7 @@ def fit_outline(
     assert start.train is not None
     defaults = start.train.defaults
     with using_device(start.device), needed_by("choosing settings"):
-        machine = find_machine()
-        if defaults.get("dtype") in ("auto", "float32"):  # one `--set` then keeps a CPU in float32 throughout
-            machine = replace(machine, fast_bfloat16=False)
+        machine = heed_dtype(find_machine(), start)
         base = load_base(start)
         settings = choose_settings(base, rows, machine, defaults, rewrites=rewrites)
         settings = replace(settings, inference=Inference(machine.choose_fast_dtype(base.skeleton.config)))
@@ -71,6 +69,12 @@ def fit_outline(
         f"model {base.name}: even with LoRA and one row at a time, training needs about {peak}, "
         f"too much for {machine}; take a smaller model, or shorter rows"
     )
+
+
+def heed_dtype(machine: Machine, premises: Spec) -> Machine:
+    """One `--set train.defaults.dtype=auto` keeps a CPU in float32 throughout."""
+    is_wide = premises.train is not None and premises.train.defaults.get("dtype") in ("auto", "float32")
+    return replace(machine, fast_bfloat16=False) if is_wide else machine
 
 
 def _load_outline(outline: Block, overrides: Sequence[str], path: Path) -> Spec:

@@ -29,7 +29,7 @@ from refinery.errors.disks import FREE_SPACE, full_disk_reason
 from refinery.records import as_json, from_json
 from refinery.store.digest_set import Names
 from refinery.store.lock import exclusive
-from refinery.store.migrations import migrate, pending
+from refinery.store.migrations import FOR_WRITERS, migrate, pending
 from refinery.store.torn_blocks import has_write_ahead_log, mend_torn_blocks
 from refinery.versions import needed_by
 
@@ -136,7 +136,7 @@ class Database:
             current = False
         else:
             with self._open(write=False) as connection:
-                current = not self._pending(connection)
+                current = {*self._pending(connection)} <= (FOR_WRITERS if read_only else set())
         if not current and self._glances:
             raise UserError(f"{path}: the layout is an older Refinery's")
         if not current:

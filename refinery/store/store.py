@@ -74,12 +74,14 @@ class Store(StoredRows, StoredAnswers):
         self.replace("run_stages", [row], ["run_id", "stage"])
 
     def run_stages(self) -> list[Row]:
-        """Return, of each stage, the run that worked longest on it since the last one with a forecast began: a command
-        that is repeated finds the work done."""
-        timed = "WITH timed AS (SELECT s.*, r.started_at FROM run_stages s JOIN runs r ON r.id = s.run_id)"
-        since = "SELECT coalesce(max(started_at), '-infinity') FROM timed WHERE forecast_seconds IS NOT NULL"
+        """Return each stage as the run that worked longest on it had it, since a repeated command finds the work
+        done. Only runs of one spec count: the newest that had a forecast, or else the newest."""
+        if not self.query("FROM migrations WHERE name = 'run_stages'"):
+            return []
+        timed = "SELECT s.*, r.spec_digest, r.started_at FROM run_stages s JOIN runs r ON r.id = s.run_id"
+        newest = "SELECT spec_digest FROM timed ORDER BY forecast_seconds IS NULL, started_at DESC LIMIT 1"
         longest = "row_number() OVER (PARTITION BY stage ORDER BY seconds DESC) = 1"
-        return self.query(f"{timed} FROM timed WHERE started_at >= ({since}) QUALIFY {longest}")
+        return self.query(f"WITH timed AS ({timed}) FROM timed WHERE spec_digest = ({newest}) QUALIFY {longest}")
 
     def runs(self) -> list[Row]:
         """Newest first."""

@@ -1,6 +1,8 @@
 """What a run sets of OpenMP, and when it takes bfloat16."""
 
 import os
+import subprocess
+import sys
 from functools import partial
 
 import pytest
@@ -42,3 +44,10 @@ def test_bfloat16_needs_its_instructions_and_a_timed_gain(tmp_path, monkeypatch,
     machine = find_machine()
     assert machine.choose_fast_dtype(LlamaConfig()) == dtype and machine.resolve_dtype("auto") == "float32"
     assert machine.choose_fast_dtype(LlamaConfig(hidden_size=128)) == "auto"
+
+
+@pytest.mark.slow
+def test_a_cpu_whose_kernels_for_bfloat16_are_hidden_stays_in_float32():
+    code = "from refinery.models.local.devices import find_machine; print(find_machine().fast_bfloat16)"
+    hidden = os.environ | {"ONEDNN_MAX_CPU_ISA": "AVX2"}
+    assert subprocess.check_output([sys.executable, "-c", code], env=hidden, text=True).strip() == "False"

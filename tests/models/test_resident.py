@@ -35,7 +35,7 @@ def test_a_limit_is_found_in_any_group_above_the_process(tmp_path, monkeypatch, 
 
 @pytest.mark.parametrize(
     ("ceiling", "in_use", "host", "threshold"),
-    [(None, 4, 64, 5), (None, 9, 12, 9.6), (None, 10, 12, 10.4), (10, 4, 64, 9.3), (10, 10, 64, 10.4)],
+    [(None, 4, 64, 5), (None, 9, 12, 9.6), (None, 10, 12, 10.4), (10, 4, 64, 9.3), (10, 10, 64, 10.4), (12, 5, 8, 6.4)],
 )
 def test_trimming_follows_the_ceiling_or_the_use_and_not_the_host(ceiling, in_use, host, threshold):
     assert resident.HeapTrimmer(ceiling, in_use).find_threshold(host) == pytest.approx(threshold)

@@ -12,7 +12,7 @@ import yaml
 from refinery.models.local.devices import Machine, format_bytes
 from refinery.pipeline.context import RunContext
 from refinery.pipeline.progress import Progress
-from refinery.pipeline.run import _check_before
+from refinery.pipeline.run import STAGES, _check_before
 from refinery.spec.load import load_spec
 from refinery.store.store import Store
 from tests.cli_tools import call
@@ -171,6 +171,14 @@ def test_a_container_refuses_what_a_host_only_warns_of(monkeypatch) -> None:
 
 STEERED = {**TRAIN, "defaults": {"max_steps": 9, "batch_size": 2, "schedule": "until_learnt", "min_epochs": 9}}
 SCORED = {"general": ["lab_choice"], "limit": 2}
+
+
+@pytest.mark.parametrize(("gib", "is_limited", "warnings"), [(2, True, 0), (1, False, 1)])
+def test_a_run_goes_on_in_a_container_that_holds_it_and_on_any_host(monkeypatch, gib, is_limited, warnings) -> None:
+    monkeypatch.setattr("refinery.pipeline.run.find_machine", lambda: Machine("cpu", gib * GIB, is_limited=is_limited))
+    spec, lines = write_spec(train=STEERED, evaluate=SCORED), []
+    _check_before(spec, RunContext(Store(spec.store_path), "", Progress(lines.append)), list(STAGES))
+    assert sum("more than" in line for line in lines) == warnings and "from scratch" in lines[-1]
 
 
 def test_a_run_that_a_container_would_end_is_refused_before_its_first_stage(monkeypatch) -> None:

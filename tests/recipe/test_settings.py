@@ -123,10 +123,10 @@ def test_the_forecast_counts_seeds_and_budget_and_needs_a_cpu(monkeypatch):
 
 
 def test_the_first_steps_correct_what_is_still_to_come():
-    stages = {name: forecast.StageForecast(60, 600 if name == "train" else 60, 1) for name in STAGES}
+    stages = {name: forecast.StageForecast(68, 608 if name == "train" else 68, 1) for name in STAGES}
     announced = forecast.RunForecast(stages, {"sft": 2.0})
     steps = [6.0] * (forecast.PACE_STEPS - 1)
     assert announced.correct("sft", steps) is None and announced.correct("other", [*steps, 6.0]) is None
     corrected = announced.correct("sft", [*steps, 900.0])  # one step that saved a checkpoint
-    assert [stage.seconds for stage in corrected.stages.values()] == [60, 180, 180, 60]
-    assert corrected.describe_rest().startswith("about 6 min (33 min if")
+    assert [stage.seconds for stage in corrected.stages.values()] == [68, 188, 188, 68]
+    assert corrected.describe_rest().startswith("about 7 min (34 min if")

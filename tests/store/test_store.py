@@ -109,6 +109,26 @@ def test_final_layout_is_pinned_and_every_column_is_described(store: Store) -> N
     assert bare == []
 
 
+def test_a_resumed_run_does_not_hide_what_its_stages_took_and_another_spec_does(store: Store) -> None:
+    def add(spec: str, **seconds: float) -> dict[str, float]:
+        run = store.start_run("a", "x", spec, {})
+        for stage, took in seconds.items():
+            store.add_run_stage({"run_id": run, "stage": stage, "seconds": took, "forecast_seconds": 1.0})
+        return {row["stage"]: row["seconds"] for row in store.run_stages()}
+
+    add("first", refine=600)
+    assert add("first", refine=0.2, train=50) == {"refine": 600, "train": 50}
+    assert add("edited", refine=3) == {"refine": 3}
+
+
+def test_a_store_without_stages_is_read_as_it_is(store: Store) -> None:
+    with duckdb.connect(str(store.path)) as connection:
+        connection.execute("DROP TABLE run_stages; DELETE FROM migrations WHERE name = 'run_stages'")
+    before = store.path.read_bytes()
+    assert Store(store.path, read_only=True, glances=True).run_stages() == [] and store.path.read_bytes() == before
+    assert Store(store.path).query("FROM run_stages") == []
+
+
 LATER = "ALTER TABLE runs ADD COLUMN machine VARCHAR"
 
 

@@ -105,5 +105,4 @@ def test_the_base_is_interpolated_tensor_by_tensor_where_its_files_allow(job, tm
     torch.testing.assert_close(merged, {name: each - 0.125 for name, each in after.items()})
     shapes = loading.skeleton(str(base))
     assert len(loaded) == loads
-    monkeypatch.setattr(host, "MERGING_BYTES", 0)
-    assert host._count_merging_bytes(shapes, base) == 4 * loads * shapes.num_parameters()
+    assert host._count_merging_bytes(shapes, base, 0) == 4 * loads * shapes.num_parameters()

@@ -76,8 +76,12 @@ class RunForecast:
         if len(step_seconds) < PACE_STEPS or method not in self.step_seconds:
             return None
         factor = median(step_seconds) / self.step_seconds[method]
+
+        def scale(seconds: float) -> float:
+            return STAGE_SECONDS + factor * (seconds - STAGE_SECONDS)
+
         paced = {
-            name: replace(stage, seconds=factor * stage.seconds, most_seconds=factor * stage.most_seconds)
+            name: replace(stage, seconds=scale(stage.seconds), most_seconds=scale(stage.most_seconds))
             for name, stage in self.stages.items()
             if name in ("train", "evaluate")
         }

@@ -24,8 +24,9 @@ from trainers.weights.stored import is_stored_as_loaded
 
 STATE_BYTES = 12
 """For each trained weight in a state to resume from: itself and AdamW's moments, in float32."""
-MERGING_BYTES = 10
-"""For each weight of the tensor that is being merged: the base's as stored and in float32, and the result."""
+MERGING_BYTES, PRUNING_BYTES = 10, 40
+"""For each weight of the tensor that is being merged: the base's as stored and in float32, and the result; for a method
+that does more than scale the update, its scores and their order too."""
 
 
 @dataclass(frozen=True)
@@ -104,17 +105,18 @@ def estimate_host(spec: Spec, pending: Sequence[Pending], machine: Machine) -> H
         kept = 2 if (params.max_steps or math.inf) >= params.save_every else int(params.stop_after < 1)
         states = max(states, kept * STATE_BYTES * trained + (4 * weights if params.init else 0))
         memory = max(memory, whole, 4 * weights if lora is None or params.init else 0)
-        if catalog.method(each.method.method).change:
-            memory = max(memory, _count_merging_bytes(model, spec.model_ref.find_folder()))
+        if (method := catalog.method(each.method.method)).change:
+            at_work = MERGING_BYTES if method.share_kept else PRUNING_BYTES
+            memory = max(memory, _count_merging_bytes(model, spec.model_ref.find_folder(), at_work))
     return HostNeeds(checkpoints + delivered, states, memory, temporary)
 
 
-def _count_merging_bytes(model: Any, folder: Path | None) -> int:
+def _count_merging_bytes(model: Any, folder: Path | None, at_work: int) -> int:
     """The tuned weights in float32, and of the base one tensor at a time if its files allow that. A base that is not
     downloaded yet is taken to allow it."""
     largest = max(each.numel() for each in model.parameters())
     is_whole = folder is not None and bool(weight_files(folder)) and not is_stored_as_loaded(model, folder)
-    return int(4 * model.num_parameters() * (1 + is_whole) + MERGING_BYTES * largest)
+    return int(4 * model.num_parameters() * (1 + is_whole) + at_work * largest)
 
 
 def _count_served_bytes(spec: Spec, weights: int) -> int:

@@ -1,7 +1,7 @@
 """The most memory that each stage of a run holds on a CPU. Loads no weights.
 
 It adds to the estimates that settings are fitted by (fitting.py, inference.py) exactly the headroom that they are
-fitted with, so a run that fits announces no more than the machine has.
+fitted with. Beyond those it counts what no setting changes: another writer, merging, and the report's encoders.
 """
 
 from collections.abc import Sequence
@@ -30,19 +30,22 @@ def estimate_peaks(
     scoring = estimate_generation(model, rows, tokens, dtype, machine)
     training = max(chosen.memory for each in workloads if (chosen := choose_settings(each, machine)))
     encoders = estimate_encoders(spec)
+    diagnoses = any(each.method.data in spec.graph for each in pending)  # how the rows differ from the source's
     needs = {
         "refine": _estimate_writers(spec, tokens, machine) + encoders,
         "train": max(training, scoring, estimate_host(spec, pending, machine).memory),
         "evaluate": scoring + encoders,
-        "report": estimate_encoder_bytes([ENCODER, CROSS_ENCODER]),  # for the diagnostics of the rows
+        "report": max(scoring, estimate_encoder_bytes([ENCODER, CROSS_ENCODER]) if diagnoses else 0),
     }
     return {stage: add_headroom(needed, machine) for stage, needed in needs.items()}
 
 
 def estimate_encoders(spec: Spec) -> int:
     """Those of the graph, and the one that scores similarity."""
+    domain = spec.evaluate.domain if spec.evaluate else []
+    scoring = [ENCODER] * any(name.endswith("similarity") for name in domain)
     named = (name for step in spec.graph.values() for _, name in marked(step.params, "encoder"))
-    return estimate_encoder_bytes([ENCODER, *named])
+    return estimate_encoder_bytes([*scoring, *named])
 
 
 def _estimate_writers(spec: Spec, tokens: int, machine: Machine) -> int:

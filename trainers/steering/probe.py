@@ -46,7 +46,8 @@ def probe_rate(workload: Workload, tokenizer: Any, load: Callable[[Workload], Ru
     """`load` makes a run with fresh weights."""
     plain = _plan_trial(workload, tokenizer)
     job, tokens = plain.job, [[row.prompt, row.answer] for row in plain.course.prepared.rows]
-    name = digest([VERSION, job.base_identity, job.params.model_dump(mode="json", include=SHARED), tokens])
+    version = VERSION + (job.params.dtype in ("float16", "bfloat16"))  # their readings have a version more
+    name = digest([version, job.base_identity, job.params.model_dump(mode="json", include=SHARED), tokens])
     file, bench = job.out / FOLDER / f"{name}.json", _Bench()
     trials = [RateTrial(**each) for each in (processes.shared(partial(read_json, file)) or {}).get("trials", ())]
     while not (trials and choose_rate(trials).is_final):
@@ -112,7 +113,9 @@ class _Bench:
             raise UserError(f"{run.job.name}: no step has a finite gradient, so no learning rate is measured; {cure}")
         model = trainer.deepspeed or trainer.model
         # Three steps move most weights by less than bfloat16 resolves, so rounded ones would hide what the rate does.
-        with nullcontext() if run.arguments["use_cpu"] else trainer.accelerator.autocast():
+        is_wide = run.arguments["use_cpu"] and processes.count() == 1
+        model = trainer.accelerator.unwrap_model(model, keep_fp32_wrapper=False) if is_wide else model
+        with nullcontext() if is_wide else trainer.accelerator.autocast():
             return RateTrial(
                 rate, self.loss_before, measure_fit(model, rows).loss, measure_drift(model, self.reference)
             )

@@ -76,7 +76,8 @@ def _list_dtypes() -> tuple[torch.dtype, ...]:
     """Those that oneDNN multiplies on this CPU."""
     if not _has_onednn():
         return ()
-    return (torch.float32, torch.bfloat16) if has_bfloat16() else (torch.float32,)
+    has_kernels = has_bfloat16() and torch.ops.mkldnn._is_mkldnn_bf16_supported()
+    return (torch.float32, torch.bfloat16) if has_kernels else (torch.float32,)
 
 
 @cache

@@ -13,7 +13,8 @@ from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
 
-PAGES, OWN_GROUPS, GROUPS = Path("/proc/self/statm"), Path("/proc/self/cgroup"), Path("/sys/fs/cgroup")
+PAGES, STATUS = Path("/proc/self/statm"), Path("/proc/self/status")
+OWN_GROUPS, GROUPS = Path("/proc/self/cgroup"), Path("/sys/fs/cgroup")
 LIMIT_FILES = {"": "memory.max", "memory": "memory.limit_in_bytes"}
 """By controller: version 2 of control groups names none."""
 PACKED_SHARE = 1 / 16
@@ -63,9 +64,11 @@ def read_resident_bytes() -> int:
 
 
 def read_highest_bytes() -> int:
-    """Return the most that the process has held since it began."""
+    """Return the most that the process has held since it began. Linux's `getrusage` would count its parent's too."""
     import resource
 
+    with suppress(OSError, IndexError):
+        return 1024 * int(STATUS.read_text("utf-8", "replace").partition("VmHWM:")[2].split()[0])
     return resource.getrusage(resource.RUSAGE_SELF).ru_maxrss * (1 if sys.platform == "darwin" else 1024)
 
 
@@ -77,9 +80,8 @@ class HeapTrimmer:
     """The most that a trim has left."""
 
     def find_threshold(self, host: int) -> float:
-        unplanned = min((1 + GAPS) * self.in_use, CROWDED_SHARE * host)
-        wanted = BELOW_CEILING * self.ceiling if self.ceiling else unplanned
-        return max(wanted, (1 + LEAST_GAPS) * self.in_use)
+        wanted = BELOW_CEILING * self.ceiling if self.ceiling else (1 + GAPS) * self.in_use
+        return max(min(wanted, CROWDED_SHARE * host), (1 + LEAST_GAPS) * self.in_use)
 
     def start(self, trim: Callable[[], object]) -> None:
         threading.Thread(target=self._watch, args=[trim], name="heap", daemon=True).start()

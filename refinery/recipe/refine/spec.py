@@ -14,7 +14,7 @@ from refinery.recipe import sections
 from refinery.recipe.aims import solving
 from refinery.recipe.describe import describe_example
 from refinery.recipe.engine import choose_vllm_context
-from refinery.recipe.fit import read_premises
+from refinery.recipe.fit import heed_dtype, read_premises
 from refinery.recipe.options import RowOptions
 from refinery.recipe.outline import Block, Entry, merge_blocks
 from refinery.recipe.refine.purposes import (
@@ -154,7 +154,7 @@ def _fit_writer(
         from refinery.models.local.kv_cache import can_join
         from refinery.models.local.search import MAX_DISCARDED
 
-        machine, base = find_machine(), load_base(start)
+        machine, base = heed_dtype(find_machine(), start), load_base(start)
         settings = choose_settings(base, rows, machine, {}, rewrites=True)
         can_search = may_search and can_join(base.skeleton) and _read_preset(overrides) in (None, "constrained")
         is_constrained = can_search and _is_strict(settings, rows) and not settings.reasoning_tokens
