@@ -40,16 +40,17 @@ def fit_outline(
     path: Path,
     *,
     rewrites: bool = False,
+    has_small_steps: bool = False,
     log: Callable[[str], None] = to_stderr,
 ) -> tuple[Block, Settings]:
     """Return the outline that `build` makes for the first of full fine-tuning, LoRA and (on CUDA) LoRA over 4-bit
     weights that fits. Micro-batch and gradient checkpointing are chosen when training begins, so the spec suits other
-    cards too. `path` names the spec in messages. Raises UserError if nothing fits."""
+    cards too. `path` names the spec in messages. `has_small_steps`: see `heed_dtype`. Raises UserError if nothing fits."""
     start, premises = read_premises(model, overrides, path)
     assert start.train is not None
     defaults = start.train.defaults
     with using_device(start.device), needed_by("choosing settings"):
-        machine = heed_dtype(find_machine(), start)
+        machine = heed_dtype(find_machine(), start, has_small_steps=has_small_steps)
         base = load_base(start)
         settings = choose_settings(base, rows, machine, defaults, rewrites=rewrites)
         settings = replace(settings, inference=Inference(machine.choose_fast_dtype(base.skeleton.config)))
@@ -71,9 +72,11 @@ def fit_outline(
     )
 
 
-def heed_dtype(machine: Machine, premises: Spec) -> Machine:
-    """One `--set train.defaults.dtype=auto` keeps a CPU in float32 throughout."""
-    is_wide = premises.train is not None and premises.train.defaults.get("dtype") in ("auto", "float32")
+def heed_dtype(machine: Machine, premises: Spec, *, has_small_steps: bool = False) -> Machine:
+    """One `--set train.defaults.dtype=auto` keeps a CPU in float32 throughout. That is the default for a training run
+    that `has_small_steps`: bfloat16 would round a third of its update away."""
+    asked = premises.train.defaults.get("dtype") if premises.train else None
+    is_wide = asked in ("auto", "float32") or (asked is None and has_small_steps)
     return replace(machine, fast_bfloat16=False) if is_wide else machine
 
 

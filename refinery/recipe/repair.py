@@ -94,7 +94,7 @@ def write_repair_spec(
             Block(train=Block(defaults=lora)),
         )
 
-    outline, settings = fit_outline(build, base, surveyed, overrides, target, log=log)
+    outline, settings = fit_outline(build, base, surveyed, overrides, target, has_small_steps=True, log=log)
     write_spec(target, command, outline, path or None)
     for line in [*describe_long_rows(settings), f"wrote {target}"]:
         log(line)

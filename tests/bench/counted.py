@@ -50,7 +50,8 @@ def measuring(run, stage):
 def save_shares():
     from refinery.models.local.linears import time_product
 
-    peak = 2 / time_product("float32" if any("dtype=float32" in each for each in sys.argv) else "bfloat16")
+    is_wide = "repair" in sys.argv or any("dtype=float32" in each for each in sys.argv)
+    peak = 2 / time_product("float32" if is_wide else "bfloat16")
     of_peak = {stage: round(rate / peak, 3) for stage, rate in shares.items()}
     Path("products.json").write_text(json.dumps({"peak_gflops": round(peak / 1e9), "share_of_peak": of_peak}), "utf-8")
 

@@ -221,7 +221,11 @@ def format_forecasts():
     from tests.bench import aims
 
     results = json.loads(RESULTS.read_text("utf-8"))
-    titles = {"float32": "the intents in float32", "short": "the intents", "repair": "`repair` of their plain SFT"}
+    titles = {
+        "float32": "the intents in float32",
+        "short": "the intents in bfloat16",
+        "repair": "`repair` of their plain SFT, on one core",
+    }
     runs = {f"SmolLM2-135M, {title}": results[name]["forecast"] for name, title in titles.items()}
     pieces = {
         name: json.loads(file.read_text("utf-8")) for name in aims.PIECES for file in aims.RESULTS.glob(f"{name}.json")

@@ -12,6 +12,7 @@ import refinery
 from refinery.lab import BASE
 from refinery.models.files.reference import ModelRef
 from refinery.models.local.devices import Machine
+from refinery.recipe.repair import write_repair_spec
 from refinery.store.store import Store
 from tests.cli_tools import call
 from tests.gpu.twins import GIB, SHAPES, write_shapes
@@ -170,3 +171,11 @@ def test_real_vllm_generates_and_scores_for_the_one_command_and_for_an_adapter(m
 def _sums_of_sft(store):
     (row,) = [row for row in store.checkpoints() if row["name"].startswith("sft") and row["role"] == "final"]
     return store.samples(row["fingerprint"], "lab_sums")
+
+
+@pytest.mark.parametrize(("asked", "is_fast"), [([], False), (["train.defaults.dtype=bfloat16"], True)])
+def test_repair_takes_bfloat16_on_a_cpu_only_if_asked(monkeypatch, asked, is_fast):
+    monkeypatch.setattr("refinery.recipe.fit.find_machine", lambda: Machine("cpu", 64 * GIB, fast_bfloat16=True))
+    monkeypatch.setattr("refinery.models.local.devices.WIDE", 1)
+    spec = write_repair_spec(shutil.copytree(BASE, "tuned"), "lab", overrides=asked)
+    assert (spec.evaluate.dtype == "bfloat16") == is_fast

@@ -283,6 +283,15 @@ def test_the_rate_follows_the_tasks_share_of_the_loss(task, factor):
 
 
 @pytest.mark.slow
+def test_a_cpu_measures_the_same_rate_for_bfloat16(job, tmp_path):
+    jobs = (
+        job("sft", learning_rate="auto", dtype=each, _out=tmp_path / each, **WATCHED)
+        for each in ("float32", "bfloat16")
+    )
+    wide, narrow = (read_manifest(train(each)) for each in jobs)
+    assert narrow["compute_dtype"] == "bfloat16" and narrow["rate_probe"] == wide["rate_probe"]
+
+
 def test_only_a_measured_rate_is_damped(job, tmp_path, monkeypatch):
     monkeypatch.setattr("trainers.steering.callback.damp_rate", lambda logged: 0.5)
     store, keys = Store(tmp_path / "store.duckdb"), {**UNTIL_LEARNT, **WATCHED, "max_steps": 6, "max_drift": 9}

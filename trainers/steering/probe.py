@@ -2,14 +2,13 @@
 learn the same rows share them."""
 
 from collections.abc import Callable
-from contextlib import nullcontext
 from dataclasses import asdict, dataclass, replace
 from functools import partial
 from statistics import median
 from typing import Any
 
 from refinery.errors import UserError
-from refinery.models.local.devices import release_memory
+from refinery.models.local.devices import default_device, release_memory
 from refinery.records import digest
 from trainers import data, processes
 from trainers.folder import read_json, write_json
@@ -46,7 +45,7 @@ def probe_rate(workload: Workload, tokenizer: Any, load: Callable[[Workload], Ru
     """`load` makes a run with fresh weights."""
     plain = _plan_trial(workload, tokenizer)
     job, tokens = plain.job, [[row.prompt, row.answer] for row in plain.course.prepared.rows]
-    version = VERSION + (job.params.dtype in ("float16", "bfloat16"))  # their readings have a version more
+    version = VERSION + (job.params.dtype == "float16")  # whose skipped steps once counted
     name = digest([version, job.base_identity, job.params.model_dump(mode="json", include=SHARED), tokens])
     file, bench = job.out / FOLDER / f"{name}.json", _Bench()
     trials = [RateTrial(**each) for each in (processes.shared(partial(read_json, file)) or {}).get("trials", ())]
@@ -69,6 +68,8 @@ def _plan_trial(workload: Workload, tokenizer: Any) -> Workload:
     if not prepared.rows[0].answer:  # the method learns from rollouts
         prepared = data.prepare(learnt(job), tokenizer, max_length=job.params.max_length)
     kept = job.params.model_dump(include={*SHARED, "micro_batch_size", "gradient_checkpointing"})
+    if job.params.lora is None and kept["dtype"] == "bfloat16" and default_device() == "cpu":
+        kept["dtype"] = "float32"  # three steps move most weights by less than bfloat16 resolves
     params, samples = TrainParams(**kept, schedule="constant", warmup_ratio=0), STEPS * job.params.batch_size
     rows = data.spread([row for row in prepared.rows if row.answer], samples)
     course = Course(replace(prepared, rows=rows), STEPS, data.order(len(rows), samples, 0), {})
@@ -112,10 +113,7 @@ class _Bench:
             cure = "set `dtype: float32`" if run.arguments["fp16"] else "check that the model answers at all"
             raise UserError(f"{run.job.name}: no step has a finite gradient, so no learning rate is measured; {cure}")
         model = trainer.deepspeed or trainer.model
-        # Three steps move most weights by less than bfloat16 resolves, so rounded ones would hide what the rate does.
-        is_wide = run.arguments["use_cpu"] and processes.count() == 1
-        model = trainer.accelerator.unwrap_model(model, keep_fp32_wrapper=False) if is_wide else model
-        with nullcontext() if is_wide else trainer.accelerator.autocast():
+        with trainer.accelerator.autocast():
             return RateTrial(
                 rate, self.loss_before, measure_fit(model, rows).loss, measure_drift(model, self.reference)
             )
