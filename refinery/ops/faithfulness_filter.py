@@ -19,6 +19,7 @@ from refinery.checks.faithfulness import (
     CHECK_VERSION,
     CROSS_ENCODER_RIGHT,
     KNOWN_PAIRS,
+    MIN_JUDGE_RIGHT,
     SURE,
     Checked,
     Faithfulness,
@@ -120,8 +121,8 @@ def advice(params: Params, outcomes: Iterable[Outcome]) -> str | None:
 
 def _describe_trial(params: Params, score: int) -> str:
     result = f"as a judge, models.{params.judge} got {score} of {len(KNOWN_PAIRS)} known pairs right"
-    result += f" and the cross-encoder {CROSS_ENCODER_RIGHT}"
-    if score > CROSS_ENCODER_RIGHT:
+    result += f" (the cross-encoder gets {CROSS_ENCODER_RIGHT}, and {MIN_JUDGE_RIGHT} are needed)"
+    if score >= MIN_JUDGE_RIGHT:
         return f"{result}, so it checked the rows (a model that judges its own texts may overlook its own mistakes)"
     checks = "rules" if params.translation or params.cross_encoder is None else "rules and entailment"
     unread = ", and nothing checked that the instruction was followed" * bool(params.instruction)

@@ -214,7 +214,7 @@ def describe_checks(rows: Rows, purpose: RewritePurpose, judge: JudgeOptions, wr
         return f"Each rewrite is checked by rules, then by {who}; {keeps}."
     if not writer.url:
         return f"Each rewrite is checked by {plain}; {keeps}."
-    trial = f"The writer is tried as a judge on {len(KNOWN_PAIRS)} known pairs, and judges itself if it does better"
+    trial = f"The writer is tried as a judge on {len(KNOWN_PAIRS)} known pairs, and judges itself if it does far better"
     return f"{trial} than the cross-encoder. Else each rewrite is checked by {plain}; {keeps}."
 
 

@@ -205,8 +205,8 @@ def test_a_judge_that_runs_out_of_tokens_names_its_own_key(run, row, fake, verdi
     assert "`judge_max_tokens`" in faithfulness_filter.advice(faithfulness_filter.Params(**keys), [outcome])
 
 
-@pytest.mark.parametrize(("lead", "reader"), [(0, "entailment"), (1, "judge")])
-def test_a_judge_on_trial_is_used_only_if_it_beats_the_cross_encoder(run, row, fake, lead, reader):
+@pytest.mark.parametrize(("lead", "reader"), [(1, "entailment"), (2, "judge")])
+def test_a_judge_on_trial_is_used_only_if_it_clearly_beats_the_cross_encoder(run, row, fake, lead, reader):
     def answer(model, messages, sample):
         for texts, is_faithful in KNOWN_PAIRS[: CROSS_ENCODER_RIGHT + lead]:
             if f"Response:\n{texts.response}\n" in messages[0]["content"]:
@@ -216,9 +216,9 @@ def test_a_judge_on_trial_is_used_only_if_it_beats_the_cross_encoder(run, row, f
     ctx, keys = fake(answers=answer, entailments=lambda *_: SURE), {"judge": "self", "judge_trial": True}
     outcomes = [run(faithfulness_filter, row(FEE, f"So: {FEE}"), ctx, **keys, judge_reads="all") for _ in range(2)]
     assert [each.scores["checked_by"] for each in outcomes] == [[reader]] * 2
-    assert len(ctx.requests) == len(KNOWN_PAIRS) + 2 * lead
+    assert len(ctx.requests) == len(KNOWN_PAIRS) + 2 * (reader == "judge")
     note = faithfulness_filter.advice(faithfulness_filter.Params(**keys), outcomes)
-    assert f"got {CROSS_ENCODER_RIGHT + lead} of" in note and ("its own texts" in note) == bool(lead)
+    assert f"got {CROSS_ENCODER_RIGHT + lead} of" in note and ("its own texts" in note) == (reader == "judge")
 
 
 def test_an_outage_does_not_fail_a_judge_on_trial(run, row, fake):

@@ -26,7 +26,7 @@ from refinery.checks.faithfulness.check import (
 )
 from refinery.checks.faithfulness.entailment import SURE
 from refinery.checks.faithfulness.judge import write_request
-from refinery.checks.faithfulness.known_pairs import CROSS_ENCODER_RIGHT, KNOWN_PAIRS
+from refinery.checks.faithfulness.known_pairs import CROSS_ENCODER_RIGHT, KNOWN_PAIRS, MIN_JUDGE_RIGHT
 from refinery.checks.faithfulness.layout import Part
 from refinery.checks.faithfulness.leaks import find_leak
 from refinery.checks.faithfulness.options import ANNOUNCEMENT, read_choice, remove_choice, restore_choice

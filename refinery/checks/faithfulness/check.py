@@ -13,7 +13,7 @@ from pydantic import Field
 from refinery.checks import agrees, forms
 from refinery.checks.faithfulness.entailment import Predict, check_claims, list_claims
 from refinery.checks.faithfulness.judge import read_verdict, write_request
-from refinery.checks.faithfulness.known_pairs import CROSS_ENCODER_RIGHT, KNOWN_PAIRS
+from refinery.checks.faithfulness.known_pairs import KNOWN_PAIRS, MIN_JUDGE_RIGHT
 from refinery.checks.faithfulness.layout import Part, find_changed_layout
 from refinery.checks.faithfulness.options import compare_choice, remove_choice
 from refinery.checks.faithfulness.records import STRICT, Checked, Doubt, Leeway, Method, Texts, read_texts
@@ -32,7 +32,7 @@ from refinery.text.negation import is_negated
 from refinery.text.sentences import split_sentences
 from refinery.text.words import count, words
 
-CHECK_VERSION = 14 + review.VERSION
+CHECK_VERSION = 15 + review.VERSION
 """Part of the version of the steps that run the check, so that none keeps the decisions of older rules."""
 MIN_ENTAILMENT = 0.5
 
@@ -64,8 +64,8 @@ class Faithfulness(OpParams):
     """rest: the rows that entailment does not suit, long ones and those in other languages. all: every row,
     calculations too, and no rule on names rejects one first."""
     judge_trial: Annotated[bool, Later] = False
-    """Try the judge on 20 pairs whose verdict is known, and use it only if it gets more right than the default
-    cross-encoder."""
+    """Try the judge on 20 pairs whose verdict is known, and use it only if it makes at most half as many mistakes as
+    the default cross-encoder."""
     max_words: int = Field(60, ge=0)
     """A longer reference goes to the judge, if there is one."""
     judge_max_tokens: int = Field(256, ge=1)
@@ -162,7 +162,7 @@ async def check_text(example: Example, response: str, params: Faithfulness, ctx:
     if doubt := find_changed_layout(texts, params.keeps_layout, leeway):
         return Checked("rules", doubt)
     score = await score_judge(params, ctx)
-    has_judge = params.judge is not None and (score is None or score > CROSS_ENCODER_RIGHT)
+    has_judge = params.judge is not None and (score is None or score >= MIN_JUDGE_RIGHT)
     method, reads_all = choose_method(texts, params, has_judge=has_judge), params.judge_reads == "all"
     reader = "entailment" if method == "judge" and not reads_all else method
     if params.worked:  # math may take seconds

@@ -74,3 +74,5 @@ KNOWN_PAIRS = [
 """Each with whether it is faithful."""
 CROSS_ENCODER_RIGHT = 16
 """Of these, by the default check. A test measures it, so that a run with a judge need not load that model."""
+MIN_JUDGE_RIGHT = (len(KNOWN_PAIRS) + CROSS_ENCODER_RIGHT) // 2
+"""Half the cross-encoder's mistakes. A lead of one pair is chance: SmolLM3-3B has it, and does worse on SummEdits."""
