@@ -15,6 +15,7 @@ nav:
   - Guides:
       - docs/recipe.md
       - docs/aims.md
+      - docs/documents.md
       - docs/refined_file.md
       - docs/worked.md
       - docs/own_trainer.md

@@ -105,8 +105,10 @@ def init(
 ) -> None:
     about_rows = options.row_options(locals())
     about_rows |= {"to": to} if model else {}
-    if for_rows := options.write_spec_for_rows(Path(template), model, set_, **about_rows):
-        return typer.echo(f"next: {load_spec(for_rows, set_).command('run')}")
+    if for_rows := options.write_spec_for_rows(Path(template), model, set_, dry_run=True, **about_rows):
+        if options.waits_for_questions(for_rows):
+            return typer.echo("next: the same command with `run` for `init`, which asks the writer and trains")
+        return typer.echo(f"next: {for_rows.command('run')}")
     if set_:
         raise UserError("--set goes with a file of rows and --model; a ready spec takes it in `refinery run`")
     folder = _ready_specs()

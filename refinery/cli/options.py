@@ -92,7 +92,8 @@ WriterModel = Annotated[
     str | None,
     typer.Option(
         "--writer",
-        help="A stronger model for rewording: a hub id, a folder, a server's URL, or its name at --writer-url.",
+        help="A stronger model that rewords, and asks about documents: a hub id, a folder, a server's URL, or its name "
+        "at --writer-url.",
     ),
 ]
 WriterUrl = Annotated[
@@ -149,8 +150,10 @@ def row_options(arguments: Mapping[str, Any]) -> dict[str, Any]:
     return {name: arguments[name] for name in ROW_OPTIONS if arguments.get(name) is not None}
 
 
-def write_spec_for_rows(rows: Path, model: str | None, overrides: Sequence[str], **options: Any) -> Path | None:
-    """With --model, write the spec for a file of rows, or find the one written before, and return its path. Without,
+def write_spec_for_rows(
+    rows: Path, model: str | None, overrides: Sequence[str], *, dry_run: bool = False, **options: Any
+) -> Spec | None:
+    """With --model, write the spec for a file of rows, or find the one written before, and return it. Without,
     return None. `options`: those of refinery.init."""
     if model is None:
         if holds_rows(rows) or options:
@@ -160,7 +163,12 @@ def write_spec_for_rows(rows: Path, model: str | None, overrides: Sequence[str],
         raise UserError(f"{rows} is a spec, and --model goes with a file of rows; use --set model={model}")
     from refinery.recipe.finetune import init
 
-    return init(rows, model, overrides=overrides, **options)._file
+    return init(rows, model, overrides=overrides, dry_run=dry_run, **options)
+
+
+def waits_for_questions(written: Spec) -> bool:
+    """Whether `write_spec_for_rows` has stopped before paying for questions on documents."""
+    return written.train is None and any(step.op == "questions" for step in written.graph.values())
 
 
 def gates_after(spec: Spec, fail_if: Sequence[str], fail_unless: Sequence[str]) -> Callable[[], None]:

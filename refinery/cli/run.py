@@ -18,16 +18,20 @@ from refinery.recipe.spec_file import warn_of_changed_rows
 from refinery.spec.load import load_spec
 
 if TYPE_CHECKING:
+    from refinery.recipe.refine.documents import QuestionsFile
     from refinery.recipe.refine.refine_file import RefinedFile
 
 SHOWN = 400
 """Characters of a text that `refine` prints."""
+SHOWN_PAIRS = 3
 
 
 def run(
     spec: Annotated[
         Path,
-        typer.Argument(metavar="SPEC|ROWS", help="The YAML spec, or with --model a file of rows.", show_default=False),
+        typer.Argument(
+            metavar="SPEC|ROWS", help="The YAML spec, or with --model rows or documents.", show_default=False
+        ),
     ],
     stage: Annotated[
         list[str], typer.Option("--stage", help="Run only this stage: refine, train, evaluate or report. Repeatable.")
@@ -65,7 +69,9 @@ def run(
     dry_run: options.DryRun = False,
 ) -> None:
     about_rows = options.row_options(locals())
-    loaded = load_spec(options.write_spec_for_rows(spec, model, set_, **about_rows) or spec, set_)
+    loaded = options.write_spec_for_rows(spec, model, set_, dry_run=dry_run, **about_rows) or load_spec(spec, set_)
+    if dry_run and model and options.waits_for_questions(loaded):
+        return echo(f"nothing was sent; read or edit {loaded._file}, and repeat the command without --dry-run")
     if model is None:  # else writing or finding the spec has looked at its rows
         warn_of_changed_rows(loaded, to_stderr)
     gates = gates_after(loaded, fail_if, fail_unless)
@@ -81,7 +87,12 @@ def run(
 
 
 def refine_command(
-    rows: Annotated[Path, typer.Argument(metavar="FILE", help="The file of rows.", show_default=False)],
+    rows: Annotated[
+        Path,
+        typer.Argument(
+            metavar="FILE", help="The file of rows, or documents: a file, a folder or a pattern.", show_default=False
+        ),
+    ],
     model: Annotated[
         str,
         typer.Option(
@@ -116,6 +127,7 @@ def refine_command(
     ] = False,
 ) -> None:
     about_rows = options.row_options(locals())
+    from refinery.recipe.refine.documents import QuestionsFile
     from refinery.recipe.refine.refine_file import PlannedFile, refine_file
 
     message = "interrupted: what was finished is stored; the same command goes on from there"
@@ -136,7 +148,23 @@ def refine_command(
         return print_json(refined.plain())
     if isinstance(refined, PlannedFile):
         return echo(f"nothing was sent; read or edit {refined.spec._file}, and repeat the command without --dry-run")
-    return _print_refined(refined)
+    return _print_questions(refined) if isinstance(refined, QuestionsFile) else _print_refined(refined)
+
+
+def _print_questions(written: "QuestionsFile") -> None:
+    from refinery.recipe.refine.documents import describe_conflict, describe_questions
+
+    out = console()
+    for pair in written.pairs[:: -(-len(written.pairs) // SHOWN_PAIRS)]:
+        texts = {"question": pair.question, "answer": pair.answer, "support": pair.support}
+        texts["source"] = f"{pair.file}, {pair.heading}"
+        out.print()
+        out.print(fields([(name, text[:SHOWN] + " …" * (len(text) > SHOWN)) for name, text in texts.items()]))
+    for conflict in written.conflicts[:SHOWN_PAIRS]:
+        echo("\n".join(["", *describe_conflict(conflict)]))
+    first, *lines = describe_questions(written)
+    out.print(f"\n{first}", style="bold", soft_wrap=True)
+    echo("\n".join([*lines, f"next: {written.spec.command('view')}  (every pair beside its source)"]))
 
 
 def _print_refined(refined: "RefinedFile") -> None:

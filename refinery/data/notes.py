@@ -17,6 +17,8 @@ SHOWN = 12
 """Maximum number of columns listed in a note."""
 COSTS = {"messages", "row", "cost", "gain", "loss"}
 """The columns of the file that `refinery attribute` writes."""
+ORIGIN = {"file", "heading", "support", "kind"}
+"""Those that say where in a document a passage or a question comes from."""
 
 
 def source_notes(sources: Mapping[str, SourceSpec], spec: Mapping[str, Any]) -> list[str]:
@@ -70,6 +72,8 @@ def unused(name: str, source: SourceSpec, columns: Sequence[str], named: Set[str
     used."""
     taken = used(source, columns) | ({"answer"} if source.answer else set())  # replaced on purpose
     left = [each for each in columns if each not in taken and same(each) not in named]
+    has_origin = source.layout == "passages" or ORIGIN <= {*columns}
+    left = [each for each in left if not (has_origin and each in (*ORIGIN, "passage", "text"))]
     if not left or {*columns} == COSTS:
         return []
     rest = f" and {len(left) - SHOWN} more" if len(left) > SHOWN else ""

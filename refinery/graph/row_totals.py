@@ -44,6 +44,8 @@ class Fate:
         others = ", ".join(f"{n:,} {word}" for n, word in parts if n)
         said = f"{self.refined:,} of {self.of:,} rows refined" if self.of else "no rows to refine"
         said += f" ({others})" if others else ""
+        if self.made and self.dropped == self.of > 0 and not self.mixed_in:  # as passages give way to their questions
+            return f"{self.made:,} rows made from {self.of:,}"
         beside = [f"{n:,} mixed in from {name}" for name, n in self.mixed_in.items()]
         said = ", ".join([said, *beside, *([f"{self.made:,} made"] if self.made else [])])
         return f"{said}; {describe_authors(self.authors)}" if self.authors else said

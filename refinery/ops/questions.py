@@ -12,10 +12,11 @@ import itertools
 import re
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, field, replace
-from typing import Any, Literal
+from typing import Annotated, Any, Literal
 
 from pydantic import Field
 
+from refinery.checks.faithfulness import split_statements
 from refinery.checks.formats import parse_json
 from refinery.errors import RowError
 from refinery.models.interface import Reply
@@ -23,7 +24,7 @@ from refinery.models.replies import without_thinking
 from refinery.ops._context import Context, settled
 from refinery.ops._row import sampling
 from refinery.ops._table import Table, TableParams, created, derived_id, dropped, kept
-from refinery.params import ModelName, Template
+from refinery.params import Later, ModelName, Template
 from refinery.records import Example, Message, Outcome
 from refinery.templates import render
 from refinery.text.words import words
@@ -85,6 +86,8 @@ class Params(TableParams):
     """Each kind gets its own request."""
     n: int = Field(3, ge=1, le=50)
     """Pairs requested per kind."""
+    fit_n: Annotated[bool, Later] = False
+    """Ask for no more direct pairs than the article has sentences, and for a third as many indirect ones."""
     prompt: Template = PROMPT
     form: Literal["json", "lines"] = "json"
     """json falls back to lines if a reply is not JSON; lines asks for lines from the start."""
@@ -108,7 +111,12 @@ class _Found:
 
 
 def most_rows(params: Params, rows: int) -> int:
-    return rows * (params.n * len(params.kinds) + params.keep_articles)
+    return rows * (sum(_count_pairs(params, kind, params.n) for kind in params.kinds) + params.keep_articles)
+
+
+def _count_pairs(params: Params, kind: Kind, sentences: int) -> int:
+    fitting = min(params.n, sentences) // (3 if kind == "indirect" else 1)
+    return max(1, fitting) if params.fit_n else params.n
 
 
 async def apply_all(tables: Sequence[Table], params: Params, ctx: Context) -> Iterable[Outcome]:
@@ -173,7 +181,9 @@ async def _expand(example: Example, params: Params, ctx: Context) -> _Found:
     article = render(params.text, example.fields())
     if not article.strip():
         raise RowError("empty_article")
-    replies = await settled(_ask(example, article, kind, params, ctx) for kind in params.kinds)
+    sentences = len(split_statements(article)) if params.fit_n else 0
+    counts = {kind: _count_pairs(params, kind, sentences) for kind in params.kinds}
+    replies = await settled(_ask(example, article, kind, counts[kind], params, ctx) for kind in params.kinds)
     failures = [reply for reply in replies if isinstance(reply, RowError)]
     if len(failures) == len(replies):
         raise failures[0]
@@ -191,11 +201,11 @@ async def _expand(example: Example, params: Params, ctx: Context) -> _Found:
 
 
 async def _ask(
-    example: Example, article: str, kind: Kind, params: Params, ctx: Context
+    example: Example, article: str, kind: Kind, n: int, params: Params, ctx: Context
 ) -> tuple[str, list[tuple[str, str]]]:
     """Return (the format that parsed, pairs). Raises RowError unreadable_reply, or the request's error."""
     for form in ("json", "lines") if params.form == "json" else ("lines",):
-        fields = {**example.fields(), "article": article, "n": params.n, "kind": kind, "task": TASKS[kind]}
+        fields = {**example.fields(), "article": article, "n": n, "kind": kind, "task": TASKS[kind]}
         fields["form"] = JSON_FORM if form == "json" else LINES_FORM
         messages: list[Message] = [{"role": "user", "content": render(params.prompt, fields)}]
         schema = SCHEMA if form == "json" else None

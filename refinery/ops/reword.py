@@ -11,10 +11,12 @@ from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from itertools import chain, cycle, islice
+from typing import Annotated
 
 import numpy as np
 from pydantic import Field
 
+from refinery.checks.faithfulness import find_pointer
 from refinery.errors import RowError
 from refinery.models.interface import Reply
 from refinery.models.replies import without_thinking
@@ -25,7 +27,7 @@ from refinery.ops._variants.intents import IntentMatch, match_intents
 from refinery.ops._variants.openings import find_openings
 from refinery.ops._variants.topics import Topics
 from refinery.ops._variants.variants import make_variants
-from refinery.params import EncoderName, ModelName, Template
+from refinery.params import EncoderName, Later, ModelName, Template
 from refinery.records import UNFINISHED, Example, Message, Outcome, replace_question
 from refinery.templates import render
 from refinery.text.grammar import FUNCTION_WORDS
@@ -33,13 +35,14 @@ from refinery.text.markdown import strip_list_marks
 from refinery.text.numbers import all_numbers
 from refinery.text.words import estimate_words, words
 
-VERSION = 6
+VERSION = 7
 CHANGES = {
     2: "variants also use words that are near the whole row",
     3: "variants have words of other rows in them, and most only the start of their answer",
     4: "variants are shipped wordings of the same question, or its key words in the sentences of other questions",
     5: "a row with few words of its own gets more key words",
     6: "prepositions and pronouns are no key words, and key words take turns by their stems",
+    7: "a wording that two rows have is not held out, and none may point at a text",
 }
 THRESHOLDS = dict.fromkeys(
     ["min_cosine", "min_test_cosine", "min_intent_cosine"], "wordings that were refused are only counted"
@@ -85,6 +88,8 @@ class Params(TableParams):
     model: ModelName = "self"
     n: int = Field(8, ge=1, le=64)
     """Further training rows for each row."""
+    fill: Annotated[bool, Later] = True
+    """false: a row gets only its usable wordings, and nothing in place of those that are lacking."""
     variants: int = Field(0, ge=0, le=64)
     """Further rows beyond `n`, for English questions, that need no writer. If the question is one that many FAQs
     share, up to half are shipped wordings of it. A tenth repeat the question. The others put the row's key words, or
@@ -126,8 +131,8 @@ async def apply_all(tables: Sequence[Table], params: Params, ctx: Context) -> It
     """Each row stays, and its new rows follow it.
 
     scores of a row: `usable` (wordings) and `refused` (count of each reason: cut_off, same_words, other_numbers,
-    below_threshold, other_question). Reasons of a row: ok, no_wording, not_a_question, and request failures. Reasons of
-    a created row: reworded and held_out, both with `cosine`, borrowed, varied and repeated.
+    below_threshold, other_question, not_standalone). Reasons of a row: ok, no_wording, not_a_question, and request
+    failures. Reasons of a created row: reworded and held_out, both with `cosine`, borrowed, varied and repeated.
     """
     rows = list(tables[0])
     if not rows:
@@ -153,7 +158,8 @@ async def apply_all(tables: Sequence[Table], params: Params, ctx: Context) -> It
     def expand(index: int) -> Iterator[Outcome]:
         row, wordings = rows[index], results.get(index, RowError("not_a_question"))
         varied, size = variants.get(index, []), params.n + params.variants
-        yield from _expand_row(row, wordings, tests.get(index, ""), size - len(varied))
+        expanded = _expand_row(row, wordings, tests.get(index, ""), size - len(varied))
+        yield from (each for each in expanded if params.fill or each.reason != "repeated")
         for number, (reason, text) in enumerate(varied, size - len(varied)):
             answered = _cut_response(row, openings[row.response]) if number % WHOLE_EVERY else row
             yield created(_ask_as(answered, text, number), reason, {})
@@ -203,12 +209,18 @@ async def _check_wordings(
             "other_numbers": all_numbers(text) != all_numbers(row.question),
             "below_threshold": cosines[index] < params.min_cosine,
             "other_question": cosines.max() > cosines[index] and rows[cosines.argmax()].answer != row.answer,
+            "not_standalone": _points_at_text(text) and not _points_at_text(row.question),
         }
         if fault := next((name for name, holds in faults.items() if holds), None):
             refused[fault] += 1
         else:
             usable[text] = round(float(cosines[index]), 6)
     return _Wordings(usable, refused)
+
+
+def _points_at_text(text: str) -> bool:
+    """A pronoun alone is left to the cosine."""
+    return find_pointer(text, is_question=False) is not None
 
 
 def _measure_overlap(first: str, second: str) -> float:
@@ -222,17 +234,26 @@ def _pick_tests(
     matches: Mapping[int, Sequence[IntentMatch]],
     params: Params,
 ) -> dict[int, str]:
-    picked = {i: _pick_test(rows[i].question, each, matches.get(i, ()), params) for i, each in results.items()}
+    """Rows with one answer may share a wording, which the other row would train."""
+    written = (text for each in results.values() if isinstance(each, _Wordings) for text in each.cosines)
+    times = Counter(tuple(words(text)) for text in (*written, *(row.question for row in rows)))
+
+    def keep_unshared(each: _Wordings | RowError) -> dict[str, float]:
+        usable = {} if isinstance(each, RowError) else each.cosines
+        return {text: cosine for text, cosine in usable.items() if times[tuple(words(text))] == 1}
+
+    picked = {
+        i: _pick_test(rows[i].question, keep_unshared(each), matches.get(i, ()), params) for i, each in results.items()
+    }
     tests = {index: test for index, test in picked.items() if test}
     return tests if len(tests) >= MIN_TESTED * len(rows) else {}
 
 
-def _pick_test(question: str, wordings: _Wordings | RowError, matches: Sequence[IntentMatch], params: Params) -> str:
+def _pick_test(question: str, usable: Mapping[str, float], matches: Sequence[IntentMatch], params: Params) -> str:
     """A shipped wording comes first: a model's own are too easy for it."""
     is_close = bool(matches) and matches[0].cosine >= params.min_test_cosine
     shipped = list(matches[0].intent.wordings) if is_close else []
     random.Random(question).shuffle(shipped)
-    usable = {} if isinstance(wordings, RowError) else wordings.cosines
     written = [text for text, cosine in usable.items() if cosine >= params.min_test_cosine]
     fitting = (text for text in (*shipped, *written) if all_numbers(text) == all_numbers(question))
     return next((text for text in fitting if _measure_overlap(text, question) < SAME), "")

@@ -112,7 +112,8 @@ class DryRun:
     def _lose(self, step: Step) -> Guess:
         most = [self._most(reads) for reads in step.reads]
         inner = getattr(step.params, "how", "") == "inner"  # a join: rows that every branch has
-        self._lost[step.fingerprint] = rows = min(most) if inner else sum(most)
+        rows = most[0] if step.operation.PASSES_FIRST else min(most) if inner else sum(most)
+        self._lost[step.fingerprint] = step.operation.most_rows(step.params, rows)
         if step.is_table or self._unbounded & set(step.reads):
             self._unbounded.add(step.fingerprint)
         stops, condition = self._shortfall(step, most)
@@ -218,7 +219,7 @@ class DryRun:
         guess.answered = state.found
         self._ask(state.missing, guess)
         if state.missing or state.blind:
-            self._lost[step.fingerprint] = guess.rows
+            self._lost[step.fingerprint] = step.operation.most_rows(step.params, guess.rows)
             self._unbounded.add(step.fingerprint)
             guess.more += max(0, self._in_all(step, guess.rows) - guess.answered - len(state.missing))
         self._here.add(step.fingerprint)

@@ -4,7 +4,7 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 from typing import Any
 
-from refinery.checks.faithfulness import KNOWN_PAIRS, Faithfulness, Texts, write_request
+from refinery.checks.faithfulness import KNOWN_PAIRS, Faithfulness, Support, Texts, write_request
 from refinery.graph.steps import readings
 from refinery.params import marked
 from refinery.plan.longest_prompts import AROUND, CHARACTERS
@@ -15,6 +15,8 @@ from refinery.store.store import looked_at
 
 VERDICT_TOKENS = 16
 """Of a judge's reply: mostly YES, at times NO and a sentence."""
+SENTENCE_TOKENS = 20
+"""Of a question that is yet to be written from a passage, and of its answer."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -75,6 +77,14 @@ def _forecast_step(spec: Spec, step: StepPlan, row: _MeanRow) -> StepForecast:
     else:
         template, reply = getattr(params, "prompt", None) or "", row.answer
         texts = 1 + (step.op == "fuse")
+    if step.op == "questions":  # a question for each sentence, and the sentence again
+        reply *= 2
+    elif isinstance(params, Support):
+        row, texts = _MeanRow(row.prompt + 2 * SENTENCE_TOKENS, row.answer), 1
+    elif step.op == "reword":
+        is_written = any(each.op == "questions" for each in spec.graph.values())
+        reply = SENTENCE_TOKENS if is_written else row.prompt
+        row = _MeanRow(reply, 0)
     read, written = (
         round(requests * (_estimate_tokens(template) + row.prompt + texts * row.answer)),
         round(requests * reply),

@@ -1,7 +1,7 @@
 """The spec for a file of rows and a model: plain SFT as the control, and one recipe against forgetting."""
 
 from collections.abc import Callable, Sequence
-from dataclasses import asdict
+from dataclasses import asdict, replace
 from pathlib import Path
 
 from refinery.data.public.samples import draw_if_missing
@@ -10,6 +10,7 @@ from refinery.models.local.cpu import limit_spinning
 from refinery.models.weights import no_weights
 from refinery.pipeline.progress import to_stderr
 from refinery.recipe import cure, sections
+from refinery.recipe.aims.documents import ask_about_documents
 from refinery.recipe.aims.testing import list_changed_skills, outline_tests
 from refinery.recipe.aims.training import check_writer, plan_training
 from refinery.recipe.cleaning import Cleaning, decide_cleaning, describe_faults, outline_cleaning
@@ -27,6 +28,7 @@ from refinery.recipe.fit import fit_outline
 from refinery.recipe.given_rows import GivenRows, provide_file, provide_optional_file
 from refinery.recipe.options import RowOptions
 from refinery.recipe.outline import Block, Entry, merge_blocks
+from refinery.recipe.refine.documents import are_documents
 from refinery.recipe.rewriting import LAST_STEP, Rewriting, decide_rewriting, outline_rewriting
 from refinery.recipe.rows import Rows, survey_rows
 from refinery.recipe.sections import JudgeOptions, ModelOptions
@@ -60,6 +62,7 @@ def init(
     writer: str | None = None,
     writer_url: str | None = None,
     purpose: str | None = None,
+    dry_run: bool = False,
 ) -> Spec:
     """Write a spec that fine-tunes `model` on a file of rows, as ROWS.yaml in the folder `to`, and return it for
     `refinery.run`. If the same call has written it before, it is loaded with any edits.
@@ -73,6 +76,8 @@ def init(
     `aim`: knowledge, manner, scope or task, if not to be detected. `writer`, `writer_url`: as for the judge, a model
     that rewords questions and answers in place of `model`. `purpose`: what the answers are rewritten for, as in
     `refinery.refine`.
+    Documents are first turned into questions, here and now, if there is a writer; the spec then learns those. With
+    `dry_run` no request is sent, and the spec of the questions is returned as long as they need any.
     Raises UserError for unusable rows before anything is downloaded, and if another file has that name.
     """
     limit_spinning()
@@ -81,6 +86,19 @@ def init(
     path, name, grader = str(Path(rows)), name_after(str(rows)), JudgeOptions(judge, judge_url)
     test = provide_optional_file(test)
     options = RowOptions(test, answers, prompt_column, answer_column, prompt, answer, instruction, system, aim)
+    is_text_chosen = answers == "documents" or (not writer and Path(to, f"{name}.yaml").exists())
+    if not is_text_chosen and are_documents(path, options, Path(to)):
+        asker = ModelOptions(writer, writer_url)
+        asked = ask_about_documents(path, model, asker, grader, overrides, Path(to), log, dry_run=dry_run)
+        if asked.pending:
+            return asked.pending
+        overrides = asked.overrides
+        if asked.facts:
+            path, name, options = str(asked.facts), asked.facts.stem, replace(options, aim=aim or "knowledge")
+            rewrite = False if judge and rewrite is purpose is None else rewrite  # a rewrite would not see its passage
+        elif writer:
+            writer = writer_url = judge = judge_url = None
+            grader, options = JudgeOptions(), replace(options, aim=None)
     given = {**asdict(options), "rewrite": rewrite, "judge": judge, "judge_url": judge_url, "clean": clean}
     given |= {"writer": writer, "writer_url": writer_url, "baseline": None if baseline else False, "purpose": purpose}
     command, target = format_command("init", path, model=model, **given), Path(to, f"{name}.yaml")

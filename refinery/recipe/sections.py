@@ -43,7 +43,8 @@ PURPOSES = {
     "pairs": "The rows are preference pairs: DPO learns from both answers, and the test asks which is likelier "
     "(--answers prose learns the chosen ones alone).",
     "documents": "The rows are documents without prompts: they are learnt as text (method cpt), and the test is the "
-    "held-out loss. To answer questions on them, a model needs the rows that `refinery init knowledge_qa` makes.",
+    "held-out loss. To answer questions on them, a model needs the rows that `refinery refine` makes of documents, or "
+    "`refinery init knowledge_qa` of a table.",
 }
 MAX_TEST_ROWS = 500
 REASONING_ROOM = 25_000
@@ -276,6 +277,7 @@ def _outline_domain_test(rows: Rows, settings: Settings, judge: JudgeOptions) ->
         if rows.test:
             comment = f"{rows.test_in_train:,} of its prompts are among the training rows too."
         file = {"path": rows.test or rows.path, **rows.columns.keys, **items}
+        file.pop("passage_words", None)  # only what is trained on needs many short rows
         limit: dict[str, Any] = {} if rows.test else {"limit": MAX_TEST_ROWS}
         limit |= {"on_bad_row": "drop"} if rows.scan.bad and not rows.test else {}
         checks = zip(names, measures.values(), strict=True)

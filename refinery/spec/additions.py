@@ -129,6 +129,8 @@ class Operation(Addition):
     """`async apply_all(tables, params, ctx)`: one outcome for every row of the steps that it reads."""
     READS: tuple[int, int | None] = (1, 1)
     """Minimum and maximum number of steps under `from`; None is no limit. Default: (1, 1)."""
+    PASSES_FIRST: bool = False
+    """True if it passes on only rows of the first step under `from`, for `refinery plan`."""
     KEEPS_TEXT: bool = False
     """True if it never replaces a response. Filters after it then know that the rows are still raw, and drop those
     that fail."""

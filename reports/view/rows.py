@@ -13,7 +13,7 @@ from refinery.diagnostics._verdicts import read_doubt
 from refinery.errors import UserError
 from refinery.store import costs, history
 from refinery.store.history import Shown, named
-from refinery.store.outcomes import ACTION, REASON
+from refinery.store.outcomes import ACTION, REASON, outcome
 from refinery.store.store import Row, Store
 from refinery.text.words import find_pieces
 from reports.blocks import clean, shorten
@@ -29,6 +29,7 @@ ID = 6
 SAMPLED = 20_000
 """How many evenly spaced rows are sampled to find out which scores a step recorded."""
 BINS = 40
+ORIGIN = ("file", "heading", "support")
 BEHIND = 5
 """Maximum training rows shown with a lost item."""
 _PATH = re.compile(r'\$(\."(?:[^"\\]|\\.)*"|\[\*\])+')
@@ -279,11 +280,27 @@ def row(store: Store, steps: Sequence[Row], example_id: str, at: str = "") -> di
         "given_up": given_up,
         "beside": marked(whole(here.reference), whole(refined)),
         "doubt": word_doubt(read_doubt(store, named(steps, here.step)["fingerprint"], own[: own.index(here) + 1])),
+        "origin": _read_origin(store, steps, own),
         "ways": [_plain(one) for one in ways],
         "made": made[:PAGE],
         "made_in_all": len(made),
         "costs": [_readable(each) for each in costs.of_rows(store, [last]).get(last, [])],
     }
+
+
+def _read_origin(store: Store, steps: Sequence[Row], own: Sequence[Shown]) -> dict[str, str] | None:
+    """Return where in a document a row comes from. `own`: its way. The step that drops a row scores its support."""
+    last = next((one for one in reversed(own) if one.response is not None), None)
+    stored = (
+        store.picked("outcomes", "example_id", [last.id], "step = ?", named(steps, last.step)["fingerprint"])
+        if last
+        else []
+    )
+    columns = next((example.meta for each in store.with_examples(stored) if (example := outcome(each).example)), {})
+    if not {"file", "heading"} <= set(columns):
+        return None
+    support = columns.get("support") or own[-1].scores.get("support") or ""
+    return {name: whole(str(text)) for name, text in {**columns, "support": support}.items() if name in ORIGIN}
 
 
 def word_doubt(doubt: Doubt | None) -> dict[str, Any] | None:

@@ -178,6 +178,10 @@ def test_a_title_comes_from_the_properties_if_no_heading_stands_above_all():
     ]
 
 
+def test_pasted_spaces_and_colours_hide_no_heading():
+    assert read_text("x.md", "\x1b[32m#\xa0Rules\x1b[0m\n\nOne.") == [("Rules", "One.")]
+
+
 def test_merged_cells_stand_in_each_place_and_lists_keep_their_depth():
     table = "<table><tr><th>Day<th>Hours<tr><td rowspan=2>Mon<td>9|10<tr><td>10<sup>2</sup></table>"
     ((_, text),) = read_text("x.html", f"<main>{table}<ol start=3><li>a<ul><li>b</ul><li>c</ol></main><p>Advert.")

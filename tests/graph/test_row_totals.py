@@ -168,7 +168,7 @@ def test_words():
         "60 of 70 rows refined (4 unchanged, 3 fell back, 3 dropped), 25 mixed in from general"
     )
     assert Fate("s", 70, 70).words() == "70 of 70 rows refined"
-    assert Fate("s", 10, dropped=10, made=40).words() == "0 of 10 rows refined (10 dropped), 40 made"
+    assert Fate("s", 10, dropped=10, made=40).words() == "40 rows made from 10"
     assert Fate("s", 0, made=12).words() == "no rows to refine, 12 made"
 
 

@@ -9,6 +9,7 @@ options.py      the letter of an answer to a question with options
 entailment.py   which sentences must follow from which, by a cross-encoder
 judge.py        a model's verdict
 known_pairs.py  what a model is tried on before it judges
+support.py      a written question and its answer against their passage
 alignment.py    which sentences stand for which, so that `restore_sentences` can put one back
 
 Before adding a rule, count the verdicts that it changes on rows that it was not written for: tests/bench/rules.py.
@@ -28,7 +29,8 @@ from refinery.checks.faithfulness.entailment import SURE
 from refinery.checks.faithfulness.judge import write_request
 from refinery.checks.faithfulness.known_pairs import CROSS_ENCODER_RIGHT, KNOWN_PAIRS, MIN_JUDGE_RIGHT
 from refinery.checks.faithfulness.layout import Part
-from refinery.checks.faithfulness.leaks import find_leak
+from refinery.checks.faithfulness.leaks import find_leak, find_pointer
 from refinery.checks.faithfulness.options import ANNOUNCEMENT, read_choice, remove_choice, restore_choice
 from refinery.checks.faithfulness.records import Checked, Doubt, Texts, read_texts
 from refinery.checks.faithfulness.rules import count_changed_words
+from refinery.checks.faithfulness.support import Support, check_support, find_support, is_lead_in, split_statements

@@ -120,7 +120,7 @@ def check_rules(texts: Texts, reader: Method = "rules", leeway: Leeway = STRICT)
     """Code, JSON and calls must be the same; a calculation may take other steps to the same result."""
     if doubt := compare_choice(texts):
         return Checked("rules", doubt)
-    if (form := find_checked_form(texts.reference)) is None:
+    if leeway.is_excerpt or (form := find_checked_form(texts.reference)) is None:
         return Checked("rules", apply_rules(_strip_courtesies(texts), reader, leeway) or _find_false_equation(texts))
     return _check_kind(texts, forms.RULES[form], leeway)
 
@@ -154,7 +154,11 @@ def _strip_courtesies(texts: Texts) -> Texts:
 async def check_text(example: Example, response: str, params: Faithfulness, ctx: Models) -> Checked:
     """Raises RowError: empty_reference, unknown_verdict if the judge's reply is neither YES nor NO, judge_cut_off, or
     the judge's failure."""
-    texts, leeway = read_texts(example, response), params.leeway
+    return await check_texts(read_texts(example, response), params, ctx)
+
+
+async def check_texts(texts: Texts, params: Faithfulness, ctx: Models) -> Checked:
+    leeway = params.leeway
     if not texts.reference.strip():
         raise RowError("empty_reference")
     if texts.response.split() == texts.reference.split():

@@ -1,6 +1,8 @@
-"""Replies that speak to the reference or about the task of rewording it. The learner sees neither. English only."""
+"""Texts that speak to a reference, of a passage, or of their task. The learner sees none of these. English only."""
 
 import re
+
+from refinery.text.stems import read_stems
 
 _OPENING = r"\A\W*(?:(?:yes|indeed|absolutely)\W+)?"
 _TEXT = r"(?:answer|response|text|wording|version|explanation)"
@@ -25,8 +27,26 @@ _LEAKS = re.compile(
     ),
     re.IGNORECASE | re.MULTILINE,
 )
-
-
+_PART = r"(?:text|passage|section|paragraph|chapter|excerpt|extract|article|document|context|page|table|list|snippet)"
+_WORK = rf"(?:{_PART}|handbook|manual|guide|author|information)"
+_TOLD = r"(?:mentioned|described|discussed|listed|stated|specified|outlined|shown|given|provided|referred to)"
+_POINTERS = re.compile(
+    "|".join(
+        (
+            rf"\b(?:this|these|the (?:above|given|provided|previous|preceding|following)) {_WORK}s?\b",
+            rf"\b(?:according to|based on|{_TOLD} (?:in|by)) the {_WORK}\b(?! (?:of|on|for|to) )",
+            r"\b(?:in|from|of) the (?:text|passage|excerpt|paragraph|article|document|section)(?= *[,.?!]|$)",
+            rf"\bthe {_WORK} (?:does not |doesn't |also )?(?:say|state|mention|describe|discuss|suggest|specif)",
+            r"\bthe (?:text|passage|excerpt) (?:give|tell|list|name|recommend|impl[yi]|explain|provide|indicate|refer)",
+            rf"\b(?:{_TOLD}|{_PART}) (?:above|below|earlier|here)\b(?! (?:the|an?|\d))",
+            r"\b(?:is|are|was|were|not) (?:explicitly )?(?:mentioned|discussed)\b",
+        )
+    ),
+    re.IGNORECASE,
+)
+_PRONOUN = re.compile(r"\b(?:it|its|they|them|their|he|she|his|her|this|these|those)\b", re.IGNORECASE)
+MIN_SUBJECT_WORDS = 3
+"""With fewer content words and no name, a question's pronoun is its subject: "How long does it take?"."""
 _AGREEMENT = re.compile(r"\W*(?:yes|correct|right|true|indeed|exactly|absolutely)\b", re.IGNORECASE)
 
 
@@ -39,3 +59,11 @@ def find_leak(text: str, reference: str, prompt: str) -> str | None:
         if not is_agreement and phrase.casefold() not in f"{prompt}\n{reference}".casefold():
             return phrase
     return None
+
+
+def find_pointer(text: str, *, is_question: bool) -> str | None:
+    """Return the first words that need a passage to be understood."""
+    if pointer := _POINTERS.search(text):
+        return pointer[0]
+    is_vague = is_question and len(read_stems(text)) < MIN_SUBJECT_WORDS and not re.search(r" [A-Z]\w", text)
+    return pronoun[0] if is_vague and (pronoun := _PRONOUN.search(text)) else None

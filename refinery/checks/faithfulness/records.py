@@ -35,6 +35,8 @@ class Leeway:
     is_translation: bool = False
     instruction: str = ""
     """What the writer was told. Only a judge can tell what that allows."""
+    is_excerpt: bool = False
+    """The reference is a passage, of which the response may use any part: prose, whatever code or sums it holds."""
 
 
 STRICT = Leeway()

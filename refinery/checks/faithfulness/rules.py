@@ -44,7 +44,7 @@ def apply_rules(texts: Texts, reader: Method = "rules", leeway: Leeway = STRICT)
         (partial(find_changed_digits, must_stay=is_alone and not leeway.may_drop), not reads_numbers),
         (find_new_name, reads_names and not leeway.may_add),
         (find_lost_name, reads_names and is_alone and not leeway.may_drop),
-        (find_changed_negation, is_alone and not leeway.is_translation),
+        (find_changed_negation, is_alone and not (leeway.is_translation or leeway.is_excerpt)),
         (find_moved_step, not is_judged),
         (find_moved_cell, not is_judged),
     ]

@@ -12,6 +12,7 @@ from refinery.checks.faithfulness import Doubt
 from refinery.data.content import unchanged
 from refinery.data.formats.write_back import write_back
 from refinery.data.sources import train_files
+from refinery.errors import UserError
 from refinery.graph.points import choose_point, read_points
 from refinery.graph.row_totals import Fate, fate
 from refinery.models.local.cpu import limit_spinning
@@ -19,6 +20,8 @@ from refinery.pipeline.progress import Progress
 from refinery.pipeline.run import run
 from refinery.plan.forecast import StepForecast, describe_forecast, forecast_requests
 from refinery.recipe.options import RowOptions
+from refinery.recipe.refine import documents
+from refinery.recipe.refine.documents import QuestionsFile
 from refinery.recipe.refine.spec import write_refining_spec
 from refinery.recipe.refine.target import choose_target
 from refinery.recipe.sections import JudgeOptions, ModelOptions
@@ -93,9 +96,10 @@ def refine_file(
     purpose: str | None = None,
     dry_run: bool = False,
     **options: Any,
-) -> RefinedFile | PlannedFile:
+) -> RefinedFile | QuestionsFile | PlannedFile:
     """Have `model` reword the answers of a file, and write the file again with the rewrites that pass the checks. The
-    spec goes to NAME_refine.yaml; the same call finds it again with any edits, and resumes.
+    spec goes to NAME_refine.yaml; the same call finds it again with any edits, and resumes. Of documents, it writes
+    checked questions and answers to NAME_questions.jsonl.
 
     `model`: a hub id, a folder, the URL of an OpenAI-compatible server that has one model, or with `model_url` a name
     there. `to`: by default NAME_refined in the current folder. `fuse`: the model also merges each rewrite with its
@@ -108,6 +112,11 @@ def refine_file(
     limit_spinning()
     progress, rows = progress or Progress(), str(Path(path))
     writer, grader = ModelOptions(model, model_url), JudgeOptions(judge, judge_url)
+    if documents.are_documents(rows, RowOptions(**options)):
+        given = {"purpose": purpose, "fuse": fuse, "whole": whole, **options}
+        if unused := [name for name, value in given.items() if value and value != "documents"]:
+            raise UserError(f"{rows}: --{unused[0]} goes with rows, and these are documents to ask about; leave it out")
+        return _ask_questions(rows, writer, grader, to, overrides, progress, dry_run=dry_run)
     target, whole = choose_target(rows, to, whole=whole)
     spec = write_refining_spec(
         rows, writer, grader, RowOptions(**options), overrides, fuse=fuse, log=progress.note, purpose=purpose
@@ -133,6 +142,32 @@ def refine_file(
     }
     said = [f"{count:,} {note}" for note, count in notes.items() if count] + written.notes
     return RefinedFile(target, spec, fate(store, last.step), reasons, _choose_rows(store, last.lineage), said)
+
+
+def _ask_questions(
+    path: str,
+    writer: ModelOptions,
+    judge: JudgeOptions,
+    to: Path | str | None,
+    overrides: Sequence[str],
+    progress: Progress,
+    *,
+    dry_run: bool,
+) -> QuestionsFile | PlannedFile:
+    target = documents.choose_questions_file(path, to)
+    writer.check_url("model")
+    judge.check_url("judge")
+    spec = documents.write_questions_spec(path, writer.find_at_server("model"), judge, overrides, progress.note)
+    forecast, lines = documents.forecast_questions(spec)
+    for line in lines:
+        progress.note(line)
+    if dry_run:
+        return PlannedFile(spec, forecast)
+    written = documents.write_questions(spec, target, progress)
+    if not written.pairs:
+        cure = f"`{spec.command('view')}` shows them; take a stronger --model"
+        raise UserError(f"{path}: {documents.describe_questions(written)[0]}; {cure}")
+    return written
 
 
 def _warn_of_unseen_answers(spec: Spec) -> Iterator[str]:

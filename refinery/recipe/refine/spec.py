@@ -102,7 +102,7 @@ def write_refining_spec(
     if fuse and not chosen.lowers_loss:
         raise UserError("--fuse merges each rewrite with its reference, which undoes this --purpose; leave one out")
     writer = writer.find_at_server("model")
-    judge = _find_judge(judge, writer)
+    judge = find_judge(judge, writer)
     turns = ["Of a dialogue, only the last answer is reworded."] * rows.has_turns
     solves = chosen is CLOSER and solving.can_solve(rows) and not (fuse or _read_preset(overrides))
     plan = [describe_purpose(chosen), describe_checks(rows, chosen, judge, writer)]
@@ -118,7 +118,7 @@ def write_refining_spec(
     if writer.url:
         local, models = None, Block(models=merge_blocks(writer.outline_entry("self"), judge.outline_entry("judge")))
     else:
-        local = _fit_writer(model, rows, overrides, target, log, may_search=chosen.lowers_loss and not solves)
+        local = fit_writer(model, rows, overrides, target, log, may_search=chosen.lowers_loss and not solves)
         models = merge_blocks(sections.outline_models(model, local.settings, judge), local.premises)
     if solves:
         tier, tokens = local.settings.tier if local else "server", _choose_tokens(rows, chosen, local)
@@ -135,7 +135,7 @@ def write_refining_spec(
     return load_spec(target, overrides)
 
 
-def _find_judge(judge: JudgeOptions, writer: ModelOptions) -> JudgeOptions:
+def find_judge(judge: JudgeOptions, writer: ModelOptions) -> JudgeOptions:
     """The writer's own name means the writer, wherever that runs."""
     return (
         replace(judge, url=writer.url)
@@ -144,8 +144,15 @@ def _find_judge(judge: JudgeOptions, writer: ModelOptions) -> JudgeOptions:
     )
 
 
-def _fit_writer(
-    model: str, rows: Rows, overrides: Sequence[str], path: Path, log: Callable[[str], None], *, may_search: bool
+def fit_writer(
+    model: str,
+    rows: Rows,
+    overrides: Sequence[str],
+    path: Path,
+    log: Callable[[str], None],
+    *,
+    may_search: bool,
+    least_tokens: int = 0,
 ) -> LocalWriter:
     if ("/" in model or Path(model).exists()) and (wrong := no_weights(model)):
         raise UserError(f"--model: {wrong}")
@@ -156,6 +163,8 @@ def _fit_writer(
 
         machine, base = heed_dtype(find_machine(), start), load_base(start)
         settings = choose_settings(base, rows, machine, {}, rewrites=True)
+        room = min(least_tokens + settings.reasoning_tokens, settings.context // 2) if least_tokens else 0
+        settings = replace(settings, rewrite_tokens=max(settings.rewrite_tokens, room))
         can_search = may_search and can_join(base.skeleton) and _read_preset(overrides) in (None, "constrained")
         is_constrained = can_search and _is_strict(settings, rows) and not settings.reasoning_tokens
         written = settings.rewrite_tokens * (1 + MAX_DISCARDED * is_constrained)

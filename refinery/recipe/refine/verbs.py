@@ -14,6 +14,7 @@ from refinery.recipe.describe import describe_file
 from refinery.recipe.given_rows import GivenRows, holds_rows, provide_file, provide_optional_file
 from refinery.recipe.options import RowOptions
 from refinery.recipe.refine.diagnose_files import diagnose_files
+from refinery.recipe.refine.documents import QuestionsFile
 from refinery.recipe.refine.refine_file import PlannedFile, RefinedFile, refine_file
 from refinery.recipe.rows import survey_rows
 from refinery.spec.spec import Spec
@@ -35,11 +36,11 @@ class FileDiagnosis:
         return "\n".join(self.lines)
 
 
-def refine(rows: GivenRows, model: str, **options: Any) -> RefinedFile | PlannedFile:
+def refine(rows: GivenRows, model: str, **options: Any) -> RefinedFile | QuestionsFile | PlannedFile:
     """Have `model` reword the answers of a file, a data frame or a `datasets.Dataset`, and write the rows again with
     the rewrites that pass the checks. `options`: those of `refinery refine`, such as `purpose` or `to`. The result has
     the `path` of the new file, and its `spec`; with `dry_run`, the `spec` and a `forecast`. The same call resumes after
-    any stop."""
+    any stop. Of documents it writes checked questions; that result also has their `pairs`, `gaps` and `conflicts`."""
     return refine_file(provide_file(rows), model, **options)
 
 

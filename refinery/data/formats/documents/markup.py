@@ -24,6 +24,7 @@ MAX_SPAN = 64
 UNREAD = "refinery-unread"
 """The name of a <meta> in which a converter says what it could not read."""
 _FRONT_MATTER = re.compile(r"(---|\+\+\+)[ \t]*\n(?=[\w-]+ ?[:=])(?P<keys>.*?)\n(?:\1|\.\.\.)[ \t]*\n", re.DOTALL)
+_COLOUR = re.compile(r"\x1b\[[\d;]*m")
 _TITLE = re.compile(r"""^title ?[:=] *["']?(.+?)["']? *$""", re.MULTILINE)
 _WORD_STYLES = "\n".join(
     [
@@ -61,7 +62,7 @@ def read_text(path: Path) -> str:
         raise Unreadable(
             f"line {text.count(chr(10), 0, damaged) + 1} has a damaged character; mend it, and save as UTF-8"
         )
-    return text
+    return _COLOUR.sub("", text).replace("\xa0", " ")  # as pasted from a terminal or a web page; either hides a mark
 
 
 def convert_markdown(path: Path) -> str:

@@ -105,12 +105,12 @@ def write_back(source: SourceSpec, answers: Iterable[str | None], to: Path, *, w
         places = {path: to} if path.is_file() else place_files(sources, to)
         notes = []
         for file, place in places.items():
-            with _replacing(place) as new, unchanged([file]):
+            with replacing(place) as new, unchanged([file]):
                 notes += _write_file(look(file), editor, new, whole=whole)
         fate = "stay as they were"
     else:
         converted: list[str] = []
-        with _replacing(to) as new, unchanged(sources):
+        with replacing(to) as new, unchanged(sources):
             save_text(_join_as_lines(source, sources, editor, converted), new)
         cure = "; --whole gives a folder of the same files back" * bool(sources)
         note = f"{list_some(converted)}: written as JSON lines, which keep no types, NaN, bytes or metadata{cure}"
@@ -144,7 +144,7 @@ def _write_parquet(content: Content, editor: Editor, to: Path) -> list[str]:
 
 
 @contextmanager
-def _replacing(to: Path) -> Iterator[Path]:
+def replacing(to: Path) -> Iterator[Path]:
     """Yield a path to write, which then takes the place of `to`."""
     try:
         to.parent.mkdir(parents=True, exist_ok=True)
