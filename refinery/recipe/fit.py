@@ -45,7 +45,8 @@ def fit_outline(
 ) -> tuple[Block, Settings]:
     """Return the outline that `build` makes for the first of full fine-tuning, LoRA and (on CUDA) LoRA over 4-bit
     weights that fits. Micro-batch and gradient checkpointing are chosen when training begins, so the spec suits other
-    cards too. `path` names the spec in messages. `has_small_steps`: see `heed_dtype`. Raises UserError if nothing fits."""
+    cards too. `path` names the spec in messages.
+    `has_small_steps`: see `heed_dtype`. Raises UserError if nothing fits."""
     start, premises = read_premises(model, overrides, path)
     assert start.train is not None
     defaults = start.train.defaults
