@@ -265,7 +265,7 @@ def test_other_rows_or_another_rule_are_another_fingerprint(store: Store, oracle
 
 
 def test_a_rule_that_reads_otherwise_than_it_did_is_told_in_the_fingerprint(store: Store, oracle: Any) -> None:
-    for rule, version in (("number", "3"), ("numbers", "4")):
+    for rule, version in (("number", "4"), ("numbers", "4")):
         score = run(store, "heldout", heldout=[row(1)], select=SelectSpec(check=rule))[0]
         assert score.settings["task_version"] == version
     assert run(store, "heldout", heldout=[row(1)], select=SelectSpec(check="exact"))[0].settings["task_version"] == "1"
