@@ -8,6 +8,7 @@ from pathlib import Path
 
 import pytest
 
+from refinery.checks.faithfulness import split_statements
 from refinery.diagnostics import all_families
 from refinery.diagnostics._judging import Sheet, differing
 from refinery.diagnostics._pairs import read_pairs
@@ -21,6 +22,7 @@ from refinery.spec.spec import Spec
 from refinery.store.store import Store
 from tests.bench import lab_data
 from tests.cli_tools import call
+from tests.documents.writer import ask_about
 from tests.models.server import saying
 from tests.public_data import is_public
 
@@ -266,6 +268,26 @@ def test_questions_of_articles(folder: Path, url: str) -> None:
 
 
 @pytest.mark.slow
+def test_checked_questions_reach_every_sentence_in_two_passes(folder: Path, monkeypatch) -> None:
+    def write(prompt):
+        """Three sentences at a time; the first pass also invents a pair."""
+        text = prompt.split("\n\n")[1]
+        pairs = [ask_about(each) for each in split_statements(text)[: 3 if text in articles else None]]
+        invented = [{"question": "What does the town's ferry cost?", "answer": "The ferry costs 987 euros."}]
+        return json.dumps({"pairs": pairs + invented * (text in articles)})
+
+    articles = [json.loads(line)["text"] for line in Path("specs/articles.jsonl").read_text("utf-8").splitlines()]
+    rules_alone = [f"graph.{step}.cross_encoder=null" for step in ("supported", "supported_again")]
+    loose = [f"graph.{step}.{key}" for step in ("asked", "asked_again") for key in ("max_overlap=1", "n=9")]
+    with saying(write) as url:
+        monkeypatch.setenv("REFINERY_SERVER", url)
+        run_graph(load_spec("specs/checked_questions.yaml", [*rules_alone, *loose]), Store(folder / "s.duckdb"))
+    written = (folder / "runs/checked_questions/pairs.jsonl").read_text("utf-8")
+    missing = [each for text in articles for each in split_statements(text) if json.dumps(each)[1:-1] not in written]
+    assert not missing and "ferry costs" not in written
+
+
+@pytest.mark.slow
 def test_served(folder: Path, url: str, monkeypatch) -> None:
     """Without the scorer, for which this machine would need vLLM."""
     monkeypatch.setenv("REFINERY_SERVER", url)
@@ -304,7 +326,7 @@ def test_runs_on_the_small_model(name: str, folder: Path) -> None:
 @pytest.mark.slow
 def test_the_list_of_specs_for_the_small_model_is_whole() -> None:
     trained = {stem for stem, spec in load_all().items() if spec.train}
-    servers = {"alpaca", "served"}
+    servers = {"alpaca", "checked_questions", "served"}
     assert {*LAB, "filters", "shaping"} == {path.stem for path in SPECS} - trained - servers
 
 
