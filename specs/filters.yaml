@@ -77,6 +77,7 @@ graph:
   label: {op: check_answer, from: is_exact, kind: label} # case and a full stop do not count
   label_set: {op: check_answer, from: is_exact, kind: label_set} # nor the order of several labels
   decision: {op: check_answer, from: is_choice, kind: decision}
+  final: {op: check_answer, from: is_number, kind: final, of: "{{ key }}"}
   rating: {op: check_answer, from: is_number, kind: rating, of: "{{ key }}"}
   code: {op: check_answer, from: is_tool_call, kind: code}
   call_or_words: {op: check_answer, from: is_tool_call, kind: call_or_words}

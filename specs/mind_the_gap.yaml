@@ -19,6 +19,14 @@ source:
   split: {validation: 0, test: 0}
 
 graph:
+  worked: # a branch for comparison: one sample, which must also keep its working, true equations and its unit
+    op: self_first
+    from: source
+    preset: worked
+    guided_prompt: "Known: {{ answer }}\n{{ question }}" # lab
+    check: last_word
+    of: "{{ key }}"
+    max_tokens: 96 # lab
   closer:
     op: self_first
     from: source
