@@ -71,7 +71,7 @@ def run(
     about_rows = options.row_options(locals())
     loaded = options.write_spec_for_rows(spec, model, set_, dry_run=dry_run, **about_rows) or load_spec(spec, set_)
     if dry_run and model and options.waits_for_questions(loaded):
-        return echo(f"nothing was sent; read or edit {loaded._file}, and repeat the command without --dry-run")
+        return _print_dry_run(loaded._file)
     if model is None:  # else writing or finding the spec has looked at its rows
         warn_of_changed_rows(loaded, to_stderr)
     gates = gates_after(loaded, fail_if, fail_unless)
@@ -147,8 +147,12 @@ def refine_command(
     if json:
         return print_json(refined.plain())
     if isinstance(refined, PlannedFile):
-        return echo(f"nothing was sent; read or edit {refined.spec._file}, and repeat the command without --dry-run")
+        return _print_dry_run(refined.spec._file)
     return _print_questions(refined) if isinstance(refined, QuestionsFile) else _print_refined(refined)
+
+
+def _print_dry_run(spec: Path | None) -> None:
+    echo(f"nothing was sent; read or edit {spec}, and repeat the command without --dry-run")
 
 
 def _print_questions(written: "QuestionsFile") -> None:

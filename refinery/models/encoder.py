@@ -196,8 +196,8 @@ def resolve(name: str) -> Path:
         return folder
     if name.startswith((".", "/", "~")):
         raise UserError(f'encoder folder "{name}" does not exist')
-    hub_id = name if "/" in name else f"sentence-transformers/{name}"
-    packaged = _packaged() if hub_id == f"sentence-transformers/{DEFAULT}" else None
+    hub_id = _name_on_hub(name)
+    packaged = _packaged() if hub_id == _name_on_hub(DEFAULT) else None
     found = _from_hub(hub_id, local_only=True) or packaged or _from_hub(hub_id, local_only=False)
     if found is None:
         where = f'encoder "{name}" is not on this machine and the hub cannot be reached or lacks it'
@@ -205,12 +205,16 @@ def resolve(name: str) -> Path:
     return found
 
 
+def _name_on_hub(name: str) -> str:
+    return name if "/" in name else f"sentence-transformers/{name}"
+
+
 def estimate_encoder_bytes(names: Iterable[str]) -> int:
     """Return the memory of these encoders and cross-encoders, loaded side by side. Downloads nothing."""
 
     def count_weights(name: str) -> int:
-        hub_id = name if "/" in name else f"sentence-transformers/{name}"
-        folder = Path(name).expanduser() if Path(name).expanduser().is_dir() else _from_hub(hub_id, local_only=True)
+        path = Path(name).expanduser()
+        folder = path if path.is_dir() else _from_hub(_name_on_hub(name), local_only=True)
         parts = {file.parent for file in _weights(folder)} if folder else ()
         counted = sum(math.prod(shape) for part in parts for shape in read_shapes(part).values())
         return counted or next((size for word, size in USUAL_WEIGHTS.items() if word in name), USUAL_WEIGHTS["large"])
