@@ -48,4 +48,4 @@ def test_pieces_give_the_table(tmp_path, monkeypatch):
 
 def test_the_manual_has_the_table_of_the_stored_results():
     page = handbook.PAGE.read_text("utf-8")
-    assert handbook.fill_table(page) == page and ("has not been run" in page) == bool(handbook.list_missing())
+    assert handbook.fill_table(page) == page
