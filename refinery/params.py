@@ -87,6 +87,10 @@ def marked(params: BaseModel, kind: str) -> Iterator[tuple[tuple[str | int, ...]
         yield from _strings(getattr(params, name), (name,), kind, own)
 
 
+def list_marked_fields(params: type[BaseModel], kind: str) -> list[str]:
+    return [name for name, is_marked in _fields(params, kind).items() if is_marked]
+
+
 @cache
 def _fields(params: type[BaseModel], kind: str) -> dict[str, bool]:
     """Every field, and whether its own strings are marked as `kind`."""

@@ -21,9 +21,9 @@ from reports.formats import html, latex, markdown, tables
 from reports.gather.rows import gather
 
 ORDER = (
-    "verdict", "facts", "fields", "summary", "pareto", "forgetting", "answers", "thinking", "recovery", "imported",
-    "items", "attribution", "sensitivity", "factorial", "stages", "gate", "rewriters", "training", "movement",
-    "forecasts", "tuning", "funnel", "diagnostics", "examples", "cost", "provenance",
+    "methods", "verdict", "facts", "fields", "summary", "pareto", "forgetting", "answers", "thinking", "recovery",
+    "imported", "items", "attribution", "sensitivity", "factorial", "stages", "gate", "rewriters", "training",
+    "movement", "forecasts", "tuning", "funnel", "diagnostics", "examples", "cost", "provenance",
 )  # fmt: skip
 """The default order; unlisted sections go just before provenance."""
 

@@ -5,8 +5,9 @@ from typing import Annotated, Any, ClassVar, Literal, Self
 
 from pydantic import BaseModel, ConfigDict, Field, ModelWrapValidatorHandler, field_validator, model_validator
 
-from refinery.params import Later, OpParams, StepName, added_later
+from refinery.params import Later, OpParams, StepName, added_later, list_marked_fields
 from trainers.memory.use import MemoryUse, MicroBatch
+from trainers.setup import Conditions, Setup
 
 WATCHING = frozenset(
     "save_every report_to probe_every probe_prompts probe_rows gradients_every heldout_every heldout_rows vllm "
@@ -67,8 +68,15 @@ class TrainParams(OpParams):
     """For methods with a `preset`: each preset's defaults for the parameters that are not given."""
     PACKS: ClassVar[bool] = True
     """Whether the method can pack rows."""
+    SUPERVISED: ClassVar[bool] = True
+    """Whether cross-entropy on the response is part of the loss."""
+    PROBED_KEYS: ClassVar[frozenset[str]] = frozenset()
+    """If a method trains other parameters than the model's, the keys that shape them. `learning_rate: auto` then tries
+    rates with the method itself."""
 
     learning_rate: LearningRate = 5e-6
+    rate_multiple: Annotated[float, Later] = Field(1.0, gt=0)
+    """Multiplies the rate that `learning_rate: auto` measures. A rate that is written as a number stays."""
     epochs: float = Field(3, gt=0)
     """Passes over the rows. Batches span passes, so every batch is full; 0.5 is half a pass."""
     max_steps: int | None = Field(None, ge=1)
@@ -140,6 +148,22 @@ class TrainParams(OpParams):
     """Weights that were fine-tuned from the spec's model elsewhere, to start from: a folder or hub id with full weights
     or a LoRA adapter. lwf still stays close to the spec's model. wise_ft and fapm train nothing, and take these as
     their fine-tuned weights."""
+
+    @classmethod
+    def set_up(cls, conditions: Conditions) -> Setup:
+        """Return what suits the method in a spec that `--methods` writes. A method that needs more than plain SFT's
+        settings overrides this. A step that it requires is the base model's answers to general prompts."""
+        required = (name for name in list_marked_fields(cls, "step") if cls.model_fields[name].is_required())
+        return Setup(dict.fromkeys(required, conditions.general_answers))
+
+    @property
+    def step_rollouts(self) -> float:
+        """Answers that are generated for an optimiser step."""
+        return 0
+
+    def find_unpassable(self, examples: Any) -> Any:
+        """Return the references among these that the method's reward can never accept, if there are any."""
+        return None
 
     @property
     def rate_factor(self) -> float:

@@ -58,7 +58,8 @@ from trainers.job import (
 from trainers.memory.fitting import TEACHER_SHARE, Fitting, Workload
 from trainers.memory.retry import choose_attempt, find_training_machine, note_out_of_memory
 from trainers.steering.probe import probe_rate
-from trainers.steering.rate import scale_rate
+from trainers.steering.rate import round_rate, scale_rate
+from trainers.watch.alarms import Alarms
 from trainers.watch.energy import Meter
 from trainers.watch.trackers import tracked, tracking
 from trainers.weights.initial import initial_folder, starting_from_init
@@ -151,7 +152,8 @@ def _trained(job: TrainJob, folder: Path, progress: Progress | None, say: Say, s
         machine = find_training_machine()
         chosen = choose_attempt(workload, machine, folder, SPLIT or None)
         if chosen.changes or chosen.sharded:
-            say(f"{job.name}: training with {chosen} to fit {machine}; results do not depend on it")
+            effect = "only the random numbers" if "rollouts_at_once" in chosen.changes else "results do not"
+            say(f"{job.name}: training with {chosen} to fit {machine}; {effect} depend on it")
         try:
             with processes.keeping_launch_variables():
                 rated = _with_measured_rate(workload, tokenizer, chosen, folder, say)
@@ -182,6 +184,7 @@ def _with_measured_rate(workload: Workload, tokenizer: Any, chosen: Fitting, fol
     if params.optimizer != "adamw":
         _forget_embeddings()
     rate = scale_rate(probe.trials, params.rate_factor, lora=params.lora is not None, frozen=params.freeze_layers > 0)
+    rate = round_rate(params.rate_multiple * rate)
     say(str(probe))
     if rate != probe.rate:
         say(f"{workload.job.name} takes {rate / probe.rate:.2g} times that rate, {rate:.1e}")
@@ -448,6 +451,8 @@ def _trainer(run: Run, folder: Path, progress: Progress | None, steering: Any = 
         progress = progress and steering.correct_total(progress)
     watch = Watch(store, folder.name, run.course.tokens()[: run.last_step], progress, meter, trainer.cross_entropy)
     trainer.watch = watch
+    if run.job.params.step_rollouts and trainer.accelerator.is_main_process:
+        watch.on_step = Alarms(run.job.name, run.job.params)
     trainer.add_callback(watch)
     if probed:
         from trainers.watch.probes import Probe

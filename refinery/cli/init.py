@@ -103,12 +103,15 @@ def init(
     writer: options.WriterModel = None,
     writer_url: options.WriterUrl = None,
     purpose: options.Purpose = None,
+    methods: options.Methods = None,
+    seeds: options.Seeds = None,
 ) -> None:
     about_rows = options.row_options(locals())
     about_rows |= {"to": to} if model else {}
     if for_rows := options.write_spec_for_rows(Path(template), model, set_, dry_run=True, **about_rows):
         if options.waits_for_questions(for_rows):
             return typer.echo("next: the same command with `run` for `init`, which asks the writer and trains")
+        options.announce_arms(for_rows)
         return typer.echo(f"next: {for_rows.command('run')}")
     if set_:
         raise UserError("--set goes with a file of rows and --model; a ready spec takes it in `refinery run`")

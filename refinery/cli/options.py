@@ -108,6 +108,16 @@ Purpose = Annotated[
         "shorten, translate:LANGUAGE, or an instruction of your own. It sets the prompt and the checks.",
     ),
 ]
+Methods = Annotated[
+    str | None,
+    typer.Option(
+        "--methods",
+        metavar="NAMES",
+        help="Compare these with plain SFT, each with its own settings: raft,sdft,dart,agent, anchored (the recipe), "
+        "lora, osf, sft_refined, or any other method.",
+    ),
+]
+Seeds = Annotated[int | None, typer.Option("--seeds", min=1, help="Training runs of each method. Default: 1.")]
 DryRun = Annotated[
     bool, typer.Option("--dry-run", help="Write the spec, print the requests, tokens and cost, and send nothing.")
 ]
@@ -142,6 +152,7 @@ FailUnless = Annotated[
 ROW_OPTIONS = (
     *("test", "answers", "prompt_column", "answer_column", "prompt", "answer", "instruction", "system"),
     *("rewrite", "judge", "judge_url", "baseline", "clean", "aim", "writer", "writer_url", "purpose"),
+    *("methods", "seeds"),
 )
 
 
@@ -164,6 +175,16 @@ def write_spec_for_rows(
     from refinery.recipe.finetune import init
 
     return init(rows, model, overrides=overrides, dry_run=dry_run, **options)
+
+
+def announce_arms(spec: Spec) -> None:
+    """For a command that starts no run, which would do it."""
+    if spec.report.comparisons and spec.train and spec.source and not spec.matrix:
+        from refinery.pipeline.arms import describe_arms, forecast_arms
+        from refinery.pipeline.progress import to_stderr
+
+        for line in describe_arms(forecast_arms(spec)):
+            to_stderr(line)
 
 
 def waits_for_questions(written: Spec) -> bool:

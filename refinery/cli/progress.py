@@ -172,6 +172,9 @@ def _print_prose(out: Console, text: str, style: str = "") -> None:
 
 def show_report(spec: Spec, data: Sequence[ReportData], files: Sequence[tuple[str, Path]]) -> None:
     """Print what changed and what was forgotten, then caveats, the report files, and any verdict."""
+    from reports.blocks import Paragraph
+    from reports.formats import terminal
+    from reports.sections.methods import close_on_methods
     from reports.verdict import close_on_best, close_on_chosen
 
     out = console()
@@ -179,12 +182,14 @@ def show_report(spec: Spec, data: Sequence[ReportData], files: Sequence[tuple[st
     if not spec.matrix:
         is_one_evaluation = spec.train is None and len(spec.compared) == 1
         closing = close_on_best(data[0]) if is_one_evaluation else close_on_chosen(data[0])
-        _show_comparison(out, data[0], briefly=closing is not None)
+        _show_comparison(out, data[0], briefly=closing is not None or bool(spec.report.comparisons))
     for kind, path in files:
         out.print(f"{kind} report: {path}", soft_wrap=True)
     if spec.matrix:
         _show_matrix(out, spec)
-    elif closing:
+    elif compared := close_on_methods(data[0]):
+        terminal.draw(out, [Paragraph(""), *compared])
+    if closing:
         _show_closing(out, closing)
         for line in describe_asking(spec.source if closing.folder else None):
             out.print(printable(line), markup=False, highlight=False, soft_wrap=True)

@@ -67,6 +67,8 @@ def run(
     writer_url: options.WriterUrl = None,
     purpose: options.Purpose = None,
     dry_run: options.DryRun = False,
+    methods: options.Methods = None,
+    seeds: options.Seeds = None,
 ) -> None:
     about_rows = options.row_options(locals())
     loaded = options.write_spec_for_rows(spec, model, set_, dry_run=dry_run, **about_rows) or load_spec(spec, set_)
@@ -80,7 +82,7 @@ def run(
 
         to_stderr("\n".join(describe_forecast(loaded, forecast_requests(loaded))))
     if dry_run:
-        return
+        return options.announce_arms(loaded)
     with interruptible(loaded, *(["--on", on] if on else [])):
         run_pipeline(loaded, stage, Display(), on=on, processes=processes)
     gates()

@@ -21,14 +21,14 @@ from refinery.models.settings import ModelSpec
 from refinery.models.weights import resolve, weight_files
 from refinery.pipeline.context import NotRefined, RunContext
 from refinery.pipeline.progress import Progress, tokens
-from refinery.pipeline.train import Cell, Cells
+from refinery.pipeline.train import Cell, Cells, Jobs
 from refinery.records import Example
 from refinery.spec import catalog
-from refinery.spec.spec import Spec
+from refinery.spec.spec import Point, Spec
 from refinery.store.store import Store, looked_at
 from trainers.distill import teacher_check as gate
 from trainers.job import TrainJob, course, directory, fingerprint, parent
-from trainers.memory.check import Samples, sharing_processes, training_machine, variants
+from trainers.memory.check import Pending, Samples, sharing_processes, training_machine, variants
 from trainers.memory.fitting import Workload, advise, choose_settings, fits, usable_memory
 
 STATES = {"stands": "complete"}
@@ -80,7 +80,7 @@ class Looking(RunContext):
         return [each.example for each in read_source(spec.all_sources[name]) if each.example is not None]
 
 
-class Shapes(Cells):
+class ShapeJobs(Jobs):
     """Fetches no weights: a configuration and a tokenizer are enough to plan with."""
 
     def weights(self, model: str, revision: str | None) -> str:
@@ -88,6 +88,10 @@ class Shapes(Cells):
         if place is None or not place.is_dir():
             return identity(ModelSpec(model=model, revision=revision), fetch=place is None)
         return super().weights(model, revision) if weight_files(place) else f"shapes:{place}"
+
+
+class Shapes(ShapeJobs, Cells):
+    """The same for the section `train`."""
 
 
 def size_of(text: str) -> int:
@@ -106,15 +110,14 @@ def machine_of(text: str) -> Machine:
 
 def show_train_plan(spec: Spec, as_json: bool = False, memory: str | None = None) -> None:
     """Print the plan without creating a missing store. `memory`: the GPUs to plan for, instead of this machine."""
-    if spec.train is None:
+    if spec.train is None and not spec.rewriters:
         raise UserError("there is no train: in the spec, nothing to train")
     with using_device(spec.device):
         machine = machine_of(memory) if memory else training_machine()
     with spinner("reading rows and models"), looked_at(spec.store_path) as store:
         jobs, gates = plan_jobs(spec, store, machine)
-    unknown = (
-        "these are the tuning runs; the final ones get the settings that validation chooses" if spec.train.tune else ""
-    )
+    is_tuned = spec.train and spec.train.tune
+    unknown = "these are the tuning runs; the final ones get the settings that validation chooses" if is_tuned else ""
     if as_json:
         return print_json({"jobs": jobs, "gates": gates, "note": unknown})
     found = table(
@@ -157,7 +160,8 @@ def plan_jobs(spec: Spec, store: Store, machine: Machine | None = None) -> tuple
     looking = Looking(store, "", Progress())
     for point in spec.points:
         try:
-            cells = list(all_cells(Shapes(point.spec, looking)))
+            cells = list(all_cells(Shapes(point.spec, looking))) if point.spec.train else []
+            jobs += _plan_rewriters(point, looking, machine)
         except UserError as error:
             if not point.keys:
                 raise
@@ -167,7 +171,9 @@ def plan_jobs(spec: Spec, store: Store, machine: Machine | None = None) -> tuple
         for cell in cells:
             label = " ".join(filter(None, [point.label, cell.label if isinstance(cell, Cell) else cell.cell]))
             if isinstance(cell, Planned):
-                jobs.append(replace(cell, cell=label, **_before_refinement(samples, cell.name, machine)))
+                jobs.append(
+                    replace(cell, cell=label, **_before_refinement(samples, variants(point.spec, cell.name), machine))
+                )
                 continue
             for job in cell.jobs:
                 if (name := fingerprint(job)) not in known:
@@ -176,6 +182,24 @@ def plan_jobs(spec: Spec, store: Store, machine: Machine | None = None) -> tuple
                 for one in _gated(point.spec, label, job, store):
                     gates.setdefault((job.name, one.fingerprint), one)
     return jobs, list(gates.values())
+
+
+def _plan_rewriters(point: Point, looking: Looking, machine: Machine | None) -> Iterator[Planned]:
+    """Each is trained once, on one device."""
+    spec, machine = point.spec, machine and replace(machine, count=1)
+    for name, method in spec.rewriters.items():
+        label = " ".join(filter(None, [point.label, f"{name} (rewriter)"]))
+        try:
+            job = ShapeJobs(spec, looking).job(name, method, method.data, spec.seed, "rewriter")
+            yield replace(plan_job(Cell(name, spec.seed, {}, [job]), job, looking.store, machine), cell=label)
+        except NotRefined:
+            size = _before_refinement(Samples(spec), [Pending(name, method, method.params, True)], machine)
+            yield replace(_await_rows(spec, name, method.method, "rewriter"), cell=label, **size)
+
+
+def _await_rows(spec: Spec, name: str, method: str, role: str) -> Planned:
+    why = f"rows not known yet: `{spec.command('run', '--stage', 'refine')}` makes them"
+    return Planned(name, name, method, role, "new", why, None, None, None, None, "")
 
 
 def _gated(spec: Spec, label: str, job: TrainJob, store: Store) -> Iterator[Gated]:
@@ -207,8 +231,7 @@ def all_cells(cells: Cells) -> Iterator[Cell | Planned]:
                 yield from list(cells.tuning(name)) if seed is None else [cells.cell(name, seed, {})]
             except NotRefined:
                 label, role = (name, "tuning") if seed is None else (f"{name} seed {seed}", "final")
-                why = f"rows not known yet: `{cells.spec.command('run', '--stage', 'refine')}` makes them"
-                yield Planned(label, name, method.method, role, "new", why, None, None, None, None, "")
+                yield replace(_await_rows(cells.spec, name, method.method, role), cell=label)
 
 
 def plan_job(cell: Cell, job: TrainJob, store: Store, machine: Machine | None = None) -> Planned:
@@ -242,10 +265,10 @@ def measure_job(job: TrainJob, machine: Machine | None = None) -> dict[str, Any]
     return {**size, "told": planned.told, **_memory(Workload(job, planned, model), machine)}
 
 
-def _before_refinement(samples: Samples, name: str, machine: Machine | None) -> dict[str, Any]:
+def _before_refinement(samples: Samples, pending: list[Pending], machine: Machine | None) -> dict[str, Any]:
     """Return the memory of a method whose rows are not known yet, from its source's; with a grid, the largest."""
     try:
-        workloads = filter(None, map(samples.workload, variants(samples.spec, name)))
+        workloads = filter(None, map(samples.workload, pending))
         return max((_memory(each, machine) for each in workloads), key=lambda size: size["memory"], default={})
     except UserError:  # the model is not here; the rows' own note is what matters first
         return {}

@@ -239,10 +239,14 @@ class Progress:
 
     def report(self, spec: Spec, data: Sequence[ReportData], files: Sequence[tuple[str, Path]]) -> None:
         """Announce the report written from `data`; `files` holds (format, file) pairs."""
+        from reports.formats import terminal
+        from reports.sections.methods import close_on_methods
         from reports.verdict import close_on_chosen
 
         for kind, path in files:
             self.note(f"{kind} report: {path}")
+        for compared in filter(None, map(close_on_methods, data)):
+            self.note(terminal.text(compared))
         for closing in filter(None, map(close_on_chosen, data)):
             self.note(str(closing))
 

@@ -160,6 +160,11 @@ def _announce(spec: Spec, run: RunContext, pending: Sequence["Pending"], stages:
     machine = find_machine()
     with suppress(UserError):  # the stage that needs the model or the rows reports it
         run.forecast = forecast_run(spec, pending, machine)
+        if spec.report.comparisons and spec.train and spec.source and not spec.matrix:
+            from refinery.pipeline.arms import describe_arms, forecast_arms
+
+            for line in describe_arms(forecast_arms(spec)):
+                run.progress.note(line)
     if run.forecast is None:
         return
     needs = {name: run.forecast.stages[name].memory for name in stages if name != "report"}  # by then all is stored

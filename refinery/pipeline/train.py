@@ -203,11 +203,13 @@ class Jobs:
             chat_template_kwargs=self.spec.chat_template_kwargs,
             fast_paths=self.spec.fast_paths,
             init_identity=self.weights(params.init, None) if params.init else "",
-            validation=self._validation(data) if params.schedule == "until_learnt" else (),
+            validation=self._validation(data, params) if params.schedule == "until_learnt" else (),
         )
 
-    def _validation(self, step: str) -> list[Example]:
+    def _validation(self, step: str, params: TrainParams) -> list[Example]:
         """Steps reword training rows alone, and the references' loss says little about a model that learns others."""
+        if getattr(params, "end_by", "loss") != "loss":
+            return self.rows(step, "validation") or (self.rows(SOURCE, "validation") if self.spec.source else [])
         is_reworded = any(row.response != row.answer for row in self.rows(step, "train"))
         return [] if is_reworded else self.rows(step, "validation")
 

@@ -13,8 +13,9 @@ from evals.skills import SKILLS as SUITE_SKILLS
 from evals.skills import SUITE
 from refinery.lab import SKILLS
 from refinery.recipe.outline import Block, Entry, merge_blocks
-from refinery.recipe.settings import Settings, Tier
+from refinery.recipe.settings import Settings
 from trainers.params import DRIFT_ROWS
+from trainers.setup import Tier
 
 
 @dataclass(frozen=True)
@@ -179,12 +180,9 @@ def outline_finetuning(
     reason += " kl_start: the share of the steps that pass without them;" if kl_start else ""
     reason += f" adam_beta1: less momentum drifts less; max_drift: where it {'warns' if kl_start else 'backs off'};"
     reason += " protected_rank: directions of each layer's input that the updates avoid; max_grad_norm: hardly clipped."
-    rollout = {"max_completion_length": settings.answer_tokens}
     others = {
         "replay": {"method": "sft_replay", **rows, "replay": "own_answers", "ratio": 0.15},
         **({"sft_refined": {"method": "sft", **rows}} if rows else {}),
-        "raft": {"method": "raft", **rows, **rollout},
-        "sdft": {"method": "sdft", "skip_tokens": 0, **rollout},
     }
     methods = Block(
         sft=Entry({"method": "sft"}, BASELINE, enabled=baseline),
@@ -200,7 +198,8 @@ def outline_finetuning(
         select = Block(among=Entry(["anchored"], "its weights go to runs/NAME/model"))
     steps = steps or settings.steps * settings.min_epochs / settings.epochs
     anchors = _outline_anchors(settings, steps * (1 - kl_start), has_facts=has_facts)
-    return merge_blocks(anchors, Block(train=Block(methods=methods, select=select)))
+    papers = "`--methods raft,sdft,dart,agent` writes a spec with the papers' methods, each with settings of its own."
+    return merge_blocks(anchors, Block(train=Block(methods=Entry(methods, papers), select=select)))
 
 
 def outline_unanchored(name: str, data: str, params: dict[str, Any], *, baseline: bool) -> Block:

@@ -10,6 +10,7 @@ from refinery.models.local.cpu import limit_spinning
 from refinery.models.weights import no_weights
 from refinery.pipeline.progress import to_stderr
 from refinery.recipe import cure, sections
+from refinery.recipe.aims import comparing
 from refinery.recipe.aims.documents import ask_about_documents
 from refinery.recipe.aims.testing import list_changed_skills, outline_tests
 from refinery.recipe.aims.training import check_writer, plan_training
@@ -63,6 +64,8 @@ def init(
     writer_url: str | None = None,
     purpose: str | None = None,
     dry_run: bool = False,
+    methods: str | Sequence[str] | None = None,
+    seeds: int | None = None,
 ) -> Spec:
     """Write a spec that fine-tunes `model` on a file of rows, as ROWS.yaml in the folder `to`, and return it for
     `refinery.run`. If the same call has written it before, it is loaded with any edits.
@@ -75,12 +78,18 @@ def init(
     trained too. `clean`: whether all faults of the training rows are cured, or none; by default copies alone.
     `aim`: knowledge, manner, scope or task, if not to be detected. `writer`, `writer_url`: as for the judge, a model
     that rewords questions and answers in place of `model`. `purpose`: what the answers are rewritten for, as in
-    `refinery.refine`.
+    `refinery.refine`. `methods`: names to compare with plain SFT in place of the recipe, as ROWS_methods.yaml. `seeds`:
+    how many times each method is trained.
     Documents are first turned into questions, here and now, if there is a writer; the spec then learns those. With
     `dry_run` no request is sent, and the spec of the questions is returned as long as they need any.
     Raises UserError for unusable rows before anything is downloaded, and if another file has that name.
     """
     limit_spinning()
+    compared = [] if methods is None else comparing.read_methods(methods)
+    if compared and not baseline:
+        raise UserError("--methods compares with plain SFT, which --no-baseline leaves out; give one of them")
+    if seeds is not None and seeds < 1:
+        raise UserError(f"--seeds {seeds}: each method is trained once at least")
     rows = provide_file(rows)
     draw_if_missing(Path(rows))  # only a file loses its ending in the name
     path, name, grader = str(Path(rows)), name_after(str(rows)), JudgeOptions(judge, judge_url)
@@ -101,6 +110,8 @@ def init(
             grader, options = JudgeOptions(), replace(options, aim=None)
     given = {**asdict(options), "rewrite": rewrite, "judge": judge, "judge_url": judge_url, "clean": clean}
     given |= {"writer": writer, "writer_url": writer_url, "baseline": None if baseline else False, "purpose": purpose}
+    given |= {"methods": ",".join(compared) or None, "seeds": seeds}
+    name += "_methods" * bool(compared)
     command, target = format_command("init", path, model=model, **given), Path(to, f"{name}.yaml")
     if target.resolve() == Path(path).resolve():  # the rows are a YAML list
         target = target.with_name(f"{name}_spec.yaml")
@@ -108,15 +119,19 @@ def init(
         return load_written(target, overrides, log)
     surveyed = survey_rows(path, options)
     grader.check(surveyed)
+    if compared:
+        comparing.check_rows(surveyed)
     (reworder := ModelOptions(writer, writer_url)).check_url("writer")
     grader, reworder = grader.find_at_server("judge"), reworder.find_at_server("writer")
     rewriting = decide_rewriting(surveyed, grader, rewrite, purpose, reworder)
-    check_writer(reworder, surveyed, rewrites=rewriting.is_on)
+    rewrites = rewriting.is_on or bool(compared and rewriting.is_possible)
+    check_writer(reworder, surveyed, rewrites=rewrites)
     for option, weights in {"model": model, "writer": None if reworder.url else writer}.items():
         if weights and ("/" in weights or Path(weights).exists()) and (wrong := no_weights(weights)):
             raise UserError(f"--{option}: {wrong}")
     cleaning = decide_cleaning(surveyed, clean)
-    described = [*describe_rows(surveyed, grader), *[rewriting.reason] * rewriting.is_possible]
+    has_recipe = not compared or not {comparing.RECIPE, comparing.REFINED}.isdisjoint(compared)
+    described = [*describe_rows(surveyed, grader), *[rewriting.reason] * (rewriting.is_possible and has_recipe)]
     earlier = find_earlier_tasks(model)
     described += describe_earlier(model, earlier, rehearses=surveyed.purpose == "answers")
     for line in [*described, *describe_faults(surveyed, cleaning)]:
@@ -130,11 +145,18 @@ def init(
         own = outline_spec(
             name, model, surveyed, grader, reworder, cleaning, rewriting, settings, earlier or (), baseline=baseline
         )
-        return merge_blocks(own, earlier_files)
+        own = merge_blocks(own, earlier_files, Block(train=Block(seeds=list(range(seeds)))) if seeds else Block())
+        if not compared:
+            return own
+        conditions = comparing.describe_conditions(surveyed, settings, reworder)
+        arms = comparing.plan_arms(compared, conditions, own, cleaning.last_step)
+        weak_points[:] = arms.weak_points
+        return comparing.outline_comparison(own, arms, settings)
 
-    outline, settings = fit_outline(build, model, surveyed, overrides, target, rewrites=rewriting.is_on, log=log)
+    weak_points: list[str] = []
+    outline, settings = fit_outline(build, model, surveyed, overrides, target, rewrites=rewrites, log=log)
     write_spec(target, command, outline, path)
-    for line in [*describe_long_rows(settings), f"wrote {target}"]:
+    for line in [*(f"note: {text}" for text in weak_points), *describe_long_rows(settings), f"wrote {target}"]:
         log(line)
     return load_spec(target, overrides)
 

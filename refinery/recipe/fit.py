@@ -106,7 +106,7 @@ def _estimate_training(spec: Spec, base: BaseShapes, settings: Settings) -> int:
     since they include the longest."""
     samples, course = Samples(spec), Course(settings.rows, 1, [], {})
     samples.shapes = base.tokenizer, base.skeleton
-    workloads = filter(None, map(samples.workload, pending_methods(spec, None, ["train"])))
+    workloads = filter(None, map(samples.workload, pending_methods(spec, None, ["refine", "train"])))
     choices = (fitting.choose_settings(replace(each, course=course), settings.machine) for each in workloads)
     return max((choice.memory for choice in choices if choice), default=0)
 

@@ -3,7 +3,7 @@
 import math
 from dataclasses import dataclass, field, replace
 from statistics import fmean
-from typing import Any, Literal
+from typing import Any
 
 from refinery.errors import UserError
 from refinery.lab import MODELS
@@ -19,9 +19,7 @@ from refinery.templates import render
 from trainers import data
 from trainers.memory.forecast import count_own_tokens
 from trainers.memory.inference import Inference
-
-Tier = Literal["lab", "cpu", "gpu"]
-"""What generating text costs: little with the lab's model or on a GPU, much with a real model on a CPU."""
+from trainers.setup import Tier
 
 BUDGET_STEPS, MAX_EPOCHS = 800, 20
 RECALL_STEPS = 100

@@ -282,6 +282,9 @@ def _report(draft: Draft) -> None:
     methods = [*draft.names("train", "methods"), *draft.names("checkpoints")]
     if report.baseline is not None:
         draft.check_name(("report", "baseline"), "method", report.baseline, methods)
+    for number, pair in enumerate(report.comparisons):
+        for side, name in enumerate(pair):
+            draft.check_name(("report", "comparisons", number, side), "method", name, methods)
     for number, section in enumerate(report.sections):
         if section not in (known := catalog.names(catalog.SECTIONS)):
             draft.add(("report", "sections", number), f'there is no section "{section}"{hint_addition(section, known)}')

@@ -2,7 +2,9 @@
 
 import re
 from collections.abc import Iterator
+from contextlib import suppress
 from itertools import islice
+from typing import Any
 
 from refinery.checks.answer_kinds import SHORT_WORDS, Answers, detect_kind
 from refinery.data.files import PEEK
@@ -37,7 +39,14 @@ def spec_notes(spec: Spec) -> list[str]:
     if evaluate := spec.evaluate:
         idle = [name for name in evaluate.own if name not in (*evaluate.domain, *evaluate.general, *evaluate.other)]
         found += [f"evaluate.own.{name}: it is not evaluated; list it under domain or general" for name in idle]
-    return found + list(_limit_notes(spec)) + _heldout_notes(spec) + train_notes(spec) + _typo_notes(spec)
+    return (
+        found
+        + list(_limit_notes(spec))
+        + _heldout_notes(spec)
+        + train_notes(spec)
+        + list(_reward_notes(spec))
+        + _typo_notes(spec)
+    )
 
 
 def _limit_notes(spec: Spec) -> Iterator[str]:
@@ -53,6 +62,24 @@ def _limit_notes(spec: Spec) -> Iterator[str]:
                 continue
         rest = f"rows of {source.path}" if source.path else "rows"
         yield f"{name}: `limit` reads only the first {source.limit:,} {rest}; delete it to read all"
+
+
+def _reward_notes(spec: Spec) -> Iterator[str]:
+    """Name each reward whose check cannot pass on the first rows of a file. Training refuses it if no row can."""
+    for name, method in {**spec.rewriters, **(spec.train.methods if spec.train else {})}.items():
+        params: Any = method.params
+        step = method.data
+        while step in spec.graph and catalog.operation(spec.graph[step].op).KEEPS_TEXT:
+            step = spec.graph[step].upstream[0]
+        source = spec.all_sources.get(step)
+        if not (getattr(params, "step_rollouts", 0) and source and (source.path or source.lab)):
+            continue
+        with suppress(UserError):  # reported when the source is read
+            outcomes = read_source(
+                source.model_copy(update={"limit": min(source.limit or PEEK, PEEK), "on_bad_row": "drop"})
+            )
+            if unpassable := params.find_unpassable([outcome.example for outcome in outcomes if outcome.example]):
+                yield f"{name}: {unpassable}"
 
 
 def _typo_notes(spec: Spec) -> list[str]:

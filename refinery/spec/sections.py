@@ -302,6 +302,9 @@ class ReportSpec(Section):
     """The sections to show, in this order. Default: all, in the order of reports/report.py."""
     margin: NonNegativeFloat = Field(default=0.05, lt=1)
     """A general score that provably drops by less than this counts as not forgotten."""
+    comparisons: list[tuple[Name, Name]] = []
+    """Pairs of methods, as [[raft, sft]]. The run then begins with each method's cost, and ends with one table of all
+    and with which of these differences are shown, by Holm's correction over them."""
 
 
 class LimitsSpec(Section):

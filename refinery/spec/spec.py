@@ -235,6 +235,8 @@ class Spec(Section):
         for key in ("device", "fast_paths"):
             if is_default(self, key):
                 del data[key]
+        if not self.report.comparisons:
+            del data["report"]["comparisons"]
         if self.train and not self.train.stages:
             del data["train"]["stages"]
         if self.train and self.train.gate == GateSpec():
@@ -255,6 +257,18 @@ def needs(spec: Spec, step: StepSpec) -> list[str]:
     """Return the step's dependencies: the steps it reads, and those that its rewriters are trained on."""
     asked = (spec.models[name].from_ for _, name in marked(step.params, "model") if name in spec.models)
     return [*step.upstream, *(spec.rewriters[name].data for name in asked if name in spec.rewriters)]
+
+
+def list_needed(spec: Spec, method: str) -> tuple[list[str], list[str]]:
+    """Return the steps and the rewriters that must run before a method of `train`."""
+    assert spec.train is not None
+    own = spec.train.methods[method]
+    names = list(dict.fromkeys([own.data, *(name for _, name in marked(own.params, "step"))]))
+    for name in names:
+        names += [each for each in needs(spec, spec.graph[name]) if each not in names] if name in spec.graph else []
+    steps = [name for name in names if name in spec.graph]
+    asked = {spec.models[model].from_ for step in steps for _, model in marked(spec.graph[step].params, "model")}
+    return steps, [name for name in spec.rewriters if name in asked]
 
 
 def step_notes(spec: Spec, name: str) -> list[str]:

@@ -9,7 +9,7 @@ from refinery.models.local.devices import format_bytes
 from refinery.store.store import Row
 from reports import numbers
 from reports.blocks import Block, Cells, Heading, Mono, Paragraph, Table
-from reports.data import ReportData, benchmarks
+from reports.data import ReportData, Step, benchmarks
 
 
 class Answering(NamedTuple):
@@ -107,8 +107,7 @@ def _requests(data: ReportData) -> Table:
 def _steps(data: ReportData) -> Table:
     rows: list[Cells] = []
     for step in data.steps if any(step.row["finished_at"] for step in data.steps) else ():
-        ended = step.row["finished_at"]
-        took = (ended - step.row["started_at"]).total_seconds() if ended else math.nan
+        ended, took = step.row["finished_at"], time_step(step)
         rows.append(
             {
                 "Step": Mono(step.name),
@@ -120,6 +119,11 @@ def _steps(data: ReportData) -> Table:
         )
     note = "Time of the last run that worked on the step; cached rows make it shorter."
     return Table.of(rows, "Steps", note, "cost-steps", words=["Operation"])
+
+
+def time_step(step: Step) -> float:
+    """Return the seconds of the last run that worked on it; NaN if it has not ended."""
+    return (ended - step.row["started_at"]).total_seconds() if (ended := step.row["finished_at"]) else math.nan
 
 
 def _trainings(data: ReportData) -> Table:

@@ -18,7 +18,7 @@ SHOWN = 400
 
 
 def render(data: ReportData) -> list[Block]:
-    closing = close_on_chosen(data) or close_on_best(data)
+    closing = close_on_chosen(data) or (None if data.spec.report.comparisons else close_on_best(data))
     if closing is None or data.comparison is None:
         return []
     caveats = sentences.describe_caveats(closing.verdict)

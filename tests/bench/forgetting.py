@@ -16,6 +16,7 @@ import re
 import resource
 import shutil
 import time
+from dataclasses import replace
 from datetime import date
 from fnmatch import fnmatch
 from pathlib import Path
@@ -36,8 +37,18 @@ from refinery.records import digest
 from refinery.store.store import Store
 from reports.data import VALIDATION
 from reports.gather.rows import gather
+from reports.sections.methods import time_arm
 from tests.bench.forgetting_chart import draw_chart
-from tests.bench.forgetting_pieces import DOMAINS, PIECES, PUBLIC_ITEMS, Piece, fix_repair, fix_settings, list_overrides
+from tests.bench.forgetting_pieces import (
+    DOMAINS,
+    PIECES,
+    PUBLIC_ITEMS,
+    SMOLLM3,
+    Piece,
+    fix_repair,
+    fix_settings,
+    list_overrides,
+)
 from tests.bench.forgetting_rows import find_rows
 from tests.bench.forgetting_scores import RESULTS
 from tests.bench.forgetting_tables import write_tables
@@ -98,6 +109,21 @@ def run_piece(piece, more=()):
     (chosen,) = [row["method"] for row in store.choices(spec.point.id) if row["chosen"]]
     save_method(piece, data, chosen, read_cost(start) if domain.is_timed else {})
     return spec, data.checkpoints[chosen][0]
+
+
+def run_compared(piece, more=()):
+    """Run every arm and seed of the piece's domain."""
+    domain, folder = DOMAINS[piece.domain], Path("runs", piece.domain)
+    options = {"aim": domain.aim, "writer": domain.writer, "rewrite": "sft_refined" in domain.seeds or None}
+    options |= {"methods": list(domain.seeds), "seeds": max(domain.seeds.values())}
+    precision = ["models.writer.dtype=bfloat16"] * (domain.writer == SMOLLM3)
+    written = refinery.init(find_rows(domain.rows), domain.model, to=folder, **options)
+    spec = refinery.load_spec(written._file, [f"store={STORE}", *precision, *domain.overrides, *more])
+    data = gather(refinery.run(spec), spec)
+    for arm, checkpoints in data.checkpoints.items():
+        for seed, checkpoint in enumerate(checkpoints):
+            alone = replace(data, checkpoints={arm: [checkpoint]})
+            save_method(Piece(piece.domain, arm, seed), alone, arm, {"arm_seconds": round(time_arm(alone, arm))})
 
 
 def run_apart(piece):
@@ -247,7 +273,8 @@ def main():
             if fnmatch(str(piece), pattern) and piece in list_missing() and time.monotonic() < end:
                 domain = DOMAINS[piece.domain]
                 with patch("transformers.utils.chat_template_utils.datetime", now=lambda: TEMPLATE_DATE):
-                    (run_rounds if domain.earlier else run_apart if domain.skill_items else run_piece)(piece)
+                    ways = {run_compared: domain.is_compared, run_rounds: domain.earlier, run_apart: domain.skill_items}
+                    next((way for way, applies in ways.items() if applies), run_piece)(piece)
     for piece in list_missing() if options.missing else ():
         print(piece)
     if options.tables:

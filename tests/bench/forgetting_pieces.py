@@ -8,7 +8,7 @@ import yaml
 
 from evals.compare.items import BASE
 from refinery.recipe.outline import format_value
-from refinery.recipe.rewriting import LAST_STEP, SENTENCE
+from refinery.recipe.rewriting import SENTENCE
 
 SMALL, MIDDLE, LARGE = (f"HuggingFaceTB/SmolLM2-{size}-Instruct" for size in ("135M", "360M", "1.7B"))
 GRANITE, SMOLLM3 = "ibm-granite/granite-4.0-350m", "HuggingFaceTB/SmolLM3-3B"
@@ -45,6 +45,8 @@ class Domain:
     is_timed: bool = False
     skill_items: int | None = None
     """How many of each skill are asked. The base is then a piece apart."""
+    is_compared: bool = False
+    """All arms come from one `refinery run ROWS --methods`, with nothing of theirs changed."""
 
 
 MAIN, CONTROLS = {"sft": 3, "anchored": 3, "raft": 3}, {"lora": 1, "low_rate": 1, "sdft": 1, "repair": 1}
@@ -59,10 +61,10 @@ PUBLIC = ["evaluate.general=[skills, public_skills]", "evaluate.batch_size=48"]
 PUBLIC += [f"evaluate.lengths.public_{name}={tokens}" for name, tokens in PUBLIC_TOKENS.items()]
 FEW = "evaluate.skill_items=few"
 FAMILY = ["sft", "anchored", "lora", "raft"]
-FAQ = [FEW, "evaluate.max_tokens=80", "evaluate.own.recall={step: source, split: train, check: key_facts}"]
+FAQ = ["evaluate.own.recall={step: source, split: train, check: key_facts}"]
 FAQ += ["evaluate.other=[recall, unanswered]"]
-"""Every arm gets the room that a spec with rewrites gives, and is also asked the file's own questions."""
-FAQ_ARMS = dict.fromkeys(["sft", "sft_refined", "raft", "sdft", "anchored"], 1)
+"""Every arm is also asked the file's own questions."""
+FAQ_ARMS = dict.fromkeys(["sft", "sft_refined", "raft", "sdft"], 1)
 ROUND_ARMS = dict.fromkeys(["sft", "sdft", "anchored"], 1)
 UNMERGED = "train.defaults.lora={merge: false}"
 LENGTHS_3B = ["evaluate.lengths.skills_thinking=1024", "evaluate.lengths.skills_code=192"]
@@ -72,7 +74,7 @@ SHORT_3B = [FEW, *LENGTHS_3B, UNMERGED, "train.defaults.epochs=2"]
 DOMAINS = {
     "topics": Domain("topics", SMALL, dict.fromkeys(FAMILY, 3), [FEW], None),
     "topics350": Domain("topics", GRANITE, dict.fromkeys(FAMILY, 1), [FEW], None),
-    "faq350": Domain("faq", GRANITE, FAQ_ARMS, FAQ, None, aim="knowledge", writer=SMOLLM3),
+    "faq350": Domain("faq", GRANITE, FAQ_ARMS, FAQ, None, aim="knowledge", writer=SMOLLM3, is_compared=True),
     "rounds": Domain("new_facts", SMALL, ROUND_ARMS, [FEW], None, earlier=("topics", "subjects")),
     "many": Domain("many_topics", SMALL, {"anchored": 1}, [FEW], None, is_timed=True),
     "topics3000": Domain("topics", SMOLLM3, {"anchored": 1, BASE: 1}, SHORT_3B, None, skill_items=12),
@@ -154,8 +156,14 @@ def fuse_rows(spec, rows):
     return {"graph.drafted": rewrite, "graph.close": close, "graph.fused": fuse, "limits.failed": 1.0}
 
 
+def distil_as_sft(spec, name):
+    """With plain SFT's rate, batch and end, and the test's token limit."""
+    skipped = {"skip_tokens": 0} if name == "sdft" else {}
+    return {"method": name, **skipped, "max_completion_length": spec.evaluate.max_tokens}
+
+
 def distil(spec, rows, name):
-    method, fuses = read_method(spec, name), name == "raft" and rows != "bank"
+    method, fuses = distil_as_sft(spec, name), name == "raft" and rows != "bank"
     method["max_completion_length"] = min(method["max_completion_length"], ROLLOUT_TOKENS)
     changes = {"method": method | {"data": "fused" if fuses else "source"}, "train.gate": "off"}
     return changes | extend_training(spec, 2, [0.5, 0.75, 1]) | (fuse_rows(spec, rows) if fuses else {})
@@ -204,23 +212,11 @@ ARMS = {
 """Each returns its method and other keys of the spec. `repair` is a command of its own."""
 
 
-def distil_as_published(spec, rows, name):
-    """On the file's own questions, as in the papers. RAFT's first stage leaves labels alone."""
-    method = {key: value for key, value in read_method(spec, name).items() if key in DISTILLING}
-    if name == "sdft" or rows != "faq":
-        return {"method": method, "train.gate": "off"}
-    steps = fuse_rows(spec, rows)
-    steps |= {key: steps[key] | {"model": "writer", "max_tokens": 96} for key in ("graph.drafted", "graph.fused")}
-    return {"method": method | {"data": "fused"}, "train.gate": "off", **steps}
-
-
-DISTILLING = ("method", "max_completion_length", "skip_tokens")
 MEASURED_ARMS = {
     "sft": change_method,
-    "sft_refined": lambda spec, rows: change_method(spec, rows, data=LAST_STEP),
     "lora": lambda spec, rows: change_method(spec, rows, lora=True),
-    "raft": lambda spec, rows: distil_as_published(spec, rows, "raft"),
-    "sdft": lambda spec, rows: distil_as_published(spec, rows, "sdft"),
+    "raft": lambda spec, rows: {"method": distil_as_sft(spec, "raft"), "train.gate": "off"},
+    "sdft": lambda spec, rows: {"method": distil_as_sft(spec, "sdft"), "train.gate": "off"},
     "anchored": lambda spec, rows: {"method": read_method(spec, "anchored")},
 }
 """For a domain without a `rate`."""

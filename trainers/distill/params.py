@@ -9,17 +9,20 @@ from typing import Annotated, ClassVar, Literal
 
 from pydantic import BaseModel, ConfigDict, Field, model_validator
 
+from refinery.checks import Rule
 from refinery.models.settings import ModelSpec
 from refinery.params import Later, Template
 from trainers.data import Row
 from trainers.memory.use import Frozen, MemoryUse, MicroBatch
 from trainers.params import Estimator, Kind, Support, Tail, TrainParams
+from trainers.setup import Conditions, Setup
 
 Balance = Literal["ema", "initial", "gradient"]
 Source = Literal["student", "stored", "teacher"]
 Engine = Literal["transformers", "vllm", "vllm_server"]
 
-
+LEAST_ROLLOUT = {"lab": 64, "cpu": 96, "gpu": 512}
+"""Tokens. Until it has learnt otherwise, a model answers at greater length than most references."""
 FREELY = 20
 """Top tokens per position that vLLM returns by default (--max-logprobs raises it)."""
 
@@ -69,7 +72,10 @@ class DistillParams(TrainParams):
 
     PACKS: ClassVar[bool] = False
     SUPERVISED: ClassVar[bool] = False
-    """Whether cross-entropy on the response is part of the loss, next to the divergence."""
+
+    end_by: Annotated[Literal["loss", "key_facts", "similarity"] | Rule, Later] = "loss"
+    """What `schedule: until_learnt` reads: the references' loss, or the share of generated answers that pass this rule.
+    Prose passes if it has the reference's key facts, or a cosine of 0.8 with it."""
 
     # the teacher
     teacher: Annotated[Teaching, Later] = "frozen"
@@ -157,6 +163,19 @@ class DistillParams(TrainParams):
         if self.support == "random" and (self.top_k is None or self.estimator != "analytic"):
             raise ValueError("support: random needs top_k, the number of draws, and estimator: analytic")
         return self
+
+    @classmethod
+    def set_up(cls, conditions: Conditions) -> Setup:
+        """An on-policy method learns to answer in its own words, which the references' loss does not show."""
+        limit = max(LEAST_ROLLOUT[conditions.tier] * (not conditions.fixed_form), conditions.answer_tokens)
+        setup = super().set_up(conditions).add(end_by=conditions.marking, max_completion_length=limit)
+        is_informed = cls.model_fields["teacher_prompt"].default is not None or cls.SUPERVISED
+        uninformed = "its teacher is the model itself and sees no answer, so it learns nothing until you name another"
+        return setup.warn({f"{uninformed} under `teacher`": not is_informed})
+
+    @property
+    def step_rollouts(self) -> float:
+        return 0 if self.rollout_source == "stored" else self.batch_size * self.rollouts * self.on_policy
 
     def declare_memory(self, batch: MicroBatch) -> MemoryUse:
         def count_rollout_tokens(prompt: list[int], row: Row) -> int:

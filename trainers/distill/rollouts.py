@@ -9,7 +9,6 @@ import random
 from collections.abc import Sequence
 from typing import Any
 
-import torch
 from torch import Tensor
 from trl import DistillationTrainer
 
@@ -19,8 +18,7 @@ from refinery.models.local.packing import Tokens, by_rope_side, lay
 from trainers.distill.params import DistillParams
 from trainers.processes import split
 from trainers.teachers import Teacher, evaluating
-from trainers.watch.base_model import sample
-from trainers.weights.casting import temporarily_cast
+from trainers.watch.base_model import sample_rollouts
 
 Batch = dict[str, Any]
 """Lists with one entry per row: prompt, answer_prompt and answer (token ids), rollout (a list of token ids each),
@@ -67,13 +65,7 @@ class Rollouts(DistillationTrainer):
                 model = self.accelerator.unwrap_model(self.model_wrapped)
                 if split(self.accelerator):
                     return super()._generate_single_turn(*inputs, **options)  # type: ignore[no-any-return]
-                name = f"rollouts/{self.args.seed}/{self.state.global_step}/{self.accelerator.process_index}"
-                how = {each: getattr(self.generation_config, each) for each in ("temperature", "top_k", "top_p")}
-                limit, prompts = self.generation_config.max_new_tokens, inputs[0]
-                # autocast would cast every weight and the whole cache again for each token
-                dtype = torch.bfloat16 if self.args.bf16 else torch.float16 if self.args.fp16 else None
-                with temporarily_cast(model, dtype) if dtype else contextlib.nullcontext():
-                    return sample(model, self._tokenizer, prompts, limit, name, len(prompts), **how)
+                return sample_rollouts(self, model, inputs[0], len(inputs[0]))
             finally:
                 self.model_wrapped = own
 

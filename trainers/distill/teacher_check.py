@@ -4,7 +4,8 @@ Along the student's rollouts, such a method learns what the model would generate
 better than its plain answer, no amount of training helps (SDFT, arXiv 2601.19897, finds the method worse than plain
 fine-tuning below 7B for this reason). Measured on the weights before training:
 
-    teacher_accuracy   share of greedy answers to the teacher's prompt that pass the check
+    teacher_accuracy   share of greedy answers to the teacher's prompt that pass the check; without one,
+                       that have the reference's key facts or, if it is long, a cosine of 0.8 with it
     student_accuracy   the same for the student's prompt
     lift               their difference, with Agresti and Min's interval for paired shares (2005)
     copied             share of the teacher's answers that repeat what it was shown (ROUGE-L of COPIED or more)
@@ -22,12 +23,13 @@ import math
 from collections.abc import Sequence
 from dataclasses import dataclass
 from functools import partial
+from statistics import median
 from typing import Any
 
 import numpy as np
 
 from refinery import templates
-from refinery.checks import Check, compare
+from refinery.checks.forms import SHORT_WORDS
 from refinery.diagnostics._numbers import Interval, Row, mean_row, ratio_row, row, share_row
 from refinery.errors import RowError
 from refinery.models.local.reasoning import decode_reply
@@ -37,10 +39,11 @@ from refinery.records import Example, digest
 from refinery.spec import catalog
 from refinery.spec.sections import GateSpec, SelectSpec
 from refinery.store.store import Store
-from refinery.text.words import rouge_l, words
+from refinery.text.words import estimate_words, rouge_l, words
 from trainers.distill.params import OtherModel
 from trainers.job import TrainJob, rows_digest
 from trainers.params import TrainParams
+from trainers.steering.marks import Marker, choose_prose_marking
 
 FAMILY = "gate"
 VERSION = 1
@@ -70,6 +73,15 @@ class Question:
         rows = sorted(self.job.examples, key=lambda example: digest(["gate", example.id]))
         return rows[: self.settings.rows]
 
+    def choose_marking(self) -> str:
+        """Nobody repeats a paragraph, so the default rule would count a copy alone as right."""
+        if (end_by := getattr(self.params, "end_by", "loss")) != "loss":
+            return end_by
+        references, is_chosen = [each.answer for each in self.sample()], self.select.model_fields_set & {"check", "of"}
+        if is_chosen or not references or median(map(estimate_words, references)) <= SHORT_WORDS:
+            return self.select.check
+        return choose_prose_marking(references)
+
     def fingerprint(self) -> str:
         shuffled = self.params.teacher_shuffle
         return digest(
@@ -81,7 +93,7 @@ class Question:
                 "shuffled": self.job.seed if shuffled else None,
                 "max_length": self.params.max_length,
                 "limit": self.limit,
-                "select": [self.select.check, self.select.of],
+                "select": [self.choose_marking(), self.select.of],
             }
             | ({"teacher": self.job.teacher_identity} if self.job.teacher_identity else {})
             | ({"switches": dict(switches)} if (switches := self.job.chat_template_kwargs) else {})
@@ -150,11 +162,11 @@ def measure(question: Question) -> list[Row]:
         for side in (teacher, student)
     )
     about = {"base": job.base_identity, "teacher_prompt": params.teacher_prompt, "shuffled": params.teacher_shuffle}
-    about |= {"check": question.select.check, "first_teacher": said[0], "first_student": alone[0]}
+    about |= {"check": question.choose_marking(), "first_teacher": said[0], "first_student": alone[0]}
     sides = {"teacher_cut": teacher, "student_cut": student}
     cut = {name: 1 - sum(whole for _, whole in side) / len(side) for name, side in sides.items()}
     return [
-        *_accuracy(question.select, examples, said, alone, about | cut),
+        *_accuracy(question, examples, said, alone, about | cut),
         *([] if params.teacher_shuffle else _copies(params.teacher_prompt, examples, said)),
         *apart,
     ]
@@ -194,18 +206,13 @@ def _divergences(
 
 
 def _accuracy(
-    select: SelectSpec, examples: Sequence[Example], teacher: list[str], student: list[str], about: dict[str, Any]
+    question: Question, examples: Sequence[Example], teacher: list[str], student: list[str], about: dict[str, Any]
 ) -> list[Row]:
     """Return accuracies and lift, over the rows that the check could decide."""
-    check, pairs = Check(select.check), []
-    for example, *answers in zip(examples, teacher, student, strict=True):
-        try:
-            reference = templates.render(select.of, example.fields()) if select.of else example.answer
-        except RowError:
-            continue
-        found = [compare(check, answer, reference).agrees for answer in answers] if reference else []
-        if found and None not in found:
-            pairs.append(found)
+    references = [_read_reference(example, question.select.of) for example in examples]
+    marker = Marker(question.choose_marking(), [example.question for example in examples], references)
+    marks = zip(references, marker.mark(teacher), marker.mark(student), strict=True)
+    pairs = [pair for reference, *pair in marks if reference and None not in pair]
     flags = np.array(pairs, dtype=bool).reshape(-1, 2)
     value, interval = paired_difference(flags[:, 0], flags[:, 1])
     return [
@@ -213,6 +220,12 @@ def _accuracy(
         share_row(FAMILY, "student_accuracy", flags[:, 1]),
         row(FAMILY, "lift", value, len(flags), interval, **about),
     ]
+
+
+def _read_reference(example: Example, template: str | None) -> str:
+    with contextlib.suppress(RowError):
+        return templates.render(template, example.fields()) if template else example.answer
+    return ""
 
 
 def paired_difference(first: np.ndarray, second: np.ndarray) -> tuple[float | None, Interval]:

@@ -22,7 +22,6 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
-from statistics import fmean
 from typing import Any
 
 import torch
@@ -45,10 +44,8 @@ from trainers.watch.loop import Loop
 
 FEW = 0.5
 """Warn if the share of rollouts that carry a loss is below this."""
-MOST, FIRST_STEPS = 0.9, 3
-"""Warn if this share of the rollouts of the first steps is truncated."""
-SLOW = 5.0
-"""Name vLLM if a step's rollouts take more seconds than this on a GPU."""
+SLOW, FIRST_STEPS = 5.0, 3
+"""Name vLLM if, after the first steps, a step's rollouts take more seconds than this on a GPU."""
 
 
 @dataclass(frozen=True)
@@ -93,7 +90,6 @@ class ConditionedDistillation(Loop, Rollouts):
         self._lambda = 1.0 if balancer.fixed is None else balancer.fixed
         self._seen: list[Tensor] = []
         self._warned = False
-        self._truncated: list[float] = []
         self.reprompt: Reprompt | None = None
         """Builds the teacher's prompts from the rollouts (trainers/distill/reprompt.py)."""
         if self.teacher.kind == "ema" and self.is_fsdp_enabled and not self.accelerator.is_fsdp2:
@@ -188,8 +184,6 @@ class ConditionedDistillation(Loop, Rollouts):
         if on_gpu and self.state.global_step == FIRST_STEPS and (seconds := self.spent["generation"]) > SLOW:
             message = "rollouts take %.0f s a step; `rollout_engine: vllm` is faster on a GPU"
             logging.getLogger("refinery").warning(message, seconds)
-        if flat and self._spoke and not self.params.SUPERVISED:  # a supervised term teaches whole answers
-            self._warn_of_truncation(flat)
         units = sum(len(self._kept(z)) for z in flat) if (self.params.reduction == "tokens") else len(flat)
         heard = sum(map(len, prompts)) + sum(map(len, flat))
         counts = [sum(map(len, batch["answer"])), units, spoken, heard, self._read(batch)]
@@ -242,18 +236,6 @@ class ConditionedDistillation(Loop, Rollouts):
                 "skip_tokens %d leaves only %.0f%% of the rollouts anything to learn: answers are short; lower it",
                 self.params.skip_tokens,
                 100 * share,
-            )
-
-    def _warn_of_truncation(self, rollouts: list[list[int]]) -> None:
-        """Warn once if nearly all rollouts hit their limit: the teacher then never sees how an answer ends."""
-        limit = self.params.max_completion_length
-        self._truncated.append(fmean(len(z) >= limit for z in rollouts))
-        if len(self._truncated) == FIRST_STEPS and (share := fmean(self._truncated)) >= MOST:
-            logging.getLogger("refinery").warning(
-                "%.0f%% of the first rollouts were cut off at max_completion_length %d, so only the beginnings of "
-                "answers are taught; raise it",
-                100 * share,
-                limit,
             )
 
     def _kept(self, rollout: list[int]) -> list[int]:

@@ -99,9 +99,9 @@ class Samples:
 def check_memory(
     spec: Spec, store: Store | None, stages: Sequence[str] = STAGES, processes: int | None = None
 ) -> Iterator[Finding]:
-    """Yield findings on what these stages still have to do. A finding fails only if weights and optimiser state alone
-    exceed a GPU or a container's limit; what is merely tight is a warning, since activations are estimated and a host
-    can swap."""
+    """Yield findings on what these stages still have to do. A finding fails if weights and optimiser state alone
+    exceed a GPU, or the smallest estimate a container's limit, where the process would be ended without a word. What is
+    merely tight is a warning, since activations are estimated and a host can swap."""
     with using_device(spec.device), needed_by("training and evaluation"):
         for point in spec.points:
             pending = pending_methods(point.spec, store, stages)
@@ -176,7 +176,9 @@ def _judge_training(workloads: Sequence[Workload], machine: Machine) -> Iterator
     tight = [(workload, chosen, usable) for workload, chosen, usable in choices if not fits(chosen.memory, usable)]
     if tight:
         names = ", ".join(dict.fromkeys(workload.job.name for workload, _, _ in tight))
-        cannot = _is_certain(tight[0][0].model, machine) and any(each.resident > usable for _, each, usable in tight)
+        cannot = _is_certain(tight[0][0].model, machine) and any(
+            (each.memory if machine.is_limited else each.resident) > usable for _, each, usable in tight
+        )
         verdict = "does not fit" if cannot else "may not fit"
         message = f"training {names} needs about {format_bytes(tight[0][1].memory)} of memory and {verdict} {machine}"
         cure = advise([workload for workload, _, _ in tight], machine)
@@ -216,7 +218,7 @@ def _evaluation(samples: Samples, machine: Machine) -> Iterator[Finding]:
     if needed.total <= machine.memory:
         yield Finding("ok", "memory", f"{message} and fits {machine}")
         return
-    cannot = _is_certain(model, machine) and needed.weights > machine.memory
+    cannot = _is_certain(model, machine) and (machine.is_limited or needed.weights > machine.memory)
     cure = "take a smaller model, or leave this stage (`--stage evaluate`) to a larger GPU"
     better = choose_inference(model, tokens, machine)
     if machine.device == "cuda" and better.batch_size:

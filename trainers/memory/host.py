@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import Any
 
 from refinery.errors import UserError
-from refinery.models.local.devices import Machine, find_host_memory, format_bytes, using_device
+from refinery.models.local.devices import Machine, find_host_memory, find_physical_memory, format_bytes, using_device
 from refinery.models.weights import weight_files
 from refinery.plan.doctor_models import Finding
 from refinery.spec import catalog
@@ -43,7 +43,7 @@ class HostNeeds:
 
 
 def check_host(spec: Spec, store: Store | None, stages: Sequence[str] = STAGES) -> Iterator[Finding]:
-    """Yield only what is wrong. Host memory is a warning, since weights may be mapped from their files or swapped."""
+    """Yield only what is wrong. Host memory is a warning, since a host may swap; a container ends the process."""
     work = [(point.spec, pending_methods(point.spec, store, stages)) for point in spec.points]
     if not find_spec("bitsandbytes") and any(_quantises(point, pending, stages) for point, pending in work):
         yield Finding(
@@ -61,7 +61,8 @@ def check_host(spec: Spec, store: Store | None, stages: Sequence[str] = STAGES) 
     if machine.device == "cuda" and memory > (host := find_host_memory()):
         message = f"loading and saving whole weights needs about {format_bytes(memory)} of host memory"
         cure = "take a machine with more, or a smaller model"
-        yield Finding("warn", "memory", f"{message}, and this machine has {format_bytes(host)}", cure)
+        level, where = ("fail", "its container") if host < find_physical_memory() else ("warn", "this machine")
+        yield Finding(level, "memory", f"{message}, and {where} has {format_bytes(host)}", cure)
     folder = next(each for each in spec.store_path.absolute().parents if each.exists())
     checkpoints, free = sum(each.checkpoints for each in needs), shutil.disk_usage(folder).free
     if (peak := checkpoints + max(each.states for each in needs)) > free:

@@ -28,11 +28,13 @@ def estimate_peaks(
     model, tokens, settings = workloads[0].model, workloads[0].job.params.max_length, spec.evaluate
     rows, dtype = (settings.batch_size, settings.dtype) if settings else (1, "auto")
     scoring = estimate_generation(model, rows, tokens, dtype, machine)
-    training = max(chosen.memory for each in workloads if (chosen := choose_settings(each, machine)))
+    fitted = {each.job.name: chosen.memory for each in workloads if (chosen := choose_settings(each, machine))}
+    rewriting = max((needed for name, needed in fitted.items() if name in spec.rewriters), default=0)
+    training = max((needed for name, needed in fitted.items() if name not in spec.rewriters), default=0)
     encoders = estimate_encoders(spec)
     diagnoses = any(each.method.data in spec.graph for each in pending)  # how the rows differ from the source's
     needs = {
-        "refine": _estimate_writers(spec, tokens, machine) + encoders,
+        "refine": max(rewriting, _estimate_writers(spec, tokens, machine)) + encoders,
         "train": max(training, scoring, estimate_host(spec, pending, machine).memory),
         "evaluate": scoring + encoders,
         "report": max(scoring, estimate_encoder_bytes([ENCODER, CROSS_ENCODER]) if diagnoses else 0),
@@ -55,6 +57,7 @@ def _estimate_writers(spec: Spec, tokens: int, machine: Machine) -> int:
     for name in set().union(*by_step):
         entry = spec.models[name]
         with suppress(UserError):  # the step that needs the model reports it
-            shapes = ModelRef.of(entry).load_shapes()[1] if entry.backend == "transformers" else None
+            weights = spec.model_ref if entry.from_ else ModelRef.of(entry)
+            shapes = weights.load_shapes()[1] if entry.backend == "transformers" else None
             needs[name] = estimate_generation(shapes, entry.batch_size, tokens, entry.dtype, machine) if shapes else 0
     return max((sum(needs.get(name, 0) for name in names) for names in by_step), default=0)

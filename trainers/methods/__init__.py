@@ -9,10 +9,13 @@ from trainers.distill.params import DistillParams
 from trainers.job import Run, TrainJob
 from trainers.methods._supervised import build_sft_trainer
 from trainers.params import TrainParams
+from trainers.setup import Conditions, Setup
 
 __all__ = [
+    "Conditions",
     "DistillParams",
     "Run",
+    "Setup",
     "TrainJob",
     "TrainParams",
     "build_distill_trainer",

@@ -16,6 +16,7 @@ from trainers import data
 from trainers.data import Ending, Prepared, Row
 from trainers.job import Run, TrainJob
 from trainers.params import TrainParams
+from trainers.setup import Conditions, Setup
 
 VERSION = 1
 
@@ -30,6 +31,10 @@ class Params(TrainParams):
     pack: bool = False
     """Concatenate all texts and split every max_length tokens, so that no batch is padded. A row may then start
     anywhere in a text and hold several texts, which attend to each other. Only with `text`."""
+
+    @classmethod
+    def set_up(cls, conditions: Conditions) -> Setup:
+        return Setup(refusal="it learns plain text, and these rows are prompts with answers")
 
 
 def prepare(job: TrainJob, tokenizer: Any) -> data.Prepared:

@@ -14,6 +14,7 @@ target's own wording, a text's likelihood does not measure its quality: audit th
 """
 
 from collections.abc import Sequence
+from dataclasses import replace
 from typing import Any, ClassVar, Literal
 
 from pydantic import Field
@@ -27,6 +28,7 @@ from trainers.rl import reward_dart as dart
 from trainers.rl import rewriter as rewriting
 from trainers.rl.params import RewriterParams, plan
 from trainers.rl.rewriter import REWRITES, prepare, right, subjects
+from trainers.setup import Conditions, Setup
 
 __all__ = ["REWRITES", "Params", "build", "plan", "prepare"]
 
@@ -86,6 +88,18 @@ class Params(RewriterParams):
             **{f"{name}_cost": 0.5 for name in ("leak", "length", "repetition", "copy", "meta", "skip", "easy")},
         },
     }
+
+    @classmethod
+    def set_up(cls, conditions: Conditions) -> Setup:
+        if (setup := super().set_up(conditions)).refusal:
+            return setup
+        if conditions.are_short or not conditions.are_worked:  # no reasoning precedes them, and they set no length
+            setup = setup.add(leak_cost=0, length_cost=0)
+        steps = cls.outline_rewriting(conditions, "dart")
+        steps["likeliest"] = {"op": "select", "by": "likelihood", "model": "self"}
+        reason = "DART: a mapper learns by RL to write right answers that the model finds likely."
+        setup = replace(setup, steps=steps, reason=reason)
+        return setup.warn({"its paper's reward is not public, so this one is built from the abstract": True})
 
 
 def build(run: Run) -> Any:

@@ -21,6 +21,7 @@ from trainers.data import Prepared, Row
 from trainers.job import Run, TrainJob
 from trainers.memory.use import MemoryUse, MicroBatch
 from trainers.params import LearningRate, TrainParams
+from trainers.setup import Conditions, Setup
 
 VERSION = 1
 
@@ -58,6 +59,10 @@ class Params(TrainParams):
 
     def declare_memory(self, batch: MicroBatch) -> MemoryUse:
         return replace(super().declare_memory(batch), frozen="reference")
+
+    @classmethod
+    def set_up(cls, conditions: Conditions) -> Setup:
+        return Setup(refusal="it learns from preference pairs, and these rows have one answer each")
 
 
 def prepare(job: TrainJob, tokenizer: Any) -> Prepared:

@@ -9,6 +9,7 @@ model imitates no one else's answers.
 """
 
 from collections import Counter
+from collections.abc import Sequence
 from dataclasses import replace
 from typing import Any
 
@@ -16,7 +17,7 @@ from pydantic import Field, field_validator
 
 from refinery.checks import Check, compare, formats, reference_value
 from refinery.checks import Kind as CheckKind
-from refinery.errors import RowError
+from refinery.errors import RowError, UserError
 from refinery.models.replies import without_thinking
 from refinery.params import Template
 from refinery.records import Example
@@ -24,6 +25,7 @@ from refinery.templates import render
 from trainers import data
 from trainers.job import Run, TrainJob
 from trainers.rl.params import RlParams, plan
+from trainers.rl.references import Unpassable, find_unpassable
 
 __all__ = ["Params", "build", "plan", "prepare"]
 
@@ -55,6 +57,9 @@ class Params(RlParams):
             raise ValueError(mistake)
         return value
 
+    def find_unpassable(self, examples: Sequence[Example]) -> Unpassable | None:
+        return find_unpassable(self.check, self.of, examples) if self.answer_weight else None
+
 
 def libraries(params: Params) -> list[str]:
     """Return the libraries needed beyond those for all training."""
@@ -62,7 +67,10 @@ def libraries(params: Params) -> list[str]:
 
 
 def prepare(job: TrainJob, tokenizer: Any) -> data.Prepared:
-    """Return the rows that have a reference to check against; they need no response."""
+    """Return the rows that have a reference to check against; they need no response. Raises UserError if no
+    rollout could earn a reward."""
+    if not job.params.format and (unpassable := job.params.find_unpassable(job.examples)) and unpassable.are_all:
+        raise UserError(f"{job.name}: {unpassable}")
     readable = [example for example in job.examples if _reference(example, job.params) is not None]
     found = data.prepare(readable, tokenizer, max_length=job.params.max_length, answered=False)
     lost = len(job.examples) - len(readable)

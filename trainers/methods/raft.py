@@ -14,11 +14,15 @@ the weights of the last layer):
     1.0       that number
 """
 
+from dataclasses import replace
+from typing import Any
+
 from pydantic import Field
 
 from refinery.params import Template
 from trainers.distill.build import build, prepare
 from trainers.distill.params import BalancedParams
+from trainers.setup import Conditions, Setup
 
 __all__ = ["Params", "build", "prepare"]
 
@@ -27,6 +31,10 @@ VERSION = 1
 TEACHER_PROMPT = """\
 Here is reference knowledge for the question below: {{ response }}
 Answer the question on the basis of that knowledge: {{ question }}"""
+MIN_COSINE = 0.8
+"""The paper's τ."""
+FEW_ROWS = 200
+"""Up to here a CPU has the time for several rewrites of a row, too."""
 
 
 class Params(BalancedParams):
@@ -38,3 +46,40 @@ class Params(BalancedParams):
     """T of both distributions in the divergence, applied before the top K are chosen. Does not affect rollouts."""
     teacher_prompt: Template | None = TEACHER_PROMPT
     """The teacher's user turn, over an example's fields: `response`, and `answer` for the reference."""
+
+    @classmethod
+    def set_up(cls, conditions: Conditions) -> Setup:
+        """As in the paper, it has plain SFT's rate and batch. The divergence slows it down, so its budget is larger."""
+        setup = super().set_up(conditions).add(epochs=2 * conditions.epochs)
+        setup = setup.add(**conditions.replace_prompt("teacher", "teacher_prompt"))
+        second = "SFT, and along its own rollouts the divergence from the base model, which sees the answer."
+        if conditions.fixed_form:
+            lacking = f"it is distillation alone: the first stage rewords answers, and {conditions.fixed_form}"
+            return replace(setup, reason=f"RAFT without its first stage: {second}").warn({lacking: True})
+        reason = f"RAFT: the answers are rewritten, filtered by cosine and fused. Then {second}"
+        alone = "the model fuses its own rewrites, where the paper has a stronger one (--writer)"
+        setup = replace(setup, steps=_outline_first_stage(conditions), reason=reason)
+        return setup.warn({alone: conditions.writer == "self" and conditions.tier != "lab"})
+
+
+def _outline_first_stage(conditions: Conditions) -> dict[str, dict[str, Any]]:
+    """The paper's prompts are not public. Under `preset: raft` a model pads a short answer, which then misses the
+    cosine; `faithful` shows it examples. A rule, or else the check of that preset, keeps a fusion from being wrong."""
+    limit, samples = conditions.answer_tokens, 4 if conditions.tier != "cpu" or conditions.rows <= FEW_ROWS else 1
+    rewrite: dict[str, Any] = {"op": "rewrite", "samples": samples, "max_tokens": limit, "only_prose": True}
+    close = {"op": "semantic_filter", "min_cosine": MIN_COSINE, "short_references": "with_question"}
+    fuse: dict[str, Any] = {"op": "fuse", "model": conditions.writer, "rounds": 3, "stop_at": 0.8, "max_tokens": limit}
+    checked = {}
+    if conditions.rule:
+        rewrite |= {"keep_form": True} if conditions.are_worked else {}
+        checked = {"right": {"op": "check_answer", "kind": conditions.rule}}
+        fuse |= {"check": conditions.rule, "judge_model": "self", "min_score": 0.001}
+    else:
+        rewrite |= {} if "rewrite" in conditions.prompts else {"preset": "faithful"}
+        fuse |= {"preset": "faithful"} | ({"verify": {"cross_encoder": None}} if conditions.tier == "lab" else {})
+    return {
+        "written": rewrite | conditions.replace_prompt("rewrite"),
+        **checked,
+        "close": close | dict(conditions.encoder),
+        "fused": fuse | conditions.replace_prompt("fuse"),
+    }

@@ -18,6 +18,7 @@ from trainers.distill.build import prepare
 from trainers.distill.params import DistillParams, Estimator, Kind
 from trainers.job import Run, TrainJob
 from trainers.params import FixedSchedule
+from trainers.setup import Conditions, Setup
 
 __all__ = ["Params", "build", "plan", "prepare"]
 
@@ -49,6 +50,12 @@ class Params(DistillParams):
         if self.prompts is not None and self.teacher_prompt is not None:
             raise ValueError("teacher_prompt: the teacher is blind on `prompts`; leave out one of the two")
         return self
+
+    @classmethod
+    def set_up(cls, conditions: Conditions) -> Setup:
+        """Both phases have a fixed length."""
+        keys = {"schedule": "cosine", "epochs": min(conditions.epochs, 3), "prompts": conditions.general_answers}
+        return Setup(keys | {"max_completion_length": super().set_up(conditions).params["max_completion_length"]})
 
 
 def plan(job: TrainJob, prepared: data.Prepared, tokenizer: Any) -> tuple[data.Plan, dict[str, Any]]:

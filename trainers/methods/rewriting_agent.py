@@ -18,6 +18,7 @@ separately.
 """
 
 from collections.abc import Sequence
+from dataclasses import replace
 from typing import Any, ClassVar, Literal
 
 from pydantic import Field
@@ -28,17 +29,20 @@ from refinery.ops import rewrite
 from refinery.params import EncoderName, Template
 from refinery.templates import render
 from trainers.job import Run
-from trainers.params import LoraParams, or_switch
+from trainers.params import LearningRate, LoraParams, or_switch
 from trainers.rl import rewriter as rewriting
 from trainers.rl.params import RewriterParams, plan
 from trainers.rl.reward_agent import How, Member, feasible, group_rewards
 from trainers.rl.rewriter import REWRITES, Subject, prepare, right, subjects
+from trainers.setup import Conditions, Setup
 
 __all__ = ["REWRITES", "Params", "build", "plan", "prepare"]
 
 VERSION = 1
 TEACHER = "the model before training"
 VARIABLES = ("reference", "candidate")
+SMALLEST_JUDGE = 1e9
+"""Parameters of the smallest model in the paper."""
 
 JUDGE_PROMPT = """\
 You check solutions. Below are a problem, the final answer that is known to be right, and a solution. Is the reasoning \
@@ -65,7 +69,7 @@ class Params(RewriterParams):
     preset: Literal["paper", "released"] = "paper"
     """Parameters given explicitly override the preset."""
     prompt: Template = rewrite.AGENT
-    learning_rate: float = Field(3e-6, gt=0)
+    learning_rate: LearningRate = 3e-6
     epochs: float = Field(2, gt=0)
     batch_size: int = Field(512, ge=1)
     num_generations: int = Field(10, ge=2)
@@ -112,6 +116,19 @@ class Params(RewriterParams):
             "loss_type": "dapo",
         },
     }
+
+    @classmethod
+    def set_up(cls, conditions: Conditions) -> Setup:
+        if (setup := super().set_up(conditions)).refusal:
+            return setup
+        judges = conditions.parameters >= SMALLEST_JUDGE and conditions.are_worked
+        if not conditions.are_worked and "rewrite" not in conditions.prompts:  # its own prompt asks for mathematics
+            conditions = replace(conditions, prompts={"rewrite": rewrite.PROMPT})
+        reason = "The rewriting agent: an adapter learns by RL to write right answers that are likely and varied."
+        setup = replace(setup, steps=cls.outline_rewriting(conditions, "agent"), reason=reason)
+        unjudged = "a model under 1B cannot judge reasoning, so only final answers are checked"
+        setup = setup.add(judge=judges, **conditions.replace_prompt("rewrite"))
+        return setup.warn({unjudged: conditions.are_worked and not judges})
 
 
 def build(run: Run) -> Any:

@@ -12,6 +12,7 @@ start (specs/tables/warm.yaml). The text also masks the first few tokens of a ro
 Not to be confused with the answer-rewriting method of the same name (2024), which is an op's preset.
 """
 
+from dataclasses import replace
 from typing import Any, ClassVar, Literal
 
 from pydantic import Field
@@ -20,6 +21,7 @@ from refinery.params import Template
 from trainers.distill.build import build, prepare
 from trainers.distill.params import DistillParams, Kind, Teaching
 from trainers.params import LearningRate
+from trainers.setup import Conditions, Setup
 
 __all__ = ["Params", "build", "prepare"]
 
@@ -32,6 +34,16 @@ Here is a demonstration of a response to this question:
 {{ response }}
 
 Now respond in your own words, with all of your reasoning."""
+_DEMONSTRATION = TEACHER_PROMPT.rpartition("\n")[0]
+BRIEF = f"{_DEMONSTRATION}\nNow respond yourself, with the same facts and no others."
+SAME_FORM = f"{_DEMONSTRATION}\nNow respond yourself, in exactly that form."
+"""Where the answers have no working. Asked for reasoning, the teacher would teach answers that outrun every limit."""
+
+RATE_MULTIPLE = 4
+"""Of plain SFT's measured rate: the released code's 2e-5 over the 5e-6 with which RAFT's paper fine-tunes."""
+BATCH_SIZES = {2000: 32, 200: 16, 0: 8}
+"""From so many rows on. The paper has 16 to 64, on thousands of prompts."""
+SMALLEST_TEACHER = 7e9
 
 
 class Params(DistillParams):
@@ -60,3 +72,23 @@ class Params(DistillParams):
     """`response` is the demonstration; for new facts show `{{ text }}` (a column), the answer, or both."""
     divergence: Kind = "reverse"
     max_completion_length: int = Field(1024, ge=1)
+
+    @classmethod
+    def set_up(cls, conditions: Conditions) -> Setup:
+        batch_size = conditions.batch_size or next(
+            size for rows, size in BATCH_SIZES.items() if conditions.rows >= rows
+        )
+        keys: dict[str, Any] = {"preset": "released", "rate_multiple": RATE_MULTIPLE, "batch_size": batch_size}
+        keys["epochs"] = 2 * conditions.epochs  # it sees an answer only through its own rollouts
+        keys["skip_tokens"] = 0 if conditions.fixed_form or conditions.are_short else 3
+        if not conditions.are_worked:
+            keys["teacher_prompt"] = SAME_FORM if conditions.fixed_form else BRIEF
+        setup = super().set_up(conditions).add(**keys | conditions.replace_prompt("teacher", "teacher_prompt"))
+        reason = "SDFT: along its own rollouts, the model learns from a moving average of itself that sees the answer."
+        weak_points = {
+            "in its paper, a model under 7B learns less by it than by SFT": conditions.parameters < SMALLEST_TEACHER,
+            "it learns no answer token for token, so it must find the rows' form by itself": bool(
+                conditions.fixed_form
+            ),
+        }
+        return replace(setup, reason=reason).warn(weak_points)

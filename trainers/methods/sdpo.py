@@ -24,6 +24,7 @@ from trainers.distill import build as conditioned
 from trainers.distill.params import DistillParams, Kind, Support, Tail, Teaching
 from trainers.job import Run, TrainJob
 from trainers.params import LearningRate
+from trainers.setup import Conditions, Setup
 
 __all__ = ["Params", "build", "prepare"]
 
@@ -72,6 +73,12 @@ class Params(DistillParams):
         if self.teacher_shuffle:
             raise ValueError("teacher_shuffle: this teacher is shown attempts at a prompt, not another row's fields")
         return self
+
+    @classmethod
+    def set_up(cls, conditions: Conditions) -> Setup:
+        if conditions.rule is None:
+            return Setup(refusal="it needs a rule that tells its right attempts, and prose has none")
+        return super().set_up(conditions).add(check=conditions.rule)
 
 
 def prepare(job: TrainJob, tokenizer: Any) -> data.Prepared:

@@ -5,16 +5,32 @@ Names and meanings are those of TRL's GRPOConfig, unless noted.
 """
 
 import math
+from collections.abc import Sequence
+from dataclasses import replace
 from typing import Annotated, Any, ClassVar, Literal
 
 from pydantic import BaseModel, ConfigDict, Field, model_validator
 
 from refinery.checks import Kind as CheckKind
 from refinery.params import Later, Template
+from refinery.records import Example
 from trainers import data
 from trainers.job import TrainJob
 from trainers.memory.use import MemoryUse, MicroBatch
-from trainers.params import FixedSchedule, TrainParams, smaller_divisors
+from trainers.params import FixedSchedule, LearningRate, TrainParams, smaller_divisors
+from trainers.rl.references import Unpassable, find_unpassable
+from trainers.setup import Conditions, Setup
+
+SIZES = {
+    "lab": {"batch_size": 8, "num_generations": 8, "max_steps": 30},
+    "cpu": {"batch_size": 4, "num_generations": 6, "max_steps": 40},
+    "gpu": {"batch_size": 32, "max_steps": 200},
+}
+"""For `--methods`. The papers' steps of 512 to 5,120 rollouts are for several GPUs and tens of thousands of rows."""
+AT_ONCE = 64
+"""Rollouts that are generated together in such a run, and at most where memory is short."""
+RATE_MULTIPLE = 0.25
+"""Of the rate that suits SFT: the gradient of a few rollouts' rewards is mostly noise."""
 
 
 class VllmRollouts(BaseModel):
@@ -70,8 +86,9 @@ class RlParams(TrainParams):
     """
 
     PACKS: ClassVar[bool] = False
+    SUPERVISED: ClassVar[bool] = False
 
-    learning_rate: float = Field(1e-6, gt=0)
+    learning_rate: LearningRate = 1e-6
     """The peak learning rate, reached after the warm-up."""
     schedule: FixedSchedule = "cosine"
     """How the learning rate falls after the warm-up."""
@@ -84,6 +101,9 @@ class RlParams(TrainParams):
     rollouts_per_pass: int | None = Field(None, ge=1)
     """Not in TRL: rollouts per forward pass and process; must divide a process's rollouts per step. Default: all
     rollouts of a micro-batch."""
+    rollouts_at_once: Annotated[int | None, Later] = Field(None, ge=1)
+    """Not in TRL: rollouts that a process generates together, without vLLM. It changes their random numbers and nothing
+    else. Default: all of a generation. It is lowered automatically until training fits the device."""
     steps_per_generation: int = Field(1, ge=1)
     """Optimiser steps whose rollouts are generated at once (TRL uses another unit)."""
     num_iterations: int = Field(1, ge=1)
@@ -138,6 +158,20 @@ class RlParams(TrainParams):
             raise ValueError("rollouts and their probabilities are taken without dropout: leave lora.dropout at 0")
         return self
 
+    @classmethod
+    def set_up(cls, conditions: Conditions) -> Setup:
+        if conditions.rule is None:
+            return Setup(refusal="its reward needs a rule that checks an answer, and prose has none")
+        sizes = SIZES[conditions.tier]
+        keys = {"check": conditions.rule, **sizes, "epochs": 2, "schedule": "cosine", "turns": "last"}
+        keys |= {"learning_rate": "auto", "rate_multiple": RATE_MULTIPLE, "rollouts_at_once": AT_ONCE}
+        keys["batch_size"] = min(sizes["batch_size"], conditions.rows)
+        return super().set_up(conditions).add(**keys, max_completion_length=conditions.answer_tokens)
+
+    @property
+    def step_rollouts(self) -> float:
+        return self.batch_size * self.num_generations / self.num_iterations
+
     def last_step(self, planned: int) -> int:
         """Round the last step up to the end of a generation, where training can resume."""
         each = self.steps_per_generation * self.num_iterations
@@ -149,11 +183,18 @@ class RlParams(TrainParams):
         return processes == 1 or (whole and super().shared_by(processes))
 
     def smaller_passes(self, processes: int = 1) -> list[dict[str, int]]:
-        if self.loss_type == "bnpo" or self.top_entropy_quantile < 1:  # both are computed within one pass
-            return [{}]
         prompts = math.gcd(self.batch_size // processes, self.micro_batch_size or 0)
-        rollouts = self.rollouts_per_pass or prompts * self.num_generations
-        return [{}, *({"rollouts_per_pass": size} for size in smaller_divisors(rollouts))]
+        sizes = smaller_divisors(self.rollouts_per_pass or prompts * self.num_generations)
+        is_one_pass = self.loss_type == "bnpo" or self.top_entropy_quantile < 1  # both are computed within a pass
+        passes = [{}, *({"rollouts_per_pass": size} for size in sizes if not is_one_pass)]
+        whole = self._count_generated(self.batch_size // processes)
+        chunks = [{"rollouts_at_once": size} for size in (AT_ONCE, 16, 4, 1) if size < whole and self.vllm is None]
+        return [each | chunk for chunk in [{}, *chunks] for each in passes]
+
+    def _count_generated(self, step_rows: int) -> int:
+        """Return the rollouts that one process generates together."""
+        generation = step_rows * self.num_generations * self.steps_per_generation
+        return min(generation, self.rollouts_at_once or generation)
 
     def declare_memory(self, batch: MicroBatch) -> MemoryUse:
         prompt = max(max(len(row.prompt), len(row.teacher_prompt)) for row in batch.data)
@@ -161,7 +202,7 @@ class RlParams(TrainParams):
         return MemoryUse(
             tokens=rollouts * batch.within_context(prompt + self.max_completion_length),
             frozen="reference" if self.beta else "",
-            rollouts=batch.step_rows * self.num_generations * self.steps_per_generation,
+            rollouts=self._count_generated(batch.step_rows),
             rollout_tokens=self.max_completion_length,
         )
 
@@ -189,6 +230,29 @@ class RewriterParams(RlParams):
     a tenth of the run."""
     heldout_rows: Annotated[int, Later] = Field(64, ge=0)
     """Maximum number of those rows to rewrite; 0 turns the measurement off."""
+
+    @classmethod
+    def set_up(cls, conditions: Conditions) -> Setup:
+        """A rewriter's prompt holds the answer too. `train.defaults` does not reach it."""
+        if conditions.fixed_form:
+            return Setup(refusal=f"it rewords answers, and {conditions.fixed_form}")
+        if (setup := super().set_up(conditions)).refusal:
+            return setup
+        own = {key: value for key, value in setup.params.items() if key not in ("schedule", "turns")}
+        own |= {"max_length": min(conditions.context, 2 * conditions.max_length), "heldout_rows": 16}
+        own |= {"heldout_every": own["max_steps"], **conditions.replace_prompt("rewrite")}
+        few = "here it trains on far fewer rollouts than in its paper, and may end no better than its prompt"
+        return replace(setup, params=own).warn({few: conditions.tier != "gpu"})
+
+    @classmethod
+    def outline_rewriting(cls, conditions: Conditions, preset: str) -> dict[str, dict[str, Any]]:
+        """Return the steps in which a rewriter is asked as it was trained, and its answers are checked."""
+        rewrite = {"op": "rewrite", "preset": preset, **conditions.replace_prompt("rewrite")}
+        rewrite |= {"max_tokens": conditions.answer_tokens} | ({"keep_form": True} if conditions.are_worked else {})
+        return {"written": rewrite, "right": {"op": "check_answer", "kind": conditions.rule}}
+
+    def find_unpassable(self, examples: Sequence[Example]) -> Unpassable | None:
+        return find_unpassable(self.check, self.of, examples)
 
 
 def plan(job: TrainJob, prepared: data.Prepared, tokenizer: Any) -> tuple[data.Plan, dict[str, Any]]:

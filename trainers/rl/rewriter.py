@@ -6,7 +6,7 @@ from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Any
 
 from refinery.checks import Check, compare, reference_value
-from refinery.errors import RowError
+from refinery.errors import RowError, UserError
 from refinery.models.replies import without_thinking
 from refinery.ops._row import conversation
 from refinery.records import Example
@@ -23,8 +23,11 @@ REWRITES = True
 
 
 def prepare(job: TrainJob, tokenizer: Any) -> data.Prepared:
-    """Return rows whose prompts ask for a rewrite of their response, exactly as the rewrite operation does."""
+    """Return rows whose prompts ask for a rewrite of their response, exactly as the rewrite operation does. Raises
+    UserError if no rewrite could earn a reward."""
     params = job.params
+    if (unpassable := params.find_unpassable(job.examples)) and unpassable.are_all:
+        raise UserError(f"{job.name}: {unpassable}")
     asked, dropped = [], Counter[str]()
     for example in job.examples:
         try:
@@ -46,7 +49,10 @@ def build(run: Run, judge: "Callable[[Run, Target], Judge]") -> Any:
 
     first = run.prepared.rows[0]
     check_head(run.model, first.prompt + first.answer)
-    target = Target(run, run.arguments["per_device_train_batch_size"] * run.job.params.num_generations)
+    params = run.job.params
+    target = Target(
+        run, params.rollouts_per_pass or run.arguments["per_device_train_batch_size"] * params.num_generations
+    )
     trainer = rl.build(run, judge(run, target))
     target.attach(trainer)
     return trainer

@@ -24,6 +24,8 @@ from refinery.models.loading import NO_HUB_KERNELS
 from refinery.versions import install_command
 from trainers.distill.build import rollout_limit
 from trainers.job import Run
+from trainers.processes import split
+from trainers.watch.base_model import sample_rollouts
 from trainers.watch.loop import Loop
 
 GRAIN = 2**16
@@ -97,6 +99,8 @@ class Grpo(Loop, GRPOTrainer):
 
     block: int
     """Prompts per generation: those of `steps_per_generation` optimiser steps."""
+    at_once: int | None = None
+    """Rollouts that are generated together; None leaves that to TRL."""
 
     def _get_train_sampler(self, dataset: Any = None) -> Any:
         """List each generation's prompts, each once per rollout; repeat the block as often as TRL draws it."""
@@ -107,9 +111,21 @@ class Grpo(Loop, GRPOTrainer):
         blocks = [self.places[start : start + self.block] for start in starts]
         return [place for block in blocks for place in [p for p in block for _ in range(args.num_generations)] * times]
 
-    def _generate_single_turn(self, *inputs: Any, **options: Any) -> Any:
+    def _generate_single_turn(self, prompt_ids: list[list[int]], *inputs: Any, **options: Any) -> Any:
         with self.timed("generation"):
-            return super()._generate_single_turn(*inputs, **options)
+            if self.at_once is None or self.use_vllm:
+                return super()._generate_single_turn(prompt_ids, *inputs, **options)
+            if not (split(self.accelerator) or self.min_p or self.repetition_penalty != 1):
+                return (
+                    sample_rollouts(self, self.accelerator.unwrap_model(self.model), prompt_ids, self.at_once),
+                    None,
+                    None,
+                )
+            completions = []
+            for start in range(0, len(prompt_ids), self.at_once):
+                chunk = prompt_ids[start : start + self.at_once]
+                completions += super()._generate_single_turn(chunk, *inputs, **options)[0]
+            return completions, None, None
 
     def _calculate_rewards(self, *inputs: Any) -> Any:
         """Count reward time as teacher time. Silence TRL's per-batch warning about unknown rewards, which prints the
@@ -131,7 +147,7 @@ def build(run: Run, judge: Judge) -> Grpo:
     reward = Reward(judge, params.num_generations)
     rows = [{"place": place, "prompt": row.generation_prompt} for place, row in enumerate(run.prepared.rows)]
     trainer = Grpo.of(run, reward_funcs=reward, args=_config(run, limit), train_dataset=Dataset.from_list(rows))
-    trainer.block = params.steps_per_generation * params.batch_size
+    trainer.block, trainer.at_once = params.steps_per_generation * params.batch_size, params.rollouts_at_once
     trainer.resumable_every = params.steps_per_generation * params.num_iterations
     reward.ends, reward.processes = frozenset(trainer.eos_token_ids), trainer.accelerator.num_processes
     run.notes["rollout_limit"] = limit

@@ -12,13 +12,15 @@ from transformers import TrainerCallback
 from refinery.errors import UserError
 from trainers import data, processes
 from trainers.job import Progress, Run, learnt
-from trainers.steering.measures import measure_drift, measure_fit, record_reference
+from trainers.steering.measures import ScoredRows, measure_drift, measure_fit, record_reference
 from trainers.steering.pace import (
     BACK_OFFS,
     INTERVAL,
+    SCORE_INTERVAL,
     TASK_ROWS,
     Pace,
     after_fit,
+    after_score,
     damp_rate,
     is_reading_due,
     is_wrecking,
@@ -35,7 +37,7 @@ ENDINGS = {
 }
 MAY_STILL_LEARN = (
     "the end was judged by the references' loss, which this method does not minimise, so it may still have been "
-    "learning; `schedule: cosine` runs all its epochs"
+    "learning; `end_by` reads its answers, and `schedule: cosine` runs all its epochs"
 )
 
 
@@ -51,6 +53,8 @@ class Steering(TrainerCallback):
         self.logs: dict[str, float] = {}
         """Of the current step, for the trainer to log."""
         self.split, self.rows = _pick_rows(run) if self.params.schedule == "until_learnt" else ("", [])
+        is_scored = self.rows and getattr(self.params, "end_by", "loss") != "loss"
+        self.scored = ScoredRows(run) if is_scored else None
         self.min_steps = math.ceil(self.params.min_epochs * len(run.prepared.rows) / self.params.batch_size)
         self.has_late_anchors = self.params.count_unanchored_steps(run.course.steps) > 0
         if self.has_late_anchors:  # an early end would skip them
@@ -102,7 +106,10 @@ class Steering(TrainerCallback):
         is_due = step == self.last_step if self.has_late_anchors else is_reading_due(step) and not is_cooling
         if is_end or is_due:
             self._read_drift(step)
-            self._read_fit(step)
+            if not self.scored or processes.split(self.trainer.accelerator):  # shards cannot generate apart
+                self._read_fit(step)
+            elif is_end or is_reading_due(step, SCORE_INTERVAL):
+                self._read_score(step, self.scored)
         if is_end:  # resuming from this step would run one too many
             control.should_training_stop, control.should_save = True, False
 
@@ -145,10 +152,20 @@ class Steering(TrainerCallback):
         self.pace = after_fit(self.pace, step, fit, self.min_steps, answer_loss)
         if step == self.pace.last_step:
             exact = f"{round(fit.exact * len(self.rows))} of {len(self.rows)} {self.split} rows exact"
-            steps = f"{step:,} of at most {self.run.course.steps:,} steps"
-            self.say(f"{self.label}: {ENDINGS[self.pace.ending]} after {steps} ({exact}, loss {fit.loss:.2f})")
+            self._say_ending(f"{exact}, loss {fit.loss:.2f}")
             if self.pace.ending == "stalled" and math.isinf(answer_loss) and step < self.run.course.steps:
                 self.say(f"warning: {self.label}: {MAY_STILL_LEARN}")
+
+    def _read_score(self, step: int, scored: ScoredRows) -> None:
+        right, rows = processes.shared(lambda: scored.count_right(self.trainer)), len(scored.prompts)
+        self.logs["eval_score"] = right / rows
+        self.pace = after_score(self.pace, step, right / rows, rows, self.min_steps)
+        if step == self.pace.last_step:
+            self._say_ending(f"{right} of {rows} answers to {scored.split} rows right")
+
+    def _say_ending(self, reading: str) -> None:
+        steps = f"{self.pace.last_step:,} of at most {self.run.course.steps:,} steps"
+        self.say(f"{self.label}: {ENDINGS[self.pace.ending]} after {steps} ({reading})")
 
 
 def _pick_rows(run: Run) -> tuple[str, list[data.Row]]:

@@ -1,6 +1,7 @@
-"""Two readings of a model in training. Each takes forward passes alone, and no random number of the run's."""
+"""Readings of a model in training. None takes a random number of the run's."""
 
 from collections.abc import Iterator, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, replace
 from functools import partial
 from inspect import signature
@@ -12,18 +13,22 @@ from torch import Tensor
 
 from refinery.data.settings import SourceSpec
 from refinery.data.sources import read_source
+from refinery.errors import UserError
 from refinery.models.local import fast_paths
 from refinery.models.local.head import causal_model, head_of
 from refinery.models.local.packing import Pair
+from refinery.models.local.reasoning import decode_reply
+from refinery.models.replies import without_thinking
 from refinery.models.tokens import context_of
 from trainers import processes
-from trainers.data import Row, prompt_ids
-from trainers.job import Run
+from trainers.data import Row, prepare, prompt_ids, spread
+from trainers.job import Run, learnt
 from trainers.params import DRIFT_ROWS, DRIFT_TOKENS
 from trainers.sft.trainer import states_unpadded
-from trainers.steering.pace import TASK_TOKENS, TaskFit
+from trainers.steering.marks import Marker
+from trainers.steering.pace import SCORED_ROWS, TASK_TOKENS, TaskFit
 from trainers.teachers import evaluating
-from trainers.watch.base_model import sample
+from trainers.watch.base_model import in_compute_dtype, sample
 
 PASS_ROWS = 16
 
@@ -73,6 +78,33 @@ def measure_fit(model: Any, rows: Sequence[Row]) -> TaskFit:
         loss -= float(logprobs.gather(1, targets[:, None]).sum())
         exact += bool((logprobs.argmax(1) == targets).all())
     return TaskFit(loss / sum(len(answer) for _, answer in pairs), exact / len(pairs), len(pairs))
+
+
+class ScoredRows:
+    """The rows whose generated answers tell when a run ends: validation rows, or without any, training rows."""
+
+    def __init__(self, run: Run):
+        self.run, job = run, run.job
+        self.split, rows = "training", spread(run.prepared.rows, SCORED_ROWS)
+        with suppress(UserError):  # there are none, or all are too long
+            some = spread(job.validation, SCORED_ROWS)
+            rows = prepare(some, run.tokenizer, max_length=job.params.max_length, answered=False).rows
+            self.split = "validation"
+        by_id = {each.id: each for each in (job.validation if self.split == "validation" else learnt(job))}
+        examples, self.prompts = [by_id[row.id] for row in rows], [row.generation_prompt for row in rows]
+        references = [without_thinking(each.answer).strip() for each in examples]
+        self.marker = Marker(job.params.end_by, [each.question for each in examples], references)
+
+    def count_right(self, trainer: Any) -> int:
+        """Of greedy answers."""
+        run, model = self.run, trainer.accelerator.unwrap_model(trainer.model)
+        limit, at_once = run.job.params.max_completion_length, run.job.params.batch_size * run.job.params.rollouts
+        at_once = SCORED_ROWS if model.device.type == "cpu" else at_once  # a card's memory is planned for the rollouts
+        with in_compute_dtype(trainer, model):
+            answers = sample(model, run.tokenizer, self.prompts, limit, "score", at_once, temperature=0)
+        texts = (decode_reply(run.tokenizer, ids).strip() for ids in answers)
+        marks = self.marker.mark([without_thinking(text, run.prepared.ending.thinks_first).strip() for text in texts])
+        return sum(map(bool, marks))
 
 
 def _predict_answers(model: Any, pairs: Sequence[Pair]) -> Iterator[Tensor]:

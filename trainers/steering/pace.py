@@ -22,6 +22,8 @@ COOLDOWN = 1 / 3
 """The rate falls to zero over this share of the steps taken until then."""
 BACK_OFFS = 3
 """Some tasks cannot be learnt without drift, so the rate is not halved for ever."""
+SCORED_ROWS, SCORE_INTERVAL = 32, 16
+"""The same for generated answers, which cost as much as the rollouts of several steps."""
 DAMPING_STEPS, LEAST_DAMPED = 4, 0.1
 
 Ending = Literal["learnt", "fitted", "stalled", "budget"]
@@ -56,9 +58,9 @@ def plan_pace(budget: int) -> Pace:
     return Pace(budget, round(budget / (1 + COOLDOWN)))
 
 
-def is_reading_due(step: int) -> bool:
+def is_reading_due(step: int, interval: int = INTERVAL) -> bool:
     """The interval doubles whenever it has passed 16 times, so that readings cost a long run little."""
-    return step % max(INTERVAL, 1 << max(0, step.bit_length() - 4)) == 0
+    return step % max(interval, 1 << max(0, step.bit_length() - 4)) == 0
 
 
 def schedule_rate(pace: Pace, steps_done: int) -> float:
@@ -84,7 +86,6 @@ def after_fit(pace: Pace, step: int, fit: TaskFit, min_steps: int, answer_loss: 
         pace = replace(pace, best_loss=fit.loss, improved_at=step)
     if fit.exact > pace.best_exact:
         pace = replace(pace, best_exact=fit.exact, best_exact_at=step, improved_at=step)
-    last_step = min(pace.last_step, step + max(INTERVAL, math.ceil(COOLDOWN * step)))
     has_enough_rows = fit.rows >= ENOUGH_ROWS
     is_rising = has_enough_rows and step - pace.best_exact_at < RISING * step
     reasons: dict[Ending, bool] = {
@@ -92,6 +93,23 @@ def after_fit(pace: Pace, step: int, fit: TaskFit, min_steps: int, answer_loss: 
         "fitted": answer_loss < FITTED and not is_rising,
         "stalled": step - pace.improved_at >= max(2 * INTERVAL, step / 4),
     }
+    return _cool_down(pace, step, min_steps, reasons)
+
+
+def after_score(pace: Pace, step: int, score: float, rows: int, min_steps: int) -> Pace:
+    """The same for the share of generated answers that are right. It may stand at 0 for long before it rises, and a few
+    rows make it noisy, so this is more patient."""
+    if score > pace.best_exact:
+        pace = replace(pace, best_exact=score, best_exact_at=step, improved_at=step)
+    reasons: dict[Ending, bool] = {
+        "learnt": rows >= ENOUGH_ROWS and score == 1,
+        "stalled": pace.best_exact > 0 and step - pace.improved_at >= max(3 * SCORE_INTERVAL, step / 3),
+    }
+    return _cool_down(pace, step, min_steps, reasons)
+
+
+def _cool_down(pace: Pace, step: int, min_steps: int, reasons: Mapping[Ending, bool]) -> Pace:
+    last_step = min(pace.last_step, step + max(INTERVAL, math.ceil(COOLDOWN * step)))
     ending = next((name for name, holds in reasons.items() if holds), None)
     if ending is None or last_step < min(min_steps, pace.last_step):
         return pace

@@ -10,6 +10,7 @@ from typing import Any
 from refinery.errors import UserError
 from refinery.models.local.devices import default_device, release_memory
 from refinery.records import digest
+from refinery.spec import catalog
 from trainers import data, processes
 from trainers.folder import read_json, write_json
 from trainers.job import Course, Run, learnt
@@ -46,7 +47,8 @@ def probe_rate(workload: Workload, tokenizer: Any, load: Callable[[Workload], Ru
     plain = _plan_trial(workload, tokenizer)
     job, tokens = plain.job, [[row.prompt, row.answer] for row in plain.course.prepared.rows]
     version = VERSION + (job.params.dtype == "float16")  # whose skipped steps once counted
-    name = digest([version, job.base_identity, job.params.model_dump(mode="json", include=SHARED), tokens])
+    keys = SHARED | job.params.PROBED_KEYS
+    name = digest([version, job.base_identity, job.params.model_dump(mode="json", include=keys), tokens])
     file, bench = job.out / FOLDER / f"{name}.json", _Bench()
     trials = [RateTrial(**each) for each in (processes.shared(partial(read_json, file)) or {}).get("trials", ())]
     while not (trials and choose_rate(trials).is_final):
@@ -67,13 +69,16 @@ def _plan_trial(workload: Workload, tokenizer: Any) -> Workload:
         job = replace(job, model=job.origin, origin="")
     if not prepared.rows[0].answer:  # the method learns from rollouts
         prepared = data.prepare(learnt(job), tokenizer, max_length=job.params.max_length)
-    kept = job.params.model_dump(include={*SHARED, "micro_batch_size", "gradient_checkpointing"})
+    kept = job.params.model_dump(
+        include={*SHARED, *job.params.PROBED_KEYS, "micro_batch_size", "gradient_checkpointing"}
+    )
     if job.params.lora is None and kept["dtype"] == "bfloat16" and default_device() == "cpu":
         kept["dtype"] = "float32"  # three steps move most weights by less than bfloat16 resolves
-    params, samples = TrainParams(**kept, schedule="constant", warmup_ratio=0), STEPS * job.params.batch_size
+    method, kind = (job.method, type(job.params)) if job.params.PROBED_KEYS else ("sft", TrainParams)
+    params, samples = kind(**kept, schedule="constant", warmup_ratio=0), STEPS * job.params.batch_size
     rows = data.spread([row for row in prepared.rows if row.answer], samples)
     course = Course(replace(prepared, rows=rows), STEPS, data.order(len(rows), samples, 0), {})
-    return Workload(replace(job, method="sft", params=params, seed=0, store=None), course, workload.model)
+    return Workload(replace(job, method=method, params=params, seed=0, store=None), course, workload.model)
 
 
 class _Bench:
@@ -91,7 +96,6 @@ class _Bench:
         from transformers.trainer_callback import PrinterCallback
 
         from trainers.losses.fused_head import adapt_trainer
-        from trainers.sft.trainer import supervised
         from trainers.steering.measures import measure_drift, measure_fit, record_reference
 
         rows = data.spread(run.prepared.rows, READ_ROWS)
@@ -99,7 +103,9 @@ class _Bench:
             self.reference, self.loss_before = record_reference(run.model, run), measure_fit(run.model, rows).loss
         rate = rate or guess_rate(measure_weight_rms(run.model), lora=run.adapter is not None)
         run.arguments |= {"learning_rate": rate, "save_strategy": "no"}
-        trainer: Any = supervised(run)
+        build = catalog.method(run.job.method).build
+        assert build is not None
+        trainer = build(run)
         adapt_trainer(trainer, run)
         trainer.remove_callback(PrinterCallback)
         if self.loss_scale:

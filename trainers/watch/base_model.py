@@ -5,6 +5,7 @@ gives the same samples after an interruption.
 """
 
 from collections.abc import Sequence
+from contextlib import AbstractContextManager, nullcontext
 from typing import Any
 
 import torch
@@ -22,6 +23,7 @@ from trainers.job import Run
 from trainers.losses.chunked import by_chunks
 from trainers.losses.targets import token_kl
 from trainers.teachers import Teacher, evaluating
+from trainers.weights.casting import temporarily_cast
 
 BATCH = 32
 """Answers generated per batch."""
@@ -52,6 +54,21 @@ def sample(
         for start in range(0, len(rows), at_once):
             decoding.decode(model, tokenizer, rows[start : start + at_once])
     return [row.tokens + row.end for row in rows]
+
+
+def in_compute_dtype(trainer: Any, model: Any) -> AbstractContextManager[None]:
+    """For generating: autocast would cast every weight and the whole cache again for each token."""
+    dtype = torch.bfloat16 if trainer.args.bf16 else torch.float16 if trainer.args.fp16 else None
+    return temporarily_cast(model, dtype) if dtype else nullcontext()
+
+
+def sample_rollouts(trainer: Any, model: Any, prompts: Sequence[list[int]], at_once: int) -> list[list[int]]:
+    """Sample as a TRL trainer's `generation_config` says. The rollouts do not depend on `at_once`."""
+    config = trainer.generation_config
+    name = f"rollouts/{trainer.args.seed}/{trainer.state.global_step}/{trainer.accelerator.process_index}"
+    how = {each: getattr(config, each) for each in ("temperature", "top_k", "top_p")}
+    with in_compute_dtype(trainer, model):
+        return sample(model, trainer._tokenizer, prompts, config.max_new_tokens, name, at_once, **how)
 
 
 def ended(model: Any, tokenizer: Any, answers: Sequence[list[int]]) -> list[bool]:

@@ -6,7 +6,7 @@ import json
 import math
 import time
 from collections import defaultdict
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any, Self
 
@@ -46,7 +46,7 @@ METRICS = {
             "loss grad_norm learning_rate sft_loss kl_loss lambda penalty replay_loss entropy coverage teacher_tail "
             "student_tail solved informed rollouts_learnt rollout_tokens teacher_tokens student_tokens "
             "generation_seconds teacher_seconds student_seconds sft_gradient kl_gradient gradient_ratio "
-            "gradient_cosine reward reward_std drift eval_loss eval_exact_match"
+            "gradient_cosine reward reward_std drift eval_loss eval_exact_match eval_score"
         ).split()
     },
     "mean_token_accuracy": "token_accuracy",
@@ -266,6 +266,7 @@ class Watch(TrainerCallback):
         self._first: list[float] = []
         self.recent: list[dict[str, float]] = []
         """The metrics of the last ten steps."""
+        self.on_step: Callable[[list[dict[str, float]]], None] = lambda recent: None
         self._rows: list[tuple[int, str, float]] = []
         self._written = self._last = time.monotonic()
         self._pause = 2.0
@@ -294,6 +295,7 @@ class Watch(TrainerCallback):
             self.flush()
         if self.progress:
             self.progress(step, len(self.tokens), values["loss"])
+        self.on_step(self.recent)
         self._check(step, values["loss"], control)
 
     def state(self) -> dict[str, Any]:

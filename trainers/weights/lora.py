@@ -62,6 +62,11 @@ def adapted_shapes(model: Any, layers: Sequence[str] | None = None) -> list[tupl
     return shapes + [tuple(stack.shape[1:]) for stack in experts.values() for _ in range(len(stack))]
 
 
+def list_adapted_modules(model: Any) -> dict[str, Any]:
+    """Return the language model's linear layers by name, without head and routers."""
+    return _targets(model, None)[0]
+
+
 def copy_without_weights(model: Any) -> Any:
     import torch
 

@@ -1,0 +1,110 @@
+"""The first screen of a spec with `report.comparisons`: every arm's task, general skill and cost, and what is shown."""
+
+import math
+from collections.abc import Sequence
+from typing import TYPE_CHECKING
+
+from evals.compare.items import BASE
+from evals.compare.results import Effect, Estimate
+from refinery.spec.spec import list_needed
+from reports import numbers
+from reports.blocks import Block, Cells, Heading, Mono, Paragraph, Table
+from reports.data import ReportData
+from reports.formats.terminal import in_order
+from reports.sections.cost import seconds_of, time_step
+from reports.sections.pareto import chart_tradeoff
+from reports.sections.summary import in_plane
+
+if TYPE_CHECKING:  # needs scipy, which a refine-only run does not require
+    from evals.compare.arms import ArmDifference
+
+VERBS = {
+    ("task", True): "learns more than",
+    ("task", False): "learns less than",
+    ("general", True): "keeps more skill than",
+    ("general", False): "keeps less skill than",
+}
+
+
+def render(data: ReportData) -> list[Block]:
+    if not (blocks := _summarise(data)) or data.comparison is None:
+        return []
+    table, _, finding = blocks
+    measured = in_plane(data.comparison)
+    chart = [chart_tradeoff(data, data.comparison.margin, measured)] if measured else []
+    return [Heading("Methods compared"), finding, table, *chart]
+
+
+def close_on_methods(data: ReportData) -> list[Block]:
+    """For a terminal, which has no chart; empty unless the spec asks for comparisons."""
+    where = "The report opens with the chart of task against skill."
+    where += f" Every arm's weights are in {data.spec.store_path.parent / 'models'}" if data.trained else ""
+    return [*blocks, Paragraph(where)] if (blocks := _summarise(data)) else []
+
+
+def _summarise(data: ReportData) -> list[Block]:
+    """Return the table, its note and the finding."""
+    if not data.spec.report.comparisons or data.comparison is None:
+        return []
+    from evals.compare.arms import compare_arms
+
+    table = _tabulate(data)
+    finding = describe_differences(compare_arms(data.panels, data.spec.report.comparisons))
+    return [table, Paragraph(table.note, "note"), Paragraph(finding, "lead")]
+
+
+def time_arm(data: ReportData, arm: str) -> float:
+    """Return the seconds of its steps, its rewriter and a mean training run; NaN if one is unknown."""
+    if arm not in data.trained:
+        return math.nan
+    steps, rewriters = list_needed(data.spec, arm)
+    runs = [numbers.number(seconds_of(row)) for row in data.trained[arm]]
+    rewriting = [numbers.number(seconds_of(data.rewriters[name][0])) for name in rewriters if name in data.rewriters]
+    return sum(runs) / len(runs) + sum(rewriting) + sum(time_step(step) for step in data.steps if step.name in steps)
+
+
+def _tabulate(data: ReportData) -> Table:
+    assert data.comparison is not None
+    baseline, methods = data.comparison.baseline, [data.comparison.methods[name] for name in in_order(data.comparison)]
+
+    def describe(title: str, effect: Effect | None, *, is_base: bool = False) -> Cells:
+        score = effect and (effect.base if is_base else effect.score)
+        change = effect.vs_baseline if effect and not is_base and effect.vs_baseline.estimable else None
+        return {title: _format_score(score), f"{title} − {baseline}": numbers.brief_change(change) if change else ""}
+
+    first = methods[0]
+    sides = describe("Task", first.domain_mean, is_base=True) | describe("Skill", first.general_mean, is_base=True)
+    rows: list[Cells] = [{"Arm": BASE, **sides, "Time": ""}]
+    for each in methods:
+        sides = describe("Task", each.domain_mean) | describe("Skill", each.general_mean)
+        rows.append({"Arm": Mono(each.name), **sides, "Time": numbers.duration(time_arm(data, each.name))})
+    items = " and ".join(
+        f"{numbers.count(mean.score.n_items)} {side}"
+        for side, mean in (("task", first.domain_mean), ("general", first.general_mean))
+        if mean
+    )
+    seeds = numbers.numbers(sorted({each.n_seeds for each in methods}))
+    note = (
+        f"Means over {items} items. Seeds per arm: {seeds}. Differences are in points, with 95% intervals over both. "
+        "Time: one training run, with the arm's rewriting and rewriter."
+    )
+    return Table.of(rows, note=note, name="methods")
+
+
+def _format_score(score: Estimate | None) -> str:
+    if score is None:
+        return numbers.ABSENT
+    return numbers.fixed(score.value, 2) if score.is_cosine else numbers.percent(score.value, 0)
+
+
+def describe_differences(differences: Sequence["ArmDifference"]) -> str:
+    groups: dict[tuple[str, str], list[str]] = {}
+    for each in (each for each in differences if each.is_shown):
+        groups.setdefault((VERBS[each.side, each.change.value > 0], each.other), []).append(each.arm)
+    said = [f"{', '.join(arms)} {'each ' * (len(arms) > 1)}{verb} {other}" for (verb, other), arms in groups.items()]
+    tested = f"Of {numbers.counted(len(differences), 'difference')} (Holm's correction)"
+    if not said:
+        return f"{tested}, none is shown; that does not make the arms equal."
+    count = sum(map(len, groups.values()))
+    rest = " The others are not shown, which does not make them zero." * (count < len(differences))
+    return f"{tested}, {count} {'is' if count == 1 else 'are'} shown: {'; '.join(said)}.{rest}"

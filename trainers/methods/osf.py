@@ -1,0 +1,78 @@
+"""Orthogonal subspace fine-tuning (arXiv 2504.07097), by peft: each matrix keeps its top singular directions, and
+cross-entropy trains the rest.
+
+    W = U_high S_high V_high + U_low S_low V_low
+
+Only the second term is trained, and its gradients lose their part along U_high and V_high. Embeddings, norms and the
+head stay as they are. The checkpoint holds whole weights. Training needs more memory than full fine-tuning, and
+`learning_rate: auto` tries its rates on these factors.
+"""
+
+from dataclasses import replace
+from typing import Any, ClassVar, Self
+
+from pydantic import Field, model_validator
+
+from refinery.errors import UserError
+from trainers.job import Run
+from trainers.memory.use import MemoryUse, MicroBatch
+from trainers.params import TrainParams
+from trainers.setup import Conditions, Setup
+
+VERSION = 1
+ACTIVATIONS = 1.4
+"""Of plain fine-tuning's: each layer also saves its product with the factors."""
+
+
+class Params(TrainParams):
+    PROBED_KEYS: ClassVar[frozenset[str]] = frozenset({"frozen_share"})
+
+    frozen_share: float = Field(0.5, gt=0, lt=1)
+    """Of each matrix's singular directions, from the largest on: peft's `effective_rank`, as a share."""
+    weight_decay: float = Field(0.0, ge=0)
+    """The factors are pretrained weights, which a decay would erode."""
+
+    @model_validator(mode="after")
+    def _has_whole_matrices(self) -> Self:
+        self.refuse_unused(True, "on osf, which trains factors of its own", "lora", "freeze_layers")
+        return self
+
+    @classmethod
+    def set_up(cls, conditions: Conditions) -> Setup:
+        if conditions.has_lora:
+            return Setup(refusal="it needs more memory than full fine-tuning, and the other methods get LoRA here")
+        return Setup({"frozen_share": 0.5}, reason="Plain SFT on all but this share of each matrix's top directions.")
+
+    def declare_memory(self, batch: MicroBatch) -> MemoryUse:
+        """The first factors, the frozen ones, and both kinds joined for the backward pass."""
+        use = super().declare_memory(batch)
+        return replace(use, tokens=round(ACTIVATIONS * use.tokens), copies=3)
+
+
+def build(run: Run) -> Any:
+    """The transformers.Trainer of this method, ready to train."""
+    from peft import OSFConfig, get_peft_model
+    from torch.nn import Linear
+    from transformers import TrainerCallback
+
+    from trainers.processes import refuse_split
+    from trainers.sft.trainer import supervised
+    from trainers.weights.lora import list_adapted_modules
+
+    share, modules = run.job.params.frozen_share, list_adapted_modules(run.model).items()
+    layers = [name for name, each in modules if isinstance(each, Linear) and share * min(each.weight.shape) >= 1]
+    if not layers:
+        raise UserError(
+            f"{run.job.name}: osf needs linear layers, and {type(run.model).__name__} has none; take `lora`"
+        )
+    # This changes the model in place. The trainer gets it unwrapped, so that its checkpoints hold all that it needs.
+    factored = get_peft_model(run.model, OSFConfig(effective_rank=share, target_modules=layers))
+
+    class Merge(TrainerCallback):
+        def on_train_end(self, *_: Any, **__: Any) -> None:
+            factored.merge_and_unload()  # `unload` would discard the training
+
+    trainer = supervised(run)
+    refuse_split(trainer.accelerator, "the factors of osf")
+    trainer.add_callback(Merge())
+    return trainer
