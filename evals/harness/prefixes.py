@@ -2,16 +2,22 @@
 
 All prefixes of a skill share one fingerprint, and a longer one replaces the shorter one's score. Its resume file is
 begun with the answers in the store, so each answer's length and truncation are stored too.
+
+An engine takes longer to start than to answer, so while one runs it is also asked the items that a later stage may
+need. These answers wait in files of their own, and enter no score until a stage asks for them.
 """
 
+import shutil
 from collections.abc import Iterator, Sequence
+from contextlib import suppress
 from dataclasses import replace
+from pathlib import Path
 from typing import Any
 
 from evals.compare.items import ANSWERS
 from evals.harness.resume import Memory
 from evals.harness.together import KIND
-from refinery.records import Sample, Score
+from refinery.records import Sample, Score, digest
 from refinery.store.store import Store
 
 
@@ -38,6 +44,18 @@ def restore_prefix(store: Store, score: Score, requests: Sequence[Any], memory: 
         cut, tokens = (lengths.get((answers[index].item, metric)) for metric in ("cut", "tokens"))
         about = None if cut is None else bool(cut), tokens
         memory.save_answer(KIND, requests[index].args, answers[index].response, seconds, about)
+
+
+def locate_answers_ahead(store: Store, checkpoint: str) -> Path:
+    """Return the folder of a checkpoint's answers to later stages."""
+    return store.path.parent / "evaluating" / f"ahead-{digest(checkpoint)}"
+
+
+def discard_answers_ahead(store: Store, checkpoint: str) -> None:
+    folder = locate_answers_ahead(store, checkpoint)
+    shutil.rmtree(folder, ignore_errors=True)
+    with suppress(OSError):  # it holds other answers
+        folder.parent.rmdir()
 
 
 def _sort_answers(samples: Sequence[Sample]) -> list[Sample]:

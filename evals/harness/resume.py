@@ -74,6 +74,15 @@ class Memory:
         """Return the indices of the requests without a saved answer."""
         return [index for index, answer in enumerate(self._replay(kind, requests)) if answer is None]
 
+    def copy_missing(self, source: "Memory", kind: str, requests: Sequence[Any]) -> None:
+        """Save the answers to these requests that only `source` has, each with an equal share of its time."""
+        answers, seconds = source._replay(kind, requests), source.seconds / (sum(map(len, source._known.values())) or 1)
+        for index in self.find_missing(kind, requests):
+            if (answer := answers[index]) is not None:
+                self.save_answer(
+                    kind, requests[index].args, answer, seconds, source.about(requests[index].args, answer)
+                )
+
     def _replay(self, kind: str, requests: Sequence[Any]) -> list[Any]:
         """Identical requests (several samples of one prompt) each get their own answer: the n-th gets the n-th saved,
         or None."""

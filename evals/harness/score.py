@@ -12,8 +12,8 @@ import logging
 import random
 import traceback
 from collections import deque
-from collections.abc import Callable, Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from dataclasses import dataclass, replace
 from functools import cached_property, partial
 from pathlib import Path
 from typing import Any
@@ -25,7 +25,7 @@ from evals.harness import base_cache, fingerprints, offline, parts, prefixes, re
 from evals.harness.models import Subject, Weights, opened
 from evals.harness.resume import Memory
 from evals.harness.tasks import running, tasks_of
-from evals.harness.together import answer_together
+from evals.harness.together import KIND, answer_together
 from evals.skills import SKILLS, SUITE
 from refinery.errors import UserError
 from refinery.models.local.devices import is_out_of_memory, release_memory
@@ -52,6 +52,7 @@ def evaluate(
     progress: Callable[[str, int, int], None] | None = None,
     warn: Callable[[str], None] | None = None,
     sizes: Mapping[str, int] | None = None,
+    list_open_skills: Callable[[Sequence[Score]], Collection[str]] | None = None,
 ) -> list[Score]:
     """Return every metric of one checkpoint on each benchmark, reusing stored scores.
 
@@ -64,6 +65,8 @@ def evaluate(
     settings forbid, or it needs likelihoods that the subject cannot give.
 
     `sizes` maps a staged skill to the number of its first items that are scored at least; by default, those of a mean.
+    `list_open_skills` receives the scores, and names the skills that a later call may extend: an engine that had to be
+    started answers their other items before it ends (evals/harness/prefixes.py).
     """
     settings, select = settings or EvaluateSpec(), select or SelectSpec()
     model: Subject = Weights(subject, settings) if isinstance(subject, str) else subject
@@ -75,6 +78,7 @@ def evaluate(
         asked.refuse(benchmarks, model)
         ready = deque(asked.ready(name, model, warn, (sizes or {}).get(name, parts.MEAN_ITEMS)) for name in benchmarks)
         scorer = _Scorer(checkpoint, model, settings, store, progress)
+        staged = [each for each in ready if each.is_staged]
         with _as_lm_eval_alone(), offline.nothing_fetched(settings.run_code):
             scorer.answer_skills([each for each in ready if not each.find_in(standing)], standing)
         while ready:  # a benchmark's requests are freed once it is scored
@@ -85,6 +89,10 @@ def evaluate(
                 elif latest[benchmark.name] != benchmark.fingerprint:
                     store.add_scores(found)  # the most recently requested evaluation counts
             scores += found
+        if list_open_skills and getattr(model, "has_engine", False):
+            names = list_open_skills(scores)
+            with _as_lm_eval_alone(), offline.nothing_fetched(settings.run_code):
+                scorer.answer_ahead([each for each in staged if each.name in names], scores)
     return scores
 
 
@@ -135,8 +143,23 @@ class _Scorer:
             if shorter := skill.find_begun(stored):
                 with Memory(self.model.lm, notes) as memory:
                     prefixes.restore_prefix(self.store, shorter[0], skill.requests, memory)
+            if (path := self._locate_ahead(skill)).exists():
+                with Memory(self.model.lm, path) as ahead, Memory(self.model.lm, notes) as memory:
+                    memory.copy_missing(ahead, KIND, skill.requests)
         if len(skills) > 1:
             answer_together(self.model.lm, requests, partial(self.progress, SUITE) if self.progress else None)
+
+    def answer_ahead(self, skills: Sequence[_Benchmark], scores: Sequence[Score]) -> None:
+        """Generate and save the answers to the items of staged skills that `scores` do not cover."""
+        requests = {}
+        for skill in skills:
+            whole = _list_requests(replace(skill, limit=self.settings.limit), self.model)
+            requests[self._locate_ahead(skill)] = whole[skill.find_in(scores)[0].n :]
+        answer_together(self.model.lm, requests, partial(self.progress, "later stages") if self.progress else None)
+
+    def _locate_ahead(self, skill: _Benchmark) -> Path:
+        folder = prefixes.locate_answers_ahead(self.store, self.checkpoint)
+        return folder / f"{digest([skill.name, skill.fingerprint])}.jsonl"
 
     def score(self, benchmark: _Benchmark, writer: results.Writer) -> list[Score]:
         name, tasks, model, notes = benchmark.name, benchmark.tasks, self.model, self._open_notes(benchmark)

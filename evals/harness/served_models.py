@@ -73,6 +73,8 @@ class Served:
         declared = {"args": shaping(entry.args) if ours else None, "max_context": entry.max_context}
         self.generation = {key: value for key, value in declared.items() if value}
         self._merged: tempfile.TemporaryDirectory[str] | None = None
+        self.has_engine = False
+        """An engine of ours was started for it, and has not been closed."""
 
     @cached_property
     def context(self) -> int | None:
@@ -91,13 +93,20 @@ class Served:
         entry = with_share(self.entry, SCORING_SHARE) if self.device == "cuda" else self.entry
         if self.adapter is not None:
             self._merged = tempfile.TemporaryDirectory(prefix="refinery-merged-")
-            entry = entry.model_copy(update={"model": _merge(entry, self.adapter, self._merged.name)})
+            entry = entry.model_copy(update={"model": self._merged.name})
         if self.tokenizer is not None and hides_markers(self.tokenizer):
             entry = entry.model_copy(update={"extra_body": {**KEEP_SPECIAL, **entry.extra_body}})
         model = open_model(entry, self.name, known=entry.model)
-        return ServedLM(model, self.tokenizer, self.context, self.place, entry.template_options)
+        return ServedLM(model, self.tokenizer, self.context, self.place, entry.template_options, self._prepare_engine)
+
+    def _prepare_engine(self) -> None:
+        """The engine starts with the first request, so saved answers are scored without it, and without a merge."""
+        if not self.has_engine and self.adapter is not None and self._merged is not None:
+            _merge(self.entry, self.adapter, self._merged.name)
+        self.has_engine = self.backend == "vllm"
 
     def close(self) -> None:
+        self.has_engine = False
         if lm := self.__dict__.pop("lm", None):
             lm.close()
         if self._merged is not None:
@@ -110,11 +119,19 @@ class ServedLM(TemplateLM):
     evaluation keeps them. A permanently failed request is not scored as wrong: it stops the evaluation once all others
     are answered."""
 
-    def __init__(self, model: Any, tokenizer: Any, context: int | None, place: str, options: dict[str, Any]):
-        """`options` go to the chat template."""
+    def __init__(
+        self,
+        model: Any,
+        tokenizer: Any,
+        context: int | None,
+        place: str,
+        options: dict[str, Any],
+        prepare: Callable[[], None] = lambda: None,
+    ):
+        """`options` go to the chat template. `prepare` is called before each batch of requests."""
         super().__init__()
         self.model, self.tokenizer, self.context, self.place = model, tokenizer, context, place
-        self.options = options
+        self.options, self._prepare = options, prepare
         self._about: tuple[bool, int | None] = False, None
         self._thinks = False
         """The model was seen to reason before answering, so a stop string could cut its reasoning short."""
@@ -277,6 +294,7 @@ class ServedLM(TemplateLM):
                     task.cancel()
                 await asyncio.gather(*tasks, return_exceptions=True)
 
+        self._prepare()
         future = asyncio.run_coroutine_threadsafe(work(), self._loop)
         try:
             found = future.result()
@@ -334,11 +352,10 @@ def _tokenizer(entry: ModelSpec, place: str) -> Any:
         raise UserError(f"{place}: no tokenizer of {entry.model} (name it with tokenizer:): {line}") from error
 
 
-def _merge(entry: ModelSpec, adapter: str, folder: str) -> str:
+def _merge(entry: ModelSpec, adapter: str, folder: str) -> None:
     """Merge the adapter into the base and save the result for a server to load."""
     from trainers.weights.checkpoint import write_checkpoint
 
     dtype = "bfloat16" if entry.dtype == "auto" else entry.dtype
     model, tokenizer = ModelRef.of(entry).load(dtype, "cpu", adapter=adapter)
     write_checkpoint(model, tokenizer, Path(folder))
-    return str(Path(folder))

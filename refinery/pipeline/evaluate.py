@@ -2,6 +2,7 @@
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -15,6 +16,7 @@ from evals.harness import models as subjects
 from evals.harness import score as harness
 from evals.harness.models import Shelf, Subject, Weights
 from evals.harness.parts import FIRST_ITEMS, MEAN_ITEMS, STAGED
+from evals.harness.prefixes import discard_answers_ahead
 from evals.measures.movement import Movement
 from evals.skills import SKILLS, without_untestable
 from refinery.errors import UserError, one_line
@@ -29,7 +31,7 @@ from refinery.models.weights import broken, folder, folder_here, is_adapter, nam
 from refinery.pipeline.context import RunContext
 from refinery.pipeline.evaluate_apart import Assignment, evaluate_assignments
 from refinery.pipeline.progress import Progress
-from refinery.records import Example, digest
+from refinery.records import Example, Score, digest
 from refinery.spec import check_stages as served
 from refinery.spec.check_stages import SERVED
 from refinery.spec.spec import EvaluateSpec, Point, Spec
@@ -95,13 +97,16 @@ def _score_base_first(point: Point, run: RunContext, asked: "Subjects") -> dict[
         [row for row in asked.rows if (row["fingerprint"] == asked.base) == is_base] for is_base in (True, False)
     )
     first = dict.fromkeys(general, FIRST_ITEMS if others else MEAN_ITEMS)
-    _score(point, run, asked, _assign(base, [*domain, *general], first), "base")
+    going_on = [row for rows in _group_methods(point.spec, run.store, others).values() for row in rows]
+    _score(point, run, asked, _assign(base, [*domain, *general], first), "base", going_on=base if going_on else ())
     testable = without_untestable(general, {score.benchmark: score.value for score in run.store.scores(asked.base)})
-    unloaded = _score(point, run, asked, _assign(others, [*domain, *testable], first))
+    unloaded = _score(point, run, asked, _assign(others, [*domain, *testable], first), going_on=going_on)
     if asked.settings.skill_items == STAGED:
         unloaded |= _score_later_stages(
             point, run, asked, base[0], [r for r in others if r["fingerprint"] not in unloaded]
         )
+        for row in others:  # weights may be trained again under one fingerprint; the base's serve the next point
+            discard_answers_ahead(run.store, row["fingerprint"])
     return unloaded
 
 
@@ -109,8 +114,7 @@ def _score_later_stages(
     point: Point, run: RunContext, asked: "Subjects", base: Row, others: Sequence[Row]
 ) -> dict[str, str]:
     """Ask more items of the methods whose verdict is open, all seeds alike, and of the base whatever any needs."""
-    grouped = _group_seeds(point.spec, run.store, others)
-    methods = {name: rows for name, rows in grouped.items() if not _is_control(point.spec, name)}
+    methods = _group_methods(point.spec, run.store, others)
     kinds, margin = dict.fromkeys(asked.settings.general, "general"), point.spec.report.margin
     scores = [each for each in run.store.scores(asked.base) if each.benchmark in kinds and each.settings.get(STAGED)]
     limits = {score.benchmark: score.settings["max_tokens"] for score in scores}
@@ -125,7 +129,8 @@ def _score_later_stages(
         of_base = {skill: size for sizes in plans.values() for skill, size in sizes.items()}
         work = _assign([base], list(of_base), of_base)
         work += [each for name, rows in methods.items() for each in _assign(rows, list(plans[name]), plans[name])]
-        unloaded |= _score(point, run, asked, work, f"skills, stage {number}")
+        going_on = [] if plan is LATER_STAGES[-1] else [each.row for each in work]
+        unloaded |= _score(point, run, asked, work, f"skills, stage {number}", going_on=going_on)
     return unloaded
 
 
@@ -136,13 +141,20 @@ def _is_control(spec: Spec, name: str) -> bool:
     return name == (spec.report.baseline or spec.compared[0]) and name not in spec.train.select.among
 
 
-def _group_seeds(spec: Spec, store: Store, rows: Sequence[Row]) -> dict[str, list[Row]]:
-    """Group the rows as the verdict will: a method's seeds together, and any other checkpoint alone."""
+def _group_methods(spec: Spec, store: Store, rows: Sequence[Row]) -> dict[str, list[Row]]:
+    """Group the rows that may go on to a later stage as the verdict will: a method's seeds together, and any other
+    checkpoint alone."""
     names = {row["fingerprint"]: name for name, seeds in checkpoints(store, spec, [])[1].items() for row in seeds}
     groups: dict[str, list[Row]] = {}
     for row in rows:
         groups.setdefault(names.get(row["fingerprint"]) or row["fingerprint"], []).append(row)
-    return groups
+    return {name: seeds for name, seeds in groups.items() if not _is_control(spec, name)}
+
+
+def _list_open_skills(base: str, scores: Sequence[Score]) -> list[str]:
+    """Of one checkpoint's benchmarks, those that a later stage may extend. Only the base's scores rule one out."""
+    of_base = {score.benchmark: score.value for score in scores if score.checkpoint == base}
+    return without_untestable((score.benchmark for score in scores), of_base)
 
 
 def _assign(rows: Sequence[Row], benchmarks: Sequence[str], sizes: Mapping[str, int]) -> list[Assignment]:
@@ -158,10 +170,16 @@ def _without_empty(names: list[str], settings: EvaluateSpec, rows: Sequence[Exam
 
 
 def _score(
-    point: Point, run: RunContext, asked: "Subjects", work: Sequence[Assignment], name: str = "checkpoints"
+    point: Point,
+    run: RunContext,
+    asked: "Subjects",
+    work: Sequence[Assignment],
+    name: str = "checkpoints",
+    *,
+    going_on: Sequence[Row] = (),
 ) -> dict[str, str]:
     """Score the checkpoints, on the cluster if there is one. Returns the load errors of external checkpoints, by
-    fingerprint. `name`: of the progress bar."""
+    fingerprint. `name`: of the progress bar. `going_on`: those that a later stage may ask more."""
     spec, store, progress, settings = point.spec, run.store, run.progress, asked.settings
     heldout = run.read_test_rows(spec)
     select = spec.train.select if spec.train else None
@@ -199,6 +217,7 @@ def _score(
             progress.update(task, number, len(here), f"{label}: {benchmark} {done:,}/{total:,}")
 
         about: dict[str, Any] = {"heldout": heldout, "select": select, "judge": judge, "warn": warn, "sizes": sizes}
+        about["list_open_skills"] = partial(_list_open_skills, asked.base) if row in going_on else None
         try:
             harness.evaluate(
                 row["fingerprint"], asked.of(row), benchmarks, settings, store=store, progress=answered, **about
