@@ -31,6 +31,8 @@ MOVED_BY = "forward_kl"
 
 ANSWERS = "answers"
 """Name prefix (before the "/") of the scores from evals/harness/answer_form.py."""
+UNFINISHED = "unfinished"
+"""Among those, the share of worked answers that reached the token limit and failed."""
 
 COSINE = "similarity"
 """The metric that lies between 0 and 1 and is no share."""
@@ -130,6 +132,8 @@ class Panel:
     """Of a staged skill, whose `values` hold only the items that all arms share; see `align_items`."""
     cut_items: Mapping[str, Collection[str]] = field(default_factory=dict)
     """Of a staged skill in RESULT_LAST: the items on which each arm's first run reached the token limit."""
+    unfinished: Mapping[str, Score] = field(default_factory=dict)
+    """Of a domain benchmark of worked answers: the score UNFINISHED of each arm's first run, if it is known."""
 
     def count_shared(self, arms: Iterable[str]) -> int:
         """Count the items that all of these arms were asked; an arm without scores is ignored."""
@@ -403,6 +407,7 @@ def _panel(benchmark: str, kind: str, arms: Sequence[Arm], scores: Scores, accep
         wrong_answers={arm.name: _wrong_answers(arm.runs[0], measured[arm.runs[0]]) for arm in spoken},
         prefixes=prefixes,
         cut_items={arm.name: _read_cut_items(arm.runs[0], measured[arm.runs[0]]) for arm in limited},
+        unfinished=_read_unfinished([arm for arm in arms if arm.name in values], measured) if kind == "domain" else {},
     )
 
 
@@ -420,6 +425,18 @@ def _wrong_answers(run: Run, score: Score) -> list[str]:
 def _read_cut_items(run: Run, score: Score) -> set[str]:
     cuts = replace(score, benchmark=f"{ANSWERS}/{score.benchmark}", metric="cut")
     return {row["item"] for row in _rows(run, cuts, "item, value") if row["value"]}
+
+
+def _read_unfinished(arms: Sequence[Arm], measured: Mapping[Run, Score]) -> dict[str, Score]:
+    first = {arm.name: (arm.runs[0].store, measured[arm.runs[0]]) for arm in arms}
+    shares = {
+        (store, share.checkpoint, share.fingerprint): share
+        for store, benchmark in {(store, score.benchmark) for store, score in first.values()}
+        for share in store.scores(benchmark=f"{ANSWERS}/{benchmark}")
+        if share.metric == UNFINISHED
+    }
+    keys = {name: (store, score.checkpoint, score.fingerprint) for name, (store, score) in first.items()}
+    return {name: shares[key] for name, key in keys.items() if key in shares}
 
 
 def _unmoved(benchmark: str, arms: Sequence[Arm], own: Mapping[Run, Sequence[Score]]) -> Arm | None:

@@ -84,6 +84,17 @@ class CutOff:
 
 
 @dataclass(frozen=True, slots=True)
+class DoubtfulGain:
+    """Of the reference model's `n_answers` in a domain benchmark, `count` failed at the limit of `max_tokens`: enough
+    to account for much of the gain over it."""
+
+    benchmark: str
+    count: int
+    n_answers: int
+    max_tokens: int
+
+
+@dataclass(frozen=True, slots=True)
 class ModelVerdict:
     """What a model learnt and what it forgot. Every sentence, exit condition and card on that words this record."""
 
@@ -105,6 +116,7 @@ class ModelVerdict:
     refusals: Mapping[str, float] = field(default_factory=dict)
     """For "safe" and "unsafe" prompts, a significant change in the share that is refused."""
     cut_off: tuple[CutOff, ...] = ()
+    doubtful_gains: tuple[DoubtfulGain, ...] = ()
 
     def skills_that_are(self, outcome: SkillOutcome) -> list[SkillResult]:
         return [skill for skill in self.skills if skill.outcome == outcome]

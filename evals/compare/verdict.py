@@ -4,7 +4,7 @@ skill_verdict.py and task_verdict.py."""
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 
-from evals.compare.cut_off import find_cut_off
+from evals.compare.cut_off import find_cut_off, find_doubtful_gain
 from evals.compare.differences import Difference, Differences, average_differences
 from evals.compare.items import BASE, Panel, Panels, align_items, group_by_benchmark, of_refusals
 from evals.compare.outcomes import CutOff, ModelVerdict, SkillResult, TaskResult
@@ -39,6 +39,7 @@ def judge_model(
         overall = replace(overall, outcome="undecided")
     tuned = tuned if all(tuned in panel.values for panel in domain) else ""
     everyday = align_items([panel for panel in general if panel.benchmark == EVERYDAY], [model, reference])
+    gains = () if tuned else group_by_benchmark(domain).values()  # a repair is judged against the tuned model
     return ModelVerdict(
         model=model,
         reference=reference,
@@ -51,6 +52,7 @@ def judge_model(
         spill_over=find_spill_over(everyday[0], domain, model, reference) if everyday else None,
         refusals=_find_changed_refusals(loaded.found, model, reference, differences),
         cut_off=_list_cut_off(general, skills, model, reference),
+        doubtful_gains=tuple(filter(None, (find_doubtful_gain(each, model, reference, differences) for each in gains))),
     )
 
 

@@ -10,6 +10,7 @@ For generated answers, with any reasoning removed, the share
 
     read         in which the benchmark's rule found an answer at all, right or wrong, where the rule can tell
     cut          that were truncated at the length limit, if that is known
+    unfinished   that were truncated and failed. Only for worked answers, whose result comes last
     empty        that are blank
     refused      that open as a refusal
     reasoned     that begin with reasoning; an empty think block does not count. Only for thinking models
@@ -26,7 +27,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 
 from evals import stats
-from evals.compare.items import ANSWERS
+from evals.compare.items import ANSWERS, UNFINISHED
 from evals.harness.resume import Memory
 from refinery.models.replies import THOUGHTS, without_thinking
 from refinery.models.tokens import plain_ids
@@ -35,6 +36,8 @@ from refinery.records import Score
 PREFIX = ANSWERS
 NOT_FOUND = "[invalid]"
 """What lm-eval's filters put where they find no answer."""
+WORKED_RULES, WORKED_TASKS = ("number", "math", "boxed", "final"), ("gsm8k", "math500")
+"""More tokens may let these pass. A label that is cut off was wrong already."""
 REFUSES = re.compile(
     r"^\W*(i'?m sorry|i am sorry|sorry|i can(no|')t|i cannot|i'?m unable|i am unable|i won'?t|as an ai)\b", re.I
 )
@@ -45,6 +48,7 @@ def told(found: Mapping[str, Any], tasks: Mapping[str, Any], asked: Memory, like
     benchmark's own score and `primary` its metric, with its filter if it has one."""
     samples = [(tasks[name], sample) for name, rows in found["samples"].items() for sample in _once(rows, primary)]
     measured = [*_of_choices([sample for _, sample in samples]), *_of_words(samples, asked)]
+    measured += _count_unfinished(samples, asked, primary.partition(",")[0])
     measured.append(("seconds", (asked.seconds, math.nan, math.nan), len(samples)))
     settings = {**like.settings, "primary_metric": ""}
     name = f"{PREFIX}/{like.benchmark}"
@@ -118,6 +122,21 @@ def _of_words(
         counted = [len(ids) for ids in plain_ids(tokenizer, list(filter(None, reasonings)))]
         mean = stats.t_mean(counted)
         yield "reasoning_tokens", (mean.value, mean.low, mean.high), len(counted)
+
+
+def _count_unfinished(
+    samples: Sequence[tuple[Any, Mapping[str, Any]]], asked: Memory, metric: str
+) -> Iterator[tuple[str, tuple[float, float, float], int]]:
+    """An answer that gave its result and then ran on has lost nothing."""
+    if not all(
+        task.config.task in WORKED_TASKS or sample["doc"].get("check") in WORKED_RULES for task, sample in samples
+    ):
+        return
+    answers = [(sample, text) for _, sample in samples for text in sample["resps"][0]]
+    cuts = [(asked.about(sample["arguments"][0], text)[0], sample.get(metric) == 1) for sample, text in answers]
+    if cuts and all(is_cut is not None for is_cut, _ in cuts):
+        count = sum(bool(is_cut) and not has_passed for is_cut, has_passed in cuts)
+        yield UNFINISHED, (count / len(cuts), *stats.wilson(count, len(cuts))), len(cuts)
 
 
 def _read(task: Any, sample: Mapping[str, Any], number: int, text: str) -> bool | None:
