@@ -47,7 +47,7 @@ def test_three_stages_serve_each_checkpoint_once_and_score_only_their_items(tmp_
         return generate(lm, requests)
 
     monkeypatch.setattr("evals.benchmarks.skill_suite.passes_skill", passes_skill)
-    monkeypatch.setattr(served_models, "_merge", lambda *args: merges.append(merge(*args)))
+    monkeypatch.setattr(served_models, "_merge", lambda *args: merges.append(args) or merge(*args))
     monkeypatch.setattr(served_models.ServedLM, "generate_until", count_requests)
     monkeypatch.setenv("PRETEND_LEDGER", str(tmp_path / "ledger"))
     monkeypatch.setenv("PRETEND_BYTES", "1000000")
