@@ -198,6 +198,26 @@ def test_bfloat16_gives_the_gradients_of_autocast(monkeypatch, stored):
     assert (actual - expected).norm() < 0.02 * expected.norm()
 
 
+@pytest.mark.skipif(torch.bfloat16 not in linears._list_dtypes(), reason="needs a CPU with bfloat16")
+def test_layers_that_read_one_tensor_share_its_cast(monkeypatch):
+    monkeypatch.setattr(linears, "LARGE", 1)
+    layers, addresses = torch.nn.ModuleList(torch.nn.Linear(16, 16) for _ in range(4)), []
+    layers.device, source = torch.device("cpu"), torch.randn(5, 16, requires_grad=True)
+    for layer in layers:
+        layer.differentiate_weight = lambda gradient, states: addresses.append(states.data_ptr()) or gradient.T @ states
+
+    def differentiate(prepare):
+        states = source.clone()
+        with torch.autocast("cpu", torch.bfloat16), linears.with_onednn(layers):
+            outputs = [layer(prepare(states)) for layer in layers[:3]]
+            outputs.append(layers[3](prepare(states.mul_(2))))
+        return torch.autograd.grad(torch.cat(outputs).sin().sum(), [source, *layers.parameters()])
+
+    shared = differentiate(lambda states: states)
+    assert len(addresses) == 4 and len(set(addresses)) == 2
+    assert all(map(torch.equal, shared, differentiate(torch.clone)))
+
+
 @pytest.mark.parametrize("dtype", [torch.float32, torch.bfloat16, torch.float64])
 @pytest.mark.parametrize("rows", [0, 1, 300])
 def test_a_product_equals_numpys_whichever_library_makes_it(dtype, rows):

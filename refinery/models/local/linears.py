@@ -6,6 +6,7 @@ itself, but packs the weights anew for each token.
 
 import platform
 import time
+import weakref
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import AbstractContextManager, contextmanager, suppress
 from functools import cache, partial
@@ -33,7 +34,8 @@ BFLOAT16_GAIN = 1.4
 def with_onednn(model: Any, packed: Mapping[Linear, Tensor] | None = None) -> AbstractContextManager[None]:
     """`packed`: from `pack_weights`. Another thread that runs the model meanwhile gets the same results, up to
     rounding."""
-    return _with_forwards({each: partial(_forward, each, (packed or {}).get(each)) for each in _find_linears(model)})
+    last, packed = _LastCast(), packed or {}
+    return _with_forwards({each: partial(_forward, each, packed.get(each), last) for each in _find_linears(model)})
 
 
 def with_turned_products(model: Any) -> AbstractContextManager[None]:
@@ -102,17 +104,32 @@ def _is_large_and_plain(module: Any) -> bool:
     return is_plain and module.weight.dtype in _list_dtypes() and module.weight.numel() >= LARGE
 
 
-def _forward(linear: Linear, packed: Tensor | None, states: Tensor) -> Tensor:
+class _LastCast:
+    """Queries, keys and values read one tensor. They share its cast, so that it is saved once for the backward pass,
+    and projected once (trainers/sft/projection.py). The cast is detached: gradients add up in the source's dtype."""
+
+    entry: tuple[weakref.ref[Tensor], int, Tensor] | None = None
+
+    def cast(self, states: Tensor, dtype: torch.dtype) -> Tensor:
+        if states.dtype == dtype or states.is_inference():  # the latter has no version
+            return states.detach().to(dtype)
+        entry = self.entry  # another thread may replace it
+        if entry is None or entry[0]() is not states or entry[1] != states._version or entry[2].dtype != dtype:
+            self.entry = entry = weakref.ref(states), states._version, states.detach().to(dtype)
+        return entry[2]
+
+
+def _forward(linear: Linear, packed: Tensor | None, last: _LastCast, states: Tensor) -> Tensor:
     """The operator does not know autocast, so the casts are made here."""
     dtype = torch.get_autocast_dtype("cpu") if torch.is_autocast_enabled("cpu") else linear.weight.dtype
     if dtype not in _list_dtypes():
         return Linear.forward(linear, states)
-    states, bias = states.to(dtype), None if linear.bias is None else linear.bias.to(dtype)
+    bias = None if linear.bias is None else linear.bias.to(dtype)
     if not torch.is_grad_enabled():
         is_packed = packed is not None and packed.dtype == dtype
-        return _multiply(states, packed if is_packed else linear.weight.to(dtype), bias)  # type: ignore[arg-type]
+        return _multiply(states.to(dtype), packed if is_packed else linear.weight.to(dtype), bias)  # type: ignore[arg-type]
     differentiate = getattr(linear, "differentiate_weight", _differentiate_weight)  # trainers/sft/projection.py sets it
-    product: Tensor = _Product.apply(states, linear.weight, differentiate)  # type: ignore[no-untyped-call]
+    product: Tensor = _Product.apply(states, last.cast(states, dtype), linear.weight, differentiate)  # type: ignore[no-untyped-call]
     return product if bias is None else product + bias
 
 
@@ -150,17 +167,19 @@ class _Product(torch.autograd.Function):
     """The operator has no gradient of its own."""
 
     @staticmethod
-    def forward(ctx: Any, states: Tensor, weight: Tensor, differentiate: Callable[[Tensor, Tensor], Tensor]) -> Tensor:
-        """Autograd casts the weight's gradient back to the weight's dtype."""
+    def forward(
+        ctx: Any, source: Tensor, states: Tensor, weight: Tensor, differentiate: Callable[[Tensor, Tensor], Tensor]
+    ) -> Tensor:
+        """`states`: the cast of `source`, which gets their gradient. Autograd casts each gradient back."""
         ctx.differentiate, cast = differentiate, weight.to(states.dtype)
         ctx.save_for_backward(states if weight.requires_grad else None, cast)
         return _multiply(states, cast)
 
     @staticmethod
-    def backward(ctx: Any, *gradients: Tensor) -> tuple[Tensor, Tensor | None, None]:
+    def backward(ctx: Any, *gradients: Tensor) -> tuple[Tensor, None, Tensor | None, None]:
         (states, weight), (gradient,) = ctx.saved_tensors, gradients
         of_weight = None if states is None else ctx.differentiate(gradient.flatten(0, -2), states.flatten(0, -2))
-        return gradient @ weight if _is_intel() else _multiply(gradient, weight.T), of_weight, None
+        return gradient @ weight if _is_intel() else _multiply(gradient, weight.T), None, of_weight, None
 
 
 @cache
