@@ -17,10 +17,8 @@ from refinery.checks.forms import SHORT_WORDS as SHORT_WORDS
 from refinery.checks.forms import Form, find_form, strip_functions
 from refinery.checks.language import asks_translation, is_english
 from refinery.checks.structures import is_free_text, read_fields
-from refinery.checks.worked.equations import find_equations
-from refinery.checks.worked.final import find_final, read_final_number
-from refinery.checks.worked.units import UNITS
-from refinery.text.numbers import NUMBER, read_stated
+from refinery.checks.worked import signs
+from refinery.checks.worked.final import find_final
 from refinery.text.sentences import is_finished
 from refinery.text.words import count, estimate_words, words
 
@@ -37,30 +35,10 @@ FEW = 0.02
 """Tool calls are what a file teaches even at this share."""
 LABEL_WORDS = 12
 """An answer that recurs may be a label up to this length."""
-QUANTITY_WORDS = 7
 MAX_DECISIONS = 12
 FACT_PROMPT_WORDS = 40
 """A longer prompt holds what the answer is worked out from."""
 
-_DIGIT = re.compile(r"(?<![A-Za-z])\d")
-"""Not that of a name, such as Sentence1."""
-_FORMULA = re.compile(r"\$[^$]*[\\^=][^$]*\$|\\[a-z]{3,}|\d ?[+*×÷^=] ?[\d(a-z]")
-_ALGEBRA = re.compile(r"\b\d*[a-z] ?[+*^=] ?[\d(]|\b\d*[a-z] [-+*=] \d*[a-z]\b")
-_LATEX = re.compile(r"\A\$.*\$|\\(?:[(\[]|d?frac|sqrt|boxed|pi\b|circ)")
-_DELIMITED = re.compile(r"(?:(?:\$\$?[^$]+\$\$?|\\\(.+?\\\)|\\\[.+?\\\])(?:[,;. ]|and |or )*)+", re.DOTALL)
-_TERMS = re.compile(
-    r"(?:\\[A-Za-z]++|sqrt|sin|cos|tan|log|ln|pi|[A-Za-z]{1,2}+(?![A-Za-z])|[-+*/^=<>≤≥±√π|_.,'!(){}\[\]\d ])++"
-)
-_QUANTITY = re.compile(r"(?:[^\W\d]|[ °%$€£/.^)-]|(?<=\^)[23]){1,40}")
-"""What follows its number."""
-_HOW_MUCH = re.compile(r"\bhow (?:many|much|far|long|old|fast)\b", re.IGNORECASE)
-_THINKING = re.compile(
-    r"step[- ]by[- ]step|<(?:think|thinking|reasoning)>|\b(?:show|explain|give|provide|write) (?:\w+ )?your "
-    r"(?:reasoning|work|thinking|steps)|\b(?:reason|think)(?: \w+){0,2} (?:first|before|aloud|inside|through)\b"
-    r"|\bfirst,? (?:reason|think)\b|chain[- ]of[- ]thought|一步一步|逐步",
-    re.IGNORECASE,
-)
-_FORBIDDING = re.compile(r"(?:\bnot|n['’]t|\bnever|\bwithout|\bno need to) (?:\w+ ){0,2}\Z", re.IGNORECASE)
 _QUESTION = re.compile(r"[?？]\s*$|^\W*(?:who|what|when|where|which|how|in wh|name)\b", re.IGNORECASE)
 _ASKING = re.compile(
     r"[?？؟]|___|\[MASK\]|\b(?:is|was|are|were|in|of|by|at|from)[\s:.…]*\Z|\A.{,60}:\s*\Z|什么|哪|谁"
@@ -128,27 +106,27 @@ class Answers:
     @cached_property
     def are_computed(self) -> bool:
         """Whether the prompts are problems. A number is a fact, such as a year, if there is none to compute it from."""
-        numeric = self.share("bare_number") > 0.5 and self.share_of(map(_DIGIT.search, self.prompts)) >= 0.5
-        return numeric or self.are_measured or self.share_of(map(_FORMULA.search, self.prompts)) >= 0.5
+        numeric = self.share("bare_number") > 0.5 and self.share_of(map(signs.DIGIT.search, self.prompts)) >= 0.5
+        return numeric or self.are_measured or self.share_of(map(signs.FORMULA.search, self.prompts)) >= 0.5
 
     @cached_property
     def have_figures(self) -> bool:
         """Whether the prompts have anything to calculate with."""
-        return self.are_computed or self.share_of(map(_DIGIT.search, self.prompts)) >= 0.5
+        return self.are_computed or self.share_of(map(signs.DIGIT.search, self.prompts)) >= 0.5
 
     @cached_property
     def are_measured(self) -> bool:
         """Whether the answers are quantities, such as 12 km, and the prompts have what they are worked out from: two
         numbers, or one with a unit."""
-        quantities = self.share_of(map(_is_quantity, self.prompts, self.texts))
+        quantities = self.share_of(map(signs.is_quantity, self.prompts, self.texts))
         if quantities < FEW or quantities + self.share("bare_number") < MOST or self.are_extracted:
             return False
-        return fmean(map(_has_operands, self.prompts[:: self.total // 200 + 1])) >= 0.5
+        return fmean(map(signs.has_operands, self.prompts[:: self.total // 200 + 1])) >= 0.5
 
     @cached_property
     def formulas(self) -> float:
         """Share of the answers whose result is a formula or a list, and no plain number."""
-        return self.share_of(_is_formula(find_final(text).text) for text in self.texts)
+        return self.share_of(signs.is_formula(find_final(text).text) for text in self.texts)
 
     @cached_property
     def results(self) -> float:
@@ -157,11 +135,11 @@ class Answers:
         if usual >= MOST or not self.have_figures:
             return usual
         sample = list(zip(self.prompts, self.texts, strict=True))[:: self.total // 200 + 1]
-        return fmean((self.are_measured and _is_quantity(*row)) or _ends_in_result(row[1]) for row in sample)
+        return fmean((self.are_measured and signs.is_quantity(*row)) or signs.ends_in_result(row[1]) for row in sample)
 
     @cached_property
     def ask_for_reasoning(self) -> bool:
-        return self.share_of(map(_asks_for_reasoning, self.prompts)) > 0.5
+        return self.share_of(map(signs.asks_for_reasoning, self.prompts)) > 0.5
 
     @cached_property
     def are_questions(self) -> bool:
@@ -214,46 +192,6 @@ class Answers:
             return False
         values = {labels.read_rating(text) or 0.0 for text in self.texts}
         return min(values) >= 0 and 3 <= max(values) <= 10 and sum(not each.is_integer() for each in values) > 2
-
-
-def _is_quantity(prompt: str, text: str) -> bool:
-    """ "12 km" or "9 (apples)", and after "how many" also "He has 9 apples". "3 Baker Street" is none."""
-    numbers = list(NUMBER.finditer(text)) if len(text) < 80 else []
-    if not numbers or not 1 < len(words(text)) <= QUANTITY_WORDS:
-        return False
-    rest = text[numbers[0].end() :].strip(" (")
-    is_counted = _QUANTITY.fullmatch(rest) and not (rest.istitle() and rest.lower() not in UNITS)
-    return bool(is_counted and (numbers[0].start() == 0 or _HOW_MUCH.search(prompt)))
-
-
-def _has_operands(prompt: str) -> bool:
-    following = (word for match in NUMBER.finditer(prompt) for word in words(prompt[match.end() :][:20])[:1])
-    return len(read_stated(prompt)) > 1 or any(word in UNITS for word in following)
-
-
-def _is_formula(text: str) -> bool:
-    """Without delimiters it takes a command, a power or an unknown in a sum: A-12 and 2024-05-12 are none."""
-    inner = re.sub(r"\\[()\[\]]|(?<!\\)\$", "", text).strip().rstrip(".")
-    if NUMBER.fullmatch(inner) or inner.startswith("^"):  # a regular expression
-        return False
-    has_signs = re.search(r"\\[a-z]{2}|[\^√π]|\b\d*[a-z] ?[-+*/=<>]|[-+*/] ?\d*[a-z]\b|^[(\[]-?\d.*,", inner)
-    return bool(_DELIMITED.fullmatch(text) or (has_signs and _TERMS.fullmatch(inner)))
-
-
-def _ends_in_result(text: str) -> bool:
-    """A result may stand in a last sentence: "3 * 4 = 12. So she has 12 pears"."""
-    final = find_final(text)
-    if find_form(text) in ("worked", "boxed", "bare_number") or _is_formula(final.text):
-        return True
-    number = read_final_number(text)
-    is_marked = final.mark in ("hashes", "named") or bool(_DELIMITED.fullmatch(text))
-    last = find_equations(text)[-1:] if "=" in text else []
-    return number is not None and (is_marked or number[0] in [each.value for each in last])
-
-
-def _asks_for_reasoning(prompt: str) -> bool:
-    requests = _THINKING.finditer(prompt)
-    return any(not _FORBIDDING.search(prompt[max(each.start() - 40, 0) : each.start()]) for each in requests)
 
 
 def _share_of_singles(times: Counter[str]) -> float:
@@ -366,8 +304,8 @@ def _find_formulas(answers: Answers) -> str | None:
     """They come before code and lists, which x^{2} and (1, 2) resemble."""
     if not answers.have_figures or answers.share("json") >= MOST:
         return None
-    is_posed = answers.are_computed or answers.share_of(map(_ALGEBRA.search, answers.prompts)) >= 0.5
-    is_mathematics = is_posed or answers.share_of(map(_LATEX.search, answers.texts)) >= 0.5
+    is_posed = answers.are_computed or answers.share_of(map(signs.ALGEBRA.search, answers.prompts)) >= 0.5
+    is_mathematics = is_posed or answers.share_of(map(signs.LATEX.search, answers.texts)) >= 0.5
     are_formulas = is_mathematics and answers.formulas >= 0.5 and len(answers.classes) > sqrt(answers.total)
     return _find_numbers(answers) if are_formulas else None
 

@@ -1,5 +1,6 @@
 """Worked answers: a calculation in steps, and its result.
 
+signs.py       whether a prompt or an answer is a calculation
 final.py       where a text gives its final answer
 units.py       the unit of a result
 equations.py   the arithmetic that a text states, and whether it is true
