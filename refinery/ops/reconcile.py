@@ -12,8 +12,9 @@ Alike questions are not compared if each names something that the other's passag
 """
 
 from collections import defaultdict
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, replace
+from functools import cache
 
 import numpy as np
 from pydantic import Field
@@ -53,6 +54,8 @@ class _Pair:
     said: set[str]
     """The stems and digits that the answer adds to the question."""
     named: set[str]
+    passage: set[str]
+    """Its stems and digits, shared by the rows of one passage."""
 
 
 async def apply_all(tables: Sequence[Table], params: Params, ctx: Context) -> Iterable[Outcome]:
@@ -60,7 +63,8 @@ async def apply_all(tables: Sequence[Table], params: Params, ctx: Context) -> It
 
     scores: `other`, the id of the row that decided. Reasons: ok, copy, conflict, may_conflict.
     """
-    pairs = [_read_pair(row) for row in {row.id: row for table in tables for row in table}.values()]
+    stem_passage = cache(lambda text: read_stems(with_digits(text)))
+    pairs = [_read_pair(row, stem_passage) for row in {row.id: row for table in tables for row in table}.values()]
     alike, same = await _find_alike(pairs, params, ctx), defaultdict[tuple[str, ...], list[int]](list)
     verdicts: dict[int, tuple[str, int]] = {}
     for index, pair in enumerate(pairs):
@@ -84,12 +88,12 @@ async def apply_all(tables: Sequence[Table], params: Params, ctx: Context) -> It
     return map(decide, range(len(pairs)))
 
 
-def _read_pair(row: Example) -> _Pair:
+def _read_pair(row: Example, stem_passage: Callable[[str], set[str]]) -> _Pair:
     question, answer = with_digits(row.question), with_digits(row.response)
     key, asked = tuple(stem_word(word) for word in words(question) if word not in _JOINING), read_stems(question)
     said = read_stems(answer) - asked
     named = {stem_word(word) for name in names.read(answer) for word in words(" ".join(name))}
-    return _Pair(row, key, asked, said, named & said)
+    return _Pair(row, key, asked, said, named & said, stem_passage(str(row.meta.get("text", ""))))
 
 
 async def _find_alike(pairs: Sequence[_Pair], params: Params, ctx: Context) -> list[list[int]]:
@@ -125,5 +129,4 @@ def _diverge(first: set[str], second: set[str]) -> bool:
 
 def _names_more(one: _Pair, other: _Pair) -> bool:
     """Whether its question has a word of its own passage that the other's lacks."""
-    own, others = (read_stems(with_digits(str(pair.row.meta.get("text", "")))) for pair in (one, other))
-    return bool(one.asked & own - others - other.asked)
+    return bool(one.asked & one.passage - other.passage - other.asked)

@@ -44,8 +44,9 @@ async def apply(example: Example, params: Params, ctx: Context) -> Outcome:
     no alone), and those of `faithfulness_filter`.
     """
     heading, passage = (render(template, example.fields()) for template in (params.heading, params.passage))
-    checked = await check_support(example.question, example.response, heading, passage, params, ctx)
-    support = "\n".join(find_support(example.question, example.response, split_statements(passage)))
+    statements = split_statements(passage)
+    checked = await check_support(example.question, example.response, heading, statements, params, ctx)
+    support = "\n".join(find_support(example.question, example.response, statements))
     scores: dict[str, Any] = {"support": support, "checked_by": checked.by, "entailment": checked.entailment}
     scores["doubt"] = checked.doubt and asdict(checked.doubt)
     if (score := await score_judge(params, ctx)) is not None:

@@ -80,6 +80,11 @@ def _load_parser() -> Callable[[str], list]:
     return MarkdownIt("commonmark").enable("table").disable(["inline", "html_block", "code", "lheading"]).parse
 
 
+def split_cells(row: str) -> list[str]:
+    """Split a table's row, given without its outer pipes, at those that are not escaped. Cells keep their spaces."""
+    return re.split(r"(?<!\\)\|", row)
+
+
 def render_html(text: str, *, is_plain: bool = False) -> str:
     """Render a document. In plain text, neither a tag nor an indent means anything."""
     from markdown_it import MarkdownIt

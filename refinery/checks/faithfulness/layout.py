@@ -9,7 +9,7 @@ from typing import Literal
 
 from refinery.checks.faithfulness.records import Doubt, Leeway, Texts
 from refinery.text.grammar import FUNCTION_WORDS
-from refinery.text.markdown import CODE, find_list_marks, read_blocks, strip_list_marks
+from refinery.text.markdown import CODE, find_list_marks, read_blocks, split_cells, strip_list_marks
 from refinery.text.sentences import is_finished
 from refinery.text.stems import read_stems, stem_word
 from refinery.text.words import count, words
@@ -85,7 +85,7 @@ def _read_closing(line: str, leeway: Leeway) -> str | None:
 def _read_tables(text: str) -> list[Table]:
     """Without the line under the header."""
     tables = (text[block.start : block.end].strip().splitlines() for block in read_blocks(text, "table"))
-    cells = lambda line: re.split(r"(?<!\\)\|", line.strip().removeprefix("|").removesuffix("|"))  # noqa: E731
+    cells = lambda line: split_cells(line.strip().removeprefix("|").removesuffix("|"))  # noqa: E731
     return [list(map(cells, [lines[0], *lines[2:]])) for lines in tables] if "|" in text else []
 
 

@@ -1,6 +1,5 @@
 """A question and its answer against the passage that they were written from."""
 
-import re
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 
@@ -11,7 +10,7 @@ from refinery.checks.faithfulness.entailment import FRAGMENT_WORDS
 from refinery.checks.faithfulness.leaks import find_pointer
 from refinery.checks.faithfulness.records import Checked, Doubt, Leeway, Texts
 from refinery.checks.faithfulness.rules import find_changed_negation, find_new_name, find_new_number
-from refinery.text.markdown import read_blocks
+from refinery.text.markdown import read_blocks, split_cells
 from refinery.text.sentences import cut_sentences, is_finished
 from refinery.text.stems import read_stems
 from refinery.text.words import count, words
@@ -45,7 +44,8 @@ def split_statements(passage: str) -> list[str]:
 
 
 def _word_rows(table: str) -> Iterator[str]:
-    names, _, *rows = (re.split(r" *(?<!\\)\| *", line.strip().strip("|").strip()) for line in table.split("\n"))
+    lines = (line.strip().strip("|").strip() for line in table.split("\n"))
+    names, _, *rows = ([cell.strip(" ") for cell in split_cells(line)] for line in lines)
     for row in rows:
         yield "; ".join(f"{name}: {cell}" if name else cell for name, cell in zip(names, row, strict=False) if cell)
 
@@ -69,16 +69,16 @@ def is_lead_in(statement: str) -> bool:
 
 
 async def check_support(
-    question: str, answer: str, heading: str, passage: str, params: Support, ctx: Models
+    question: str, answer: str, heading: str, statements: Sequence[str], params: Support, ctx: Models
 ) -> Checked:
     """Raises RowError as `check_text` does. The question is the writer's too, so unlike a user's it proves nothing:
-    only a judge, which reads it as a question, may let the answer lean on it."""
+    only a judge, which reads it as a question, may let the answer lean on it. `statements`: the passage's."""
     for text in (question, answer):
         if pointer := find_pointer(text, is_question=text is question):
             return Checked("rules", Doubt("not_standalone", "added", text, pointer))
     if not read_stems(answer):
         return Checked("rules", Doubt("bare_answer", "dropped", ""))
-    statements, is_fragment = split_statements(passage), count(answer) <= FRAGMENT_WORDS
+    is_fragment = count(answer) <= FRAGMENT_WORDS
     sentences = _join_items([heading, *statements])
     if is_fragment:  # it holds wherever its words stand, so only what its question is about may count
         shared = [len(read_stems(question) & read_stems(each) - read_stems(heading)) for each in sentences]
