@@ -12,6 +12,7 @@ from evals.compare.outcomes import (
     RECALL,
     REWORDED,
     CutOff,
+    DoubtfulGain,
     ModelVerdict,
     SkillResult,
     TaskResult,
@@ -204,11 +205,19 @@ def _join_clauses(*clauses: str) -> str:
 
 
 def describe_caveats(verdict: ModelVerdict) -> list[str]:
-    """Return a sentence each on changed refusals, on losses at a token limit, and on the skills that the verdict says
-    nothing of."""
+    """Return a sentence each on changed refusals, on gains and losses at a token limit, and on the skills that the
+    verdict says nothing of."""
     refusals = describe_refusals(verdict)
     cut_off = (_describe_cut_off(verdict.model, cut) for cut in verdict.cut_off)
-    return [*([f"It {refusals}."] if refusals else []), *cut_off, *describe_untested(verdict)]
+    doubts = (_describe_doubt(verdict.reference, gain) for gain in verdict.doubtful_gains)
+    return [*doubts, *([f"It {refusals}."] if refusals else []), *cut_off, *describe_untested(verdict)]
+
+
+def _describe_doubt(reference: str, gain: DoubtfulGain) -> str:
+    answers = f"{gain.count:,} of the {gain.n_answers:,} answers of {_name(reference)}"
+    cause = f"{answers} were cut off at {gain.max_tokens:,} tokens and failed"
+    cure = _offer_room(gain.benchmark, gain.max_tokens)
+    return f"The gain on {gain.benchmark} may come from the token limit: {cause}; {cure}."
 
 
 def _describe_cut_off(model: str, cut: CutOff) -> str:

@@ -51,4 +51,7 @@ def test_a_gain_over_unfinished_answers_is_doubted(tmp_path, check, tuned_passes
         assert run.code == 0, run.err
         verdict = refinery.verdict(refinery.open_store("spec"))
     assert (verdict.task.before, verdict.task.after) == pytest.approx((0.2, tuned_passes / 100))
+    sentence = f"{unfinished} of the 100 answers of the base were cut off at 50 tokens and failed; --set evaluate"
+    for text in (" ".join(run.out.split()), (tmp_path / "runs/spec/report.md").read_text().replace("\\", "")):
+        assert (f"{sentence}.lengths.sums=150 gives more room." in text) == is_doubted
     assert verdict.doubtful_gains == (DoubtfulGain("sums", unfinished, 100, 50),) * is_doubted
