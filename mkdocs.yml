@@ -14,6 +14,7 @@ nav:
       - docs/refining.md
   - Guides:
       - docs/recipe.md
+      - docs/comparing.md
       - docs/aims.md
       - docs/documents.md
       - docs/refined_file.md

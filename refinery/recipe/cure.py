@@ -286,5 +286,5 @@ def outline_general_test(settings: Settings, earlier: Sequence[str] = (), change
     general = Entry([*earlier, *skills], "shipped items, checked by rules; public_skills adds public benchmarks")
     size = Entry(STAGED, "more items where the verdict is open; few takes half the time")
     if settings.vllm_context and settings.tier == "gpu":
-        size = Entry("all", "vLLM answers them sooner than it starts again for each stage of `staged`")
+        size = Entry("all", "vLLM would answer as many for `staged`")
     return Block(evaluate=Block(general=general, skill_items=size))

@@ -27,10 +27,16 @@ def checkpoints(store: Store, spec: Spec, notes: list[str]) -> tuple[Row | None,
     if spec.point.keys:  # other points of a matrix have the same method names and seeds
         own = {cell["checkpoint"] for cell in store.cells(spec.point.id)}
         complete = [r for r in complete if r["role"] == "base" or r["method"] == ELSEWHERE or r["fingerprint"] in own]
+    cells = store.cells(spec.point.id)
+
+    def names(row: Row) -> list[str]:
+        """Methods with the same rows and settings share one checkpoint, which has the name of the first."""
+        return [row["name"], *(cell["method"] for cell in cells if cell["checkpoint"] == row["fingerprint"])]
+
     found: dict[str, list[Row]] = {}
     lacking: dict[str, list[str]] = {}
     for name in sorted(spec.compared, key=lambda name: name != spec.report.baseline):
-        by_seed = {row["seed"]: row for row in complete if row["role"] == "final" and row["name"] == name}
+        by_seed = {row["seed"]: row for row in complete if row["role"] == "final" and name in names(row)}
         if name in spec.checkpoints:
             wanted = list(range(len(spec.checkpoints[name])))
         else:

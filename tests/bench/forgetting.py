@@ -114,7 +114,7 @@ def run_piece(piece, more=()):
 def run_compared(piece, more=()):
     """Run every arm and seed of the piece's domain."""
     domain, folder = DOMAINS[piece.domain], Path("runs", piece.domain)
-    options = {"aim": domain.aim, "writer": domain.writer, "rewrite": "sft_refined" in domain.seeds or None}
+    options = {"aim": domain.aim, "writer": domain.writer}
     options |= {"methods": list(domain.seeds), "seeds": max(domain.seeds.values())}
     precision = ["models.writer.dtype=bfloat16"] * (domain.writer == SMOLLM3)
     written = refinery.init(find_rows(domain.rows), domain.model, to=folder, **options)

@@ -64,7 +64,7 @@ FAMILY = ["sft", "anchored", "lora", "raft"]
 FAQ = ["evaluate.own.recall={step: source, split: train, check: key_facts}"]
 FAQ += ["evaluate.other=[recall, unanswered]"]
 """Every arm is also asked the file's own questions."""
-FAQ_ARMS = dict.fromkeys(["sft", "sft_refined", "raft", "sdft"], 1)
+FAQ_ARMS = dict.fromkeys(["sft", "raft", "sdft"], 1)
 ROUND_ARMS = dict.fromkeys(["sft", "sdft", "anchored"], 1)
 UNMERGED = "train.defaults.lora={merge: false}"
 LENGTHS_3B = ["evaluate.lengths.skills_thinking=1024", "evaluate.lengths.skills_code=192"]

@@ -316,7 +316,7 @@ def without_sampling(trainer: Any) -> None:
     import torch
     from transformers.generation import GenerateDecoderOnlyOutput
 
-    import trainers.distill.rollouts
+    import trainers.watch.base_model
 
     def generate(input_ids: Any, attention_mask: Any, return_dict_in_generate: bool = False, **_: Any) -> Any:
         width = input_ids.shape[1]
@@ -324,7 +324,7 @@ def without_sampling(trainer: Any) -> None:
         whole = torch.cat([input_ids, torch.tensor(made)], -1)
         return GenerateDecoderOnlyOutput(sequences=whole) if return_dict_in_generate else whole
 
-    trainers.distill.rollouts.sample = lambda model, tokenizer, prompts, *_, **__: given_words(prompts)  # type: ignore
+    trainers.watch.base_model.sample = lambda model, tokenizer, prompts, *_, **__: given_words(prompts)  # type: ignore
     trainer.model.generate = generate
 
 

@@ -31,6 +31,7 @@ def check(run):  # noqa: F811
 
 def test_a_passage_is_sentences_items_rows_with_their_names_and_whole_code():
     assert split_statements(PASSAGE) == [*SENTENCES, *ROWS, CODE]
+    assert split_statements("||Day|Night|\n|-|-|-|\n|Bus|2|3|") == ["Bus; Day: 2; Night: 3"]
 
 
 @pytest.mark.parametrize(

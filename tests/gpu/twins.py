@@ -12,9 +12,11 @@ KEYS = "hidden_size intermediate_size num_hidden_layers num_attention_heads num_
 SHAPES = {
     "Qwen/Qwen2.5-1.5B-Instruct": ("qwen2", (1536, 8960, 28, 12, 2, 151_936), True, 1_543_714_304),
     "Qwen/Qwen2.5-7B-Instruct": ("qwen2", (3584, 18944, 28, 28, 4, 152_064), False, 7_615_616_512),
+    "Qwen/Qwen3-0.6B": ("qwen3", (1024, 3072, 28, 16, 8, 151_936), True, 596_049_920),
     "Qwen/Qwen3-1.7B": ("qwen3", (2048, 6144, 28, 16, 8, 151_936), True, 1_720_574_976),
     "Qwen/Qwen3-4B": ("qwen3", (2560, 9728, 36, 32, 8, 151_936), True, 4_022_468_096),
     "meta-llama/Llama-3.1-8B-Instruct": ("llama", (4096, 14336, 32, 32, 8, 128_256), False, 8_030_261_248),
+    "meta-llama/Llama-3.2-3B-Instruct": ("llama", (3072, 8192, 28, 24, 8, 128_256), True, 3_212_749_824),
     "google/gemma-2-9b-it": ("gemma2", (3584, 14336, 42, 16, 8, 256_000), True, 9_241_705_984),
     "smollm2": ("llama", (576, 1536, 30, 9, 3, 49_152), True, 134_515_008),
 }

@@ -154,6 +154,7 @@ def test_disk_host_memory_and_bitsandbytes(monkeypatch, lora, disk, host, missin
     """Two methods with two stops each are four checkpoints."""
     monkeypatch.setattr(host_check, "training_machine", lambda: Machine("cuda", 80 * GIB))
     monkeypatch.setattr(host_check, "find_host_memory", lambda: host)
+    monkeypatch.setattr(host_check, "find_physical_memory", lambda: host)
     monkeypatch.setattr(host_check, "find_spec", lambda name: not missing)
     monkeypatch.setattr(host_check.shutil, "disk_usage", lambda _: SimpleNamespace(free=disk))
     train = {"methods": {"a": {"method": "sft"}, "b": {"method": "dft"}}, "tune": {"stop_after": [1, 0.5]}}
@@ -167,6 +168,25 @@ def test_a_container_refuses_what_a_host_only_warns_of(monkeypatch) -> None:
     spec = write_spec(model=write_shapes(Path("model"), "Qwen/Qwen2.5-7B-Instruct"), train=TRAIN)
     (finding,) = memory_check.check_memory(spec, None)
     assert finding.level == "fail" and "this container's 24 GiB" in finding.message
+
+
+def test_a_container_refuses_activations_that_do_not_fit_beside_weights_that_do(monkeypatch) -> None:
+    methods = {"sdft": {"method": "sdft", "batch_size": 512, "max_completion_length": 8000}}
+    spec = write_spec(model=write_shapes(Path("model"), "smollm2"), train={"methods": methods})
+    for is_limited, level in ((True, "fail"), (False, "warn")):
+        machine = Machine("cpu", 8 * GIB, is_limited=is_limited)
+        monkeypatch.setattr(memory_check, "training_machine", lambda processes, machine=machine: machine)
+        assert [each.level for each in memory_check.check_memory(spec, None)] == [level]
+
+
+def test_a_gpu_run_is_refused_if_its_container_cannot_hold_the_weights(monkeypatch) -> None:
+    monkeypatch.setattr(host_check, "training_machine", lambda: Machine("cuda", 80 * GIB))
+    monkeypatch.setattr(host_check, "find_host_memory", lambda: 4 * GIB)
+    monkeypatch.setattr(host_check, "find_physical_memory", lambda: 64 * GIB)
+    spec = write_spec(model=write_shapes(Path("model"), "Qwen/Qwen2.5-1.5B-Instruct"), train=TRAIN)
+    assert [(each.level, "its container" in each.message) for each in host_check.check_host(spec, None)] == [
+        ("fail", True)
+    ]
 
 
 STEERED = {**TRAIN, "defaults": {"max_steps": 9, "batch_size": 2, "schedule": "until_learnt", "min_epochs": 9}}

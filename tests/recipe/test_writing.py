@@ -68,9 +68,9 @@ def test_spec_for_each_kind_of_rows(rows, steps, domain, select):
     assert spec.evaluate.domain == domain and (spec.train.select.check, spec.train.select.by) == select
     control, cure = (spec.train.methods[name] for name in reversed(spec.train.select.among))
     assert (control.method, control.data, cure.data) == ("sft", "source", "grounded" if steps else "source")
-    uncommented = spec._file.read_text().replace("    # raft:", "    raft:").replace("    # sdft:", "    sdft:")
+    uncommented = spec._file.read_text().replace("    # replay:", "    replay:")
     spec._file.write_text(uncommented)
-    assert {"raft", "sdft"} < set(refinery.load_spec(spec._file).train.methods)
+    assert {"replay"} < set(refinery.load_spec(spec._file).train.methods)
 
 
 def test_facts_that_are_asked_once_are_all_trained_and_asked_again():

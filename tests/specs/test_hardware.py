@@ -53,7 +53,7 @@ def test_a_ready_spec_fits_the_hardware_that_it_names(
         (tmp_path / "model" / "model.safetensors").touch()  # steps are named by the digest of their model's files
         shapes = ModelRef(str(tmp_path / "model")).load_shapes()[1]
         assert shapes.num_parameters() == SHAPES[model][3]
-    if path.stem == "served_teacher":  # the lab's chat template stands in, and has no such switch
+    if path.stem in ("served_teacher", "dart_qwen"):  # the lab's chat template stands in, and has no such switch
         given.append("chat_template_kwargs={}")
     for machine, overrides in stated_hardware(path):
         spec = load_spec(path, [*given, *overrides])

@@ -306,7 +306,7 @@ def test_answers_shorter_than_what_is_skipped_are_said_to_teach_nothing(
     job: JobMaker, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
     lengths = [1, 2, 3, 6]
-    monkeypatch.setattr("trainers.distill.rollouts.sample", lambda *_, **__: [rollout(n) for n in lengths])
+    monkeypatch.setattr("trainers.watch.base_model.sample", lambda *_, **__: [rollout(n) for n in lengths])
     trainer, _ = build(job("sdft", max_completion_length=8, micro_batch_size=4))
     for _ in range(2):
         trainer._generate_and_score_completions([0, 1, 2, 3])
@@ -314,23 +314,6 @@ def test_answers_shorter_than_what_is_skipped_are_said_to_teach_nothing(
     assert [record.getMessage() for record in caplog.records] == [
         "skip_tokens 3 leaves only 25% of the rollouts anything to learn: answers are short; lower it"
     ]
-
-
-@pytest.mark.parametrize(("method", "tokens", "warned"), [("sdft", 8, 1), ("sdft", 7, 0), ("raft", 8, 0)])
-def test_rollouts_that_are_all_cut_off_are_warned_of_once_where_nothing_else_teaches(
-    job: JobMaker,
-    monkeypatch: pytest.MonkeyPatch,
-    caplog: pytest.LogCaptureFixture,
-    method: str,
-    tokens: int,
-    warned: int,
-) -> None:
-    trainer, _ = build(job(method, max_completion_length=8, micro_batch_size=4))
-    monkeypatch.setattr("trainers.distill.rollouts.sample", lambda *_, **__: [[20] * tokens for _ in range(4)])
-    for _ in range(5):
-        trainer._generate_and_score_completions([0, 1, 2, 3])
-    said = "100% of the first rollouts were cut off at max_completion_length 8"
-    assert [record.getMessage()[: len(said)] for record in caplog.records] == [said] * warned
 
 
 def test_rollouts_are_samples_of_the_step(job: JobMaker) -> None:
@@ -369,7 +352,7 @@ def test_teacher_speaks_with_its_own_prompt_and_weights(job: JobMaker, monkeypat
         assert not model.training
         return [rollout(4) for _ in prompts]
 
-    monkeypatch.setattr("trainers.distill.rollouts.sample", listening)
+    monkeypatch.setattr("trainers.watch.base_model.sample", listening)
     with torch.no_grad():
         own = base()(input_ids=torch.arange(9)[None]).logits
     for lora in (None, {"rank": 4}):

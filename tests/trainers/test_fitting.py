@@ -91,11 +91,10 @@ def test_vllm_in_the_training_process_leaves_less(workload: Any) -> None:
 
 
 def test_a_pass_is_not_split_where_the_loss_depends_on_it(job: JobMaker) -> None:
-    assert job("grpo", loss_type="bnpo").params.smaller_passes() == [{}]
-    assert job("grpo", num_generations=2).params.smaller_passes() == [
-        {},
-        *({"rollouts_per_pass": n} for n in (4, 2, 1)),
-    ]
+    chunks = [{}, *({"rollouts_at_once": n} for n in (4, 1))]
+    passes = [{}, *({"rollouts_per_pass": n} for n in (4, 2, 1))]
+    assert job("grpo", loss_type="bnpo", num_generations=2).params.smaller_passes() == chunks
+    assert job("grpo", num_generations=2).params.smaller_passes() == [a | b for b in chunks for a in passes]
 
 
 @pytest.mark.parametrize(

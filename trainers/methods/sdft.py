@@ -34,10 +34,14 @@ Here is a demonstration of a response to this question:
 {{ response }}
 
 Now respond in your own words, with all of your reasoning."""
-_DEMONSTRATION = TEACHER_PROMPT.rpartition("\n")[0]
-BRIEF = f"{_DEMONSTRATION}\nNow respond yourself, with the same facts and no others."
-SAME_FORM = f"{_DEMONSTRATION}\nNow respond yourself, in exactly that form."
-"""Where the answers have no working. Asked for reasoning, the teacher would teach answers that outrun every limit."""
+BRIEF = """\
+Here is a correct response to the question below:
+{{ response }}
+
+Now respond yourself, with the same facts and no others: {{ question }}"""
+SAME_FORM = BRIEF.replace("with the same facts and no others", "in exactly that form")
+"""Where the answers have no working. Asked for reasoning, the teacher would teach answers that outrun every limit; and
+a small model heeds a demonstration more if the question comes last."""
 
 RATE_MULTIPLE = 4
 """Of plain SFT's measured rate: the released code's 2e-5 over the 5e-6 with which RAFT's paper fine-tunes."""

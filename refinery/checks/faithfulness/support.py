@@ -44,7 +44,7 @@ def split_statements(passage: str) -> list[str]:
 
 
 def _word_rows(table: str) -> Iterator[str]:
-    lines = (line.strip().strip("|").strip() for line in table.split("\n"))
+    lines = (line.strip().removeprefix("|").removesuffix("|") for line in table.split("\n"))
     names, _, *rows = ([cell.strip(" ") for cell in split_cells(line)] for line in lines)
     for row in rows:
         yield "; ".join(f"{name}: {cell}" if name else cell for name, cell in zip(names, row, strict=False) if cell)

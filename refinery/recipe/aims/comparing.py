@@ -162,9 +162,9 @@ def outline_comparison(recipe: Block, arms: Arms, settings: Settings) -> Block:
     """Return the recipe's spec with these arms as its methods, and without the steps that nothing reads any more."""
     long = cure.ANCHORS[settings.tier].long
     prompts = {"shipped": long.shipped, "limit": GENERAL_ROWS}
-    answering = cure.outline_answering(settings, long) | {"from": "general_prompts"}
+    answering = cure.outline_answering(settings, long) | {"from": "general_requests"}
     general = Block(
-        sources=Block(general_prompts=prompts), graph=Block({GENERAL_ANSWERS: Entry(answering, long.reason)})
+        sources=Block(general_requests=prompts), graph=Block({GENERAL_ANSWERS: Entry(answering, long.reason)})
     )
     reason = "The run ends with a table of these differences, each corrected for their number."
     report = Block(baseline=BASELINE, comparisons=Entry(arms.comparisons, reason))
