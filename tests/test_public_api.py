@@ -19,7 +19,7 @@ SURFACE = {
         init(rows,model,*,to='.',test=None,answers=None,prompt_column=None,answer_column=None,
             prompt=None,answer=None,instruction=None,system=None,rewrite=None,judge=None,judge_url=None,
             overrides=(),log=to_stderr,baseline=True,clean=None,aim=None,writer=None,writer_url=None,
-        purpose=None,dry_run=False)
+        purpose=None,dry_run=False,methods=None,seeds=None)
         load_plugin(path) load_spec(path,overrides=(),*,files=True) open_store(path) plan(spec)
         refine(rows,model,**options)
         repair(tuned,base,*,rows=None,out=None,progress=None,**options)
@@ -37,7 +37,7 @@ SURFACE = {
         sift(example,reasons,scores,fallback,reason='ok')
     """,
     "trainers.methods": """
-        DistillParams Run TrainJob TrainParams build_distill_trainer(run,sft_steps=0,second_rate=1.0)
+        Conditions DistillParams Run Setup TrainJob TrainParams build_distill_trainer(run,sft_steps=0,second_rate=1.0)
         build_sft_trainer(run,loss=None) prepare_distill_rows(job,tokenizer,some=None)
     """,
     "evals.benchmarks": """

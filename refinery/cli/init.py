@@ -31,7 +31,7 @@ GROUPS = {
         "qlora": "A 7B model with QLoRA, for one GPU of 24 GB",
         "raft_qwen": "RAFT (arXiv:2606.00147) on your rows and a 7B model",
         "sdft_qwen": "SDFT (arXiv:2601.19897) on your rows and a 7B model",
-        "dart_qwen": "DART (arXiv:2605.26924) on your solutions and a 0.6B model",
+        "dart_qwen": "DART (arXiv:2605.26924) on your rows and a 0.6B model",
         "agent_llama": "The rewriting agent (arXiv:2602.11220) on a 3B model",
         "smollm2": "A 135M model learns function calls",
         "smollm2_chemistry": "The same model learns chemistry questions",

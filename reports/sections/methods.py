@@ -68,7 +68,7 @@ def _tabulate(data: ReportData) -> Table:
     baseline, methods = data.comparison.baseline, [data.comparison.methods[name] for name in in_order(data.comparison)]
 
     def describe(title: str, effect: Effect | None, *, is_base: bool = False) -> Cells:
-        score = effect and (effect.base if is_base else effect.score)
+        score = None if effect is None else effect.base if is_base else effect.score
         change = effect.vs_baseline if effect and not is_base and effect.vs_baseline.estimable else None
         return {title: _format_score(score), f"{title} − {baseline}": numbers.brief_change(change) if change else ""}
 

@@ -28,6 +28,7 @@ DRAWN = {"max_completion_length": 6}
 MADE: dict[str, dict[str, Any]] = {
     "sft": {},
     "dft": {},
+    "osf": {},
     "gem": {},
     "cpt": {},
     "dpo": {"_examples": PAIRS},

@@ -61,8 +61,9 @@ def check_host(spec: Spec, store: Store | None, stages: Sequence[str] = STAGES) 
     if machine.device == "cuda" and memory > (host := find_host_memory()):
         message = f"loading and saving whole weights needs about {format_bytes(memory)} of host memory"
         cure = "take a machine with more, or a smaller model"
-        level, where = ("fail", "its container") if host < find_physical_memory() else ("warn", "this machine")
-        yield Finding(level, "memory", f"{message}, and {where} has {format_bytes(host)}", cure)
+        is_limited = host < find_physical_memory()
+        message += f", and {'its container' if is_limited else 'this machine'} has {format_bytes(host)}"
+        yield Finding("fail" if is_limited else "warn", "memory", message, cure)
     folder = next(each for each in spec.store_path.absolute().parents if each.exists())
     checkpoints, free = sum(each.checkpoints for each in needs), shutil.disk_usage(folder).free
     if (peak := checkpoints + max(each.states for each in needs)) > free:

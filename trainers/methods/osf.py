@@ -13,7 +13,6 @@ from typing import Any, ClassVar, Self
 
 from pydantic import Field, model_validator
 
-from refinery.errors import UserError
 from trainers.job import Run
 from trainers.memory.use import MemoryUse, MicroBatch
 from trainers.params import TrainParams
@@ -51,28 +50,6 @@ class Params(TrainParams):
 
 def build(run: Run) -> Any:
     """The transformers.Trainer of this method, ready to train."""
-    from peft import OSFConfig, get_peft_model
-    from torch.nn import Linear
-    from transformers import TrainerCallback
+    from trainers.sft.subspace import build_subspace_trainer
 
-    from trainers.processes import refuse_split
-    from trainers.sft.trainer import supervised
-    from trainers.weights.lora import list_adapted_modules
-
-    share, modules = run.job.params.frozen_share, list_adapted_modules(run.model).items()
-    layers = [name for name, each in modules if isinstance(each, Linear) and share * min(each.weight.shape) >= 1]
-    if not layers:
-        raise UserError(
-            f"{run.job.name}: osf needs linear layers, and {type(run.model).__name__} has none; take `lora`"
-        )
-    # This changes the model in place. The trainer gets it unwrapped, so that its checkpoints hold all that it needs.
-    factored = get_peft_model(run.model, OSFConfig(effective_rank=share, target_modules=layers))
-
-    class Merge(TrainerCallback):
-        def on_train_end(self, *_: Any, **__: Any) -> None:
-            factored.merge_and_unload()  # `unload` would discard the training
-
-    trainer = supervised(run)
-    refuse_split(trainer.accelerator, "the factors of osf")
-    trainer.add_callback(Merge())
-    return trainer
+    return build_subspace_trainer(run, run.job.params.frozen_share)

@@ -247,7 +247,7 @@ class RewriterParams(RlParams):
     @classmethod
     def outline_rewriting(cls, conditions: Conditions, preset: str) -> dict[str, dict[str, Any]]:
         """Return the steps in which a rewriter is asked as it was trained, and its answers are checked."""
-        rewrite = {"op": "rewrite", "preset": preset, **conditions.replace_prompt("rewrite")}
+        rewrite: dict[str, Any] = {"op": "rewrite", "preset": preset, **conditions.replace_prompt("rewrite")}
         rewrite |= {"max_tokens": conditions.answer_tokens} | ({"keep_form": True} if conditions.are_worked else {})
         return {"written": rewrite, "right": {"op": "check_answer", "kind": conditions.rule}}
 

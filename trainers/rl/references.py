@@ -51,5 +51,6 @@ def find_unpassable(check: str, of: str, examples: Sequence[Example]) -> Unpassa
             references[example.id] = example.question, render(of, example.fields())
     if not (count := sum(not can_pass(check, reference) for _, reference in references.values())):
         return None
-    rule = detect_kind(Answers(*map(list, zip(*references.values(), strict=True)))).rule
+    questions, answers = map(list, zip(*references.values(), strict=True))
+    rule = detect_kind(Answers(questions, answers)).rule
     return Unpassable(check, count, len(references), None if rule == check else rule)
