@@ -45,6 +45,8 @@ class Conditions:
     """The name under `models` of the strongest model at hand."""
     encoder: Mapping[str, str] = field(default_factory=dict)
     """The key `encoder` of a step, if the default does not read the rows' language."""
+    verify: Mapping[str, Any] = field(default_factory=dict)
+    """Keys of the faithfulness check that suit the rows' language and the user's judge."""
     prompts: Mapping[str, str] = field(default_factory=dict)
     """Templates that replace a method's own under "rewrite", "fuse" and "teacher": the lab's model knows no others, and
     a small model answers a long prompt about a few words with chatter."""

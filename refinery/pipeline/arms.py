@@ -1,11 +1,14 @@
 """Before a comparison of methods starts: what each arm will take, and the smallest difference that its test detects."""
 
+import math
 from collections.abc import Iterator
 from dataclasses import dataclass
 
 from evals.benchmarks.own import items_of
+from evals.compare.arms import LEVEL
 from evals.skills import SKILLS, SUITE
-from evals.stats.deciding import detectable_accuracy
+from evals.stats.deciding import detectable
+from refinery.data.sources import read_source
 from refinery.lab.benchmarks import SKILL_ITEMS
 from refinery.models.local.devices import format_bytes, using_device
 from refinery.spec.spec import Spec, list_needed
@@ -13,8 +16,10 @@ from trainers.memory.check import pending_methods, training_machine
 from trainers.memory.fitting import add_headroom, choose_settings
 from trainers.memory.forecast import TUNED_SHARE, Work, count_work, format_minutes, time_token
 
-AGREEMENT = 0.5
-"""The assumed correlation of two arms' marks. At an accuracy of 50% they then differ on a quarter of the items."""
+DISCORDANT = 0.25
+"""The share of the items on which two arms are assumed to differ."""
+UNMARKED = ("similarity", "loss")
+"""Measures that are no share of right answers."""
 
 
 @dataclass(frozen=True)
@@ -35,7 +40,13 @@ class ArmsForecast:
     """None on a GPU, where no time was measured."""
     task_items: int
     general_items: int
-    """0 if unknown."""
+    """Both 0 if unknown."""
+    differences: int
+    """That share the error rate."""
+
+    def find_detectable(self, items: int) -> float:
+        """Holm's correction holds a lone difference to its strictest level."""
+        return min(1.0, detectable(math.sqrt(DISCORDANT / items), confidence=1 - LEVEL / self.differences))
 
 
 def forecast_arms(spec: Spec) -> ArmsForecast:
@@ -56,26 +67,36 @@ def forecast_arms(spec: Spec) -> ArmsForecast:
         memory = add_headroom(max(fitted.get(each, 0) for each in (name, *rewriters)), machine)
         usual, most = (once + each for each in runs)
         arms.append(ArmForecast(name, usual, most, memory))
-    return ArmsForecast(arms, token, _count_task_items(spec, work), _count_general_items(spec))
+    return ArmsForecast(
+        arms, token, _count_task_items(spec, work), _count_general_items(spec), 2 * len(spec.report.comparisons)
+    )
 
 
 def _count_task_items(spec: Spec, work: Work) -> int:
     """Of the largest benchmark: several ask about the same rows. A step is taken to hold out one item for each row."""
-    settings = spec.evaluate
+    if (settings := spec.evaluate) is None:
+        return 0
     counts = [0]
-    for name in settings.domain if settings else ():
-        if own := settings and settings.own.get(name):
+    for name in settings.domain:
+        own = settings.own.get(name)
+        if (own.check if own else name).endswith(UNMARKED):
+            continue
+        if own is None:
+            counts.append(work.splits["test"] * name.startswith("heldout"))
+        elif own.step in spec.sources:
+            counts.append(sum(1 for _ in read_source(spec.sources[own.step])))
+        else:
             counts.append(len(items_of(name, own)) if own.path else work.splits["train"])
-        elif name.startswith("heldout"):
-            counts.append(work.splits["test"])
-    return max(counts)
+    return min(max(counts), settings.limit or max(counts))
 
 
 def _count_general_items(spec: Spec) -> int:
     """At least: `all` and `staged` ask more."""
-    names = spec.evaluate.general if spec.evaluate else []
-    names = [*SKILLS] if SUITE in names else names
-    return sum(SKILLS[name].few if name in SKILLS else SKILL_ITEMS * name.startswith("lab_") for name in names)
+    if (settings := spec.evaluate) is None:
+        return 0
+    names = [*SKILLS] if SUITE in settings.general else settings.general
+    counts = (SKILLS[name].few if name in SKILLS else SKILL_ITEMS * name.startswith("lab_") for name in names)
+    return sum(min(count, settings.limit or count) for count in counts)
 
 
 def describe_arms(forecast: ArmsForecast) -> Iterator[str]:
@@ -89,13 +110,10 @@ def describe_arms(forecast: ArmsForecast) -> Iterator[str]:
             time = f"about {arm.work / first.work:.1f} times the work of {first.name}"
         yield f"  {arm.name:{width}}  {format_bytes(arm.memory):>8}  {time}"
     sides = {"on the task": forecast.task_items, "in general skill": forecast.general_items}
-    sizes = [
-        f"{min(100, round(100 * detectable_accuracy(n, 0.5, AGREEMENT)))} points {side} ({n:,} items)"
-        for side, n in sides.items()
-        if n
-    ]
+    sizes = [f"{100 * forecast.find_detectable(n):.0f} points {side} ({n:,} items)" for side, n in sides.items() if n]
     if sizes:
+        yield f"the smallest difference that this test can detect is about {' and '.join(sizes)}"
         assumed = (
-            "with 80% power, if two arms differ on a quarter of the items; more seeds do not lower it, --test does"
+            f"with 80% power among {forecast.differences} differences, if two arms differ on a quarter of the items"
         )
-        yield f"the smallest difference that this test can detect is about {' and '.join(sizes)}, {assumed}"
+        yield f"  ({assumed}; a larger --test or fewer methods lower it, more seeds do not)"

@@ -133,7 +133,8 @@ def init(
     has_recipe = not compared or not {comparing.RECIPE, comparing.REFINED}.isdisjoint(compared)
     described = [*describe_rows(surveyed, grader), *[rewriting.reason] * (rewriting.is_possible and has_recipe)]
     earlier = find_earlier_tasks(model)
-    described += describe_earlier(model, earlier, rehearses=surveyed.purpose == "answers")
+    rehearses = surveyed.purpose == "answers" and (not compared or comparing.RECIPE in compared)
+    described += describe_earlier(model, earlier, rehearses=rehearses)
     for line in [*described, *describe_faults(surveyed, cleaning)]:
         log(line)
     surveyed = surveyed.without_training_rows(cleaning.dropped)
@@ -148,7 +149,7 @@ def init(
         own = merge_blocks(own, earlier_files, Block(train=Block(seeds=list(range(seeds)))) if seeds else Block())
         if not compared:
             return own
-        conditions = comparing.describe_conditions(surveyed, settings, reworder)
+        conditions = comparing.describe_conditions(surveyed, settings, reworder, grader)
         arms = comparing.plan_arms(compared, conditions, own, cleaning.last_step)
         weak_points[:] = arms.weak_points
         return comparing.outline_comparison(own, arms, settings)
@@ -158,7 +159,10 @@ def init(
     write_spec(target, command, outline, path)
     for line in [*(f"note: {text}" for text in weak_points), *describe_long_rows(settings), f"wrote {target}"]:
         log(line)
-    return load_spec(target, overrides)
+    spec = load_spec(target, overrides)
+    for gap in comparing.describe_gaps(spec, surveyed, given, overrides) if compared else ():
+        log(f"note: {gap}")
+    return spec
 
 
 def outline_spec(

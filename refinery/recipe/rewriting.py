@@ -188,11 +188,19 @@ def outline_check(
     """Return the keys of a `faithfulness_filter`. `on_trial`: the name of a served writer, which may do as a judge.
     The cross-encoder does not know the lab's words. In another language it reads nothing, so that without a judge the
     rules have to do."""
-    keys = outline_terms(purpose) | ({"cross_encoder": None} if is_lab else {})
+    reader = outline_reader(judge, is_lab=is_lab, can_entail=_can_entail(rows, purpose), on_trial=on_trial)
+    return outline_terms(purpose) | reader
+
+
+def outline_reader(
+    judge: JudgeOptions, *, is_lab: bool, can_entail: bool, on_trial: str | None = None
+) -> dict[str, Any]:
+    """Return those of its keys that say what reads a rewrite."""
+    keys: dict[str, Any] = {"cross_encoder": None} if is_lab else {}
     if judge.model:
         return keys | {"judge": "judge", "judge_reads": "all"}
     keys |= {"judge": on_trial, "judge_reads": "all", "judge_trial": True} if on_trial else {}
-    return keys if is_lab or _can_entail(rows, purpose) else keys | {"unchecked": "pass"}
+    return keys if is_lab or can_entail else keys | {"unchecked": "pass"}
 
 
 def _can_entail(rows: Rows, purpose: RewritePurpose) -> bool:

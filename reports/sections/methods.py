@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING
 
 from evals.compare.items import BASE
 from evals.compare.results import Effect, Estimate
+from refinery.graph.row_totals import fate
 from refinery.spec.spec import list_needed
 from reports import numbers
 from reports.blocks import Block, Cells, Heading, Mono, Paragraph, Table
@@ -18,6 +19,7 @@ from reports.sections.summary import in_plane
 if TYPE_CHECKING:  # needs scipy, which a refine-only run does not require
     from evals.compare.arms import ArmDifference
 
+REWRITING = ("rewrite", "self_first")
 VERBS = {
     ("task", True): "learns more than",
     ("task", False): "learns less than",
@@ -86,9 +88,20 @@ def _tabulate(data: ReportData) -> Table:
     seeds = numbers.numbers(sorted({each.n_seeds for each in methods}))
     note = (
         f"Means over {items} items. Seeds per arm: {seeds}. Differences are in points, with 95% intervals over both. "
-        "Time: one training run, with the arm's rewriting and rewriter."
+        "Time: one training run, with the arm's rewriting, rewriter, and any probe of the rate that it ran first."
     )
-    return Table.of(rows, note=note, name="methods")
+    return Table.of(rows, note=note + _describe_rewriting(data), name="methods")
+
+
+def _describe_rewriting(data: ReportData) -> str:
+    """An arm whose rewrites failed is plain SFT under another name."""
+    steps, counts = {step.name: step for step in data.steps}, []
+    for name, method in data.spec.train.methods.items() if data.spec.train else ():
+        rewrites = any(data.spec.graph[step].op in REWRITING for step in list_needed(data.spec, name)[0])
+        if rewrites and (step := steps.get(method.data)):
+            rows = fate(data.store, {**step.row, "name": step.name})
+            counts.append(f"{name} {numbers.count(rows.refined)} of {numbers.count(rows.of)}")
+    return f" Rows rewritten: {', '.join(counts)}." if counts else ""
 
 
 def _format_score(score: Estimate | None) -> str:

@@ -64,6 +64,7 @@ def test_each_paper_is_whole_and_a_rewriter_has_its_prompted_control():
         trained, prompted = (spec.graph[f"{arm}_written"].params for arm in (name, f"{name}_prompted"))
         rewriter = spec.rewriters[trained.model].params
         assert trained.model_copy(update={"model": "self"}) == prompted and trained.prompt == rewriter.prompt
+        assert spec.models[trained.model].model_copy(update={"from_": None}) == spec.models["self"]
         assert rewriter.check == "number" and (name, f"{name}_prompted") in spec.report.comparisons
     sdft = spec.train.methods["sdft"].params
     assert (sdft.end_by, sdft.skip_tokens, sdft.max_completion_length) == ("number", 3, spec.evaluate.max_tokens)
@@ -117,6 +118,23 @@ def test_what_cannot_work_is_refused_with_the_reason_and_no_spec(rows, methods, 
     assert not list(Path().glob("*.yaml"))
 
 
+def test_what_does_not_reach_every_arm_is_said():
+    lines, given = [], {"aim": "knowledge", "purpose": "mend", "overrides": ["train.defaults.epochs=1"]}
+    refinery.init(write_rows("care.jsonl", advice()), write_model(), methods="sdft", log=lines.append, **given)
+    refinery.init(write_rows("sums.jsonl", worked()), "lab", methods="sdft", writer="lab", log=lines.append)
+    for phrase in ("also learns reworded questions", "--purpose concern only", "does not reach sdft", "no arm uses"):
+        assert sum(phrase in line for line in lines) == 1
+
+
+def test_fusions_in_a_language_that_entailment_cannot_read_are_not_all_rejected():
+    answer = "Das Werkzeug Nummer {} wird gut getrocknet und in einem kühlen Raum aufbewahrt, wo es keinen Frost gibt."
+    rows = [
+        {"question": f"Wie lagere ich das Werkzeug {n} über den Winter?", "answer": answer.format(n)} for n in range(40)
+    ]
+    spec = refinery.init(write_rows("pflege.jsonl", rows), write_model(), methods="raft", aim="task")
+    assert spec.graph["raft_fused"].params.verify.unchecked == "pass"
+
+
 def test_every_registered_method_gives_a_valid_spec():
     names = [name for name in catalog.names(catalog.METHODS) if name not in ("dpo", "cpt")]
     spec = refinery.init(write_rows("sums.jsonl", worked()), "lab", methods=[*names, "anchored", "lora", "sft_refined"])
@@ -136,8 +154,8 @@ def test_before_it_starts_a_rewriters_arm_costs_more_than_its_control_and_the_te
     forecast = forecast_arms(spec)
     sft, dart, prompted = forecast.arms
     assert sft.work < prompted.work < dart.work and sft.memory == prompted.memory < dart.memory < 24 * GIB
-    detectable = (1.96 + 0.8416) * math.sqrt(0.25 / 30)  # McNemar's, if a quarter of 30 pairs differ
-    assert f"{100 * detectable:.0f} points on the task (30 items)" in list(describe_arms(forecast))[-1]
+    detectable = (2.638 + 0.8416) * math.sqrt(0.25 / 30)  # McNemar's at 5% over six, if a quarter of 30 pairs differ
+    assert f"{100 * detectable:.0f} points on the task (30 items)" in list(describe_arms(forecast))[-2]
 
 
 @pytest.mark.slow
@@ -187,6 +205,7 @@ def test_the_four_papers_run_to_their_report_on_the_lab():
     arms = ["sft", "raft", "sdft", "dart", "dart_prompted", "agent", "agent_prompted"]
     assert re.findall(r"(?m)^  (\w+) +[\d.]+ GiB  about", done.err) == arms
     assert re.findall(r"(?m)^(\w+) +\d+% .* (?:s|min) *$", done.out) == arms and "Of 16 differences" in done.out
+    assert re.search(r"Rows rewritten: raft \d+ of 32, dart \d+ of 32", " ".join(done.out.split()))
     folder = Path("runs/clinic_methods")
     assert len(list((folder / "models").iterdir())) == 3 * len(arms)
     report = (folder / "report.md").read_text()

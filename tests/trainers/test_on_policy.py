@@ -70,6 +70,7 @@ def test_prose_passes_in_other_words(marking):
     ("answer", "select", "params", "marking"),
     [
         ("Leeds", {}, {}, "contains"),
+        (f"<think>{FACT}</think>Leeds", {}, {}, "contains"),
         (FACT, {}, {}, "key_facts"),
         (FACT * 4, {"by": "loss"}, {}, "similarity"),
         (FACT, {"check": "contains"}, {}, "contains"),

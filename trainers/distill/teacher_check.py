@@ -33,7 +33,7 @@ from refinery.checks.forms import SHORT_WORDS
 from refinery.diagnostics._numbers import Interval, Row, mean_row, ratio_row, row, share_row
 from refinery.errors import RowError
 from refinery.models.local.reasoning import decode_reply
-from refinery.models.replies import without_thinking
+from refinery.models.replies import THOUGHTS, without_thinking
 from refinery.models.tokens import switch
 from refinery.records import Example, digest
 from refinery.spec import catalog
@@ -77,7 +77,10 @@ class Question:
         """Nobody repeats a paragraph, so the default rule would count a copy alone as right."""
         if (end_by := getattr(self.params, "end_by", "loss")) != "loss":
             return end_by
-        references, is_chosen = [each.answer for each in self.sample()], self.select.model_fields_set & {"check", "of"}
+        references, is_chosen = (
+            [_read_reference(each, None) for each in self.sample()],
+            self.select.model_fields_set & {"check", "of"},
+        )
         if is_chosen or not references or median(map(estimate_words, references)) <= SHORT_WORDS:
             return self.select.check
         return choose_prose_marking(references)
@@ -95,6 +98,11 @@ class Question:
                 "limit": self.limit,
                 "select": [self.choose_marking(), self.select.of],
             }
+            | (
+                {"references": "without reasoning"}
+                if any(THOUGHTS.search(each.answer) for each in self.sample())
+                else {}
+            )
             | ({"teacher": self.job.teacher_identity} if self.job.teacher_identity else {})
             | ({"switches": dict(switches)} if (switches := self.job.chat_template_kwargs) else {})
         )
@@ -224,7 +232,7 @@ def _accuracy(
 
 def _read_reference(example: Example, template: str | None) -> str:
     with contextlib.suppress(RowError):
-        return templates.render(template, example.fields()) if template else example.answer
+        return without_thinking(templates.render(template, example.fields()) if template else example.answer).strip()
     return ""
 
 

@@ -39,7 +39,9 @@ class Params(TrainParams):
     @classmethod
     def set_up(cls, conditions: Conditions) -> Setup:
         if conditions.has_lora:
-            return Setup(refusal="it needs more memory than full fine-tuning, and the other methods get LoRA here")
+            return Setup(
+                refusal="it takes more memory than full fine-tuning, and here that is too much or `lora` is set"
+            )
         return Setup({"frozen_share": 0.5}, reason="Plain SFT on all but this share of each matrix's top directions.")
 
     def declare_memory(self, batch: MicroBatch) -> MemoryUse:

@@ -76,7 +76,7 @@ def _outline_first_stage(conditions: Conditions) -> dict[str, dict[str, Any]]:
         fuse |= {"check": conditions.rule, "judge_model": "self", "min_score": 0.001}
     else:
         rewrite |= {} if "rewrite" in conditions.prompts else {"preset": "faithful"}
-        fuse |= {"preset": "faithful"} | ({"verify": {"cross_encoder": None}} if conditions.tier == "lab" else {})
+        fuse |= {"preset": "faithful"} | ({"verify": dict(conditions.verify)} if conditions.verify else {})
     return {
         "written": rewrite | conditions.replace_prompt("rewrite"),
         **checked,

@@ -78,7 +78,7 @@ class Params(DistillParams):
     def set_up(cls, conditions: Conditions) -> Setup:
         if conditions.rule is None:
             return Setup(refusal="it needs a rule that tells its right attempts, and prose has none")
-        return super().set_up(conditions).add(check=conditions.rule)
+        return super().set_up(conditions).add(check=conditions.rule, turns="last")
 
 
 def prepare(job: TrainJob, tokenizer: Any) -> data.Prepared:

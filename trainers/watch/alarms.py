@@ -29,7 +29,7 @@ ALARMS = (
         "rollouts_cut",
         lambda mean: mean > 0.5,
         "{mean:.0%} of the last rollouts were cut off at max_completion_length {params.max_completion_length}, so only "
-        "the beginnings of answers are taught; raise it",
+        "their beginnings are learnt from; raise it",
     ),
     Alarm("reward/gate", lambda mean: mean == 0, NO_REWARD),
     Alarm("reward/answer", lambda mean: mean == 0, NO_REWARD),

@@ -10,12 +10,15 @@ from typing import Any
 from refinery.errors import UserError, check_known
 from refinery.lab import PROMPTS
 from refinery.recipe import cure
+from refinery.recipe.earlier import PREFIX as EARLIER
 from refinery.recipe.outline import Block, Entry, Lines, merge_blocks
-from refinery.recipe.rewriting import LAST_STEP, SENTENCE, find_obstacle
+from refinery.recipe.rewriting import LAST_STEP, SENTENCE, are_english, find_obstacle, outline_reader
 from refinery.recipe.rows import Rows
-from refinery.recipe.sections import ModelOptions, choose_encoder, choose_max_length, get_validation_rule
+from refinery.recipe.sections import JudgeOptions, ModelOptions, choose_encoder, choose_max_length, get_validation_rule
 from refinery.recipe.settings import Settings
 from refinery.spec import catalog
+from refinery.spec.spec import Spec, asking
+from refinery.spec.yaml import path_of
 from trainers.setup import Conditions, Setup
 from trainers.steering.marks import choose_prose_marking
 
@@ -53,7 +56,7 @@ def check_rows(rows: Rows) -> None:
         raise UserError(f"{rows.path}: --methods compares on prompts with answers, not on {rows.purpose}; {cure}")
 
 
-def describe_conditions(rows: Rows, settings: Settings, writer: ModelOptions) -> Conditions:
+def describe_conditions(rows: Rows, settings: Settings, writer: ModelOptions, judge: JudgeOptions) -> Conditions:
     are_short = rows.evidence.share("short", "bare_number") > 0.5
     rule = get_validation_rule(rows) or ("contains" if rows.kind == "facts" else None)
     prompts = {"rewrite": SENTENCE} if are_short and not rows.is_worked_out else {}
@@ -78,6 +81,7 @@ def describe_conditions(rows: Rows, settings: Settings, writer: ModelOptions) ->
         writer="writer" if writer.model else "self",
         encoder=choose_encoder(rows),
         prompts=prompts,
+        verify=outline_reader(judge, is_lab=settings.tier == "lab", can_entail=are_english(rows)),
     )
 
 
@@ -100,6 +104,29 @@ def plan_arms(names: Sequence[str], conditions: Conditions, recipe: Block, data:
             _add_method(arms, name, method, setup, data)
     arms.comparisons[:0] = [[name, BASELINE] for name in arms.methods if name != BASELINE]
     return arms
+
+
+def describe_gaps(spec: Spec, rows: Rows, given: Mapping[str, Any], overrides: Sequence[str]) -> Iterator[str]:
+    """Say what does not reach every arm. `given`: the command's options."""
+    assert spec.train is not None and spec.evaluate is not None
+    beside = {
+        "knowledge": "reworded questions",
+        "scope": "prompts to decline",
+        "manner": "general prompts in its manner",
+    }
+    if rows.aim.name in beside and spec.evaluate.own.keys() & {"reworded", "outside", "manner"}:
+        yield f"the arms learn the file's rows alone; only `{RECIPE}` also learns {beside[rows.aim.name]}"
+    if any(name.startswith(EARLIER) for name in spec.evaluate.general):
+        yield f"the earlier tasks count as general skill, and only `{RECIPE}` rehearses them"
+    if given["writer"] and "writer" not in asking(spec, "model"):
+        yield "no arm uses --writer; raft fuses with it"
+    if spec.train.methods.keys().isdisjoint([RECIPE, REFINED]) and {given["rewrite"], given["purpose"]} != {None}:
+        yield f"--rewrite, --no-rewrite and --purpose concern only `{RECIPE}` and `{REFINED}`"
+    for path in (path_of(each.partition("=")[0]) for each in overrides):
+        if path[:2] == ("train", "defaults") and len(path) == 3:
+            values = {name: getattr(each.params, str(path[2]), None) for name, each in spec.train.methods.items()}
+            if own := [name for name, value in values.items() if value not in (values[BASELINE], None)]:
+                yield f"--set train.defaults.{path[2]} does not reach {', '.join(own)}; set it under train.methods"
 
 
 def _set_up(name: str, conditions: Conditions, recipe: Block) -> tuple[str, Setup]:
@@ -172,6 +199,9 @@ def outline_comparison(recipe: Block, arms: Arms, settings: Settings) -> Block:
     outline = merge_blocks(recipe, general, Block(graph=arms.graph, report=report))
     outline |= {"limits": failed} if arms.graph else {}
     outline |= {"rewriters": arms.rewriters} if arms.rewriters else {}
+    models = _value(outline["models"])
+    for name in arms.rewriters:
+        models[name] = Entry({"from": name, **_value(models["self"])}, "it runs as its control does")
     train, evaluate = _value(outline["train"]), _value(outline["evaluate"])
     train["methods"] = arms.methods
     train["select"] = Block({key: each for key, each in _value(train["select"]).items() if key in ("check", "by")})
