@@ -114,7 +114,7 @@ def describe_differences(differences: Sequence["ArmDifference"]) -> str:
     groups: dict[tuple[str, str], list[str]] = {}
     for each in (each for each in differences if each.is_shown):
         groups.setdefault((VERBS[each.side, each.change.value > 0], each.other), []).append(each.arm)
-    said = [f"{', '.join(arms)} {'each ' * (len(arms) > 1)}{verb} {other}" for (verb, other), arms in groups.items()]
+    said = [f"{'each of ' * (len(arms) > 1)}{', '.join(arms)} {verb} {other}" for (verb, other), arms in groups.items()]
     tested = f"Of {numbers.counted(len(differences), 'difference')} (Holm's correction)"
     if not said:
         return f"{tested}, none is shown; that does not make the arms equal."
