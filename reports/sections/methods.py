@@ -13,8 +13,7 @@ from reports.blocks import Block, Cells, Heading, Mono, Paragraph, Table
 from reports.data import ReportData
 from reports.formats.terminal import in_order
 from reports.sections.cost import seconds_of, time_step
-from reports.sections.pareto import chart_tradeoff
-from reports.sections.summary import in_plane
+from reports.sections.pareto import show_tradeoff
 
 if TYPE_CHECKING:  # needs scipy, which a refine-only run does not require
     from evals.compare.arms import ArmDifference
@@ -29,12 +28,10 @@ VERBS = {
 
 
 def render(data: ReportData) -> list[Block]:
-    if not (blocks := _summarise(data)) or data.comparison is None:
+    if not (blocks := _summarise(data)):
         return []
     table, _, finding = blocks
-    measured = in_plane(data.comparison)
-    chart = [chart_tradeoff(data, data.comparison.margin, measured)] if measured else []
-    return [Heading("Methods compared"), finding, table, *chart]
+    return [Heading("Methods compared"), finding, table, *show_tradeoff(data)]
 
 
 def close_on_methods(data: ReportData) -> list[Block]:

@@ -15,14 +15,18 @@ from reports.sections.summary import Measured, in_plane
 
 
 def render(data: ReportData) -> list[Block]:
+    return [] if data.spec.report.comparisons else show_tradeoff(data)  # else it follows their table
+
+
+def show_tradeoff(data: ReportData) -> list[Block]:
     measured = in_plane(data.comparison) if data.comparison else []
-    if not measured or data.comparison is None or data.spec.report.comparisons:  # the first section has the chart
+    if not measured or data.comparison is None:
         return []
-    blocks: list[Block] = [Heading("Gain against loss"), chart_tradeoff(data, data.comparison.margin, measured)]
+    blocks: list[Block] = [Heading("Gain against loss"), _figure(data, data.comparison.margin, measured)]
     return [*blocks, *([_front(measured)] if len(measured) > 1 else [])]
 
 
-def chart_tradeoff(data: ReportData, margin: float, measured: Sequence[Measured]) -> Figure:
+def _figure(data: ReportData, margin: float, measured: Sequence[Measured]) -> Figure:
     points, better = [], dominated(measured)
     rows: list[Cells] = []
     is_cosine = measured[0].domain.score.is_cosine
