@@ -49,7 +49,8 @@ def test_all_methods_stand_in_a_table() -> None:
     assert {"sft_raw", "sft_fused", "reinvoke", "sdft_paper", "sdft_released", "raft"} == set(methods("main"))
     used = {each.method for table in FILES for each in methods(table).values()}
     used |= {each.method for table in FILES for each in lab_tables.spec_of(table).rewriters.values()}
-    assert used == set(names(METHODS)) - {"dpo"}  # which learns from pairs, and the tables' rows have one answer
+    # dpo learns from pairs, and the tables' rows have one answer; osf needs its own rate, and they share one grid
+    assert used == set(names(METHODS)) - {"dpo", "osf"}
 
 
 def test_the_budget_is_the_same_for_all() -> None:
