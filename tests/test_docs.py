@@ -83,9 +83,10 @@ def test_readmes_spec_is_valid(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) 
 
 @pytest.mark.slow
 def test_the_real_models_tables_and_answers_are_those_of_the_stored_scores() -> None:
+    for page in (path.read_text("utf-8") for path in forgetting_tables.PAGES):
+        assert forgetting_tables.MARKED.search(page)
+        assert forgetting_tables.fill_tables(page) == page, "python -m tests.bench.forgetting --tables"
     page = forgetting_tables.PAGE.read_text("utf-8")
-    assert forgetting_tables.MARKED.search(page)
-    assert forgetting_tables.fill_tables(page) == page, "python -m tests.bench.forgetting --tables"
     assert families.MARKED.search(page) and families.fill_table(page) == page, "python -m tests.bench.families --tables"
     assert aims.MARKED.search(page) and aims.fill_table(page) == page, "python -m tests.bench.aims --tables"
     assert retrieval.MARKED.search(page) and retrieval.fill_table(page) == page, "python -m tests.bench.retrieval"
@@ -93,9 +94,6 @@ def test_the_real_models_tables_and_answers_are_those_of_the_stored_scores() -> 
     answers, shown = {run["method"]: run.get("answer") for run in runs}, " ".join(README.split())
     for method in ("sft", "anchored"):
         assert f"`{' '.join(answers[method].split())[:60]}" in shown
-    rights = {run["method"]: run["scores"]["domain"]["right"] for run in runs}
-    shares = " ".join(f"{rights[arm].count('1') / 150:.0%}" for arm in ("base", "sft", "anchored"))
-    assert f"the task {len(rights['base'])} {shares}" in shown
 
 
 def test_the_one_commands_times_are_those_that_were_stored() -> None:

@@ -25,7 +25,7 @@ from evals.skills import SKILLS
 from refinery.store.store import Store
 from reports.gather.models import read_choice
 from reports.gather.rows import gather
-from reports.numbers import points_interval
+from reports.numbers import points_interval, score_interval
 from tests.bench.families import MODELS
 from tests.bench.forgetting import describe_training
 from tests.bench.forgetting_rows import read_invented
@@ -66,7 +66,9 @@ TESTS = {
     "earlier_smol_sql_train": "the earlier task",
 }
 SKILL_ROW, HEADER = "mean of {} skills", ["", "n", "before", "after", "change"]
-MARKED = re.compile(r"(?<=<!-- aims -->\n).*?(?=<!-- end -->)", re.DOTALL)
+OBLIQUE = ("vet", "storage")
+FAQ_TESTS = {"counted recall": "as asked", "counted ours": "prepared wordings", "reworded": "the verdict's `reworded`"}
+MARKED = re.compile(r"(<!-- (aims|faqs) -->\n).*?(?=<!-- end -->)", re.DOTALL)
 
 
 def read_rows(name):
@@ -144,7 +146,8 @@ def save_piece(piece, spec, rows, seconds):
     print(markdown(HEADER, list(format_rows(piece))))
 
 
-def format_rows(piece):
+def read_tests(piece):
+    """Return the piece's result, and its panels by the title of their test."""
     result = json.loads((RESULTS / f"{piece}.json").read_text("utf-8"))
     tests = {title: [] for title in (*TESTS.values(), SKILL_ROW)}
     for name, marks in result["marks"].items():
@@ -153,6 +156,11 @@ def format_rows(piece):
             for arm, right in zip((BASE, "tuned"), marks, strict=True)
         ]
         tests[TESTS.get(name, SKILL_ROW)] += to_panels(runs)
+    return result, tests
+
+
+def format_rows(piece):
+    result, tests = read_tests(piece)
     minutes = f", {result['seconds'] / 60:.1f} minutes in all" if "seconds" in result else ""
     precision = " in bfloat16" * (result.get("dtype") == "bfloat16")
     yield [f"**{PIECES[piece]}**, {result['steps']} steps{precision}{minutes}", "", "", "", ""]
@@ -162,9 +170,27 @@ def format_rows(piece):
         yield [title.format(len(panels)), str(count_items(panels)), *scores, change]
 
 
+def format_faq(piece):
+    result, tests = read_tests(piece)
+    scored, skills = [tests[TESTS[name]] for name in FAQ_TESTS], tests[SKILL_ROW]
+    return [
+        PIECES[piece].removesuffix("'s FAQ"),
+        result.get("dtype", "float32"),
+        "oblique" if piece.endswith(OBLIQUE) else "plain",
+        *(f"{score_interval(estimate_score(each, 'tuned'))}, n {count_items(each)}" for each in scored),
+        f"{points_interval(estimate_change(skills, 'tuned', BASE))}, n {count_items(skills)}",
+    ]
+
+
 def fill_table(page):
-    rows = [row for piece in PIECES if (RESULTS / f"{piece}.json").exists() for row in format_rows(piece)]
-    return MARKED.sub(f"\n{markdown(HEADER, rows)}\n\n", page, count=1)
+    pieces = [piece for piece in PIECES if (RESULTS / f"{piece}.json").exists()]
+    faqs = [piece for piece in pieces if PIECES[piece].endswith("FAQ")]
+    head = ["", "precision", "wordings", *FAQ_TESTS.values(), "skills, against the base"]
+    tables = {
+        "faqs": markdown(head, map(format_faq, faqs)),
+        "aims": markdown(HEADER, [row for piece in pieces if piece not in faqs for row in format_rows(piece)]),
+    }
+    return MARKED.sub(lambda marked: f"{marked[1]}\n{tables[marked[2]]}\n\n", page)
 
 
 def main():

@@ -1,4 +1,4 @@
-"""The tables of docs/results.md, from stored per-item scores. The page asks for one as `<!-- TABLE DOMAIN ARMS -->`."""
+"""The tables of real models, from stored per-item scores. A page asks for one as `<!-- TABLE DOMAIN ARMS -->`."""
 
 import re
 from pathlib import Path
@@ -21,6 +21,8 @@ from tests.bench.forgetting_scores import (
 )
 
 PAGE = Path(__file__).parents[2] / "docs" / "results.md"
+PAGES = [PAGE, PAGE.parents[1] / "README.md"]
+PAGES += [Path(__file__).parent / "results" / "tables" / name for name in ("by_skill.md", "fixed_rate.md")]
 COUNTERPARTS = {
     "public_mmlu": ("MMLU", "skills_knowledge"),
     "public_ifeval": ("IFEval", "skills_instructions"),
@@ -79,6 +81,17 @@ def format_arms(runs, arms):
     columns = [each for each in zip(head, *map(format_row, [BASE, *arms]), strict=True) if any(each[1:])]
     head, *rows = zip(*columns, strict=True)
     return markdown(head, rows)
+
+
+def format_means(runs, arms):
+    """A column for each arm, without the intervals that Results has."""
+    panels, arms = to_panels(runs), [BASE, *arms]
+    sides = {"the task": select_panels(panels, "domain"), "general skill": select_panels(panels, "general")}
+    rows = [
+        [f"{title} (n {count_items(side)})", *(f"{estimate_score(side, arm).value:.0%}" for arm in arms)]
+        for title, side in sides.items()
+    ]
+    return markdown(["", *map(NAMES.get, arms)], rows)
 
 
 def format_rounds(runs, arms):
@@ -172,6 +185,7 @@ def format_rewrites(runs, arms):
 
 TABLES = {
     "arms": format_arms,
+    "means": format_means,
     "rounds": format_rounds,
     "rivals": format_rivals,
     "skills": format_skills,
@@ -191,4 +205,5 @@ def fill_tables(page):
 
 
 def write_tables():
-    PAGE.write_text(fill_tables(PAGE.read_text("utf-8")), "utf-8")
+    for page in PAGES:
+        page.write_text(fill_tables(page.read_text("utf-8")), "utf-8")

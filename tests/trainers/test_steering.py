@@ -347,7 +347,7 @@ def test_a_stall_by_a_loss_that_the_method_does_not_minimise_is_doubted_if_it_cu
     lines = []
     folder = train(job(method, _examples=REMEDIES, learning_rate=1e-9, **keys), say=lines.append)
     assert (read_manifest(folder)["ending"], read_manifest(folder)["steps"]) == ("stalled", 32)
-    assert any("may still have been learning; `schedule: cosine`" in line for line in lines) == is_warned
+    assert any("may still have been learning; `end_by` reads its answers" in line for line in lines) == is_warned
 
 
 def test_momentum_begins_to_count_at_the_second_step(job):
