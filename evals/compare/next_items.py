@@ -4,8 +4,13 @@
     2. MEAN_ITEMS of every skill. The mean is judged on these, and a wrecked model stops here too.
     3. All items of the skills that fell most, unless their loss is proven already.
 
-The later stages are cut to a budget of tokens. Each decision reads only its own stage's items, so a resumed run
-decides as an uninterrupted one did.
+Other benchmarks are asked whole, in stage 1. The base answers what any model needs, and a method's seeds go together.
+No answer is generated twice, but a model is loaded once for each stage. Each decision reads only its own stage's items,
+so a resumed run decides as an uninterrupted one did.
+
+The later stages are cut to a budget: in token limits, reasoning included, the base and a model together cost at most
+twice what they cost under `few`. If all skills are testable, a local model that does not think gets every stage whole.
+One that thinks, or a served one, has about 80 items for stage 3.
 """
 
 from collections.abc import Collection, Mapping, Sequence

@@ -1,4 +1,8 @@
-"""Which general skills a model kept and lost, each and on average. docs/verdict.md has the rules as tables."""
+"""Which general skills a model kept and lost, each and on average. docs/verdict.md has the rules as tables.
+
+A skill's test is McNemar's exact one. With several seeds, graded scores or clustered items it is the test behind the
+interval. "Kept on average" is decided one-sided, so the two-sided interval that is shown reaches a little further.
+"""
 
 import math
 from collections.abc import Collection, Mapping, Sequence

@@ -5,4 +5,6 @@
     benchmarks.py   the paired difference on generative benchmarks
 
 The server is sent chat messages, as its users send them, so that its own template, tokenizer and stop tokens apply.
+If it adds the Modelfile's system prompt, the local weights get it too. Log-likelihood benchmarks are left out: a chat
+gives no prompt likelihoods, and llama-server silently ignores `echo` and `prompt_logprobs`.
 """

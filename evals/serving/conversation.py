@@ -1,4 +1,8 @@
-"""Send each message to several models. Each answers greedily, as in evaluation, and sees its own earlier answers."""
+"""Send each message to several models. Each answers greedily, as in evaluation, and sees its own earlier answers.
+
+A model loses its oldest turns when its context is full. Models that do not fit the device together are loaded in turn
+for each message.
+"""
 
 from collections.abc import Mapping
 from contextlib import suppress

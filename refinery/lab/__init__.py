@@ -1,8 +1,8 @@
 """The lab: a small made-up world on which the whole suite runs on a laptop in minutes.
 
 Its results show that the mechanics work and how effects rank, never what a large model would score. docs/lab.md
-describes how it is built and how its difficulty was set. Its rows and benchmarks need only the standard library; the
-scripts that make and test the weights (train_base.py, accept.py) need torch.
+describes it, and tests/bench/results/lab.md how its difficulty was set. Its rows and benchmarks need only the standard
+library; the scripts that make and test the weights (train_base.py, accept.py) need torch.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Every family against plain transformers, one row at a time. The results are the table of docs/models.md.
+"""Every family against plain transformers, one row at a time. The results are the table of README.md here.
 
 Each cell is computed twice where the model's size decides the path: as a tiny model or a GPU takes it (padded batches),
 and as a real model on a CPU does (`passes.WORK` lowered).
@@ -32,7 +32,8 @@ from trainers.train import train
 
 pytestmark = pytest.mark.slow
 
-PAGE = Path(__file__).parents[2] / "docs" / "models.md"
+PAGE = Path(__file__).with_name("README.md")
+MANUAL = Path(__file__).parents[2] / "docs" / "models.md"
 EXAMPLES = make_examples(4)
 PADDED, UNPADDED = 1e30, 1.0
 """Values of `passes.WORK`."""
@@ -187,6 +188,8 @@ def documented_rows() -> dict[str, list[str]]:
 
 def test_page_lists_the_tested_families() -> None:
     assert list(documented_rows()) == list(FAMILIES) and len(FAMILIES) >= 20
+    *others, last = FAMILIES
+    assert f"{', '.join(others)} and {last}." in " ".join(MANUAL.read_text("utf-8").split())
 
 
 @pytest.mark.parametrize("name", FAMILIES)

@@ -1,5 +1,8 @@
 """Faults that a run must survive, against servers that really misbehave. After each: every row has one outcome, the
-rows are those of an undisturbed run, and nothing that was answered is asked again."""
+rows are those of an undisturbed run, and nothing that was answered is asked again.
+
+A clock that jumps changes nothing, since waits use a monotonic one. docs/limits.md lists the faults that a user sees.
+"""
 
 import base64
 import os

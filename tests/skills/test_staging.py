@@ -1,6 +1,6 @@
 """The staged procedure on simulated models: how often it decides rightly, what it costs, and what it compares.
 
-python -m tests.skills.test_staging RUNS [SEEDS]   # the table in docs/verdict.md
+python -m tests.skills.test_staging RUNS [SEEDS]   # the table in tests/bench/results/verdict.md
 """
 
 import sys

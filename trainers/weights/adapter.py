@@ -7,6 +7,8 @@ from an adapter too, the two are joined without approximation. Each layer is kep
 
 with d = 1 except for DoRA. Two in a row stack their ranks, and an interpolation scales B. Stacked
 experts have a B and an A each. A layer whose change has no such form is saved whole, in peft's `modules_to_save`.
+That is so for `fapm`, for joining or scaling adapters other than LoRA and DoRA, and for DoRA joined with LoRA on
+experts. Trained biases and embeddings are saved whole too. PiSSA and OLoRA count twice in a sum of ranks.
 """
 
 import re

@@ -2,6 +2,10 @@
 
 Ollama's own defaults sample at temperature 0.8, whatever the checkpoint says, and it stops only where the converted
 file says so. Without TEMPLATE it replaces the file's chat template by a similar built-in one, or by none.
+
+Ollama up to 0.24 takes none unless it knows a similar one, and a similar one lacks the model's default system prompt.
+TEMPLATE is written if the chat template only puts fixed text around the turns (go_template.py). For how thinking is
+kept off, see `pin_template_for_converter` in trainers/weights/tokenizer_files.py.
 """
 
 import logging
