@@ -253,8 +253,9 @@ class EvaluateSpec(ItemsSpec):
     backend: str = "transformers"
     """How checkpoints are run: transformers runs the weights in this process; vllm starts its own `vllm serve` for each
     checkpoint in turn. A name under models uses that entry's settings: with backend vllm to serve the checkpoints, with
-    backend openai to query the base model (all `checkpoints` must then be served too). Scores from different backends
-    are not compared."""
+    backend openai to query the base model (all `checkpoints` must then be served too). A served checkpoint is written
+    `checkpoints: {after: [models.NAME]}`. Log-likelihood benchmarks need a server that can score prompts
+    (`likelihood`). Scores from different backends are not compared."""
     batch_size: PositiveInt = 64
     """Maximum items per batch; fewer if they do not fit the device. A server does its own batching."""
     max_tokens: PositiveInt = 512

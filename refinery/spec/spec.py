@@ -82,7 +82,9 @@ class Spec(Section):
     fast_paths: bool = True
     """Use Refinery's own decoder, shared prefixes, packing and chunked losses wherever they agree with the model's
     plain forward pass (docs/models.md). false forces the code of transformers, TRL and lm-eval, and computes results
-    anew."""
+    anew. Distillation and `lwf` then take TRL's divergence, whose entropy metric is at the loss's temperature; what TRL
+    lacks (`top_k`, sampled estimators, `token_clip`, `gem`) still uses chunked logits. These methods refuse a model
+    whose output head is not linear."""
     chat_template_kwargs: dict[str, Any] = Field(default_factory=dict)
     """Arguments of the base model's chat template: {enable_thinking: false} for Qwen3 and SmolLM3. They apply wherever
     the template is used: in generation, in training (rollouts and teachers too) and in evaluation. Trained checkpoints
