@@ -42,7 +42,9 @@ class LoraParams(BaseModel):
     """Adapters are scaled by alpha / rank."""
     dropout: float = Field(0.0, ge=0, lt=1)
     layers: list[str] | None = None
-    """Names of the linear layers to adapt (`[q_proj, v_proj]`). Default: all of them."""
+    """Names of the linear layers to adapt (`[q_proj, v_proj]`). Default: all of them. Names match inside the language
+    model only. `gate_proj`, `up_proj`, `down_proj` and `experts` also select stacked experts, which are adapted only
+    with `dropout: 0`. Mamba's `out_proj` is never adapted."""
     bits: Annotated[Literal[4, 8] | None, Later] = None
     """QLoRA: hold the model's linear layers in 4 bits (nf4, double quantisation) or 8 while the adapters are trained.
     The adapters are merged into the unquantised weights. Needs bitsandbytes."""
@@ -106,13 +108,15 @@ class TrainParams(OpParams):
     """`schedule: until_learnt` makes at least this many passes, if its budget allows."""
     drift_prompts: Annotated[Literal["general_prompts", "lab_prompts"] | None, Later] = None
     """Log the drift during training: the KL divergence from the base model along its answers to the last 16 of these
-    shipped prompts. A source that trains on the same file leaves them out with a `limit` of 384 or less."""
+    shipped prompts. A source that trains on the same file leaves them out with a `limit` of 384 or less. It is
+    read every 8 steps, less often from step 128 on, and shown beside the loss in the terminal and the report."""
     max_drift: Annotated[float | None, Later] = Field(None, gt=0)
     """A drift that rises above this, in nats a token, halves a `learning_rate: auto`, up to three times. A rate that is
     written as a number gets a warning. Needs `drift_prompts`."""
     damping: Annotated[bool, Later] = True
     """With `max_drift` and `schedule: until_learnt`, a measured rate falls as the method's other terms come to outweigh
-    the cross-entropy."""
+    the cross-entropy. It is multiplied by the square of the cross-entropy's share of the last four steps' loss, and by
+    0.1 at least."""
     max_grad_norm: float = Field(1.0, gt=0)
     max_length: int = Field(1024, ge=8)
     """Maximum tokens of prompt and answer together, or of the prompt alone if no response is used; capped at the
@@ -124,18 +128,21 @@ class TrainParams(OpParams):
     """None trains every weight; true takes the defaults, false is none."""
     freeze_layers: Annotated[float, Later] = Field(0.0, ge=0, lt=1)
     """Freeze this share of the decoder's layers, from the input on, and with them the embeddings and the head. The
-    backward pass ends above them. Not with `lora`."""
+    backward pass ends above them; the memory estimate does not count that saving. Not with `lora`."""
     dtype: Dtype = "auto"
     """The compute dtype. auto is bfloat16 on a GPU that supports it, else float32. float16, with loss scaling, is for
-    NVIDIA cards without bfloat16, such as the T4. Trained weights and optimiser state are in float32."""
+    NVIDIA cards without bfloat16, such as the T4: a step that overflows is skipped, halves the scale, and is counted in
+    the manifest's `steps_broken`. bfloat16 on a CPU without instructions for it gets a warning. Trained weights and
+    optimiser state are in float32."""
     save_dtype: Annotated[Dtype, Later] = "auto"
     """The checkpoint's dtype. auto is the compute dtype. 16 bits round small updates away; the manifest's
-    `update_kept` is the share that survives. Score a float32 checkpoint with `evaluate.dtype: float32`."""
+    `update_kept` is the share that survives. Score a float32 checkpoint with `evaluate.dtype: float32`. With
+    `lora: {merge: false}` the share is measured on delivery, and `model/adapter` still has the whole update."""
     gradient_checkpointing: bool = False
     """Recompute activations in the backward pass: less memory, a third more time. Turned on automatically if needed."""
     save_every: int = Field(100, ge=1)
     """Optimiser steps between checkpoints: the most that an interruption can cost. Slow steps are also saved every 15
-    minutes."""
+    minutes, unless saving would take over 5% of the time."""
     report_to: Annotated[tuple[Literal["tensorboard", "wandb", "mlflow", "trackio"], ...], Later] = ()
     """Run trackers that get every step's metrics, in addition to the store. Default: none."""
     probe_every: Annotated[int | None, Later] = Field(None, ge=1)

@@ -35,7 +35,8 @@ class AnchorCallback(TrainerCallback):
 
     Each step adds `mu` times the KL divergence from the model before training, along `kl_rows` anchors over all
     processes, and takes `protected_rank` directions out of each linear layer's gradient. It logs `anchor_kl` and
-    `drift`, and warns once if the drift passes `max_drift`. Raises UserError for what it cannot serve.
+    `drift`, and warns once if the drift passes `max_drift`. Raises UserError for what it cannot serve, such as
+    anchors of another tokenizer, sharded weights, or a model that is not causal or gives no logits.
     """
 
     def __init__(

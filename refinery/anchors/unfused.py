@@ -2,6 +2,8 @@
 
 With a LoRA dropout of 0, unsloth gives each MLP another `forward`, and each attention block the functions `apply_qkv`
 and `apply_o`, which read the layers' weights directly (unsloth/models/llama.py, `patch_peft_model`).
+
+Layers are unfused only while the directions are measured. The callback names a layer that is still not reached.
 """
 
 from collections.abc import Callable, Iterable, Iterator

@@ -1,4 +1,20 @@
-"""Tell what kind of answers a data set has, and so which rule can check them. All thresholds are shares of the rows."""
+"""Tell what kind of answers a data set has, and so which rule can check them. All thresholds are shares of the rows.
+
+The kinds are:
+
+    labels        short and from a closed set; several of them; fractions on a scale to 5 or 10; a few stock replies.
+                  Case and a full stop do not count if the file varies them
+    calls         function calls, in JSON or Python
+    json          an object or array. Where over a fifth hold free text, that text may differ
+    yaml, xml     fields without long free text
+    code          programs, commands and queries (SQL, SPARQL, GraphQL and others)
+    translations  told by the prompts, the columns' names or the languages
+    mixed         calls among words, where a row without a call must get a reply in words; or other kinds together
+    decisions     one of a few verdicts, with a reason
+    numbers       a number, a quantity or a formula, or working that ends in one
+    facts         a few words, with many different ones
+    prose         none of these
+"""
 
 import builtins
 import re

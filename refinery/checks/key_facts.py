@@ -2,6 +2,9 @@
 
 These are the reference's numbers and names, its yes or no, and the words that few other references have. What the
 question says need not be repeated. docs/aims.md gives the agreement with people, and the blind spots.
+
+Numbers may be in digits or in words, and names must be whole. Words are compared by their stems, which are those of the
+file's language if Snowball has it. Negations, number words and function words are English.
 """
 
 from collections import Counter

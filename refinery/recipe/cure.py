@@ -1,6 +1,14 @@
 """What keeps general skill: the prompts that anchor a model, the methods, the choice among them, and the test.
 
 Each function returns a part of a spec, which finetune.py or repair.py merges with the parts about the rows.
+
+More rows get more anchors, so that each step of `min_epochs`, or each anchored step over a FAQ's variants, has new
+ones, as far as the shipped prompts go. Their tools go through the chat template if it takes them. QUESTIONS, SUMS and
+HARMFUL are added only beside facts. The divergence on SUMS is taken along their shipped results, since a small base
+would apologise or explain in place of calculating. None is a sum of the suite.
+
+On a CPU, `kl_rows` is half the batch size. Except in a repair, short rows get one anchor for every ANCHOR_COST of their
+tokens, and at least a quarter of the batch size, so that a step takes about twice plain SFT's time.
 """
 
 import math

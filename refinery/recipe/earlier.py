@@ -2,6 +2,8 @@
 
 Their rows come from the store of the run that made the model, since the model's own folder may be published and holds
 none. They are copied beside the new spec, which then does not depend on that run.
+
+An adapter of ours is first merged into its base, as NAME_base beside the spec.
 """
 
 import json

@@ -1,4 +1,10 @@
-"""Whether a written spec generates and scores with vLLM."""
+"""Whether a written spec generates and scores with vLLM.
+
+An engine is started once on random weights of the model's size. If it does not start, a note gives its error. The
+choice among candidates always runs in Refinery's process. Evaluation starts one engine for each checkpoint and merges
+an adapter once; see evals/harness/prefixes.py for `skill_items: staged`. An engine gets `max_context` tokens, or else
+as much of the model's context as fits. Its share of the GPU is set in refinery/models/vllm.py.
+"""
 
 from collections.abc import Callable, Sequence
 

@@ -1,6 +1,12 @@
 """What is wrong with readable rows: copies, conflicts, cut-off answers, slots, special tokens, leaks, calculator notes.
 
 The patterns mean the same to Python and to DuckDB, whose queries cure what is counted here (cleaning.py).
+
+    copies       the same prompt and answer, apart from case and spacing
+    conflicts    the same prompt, and answers that the check tells apart; in prose, other numbers, or yes against no
+    leaks        a test row's prompt, or its exchange under another system prompt
+    slots        {name} or {{ name }}, outside code and formulas
+    cut_off      prose that ends on a comma or a word such as "the"; where that is frequent, any open last sentence
 """
 
 import re

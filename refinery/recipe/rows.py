@@ -1,4 +1,8 @@
-"""Read a file of rows and say what it holds. Needs no model, so a bad file is refused before any download."""
+"""Read a file of rows and say what it holds. Needs no model, so a bad file is refused before any download.
+
+Where every row is learnt, nothing is chosen by validation. A validation file beside the rows then becomes the test, if
+there is no other and it suits the aim.
+"""
 
 import heapq
 import random

@@ -1,4 +1,9 @@
-"""Training settings for a model and its rows. Downloads the model's small files, and no weights."""
+"""Training settings for a model and its rows. Downloads the model's small files, and no weights.
+
+The batch size is 8, 16 from 2,000 rows and 32 from 20,000. The budget is the epochs of BUDGET_STEPS steps, but 2 to 20.
+Facts get at least 10 epochs, the kinds in MOST_EPOCHS at most 4, and rows that are learnt by heart at least
+RECALL_STEPS steps.
+"""
 
 import math
 from dataclasses import dataclass, field, replace

@@ -2,6 +2,9 @@
 
 Settings that change results only by rounding are chosen (`choose_settings`); they never enter a fingerprint. Those that
 change results are proposed to the user (`propose`).
+
+The manifest records the chosen ones under `device_memory`. They may also change which dropout masks are drawn. For
+GRPO, smaller passes are `rollouts_per_pass`, and then `rollouts_at_once`, which changes the rollouts' random numbers.
 """
 
 import math

@@ -3,6 +3,10 @@
 Work is counted in tokens of a forward pass, and one such token is scaled from the time of a matrix product. The
 factors are fitted to runs of SmolLM2-135M and Granite-350M, and a run's first steps correct the scale. A GPU has no
 forecast: none was measured.
+
+The memory is the largest stage's (peak.py), with its headroom, the encoders and the libraries. The run gives freed
+memory back before it gets there (refinery/models/local/resident.py). A run without a forecast is held to a container's
+limit by check.py.
 """
 
 import math

@@ -1,4 +1,9 @@
-"""The settings with which a training run starts on this machine, and the next smaller ones if memory runs out."""
+"""The settings with which a training run starts on this machine, and the next smaller ones if memory runs out.
+
+Outside training, generation, evaluation and encoders halve their batch, and an encoder that does not fit the GPU at all
+runs on the CPU. The teacher check and the distance from the base, which keeps the base in CPU memory, are skipped with
+a note.
+"""
 
 import contextlib
 from dataclasses import replace

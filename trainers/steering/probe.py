@@ -1,5 +1,5 @@
 """Try learning rates with a few steps of plain fine-tuning. Every trial is stored at once, and methods and seeds that
-learn the same rows share them."""
+learn the same rows share them. They are kept in `checkpoints/rates`. A repair's rate is measured on the base."""
 
 from collections.abc import Callable
 from dataclasses import asdict, dataclass, replace

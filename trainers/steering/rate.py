@@ -2,6 +2,17 @@
 
 Adam moves every weight by about the rate, so what a rate does depends on the weights' scale, and on much that the
 scale does not show. A trial measures it where it matters: in what the model says.
+
+The guess is SHARE of the root mean square of the weight matrices, and ten times that with LoRA. Then:
+
+    the trial                                     the rate
+    raises the loss by more than RISE             falls to a quarter
+    drifts more than DRIFT                        falls to where DRIFT is expected
+    drifts less, and takes less than PROGRESS     rises to where the first of the two is expected
+    otherwise                                     stays
+
+One correction is a factor of LEAP at most. One of more than NEAR gets another trial, up to MAX_TRIALS in all. A method
+multiplies the result by its `rate_factor`; with full weights, UNTRIED caps that.
 """
 
 import math

@@ -6,6 +6,9 @@ folder (store/parts.py) or a bucket (store/relay.py), so everything else works u
 delivers their rows, and replaces dead workers. Sources and table steps run on the driver.
 
 Ray is imported only when a cluster is requested.
+
+If the head dies, the command ends within a minute. With a bucket, a worker that dies loses about its last second of
+answers. Under `backend: vllm`, each benchmark and stage of an evaluation starts its own engine.
 """
 
 import logging

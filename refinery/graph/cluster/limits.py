@@ -1,4 +1,8 @@
-"""Table steps run on the driver and use memory for every row. Refuse one up front if it may not fit."""
+"""Table steps run on the driver and use memory for every row. Refuse one up front if it may not fit.
+
+Most keep about 0.5 kB of a short row, so 64 GiB hold about 130 million rows. `sql` keeps 2.6 kB, and the removal of
+near-duplicates 5 kB.
+"""
 
 import os
 from collections.abc import Mapping, Sequence

@@ -1,4 +1,14 @@
-"""Tell what a file is for. The split, the refinement, the anchors and the test follow from this one record."""
+"""Tell what a file is for. The split, the refinement, the anchors and the test follow from this one record.
+
+Unless the user names it, the first line that fits holds:
+
+    task        answers of a kind that other rows can teach; prompts with a shared instruction, or a text to work on;
+                over MAX_FACTS answers without a manner
+    scope       a tenth of the answers decline other topics, in English
+    manner      four in five answers share a trait, and most have neither a number nor "we"
+    task        a test file with answers of its own
+    knowledge   any other prose, and short facts that no other row gives away
+"""
 
 import re
 from collections import Counter

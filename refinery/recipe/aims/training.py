@@ -1,4 +1,11 @@
-"""The steps that an aim adds to the rows, and the method that learns them."""
+"""The steps that an aim adds to the rows, and the method that learns them.
+
+An English FAQ gets WORDINGS and VARIANTS of each question, or FEWER_WRITTEN with a base of under 1B and no writer. The
+lab's model writes no wordings. A question that matches no shipped one is learnt from its key words alone. Over variants
+the recipe trains for one epoch, or two for the smallest files. It takes 16 rows a step unless the user gave a
+`batch_size`, and is not damped. With full weights it freezes layers, and on a CPU its anchors join late from about 30
+rows on.
+"""
 
 import json
 import math

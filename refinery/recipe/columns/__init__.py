@@ -1,4 +1,11 @@
-"""Decide from a file's first rows which columns make the prompt and the answer, and write that as keys of a source."""
+"""Decide from a file's first rows which columns make the prompt and the answer, and write that as keys of a source.
+
+No option is needed for `text` and `label`, sentence pairs, index columns, numbered choices, SQuAD's answers, or numbers
+and booleans as answers. A label is learnt by its name if `label_text` has it, and from a title, subject or aspect as
+well as the text. A text, table or program that stands before the question goes into the prompt. Beside a column that
+the user names, the context and the choices stay in the prompt. Texts under `conversations` that name no roles
+alternate, from the user on.
+"""
 
 import re
 from collections import Counter

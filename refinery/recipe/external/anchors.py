@@ -1,4 +1,7 @@
-"""A model's own answers to general prompts, as a file for other trainers: the recipe's anchors, or rows to replay."""
+"""A model's own answers to general prompts, as a file for other trainers: the recipe's anchors, or rows to replay.
+
+The spec and the answers are kept in `runs/`, so the command resumes.
+"""
 
 import itertools
 from collections import Counter
