@@ -1,4 +1,4 @@
-"""A plain TRL script with AnchorCallback, beside the recipe at the same settings (docs/own_trainer.md).
+"""A plain TRL script with AnchorCallback, beside the recipe at the same settings (results/own_trainer.md).
 
     python -m tests.bench.one_command short FOLDER intents.csv    # the recipe and plain SFT
     python -m tests.bench.own_trainer FOLDER/short                # resumes after any stop

@@ -2,7 +2,7 @@
 
     python -m tests.bench.step_cost granite-sql FOLDER                 # shares the anchors of `families` in FOLDER
     python -m tests.bench.step_cost smol-intents FOLDER intents.csv
-    python -m tests.bench.step_cost                                    # the table in docs/benchmarks.md
+    python -m tests.bench.step_cost                                    # the table in results/speed.md
 
 Two processes take turns after every step, so that a machine whose speed varies slows both alike. The steps are a run's
 first, in which no anchor is drawn again.

@@ -2,7 +2,7 @@
 
     python -m tests.bench.write_back                 # 20,000 and 200,000 rows
     python -m tests.bench.write_back --against TREE  # and as a ratio to another checkout, in the same run
-    python -m tests.bench.write_back --table         # the table of docs/benchmarks.md, from the stored result
+    python -m tests.bench.write_back --table         # the table of results/speed.md, from the stored result
 
 No model or store takes part: every second row gets a new answer. Each measurement is a process of its own. Its CPU time
 is counted from after the imports; its memory is the process's peak.
