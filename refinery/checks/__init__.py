@@ -3,6 +3,12 @@
 Every rule extracts one comparable value from each text (`value_of`) and compares the two. If a rule finds nothing in a
 text (no number, no box, no single letter), that text agrees with nothing, not even an empty reference. Each rule's
 limits are listed with it.
+
+`number` reads `7{,}250` and `2 million` whole. Digits that are only a part of a value (`2^10`, `9:45`) or have two
+readings (`3,5`, `7 250`) agree with nothing. `math` needs every part of `x = 2 or x = 5` or `3 hours and 20 minutes`,
+and reads a formula in a sentence whole. It refuses what math-verify takes for equal by rounding tiny values or dropping
+a letter. A judge that only repeats its scale or options, quotes an answer, or says both YES and NO has given no
+verdict.
 """
 
 from collections.abc import Callable, Hashable, Mapping

@@ -1,4 +1,9 @@
-"""Terminal display of a run: live progress and the final summary."""
+"""Terminal display of a run: live progress and the final summary.
+
+A terminal shows a bar for each step and download. A model in this process also counts its tokens, and the time left is
+estimated from them once enough answers have ended. Piped output has a line for each finished task, and at most one
+every 30 s for running work.
+"""
 
 from __future__ import annotations
 

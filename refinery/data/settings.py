@@ -112,6 +112,10 @@ class SourceSpec(StoredSection):
     need no templates, nor do context, history, choices, tools and system_prompt beside them. A template names the
     column "User question" as user_question.
 
+    A chat may also be JSON text, or a logged request with its response. Parallel tool calls are one turn. An answer
+    that is marked with `weight: 0`, `loss: false`, `train: false` or the like is not trained on, also with
+    `turns: all`.
+
     Kept rows are counted by what looks wrong in them or was left out: chat_markup (chat template markup inside a text),
     nan_as_answer, cut_by_excel (Excel cells hold 32,767 characters), quotes_as_text, text_as_turns, end_token_left_out,
     later_turns_left_out (turns after the last answer to train on), thoughts_left_out (a turn's reasoning_content or

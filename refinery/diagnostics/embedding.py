@@ -1,4 +1,9 @@
-"""How far the responses lie from the references in the space of a sentence encoder."""
+"""How far the responses lie from the references in the space of a sentence encoder.
+
+At most 2,000 rows are drawn, by id. An answer that is identical on both sides is not embedded: its cosine is 1, and the
+distances between the two sets are over the answers that differ. `diagnose` and `diff` store the embeddings that they
+compute. The viewer computes those that the store lacks in memory, so its cosines appear after the rest.
+"""
 
 import math
 from collections.abc import Callable, Sequence

@@ -1,4 +1,8 @@
-"""How long the answers and their sentences are before and after: words, characters, and a model's tokens."""
+"""How long the answers and their sentences are before and after: words, characters, and a model's tokens.
+
+Lengths in tokens name their model: the spec's `model`, or else `models.self` if its tokenizer is known. Without either
+there are none.
+"""
 
 import math
 from typing import Any

@@ -1,4 +1,7 @@
-"""How much of the references' wording the responses keep, and how varied each side's wording is."""
+"""How much of the references' wording the responses keep, and how varied each side's wording is.
+
+At most 10,000 rows are drawn, by id. `diff` measures lengths on the same rows.
+"""
 
 from collections import Counter
 from collections.abc import Iterable, Sequence

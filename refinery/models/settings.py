@@ -28,7 +28,23 @@ class Price(Section):
 
 
 class ModelSpec(Section):
-    """A source of text or likelihoods, which steps refer to by name. `model` defaults to the spec's own model."""
+    """A source of text or likelihoods, which steps refer to by name. `model` defaults to the spec's own model.
+
+    Credentials outside `api_key` (a password or key in `base_url`, `extra_body` or `args`, HF_TOKEN, an imported log)
+    are masked in messages, in the store and in whatever a server echoes. Write them as `${NAME}`: a run's stored spec
+    keeps the name, but not a literal value. A certificate authority of your own is read from the file that
+    SSL_CERT_FILE, REQUESTS_CA_BUNDLE or CURL_CA_BUNDLE names.
+
+    With `batch`, steps run in turn on this machine, also with `--on`, 100,000 rows at a time, and use the model's first
+    address. Batches are split at 50,000 requests or 200 MB. Of the budget, each reserves `max_tokens` for every answer
+    and one token per byte of the request. Its requests get no `reasoning_tokens`. If the account's queue is full,
+    smaller batches follow after a pause of up to ten minutes, and double again with each that runs. A service without
+    a Batch API is reported before anything is paid.
+
+    Open batches are recorded in refinery.duckdb.batches/, beside the store. A batch's input and result files are
+    deleted at the service once its answers are stored. A file that cannot be deleted is named in a warning, and a kill
+    at that moment leaves it there. The SDK's OPENAI_CUSTOM_HEADERS, organisation and project variables are not sent.
+    """
 
     from_: str | None = Field(default=None, alias="from")
     """A name under `rewriters`: use the weights trained there. They are trained before the first step that uses this

@@ -4,10 +4,18 @@ Rules come first: no words about the unseen reference or in the asker's voice, t
 written, no new name, the same letter if the question has options, numbered steps and a table's cells in their places.
 Then a cross-encoder checks that every sentence of either text follows from the other; a text that lacks a third of the
 words fails at once. A greeting is no claim. That suits short English answers; a `judge` reads the others, or with
-`judge_reads: all` every row. docs/refining.md has the error rates.
+`judge_reads: all` every row. docs/faithfulness.md has the error rates.
 
 JSON, code, calls and calculations are compared by the rule for their kind instead, as in check_answer. A calculation
 must also keep its working and its unit, and no text may state a false equation.
+
+Under `keeps_layout`, a list also stays numbered or not, and a closing line, which may be a signature, stays the last.
+If `allow` has dropped, items, rows and code may go.
+
+The rules also reject a text that repeats the request. They read 24, twenty-four and two dozen alike; number words and
+phrases are English only. Names are compared whole, so Italian is new after Italy, and so is a German noun in another
+case. Thanks and offers of help count as greetings. A judge is told that steps keep their order. If it reads all rows,
+the rules that guess give way to it: those on names, negation and places, and on number words outside English.
 """
 
 from collections import Counter

@@ -24,6 +24,27 @@ prefill and temperature; a key that is set explicitly overrides it. All wording 
 
 The sdft2024 presets ban the phrases of the paper's own acceptance test, as whole words, unless the question or the
 reference contains them. The paper's test of the task's answer is a separate step: check_answer.
+
+Under `constrained`, the decoder makes the model say the reference's content words in their order. A word may be
+inflected, or give way to a word of its stem or to a synonym from a built-in list. Numbers, quotations, bullets, names
+within a sentence, personal pronouns and prepositions of direction stay. Grammar, linking words and punctuation are the
+model's, but it adds no "as", "this" or "including", and no "with" or "of" between the items of a list. No word is
+split, so words that ran together ("gumsFatigue") stay so. The answer to a question with options begins "The correct
+answer is B".
+
+    the reference            the model may write          but not
+    eats ripe plums          It consumes the ripe plums.  It eats plums.
+    owls hunt mice           Owls also hunt mice.         Mice hunt owls.
+    mud, one boot            mud and one boot             mud with one boot
+    Send the form to Anna.   Send a form to Anna.         Send the form from Anna.
+    many plums               numerous plums               some plums
+    7 veebrae                It has 7 vertebrae.          It has 8 vertebrae.
+
+Where the next word does not fit what the model has begun, the search goes back and tries another way, at worst the
+reference's own. A model with a sliding window or a recurrent state cannot go back. A model that is held to a text falls
+into copying it, so the search favours synonyms and linking words until about 15% of the words have changed. Each token
+is also scored under the question alone, to prefer the synonyms that the model would use unprompted; so a text takes two
+rows of a batch. `revert_edits` can then take back the stilted ones.
 """
 
 import string

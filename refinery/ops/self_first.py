@@ -17,6 +17,24 @@ prompts are ours):
 
 S3FT and Selective Self-Rehearsal use a model as judge, as `judge` does here. Without one, a text is accepted if
 `check` finds its answer right, which costs nothing and cannot be swayed by persuasive wording.
+
+With `worked`, a solution is rejected for these reasons:
+
+    none_accepted        it has another result, or reached the token limit
+    false_equation       it states false arithmetic, in signs, LaTeX, English words or a calculator note
+    lost_working         it has no working from the row's numbers, where the reference has some
+    unsupported_result   its working does not lead to its result
+    other_result         it marks another result than the one that it ends with
+    other_unit           it gives the result in minutes for hours, or in trays for rolls
+    lost_unit            it never names the reference's unit
+    other_language       it is English for a row that is not
+    other_marks          it brings reasoning tags into a row that has none
+    speaks_to_reference  it is guided, and mentions the reference
+    copied               it is guided, and repeats the reference
+
+Units are English, and none is converted. Equations are worked out exactly, apart from rounding at the last decimal. One
+with an unknown, a time of day or a conversion of units is not judged. A row keeps its answer as has_reasoning if that
+has `<think>`, `<scratchpad>`, `<|begin_of_thought|>`, other such tags, or a heading "Thinking".
 """
 
 import asyncio

@@ -10,7 +10,7 @@ to the end of its last finished sentence.
 `answer` or of the column that it was read from is one of `response` too, and what is cut from `response` is cut from
 `answer`; a response that a join brings from another table is no edit. A text that is replaced by a placeholder such
 as [mail] is replaced everywhere in its row. Columns that still hold removed text, or that a SELECT of question and
-answer leaves out, stay for later steps but are not exported.
+answer leaves out, stay for later steps but are not exported. A dataset's card hides the query's quoted texts.
 """
 
 import asyncio

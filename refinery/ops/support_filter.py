@@ -3,6 +3,8 @@
 It is the check of `faithfulness_filter` in one direction, with the passage as the reference. A question does not stand
 alone if it points at a text that its reader lacks ("in this section"), or has little but a pronoun; those rules read
 English. Only a judge also sees whether a true answer answers its question.
+
+Without a judge, an answer may take no number or name from its question.
 """
 
 from collections.abc import Iterable

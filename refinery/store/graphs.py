@@ -1,4 +1,8 @@
-"""Which steps the names of a spec stood for: at each point of its matrix, and in each version of its graph."""
+"""Which steps the names of a spec stood for: at each point of its matrix, and in each version of its graph.
+
+In a store from a release without versions, they begin with its last run, and the views know a matrix's points after the
+next `run --stage refine`.
+"""
 
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass

@@ -1,4 +1,7 @@
-"""`refinery diagnose BEFORE AFTER`: two files of rows, paired by question, without a spec or a store."""
+"""`refinery diagnose BEFORE AFTER`: two files of rows, paired by question, without a spec or a store.
+
+The result says which rows have no pair.
+"""
 
 from collections import defaultdict, deque
 from collections.abc import Iterator

@@ -1,4 +1,13 @@
-"""The spec that `refinery refine` writes: a rewrite, its checks, and no training."""
+"""The spec that `refinery refine` writes: a rewrite, its checks, and no training.
+
+The drafts of a row under the purpose closer:
+
+    a local writer of 1B or more, English   1 under a constraint; then 4 paraphrases, if a short answer stays a copy
+    the same, where it cannot search        4 paraphrases and a copy edit; also in another language
+    a smaller writer, or a server           2 paraphrases; 3 on a GPU
+
+mend and translate take one greedy text. shorten and an instruction sample two, or three on a GPU.
+"""
 
 from collections.abc import Callable, Sequence
 from dataclasses import asdict, dataclass, replace

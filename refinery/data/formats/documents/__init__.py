@@ -3,6 +3,17 @@
 markup.py     Markdown, text and Word become HTML, and HTML becomes blocks
 pdf.py        a PDF's lines become HTML, by their size, font and place
 passages.py   blocks become passages
+
+    format    its structure comes from                                 left out
+    Markdown  its marks and HTML; a title in the front matter
+    HTML      its tags; <main> alone, if there is one                  navigation, footers, scripts, hidden elements
+    Word      styles; a monospaced paragraph is code                   headers, footers, comments, deleted text
+    PDF       font sizes, bullets, gaps and ruled lines                running heads, page numbers
+    text      blank lines, and Markdown's headings, lists and tables
+
+In a document without headings, a short line without a full stop is taken for one. A table, a list or code stays with
+the line that announces it. In a PDF a footnote becomes a paragraph, and a compound that is divided at its hyphen loses
+the hyphen.
 """
 
 from collections.abc import Callable, Iterator, Sequence

@@ -2,6 +2,21 @@
 
 The file is read once more and copied, and only the texts that change are replaced. editor.py decides which these are;
 each format has a function that puts them in their places, and returns notes on whatever it could not keep.
+
+    JSON        every other byte stays: escapes, spacing, NaN, 1.10, broken lines. Rows that are taken out of an object
+                are spelt as they were
+    CSV, TSV    every other byte stays: separator, quotes, line ends, titles, rows that are too short. A refined row
+                whose quotes break the rules is quoted anew. Only a new answer gets a space before a formula's sign
+    YAML        comments, quotes and blocks stay. An alias of a refined answer is written out, so that its row keeps
+                the old text
+    paragraphs  every other byte stays. A new answer loses a line break that would begin another row
+    Parquet     the schema and metadata stay, and so label names, the index and time zones. A row group of over 10,000
+                rows is split
+    a workbook  as CSV it is in UTF-8, from its header on, without empty rows and columns. A merged cell is repeated in
+                each of its rows. `--to NAME.xlsx` asks for the whole workbook
+
+A text keeps its encoding and byte order mark. Only if its code page lacks a letter of a new answer does a file other
+than JSON become UTF-8.
 """
 
 import bz2
