@@ -73,7 +73,7 @@ async def measure_filters(
 
 
 def format_filters() -> str:
-    """The lines of the table in docs/refining.md."""
+    """The lines of the table in docs/faithfulness.md."""
 
     def share(count: int, n: int) -> str:
         return "{:.0f}% [{:.0f}, {:.0f}]".format(*(100 * (each or 0) for each in (count / n, *wilson(count, n))))

@@ -49,7 +49,7 @@ def measure_run(url: str, rows: list[dict[str, str]], options: dict[str, Any], e
 
 
 def format_examples() -> str:
-    """The lines of the first table in docs/refining.md."""
+    """The lines of the examples in results/purposes.md. docs/refining.md shows the first two."""
     stored = json.loads(RESULTS.read_text("utf-8"))
     return "\n".join(
         f"| {name} | {spell(stored['rows'][row]['answer'], with_slips=name == '`mend`')} "
@@ -59,7 +59,7 @@ def format_examples() -> str:
 
 
 def format_purposes() -> str:
-    """The lines of the table in docs/refining.md."""
+    """The lines of the first table in results/purposes.md."""
     lines = []
     for name, run in json.loads(RESULTS.read_text("utf-8"))["runs"].items():
         labels = [each["is_right"] for each in run["results"] if each]

@@ -1,4 +1,4 @@
-"""What `refinery refine` makes of 60 rows of Dolly and MedMCQA with a real writer (docs/refining.md).
+"""What `refinery refine` makes of 60 rows of Dolly and MedMCQA with a real writer (results/writers.md).
 
     python -m tests.bench.writers MODEL FOLDER    # resumes; reads the folder in REFINERY_DATA
     python -m tests.bench.writers                 # the table

@@ -238,6 +238,13 @@ def test_an_instruction_reaches_the_writer_as_it_was_typed(instruction):
     assert instruction in render(parse(text, "spec").data["name"], {"question": "Q", "answer": "A"})
 
 
-@pytest.mark.parametrize("format_lines", [format_examples, format_purposes])
-def test_the_manuals_rows_and_counts_are_the_stored_ones(format_lines):
-    assert format_lines() in (Path(__file__).parents[2] / "docs" / "refining.md").read_text("utf-8")
+@pytest.mark.parametrize(
+    ("format_lines", "count", "page"),
+    [
+        (format_examples, 2, "docs/refining.md"),
+        (format_examples, None, "tests/bench/results/purposes.md"),
+        (format_purposes, None, "tests/bench/results/purposes.md"),
+    ],
+)
+def test_the_manuals_rows_and_counts_are_the_stored_ones(format_lines, count, page):
+    assert "\n".join(format_lines().splitlines()[:count]) in (Path(__file__).parents[2] / page).read_text("utf-8")

@@ -1,4 +1,4 @@
-"""docs/refining.md, followed as written: on the shipped model, in a browser, and with its line for a chat server."""
+"""docs/refining_tutorial.md, followed as written: on the shipped model, in a browser, and with a chat server."""
 
 import asyncio
 import json
@@ -18,7 +18,7 @@ from tests.reports.test_view_browser import press, until, value
 
 pytestmark = pytest.mark.slow
 
-PAGE = (Path(__file__).parents[2] / "docs" / "refining.md").read_text("utf-8")
+PAGE = (Path(__file__).parents[2] / "docs" / "refining_tutorial.md").read_text("utf-8")
 BLOCKS = re.findall(r"```(\w+)\n(.*?)```", PAGE, re.DOTALL)
 SPEC, PROMPT, SERVER = (text for kind, text in BLOCKS if kind == "yaml")
 

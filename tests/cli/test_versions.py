@@ -316,13 +316,18 @@ def test_the_viewer_compares_versions_and_points(made: Path) -> None:
 def test_the_manuals_queries_see_only_the_last_run(copy: None) -> None:
     page = (Path(__file__).parents[2] / "docs" / "inspecting.md").read_text("utf-8")
     (block,) = re.findall(r"```sql\n(.*?)```", page, re.DOTALL)
-    # the manual's threshold is on a cosine, this one on a length
-    queries = block.replace("below_threshold", "too_long").split(";")[:-1]
+    queries = [
+        *block.split(";")[:-1],
+        """SELECT r.response AS rejected FROM current_outcomes o JOIN current_rows r USING (point, id)
+           WHERE o.step = 'close' AND o.reason = 'too_long' AND r.step = 'rewritten' ORDER BY point, r.position""",
+        """SELECT point, avg(fell_back::INT) AS share, count(*) AS n FROM current_rows
+           WHERE step = 'fused' GROUP BY point ORDER BY point""",
+    ]
     scores = """json_object('cosine', length(response), 'a/b.c', 0.5, 'text', '7', 'list', [1])"""
     Store("runs/bus/refinery.duckdb").execute(f"UPDATE outcomes SET scores = {scores}")
     store = refinery.open_store("runs/bus")
     assert set(store.df("SELECT name FROM current_scores").name) == {"cosine", "a/b.c"}
-    train, funnel, rejected, lowest, shares = (store.df(query) for query in queries)
+    train, funnel, lowest, rejected, shares = (store.df(query) for query in queries)
     assert list(train.response) == [f"Via {answer} <b>today</b>" for answer in ANSWERS[:8]] + ANSWERS[8:]
     assert list(train.question) == [f"Where does bus {n} call?" for n in range(1, 13)]
     assert funnel[funnel.step == "fused"].values.tolist() == [

@@ -421,9 +421,12 @@ def test_fusion_says_when_it_delivers_a_zero_or_judges_prose_by_its_last_word(ru
     assert "last words" not in fuse.advice(fuse.Params(**keys, check="last_word"), [outcome])
 
 
-@pytest.mark.parametrize("format_lines", [format_filters, format_table])
-def test_the_manuals_error_rates_are_the_stored_ones(format_lines):
-    assert format_lines() in (Path(__file__).parents[2] / "docs" / "refining.md").read_text("utf-8")
+@pytest.mark.parametrize(
+    ("format_lines", "page"),
+    [(format_filters, "docs/faithfulness.md"), (format_table, "tests/bench/results/writers.md")],
+)
+def test_the_manuals_error_rates_are_the_stored_ones(format_lines, page):
+    assert format_lines() in (Path(__file__).parents[2] / page).read_text("utf-8")
 
 
 def test_the_article_before_an_age_is_no_option(check):
