@@ -8,35 +8,50 @@ use_directory_urls: false
 
 nav:
   - Home: README.md
-  - Tutorials:
+  - Start:
       - docs/install.md
       - docs/tutorial.md
+      - docs/glossary.md
+      - docs/upgrading.md
+  - Refine:
       - docs/refining.md
-  - Guides:
-      - docs/recipe.md
-      - docs/comparing.md
-      - docs/aims.md
-      - docs/documents.md
+      - docs/faithfulness.md
       - docs/refined_file.md
       - docs/worked.md
-      - docs/own_trainer.md
+      - docs/documents.md
+      - docs/batch.md
+  - Specs:
+      - docs/refining_tutorial.md
       - docs/specs.md
       - docs/inspecting.md
-      - docs/evaluating.md
-      - docs/attribution.md
-      - docs/serving.md
-      - docs/hardware.md
-      - docs/batch.md
-      - docs/python.md
-      - docs/extending.md
-      - docs/upgrading.md
-  - Explanation:
+  - Train:
+      - docs/rows.md
+      - docs/recipe.md
+      - docs/steering.md
+      - docs/aims.md
+      - docs/repair.md
+      - docs/own_trainer.md
+  - Methods:
+      - docs/comparing.md
       - docs/methods.md
+  - Evaluate:
+      - docs/evaluating.md
       - docs/skills.md
       - docs/verdict.md
+      - docs/attribution.md
+  - Run:
+      - docs/hardware.md
+      - docs/clusters.md
+      - docs/models.md
+      - docs/serving.md
+      - docs/limits.md
+  - Figures:
       - docs/results.md
       - docs/lab.md
       - docs/benchmarks.md
+  - Code:
+      - docs/python.md
+      - docs/extending.md
       - docs/architecture.md
       - CONTRIBUTING.md
   - Reference:
@@ -51,9 +66,6 @@ nav:
       - docs/reference/diagnostics.md
       - docs/reference/python.md
       - docs/reference/hooks.md
-      - docs/models.md
-      - docs/limits.md
-      - docs/glossary.md
 
 validation:
   omitted_files: warn

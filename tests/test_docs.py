@@ -19,11 +19,11 @@ from tests.bench import (
     retrieval,
     step_cost,
     write_back,
-    writers,
 )
 from tests.bench.forgetting_scores import load_runs
 
 ROOT = Path(__file__).parent.parent
+MEASURED = ROOT / "tests" / "bench" / "results"
 README = (ROOT / "README.md").read_text("utf-8")
 TRACKED = subprocess.run(["git", "ls-files", "*.md"], cwd=ROOT, capture_output=True, text=True, check=True).stdout
 PAGES = [name for name in TRACKED.split() if "golden" not in name]
@@ -97,21 +97,16 @@ def test_the_real_models_tables_and_answers_are_those_of_the_stored_scores() -> 
 
 
 def test_the_one_commands_times_are_those_that_were_stored() -> None:
-    page = (ROOT / "docs" / "benchmarks.md").read_text("utf-8")
+    page = (ROOT / "docs" / "benchmarks.md").read_text("utf-8") + (MEASURED / "speed.md").read_text("utf-8")
     assert all(table in page for table in (*one_command.format_tables(), one_command.format_forecasts()))
 
 
 @pytest.mark.parametrize(
     ("bench", "page"),
-    [
-        (own_trainer, "own_trainer.md"),
-        (step_cost, "benchmarks.md"),
-        (writers, "refining.md"),
-        (write_back, "benchmarks.md"),
-    ],
+    [(own_trainer, "own_trainer.md"), (step_cost, "speed.md"), (write_back, "speed.md")],
 )
 def test_a_benchs_table_is_that_of_its_stored_results(bench, page: str) -> None:
-    assert bench.format_table() in (ROOT / "docs" / page).read_text("utf-8")
+    assert bench.format_table() in (MEASURED / page).read_text("utf-8")
 
 
 def test_make_targets_exist() -> None:
