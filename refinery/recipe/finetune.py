@@ -1,8 +1,9 @@
 """The spec for a file of rows and a model: plain SFT as the control, and one recipe against forgetting."""
 
 from collections.abc import Callable, Sequence
-from dataclasses import asdict, replace
+from dataclasses import asdict, dataclass, replace
 from pathlib import Path
+from typing import Any
 
 from refinery.data.public.samples import draw_if_missing
 from refinery.errors import UserError
@@ -11,7 +12,7 @@ from refinery.models.weights import no_weights
 from refinery.pipeline.progress import to_stderr
 from refinery.recipe import cure, sections
 from refinery.recipe.aims import comparing
-from refinery.recipe.aims.documents import ask_about_documents
+from refinery.recipe.aims.documents import Asked, ask_about_documents
 from refinery.recipe.aims.testing import list_changed_skills, outline_tests
 from refinery.recipe.aims.training import check_writer, plan_training
 from refinery.recipe.cleaning import Cleaning, decide_cleaning, describe_faults, outline_cleaning
@@ -92,75 +93,163 @@ def init(
         raise UserError(f"--seeds {seeds}: each method is trained once at least")
     rows = provide_file(rows)
     draw_if_missing(Path(rows))  # only a file loses its ending in the name
-    path, name, grader = str(Path(rows)), name_after(str(rows)), JudgeOptions(judge, judge_url)
     test = provide_optional_file(test)
-    options = RowOptions(test, answers, prompt_column, answer_column, prompt, answer, instruction, system, aim)
-    is_text_chosen = answers == "documents" or (not writer and Path(to, f"{name}.yaml").exists())
-    if not is_text_chosen and are_documents(path, options, Path(to)):
-        asker = ModelOptions(writer, writer_url)
-        asked = ask_about_documents(path, model, asker, grader, overrides, Path(to), log, dry_run=dry_run)
+    request = _Request(
+        path=str(Path(rows)),
+        name=name_after(str(rows)),
+        model=model,
+        folder=Path(to),
+        options=RowOptions(test, answers, prompt_column, answer_column, prompt, answer, instruction, system, aim),
+        judge=JudgeOptions(judge, judge_url),
+        writer=ModelOptions(writer, writer_url),
+        rewrite=rewrite,
+        purpose=purpose,
+        clean=clean,
+        baseline=baseline,
+        methods=compared,
+        seeds=seeds,
+        overrides=overrides,
+    )
+    is_text_chosen = answers == "documents" or (not writer and Path(to, f"{request.name}.yaml").exists())
+    if not is_text_chosen and are_documents(request.path, request.options, request.folder):
+        asked = ask_about_documents(
+            request.path, model, request.writer, request.judge, overrides, request.folder, log, dry_run=dry_run
+        )
         if asked.pending:
             return asked.pending
-        overrides = asked.overrides
-        if asked.facts:
-            path, name, options = str(asked.facts), asked.facts.stem, replace(options, aim=aim or "knowledge")
-            rewrite = False if judge and rewrite is purpose is None else rewrite  # a rewrite would not see its passage
-        elif writer:
-            writer = writer_url = judge = judge_url = None
-            grader, options = JudgeOptions(), replace(options, aim=None)
-    given = {**asdict(options), "rewrite": rewrite, "judge": judge, "judge_url": judge_url, "clean": clean}
-    given |= {"writer": writer, "writer_url": writer_url, "baseline": None if baseline else False, "purpose": purpose}
-    given |= {"methods": ",".join(compared) or None, "seeds": seeds}
-    name += "_methods" * bool(compared)
-    command, target = format_command("init", path, model=model, **given), Path(to, f"{name}.yaml")
-    if target.resolve() == Path(path).resolve():  # the rows are a YAML list
-        target = target.with_name(f"{name}_spec.yaml")
-    if is_written(target, command, "move it away"):
-        return load_written(target, overrides, log)
-    surveyed = survey_rows(path, options)
-    grader.check(surveyed)
-    if compared:
-        comparing.check_rows(surveyed)
-    (reworder := ModelOptions(writer, writer_url)).check_url("writer")
-    grader, reworder = grader.find_at_server("judge"), reworder.find_at_server("writer")
-    rewriting = decide_rewriting(surveyed, grader, rewrite, purpose, reworder)
-    rewrites = rewriting.is_on or bool(compared and rewriting.is_possible)
-    check_writer(reworder, surveyed, rewrites=rewrites)
-    for option, weights in {"model": model, "writer": None if reworder.url else writer}.items():
+        request = _take_questions(request, asked)
+    if is_written(request.target, request.command, "move it away"):
+        return load_written(request.target, request.overrides, log)
+    return _write_requested(request, _prepare_rows(request, log), log)
+
+
+@dataclass(frozen=True, kw_only=True)
+class _Request:
+    """The arguments of `init`."""
+
+    path: str
+    name: str
+    model: str
+    folder: Path
+    options: RowOptions
+    judge: JudgeOptions
+    writer: ModelOptions
+    rewrite: bool | None
+    purpose: str | None
+    clean: bool | None
+    baseline: bool
+    methods: Sequence[str]
+    seeds: int | None
+    overrides: Sequence[str]
+
+    @property
+    def spec_name(self) -> str:
+        return self.name + "_methods" * bool(self.methods)
+
+    @property
+    def target(self) -> Path:
+        target = self.folder / f"{self.spec_name}.yaml"
+        is_source = target.resolve() == Path(self.path).resolve()  # the rows are a YAML list
+        return target.with_name(f"{self.spec_name}_spec.yaml") if is_source else target
+
+    @property
+    def given(self) -> dict[str, Any]:
+        """In the order in which a written spec repeats them."""
+        return asdict(self.options) | {
+            "rewrite": self.rewrite,
+            "judge": self.judge.model,
+            "judge_url": self.judge.url,
+            "clean": self.clean,
+            "writer": self.writer.model,
+            "writer_url": self.writer.url,
+            "baseline": None if self.baseline else False,
+            "purpose": self.purpose,
+            "methods": ",".join(self.methods) or None,
+            "seeds": self.seeds,
+        }
+
+    @property
+    def command(self) -> str:
+        return format_command("init", self.path, model=self.model, **self.given)
+
+
+@dataclass(frozen=True)
+class _Prepared:
+    """What is decided before the model is fetched."""
+
+    rows: Rows
+    judge: JudgeOptions
+    writer: ModelOptions
+    cleaning: Cleaning
+    rewriting: Rewriting
+    rewrites: bool
+    """The recipe does, or a compared method may."""
+    earlier: Sequence[EarlierTask]
+
+
+def _take_questions(request: _Request, asked: Asked) -> _Request:
+    """Return the request for the documents' questions, or for their bare text if there are none."""
+    request = replace(request, overrides=asked.overrides)
+    if asked.facts:
+        options = replace(request.options, aim=request.options.aim or "knowledge")
+        request = replace(request, path=str(asked.facts), name=asked.facts.stem, options=options)
+        is_judged = request.judge.model and request.rewrite is request.purpose is None
+        return replace(request, rewrite=False) if is_judged else request  # a rewrite would not see its passage
+    if request.writer.model:
+        return replace(request, writer=ModelOptions(), judge=JudgeOptions(), options=replace(request.options, aim=None))
+    return request
+
+
+def _prepare_rows(request: _Request, log: Callable[[str], None]) -> _Prepared:
+    methods, rows = request.methods, survey_rows(request.path, request.options)
+    request.judge.check(rows)
+    if methods:
+        comparing.check_rows(rows)
+    request.writer.check_url("writer")
+    judge, writer = request.judge.find_at_server("judge"), request.writer.find_at_server("writer")
+    rewriting = decide_rewriting(rows, judge, request.rewrite, request.purpose, writer)
+    rewrites = rewriting.is_on or bool(methods and rewriting.is_possible)
+    check_writer(writer, rows, rewrites=rewrites)
+    for option, weights in {"model": request.model, "writer": None if writer.url else writer.model}.items():
         if weights and ("/" in weights or Path(weights).exists()) and (wrong := no_weights(weights)):
             raise UserError(f"--{option}: {wrong}")
-    cleaning = decide_cleaning(surveyed, clean)
-    has_recipe = not compared or not {comparing.RECIPE, comparing.REFINED}.isdisjoint(compared)
-    described = [*describe_rows(surveyed, grader), *[rewriting.reason] * (rewriting.is_possible and has_recipe)]
-    earlier = find_earlier_tasks(model)
-    rehearses = surveyed.purpose == "answers" and (not compared or comparing.RECIPE in compared)
-    described += describe_earlier(model, earlier, rehearses=rehearses)
-    for line in [*described, *describe_faults(surveyed, cleaning)]:
+    cleaning = decide_cleaning(rows, request.clean)
+    has_recipe = not methods or not {comparing.RECIPE, comparing.REFINED}.isdisjoint(methods)
+    described = [*describe_rows(rows, judge), *[rewriting.reason] * (rewriting.is_possible and has_recipe)]
+    earlier = find_earlier_tasks(request.model)
+    rehearses = rows.purpose == "answers" and (not methods or comparing.RECIPE in methods)
+    described += describe_earlier(request.model, earlier, rehearses=rehearses)
+    for line in [*described, *describe_faults(rows, cleaning)]:
         log(line)
-    surveyed = surveyed.without_training_rows(cleaning.dropped)
-    model = provide_whole_weights(model, Path(to, f"{name}_base"), log)
+    rows = rows.without_training_rows(cleaning.dropped)
+    return _Prepared(rows, judge, writer, cleaning, rewriting, rewrites, earlier or ())
+
+
+def _write_requested(request: _Request, prepared: _Prepared, log: Callable[[str], None]) -> Spec:
+    name, target, overrides = request.spec_name, request.target, request.overrides
+    rows, judge, writer, cleaning = prepared.rows, prepared.judge, prepared.writer, prepared.cleaning
+    model = provide_whole_weights(request.model, request.folder / f"{name}_base", log)
     log(f"choosing settings for {model} on this machine")
-    earlier_files = write_earlier(earlier or (), Path(to, f"{name}_earlier"))
+    earlier_files = write_earlier(prepared.earlier, request.folder / f"{name}_earlier")
+    seeds = Block(train=Block(seeds=list(range(request.seeds)))) if request.seeds else Block()
+    weak_points: list[str] = []
 
     def build(settings: Settings) -> Block:
-        own = outline_spec(
-            name, model, surveyed, grader, reworder, cleaning, rewriting, settings, earlier or (), baseline=baseline
-        )
-        own = merge_blocks(own, earlier_files, Block(train=Block(seeds=list(range(seeds)))) if seeds else Block())
-        if not compared:
+        decided = rows, judge, writer, cleaning, prepared.rewriting, settings, prepared.earlier
+        own = merge_blocks(outline_spec(name, model, *decided, baseline=request.baseline), earlier_files, seeds)
+        if not request.methods:
             return own
-        conditions = comparing.describe_conditions(surveyed, settings, reworder, grader)
-        arms = comparing.plan_arms(compared, conditions, own, cleaning.last_step)
+        conditions = comparing.describe_conditions(rows, settings, writer, judge)
+        arms = comparing.plan_arms(request.methods, conditions, own, cleaning.last_step)
         weak_points[:] = arms.weak_points
         return comparing.outline_comparison(own, arms, settings)
 
-    weak_points: list[str] = []
-    outline, settings = fit_outline(build, model, surveyed, overrides, target, rewrites=rewrites, log=log)
-    write_spec(target, command, outline, path)
+    outline, settings = fit_outline(build, model, rows, overrides, target, rewrites=prepared.rewrites, log=log)
+    write_spec(target, request.command, outline, request.path)
     for line in [*(f"note: {text}" for text in weak_points), *describe_long_rows(settings), f"wrote {target}"]:
         log(line)
     spec = load_spec(target, overrides)
-    for gap in comparing.describe_gaps(spec, surveyed, given, overrides) if compared else ():
+    for gap in comparing.describe_gaps(spec, rows, request.given, overrides) if request.methods else ():
         log(f"note: {gap}")
     return spec
 
