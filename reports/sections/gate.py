@@ -13,7 +13,7 @@ def render(data: ReportData) -> list[Block]:
     weak: list[str] = []
     least = data.spec.train.gate.min_lift if data.spec.train and data.spec.train.gate else None
     for name, checkpoints in data.checkpoints.items():
-        found = _measured(data, checkpoints[0])
+        found = read_teacher_check(data, checkpoints[0])
         if not found:
             continue
         known = {key: numbers.Range(row["value"], row["low"], row["high"]) for key, row in found.items()}
@@ -48,7 +48,7 @@ def render(data: ReportData) -> list[Block]:
     return blocks
 
 
-def _measured(data: ReportData, checkpoint: Row) -> dict[str, Row]:
+def read_teacher_check(data: ReportData, checkpoint: Row) -> dict[str, Row]:
     """Return the measures of a training run's teacher, by name; empty if it was not measured."""
     sql = "SELECT * EXCLUDE (step) FROM diagnostics WHERE step = ? AND family = ?"
     found: dict[str, dict[str, Row]] = {}

@@ -30,3 +30,8 @@ def test_pieces_give_the_table_and_answers_that_can_be_marked_again(tmp_path, mo
     assert len(base["answers"]) == 20 and "1" in base["scores"]["domain"]["right"]
     silent = base | {"answers": dict.fromkeys(base["answers"], "No idea.")}
     assert worked.mark_answers(silent)["scores"]["domain"]["right"] == "0" * 20
+
+
+def test_the_manual_has_the_table_of_the_stored_results():
+    page = worked.PAGE.read_text("utf-8")
+    assert worked.fill_table(page) == page

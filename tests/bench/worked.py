@@ -2,11 +2,12 @@
 
     python -m tests.bench.worked               # the pieces that have no result yet
     python -m tests.bench.worked refine        # then, in any order: base, sft, sft_refined, anchored
-    python -m tests.bench.worked table
+    python -m tests.bench.worked table         # prints it, and fills it into docs/worked.md
     python -m tests.bench.worked rescore       # the stored answers under today's rule, without a model
 
-Run the pieces from one folder, whose `runs` holds the store; each resumes after any stop. GSM8K is read from the folder
-in REFINERY_DATA. The arms learn with bfloat16 arithmetic, so the CPU should have it.
+Run the pieces from one folder, whose `runs` holds the store; each resumes after any stop. For two at a time, copy that
+folder after `refine`. GSM8K is read from the folder in REFINERY_DATA. The arms learn with bfloat16 arithmetic, so the
+CPU should have it.
 
 The design, fixed before any test item was read:
 
@@ -27,6 +28,7 @@ The design, fixed before any test item was read:
 import argparse
 import json
 import random
+import re
 from dataclasses import asdict
 from pathlib import Path
 
@@ -47,13 +49,14 @@ from tests.bench.forgetting_scores import NAMES, estimate_change, estimate_score
 from tests.bench.forgetting_tables import markdown
 
 RESULTS = Path(__file__).parent / "results" / "worked"
+PAGE = Path(__file__).parents[2] / "docs" / "worked.md"
+MARKED = re.compile(r"(?<=<!-- worked -->\n).*?(?=<!-- end -->)", re.DOTALL)
 MODEL, RULE = GRANITE, "number"
 OVERRIDES = [*BFLOAT16, "evaluate.skill_items=all", "evaluate.max_tokens=512"]
 SEEN_ROWS, ROWS, TEST_ITEMS = 4000, 556, 600
 ARMS = (BASE, "sft", "sft_refined", "anchored")
 PIECES = ("refine", *ARMS)
 CONTRASTS = (("sft_refined", "sft"), ("sft", BASE), ("sft_refined", BASE), ("anchored", BASE), ("anchored", "sft"))
-GOAL = 0.03
 
 
 def draw_rows():
@@ -151,17 +154,21 @@ def format_tables():
     ]
     arms = [[NAMES[arm], *(format_estimate(estimate_score(side, arm)) for side in sides)] for arm in ARMS]
     for line, run in zip(arms, runs, strict=True):
-        line += [f"{run['learning_rate']:.1e}" if run.get("learning_rate") else "", f"{run['cut_off']:.0%}"]
+        line += [f"{run['learning_rate']:.1e}", str(run["steps"])] if "steps" in run else ["", ""]
+        line += [f"{run['cut_off']:.0%}"]
     changes = {pair: [estimate_change(side, *pair) for side in sides] for pair in CONTRASTS}
     contrasts = [
         [f"{NAMES[arm]} minus {NAMES[other]}", *(format_estimate(each, "+") for each in estimates)]
         for (arm, other), estimates in changes.items()
     ]
-    task, skills = changes[CONTRASTS[0]]
-    goal = f"The goal is {'met' if task.value >= GOAL and skills.value >= 0 else 'missed'}"
-    goal += f", and a gain is {'shown' if task.low > 0 else 'not shown'}."
-    tables = markdown(["% [95%]", *head, "rate", "cut off"], arms), markdown(["points [95%]", *head], contrasts)
-    return "\n\n".join([*tables, goal, f"Refined rows: {load_result('refine')['rows']['authors']}"])
+    authors = load_result("refine")["rows"]["authors"]
+    shares = ", ".join(f"{authors.get(each, 0)} {each}" for each in ("own", "guided", "original"))
+    scores = markdown(["% [95%]", *head, "measured rate", "steps", "cut off"], arms)
+    return "\n\n".join([scores, markdown(["points [95%]", *head], contrasts), f"The refined rows are {shares}."])
+
+
+def fill_table(page):
+    return page if list_missing() else MARKED.sub(lambda _: f"\n{format_tables()}\n\n", page, count=1)
 
 
 def main():
@@ -174,6 +181,7 @@ def main():
         for arm in set(ARMS) - set(list_missing()):
             save_result(arm, mark_answers(load_result(arm)))
     elif what == "table" and not list_missing():
+        PAGE.write_text(fill_table(PAGE.read_text("utf-8")), "utf-8")
         return print(format_tables())
     print(f"missing: {' '.join(list_missing()) or 'nothing'}")
 
