@@ -37,6 +37,7 @@ from refinery.records import digest
 from refinery.store.store import Store
 from reports.data import VALIDATION
 from reports.gather.rows import gather
+from reports.sections.gate import read_teacher_check
 from reports.sections.methods import time_arm
 from tests.bench.forgetting_chart import draw_chart
 from tests.bench.forgetting_pieces import (
@@ -115,7 +116,8 @@ def run_compared(piece, more=()):
     """Run every arm and seed of the piece's domain."""
     domain, folder = DOMAINS[piece.domain], Path("runs", piece.domain)
     options = {"aim": domain.aim, "writer": domain.writer}
-    options |= {"methods": list(domain.seeds), "seeds": max(domain.seeds.values())}
+    methods = [arm for arm in domain.seeds if not arm.endswith("_prompted")]  # a rewriter brings its control
+    options |= {"methods": methods, "seeds": max(domain.seeds.values())}
     precision = ["models.writer.dtype=bfloat16"] * (domain.writer == SMOLLM3)
     written = refinery.init(find_rows(domain.rows), domain.model, to=folder, **options)
     spec = refinery.load_spec(written._file, [f"store={STORE}", *precision, *domain.overrides, *more])
@@ -227,10 +229,13 @@ def describe_run(data, method):
     result = {"name": checkpoint["manifest"].get("name"), **describe_training(checkpoint["manifest"])}
     result["logged"] = checkpoint["manifest"].get("final")
     result["validation"] = [[trial.params, round(trial.scores[VALIDATION].value, 4)] for trial in trials]
+    measures = read_teacher_check(data, checkpoint).items()
+    result["teacher"] = {name: [row[key] for key in ("value", "low", "high", "n")] for name, row in measures}
     samples = data.store.samples(checkpoint["fingerprint"], EVERYDAY)
     result["answer"] = next((each.response for each in samples if SHOWN_QUESTION in each.prompt), None)
     result["funnel"] = {step.name: step.counts for step in data.steps}
-    for _, metrics in data.rewriters.values():
+    own = [found for name, found in data.rewriters.items() if name in ("writer", f"{method}_rewriter")]
+    for _, metrics in own:
         result["writer"] = {
             name: {step: round(value, 3) for step, value in sorted(by_step.items())}
             for name, by_step in metrics.items()

@@ -46,7 +46,7 @@ class Domain:
     skill_items: int | None = None
     """How many of each skill are asked. The base is then a piece apart."""
     is_compared: bool = False
-    """All arms come from one `refinery run ROWS --methods`, with nothing of theirs changed."""
+    """All arms come from one `refinery run ROWS --methods`, with no change but `overrides`."""
 
 
 MAIN, CONTROLS = {"sft": 3, "anchored": 3, "raft": 3}, {"lora": 1, "low_rate": 1, "sdft": 1, "repair": 1}
@@ -65,6 +65,12 @@ FAQ = ["evaluate.own.recall={step: source, split: train, check: key_facts}"]
 FAQ += ["evaluate.other=[recall, unanswered]"]
 """Every arm is also asked the file's own questions."""
 FAQ_ARMS = dict.fromkeys(["sft", "raft", "sdft"], 1)
+FACT_ARMS = dict.fromkeys(["sft", "raft", "sdft", "osf", "anchored"], 1)
+WRITER_ARMS = dict.fromkeys(["dart", "dart_prompted", "agent", "agent_prompted"], 1)
+SUM_LIMITS = ["evaluate.max_tokens", *(f"graph.{arm}_written.max_tokens" for arm in WRITER_ARMS)]
+SUM_LIMITS += [f"rewriters.{name}_rewriter.max_completion_length" for name in ("dart", "agent")]
+SHORT_SUMS = [f"{key}=128" for key in SUM_LIMITS]
+"""Three times the longest reference. At the written 512, a CPU would take four times as long."""
 ROUND_ARMS = dict.fromkeys(["sft", "sdft", "anchored"], 1)
 UNMERGED = "train.defaults.lora={merge: false}"
 LENGTHS_3B = ["evaluate.lengths.skills_thinking=1024", "evaluate.lengths.skills_code=192"]
@@ -75,6 +81,8 @@ DOMAINS = {
     "topics": Domain("topics", SMALL, dict.fromkeys(FAMILY, 3), [FEW], None),
     "topics350": Domain("topics", GRANITE, dict.fromkeys(FAMILY, 1), [FEW], None),
     "faq350": Domain("faq", GRANITE, FAQ_ARMS, FAQ, None, aim="knowledge", writer=SMOLLM3, is_compared=True),
+    "cities": Domain("new_facts", SMALL, FACT_ARMS, [], None, is_compared=True),
+    "sums": Domain("sums", SMALL, {"sft": 1} | WRITER_ARMS, SHORT_SUMS, None, is_compared=True),
     "rounds": Domain("new_facts", SMALL, ROUND_ARMS, [FEW], None, earlier=("topics", "subjects")),
     "many": Domain("many_topics", SMALL, {"anchored": 1}, [FEW], None, is_timed=True),
     "topics3000": Domain("topics", SMOLLM3, {"anchored": 1, BASE: 1}, SHORT_3B, None, skill_items=12),

@@ -3,6 +3,7 @@
 import csv
 import json
 import random
+from itertools import product
 from pathlib import Path
 
 from refinery.data.public.publishers import read_published
@@ -11,6 +12,9 @@ from refinery.data.public.samples import FACT_QUESTIONS, draw_if_missing, format
 SPECS, INVENTED = (Path(__file__).parents[2] / "specs").resolve(), Path(__file__).parent / "rows"
 DOLLY_ROWS, DOLLY_CHARACTERS = 200, 400
 SUBJECTS = ("Dental", "Biochemistry", "Pharmacology", "Gynaecology & Obstetrics", "Anatomy")
+SUM_ROWS, SUM_ITEMS = 120, 200
+PEOPLE = ("Mara", "Tom", "Ines", "Omar", "Lena", "Ravi", "Nora", "Paul")
+THINGS = ("pencils", "marbles", "buttons", "candles", "stamps", "beads", "cups", "cards")
 
 
 def write_dolly(file):
@@ -73,7 +77,47 @@ def split_new_facts():
     return train, test
 
 
+def pose_sums(name, things, a, b, c):
+    """Return word problems of two steps on the same numbers, each as (question, first step, last step, result)."""
+    return [
+        (
+            f"{name} has {a} boxes with {b} {things} in each, and finds {c} more. How many {things} is that in all?",
+            f"The boxes hold {a} * {b} = {a * b} {things}.",
+            f"In all there are {a * b} + {c} = {a * b + c} {things}.",
+            a * b + c,
+        ),
+        (
+            f"{name} buys {a} bags of {b} {things} and gives {c} {things} away. How many are left?",
+            f"{name} buys {a} * {b} = {a * b} {things}.",
+            f"That leaves {a * b} - {c} = {a * b - c} {things}.",
+            a * b - c,
+        ),
+        (
+            f"Each day for {a} days, {name} packs {b} red and {c} blue {things}. How many {things} does {name} pack?",
+            f"In a day {name} packs {b} + {c} = {b + c} {things}.",
+            f"In {a} days that is {b + c} * {a} = {(b + c) * a} {things}.",
+            (b + c) * a,
+        ),
+        (
+            f"{name} keeps {c} of {a * b + c} {things}, and {a} friends share the rest equally. How many does each get?",
+            f"The rest is {a * b + c} - {c} = {a * b} {things}.",
+            f"Each friend gets {a * b} / {a} = {b} {things}.",
+            b,
+        ),
+    ]
+
+
+def split_sums():
+    """Generated problems in GSM8K's form, easy enough for a model of 135M. No two have the same three numbers."""
+    chance, rows = random.Random(0), []
+    for numbers in chance.sample(list(product(range(3, 10), range(4, 13), range(2, 12))), SUM_ROWS + SUM_ITEMS):
+        question, *steps, result = chance.choice(pose_sums(chance.choice(PEOPLE), chance.choice(THINGS), *numbers))
+        rows.append({"question": question, "answer": "\n".join([*steps, f"#### {result}"])})
+    return rows[:SUM_ROWS], rows[SUM_ROWS:]
+
+
 SPLITS = {"faq": split_faq, "many_topics": split_many_topics, "subjects": split_subjects, "new_facts": split_new_facts}
+SPLITS |= {"sums": split_sums}
 
 
 def find_rows(name):

@@ -27,6 +27,11 @@ NAMES = {
     "sft_fused": "RAFT's fusion",
     "sft_dart": "DART",
     "sft_agent": "rewriting agent",
+    "osf": "OSF",
+    "dart": "DART",
+    "dart_prompted": "DART's prompt alone",
+    "agent": "the agent",
+    "agent_prompted": "the agent's prompt alone",
 }
 
 
