@@ -99,7 +99,8 @@ def pose_sums(name, things, a, b, c):
             (b + c) * a,
         ),
         (
-            f"{name} keeps {c} of {a * b + c} {things}, and {a} friends share the rest equally. How many does each get?",
+            f"{name} keeps {c} of {a * b + c} {things}, and {a} friends share the rest equally. "
+            "How many does each get?",
             f"The rest is {a * b + c} - {c} = {a * b} {things}.",
             f"Each friend gets {a * b} / {a} = {b} {things}.",
             b,

@@ -11,6 +11,7 @@ from transformers import AutoTokenizer
 from trl import GRPOConfig, GRPOTrainer
 
 from refinery.errors import UserError
+from refinery.models.local import passes
 from refinery.store.store import Store
 from tests.trainers import rl_processes, together
 from tests.trainers.conftest import JobMaker, gap, make_examples
@@ -38,6 +39,12 @@ def test_what_trl_must_have() -> None:
     assert names("_tokenize_prompts") == ["self", "prompts"]
     assert names("_get_train_sampler") == ["self", "dataset"]
     assert names("_calculate_rewards")[:1] == ["self"] == names("_generate_single_turn")[:1]
+    assert names("_get_per_token_logps_and_entropies")[1:5] == [
+        "model",
+        "input_ids",
+        "attention_mask",
+        "logits_to_keep",
+    ]
     assert names("_save_checkpoint") == ["self", "model", "trial"]
     fields = set(inspect.signature(GRPOConfig).parameters)
     assert {*rl.SAME, "steps_per_generation", "max_completion_length", "disable_dropout"} <= fields
@@ -286,6 +293,52 @@ def test_a_killed_training_ends_with_the_weights_it_would_have_had(
     assert manifest(resumed)["resumed_at_step"] == 4
     assert gap(undisturbed, resumed) == 0.0
     assert gap(resumed, Path(job("grpo").model)) > 1e-4
+
+
+def pad_rollouts(masked):
+    """Two prompts of unequal length, padded on the left, with three rollouts each, padded on the right."""
+    chance = torch.Generator().manual_seed(0)
+    prompts = torch.randint(5, 60, (2, 7), generator=chance).repeat_interleave(3, 0)
+    prompts[:, 2:4] = 9
+    ids = torch.cat([prompts, torch.randint(5, 60, (6, 5), generator=chance)], 1)
+    lengths = torch.tensor([5, 1, 3, 2, 5, 4]).index_fill(0, torch.tensor(masked, dtype=torch.long), 0)
+    mask = torch.arange(12) < 7 + lengths[:, None]
+    mask[:3, :2] = False
+    return ids, mask.long(), 5
+
+
+@pytest.mark.parametrize(
+    ("params", "masked"),
+    [({}, []), ({"temperature": 0.7, "lora": True}, [0, 4]), ({"gradient_checkpointing": True}, []), ({}, [*range(6)])],
+)
+def test_unpadded_rollouts_have_trls_values_and_gradients(trainer, monkeypatch, params, masked):
+    made, batch = trainer(given([]), **params), pad_rollouts(masked)
+    if params.get("gradient_checkpointing"):
+        made.model.gradient_checkpointing_enable()
+    weights = [each for each in made.model.train().parameters() if each.requires_grad]
+
+    def score(**options):
+        log_p, entropy, _ = made._get_per_token_logps_and_entropies(made.model, *batch, compute_entropy=True, **options)
+        loss = (log_p * torch.linspace(-1, 1, 30).view(6, 5)).sum()
+        return log_p, entropy, *(torch.autograd.grad(loss, weights) if log_p.requires_grad else ())
+
+    expected = score()
+    monkeypatch.setattr(passes, "WORK", 1.0)
+    monkeypatch.delattr(GRPOTrainer, "_get_per_token_logps_and_entropies")
+    torch.testing.assert_close(score(), expected, atol=1e-4, rtol=1e-4)
+    with torch.no_grad():
+        torch.testing.assert_close(score(batch_size=4), expected[:2], atol=1e-4, rtol=1e-4)
+
+
+@pytest.mark.parametrize(
+    ("params", "options"),
+    [({"entropy_coef": 0.1}, {}), ({}, {"compute_aux_loss": True}), ({}, {"sampling_mask": torch.zeros(6, 5, 1)})],
+)
+def test_what_unpadded_rollouts_cannot_give_is_left_to_trl(trainer, monkeypatch, params, options):
+    made = trainer(given([]), **params)
+    monkeypatch.setattr(passes, "WORK", 1.0)
+    monkeypatch.setattr(GRPOTrainer, "_get_per_token_logps_and_entropies", lambda *_, **given: given)
+    assert made._get_per_token_logps_and_entropies(made.model, *pad_rollouts([]), **options) == options
 
 
 def test_micro_batches_give_the_same_weights(job: JobMaker, tmp_path: Path) -> None:

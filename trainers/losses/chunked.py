@@ -308,14 +308,19 @@ def _cross_entropy(
 
 
 def told_cross_entropy(
-    hidden: Tensor, head: Head, targets: Tensor, scales: Tensor, shared: HeadGradient | None = None
+    hidden: Tensor,
+    head: Head,
+    targets: Tensor,
+    scales: Tensor | None,
+    shared: HeadGradient | None = None,
+    temperature: float = 1.0,
 ) -> tuple[Tensor, ...]:
     """Return `cross_entropy` and, without gradient, the entropy and whether the target is the top token; each (N,)."""
 
     def told(logits: Tensor, p: Tensor, rows: slice) -> tuple[Tensor, ...]:
         return log_total(logits, p)[:, 0] - dots(p, logits), (logits.argmax(-1) == targets[rows]).float()
 
-    return _cross_entropy(hidden, head, targets, scales, 1.0, told, shared)
+    return _cross_entropy(hidden, head, targets, scales, temperature, told, shared)
 
 
 @torch.no_grad()

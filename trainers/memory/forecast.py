@@ -249,7 +249,8 @@ def _count_rollouts(workload: Workload, trained: float) -> float:
     else:
         prompt, read = row - answer, row + TEACHER_PROMPT + length
     generating = count * (prompt + DECODED * length) + WEIGHTS_READ * min(limit, 2 * length)
-    return float(generating + count * (read + trained * (prompt + length)))
+    shared = prompt / getattr(params, "num_generations", 1)  # a CPU computes a prompt once for all its rollouts
+    return float(generating + count * (read + trained * (shared + length)))
 
 
 def _count_choosing(spec: Spec) -> float:

@@ -16,15 +16,19 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 from typing import Any
 
+import torch
 from datasets import Dataset
+from torch import Tensor
 from trl import GRPOConfig, GRPOTrainer
 
 from refinery.errors import UserError
 from refinery.models.loading import NO_HUB_KERNELS
+from refinery.models.local import fast_paths, passes
 from refinery.versions import install_command
 from trainers.distill.build import rollout_limit
 from trainers.job import Run
 from trainers.processes import split
+from trainers.rl.unpadded import score_rollouts
 from trainers.watch.base_model import sample_rollouts
 from trainers.watch.loop import Loop
 
@@ -126,6 +130,27 @@ class Grpo(Loop, GRPOTrainer):
                 chunk = prompt_ids[start : start + self.at_once]
                 completions += super()._generate_single_turn(chunk, *inputs, **options)[0]
             return completions, None, None
+
+    def _get_per_token_logps_and_entropies(
+        self, model: Any, input_ids: Tensor, attention_mask: Tensor, logits_to_keep: int, **options: Any
+    ) -> Any:
+        needs_trl = (
+            self.accelerator.unwrap_model(model) is not model  # a wrapper gathers gradients in its own forward pass
+            or split(self.accelerator)
+            or self.entropy_coef  # the entropy needs a gradient
+            or options.get("compute_aux_loss")
+            or options.get("sampling_mask") is not None
+        )
+        if needs_trl or not (passes.pays(model, input_ids.numel()) and fast_paths.allows(model, "chunked_logits")):
+            inputs = model, input_ids, attention_mask, logits_to_keep
+            return super()._get_per_token_logps_and_entropies(*inputs, **options)
+        size = options.get("batch_size") or len(input_ids)
+        with self.accelerator.autocast():  # accelerate wraps only the model's own forward pass, which is not called
+            parts = [
+                score_rollouts(model, ids, mask, logits_to_keep, self.temperature)
+                for ids, mask in zip(input_ids.split(size), attention_mask.split(size), strict=True)
+            ]
+        return *map(torch.cat, zip(*parts, strict=True)), None
 
     def _calculate_rewards(self, *inputs: Any) -> Any:
         """Count reward time as teacher time. Silence TRL's per-batch warning about unknown rewards, which prints the
