@@ -2,6 +2,7 @@
 
 import re
 from dataclasses import dataclass, field
+from functools import partial
 from typing import NamedTuple
 
 import yaml
@@ -71,6 +72,10 @@ SUM_LIMITS = ["evaluate.max_tokens", *(f"graph.{arm}_written.max_tokens" for arm
 SUM_LIMITS += [f"rewriters.{name}_rewriter.max_completion_length" for name in ("dart", "agent")]
 SHORT_SUMS = [f"{key}=128" for key in SUM_LIMITS]
 """Three times the longest reference. At the written 512, a CPU would take four times as long."""
+TRIALS = {"brief": (1, 0), "brief_sums": (1, 53), "longer": (4, 0), "longer_sums": (4, 53)}
+"""The recipe with these least epochs, and so many sums among its anchors. Fixed before the runs: more epochs are taken
+if they add 2 points of the task, and sums if they add 5 of maths; neither may cost 2 of the other."""
+MATHS_ALONE = ["evaluate.general=[skills_maths]", "evaluate.skill_items=all"]
 ROUND_ARMS = dict.fromkeys(["sft", "sdft", "anchored"], 1)
 UNMERGED = "train.defaults.lora={merge: false}"
 LENGTHS_3B = ["evaluate.lengths.skills_thinking=1024", "evaluate.lengths.skills_code=192"]
@@ -83,6 +88,7 @@ DOMAINS = {
     "faq350": Domain("faq", GRANITE, FAQ_ARMS, FAQ, None, aim="knowledge", writer=SMOLLM3, is_compared=True),
     "cities": Domain("new_facts", SMALL, FACT_ARMS, [], None, is_compared=True),
     "sums": Domain("sums", SMALL, {"sft": 1} | WRITER_ARMS, SHORT_SUMS, None, is_compared=True),
+    "trials": Domain("trial_topics", SMALL, dict.fromkeys(TRIALS, 2), MATHS_ALONE, None),
     "rounds": Domain("new_facts", SMALL, ROUND_ARMS, [FEW], None, earlier=("topics", "subjects")),
     "many": Domain("many_topics", SMALL, {"anchored": 1}, [FEW], None, is_timed=True),
     "topics3000": Domain("topics", SMOLLM3, {"anchored": 1, BASE: 1}, SHORT_3B, None, skill_items=12),
@@ -220,7 +226,14 @@ ARMS = {
 """Each returns its method and other keys of the spec. `repair` is a command of its own."""
 
 
+def vary_recipe(spec, rows, min_epochs, sums):
+    changes = {"method": read_method(spec, "anchored") | {"min_epochs": min_epochs}}
+    changes["graph.anchors.from"] = ["own_answers", "own_openings", "own_solutions", *["sums"] * bool(sums)]
+    return changes | ({"sources.sums": {"shipped": "sum_prompts", "limit": sums}} if sums else {})
+
+
 MEASURED_ARMS = {
+    **{name: partial(vary_recipe, min_epochs=epochs, sums=sums) for name, (epochs, sums) in TRIALS.items()},
     "sft": change_method,
     "lora": lambda spec, rows: change_method(spec, rows, lora=True),
     "raft": lambda spec, rows: {"method": distil_as_sft(spec, "raft"), "train.gate": "off"},

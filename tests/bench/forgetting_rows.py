@@ -52,6 +52,15 @@ def split_many_topics():
     return draw_each(train, topics, 120), draw_each(test, topics, 15)
 
 
+def split_trial_topics():
+    """For choosing settings: 20 messages on each of 10 topics that no reported run has."""
+    train, test = (format_messages(read_published(f"banking77/{name}.csv")) for name in ("train", "test"))
+    drawn = [train[index] for name in ("bank", "topics") for index in load_manifest()[f"{name}/train.jsonl"]["rows"]]
+    used = {row["answer"] for row in (*drawn, *split_many_topics()[0])}
+    topics = random.Random(0).sample(sorted({row["answer"] for row in train} - used), 10)
+    return draw_each(train, topics, 20), draw_each(test, topics, 30)
+
+
 def split_subjects():
     """MedMCQA's short questions, each with its subject."""
     rows = [
@@ -118,7 +127,7 @@ def split_sums():
 
 
 SPLITS = {"faq": split_faq, "many_topics": split_many_topics, "subjects": split_subjects, "new_facts": split_new_facts}
-SPLITS |= {"sums": split_sums}
+SPLITS |= {"sums": split_sums, "trial_topics": split_trial_topics}
 
 
 def find_rows(name):
