@@ -38,6 +38,11 @@ CALLED: dict[str, tuple[tuple[Any, ...], str, str]] = {
     "_generate_and_score_completions": ((DistillationTrainer,), "inputs", "the teacher has its own prompt"),
     "_generate_single_turn": (SAMPLING, "prompt_ids images multimodal_fields", "TRL samples with dropout"),
     "_get_num_items_in_batch": ((Trainer,), "batch_samples device", "replayed rows add to a step's tokens"),
+    "_get_per_token_logps_and_entropies": (
+        (GRPOTrainer,),
+        "model input_ids attention_mask logits_to_keep",
+        "TRL computes a prompt again for each of its rollouts",
+    ),
     "_get_train_sampler": (SAMPLING, "dataset", "TRL's samplers reshuffle after resuming"),
     "_issue_warnings_after_load": ((Trainer,), "load_result", "it warns about tied weights"),
     "_load_optimizer_and_scheduler": ((Trainer,), "checkpoint", "no callback loads an EMA teacher"),
