@@ -15,7 +15,7 @@ def test_pieces_give_the_table_and_answers_that_can_be_marked_again(tmp_path, mo
         {"question": asked, "answer": f"By column: {working}\n#### {working.split()[-1][:-1]}"}
         for working, asked in pairs
     ]
-    quick = ["evaluate.general=[lab_format]", "train.defaults.max_steps=2", "train.defaults.learning_rate=1e-4"]
+    quick = ["evaluate.general=[lab_format]", "train.defaults.max_steps=2"]
     monkeypatch.chdir(tmp_path)
     monkeypatch.setattr(worked, "draw_rows", lambda: (rows[:40], rows[40:60]))
     monkeypatch.setattr(worked, "MODEL", "lab")
