@@ -5,9 +5,10 @@
     python -m tests.bench.worked table         # prints it, and fills it into docs/worked.md
     python -m tests.bench.worked rescore       # the stored answers under today's rule, without a model
 
-Run the pieces from one folder, whose `runs` holds the store; each resumes after any stop. For two at a time, copy that
-folder after `refine`. GSM8K is read from the folder in REFINERY_DATA. The arms learn with bfloat16 arithmetic, so the
-CPU should have it.
+Run the pieces from one folder, whose `runs` holds the store; each resumes after any stop. An arm takes up to 15 GiB, so
+two at a time need 32, and a copy of that folder after `refine`. GSM8K is read from the folder in REFINERY_DATA. The
+arms learn with bfloat16 arithmetic, so the CPU should have it. On one core, a step on the refined rows takes 40 to 50
+seconds.
 
 The design, fixed before any test item was read:
 
@@ -22,7 +23,8 @@ The design, fixed before any test item was read:
     goal        met if that is at least 3 points, and the same difference in the mean of the skills is not below 0.
                 The gain counts as shown only if its interval excludes 0. Every arm is published, whatever it scores.
     limits      One seed, so the intervals cover the items and not the training. Own solutions are longer than the
-                references, so the refined arms learn more tokens.
+                references, so the refined arms learn more tokens. They may also take more steps, up to 250: their end
+                is read on training rows, and that of sft on validation rows.
 """
 
 import argparse
