@@ -106,6 +106,9 @@ class TrainParams(OpParams):
     until the task is learnt or stops improving, and then lets it fall; `epochs` and `max_steps` are its budget."""
     min_epochs: Annotated[float, Later] = Field(1.0, ge=0)
     """`schedule: until_learnt` makes at least this many passes, if its budget allows."""
+    rewritten_epochs: Annotated[float | None, Later] = Field(None, gt=0)
+    """At most this many passes if a step has rewritten the answers. `schedule: until_learnt` then reads training rows,
+    whose loss keeps falling while they are learnt by heart. Where every row kept its answer, `epochs` holds."""
     drift_prompts: Annotated[Literal["general_prompts", "lab_prompts"] | None, Later] = None
     """Log the drift during training: the KL divergence from the base model along its answers to the last 16 of these
     shipped prompts. A source that trains on the same file leaves them out with a `limit` of 384 or less. It is

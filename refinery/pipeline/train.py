@@ -180,6 +180,7 @@ class Jobs:
         starts from."""
         params = cast(TrainParams, varied(method.params, dict(point or {})))
         params = params.model_copy(update={"init": None}) if before else params  # only the first stage starts there
+        params = self._limit_epochs(data, params)
         teacher = getattr(params, "teacher", None)
         return TrainJob(
             name=name,
@@ -210,8 +211,17 @@ class Jobs:
         """Steps reword training rows alone, and the references' loss says little about a model that learns others."""
         if getattr(params, "end_by", "loss") != "loss":
             return self.rows(step, "validation") or (self.rows(SOURCE, "validation") if self.spec.source else [])
-        is_reworded = any(row.response != row.answer for row in self.rows(step, "train"))
-        return [] if is_reworded else self.rows(step, "validation")
+        return [] if self._is_rewritten(step) else self.rows(step, "validation")
+
+    def _limit_epochs(self, step: str, params: TrainParams) -> TrainParams:
+        """The job holds the outcome alone, so that two ways to the same training share a checkpoint."""
+        if params.rewritten_epochs is None:
+            return params
+        epochs = min(params.epochs, params.rewritten_epochs) if self._is_rewritten(step) else params.epochs
+        return params.model_copy(update={"epochs": epochs, "rewritten_epochs": None})
+
+    def _is_rewritten(self, step: str) -> bool:
+        return any(row.response != row.answer for row in self.rows(step, "train"))
 
 
 class Cells(Jobs):

@@ -184,6 +184,7 @@ def outline_finetuning(
     kl_rows = fit_kl_rows(settings, params.get("batch_size", settings.batch_size))
     anchored_with = {"kl_rows": kl_rows, **({"kl_start": kl_start} if kl_start else {}), **HOLDING, **PROTECTING}
     reason = "The recipe: SFT, plus the KL divergence from the base model along its own answers to general prompts."
+    reason += " rewritten_epochs: more would learn the solutions by heart;" if "rewritten_epochs" in params else ""
     reason += " kl_rows: such prompts per step; mu: the weight of their divergence;"
     reason += " kl_start: the share of the steps that pass without them;" if kl_start else ""
     reason += f" adam_beta1: less momentum drifts less; max_drift: where it {'warns' if kl_start else 'backs off'};"

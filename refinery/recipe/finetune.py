@@ -13,6 +13,7 @@ from refinery.pipeline.progress import to_stderr
 from refinery.recipe import cure, sections
 from refinery.recipe.aims import comparing
 from refinery.recipe.aims.documents import Asked, ask_about_documents
+from refinery.recipe.aims.solving import SOLVED_BUDGET
 from refinery.recipe.aims.testing import list_changed_skills, outline_tests
 from refinery.recipe.aims.training import check_writer, plan_training
 from refinery.recipe.cleaning import Cleaning, decide_cleaning, describe_faults, outline_cleaning
@@ -31,7 +32,7 @@ from refinery.recipe.given_rows import GivenRows, provide_file, provide_optional
 from refinery.recipe.options import RowOptions
 from refinery.recipe.outline import Block, Entry, merge_blocks
 from refinery.recipe.refine.documents import are_documents
-from refinery.recipe.rewriting import LAST_STEP, Rewriting, decide_rewriting, outline_rewriting
+from refinery.recipe.rewriting import LAST_STEP, Rewriting, asks_for_solutions, decide_rewriting, outline_rewriting
 from refinery.recipe.rows import Rows, survey_rows
 from refinery.recipe.sections import JudgeOptions, ModelOptions
 from refinery.recipe.settings import Settings
@@ -289,7 +290,7 @@ def outline_spec(
         recipe = cure.outline_finetuning(
             settings,
             refined,
-            training.params,
+            training.params | (SOLVED_BUDGET if rewriting.is_on and asks_for_solutions(rows, rewriting) else {}),
             baseline=baseline,
             has_facts=rows.aim.has_facts,
             is_reworded=training.rewords,

@@ -107,13 +107,17 @@ def _find_doubt(rows: Rows, judge: JudgeOptions) -> str | None:
     return next((doubt for doubt, holds in doubts.items() if holds), None)
 
 
+def asks_for_solutions(rows: Rows, rewriting: Rewriting) -> bool:
+    return can_solve(rows) and rewriting.purpose in (None, CLOSER)
+
+
 def outline_rewriting(
     rows: Rows, judge: JudgeOptions, rewriting: Rewriting, settings: Settings, data: str, writer: ModelOptions
 ) -> Block:
     """Steps that are off stand in the spec as comments. `data`: the step whose rows are rewritten."""
     if not rewriting.is_possible:
         return Block(graph=Entry(Block(), rewriting.reason))
-    if can_solve(rows) and rewriting.purpose in (None, CLOSER):
+    if asks_for_solutions(rows, rewriting):
         tier, tokens, has_writer = settings.tier, settings.rewrite_tokens, bool(writer.model)
         steps = outline_solving(rows, judge, data, LAST_STEP, tier=tier, max_tokens=tokens, has_writer=has_writer)
     else:

@@ -23,8 +23,9 @@ The design, fixed before any test item was read:
     goal        met if that is at least 3 points, and the same difference in the mean of the skills is not below 0.
                 The gain counts as shown only if its interval excludes 0. Every arm is published, whatever it scores.
     limits      One seed, so the intervals cover the items and not the training. Own solutions are longer than the
-                references, so the refined arms learn more tokens. They may also take more steps, up to 250: their end
-                is read on training rows, and that of sft on validation rows.
+                references, so the refined arms learn more tokens. They may also take more steps, up to two epochs:
+                their end is read on training rows, and that of sft on validation rows. That limit was set once base
+                and sft had been tested, and before either refined arm was.
 """
 
 import argparse

@@ -210,3 +210,10 @@ def test_the_four_papers_run_to_their_report_on_the_lab():
     assert len(list((folder / "models").iterdir())) == 3 * len(arms)
     report = (folder / "report.md").read_text()
     assert re.search(r"(?m)^## (.*)", report)[1] == "Methods compared" and report.count("What was gained and") == 1
+
+
+@pytest.mark.parametrize(("options", "epochs"), [({}, 2), ({"purpose": "shorten"}, None)])
+def test_the_methods_that_learn_the_models_solutions_get_two_epochs(options, epochs):
+    spec = refinery.init(write_rows("sums.jsonl", worked()), "lab", methods="anchored,sft_refined,dart", **options)
+    limits = {name: method.params.rewritten_epochs for name, method in spec.train.methods.items()}
+    assert limits == {"sft": None, "anchored": epochs, "sft_refined": epochs, "dart": None, "dart_prompted": None}

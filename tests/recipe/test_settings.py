@@ -104,6 +104,19 @@ def test_validation_is_read_unless_the_answers_are_reworded(is_reworded, read, m
     assert list(job.validation) == rows[:read]
 
 
+@pytest.mark.parametrize(("is_rewritten", "epochs", "trained"), [(True, 5, 2), (True, 1, 1), (False, 5, 5)])
+def test_rewritten_epochs_limit_only_rewritten_rows(is_rewritten, epochs, trained, monkeypatch):
+    file = refinery.init(write_rows("rows.jsonl", labelled()), "lab")._file
+    rows = [row if is_rewritten else replace(row, response=row.answer) for row in make_examples()]
+    monkeypatch.setattr(RunContext, "examples", lambda *_: rows)
+
+    def build_job(*keys):
+        spec = refinery.load_spec(file, [f"train.defaults.{key}" for key in keys])
+        return Cells(spec, RunContext(Store(spec.store_path), "", Progress())).cell("sft", 0, {}).jobs[0]
+
+    assert build_job(f"epochs={epochs}", "rewritten_epochs=2").params == build_job(f"epochs={trained}").params
+
+
 @pytest.mark.slow
 def test_the_forecast_counts_seeds_and_budget_and_needs_a_cpu(monkeypatch):
     monkeypatch.setattr(forecast, "time_token", lambda model, dtype: 1e-3)

@@ -10,6 +10,7 @@ from typing import Any
 from refinery.errors import UserError, check_known
 from refinery.lab import PROMPTS
 from refinery.recipe import cure
+from refinery.recipe.aims.solving import SOLVED_BUDGET
 from refinery.recipe.earlier import PREFIX as EARLIER
 from refinery.recipe.outline import Block, Entry, Lines, merge_blocks
 from refinery.recipe.rewriting import LAST_STEP, SENTENCE, are_english, find_obstacle, outline_reader
@@ -136,7 +137,9 @@ def _set_up(name: str, conditions: Conditions, recipe: Block) -> tuple[str, Setu
     if name == REFINED:
         step = _value(recipe.get("graph", {})).get(LAST_STEP)
         cure = conditions.fixed_form or "they are not rewritten without --rewrite"
-        refined = Setup({"data": LAST_STEP}, reason="Plain SFT on the rewritten answers.")
+        anchored = _value(_value(_value(recipe["train"])["methods"]).get(RECIPE, {}))
+        budget = {key: anchored[key] for key in SOLVED_BUDGET if key in anchored}
+        refined = Setup({"data": LAST_STEP, **budget}, reason="Plain SFT on the rewritten answers.")
         return "sft", refined if step is not None and step.enabled else Setup(refusal=cure)
     params: Any = catalog.method(method := ALIASES.get(name, name)).Params
     return method, params.set_up(conditions)

@@ -20,6 +20,8 @@ SAMPLES = {"gpu": 4, "server": 2}
 """In each stage. A CPU writes one."""
 FORM_SAMPLE = 200
 """Answers that tell a file's form."""
+SOLVED_BUDGET = {"rewritten_epochs": 2}
+"""For a method that learns the solutions. No validation row has one, so nothing else would end it before its budget."""
 
 
 def can_solve(rows: Rows) -> bool:
