@@ -130,7 +130,7 @@ def run_compared(piece, more=()):
 
 def run_apart(piece):
     """Score one model alone: a large one and its base then need not share a machine."""
-    spec = load_piece(piece._replace(arm="anchored"))
+    spec = load_piece(piece._replace(arm="anchored") if piece.arm == BASE else piece)
     if piece.arm == BASE:
         store, described = Store(spec.store_path), {}
         checkpoint = store.checkpoint(record_base(spec, store, ""))
@@ -150,8 +150,9 @@ def score_checkpoint(spec, store, checkpoint, skill_items):
     for names, limit in ((spec.evaluate.domain, None), (spec.evaluate.general, skill_items)):
         settings = spec.evaluate.model_copy(update={"limit": limit})
         weights = Weights(spec.model_ref.at(checkpoint["path"]), settings, spec.model, shelf)
+        sizes = limit and dict.fromkeys(names, limit)  # a staged skill would stop at the items of a mean
         with progress.during("evaluate"):
-            evaluate(checkpoint["fingerprint"], weights, names, settings, **options)
+            evaluate(checkpoint["fingerprint"], weights, names, settings, sizes=sizes, **options)
     arm = items.arm(store, checkpoint["name"], [checkpoint])
     return format_scores(items.read([arm], kinds).found, arm.name)
 

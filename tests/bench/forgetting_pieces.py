@@ -75,7 +75,7 @@ SHORT_SUMS = [f"{key}=128" for key in SUM_LIMITS]
 TRIALS = {"brief": (1, 0), "brief_sums": (1, 53), "longer": (4, 0), "longer_sums": (4, 53)}
 """The recipe with these least epochs, and so many sums among its anchors. Fixed before the runs: more epochs are taken
 if they add 2 points of the task, and sums if they add 5 of maths; neither may cost 2 of the other."""
-MATHS_ALONE = ["evaluate.general=[skills_maths]", "evaluate.skill_items=all"]
+MATHS_ALONE = ["evaluate.general=[skills_maths]", "evaluate.skill_items=staged", *BFLOAT16]
 ROUND_ARMS = dict.fromkeys(["sft", "sdft", "anchored"], 1)
 UNMERGED = "train.defaults.lora={merge: false}"
 LENGTHS_3B = ["evaluate.lengths.skills_thinking=1024", "evaluate.lengths.skills_code=192"]
@@ -88,7 +88,7 @@ DOMAINS = {
     "faq350": Domain("faq", GRANITE, FAQ_ARMS, FAQ, None, aim="knowledge", writer=SMOLLM3, is_compared=True),
     "cities": Domain("new_facts", SMALL, FACT_ARMS, [], None, is_compared=True),
     "sums": Domain("sums", SMALL, {"sft": 1} | WRITER_ARMS, SHORT_SUMS, None, is_compared=True),
-    "trials": Domain("trial_topics", SMALL, dict.fromkeys(TRIALS, 2), MATHS_ALONE, None),
+    "trials": Domain("trial_topics", SMALL, dict.fromkeys(TRIALS, 2) | {BASE: 1}, MATHS_ALONE, None, skill_items=160),
     "rounds": Domain("new_facts", SMALL, ROUND_ARMS, [FEW], None, earlier=("topics", "subjects")),
     "many": Domain("many_topics", SMALL, {"anchored": 1}, [FEW], None, is_timed=True),
     "topics3000": Domain("topics", SMOLLM3, {"anchored": 1, BASE: 1}, SHORT_3B, None, skill_items=12),
