@@ -22,7 +22,8 @@ from tests.bench.forgetting_scores import (
 
 PAGE = Path(__file__).parents[2] / "docs" / "results.md"
 PAGES = [PAGE, PAGE.parents[1] / "README.md"]
-PAGES += [Path(__file__).parent / "results" / "tables" / name for name in ("by_skill.md", "fixed_rate.md")]
+TABLE_PAGES = Path(__file__).parent / "results" / "tables"
+PAGES += [TABLE_PAGES / name for name in ("by_skill.md", "fixed_rate.md", "trials.md")]
 COUNTERPARTS = {
     "public_mmlu": ("MMLU", "skills_knowledge"),
     "public_ifeval": ("IFEval", "skills_instructions"),
