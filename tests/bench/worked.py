@@ -7,8 +7,8 @@
 
 Run the pieces from one folder, whose `runs` holds the store; each resumes after any stop. An arm takes up to 15 GiB, so
 two at a time need 32, and a copy of that folder after `refine`. GSM8K is read from the folder in REFINERY_DATA. The
-arms learn with bfloat16 arithmetic, so the CPU should have it. On one core, a step on the refined rows takes 40 to 50
-seconds.
+arms learn with bfloat16 arithmetic, so the CPU should have it. On one core, a step on the refined rows takes 40 to 55
+seconds, and an arm's test half an hour.
 
 The design, fixed before any test item was read:
 
