@@ -287,10 +287,11 @@ def outline_spec(
     data = MIXED if earlier else training.data
     if training.is_anchored:
         refined = None if data == cleaning.last_step else data
+        learns_solutions = rewriting.is_on and asks_for_solutions(rows, rewriting.purpose)
         recipe = cure.outline_finetuning(
             settings,
             refined,
-            training.params | (SOLVED_BUDGET if rewriting.is_on and asks_for_solutions(rows, rewriting) else {}),
+            training.params | (SOLVED_BUDGET if learns_solutions else {}),
             baseline=baseline,
             has_facts=rows.aim.has_facts,
             is_reworded=training.rewords,

@@ -76,7 +76,7 @@ def decide_rewriting(
         chosen = choose_purpose(purpose, are_english=are_english(rows))
         tested = "Rows that are tested or validated on keep theirs; to change those too, run `refinery refine` first."
         described = f"{describe_purpose(chosen)} {describe_checks(rows, chosen, judge, writer)}"
-        if chosen is CLOSER and can_solve(rows):
+        if asks_for_solutions(rows, chosen):
             described = f"{describe_solving(rows, has_writer=bool(writer.model))}."
         return Rewriting(True, True, f"{described} {tested}", chosen)
     if never:
@@ -107,8 +107,8 @@ def _find_doubt(rows: Rows, judge: JudgeOptions) -> str | None:
     return next((doubt for doubt, holds in doubts.items() if holds), None)
 
 
-def asks_for_solutions(rows: Rows, rewriting: Rewriting) -> bool:
-    return can_solve(rows) and rewriting.purpose in (None, CLOSER)
+def asks_for_solutions(rows: Rows, purpose: RewritePurpose | None) -> bool:
+    return can_solve(rows) and purpose in (None, CLOSER)
 
 
 def outline_rewriting(
@@ -117,7 +117,7 @@ def outline_rewriting(
     """Steps that are off stand in the spec as comments. `data`: the step whose rows are rewritten."""
     if not rewriting.is_possible:
         return Block(graph=Entry(Block(), rewriting.reason))
-    if asks_for_solutions(rows, rewriting):
+    if asks_for_solutions(rows, rewriting.purpose):
         tier, tokens, has_writer = settings.tier, settings.rewrite_tokens, bool(writer.model)
         steps = outline_solving(rows, judge, data, LAST_STEP, tier=tier, max_tokens=tokens, has_writer=has_writer)
     else:

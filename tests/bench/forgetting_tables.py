@@ -19,11 +19,11 @@ from tests.bench.forgetting_scores import (
     select_panels,
     to_panels,
 )
+from tests.bench.table_lines import RESULTS
 
 PAGE = Path(__file__).parents[2] / "docs" / "results.md"
 PAGES = [PAGE, PAGE.parents[1] / "README.md"]
-TABLE_PAGES = Path(__file__).parent / "results" / "tables"
-PAGES += [TABLE_PAGES / name for name in ("by_skill.md", "fixed_rate.md", "trials.md")]
+PAGES += [RESULTS / name for name in ("by_skill.md", "fixed_rate.md", "trials.md")]
 COUNTERPARTS = {
     "public_mmlu": ("MMLU", "skills_knowledge"),
     "public_ifeval": ("IFEval", "skills_instructions"),

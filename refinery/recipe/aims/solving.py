@@ -21,7 +21,7 @@ SAMPLES = {"gpu": 4, "server": 2}
 FORM_SAMPLE = 200
 """Answers that tell a file's form."""
 SOLVED_BUDGET = {"rewritten_epochs": 2}
-"""For a method that learns the solutions. No validation row has one, so nothing else would end it before its budget."""
+"""For a method that learns the solutions. No validation row has one, and the training rows seldom end it early."""
 
 
 def can_solve(rows: Rows) -> bool:
