@@ -86,7 +86,7 @@ DOMAINS = {
     "topics": Domain("topics", SMALL, dict.fromkeys(FAMILY, 3), [FEW], None),
     "topics350": Domain("topics", GRANITE, dict.fromkeys(FAMILY, 1), [FEW], None),
     "faq350": Domain("faq", GRANITE, FAQ_ARMS, FAQ, None, aim="knowledge", writer=SMOLLM3, is_compared=True),
-    "cities": Domain("new_facts", SMALL, FACT_ARMS, [], None, is_compared=True),
+    "cities": Domain("new_facts", SMALL, FACT_ARMS | WRITER_ARMS, [], None, is_compared=True),
     "sums": Domain("sums", SMALL, {"sft": 1} | WRITER_ARMS, SHORT_SUMS, None, is_compared=True),
     "trials": Domain("trial_topics", SMALL, dict.fromkeys(TRIALS, 2) | {BASE: 1}, MATHS_ALONE, None, skill_items=160),
     "rounds": Domain("new_facts", SMALL, ROUND_ARMS, [FEW], None, earlier=("topics", "subjects")),
