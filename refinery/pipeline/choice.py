@@ -51,16 +51,21 @@ def _rising(score: Score) -> Score:
 
 def weigh(tried: Sequence[Tried], select: SelectSpec) -> dict[str, Any] | None:
     """Return the candidate with the best sum of its validation score and its weighted change of general skill, the
-    first on a tie. A loss has no points, so it counts as the best loss's share of it."""
-    losses = [each.domain.value for each in tried if each.domain and not each.domain.higher_is_better]
+    first on a tie."""
+    scores = [each.domain for each in tried if each.domain]
 
     def worth(each: Tried) -> float:
-        task = each.domain.value if each.domain else 0.0
-        if losses:
-            task = min(losses) / task if task else 1.0
+        task = _rate_task(each.domain, scores, select.tie_rows) if each.domain else 0.0
         return round(task + select.weigh * each.general, 9)
 
     return max(tried, key=worth).point if tried else None
+
+
+def _rate_task(score: Score, among: Sequence[Score], tie_rows: int) -> float:
+    values = [each.value for each in among]
+    if score.higher_is_better:
+        return min(max(values), score.value + tie_rows / score.n)
+    return min(values) / score.value if score.value else 1.0  # a loss has no points: the best loss's share of it
 
 
 def find_only_sound(drifts: Sequence[float | None], select: SelectSpec) -> int | None:

@@ -202,6 +202,7 @@ def outline_finetuning(
     choice += " skill, both on items that the final test does not use."
     select = Block(among=Entry(["anchored", "sft"] if baseline else ["anchored"], choice), weigh=WEIGH)
     if baseline:
+        select["tie_rows"] = Entry(1, "a lead of one validation row is taken for chance")
         select["max_drift"] = Entry(HOLDING["max_drift"], "one that drifts further must validate better to be weighed")
     if is_reworded:  # no row is left to validate on, so the choice would not see that the baseline knows one wording
         select = Block(among=Entry(["anchored"], "its weights go to runs/NAME/model"))

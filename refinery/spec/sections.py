@@ -68,6 +68,9 @@ class SelectSpec(Section):
     items that the final test does not use, as with `keep`; a gain counts as 0. Tuned settings go by validation
     alone."""
 
+    tie_rows: NonNegativeInt = 0
+    """With `weigh`: a lead of this many validation rows is taken for chance, and only the rest of a lead counts. Among
+    six rows, one is otherwise worth 17 points. It does not apply to a loss."""
     max_drift: PositiveFloat | None = None
     """With `weigh`: if one candidate's drift ended within this and every other's above it, and none of those has a
     better validation score, it is chosen without the items of general skill. Needs `drift_prompts`."""

@@ -80,6 +80,25 @@ def test_weigh_trades_the_task_against_general_skill(recipe, plain, is_loss, cho
     assert weigh(both, SelectSpec(among=["recipe", "plain"], weigh=0.5)) == {"method": chosen}
 
 
+@pytest.mark.parametrize(
+    ("recipe", "plain", "tie_rows", "chosen"),
+    [
+        ((1, -0.02), (2, -0.08), 0, "plain"),
+        ((1, -0.02), (2, -0.08), 1, "recipe"),
+        ((1, -0.02), (3, -0.08), 1, "plain"),  # the second row of its lead counts
+        ((1, -0.02), (3, -0.40), 1, "recipe"),  # but not the first: 17 points against 19
+        ((2, -0.08), (1, -0.02), 1, "plain"),  # whoever trails
+        ((1, -0.08), (2, -0.02), 2, "plain"),  # and it gets no lead by that
+    ],
+)
+def test_a_lead_of_few_among_six_rows_is_taken_for_chance(recipe, plain, tie_rows, chosen):
+    both = [
+        Tried({"method": name}, Score("c", "heldout_validation", "acc", right / 6, 0, 1, 6, "f"), general)
+        for name, (right, general) in {"recipe": recipe, "plain": plain}.items()
+    ]
+    assert weigh(both, SelectSpec(among=["recipe", "plain"], weigh=0.5, tie_rows=tie_rows)) == {"method": chosen}
+
+
 def test_general_change_counts_gains_only_if_asked():
     base, scores = {"maths": 0.8, "quiz": 0.4}, {"maths": 0.6, "quiz": 0.7, "untestable": 0.0}
     assert general_change(scores, base, with_gains=True) == pytest.approx(0.05)

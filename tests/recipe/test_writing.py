@@ -67,6 +67,7 @@ def test_spec_for_each_kind_of_rows(rows, steps, domain, select):
     assert [step.op for step in spec.graph.values()] == [*steps, "generate"]
     assert spec.evaluate.domain == domain and (spec.train.select.check, spec.train.select.by) == select
     control, cure = (spec.train.methods[name] for name in reversed(spec.train.select.among))
+    assert spec.train.select.tie_rows == 1
     assert (control.method, control.data, cure.data) == ("sft", "source", "grounded" if steps else "source")
     uncommented = spec._file.read_text().replace("    # replay:", "    replay:")
     spec._file.write_text(uncommented)
