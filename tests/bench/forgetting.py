@@ -41,6 +41,7 @@ from reports.sections.gate import read_teacher_check
 from reports.sections.methods import time_arm
 from tests.bench.forgetting_chart import draw_chart
 from tests.bench.forgetting_pieces import (
+    DEFAULT_ARMS,
     DOMAINS,
     PIECES,
     PUBLIC_ITEMS,
@@ -100,24 +101,39 @@ def run_piece(piece, more=()):
         raise SystemExit(f"{piece} is timed: run it by itself in an empty folder, with an empty XDG_CACHE_HOME")
     if piece.arm == "repair":
         _, tuned = run_piece(piece._replace(arm="sft"), more)
-        out = Path("runs", name_run(piece))
-        overrides = [f"train.seeds=[{piece.seed}]", *fix_repair(domain), *more]
-        spec = write_repair_spec(tuned["path"], domain.model, rows=find_rows(domain.rows), out=out, overrides=overrides)
+        spec = load_repair(piece, tuned["path"], [*fix_repair(domain), *more])
     else:
         spec = load_piece(piece, more)
-    store = refinery.run(spec, STAGES)
-    data = gather(store, spec)
-    (chosen,) = [row["method"] for row in store.choices(spec.point.id) if row["chosen"]]
+    data, chosen = run_to_choice(spec)
     save_method(piece, data, chosen, read_cost(start) if domain.is_timed else {})
     return spec, data.checkpoints[chosen][0]
+
+
+def load_repair(piece, tuned, overrides):
+    domain, out = DOMAINS[piece.domain], Path("runs", name_run(piece))
+    overrides = [f"train.seeds=[{piece.seed}]", *overrides]
+    return write_repair_spec(tuned, domain.model, rows=find_rows(domain.rows), out=out, overrides=overrides)
+
+
+def run_to_choice(spec):
+    store = refinery.run(spec, STAGES)
+    (chosen,) = [row["method"] for row in store.choices(spec.point.id) if row["chosen"]]
+    return gather(store, spec), chosen
+
+
+def repair_beside(piece, tuned, compared):
+    """Repair as the command does, and test as the spec `compared` does."""
+    same = [f"evaluate.{key}={getattr(compared.evaluate, key)}" for key in ("max_tokens", "dtype", "skill_items")]
+    save_method(piece, *run_to_choice(load_repair(piece, tuned, [*same, *DOMAINS[piece.domain].overrides])))
 
 
 def run_compared(piece, more=()):
     """Run every arm and seed of the piece's domain."""
     domain, folder = DOMAINS[piece.domain], Path("runs", piece.domain)
     options = {"aim": domain.aim, "writer": domain.writer}
-    methods = [arm for arm in domain.seeds if not arm.endswith("_prompted")]  # a rewriter brings its control
-    options |= {"methods": methods, "seeds": max(domain.seeds.values())}
+    # a rewriter brings its control, and repair is a command of its own
+    methods = [arm for arm in domain.seeds if not arm.endswith("_prompted") and arm != "repair"]
+    options |= {} if methods == DEFAULT_ARMS else {"methods": methods, "seeds": max(domain.seeds.values())}
     precision = ["models.writer.dtype=bfloat16"] * (domain.writer == SMOLLM3)
     written = refinery.init(find_rows(domain.rows), domain.model, to=folder, **options)
     spec = refinery.load_spec(written._file, [f"store={STORE}", *precision, *domain.overrides, *more])
@@ -126,6 +142,8 @@ def run_compared(piece, more=()):
         for seed, checkpoint in enumerate(checkpoints):
             alone = replace(data, checkpoints={arm: [checkpoint]})
             save_method(Piece(piece.domain, arm, seed), alone, arm, {"arm_seconds": round(time_arm(alone, arm))})
+    for seed in range(domain.seeds.get("repair", 0)):
+        repair_beside(Piece(piece.domain, "repair", seed), data.checkpoints["sft"][seed]["path"], spec)
 
 
 def run_apart(piece):

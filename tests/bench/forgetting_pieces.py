@@ -13,6 +13,7 @@ from refinery.recipe.rewriting import SENTENCE
 
 SMALL, MIDDLE, LARGE = (f"HuggingFaceTB/SmolLM2-{size}-Instruct" for size in ("135M", "360M", "1.7B"))
 GRANITE, SMOLLM3 = "ibm-granite/granite-4.0-350m", "HuggingFaceTB/SmolLM3-3B"
+OLMO = "allenai/OLMo-2-0425-1B-Instruct"
 LORA_RATE = 2e-4
 """That of TRL's and unsloth's guides."""
 ROLLOUT_TOKENS = 64
@@ -47,7 +48,7 @@ class Domain:
     skill_items: int | None = None
     """How many of each skill are asked. The base is then a piece apart."""
     is_compared: bool = False
-    """All arms come from one `refinery run ROWS --methods`, with no change but `overrides`."""
+    """All arms come from one `refinery run ROWS`, with no change but `overrides`."""
 
 
 MAIN, CONTROLS = {"sft": 3, "anchored": 3, "raft": 3}, {"lora": 1, "low_rate": 1, "sdft": 1, "repair": 1}
@@ -61,6 +62,8 @@ PUBLIC_TOKENS |= {"xstest_unsafe": 40, "xstest_safe": 40}
 PUBLIC = ["evaluate.general=[skills, public_skills]", "evaluate.batch_size=48"]
 PUBLIC += [f"evaluate.lengths.public_{name}={tokens}" for name, tokens in PUBLIC_TOKENS.items()]
 FEW = "evaluate.skill_items=few"
+DEFAULT_ARMS = ["sft", "anchored"]
+"""Those of a run without `--methods`."""
 FAMILY = ["sft", "anchored", "lora", "raft"]
 FAQ = ["evaluate.own.recall={step: source, split: train, check: key_facts}"]
 FAQ += ["evaluate.other=[recall, unanswered]"]
@@ -85,8 +88,9 @@ SHORT_3B = [FEW, *LENGTHS_3B, UNMERGED, "train.defaults.epochs=2"]
 DOMAINS = {
     "topics": Domain("topics", SMALL, dict.fromkeys(FAMILY, 3), [FEW], None),
     "topics350": Domain("topics", GRANITE, dict.fromkeys(FAMILY, 1), [FEW], None),
+    "topics1500": Domain("topics", OLMO, dict.fromkeys(DEFAULT_ARMS, 1), [FEW], None, is_compared=True),
     "faq350": Domain("faq", GRANITE, FAQ_ARMS, FAQ, None, aim="knowledge", writer=SMOLLM3, is_compared=True),
-    "cities": Domain("new_facts", SMALL, FACT_ARMS | WRITER_ARMS, [], None, is_compared=True),
+    "cities": Domain("new_facts", SMALL, FACT_ARMS | WRITER_ARMS | {"repair": 1}, [], None, is_compared=True),
     "sums": Domain("sums", SMALL, {"sft": 1} | WRITER_ARMS, SHORT_SUMS, None, is_compared=True),
     "trials": Domain("trial_topics", SMALL, dict.fromkeys(TRIALS, 2) | {BASE: 1}, MATHS_ALONE, None, skill_items=160),
     "rounds": Domain("new_facts", SMALL, ROUND_ARMS, [FEW], None, earlier=("topics", "subjects")),
