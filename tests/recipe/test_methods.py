@@ -49,6 +49,19 @@ def list_ops(spec, method):
     return [spec.graph[name].op for name in reversed(list_needed(spec, method)[0])]
 
 
+@pytest.mark.parametrize(("is_fast", "trained", "saved"), [(True, "bfloat16", "float32"), (False, "auto", "auto")])
+def test_a_rewriter_that_trains_in_bfloat16_on_a_cpu_is_saved_and_run_unrounded(monkeypatch, is_fast, trained, saved):
+    monkeypatch.setattr("refinery.recipe.fit.find_machine", lambda: Machine("cpu", 64 * GIB, fast_bfloat16=is_fast))
+    spec = refinery.init(write_rows("sums.jsonl", worked()), write_model(), methods="dart,agent")
+    own = spec.models["self"]
+    for name in ("dart_rewriter", "agent_rewriter"):
+        params, model = spec.rewriters[name].params, spec.models[name]
+        assert (own.dtype, params.dtype, params.save_dtype, model.dtype) == (trained, trained, saved, saved)
+        assert model.batch_size == own.batch_size // (2 if is_fast else 1)
+        assert model.model_copy(update={"from_": None, "dtype": own.dtype, "batch_size": own.batch_size}) == own
+    assert spec.train.methods["dart"].params.save_dtype == "auto"
+
+
 def test_each_paper_is_whole_and_a_rewriter_has_its_prompted_control():
     spec = refinery.init(write_rows("sums.jsonl", worked()), write_model(), methods=PAPERS, seeds=3)
     assert spec._file.name == "sums_methods.yaml" and spec.train.seeds == [0, 1, 2]
@@ -64,7 +77,6 @@ def test_each_paper_is_whole_and_a_rewriter_has_its_prompted_control():
         trained, prompted = (spec.graph[f"{arm}_written"].params for arm in (name, f"{name}_prompted"))
         rewriter = spec.rewriters[trained.model].params
         assert trained.model_copy(update={"model": "self"}) == prompted and trained.prompt == rewriter.prompt
-        assert spec.models[trained.model].model_copy(update={"from_": None}) == spec.models["self"]
         assert rewriter.check == "number" and (name, f"{name}_prompted") in spec.report.comparisons
     sdft = spec.train.methods["sdft"].params
     assert (sdft.end_by, sdft.skip_tokens, sdft.max_completion_length) == ("number", 3, spec.evaluate.max_tokens)

@@ -151,7 +151,7 @@ def _write_in(
     """Warns if rounding loses much of `updates`, by default the change since `remember_weights`."""
     import torch
 
-    cure = "raise `learning_rate`, or set `save_dtype: float32` and `evaluate.dtype: float32`"
+    cure = "raise `learning_rate`, or set `save_dtype: float32` and `evaluate.dtype: float32` (a rewriter: in `models`)"
     updates = full_updates(model) if updates is None else updates
     kept = check_rounding(updates, dtype, f"checkpoint {folder.name[:8]}", cure)
     cast_parameters(model, getattr(torch, dtype))

@@ -26,6 +26,7 @@ from trainers.steering.marks import choose_prose_marking
 BASELINE, RECIPE, LORA, REFINED = "sft", "anchored", "lora", "sft_refined"
 ALIASES = {"agent": "rewriting_agent"}
 GENERAL_ANSWERS, GENERAL_ROWS = "general_answers", 128
+ROUNDING = "bfloat16 would round most of its small update away"
 
 
 @dataclass(frozen=True)
@@ -149,6 +150,7 @@ def _list_shared_keys(recipe: Block) -> dict[str, Any]:
     """Return those of `train.defaults` that a rewriter needs too. Steps load its weights whole."""
     defaults = _value(_value(recipe["train"])["defaults"])
     keys = {key: _value(defaults[key]) for key in ("drift_prompts", "dtype", "save_dtype", "lora") if key in defaults}
+    keys |= {"save_dtype": Entry("float32", ROUNDING)} if keys.get("dtype") == "bfloat16" else {}
     return keys | ({"lora": {**keys["lora"], "merge": True}} if "lora" in keys else {})
 
 
@@ -204,13 +206,20 @@ def outline_comparison(recipe: Block, arms: Arms, settings: Settings) -> Block:
     outline |= {"rewriters": arms.rewriters} if arms.rewriters else {}
     models = _value(outline["models"])
     for name in arms.rewriters:
-        models[name] = Entry({"from": name, **_value(models["self"])}, "it runs as its control does")
+        models[name] = _outline_rewriter_model(name, _value(models["self"]))
     train, evaluate = _value(outline["train"]), _value(outline["evaluate"])
     train["methods"] = arms.methods
     train["select"] = Block({key: each for key, each in _value(train["select"]).items() if key in ("check", "by")})
     if "skill_items" in evaluate:
         evaluate["skill_items"] = Entry("all" if settings.tier == "gpu" else "few", "the same items for every arm")
     return _without_unread(outline)
+
+
+def _outline_rewriter_model(name: str, control: Mapping[str, Any]) -> Entry:
+    if control.get("dtype") != "bfloat16":
+        return Entry({"from": name, **control}, "it runs as its control does")
+    fewer = {"batch_size": max(1, control["batch_size"] // 2)} if "batch_size" in control else {}
+    return Entry({"from": name, **control, **fewer, "dtype": "float32"}, ROUNDING)
 
 
 def _without_unread(outline: Block) -> Block:
