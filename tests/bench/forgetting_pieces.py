@@ -73,8 +73,8 @@ FACT_ARMS = dict.fromkeys(["sft", "raft", "sdft", "osf", "anchored"], 1)
 WRITER_ARMS = dict.fromkeys(["dart", "dart_prompted", "agent", "agent_prompted"], 1)
 SUM_LIMITS = ["evaluate.max_tokens", *(f"graph.{arm}_written.max_tokens" for arm in WRITER_ARMS)]
 SUM_LIMITS += [f"rewriters.{name}_rewriter.max_completion_length" for name in ("dart", "agent")]
-SHORT_SUMS = [f"{key}=128" for key in SUM_LIMITS]
-"""Three times the longest reference. At the written 512, a CPU would take four times as long."""
+SHORT_SUMS = [f"{key}=256" for key in SUM_LIMITS]
+"""Six times the longest reference. At the written 512, a CPU would take twice as long; 128 cuts most rollouts off."""
 TRIALS = {"brief": (1, 0), "brief_sums": (1, 53), "longer": (4, 0), "longer_sums": (4, 53)}
 """The recipe with these least epochs, and so many sums among its anchors. Fixed before the runs: more epochs are taken
 if they add 2 points of the task, and sums if they add 5 of maths; neither may cost 2 of the other."""

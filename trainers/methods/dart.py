@@ -15,13 +15,13 @@ target's own wording, a text's likelihood does not measure its quality: audit th
 
 from collections.abc import Sequence
 from dataclasses import replace
-from typing import Any, ClassVar, Literal
+from typing import Annotated, Any, ClassVar, Literal
 
 from pydantic import Field
 
 from refinery.errors import UserError
 from refinery.ops import rewrite
-from refinery.params import Template
+from refinery.params import Later, Template
 from trainers.job import Run
 from trainers.rl import penalties as texts
 from trainers.rl import reward_dart as dart
@@ -53,6 +53,9 @@ class Params(RewriterParams):
     beta: float = Field(0.001, ge=0)
     alignment_weight: float = Field(1.0, ge=0)
     """w_A: the reward's weight of alignment with the target model."""
+    alignment_bound: Annotated[dart.Bound, Later] = "clip"
+    """How the alignment is kept between -1 and 1. softsign still ranks rewrites that are far from the original's
+    likelihood; use it if reward/alignment stays at -1 or 1."""
     learnability_weight: float = Field(0.0, ge=0)
     """w_L. Like leak_cost, it applies only if `check` finds a short answer in the rewrite and the reference."""
     leak_cost: float = Field(1.0, ge=0)
@@ -93,6 +96,8 @@ class Params(RewriterParams):
     def set_up(cls, conditions: Conditions) -> Setup:
         if (setup := super().set_up(conditions)).refusal:
             return setup
+        # a right rewrite must earn more than a wrong one, however unlikely the model finds it
+        setup = setup.add(alignment_bound="softsign", alignment_weight=0.5)
         if conditions.are_short or not conditions.are_worked:  # no reasoning precedes them, and they set no length
             setup = setup.add(leak_cost=0, length_cost=0)
         steps = cls.outline_rewriting(conditions, "dart")
@@ -139,7 +144,7 @@ class _Judge:
         self._look_around()
         flat = [(g.place, text, whole) for g in groups for text, whole in zip(g.texts, g.whole, strict=True)]
         of = [self.subjects[place] for place, _, _ in flat]
-        check = self.params.check
+        check, bound = self.params.check, self.params.alignment_bound
         gates = [right(check, text, whole, s.reference) for (_, text, whole), s in zip(flat, of, strict=True)]
         words = [self.target.words(text) for _, text, _ in flat]
         likely = self.target.mean_log_probs([(s.question, ids) for s, ids in zip(of, words, strict=True)])
@@ -159,7 +164,7 @@ class _Judge:
             made.told["gate"].append(float(gate))
             gain = 0.0
             if gate:
-                gain = dart.alignment(own, original, self.scale)  # type: ignore[arg-type]
+                gain = dart.alignment(own, original, self.scale, bound)  # type: ignore[arg-type]
                 made.told["alignment"].append(gain)
                 made.told["learnability"] += [learnt[i]] if i in learnt else []
             rewards.append(dart.reward(gate, gain, learnt.get(i, 0.0), penalties, self.weights))

@@ -19,14 +19,15 @@ separately.
 
 from collections.abc import Sequence
 from dataclasses import replace
-from typing import Any, ClassVar, Literal
+from typing import Annotated, Any, ClassVar, Literal
 
 from pydantic import Field
 
+from refinery.checks.worked.review import find_flaw
 from refinery.errors import UserError
 from refinery.models import tokens
 from refinery.ops import rewrite
-from refinery.params import EncoderName, Template
+from refinery.params import EncoderName, Later, Template
 from refinery.templates import render
 from trainers.job import Run
 from trainers.params import LearningRate, LoraParams, or_switch
@@ -43,6 +44,7 @@ TEACHER = "the model before training"
 VARIABLES = ("reference", "candidate")
 SMALLEST_JUDGE = 1e9
 """Parameters of the smallest model in the paper."""
+CALCULATIONS = ("number", "math")
 
 JUDGE_PROMPT = """\
 You check solutions. Below are a problem, the final answer that is known to be right, and a solution. Is the reasoning \
@@ -101,6 +103,9 @@ class Params(RewriterParams):
     The paper names an embedding model."""
     judge: bool = True
     """Let the target itself judge the reasoning of rewrites whose answer is right."""
+    checks_working: Annotated[bool, Later] = False
+    """Reasoning is also unsound if the rules for worked answers find a flaw, such as lost working or a false equation.
+    Without this or a judge, the bare result earns the full reward, and the rewriter learns to write nothing else."""
     judge_prompt: Template = JUDGE_PROMPT
     """Template over an example's fields, `reference` and `candidate`; must ask for YES or NO."""
     judge_unknown: Literal["strict", "lenient"] = "strict"
@@ -126,8 +131,11 @@ class Params(RewriterParams):
             conditions = replace(conditions, prompts={"rewrite": rewrite.PROMPT})
         reason = "The rewriting agent: an adapter learns by RL to write right answers that are likely and varied."
         setup = replace(setup, steps=cls.outline_rewriting(conditions, "agent"), reason=reason)
-        unjudged = "a model under 1B cannot judge reasoning, so only final answers are checked"
+        by_rules = conditions.are_worked and not judges and conditions.rule in CALCULATIONS
+        instead = "rules check the working" if by_rules else "only final answers are checked"
+        unjudged = f"a model under 1B cannot judge reasoning, so {instead}"
         setup = setup.add(judge=judges, **conditions.replace_prompt("rewrite"))
+        setup = setup.add(checks_working=True) if by_rules else setup
         return setup.warn({unjudged: conditions.are_worked and not judges})
 
 
@@ -195,7 +203,11 @@ class _Judge:
     def _reasons(self, flat: Sequence[Written], answers: Sequence[bool | None]) -> list[bool | None]:
         """Return v_rea. Judges rewrites with a correct answer, or all under the soft gate; unjudged ones are True."""
         found: list[bool | None] = [True] * len(flat)
-        wanted = [i for i, answer in enumerate(answers) if self.judging and (self.how.gate == "soft" or answer)]
+        judged = [i for i, answer in enumerate(answers) if self.how.gate == "soft" or answer]
+        for i in judged if self.params.checks_working else ():
+            subject, text, _ = flat[i]
+            found[i] = find_flaw(text, subject.example.answer, subject.example.conversation) is None
+        wanted = [i for i in judged if self.judging and found[i]]
         probs = self.target.next_probs([self._asked(flat[i][0], flat[i][1]) for i in wanted], [*self.yes, *self.no])
         for i, row in zip(wanted, probs, strict=True):
             found[i] = sum(row[: len(self.yes)]) >= sum(row[len(self.yes) :])
