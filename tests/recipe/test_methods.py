@@ -93,6 +93,14 @@ def test_on_prose_raft_paraphrases_keeps_the_papers_cosine_and_fuses_with_the_wr
     assert spec.train.methods["raft"].params.end_by == "key_facts" and not any("note: raft" in line for line in lines)
 
 
+@pytest.mark.parametrize(("model", "is_judge"), [("smollm2", False), ("Qwen/Qwen2.5-1.5B-Instruct", True)])
+def test_a_rewriters_reward_asks_for_right_working_by_a_judge_or_by_rules(model, is_judge):
+    spec = refinery.init(write_rows("sums.jsonl", worked()), write_model(model), methods="dart,agent")
+    dart, agent = (spec.rewriters[f"{name}_rewriter"].params for name in ("dart", "agent"))
+    assert (agent.judge, agent.checks_working) == (is_judge, not is_judge)
+    assert dart.alignment_bound == "softsign" and dart.alignment_weight < 1
+
+
 def test_on_labels_the_weak_points_are_named_and_no_token_is_skipped():
     lines = []
     spec = refinery.init(write_rows("rows.jsonl", labelled()), "lab", methods="raft,sdft,gkd", log=lines.append)

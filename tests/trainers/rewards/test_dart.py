@@ -20,6 +20,11 @@ def test_robust_scale_is_the_deviation_of_normal_values() -> None:
     assert dart.robust_scale(odd) == pytest.approx(1.4826 * statistics.median([2.5, 0.5, 0, 0.25, 0.5]))
 
 
+def test_softsign_ranks_what_the_clip_makes_equal():
+    gains = [dart.alignment(likelihood, -1.0, 0.1, "softsign") for likelihood in (-1.9, -1.3, -1.0, -0.9)]
+    assert gains == pytest.approx([-0.9, -0.75, 0, 0.5])
+
+
 def test_terms_are_clipped_and_nothing_is_worth_nothing() -> None:
     assert dart.alignment(-1.5, -1.5, 0.3) == 0
     assert dart.alignment(-1.4, -1.5, 0.4) == pytest.approx(0.25)
