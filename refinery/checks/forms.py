@@ -17,6 +17,8 @@ RULES: dict[Form, str] = {
     "worked": "number",
 }
 """Prose has none."""
+CALCULATIONS = ("number", "boxed", "math")
+"""The rules of answers whose working can be reviewed."""
 SHORT_WORDS = 5
 """An answer of at most this many words is a label or a short fact."""
 

@@ -127,7 +127,7 @@ def repair_beside(piece, tuned, compared):
     save_method(piece, *run_to_choice(load_repair(piece, tuned, [*same, *DOMAINS[piece.domain].overrides])))
 
 
-def run_compared(piece, more=()):
+def run_compared(piece):
     """Run every arm and seed of the piece's domain."""
     domain, folder = DOMAINS[piece.domain], Path("runs", piece.domain)
     options = {"aim": domain.aim, "writer": domain.writer}
@@ -136,7 +136,7 @@ def run_compared(piece, more=()):
     options |= {} if methods == DEFAULT_ARMS else {"methods": methods, "seeds": max(domain.seeds.values())}
     precision = ["models.writer.dtype=bfloat16"] * (domain.writer == SMOLLM3)
     written = refinery.init(find_rows(domain.rows), domain.model, to=folder, **options)
-    spec = refinery.load_spec(written._file, [f"store={STORE}", *precision, *domain.overrides, *more])
+    spec = refinery.load_spec(written._file, [f"store={STORE}", *precision, *domain.overrides])
     data = gather(refinery.run(spec), spec)
     for arm, checkpoints in data.checkpoints.items():
         for seed, checkpoint in enumerate(checkpoints):

@@ -101,6 +101,13 @@ def test_a_rewriters_reward_asks_for_right_working_by_a_judge_or_by_rules(model,
     assert dart.alignment_bound == "softsign" and dart.alignment_weight < 1
 
 
+def test_rules_judge_the_working_of_boxed_solutions_too():
+    boxed = [row | {"answer": re.sub(r"#### (\d+)", r"$\\boxed{\1}$", row["answer"])} for row in worked()]
+    spec = refinery.init(write_rows("sums.jsonl", boxed), write_model(), methods="agent")
+    agent = spec.rewriters["agent_rewriter"].params
+    assert (agent.check, agent.checks_working) == ("boxed", True)
+
+
 def test_on_labels_the_weak_points_are_named_and_no_token_is_skipped():
     lines = []
     spec = refinery.init(write_rows("rows.jsonl", labelled()), "lab", methods="raft,sdft,gkd", log=lines.append)

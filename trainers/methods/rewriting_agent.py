@@ -23,6 +23,7 @@ from typing import Annotated, Any, ClassVar, Literal
 
 from pydantic import Field
 
+from refinery.checks.forms import CALCULATIONS
 from refinery.checks.worked.review import find_flaw
 from refinery.errors import UserError
 from refinery.models import tokens
@@ -44,7 +45,6 @@ TEACHER = "the model before training"
 VARIABLES = ("reference", "candidate")
 SMALLEST_JUDGE = 1e9
 """Parameters of the smallest model in the paper."""
-CALCULATIONS = ("number", "math")
 
 JUDGE_PROMPT = """\
 You check solutions. Below are a problem, the final answer that is known to be right, and a solution. Is the reasoning \

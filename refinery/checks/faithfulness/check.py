@@ -128,8 +128,7 @@ def check_rules(texts: Texts, reader: Method = "rules", leeway: Leeway = STRICT)
 def _check_kind(texts: Texts, rule: str, leeway: Leeway) -> Checked:
     if not agrees(rule, texts.response, texts.reference):
         return Checked("kind", Doubt("disagrees", "contradicted", "".join(split_sentences(texts.response)[-1:])))
-    is_calculation = rule in ("number", "boxed", "math")
-    return Checked("kind", find_reply(texts) or (_find_flaw(texts, leeway) if is_calculation else None))
+    return Checked("kind", find_reply(texts) or (_find_flaw(texts, leeway) if rule in forms.CALCULATIONS else None))
 
 
 def _find_false_equation(texts: Texts) -> Doubt | None:

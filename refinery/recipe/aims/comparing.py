@@ -150,8 +150,13 @@ def _list_shared_keys(recipe: Block) -> dict[str, Any]:
     """Return those of `train.defaults` that a rewriter needs too. Steps load its weights whole."""
     defaults = _value(_value(recipe["train"])["defaults"])
     keys = {key: _value(defaults[key]) for key in ("drift_prompts", "dtype", "save_dtype", "lora") if key in defaults}
-    keys |= {"save_dtype": Entry("float32", ROUNDING)} if keys.get("dtype") == "bfloat16" else {}
+    keys |= {"save_dtype": Entry("float32", ROUNDING)} if _needs_float32(recipe) else {}
     return keys | ({"lora": {**keys["lora"], "merge": True}} if "lora" in keys else {})
+
+
+def _needs_float32(recipe: Block) -> bool:
+    """Whether a rewriter is saved and run in it. Only the spec for a CPU names bfloat16."""
+    return bool(_value(_value(_value(recipe["train"])["defaults"]).get("dtype")) == "bfloat16")
 
 
 def _add_method(arms: Arms, name: str, method: str, setup: Setup, data: str) -> None:
@@ -206,7 +211,7 @@ def outline_comparison(recipe: Block, arms: Arms, settings: Settings) -> Block:
     outline |= {"rewriters": arms.rewriters} if arms.rewriters else {}
     models = _value(outline["models"])
     for name in arms.rewriters:
-        models[name] = _outline_rewriter_model(name, _value(models["self"]))
+        models[name] = _outline_rewriter_model(name, _value(models["self"]), in_float32=_needs_float32(recipe))
     train, evaluate = _value(outline["train"]), _value(outline["evaluate"])
     train["methods"] = arms.methods
     train["select"] = Block({key: each for key, each in _value(train["select"]).items() if key in ("check", "by")})
@@ -215,8 +220,8 @@ def outline_comparison(recipe: Block, arms: Arms, settings: Settings) -> Block:
     return _without_unread(outline)
 
 
-def _outline_rewriter_model(name: str, control: Mapping[str, Any]) -> Entry:
-    if control.get("dtype") != "bfloat16":
+def _outline_rewriter_model(name: str, control: Mapping[str, Any], *, in_float32: bool) -> Entry:
+    if not in_float32:
         return Entry({"from": name, **control}, "it runs as its control does")
     fewer = {"batch_size": max(1, control["batch_size"] // 2)} if "batch_size" in control else {}
     return Entry({"from": name, **control, **fewer, "dtype": "float32"}, ROUNDING)
