@@ -307,7 +307,7 @@ def test_columns_that_nothing_uses_are_named_once(tmp_path: Path) -> None:
     (note,) = source_notes({"source": source}, spec)
     assert (
         note == "source: nothing uses the columns Source page, level "
-        "(if you meant to use one, write {{ Source_page }} in a template)"
+        "(they stay with their rows; to use one, write {{ Source_page }} in a template)"
     )
     query = {"query": "SELECT question, answer, topic, level AS height FROM t", "tables": {"t": str(path)}}
     (note,) = source_notes({"source": SourceSpec(sql=query)}, spec)

@@ -166,6 +166,9 @@ def write_spec_for_rows(
 ) -> Spec | None:
     """With --model, write the spec for a file of rows, or find the one written before, and return it. Without,
     return None. `options`: those of refinery.init."""
+    if options and model is None and holds_spec(rows):
+        option = "--" + next(iter(options)).replace("_", "-")
+        raise UserError(f"{rows} is a spec, and {option} goes with a file of rows; edit the spec, or name the rows")
     if model is None:
         if holds_rows(rows) or options:
             raise UserError(f"{rows}: to fine-tune on a file of rows, name the model: --model ORG/NAME or a folder")

@@ -24,6 +24,8 @@ if TYPE_CHECKING:
 SHOWN = 400
 """Characters of a text that `refine` prints."""
 SHOWN_PAIRS = 3
+GLOSSES = {"ratio_high": " (too long beside the original)", "ratio_low": " (too short beside the original)"}
+"""For the reasons whose names do not say it."""
 
 
 def run(
@@ -170,6 +172,7 @@ def _print_questions(written: "QuestionsFile") -> None:
         echo("\n".join(["", *describe_conflict(conflict)]))
     first, *lines = describe_questions(written)
     out.print(f"\n{first}", style="bold", soft_wrap=True)
+    lines.append("Some wrong pairs pass the checks, so read them.")
     echo("\n".join([*lines, f"next: {written.spec.command('view')}  (every pair beside its source)"]))
 
 
@@ -183,7 +186,8 @@ def _print_refined(refined: "RefinedFile") -> None:
     out.print(f"\nwrote {refined.path}: {refined.counts.words()}", style="bold", soft_wrap=True)
     lines = [f"note: {note}" for note in refined.notes]
     if refined.reasons:
-        lines.insert(0, "not refined: " + ", ".join(f"{reason} {n:,}" for reason, n in refined.reasons.items()))
+        reasons = (f"{reason} {n:,}{GLOSSES.get(reason, '')}" for reason, n in refined.reasons.items())
+        lines.insert(0, "not refined: " + ", ".join(reasons))
     echo("\n".join([*lines, f"next: {refined.spec.command('view')}  (every row, before and after)"]))
 
 

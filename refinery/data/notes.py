@@ -77,7 +77,7 @@ def unused(name: str, source: SourceSpec, columns: Sequence[str], named: Set[str
     if not left or {*columns} == COSTS:
         return []
     rest = f" and {len(left) - SHOWN} more" if len(left) > SHOWN else ""
-    cure = f"if you meant to use one, write {{{{ {variable(left[0])} }}}} in a template"
+    cure = f"they stay with their rows; to use one, write {{{{ {variable(left[0])} }}}} in a template"
     return [f"{name}: nothing uses the columns {', '.join(left[:SHOWN])}{rest} ({cure})"]
 
 

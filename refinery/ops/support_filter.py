@@ -43,7 +43,7 @@ async def apply(example: Example, params: Params, ctx: Context) -> Outcome:
     """A row that passes gets the column `support`: the passage's sentences that share most with its answer, one a line.
 
     scores: `support`, `checked_by`, `entailment`, `doubt`, `judge_trial`. Reasons: not_standalone, bare_answer (yes or
-    no alone), and those of `faithfulness_filter`.
+    no alone), repeats_question, and those of `faithfulness_filter`.
     """
     heading, passage = (render(template, example.fields()) for template in (params.heading, params.passage))
     statements = split_statements(passage)

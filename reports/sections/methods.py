@@ -5,7 +5,7 @@ from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
 from evals.compare.items import BASE
-from evals.compare.results import Effect, Estimate
+from evals.compare.results import Effect, Estimate, MethodResult
 from refinery.graph.row_totals import fate
 from refinery.spec.spec import list_needed
 from reports import numbers
@@ -77,17 +77,30 @@ def _tabulate(data: ReportData) -> Table:
     for each in methods:
         sides = describe("Task", each.domain_mean) | describe("Skill", each.general_mean)
         rows.append({"Arm": Mono(each.name), **sides, "Time": numbers.duration(time_arm(data, each.name))})
-    items = " and ".join(
-        f"{numbers.count(mean.score.n_items)} {side}"
-        for side, mean in (("task", first.domain_mean), ("general", first.general_mean))
-        if mean
-    )
     seeds = numbers.numbers(sorted({each.n_seeds for each in methods}))
     note = (
-        f"Means over {items} items. Seeds per arm: {seeds}. Differences are in points, with 95% intervals over both. "
+        f"{_describe_scores(first)} Seeds per arm: {seeds}. Brackets are 95% intervals over items and seeds. "
         "Time: one training run, with the arm's rewriting, rewriter, and any probe of the rate that it ran first."
     )
-    return Table.of(rows, note=note + _describe_rewriting(data), name="methods")
+    return Table.of(rows, note=note + _describe_rates(data) + _describe_rewriting(data), name="methods")
+
+
+def _describe_scores(method: MethodResult) -> str:
+    """The command chose the task's test from the rows, so its reader may expect another."""
+    said = []
+    if task := method.domain_mean:
+        unit = "a cosine with the references" if task.score.is_cosine else "the share that passes"
+        said.append(f"Task: {unit}, over {numbers.count(task.score.n_items)} items of {', '.join(method.domain)}.")
+    if skill := method.general_mean:
+        said.append(f"Skill: the mean over {numbers.count(skill.score.n_items)} general items.")
+    return " ".join(said)
+
+
+def _describe_rates(data: ReportData) -> str:
+    """A rate is measured on the arm's own rows, so a difference between arms may be one of rates."""
+    rates = {name: (runs[0]["manifest"] or {}).get("learning_rate") for name, runs in data.trained.items()}
+    said = [f"{name} {rate:.1e}" for name, rate in rates.items() if isinstance(rate, float)]
+    return f" Learning rates: {', '.join(said)}." if said else ""
 
 
 def _describe_rewriting(data: ReportData) -> str:
@@ -114,7 +127,7 @@ def describe_differences(differences: Sequence["ArmDifference"]) -> str:
     said = [f"{'each of ' * (len(arms) > 1)}{', '.join(arms)} {verb} {other}" for (verb, other), arms in groups.items()]
     tested = f"Of {numbers.counted(len(differences), 'difference')} (Holm's correction)"
     if not said:
-        return f"{tested}, none is shown; that does not make the arms equal."
+        return f"{tested}, none is shown to exceed chance; that does not make the arms equal."
     count = sum(map(len, groups.values()))
-    rest = " The others are not shown, which does not make them zero." * (count < len(differences))
-    return f"{tested}, {count} {'is' if count == 1 else 'are'} shown: {'; '.join(said)}.{rest}"
+    rest = " The others may be chance, or too small for this test." * (count < len(differences))
+    return f"{tested}, {count} {'is' if count == 1 else 'are'} shown to exceed chance: {'; '.join(said)}.{rest}"

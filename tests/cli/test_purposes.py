@@ -109,6 +109,7 @@ def test_each_purpose_delivers_what_suits_it_by_a_writer_that_passed_as_judge(pu
         done = call("refine", "ferry.jsonl", "--model", url, "--purpose", purpose)
     assert done.code == 0 and list_delivered() == delivered, done.err
     assert "20 of 20 known pairs" in done.err and "judges its own texts" in done.err
+    assert purpose != "shorten" or re.search(r"ratio_high \d+ \(too long beside the original\)", done.out)
     assert len(bodies) <= int(re.search(r"at most (\d+) requests", done.err)[1])
 
 

@@ -63,6 +63,7 @@ def test_an_answer_is_read_in_one_direction_and_without_its_question(check):
         ("What does Rowan cost?", "30 euros.", {}, "ok"),
         ("What does Rowan cost?", "12 euros.", {}, "new_number"),
         ("Are dogs allowed?", "No.", {}, "bare_answer"),
+        ("the huts are cleaned on Mondays", "The huts are cleaned on Mondays.", {}, "repeats_question"),
         ("Why does Rowan cost 45 euros?", "The hut Rowan costs 45 euros.", {}, "new_number"),
         ("What does Marek clean?", "The huts are cleaned by Marek.", {}, "new_name"),
         ("What do 3 nights in Alder cost?", "For 3 nights in Alder you pay 12 euros each.", {"verdict": "YES"}, "ok"),

@@ -203,6 +203,12 @@ def test_validate_names_a_check_that_the_references_cannot_pass():
     assert "set `check: number`" in " ".join(said.split())
 
 
+def test_methods_beside_a_spec_are_refused_without_sending_the_user_to_model():
+    done = call("run", str(SPECS / "lab.yaml"), "--methods", "raft")
+    assert done.code == 2 and "is a spec, and --methods goes with a file of rows" in done.err
+    assert "--model" not in done.err
+
+
 def make_panel(kind, **wrong):
     values = {arm: np.array([[float(n >= count) for n in range(200)]]) for arm, count in wrong.items()}
     return Panel(kind, kind, tuple(f"{kind}{n}" for n in range(200)), values)
@@ -232,7 +238,12 @@ def test_the_four_papers_run_to_their_report_on_the_lab():
     arms = ["sft", "raft", "sdft", "dart", "dart_prompted", "agent", "agent_prompted"]
     assert re.findall(r"(?m)^  (\w+) +[\d.]+ GiB  about", done.err) == arms
     assert re.findall(r"(?m)^(\w+) +\d+% .* (?:s|min) *$", done.out) == arms and "Of 16 differences" in done.out
-    assert re.search(r"Rows rewritten: raft \d+ of 32, dart \d+ of 32", " ".join(done.out.split()))
+    note = " ".join(done.out.split())
+    assert re.search(r"Rows rewritten: raft \d+ of 32, dart \d+ of 32", note)
+    assert re.search(r"Task: the share that passes, over \d+ items of \w+", note)
+    for arm in arms:
+        manifest = json.loads(Path(f"runs/clinic_methods/models/{arm}-seed0/manifest.json").read_text())
+        assert f" {arm} {manifest['learning_rate']:.1e}" in note.partition("Learning rates:")[2]
     folder = Path("runs/clinic_methods")
     assert len(list((folder / "models").iterdir())) == 3 * len(arms)
     report = (folder / "report.md").read_text()

@@ -78,6 +78,8 @@ async def check_support(
             return Checked("rules", Doubt("not_standalone", "added", text, pointer))
     if not read_stems(answer):
         return Checked("rules", Doubt("bare_answer", "dropped", ""))
+    if words(question) == words(answer):
+        return Checked("rules", Doubt("repeats_question", "added", answer))
     is_fragment = count(answer) <= FRAGMENT_WORDS
     sentences = _join_items([heading, *statements])
     if is_fragment:  # it holds wherever its words stand, so only what its question is about may count
