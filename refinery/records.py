@@ -31,6 +31,9 @@ TOOL_RESULT = "<tool_response>"
 TOOLS = "Tools that you can call:"
 """Precedes a row's list of tools, at the end of its system turn."""
 
+OWN_PREFIX = "refinery_"
+"""Begins the names of the columns that Refinery adds to a row."""
+
 NOT_LEARNT = "refinery_not_learnt"
 """A row's column that numbers the assistant turns of its prompt, from 0, that are marked as not to be trained on."""
 

@@ -301,7 +301,7 @@ def test_what_cannot_be_read_is_named(tmp_path: Path, data: bytes, message: str)
 
 def test_columns_that_nothing_uses_are_named_once(tmp_path: Path) -> None:
     path = tmp_path / "a.csv"
-    path.write_text("id,question,answer,Source page,topic,level\n1,q,a,p,t,l\n")
+    path.write_text("id,question,answer,Source page,topic,level,refinery_step\n1,q,a,p,t,l,s\n")
     source = SourceSpec(path=str(path))
     spec = {"source": {"path": "level"}, "graph": {"few": {"by": "topic", "prompt": "{{ id }} {{ question }}"}}}
     (note,) = source_notes({"source": source}, spec)

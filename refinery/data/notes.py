@@ -11,6 +11,7 @@ from refinery.data.settings import SourceSpec, SqlSource
 from refinery.data.sources import sample_left_out, train_files
 from refinery.data.splits import read_split_mark, without_held_out
 from refinery.errors import UserError
+from refinery.records import OWN_PREFIX
 from refinery.templates import same, variable, variables
 
 SHOWN = 12
@@ -72,6 +73,7 @@ def unused(name: str, source: SourceSpec, columns: Sequence[str], named: Set[str
     used."""
     taken = used(source, columns) | ({"answer"} if source.answer else set())  # replaced on purpose
     left = [each for each in columns if each not in taken and same(each) not in named]
+    left = [each for each in left if not each.startswith(OWN_PREFIX)]
     has_origin = source.layout == "passages" or ORIGIN <= {*columns}
     left = [each for each in left if not (has_origin and each in (*ORIGIN, "passage", "text"))]
     if not left or {*columns} == COSTS:

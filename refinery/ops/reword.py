@@ -90,6 +90,8 @@ class Params(TableParams):
     """Further training rows for each row."""
     fill: Annotated[bool, Later] = True
     """false: a row gets only its usable wordings, and nothing in place of those that are lacking."""
+    questions_only: Annotated[bool, Later] = False
+    """true: if the question has a question mark, so must its wordings. A small model may state the answer instead."""
     variants: int = Field(0, ge=0, le=64)
     """Further rows beyond `n`, for English questions, that need no writer. If the question is one that many FAQs
     share, up to half are shipped wordings of it. A tenth repeat the question. The others put the row's key words, or
@@ -131,8 +133,9 @@ async def apply_all(tables: Sequence[Table], params: Params, ctx: Context) -> It
     """Each row stays, and its new rows follow it.
 
     scores of a row: `usable` (wordings) and `refused` (count of each reason: cut_off, same_words, other_numbers,
-    below_threshold, other_question, not_standalone). Reasons of a row: ok, no_wording, not_a_question, and request
-    failures. Reasons of a created row: reworded and held_out, both with `cosine`, borrowed, varied and repeated.
+    below_threshold, other_question, not_standalone, statement). Reasons of a row: ok, no_wording, not_a_question, and
+    request failures. Reasons of a created row: reworded and held_out, both with `cosine`, borrowed, varied and
+    repeated.
     """
     rows = list(tables[0])
     if not rows:
@@ -210,12 +213,17 @@ async def _check_wordings(
             "below_threshold": cosines[index] < params.min_cosine,
             "other_question": cosines.max() > cosines[index] and rows[cosines.argmax()].answer != row.answer,
             "not_standalone": _points_at_text(text) and not _points_at_text(row.question),
+            "statement": params.questions_only and _asks(row.question) and not _asks(text),
         }
         if fault := next((name for name, holds in faults.items() if holds), None):
             refused[fault] += 1
         else:
             usable[text] = round(float(cosines[index]), 6)
     return _Wordings(usable, refused)
+
+
+def _asks(text: str) -> bool:
+    return any(mark in text for mark in "?？؟")
 
 
 def _points_at_text(text: str) -> bool:

@@ -325,12 +325,15 @@ def _usage(step: StepProgress) -> str:
     return ", ".join(words)
 
 
+def _describe_fate(action: str, reason: str) -> str:
+    if (action, reason) == ("dropped", "expanded"):  # nothing was lost
+        return "replaced by their questions"
+    return action.replace("_", " ") + ("" if reason == "ok" else f" ({reason})")
+
+
 def describe(result: StepResult) -> str:
     """One finished step in words: rows by action and reason."""
-    parts = [
-        f"{n:,} {action.replace('_', ' ')}" + ("" if reason == "ok" else f" ({reason})")
-        for (action, reason), n in result.counts.items()
-    ]
+    parts = [f"{n:,} {_describe_fate(action, reason)}" for (action, reason), n in result.counts.items()]
     ran = "read" if result.op == SOURCE else f"{result.ran:,} of {result.rows:,} rows run"
     state = ran if result.ran else "up to date"
     return f"{result.rows:,} rows: {', '.join(parts)}; {state}" if parts else "no rows"

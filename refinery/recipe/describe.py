@@ -14,6 +14,7 @@ from refinery.recipe.cleaning import decide_cleaning, describe_faults
 from refinery.recipe.rows import UNWANTED, Rows
 from refinery.recipe.sections import JudgeOptions, describe_check
 from refinery.recipe.settings import Settings
+from refinery.records import OWN_PREFIX
 from refinery.templates import same
 from refinery.versions import install_command
 
@@ -152,7 +153,8 @@ def _describe_left_out(rows: Rows) -> Iterator[str]:
     used = columns.used(rows.source, rows.columns.names)
     rejected = {name for name in rows.columns.names if same(name) in map(same, columns.REJECTED)}
     used = used | rejected if rows.purpose == "pairs" else used - rejected
-    if left := [name for name in rows.columns.names if name not in used and same(name) != "split"]:
+    bookkeeping = {name for name in rows.columns.names if same(name) == "split" or name.startswith(OWN_PREFIX)}
+    if left := [name for name in rows.columns.names if name not in used and name not in bookkeeping]:
         names = textwrap.shorten(", ".join(left[:SHOWN]), 300) + f" and {len(left) - SHOWN} more" * (len(left) > SHOWN)
         yield f"Left out: the columns {names}; a template in --prompt or --answer can use them."
     for remark, count in rows.scan.remarks.items():

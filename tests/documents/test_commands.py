@@ -54,6 +54,7 @@ def test_refine_writes_checked_pairs_with_their_source_and_pays_again_only_for_a
         source = {"file": "camp/shop.html", "heading": "Shop", "support": SHOP[1]}
         assert ask_about(SHOP[1]) | source | {"kind": "direct"} in rows
         assert "2 of 2 passages, 10 of 13 sentences" in done.out and "camp/huts.md, Camp > Huts: The key" in done.out
+        assert "Some wrong pairs pass" in done.out and "2 replaced by their questions" in done.out + done.err
 
         result = call(*command, "--json").json
         assert result["reasons"] == {"not_standalone": 2, "conflict": 2, "new_number": 1}

@@ -51,6 +51,15 @@ def test_a_wording_may_be_nearer_to_another_question_with_the_same_answer(fake):
     assert "other_question" not in outcomes[0].scores["refused"]
 
 
+def test_statements_are_refused_on_request_unless_the_question_is_one(fake):
+    outcomes, _ = reword_fare(fake, questions_only=True, fill=False)
+    assert list_questions(outcomes, FARE) == ["What is the cost?"]
+    assert outcomes[0].scores["refused"]["statement"] == 2
+    bare = replace(FARE, prompt=[{"role": "user", "content": "what is the fare"}])
+    outcomes, _ = reword_fare(fake, [bare, DOGS], questions_only=True, fill=False)
+    assert "Tell me the price." in list_questions(outcomes, FARE)
+
+
 def test_the_test_has_the_most_different_faithful_wording_and_training_nothing_like_it(fake):
     outcomes, _ = reword_fare(fake, hold_out=True)
     assert list_questions(outcomes, FARE, "test") == ["Tell me the price."]

@@ -110,6 +110,11 @@ def test_a_judge_grades_prose_and_its_key_stays_out_of_the_file(monkeypatch):
     assert spec.models["judge"].api_key.get_secret_value() == "sk-secret" and "sk-" not in spec._file.read_text()
 
 
+def test_of_the_columns_that_are_left_out_only_the_users_own_are_named():
+    rows = [row | {"page": 1, "refinery_step": "fused"} for row in labelled()]
+    assert "Left out: the columns page;" in call("init", write_rows("rows.jsonl", rows), "--model", "lab").err
+
+
 def test_columns_of_other_names_and_a_few_bad_rows():
     lines = ["Message text,Topic", *(f"note {n},{'ab'[n % 2]}x" for n in range(40)), "note without a topic,"]
     Path("my rows.csv").write_text("\n".join(lines))

@@ -182,7 +182,7 @@ def _outline_steps(rows: Rows, check: dict[str, Any], settings: Settings | None)
     encoder = sections.choose_encoder(rows) if can_embed() else {"min_cosine": None}
     distinct = {"op": "reconcile", "from": [FAITHFUL, FAITHFUL_AGAIN], **encoder}
     wordings = {"op": "reword", "from": DISTINCT, "n": FURTHER_WORDINGS, "samples": 2 * FURTHER_WORDINGS, "fill": False}
-    wordings |= {"min_cosine": 0.7, "max_tokens": 96 + reasoning_tokens, **encoder}
+    wordings |= {"questions_only": True, "min_cosine": 0.7, "max_tokens": 96 + reasoning_tokens, **encoder}
     supported = {"op": "support_filter", "from": ASKED, **check}
     steps = {
         ASKED: Entry(first, "Direct questions, which one sentence answers, and indirect ones."),
