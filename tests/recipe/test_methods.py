@@ -153,6 +153,19 @@ def test_what_does_not_reach_every_arm_is_said():
         assert sum(phrase in line for line in lines) == 1
 
 
+@pytest.mark.parametrize(("aim", "is_said"), [("manner", True), ("task", False)])
+def test_an_end_by_facts_is_said_not_to_see_a_manner(aim, is_said):
+    Path("clinic.jsonl").write_text("".join((SPECS / "lab_clinic.jsonl").read_text().splitlines(True)[:60]))
+    refinery.init("clinic.jsonl", "lab", aim=aim, methods="lora,sdft", log=(lines := []).append)
+    assert any("note: sdft: `end_by` sees the rows' facts" in line for line in lines) == is_said
+
+
+def test_sdft_takes_a_multiple_of_the_rate_except_on_the_lab():
+    rows = write_rows("care.jsonl", advice())
+    specs = [refinery.init(rows, model, to=to, methods="sdft") for to, model in (("a", write_model()), ("b", "lab"))]
+    assert [spec.train.methods["sdft"].params.rate_multiple for spec in specs] == [4, 1]
+
+
 def test_fusions_in_a_language_that_entailment_cannot_read_are_not_all_rejected():
     answer = "Das Werkzeug Nummer {} wird gut getrocknet und in einem kühlen Raum aufbewahrt, wo es keinen Frost gibt."
     rows = [

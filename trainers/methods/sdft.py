@@ -45,6 +45,8 @@ a small model heeds a demonstration more if the question comes last."""
 
 RATE_MULTIPLE = 4
 """Of plain SFT's measured rate: the released code's 2e-5 over the 5e-6 with which RAFT's paper fine-tunes."""
+LAB_RATE_MULTIPLE = 1
+"""Validation on the lab chooses about plain SFT's measured rate, and four times that wrecks its model."""
 BATCH_SIZES = {2000: 32, 200: 16, 0: 8}
 """From so many rows on. The paper has 16 to 64, on thousands of prompts."""
 SMALLEST_TEACHER = 7e9
@@ -82,7 +84,8 @@ class Params(DistillParams):
         batch_size = conditions.batch_size or next(
             size for rows, size in BATCH_SIZES.items() if conditions.rows >= rows
         )
-        keys: dict[str, Any] = {"preset": "released", "rate_multiple": RATE_MULTIPLE, "batch_size": batch_size}
+        multiple = LAB_RATE_MULTIPLE if conditions.tier == "lab" else RATE_MULTIPLE
+        keys: dict[str, Any] = {"preset": "released", "rate_multiple": multiple, "batch_size": batch_size}
         keys["epochs"] = 2 * conditions.epochs  # it sees an answer only through its own rollouts
         keys["skip_tokens"] = 0 if conditions.fixed_form or conditions.are_short else 3
         if not conditions.are_worked:

@@ -118,6 +118,9 @@ def describe_gaps(spec: Spec, rows: Rows, given: Mapping[str, Any], overrides: S
     }
     if rows.aim.name in beside and spec.evaluate.own.keys() & {"reworded", "outside", "manner"}:
         yield f"the arms learn the file's rows alone; only `{RECIPE}` also learns {beside[rows.aim.name]}"
+    scored = [name for name, each in spec.train.methods.items() if getattr(each.params, "end_by", "loss") != "loss"]
+    if rows.aim.name == "manner" and scored:
+        yield f"{', '.join(scored)}: `end_by` sees the rows' facts, not their manner; `schedule: cosine` ignores it"
     if any(name.startswith(EARLIER) for name in spec.evaluate.general):
         yield f"the earlier tasks count as general skill, and only `{RECIPE}` rehearses them"
     if given["writer"] and "writer" not in asking(spec, "model"):
