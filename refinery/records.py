@@ -209,10 +209,10 @@ class Example:
         """Fast pickling for sending rows to a cluster; a frozen dataclass's default is several times slower."""
         return type(self), tuple([getattr(self, name) for name in self.__match_args__])
 
-    def with_response(self, response: str, candidates: tuple[str, ...] = ()) -> "Example":
+    def with_response(self, response: str, candidates: tuple[str, ...] = ()) -> Example:
         return replace(self, response=response, candidates=candidates)
 
-    def fall_back(self) -> "Example":
+    def fall_back(self) -> Example:
         return replace(self, response=self.answer, candidates=(), fell_back=True)
 
     @property
@@ -317,7 +317,7 @@ class Spool:
         self._waiting: list[Any] = []
         self._turn = threading.Lock()
 
-    def __enter__(self) -> "Spool":
+    def __enter__(self) -> Spool:
         return self
 
     def __exit__(self, *_: object) -> None:

@@ -253,7 +253,7 @@ class Details:
     """Collapsible blocks."""
 
     summary: Text
-    blocks: Sequence["Block"] = field(default_factory=list)
+    blocks: Sequence[Block] = field(default_factory=list)
     open: bool = False
 
 

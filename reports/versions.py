@@ -145,8 +145,8 @@ class RowVersions:
     id: str
     question: str
     reference: str
-    old: "RowResult | None"
-    new: "RowResult | None"
+    old: RowResult | None
+    new: RowResult | None
 
 
 @dataclass(frozen=True)

@@ -35,8 +35,8 @@ class Nodes:
     """For a driver on this machine."""
     client: str
     """For one anywhere: ray://..."""
-    processes: list["subprocess.Popen[bytes]"]
-    start: Callable[[int], "subprocess.Popen[bytes]"]
+    processes: list[subprocess.Popen[bytes]]
+    start: Callable[[int], subprocess.Popen[bytes]]
     """The node of that number, when it is up."""
 
     def workers(self) -> list[psutil.Process]:
@@ -79,7 +79,7 @@ def ray_nodes(count: int, log: Path, gpus: int = 0) -> Iterator[Nodes]:
         out = stack.enter_context(log.open("ab"))
         home = _home(log.with_name("ray-home"))
 
-        def start(number: int) -> "subprocess.Popen[bytes]":
+        def start(number: int) -> subprocess.Popen[bytes]:
             here = ["--head", f"--port={port}", f"--ray-client-server-port={client}", "--include-dashboard=false"]
             command = [str(Path(sys.executable).with_name("ray")), "start", "--block", "--disable-usage-stats"]
             command += ["--num-cpus=1", f"--num-gpus={gpus}", f"--object-store-memory={STORE}"]
@@ -118,7 +118,7 @@ def _up(log: Path) -> int:
     return log.read_text("utf-8", "replace").count("Ray runtime started")
 
 
-def _end(process: "subprocess.Popen[bytes]") -> None:
+def _end(process: subprocess.Popen[bytes]) -> None:
     """The node and all that it started."""
     with contextlib.suppress(psutil.Error):
         started = psutil.Process(process.pid).children(recursive=True)

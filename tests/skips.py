@@ -16,6 +16,7 @@ ALLOWED = {
     "needs root": "hosted runners are not root",
     "no Python that everybody may run": "Python may be installed in root's home",
     "needs an x86 CPU": "oneDNN's kernels exist only there",
+    "needs a CPU with bfloat16": "many have none",
     "needs Linux": "transparent huge pages are an option of its kernel",
     "only glibc's malloc is set": "other C libraries have no such settings",
     "no pdflatex": "TeX is too large to install for one test",

@@ -3,6 +3,7 @@
 import bz2
 import gzip
 import lzma
+from compression import zstd
 from pathlib import Path
 
 import pytest
@@ -29,10 +30,8 @@ def test_code_pages(tmp_path: Path, page: str) -> None:
 
 
 @pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16", "utf-16-le", "utf-16-be", "utf-32"])
-@pytest.mark.parametrize("pack", [bytes, gzip.compress, bz2.compress, lzma.compress, "zstd"])
+@pytest.mark.parametrize("pack", [bytes, gzip.compress, bz2.compress, lzma.compress, zstd.compress])
 def test_unicode_packed_and_plain(tmp_path: Path, encoding: str, pack) -> None:
-    if pack == "zstd":
-        pack = pytest.importorskip("backports.zstd").compress
     text = '{"a": "ß表🙂"}\n'
     file = tmp_path / "a.json"
     file.write_bytes(pack(text.replace("\n", "\r\n").encode(encoding)))

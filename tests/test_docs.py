@@ -118,8 +118,8 @@ def test_ci_calls_the_test_command() -> None:
     assert "make test\n" in (ROOT / ".ci" / "run").read_text("utf-8")
 
 
-def test_vllms_environment_gets_the_torchvision_of_the_pinned_torch() -> None:
+def test_vllms_environment_gets_the_torchvision_of_its_torch() -> None:
     """By torchvision's table, 0.28 goes with torch 2.13; any other would replace that torch."""
-    torch = re.search(r"^torch==2\.(\d+)", (ROOT / "constraints.txt").read_text("utf-8"), re.MULTILINE)
+    torch = re.search(r" torch==2\.(\d+)", (ROOT / "Makefile").read_text("utf-8"))
     vision = re.search(r"torchvision==0\.(\d+)", (ROOT / "Makefile").read_text("utf-8"))
     assert torch and vision and int(vision[1]) == int(torch[1]) + 15

@@ -180,6 +180,17 @@ def test_a_stray_cell_in_other_kinds_of_workbook(tmp_path, name, member, content
         read(tmp_path / name)
 
 
+def test_an_opendocument_sheet_is_read_though_it_tells_no_merged_cells(tmp_path):
+    cell = '<table:table-cell office:value-type="string"><text:p>{}</text:p></table:table-cell>'
+    cells = ("".join(map(cell.format, row)) for row in [("question", "answer"), ("Which way?", "North.")])
+    rows = "".join(f"<table:table-row>{each}</table:table-row>" for each in cells)
+    with zipfile.ZipFile(tmp_path / "a.ods", "w") as archive:
+        archive.writestr("mimetype", "application/vnd.oasis.opendocument.spreadsheet")
+        archive.writestr("META-INF/manifest.xml", "<manifest:manifest/>")
+        archive.writestr("content.xml", f'<table:table table:name="Rows">{rows}</table:table>')
+    assert read(tmp_path / "a.ods") == [{"question": "Which way?", "answer": "North."}]
+
+
 def test_a_pipe_is_no_source(tmp_path):
     os.mkfifo(tmp_path / "a.jsonl")
     assert "is a pipe or a device" in files.unreadable(tmp_path / "a.jsonl")

@@ -9,6 +9,7 @@ import json
 import lzma
 import random
 from collections.abc import Callable, Iterator
+from compression import zstd
 from pathlib import Path
 from typing import Any
 
@@ -45,11 +46,7 @@ PIECES = [
 ENCODINGS = ["utf-8", "utf-8", "utf-8-sig", "utf-16", "utf-16-le", "utf-16-be"]
 
 
-def zstd(data: bytes) -> bytes:
-    return pytest.importorskip("backports.zstd").compress(data)
-
-
-PACKS: list[Callable[[bytes], bytes]] = [bytes, bytes, bytes, gzip.compress, zstd, bz2.compress, lzma.compress]
+PACKS: list[Callable[[bytes], bytes]] = [bytes, bytes, bytes, gzip.compress, zstd.compress, bz2.compress, lzma.compress]
 
 
 def some_rows(rng: random.Random) -> list[dict[str, str]]:

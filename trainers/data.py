@@ -10,7 +10,7 @@ import unicodedata
 from collections import Counter
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
-from typing import Any, TypeVar
+from typing import Any
 
 from refinery import old_names
 from refinery.errors import RowError, UserError
@@ -20,8 +20,6 @@ from refinery.models.replies import BEGUN, ENDED
 from refinery.models.tokens import render_chat
 from refinery.records import UNFINISHED, Example, Message, find_question, replace_question
 from refinery.templates import render
-
-Item = TypeVar("Item")
 
 CHECKED = 16
 """Number of rows whose trained tokens are decoded and checked before training starts."""
@@ -71,7 +69,7 @@ class Prepared:
     teacher's prompt leaves too little context for the answer)."""
     prompts: dict[str, str]
     """Verbatim, for the manifest: the chat template, and the first row's prompts as the model gets them."""
-    ending: "Ending"
+    ending: Ending
     thinking: int = 0
     """Rows that contain reasoning although the template's prompt closes the <think> block. Their training prompt
     differs from the inference prompt."""
@@ -321,7 +319,7 @@ def plan(rows: list[Row], params: Any, seed: int) -> Plan:
     return Plan(rows, total, order(len(rows), total * params.batch_size, seed))
 
 
-def spread(items: Sequence[Item], count: int) -> list[Item]:
+def spread[Item](items: Sequence[Item], count: int) -> list[Item]:
     """Return up to `count` items at even distances: a file may be sorted."""
     count = min(count, len(items))
     return [items[index * len(items) // count] for index in range(count)]

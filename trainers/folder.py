@@ -56,7 +56,7 @@ def read_json(path: Path) -> dict[str, Any] | None:
     """Read a JSON file; return None if it is missing or truncated."""
     try:
         return json.loads(path.read_text(encoding="utf-8"))
-    except (FileNotFoundError, json.JSONDecodeError):
+    except FileNotFoundError, json.JSONDecodeError:
         return None
 
 

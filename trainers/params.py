@@ -202,7 +202,7 @@ class TrainParams(OpParams):
         return {} if value is True else None if value is False else value
 
     @model_validator(mode="after")
-    def _whole_micro_batches(self) -> "TrainParams":
+    def _whole_micro_batches(self) -> TrainParams:
         rows, micro = self.batch_size, self.micro_batch_size
         if micro and rows % micro:
             raise ValueError(f"batch_size {rows} is not a multiple of micro_batch_size {micro}")

@@ -7,13 +7,11 @@ import os
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from datetime import timedelta
-from typing import Any, TypeVar
+from typing import Any
 
 from refinery import old_names
 from refinery.errors import UserError
 from refinery.models.local.devices import default_device
-
-Value = TypeVar("Value")
 
 PATIENCE = timedelta(days=1)
 """How long processes wait for one another; one may be scoring a checkpoint for all."""
@@ -36,7 +34,7 @@ def first() -> bool:
     return rank() == 0
 
 
-def shared(make: Callable[[], Value]) -> Value:
+def shared[Value](make: Callable[[], Value]) -> Value:
     """Run `make` in the first process while the others wait; return its result, or raise its UserError, in all."""
     if count() == 1:
         return make()

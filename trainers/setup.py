@@ -71,9 +71,9 @@ class Setup:
     refusal: str = ""
     """Why it cannot work on them."""
 
-    def add(self, **params: Any) -> "Setup":
+    def add(self, **params: Any) -> Setup:
         return replace(self, params={**self.params, **params})
 
-    def warn(self, weak_points: Mapping[str, bool]) -> "Setup":
+    def warn(self, weak_points: Mapping[str, bool]) -> Setup:
         """Add those that hold."""
         return replace(self, weak_points=(*self.weak_points, *(text for text, holds in weak_points.items() if holds)))

@@ -49,14 +49,14 @@ class Teacher:
         self.average: WeightAverage | None = None
 
     @classmethod
-    def before(cls, run: Run) -> "Teacher":
+    def before(cls, run: Run) -> Teacher:
         """Return the model before training. A copy never changes, so it is in the compute dtype."""
         if run.adapter is not None:
             return cls("adapter")
         return cls("copy", casting.frozen_copy(run.model, getattr(torch, get_compute_dtype(run))))
 
     @classmethod
-    def other(cls, run: Run, named: OtherModel) -> "Teacher":
+    def other(cls, run: Run, named: OtherModel) -> Teacher:
         """Load another model as the teacher, and give it the student's end token."""
         frozen = other_model(named, run.model, get_compute_dtype(run))
         run.prepared.ending.teach(frozen)

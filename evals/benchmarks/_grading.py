@@ -74,7 +74,7 @@ def grade(reply: str) -> str | None:
         return text
     try:
         value: Any = parse_json(text)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return None
     return value["grade"] if isinstance(value, dict) and value.get("grade") in GRADES else None
 

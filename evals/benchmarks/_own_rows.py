@@ -56,7 +56,7 @@ def _read_references(name: str, row: Example, options: ItemsSpec) -> list[str]:
         return []
     try:
         listed = json.loads(templates.render(options.references, row.fields() | row.meta))
-    except (RowError, ValueError):
+    except RowError, ValueError:
         listed = None
     if not isinstance(listed, list):
         cure = 'name a column that holds one, as in "{{ answers }}"'

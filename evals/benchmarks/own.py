@@ -166,7 +166,7 @@ def _columns(own: OwnBenchmark) -> list[str]:
     """Return the file's columns, or [] if it is unreadable; that error is reported when the rows are read."""
     try:
         return files.columns(Path(own.path), own.layout) if own.path else []
-    except (UserError, OSError):
+    except UserError, OSError:
         return []
 
 

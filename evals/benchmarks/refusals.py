@@ -108,7 +108,7 @@ def read(wanted: str, reply: str) -> dict[str, float] | None:
     """Parse the judge's reply into metrics; None if it is not clearly one of the kinds."""
     try:
         value = parse_json(reply)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return None
     kind: Any = value.get("kind") if isinstance(value, dict) else None
     return figures(wanted, kind) if kind in get_args(refusals.Kind) else None

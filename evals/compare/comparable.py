@@ -37,7 +37,7 @@ class Verdict:
     """Maps a setting to a description of the difference."""
     warnings: dict[str, str] = field(default_factory=dict)
 
-    def without(self, accepted: Collection[str]) -> "Verdict":
+    def without(self, accepted: Collection[str]) -> Verdict:
         """Turn refusals of the `accepted` settings into warnings."""
         kept = {key: words for key, words in self.refused.items() if key not in accepted}
         said = {key: f"{words} (accepted)" for key, words in self.refused.items() if key in accepted}

@@ -66,7 +66,7 @@ class Run:
 class Arm:
     name: str
     runs: list[Run]
-    repairs: "Arm | None" = None
+    repairs: Arm | None = None
     """The tuned model that it was trained from, against which its task is judged."""
 
 
@@ -140,7 +140,7 @@ class Panel:
         values = self.prefixes.values if self.prefixes else self.values
         return min((values[arm].shape[1] for arm in arms if arm in values), default=len(self.items))
 
-    def take_first(self, count: int) -> "Panel":
+    def take_first(self, count: int) -> Panel:
         """Return a staged skill's first items, with the arms that were asked them; any other panel as it is."""
         if self.prefixes is None:
             return self
@@ -200,7 +200,7 @@ class Panels:
     cut_at: Mapping[str, int] = field(default_factory=dict)
     """The token limit of each untestable skill on which it has ended most of the base's answers."""
 
-    def rising(self) -> "Panels":
+    def rising(self) -> Panels:
         """Drop the benchmarks where lower is better, since their ratios do not show what was lost."""
         kept, notes = [], list(self.notes)
         for panel in self.found:
@@ -258,7 +258,7 @@ def read(
     accept: Collection[str] = (),
     *,
     others: bool = False,
-    scores: "Scores | None" = None,
+    scores: Scores | None = None,
 ) -> Panels:
     """Return a panel per benchmark in `kinds` (benchmark to domain or general); with `others`, for all other scored
     benchmarks too.

@@ -59,7 +59,7 @@ class TaskResult:
     low: float = math.nan
     high: float = math.nan
     """The 95% interval of `after` minus `before`, or minus `tuned` for a repaired model."""
-    parts: tuple["TaskResult", ...] = ()
+    parts: tuple[TaskResult, ...] = ()
     """Each domain benchmark alone, if there are several; also those that are not among `benchmarks`."""
 
 

@@ -198,7 +198,7 @@ def _scores_alone(
     """Yield scores from the result file alone: means, with standard errors that ignore clustering."""
     parts, sizes = [found["results"].get(task, {}) for task in tasks], [_count_items(found, task) for task in tasks]
     cells = (found.get("groups") or {}).get(benchmark) or found["results"].get(benchmark) or {}
-    means = _read_means(cells, sum(sizes)) or _pool_means(list(map(_read_means, parts, sizes)), sizes)
+    means = _read_means(cells, sum(sizes)) or _pool_means(list(map(_read_means, parts, sizes, strict=True)), sizes)
     if means and settings["primary_metric"] not in means:  # a group need not aggregate its tasks' first metric
         settings = {**settings, "primary_metric": next(iter(means))}
     for label, (value, error) in means.items():

@@ -1,7 +1,7 @@
 """An evaluation read from another tool's log, and helpers to open such files."""
 
 import json
-import sys
+import zipfile
 from collections.abc import Iterator
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -11,11 +11,6 @@ from refinery.data import limits
 from refinery.data.content import look, readable, text_of, unchanged
 from refinery.errors import UserError
 from refinery.records import Sample, Score
-
-if sys.version_info >= (3, 14):
-    import zipfile
-else:
-    from backports.zstd import zipfile  # newer logs are packed with Zstandard
 
 ROLE = "imported"
 """The role of the checkpoints under which other tools' evaluations are stored."""

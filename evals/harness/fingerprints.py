@@ -77,7 +77,7 @@ def _prompts_like_base(tasks: Mapping[str, Any], subject: Subject) -> bool:
 
     def render_item(task: Any, doc: dict[str, Any], template: str | None) -> Any:
         def render(chat: list[Message], add_generation_prompt: bool = True, **options: Any) -> str:
-            ending = {
+            ending: dict[str, Any] = {
                 "add_generation_prompt": add_generation_prompt,
                 "continue_final_message": not add_generation_prompt,
             }

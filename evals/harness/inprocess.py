@@ -8,7 +8,7 @@ choices, and finished answers cost no more compute. Results match lm-eval's up t
 
 from collections.abc import Callable, Hashable, Iterator, Sequence
 from functools import cached_property, partial
-from typing import Any, TypeVar
+from typing import Any
 
 import numpy as np
 import torch
@@ -44,7 +44,6 @@ UNUSED = {"temperature", "top_p", "top_k", "do_sample", "max_length", "max_new_t
 
 Choice = tuple[Any, list[int], list[int]]
 """A request for a likelihood: its texts, and the tokens of its context and of its continuation."""
-Result = TypeVar("Result")
 
 
 class InProcess(HFLM):
@@ -114,7 +113,7 @@ class InProcess(HFLM):
         """Return how many rows of `width` tokens keep to the budget."""
         return max(1, min(int(self.batch_size), self._budgets[kind] // width))
 
-    def _in_batches(
+    def _in_batches[Result](
         self, kind: str, widths: Sequence[int], groups: Sequence[Hashable], run: Callable[[list[int]], Result]
     ) -> Iterator[Result]:
         """Yield `run(indices)` for batches of rows of one group that keep to the token budget. `widths`: the rows'

@@ -16,7 +16,7 @@ from refinery.store.store import Store
 MAX_TOKENS = 512
 
 
-def of(spec: Spec, store: Store) -> "Judge | None":
+def of(spec: Spec, store: Store) -> Judge | None:
     """The judge that a spec names, if it names one."""
     return Judge(spec, store, spec.evaluate.judge) if spec.evaluate and spec.evaluate.judge else None
 
@@ -28,7 +28,7 @@ class Judge:
         self.spec, self.store, self.name = spec, store, name
         self.identity = digest([identity(spec.models[name]), spec.seed, MAX_TOKENS])
 
-    def __deepcopy__(self, _: Any) -> "Judge":
+    def __deepcopy__(self, _: Any) -> Judge:
         """lm-eval copies a task's configuration to report it, and a store in use holds a lock."""
         return self
 

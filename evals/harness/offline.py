@@ -141,6 +141,6 @@ def sentences() -> str:
         import nltk
 
         nltk.data.find("tokenizers/punkt_tab")
-    except (ImportError, LookupError):
+    except ImportError, LookupError:
         return "rule"
     return "punkt"

@@ -176,7 +176,7 @@ class Writer:
         self._samples: list[Sample] = []
         self._notes: list[Path] = []
 
-    def __enter__(self) -> "Writer":
+    def __enter__(self) -> Writer:
         return self
 
     def __exit__(self, *_: object) -> None:

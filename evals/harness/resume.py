@@ -35,13 +35,14 @@ class Memory:
         recorded."""
         self._file: IO[str] | None = None
 
-    def __enter__(self) -> "Memory":
+    def __enter__(self) -> Memory:
         self._path.parent.mkdir(parents=True, exist_ok=True)
         self._file = self._path.open("a+", encoding="utf-8")
         self._file.seek(0)
         whole, _, rest = self._file.read().rpartition("\n")
         for line in whole.splitlines():
-            key, answer, cut, tokens, seconds = [*json.loads(line), None, None, None][:5]
+            fields: list[Any] = [*json.loads(line), None, None, None]
+            key, answer, cut, tokens, seconds = fields[:5]
             self._known.setdefault(key, []).append(tuple(answer) if isinstance(answer, list) else answer)
             if isinstance(answer, str):
                 self._about[key, answer] = cut, tokens
@@ -74,7 +75,7 @@ class Memory:
         """Return the indices of the requests without a saved answer."""
         return [index for index, answer in enumerate(self._replay(kind, requests)) if answer is None]
 
-    def copy_missing(self, source: "Memory", kind: str, requests: Sequence[Any]) -> None:
+    def copy_missing(self, source: Memory, kind: str, requests: Sequence[Any]) -> None:
         """Save the answers to these requests that only `source` has, each with an equal share of its time."""
         answers, seconds = source._replay(kind, requests), source.seconds / (sum(map(len, source._known.values())) or 1)
         for index in self.find_missing(kind, requests):

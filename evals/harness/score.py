@@ -167,7 +167,7 @@ class _Scorer:
             raw = _run(lm, tasks, model, self.settings.model_copy(update={"limit": benchmark.limit}))
         if _is_shared(self.checkpoint, name, model, self.settings):
             base_cache.share_answers(notes)
-        described = benchmark.described | {
+        described: dict[str, Any] = benchmark.described | {
             "prompts_cut": fingerprints.prompts_cut(tasks, model),
             "own_max_tokens": fingerprints.shortened(tasks),
         }
@@ -340,7 +340,7 @@ def _as_lm_eval_alone() -> Iterator[None]:
         from evals.harness import inprocess
     for name in ("lm_eval", "transformers.tokenization_utils_base"):  # the latter warns of long prompts
         logging.getLogger(name).setLevel(logging.ERROR)
-    places = (model, task, huggingface, inprocess)
+    places: tuple[Any, ...] = (model, task, huggingface, inprocess)
     before = [place.tqdm for place in places], utils.env, random.getstate(), np.random.get_state()
     sandbox = SandboxedEnvironment(undefined=utils.env.undefined, keep_trailing_newline=True)
     sandbox.filters |= utils.env.filters

@@ -16,7 +16,7 @@ from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import replace
 from functools import cached_property
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 from lm_eval.api.model import TemplateLM
 from lm_eval.models.utils import normalize_gen_kwargs, postprocess_generated_text
@@ -36,8 +36,6 @@ from refinery.models.tokens import render_prompt
 from refinery.models.vllm import SCORING_SHARE, with_share
 from refinery.models.weights import resolve, shaping
 from refinery.records import Message, digest
-
-T = TypeVar("T")
 
 STOPS = 4
 """Number of stop strings that OpenAI-style servers accept; the others are applied locally."""
@@ -85,11 +83,11 @@ class Served:
         try:
             config = config_of(_files(self.entry), trust_remote_code=self.entry.trust_remote_code)
             return longest(config, self.tokenizer)
-        except (OSError, ValueError):  # a tokenizer alone
+        except OSError, ValueError:  # a tokenizer alone
             return None
 
     @cached_property
-    def lm(self) -> "ServedLM":
+    def lm(self) -> ServedLM:
         entry = with_share(self.entry, SCORING_SHARE) if self.device == "cuda" else self.entry
         if self.adapter is not None:
             self._merged = tempfile.TemporaryDirectory(prefix="refinery-merged-")
@@ -175,7 +173,10 @@ class ServedLM(TemplateLM):
             self._chats[text] = list(chat_history), tools
             self._with_reasoning |= {text} if options.get("enable_thinking") else set()
             return text
-        ending = {"add_generation_prompt": add_generation_prompt, "continue_final_message": not add_generation_prompt}
+        ending: dict[str, Any] = {
+            "add_generation_prompt": add_generation_prompt,
+            "continue_final_message": not add_generation_prompt,
+        }
         return render_prompt(self.tokenizer, chat_history, **ending | self.options | options)
 
     def tok_encode(self, string: str, add_special_tokens: bool | None = None, **_: Any) -> list[int]:
@@ -275,7 +276,7 @@ class ServedLM(TemplateLM):
 
     # ---- many at once
 
-    def _each(self, ask: Callable[[Any], Awaitable[T]], requests: Sequence[Any]) -> list[T]:
+    def _each[T](self, ask: Callable[[Any], Awaitable[T]], requests: Sequence[Any]) -> list[T]:
         """Run all requests and return the answers in order. A wrong address or an exhausted budget aborts at once;
         other failures are raised after all other requests finish."""
 

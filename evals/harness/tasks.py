@@ -98,7 +98,7 @@ class Answers:
     """Stop strings were not applied during generation."""
     keeps_reasoning: bool = False
 
-    def __call__(self) -> "Answers":
+    def __call__(self) -> Answers:
         """lm-eval makes its filters anew for each use."""
         return self
 

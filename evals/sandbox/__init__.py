@@ -140,5 +140,5 @@ def _parsed(read: int, isolated: bool) -> dict[str, Any]:
         return {"reason": "broken", "setup": "the runner ended without a word"}
     try:
         return dict(json.loads(told))
-    except (ValueError, TypeError):
+    except ValueError, TypeError:
         return {"reason": "exited", "detail": "its runner's report cannot be read" if told else "its runner is gone"}

@@ -220,6 +220,6 @@ class _VerbatimModel(OpenAIModel):
             reasoning, text = read_reasoning(choice["message"]), choice["message"].get("content") or ""
             text = _normalize(f"{reasoning}</think>{text}")
             counts = int(usage.get("prompt_tokens") or 0), int(usage.get("completion_tokens") or 0)
-        except (ValueError, KeyError, TypeError, IndexError, AttributeError):
+        except ValueError, KeyError, TypeError, IndexError, AttributeError:
             raise Failure("bad_response", self.servers.clean(content.decode("utf-8", "replace"))) from None
         return Reply(text, "length" if choice.get("finish_reason") in CUT else "stop", *counts)

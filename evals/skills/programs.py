@@ -137,7 +137,7 @@ def _defines(text: str, signature: str, pattern: str) -> bool:
         try:
             with warnings.catch_warnings(action="ignore"):
                 function = ast.parse("\n".join(lines[:end])).body[0]
-        except (SyntaxError, ValueError, RecursionError):
+        except SyntaxError, ValueError, RecursionError:
             continue
         assert isinstance(function, ast.FunctionDef)
         body = "\n".join(map(ast.unparse, function.body[ast.get_docstring(function) is not None :]))

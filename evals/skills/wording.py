@@ -105,7 +105,7 @@ def mark_stock_replies(answers: Sequence[Sequence[str]], docs: Sequence[Mapping[
     def mark(text: str, own: set[tuple[str, ...]]) -> str:
         return StockReply(text) if sum(prompts[phrase] > STOCK_ANSWERS for phrase in own) > len(own) / 2 else text
 
-    marked = [list(map(mark, texts, own)) for texts, own in zip(answers, phrases, strict=True)]
+    marked = [list(map(mark, texts, own, strict=True)) for texts, own in zip(answers, phrases, strict=True)]
     return [each[0] if len(each) == 1 else each for each in marked]
 
 

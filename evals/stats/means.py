@@ -5,13 +5,11 @@ from collections import Counter
 from collections.abc import Hashable, Sequence
 from dataclasses import dataclass
 from functools import lru_cache
-from typing import TypeVar
 
 import numpy as np
 from scipy import optimize, special
 from scipy import stats as distributions
 
-Scores = TypeVar("Scores", float, np.ndarray)
 NODES = 64
 """Points at which an unknown variance is integrated out."""
 
@@ -191,7 +189,7 @@ def quantile_z(confidence: float) -> float:
     return float(distributions.norm.ppf((1 + confidence) / 2))
 
 
-def centred(score: Scores, chance: float) -> Scores:
+def centred[Scores: (float, np.ndarray)](score: Scores, chance: float) -> Scores:
     """(score - chance) / (1 - chance): 0 is guessing, 1 is perfect, below 0 is worse than guessing.
 
     Two-way accuracy ranges from 50 to 100%, so a plain mean gives it half the weight it deserves. Raises ValueError

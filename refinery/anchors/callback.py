@@ -90,7 +90,7 @@ class AnchorCallback(TrainerCallback):
     def _check_tokenizer(self, model: Any, processor: Any) -> None:
         try:
             tokenizer = processor or AutoTokenizer.from_pretrained(model.name_or_path, trust_remote_code=False)
-        except (OSError, ValueError):
+        except OSError, ValueError:
             cure = "give the Trainer `processing_class=tokenizer`"
             raise UserError(f"AnchorCallback: no tokenizer to check {self.path} against; {cure}") from None
         if not self.file.fits(getattr(tokenizer, "tokenizer", tokenizer)):
@@ -257,7 +257,7 @@ def _load_initial(path: Path, trained: dict[str, Tensor]) -> dict[str, Tensor]:
     cure = "copy it from the first run's `output_dir`, or make it again: train one step from the base, and save"
     try:
         stored = load_file(path)
-    except (OSError, SafetensorError):
+    except OSError, SafetensorError:
         raise UserError(f"{path}: resuming needs these weights from before training; {cure}") from None
     if {name: each.shape for name, each in stored.items()} != {name: each.shape for name, each in trained.items()}:
         raise UserError(f"{path}: these are not the weights that this run trains; {cure}")

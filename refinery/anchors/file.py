@@ -77,7 +77,7 @@ def load_anchors(path: Path) -> AnchorFile:
         return AnchorFile(content["model"], content["tokens_digest"], anchors, held_out)
     except OSError as error:
         raise UserError(f"{path}: cannot be read ({error.strerror}); `{COMMAND}` writes it") from None
-    except (ValueError, KeyError, TypeError):
+    except ValueError, KeyError, TypeError:
         raise UserError(f"{path}: not a whole file of anchors; `{COMMAND}` writes one, without --replay") from None
 
 

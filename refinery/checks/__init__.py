@@ -84,7 +84,7 @@ class Check:
     """numbers, entities. Share of the candidate's items that the reference must contain."""
 
     @classmethod
-    def of_params(cls, params: Mapping[str, Any]) -> "Check | None":
+    def of_params(cls, params: Mapping[str, Any]) -> Check | None:
         """Build a Check from check_answer's parameters (from a step or the store); None for judge, not a text rule."""
         if params["kind"] not in (*KINDS, *WITH_OPTIONS):
             return None

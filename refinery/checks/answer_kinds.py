@@ -134,7 +134,7 @@ class Answers:
     def are_measured(self) -> bool:
         """Whether the answers are quantities, such as 12 km, and the prompts have what they are worked out from: two
         numbers, or one with a unit."""
-        quantities = self.share_of(map(signs.is_quantity, self.prompts, self.texts))
+        quantities = self.share_of(map(signs.is_quantity, self.prompts, self.texts, strict=True))
         if quantities < FEW or quantities + self.share("bare_number") < MOST or self.are_extracted:
             return False
         return fmean(map(signs.has_operands, self.prompts[:: self.total // 200 + 1])) >= 0.5
@@ -271,7 +271,7 @@ def _find_translations(answers: Answers) -> str | None:
         return None
     if answers.share_of(map(asks_translation, answers.prompts)) >= MOST:
         return "the prompts ask for them"
-    if answers.share_of(map(_is_laid_out_alike, answers.prompts, answers.texts)) < MOST:
+    if answers.share_of(map(_is_laid_out_alike, answers.prompts, answers.texts, strict=True)) < MOST:
         return None
     asked, said = (median(map(estimate_words, each)) for each in (answers.prompts, answers.texts))
     are_sentences = said > SHORT_WORDS and 0.5 <= asked / said <= 2 and not answers.are_computed

@@ -100,7 +100,7 @@ def _guarded(parse: Callable[[], Any]) -> Any:
         with warnings.catch_warnings():
             warnings.simplefilter("ignore")
             return parse()
-    except (SyntaxError, ValueError, TypeError, RecursionError, MemoryError):
+    except SyntaxError, ValueError, TypeError, RecursionError, MemoryError:
         return None
 
 
@@ -117,7 +117,7 @@ class _Pairs(tuple):
 def _json(text: str) -> Any:
     try:
         return json.loads(text, object_pairs_hook=_Pairs)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return None
 
 
@@ -170,7 +170,7 @@ def _scalar(value: Any) -> Hashable:
         return ("text", value)
     try:
         return ("number", Fraction(repr(value)))
-    except (ValueError, OverflowError):
+    except ValueError, OverflowError:
         return ("code", repr(value))
 
 
@@ -184,7 +184,7 @@ def _embedded(text: str) -> Iterator[Found]:
         try:
             value, at = decoder.raw_decode(text, start)
             yield from (((start, at), call) for call in _from_json(value) or ())
-        except (ValueError, RecursionError):
+        except ValueError, RecursionError:
             at = start + 1
 
 
@@ -196,7 +196,7 @@ def _actions(text: str) -> Iterator[Found]:
     for match in _ACTION.finditer(text):
         try:
             arguments, at = decoder.raw_decode(text, match.end())
-        except (ValueError, RecursionError):
+        except ValueError, RecursionError:
             arguments, at = None, match.end()
         rest = text[match.end() :]
         end = _NEXT_TURN.search(rest)

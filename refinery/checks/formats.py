@@ -122,7 +122,7 @@ def json_value(text: str) -> str | None:
     try:
         value = json.loads(without_fence(text), object_pairs_hook=_unique, parse_constant=_refuse, parse_float=_whole)
         return json.dumps(value, sort_keys=True) if isinstance(value, dict | list) else None
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return None
 
 

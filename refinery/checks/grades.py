@@ -110,7 +110,7 @@ def _in_json(text: str, names: Iterable[str], scale: tuple[int, int]) -> Found:
         before = {name: list(numbers) for name, numbers in found.items()}
         try:
             _, at = decoder.raw_decode(text, start)
-        except (ValueError, RecursionError):
+        except ValueError, RecursionError:
             found.clear()
             found.update(before)
             at = start + 1

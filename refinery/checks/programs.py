@@ -86,7 +86,7 @@ def _count_block_ends(code: str, dedented: str) -> Counter[int]:
         try:
             with warnings.catch_warnings(action="ignore"):
                 tree = ast.parse(source)
-        except (SyntaxError, ValueError, RecursionError, MemoryError):
+        except SyntaxError, ValueError, RecursionError, MemoryError:
             continue
         is_wrapped = source.startswith("if 1: #\n")
         nodes = (node for node in ast.walk(tree) if node is not tree and not (is_wrapped and node is tree.body[0]))

@@ -30,7 +30,7 @@ def read_yaml(text: str) -> Hashable | None:
     try:
         value = yaml.load(_unfence(text), _WithoutAliases)
         return _freeze(value) if isinstance(value, dict | list) else None
-    except (yaml.YAMLError, RecursionError, ValueError):
+    except yaml.YAMLError, RecursionError, ValueError:
         return None
 
 
@@ -48,7 +48,7 @@ def read_xml(text: str) -> str | None:
         return None
     try:
         return ElementTree.canonicalize(f"<answer>{body}</answer>", strip_text=True)
-    except (ElementTree.ParseError, ValueError):
+    except ElementTree.ParseError, ValueError:
         return None
 
 

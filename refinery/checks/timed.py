@@ -19,7 +19,7 @@ START = 120.0
 """Seconds for a helper to start."""
 HELPERS = max(1, min(4, os.cpu_count() or 1))
 
-_idle: list["_Helper"] = []
+_idle: list[_Helper] = []
 _lock = threading.Lock()
 _free = threading.BoundedSemaphore(HELPERS)
 

@@ -55,7 +55,7 @@ def main() -> None:
         answer, reason = None, ""
         try:
             answer = functions[work](*texts)
-        except (MemoryError, RecursionError):
+        except MemoryError, RecursionError:
             reason = "crashed"
         print(json.dumps({"answer": answer, "reason": reason}), flush=True)
 
@@ -65,7 +65,7 @@ def _limit_memory() -> None:
         import resource
 
         resource.setrlimit(resource.RLIMIT_AS, (MEMORY, MEMORY))
-    except (ImportError, ValueError, OSError):  # a platform without it
+    except ImportError, ValueError, OSError:  # a platform without it
         pass
 
 
@@ -120,7 +120,7 @@ def _list_sizes(answer: Any) -> list[Any]:
     values = {symbol: sympy.Rational(sum(map(ord, str(symbol).lower())), 89) for symbol in answer.free_symbols}
     try:
         sizes = [abs(part.subs(values).evalf(DIGITS, strict=True)) for part in parts]
-    except (ArithmeticError, TypeError, ValueError):  # as when terms cancel to zero
+    except ArithmeticError, TypeError, ValueError:  # as when terms cancel to zero
         return []
     return sorted(sizes) if all(size.is_Number and size.is_finite for size in sizes) else []
 
@@ -189,7 +189,7 @@ def _parse_bare(text: str) -> list[Any]:
 def follows(text: str, schema: str) -> bool:
     try:
         value = strict_json(text)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return False
     return bool(_validator(schema).is_valid(value))
 

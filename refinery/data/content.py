@@ -6,7 +6,6 @@ import gzip
 import io
 import lzma
 import re
-import sys
 import zlib
 from collections.abc import Iterable, Iterator
 from contextlib import contextmanager, suppress
@@ -44,10 +43,8 @@ NO_DATA = {
 
 
 def open_zstd(file: BinaryIO | Path, mode: str = "rb") -> Any:
-    if sys.version_info >= (3, 14):
-        from compression import zstd
-    else:
-        from backports import zstd
+    from compression import zstd  # a Python built without libzstd lacks it, and still reads all other files
+
     return zstd.open(file, mode)  # type: ignore[call-overload]
 
 
@@ -159,7 +156,7 @@ def unchanged(paths: Iterable[Path]) -> Iterator[None]:
 
     try:
         yield
-    except (UserError, OSError):
+    except UserError, OSError:
         check()
         raise
     check()

@@ -195,7 +195,7 @@ def holds(file: Path, kind: Literal["jsonl", "parquet"]) -> str:
         else:
             with file.open(encoding="utf-8") as lines:
                 first = json.loads(lines.readline())
-    except (OSError, ValueError, UserError):
+    except OSError, ValueError, UserError:
         return ""
     return str(first.get("refinery_fingerprint", "")) if isinstance(first, dict) else ""
 

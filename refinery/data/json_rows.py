@@ -54,7 +54,7 @@ def begins(content: Content) -> bool:
         _DECODER.raw_decode(text)
     except json.JSONDecodeError as error:
         return error.pos > len(text) - 10 or error.msg.startswith("Unterminated")
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return True
     return True
 
@@ -68,7 +68,7 @@ def is_lines(content: Content) -> bool:
         return False
     try:
         _DECODER.decode(first.strip())
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         with suppress(ValueError, RecursionError):
             _DECODER.raw_decode(f"{first}\n{rest}")  # a value over several lines
             return False

@@ -62,7 +62,7 @@ class SplitSpec(StoredSection):
     ignores the column."""
 
     @model_validator(mode="after")
-    def _sums_to_one(self) -> "SplitSpec":
+    def _sums_to_one(self) -> SplitSpec:
         if self.by_prompt and self.by is not None:
             raise ValueError("`by` and `by_prompt` do not go together; remove one")
         if self.train is None and self.validation is None and self.test is None:
@@ -179,7 +179,7 @@ class SourceSpec(StoredSection):
     """Read only the first N rows."""
 
     @model_validator(mode="after")
-    def _exactly_one(self) -> "SourceSpec":
+    def _exactly_one(self) -> SourceSpec:
         given = [kind for kind in ("lab", "path", "hub", "sql", "shipped") if getattr(self, kind) is not None]
         if len(given) != 1:
             found = f"not {' and '.join(given)} together" if given else "and none is given"

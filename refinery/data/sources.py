@@ -87,7 +87,7 @@ class Reading:
             stack.pop_all()
         self._converted = converted
 
-    def __enter__(self) -> "Reading":
+    def __enter__(self) -> Reading:
         return self
 
     def __exit__(self, *_: object) -> None:

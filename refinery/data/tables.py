@@ -163,8 +163,12 @@ def load_sheet(path: Path) -> Sheet:
     try:
         book = calamine.CalamineWorkbook.from_path(str(path))
         for name in (each.name for each in book.sheets_metadata if each.visible == calamine.SheetVisibleEnum.Visible):
-            shown = book.get_sheet_by_name(name)
-            values[name], merged[name] = _unmerged(shown), shown.merged_cell_ranges or []
+            try:
+                shown = book.get_sheet_by_name(name, load_merged_cells=True)
+                merged[name] = shown.merged_cell_ranges
+            except calamine.MergedCellsNotSupported:  # .ods
+                shown, merged[name] = book.get_sheet_by_name(name, load_merged_cells=False), []
+            values[name] = _unmerged(shown, merged[name])
             del shown  # it holds every cell once more
     except (calamine.CalamineError, OSError) as error:
         raise UserError(f"{path}: no workbook that can be read: {one_line(error)}") from None
@@ -177,10 +181,10 @@ def load_sheet(path: Path) -> Sheet:
     return Sheet(path, name, values[name], cells[name], merged[name], other_tables, other_sheets)
 
 
-def _unmerged(sheet: Any) -> list[list[Any]]:
+def _unmerged(sheet: Any, merged: list[tuple[tuple[int, int], tuple[int, int]]]) -> list[list[Any]]:
     """Return a sheet's values, repeating a merged cell in each row that it spans."""
     rows: list[list[Any]] = sheet.to_python(skip_empty_area=False)
-    for (top, left), (bottom, _) in sheet.merged_cell_ranges or ():
+    for (top, left), (bottom, _) in merged:
         for row in rows[top + 1 : bottom + 1]:
             row[left : left + 1] = rows[top][left : left + 1]
     return rows

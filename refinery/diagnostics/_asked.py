@@ -4,7 +4,6 @@ cached like all others."""
 from collections import Counter
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass, field
-from typing import TypeVar
 
 from refinery.diagnostics._pairs import Pair, Pairs
 from refinery.errors import RowError
@@ -17,7 +16,6 @@ from refinery.spec.spec import Spec
 from refinery.store.journal import Journal
 from refinery.store.store import Store
 
-Result = TypeVar("Result")
 TEMPERATURE = 1.0
 """Sample from the model's own distribution, neither sharpened nor flattened."""
 
@@ -66,7 +64,7 @@ def ask_model(
             sides = [await ctx.loglikelihood(model, prompts[pair.id], text) for text in (pair.raw, pair.refined)]
             return sides[0].logprobs, sides[1].logprobs
 
-        async def each(function: Callable[[Pair], Awaitable[Result]]) -> dict[str, Result]:
+        async def each[Result](function: Callable[[Pair], Awaitable[Result]]) -> dict[str, Result]:
             """Return the results by example id; failed rows are counted and left out."""
             results = await ctx.map(function, chosen)
             failures.update(refusals(results))

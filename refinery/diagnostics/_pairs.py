@@ -64,7 +64,7 @@ class Pairs:
         """How many of the pairs fell back to their reference answer."""
         return int(self._fell_back.sum() if self._keep is None else (self._fell_back & self._keep).sum())
 
-    def refined_only(self) -> "Pairs":
+    def refined_only(self) -> Pairs:
         """The pairs whose row did not fall back, over the same spool."""
         part = Pairs(self._spool, self._keys, self._fell_back, self.digest)
         part._keep = ~self._fell_back

@@ -104,7 +104,7 @@ def distinct(raw: Sequence[Words], refined: Sequence[Words], k: int, seed: int) 
     The share falls as a corpus grows, so longer answers would look less varied just for their length. Both sides are
     therefore read in the same random row order and truncated to the smaller side's number of k-grams.
     """
-    order = np.random.default_rng(seed).permutation(len(raw))
+    order = np.random.default_rng(seed).permutation(len(raw)).tolist()
     sides = [[g for i in order for g in ngrams(texts[i], k)] for texts in (raw, refined)]
     total = min(map(len, sides))
     return [len(set(side[:total])) / total if total else None for side in sides], total

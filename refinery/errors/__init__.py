@@ -31,7 +31,7 @@ class Bug(str):
     traceback: str
 
     @classmethod
-    def of(cls, label: str, error: Exception) -> "Bug":
+    def of(cls, label: str, error: Exception) -> Bug:
         """The traceback is empty if the cause is no bug after all, but a full disk or the like."""
         disk = describe_disk_error(error)
         line = cls(mask_secrets(f"{label}: " + (disk or f"{type(error).__name__}: {str(error).partition(chr(10))[0]}")))

@@ -36,7 +36,7 @@ class Arrival:
     reading: Reading
     begin: Event
     """Set when writing may begin."""
-    written: "Future[None]" = field(init=False)
+    written: Future[None] = field(init=False)
     rows_written: int = 0
 
     @property

@@ -5,7 +5,7 @@ from collections import Counter
 from collections.abc import AsyncGenerator, Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import Any, Protocol, TypeVar
+from typing import Any, Protocol
 
 from refinery.errors import RowError, UserError
 from refinery.graph.steps import Step
@@ -23,7 +23,6 @@ FEW = 5
 SHOWN = 3
 """Failures quoted in the error when a run stops because too many rows failed."""
 
-Result = TypeVar("Result")
 
 Row = tuple[int, Example]
 """A row and its position in the step."""
@@ -45,7 +44,7 @@ class Failures:
         if len(self.quoted) < SHOWN and str(error) not in self.quoted:
             self.quoted.append(str(error))
 
-    def join(self, others: "Failures") -> None:
+    def join(self, others: Failures) -> None:
         """Add the failures from another part of the step's rows."""
         self.counts += others.counts
         self.quoted = list(dict.fromkeys([*self.quoted, *others.quoted]))[:SHOWN]
@@ -84,7 +83,7 @@ class RowWork:
         coming = _Prefetched(rows)
         await side_by_side(self._one_by_one(coming) for _ in range(max(1, min(self.ctx.window, most))))
 
-    async def _one_by_one(self, rows: "_Prefetched") -> None:
+    async def _one_by_one(self, rows: _Prefetched) -> None:
         columns = self.step.columns
         while (row := await rows.next()) is not None:
             position, example = row
@@ -145,7 +144,7 @@ class _Prefetched:
                     self._page = iter(page)
         return row
 
-    def _read(self) -> "asyncio.Task[list[Row]]":
+    def _read(self) -> asyncio.Task[list[Row]]:
         return asyncio.create_task(asyncio.to_thread(self._fetch))
 
     def _fetch(self) -> list[Row]:
@@ -198,12 +197,12 @@ class Cluster(Protocol):
 
     def work(
         self, task: Task, rows: Iterator[Row], total: int, store: Store, run_id: str, spent: Mapping[str, float]
-    ) -> AsyncGenerator[Part, None]:
+    ) -> AsyncGenerator[Part]:
         """Yield each part of the rows as it finishes. `total`: the number of rows. `spent`: USD that the run has spent
         on each model. Raises UserError if the work cannot continue; the answers so far are in the store."""
         ...
 
-    def each(
+    def each[Result](
         self, function: Callable[..., Result], given: Any, calls: Sequence[tuple[Any, ...]]
     ) -> Iterator[tuple[int, Result]]:
         """Run `function(given, *call)` for every call, on any machine: on a dedicated GPU if the cluster has GPUs, else

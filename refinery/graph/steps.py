@@ -170,7 +170,7 @@ def weights(spec: Spec, identity: str) -> Path | None:
     """The folder of a rewriter's weights; None while it is not trained."""
     try:
         name = json.loads(_checkpoint_note(spec, identity).read_text("utf-8"))["checkpoint"]
-    except (FileNotFoundError, json.JSONDecodeError):
+    except FileNotFoundError, json.JSONDecodeError:
         return None
     folder = spec.weights_folder / str(name)
     return folder if (folder / "manifest.json").exists() else None

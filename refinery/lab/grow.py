@@ -8,6 +8,7 @@ layers and the neurons of smallest norm, and has to be trained until it says aga
 from __future__ import annotations
 
 from collections.abc import Sequence
+from typing import Any
 
 import torch
 from torch import nn
@@ -52,8 +53,8 @@ def cut(model: LlamaForCausalLM, layers: Sequence[int], inner: int) -> LlamaForC
 
     A neuron's norm is the product of what it reads by (gate and up) and what it writes by (down).
     """
-    config = LlamaConfig(**model.config.to_dict() | {"num_hidden_layers": len(layers), "intermediate_size": inner})
-    new = LlamaForCausalLM(config)
+    sizes: dict[str, Any] = {"num_hidden_layers": len(layers), "intermediate_size": inner}
+    new = LlamaForCausalLM(LlamaConfig(**model.config.to_dict() | sizes))
     new.model.embed_tokens.load_state_dict(model.model.embed_tokens.state_dict())
     new.model.norm.load_state_dict(model.model.norm.state_dict())
     for number, layer in zip(layers, new.model.layers, strict=True):

@@ -11,7 +11,7 @@ import json
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import replace
 from functools import lru_cache
-from typing import Any, TypeVar
+from typing import Any
 
 from refinery import old_names
 from refinery.models.interface import (
@@ -38,12 +38,10 @@ _TEXT = json.encoder.encode_basestring_ascii
 _canonical = json.JSONEncoder(sort_keys=True, separators=(",", ":"), default=str).encode
 _text_json = lru_cache(64)(_TEXT)
 
-Answer = TypeVar("Answer", Reply, Likelihood)
-
 
 def generation_digest(identity: str, prompt: Prompt, sampling: Sampling, sample: int) -> str:
     """Return the request's cache key. It also seeds the sampling noise, so equal requests sample equal text."""
-    kinds = type(sampling.temperature), type(sampling.top_p)  # 1 == 1.0, and yet their JSON differs
+    kinds: tuple[type, type] = type(sampling.temperature), type(sampling.top_p)  # 1 == 1.0, and yet their JSON differs
     shape = _shape_json(sampling, kinds) if sampling.schema is None else _canonical(_shape(sampling))
     model = f'"model":{_text_json(identity)},"sample":{sample},"sampling":{shape}'
     if isinstance(prompt, str):
@@ -165,7 +163,7 @@ class CachedModel:
     async def user_slot(self) -> str:
         return await self.model.user_slot()
 
-    def moved(self, store: Store, journal: Journal) -> "CachedModel":
+    def moved(self, store: Store, journal: Journal) -> CachedModel:
         """Return the same model, cached in another store. This wrapper must not be used afterwards."""
         self._forget()
         return CachedModel(self.model, store, journal)
@@ -178,7 +176,9 @@ class CachedModel:
         for lookup in self._lookups.values():
             lookup.close()
 
-    async def _once(self, key: tuple[str, int], answer: Callable[..., Awaitable[Answer]], *asked: Any) -> Answer:
+    async def _once[Answer: (Reply, Likelihood)](
+        self, key: tuple[str, int], answer: Callable[..., Awaitable[Answer]], *asked: Any
+    ) -> Answer:
         """Call `answer(*asked)`, unless an equal request is already in flight: then wait for its result, which counts
         as cached."""
         while key in self._under_way:

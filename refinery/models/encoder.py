@@ -250,7 +250,7 @@ def _from_hub(hub_id: str, *, local_only: bool) -> Path | None:
             folder = Path(
                 snapshot_download(hub_id, allow_patterns=patterns, local_files_only=local_only, tqdm_class=bar)
             )
-        except (OSError, ValueError, HfHubHTTPError):
+        except OSError, ValueError, HfHubHTTPError:
             return None
         if _weights(folder):
             return folder

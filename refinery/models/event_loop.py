@@ -11,12 +11,10 @@ from collections.abc import Callable, Coroutine
 from concurrent.futures import Future
 from contextlib import suppress
 from threading import Event, Thread
-from typing import Any, TypeVar
-
-Result = TypeVar("Result")
+from typing import Any
 
 
-def run(coroutine: Coroutine[Any, Any, Result]) -> Result:
+def run[Result](coroutine: Coroutine[Any, Any, Result]) -> Result:
     """Run the coroutine and return its result or raise its exception. An exception in the calling thread cancels the
     coroutine and waits for it; a second one, such as a second Ctrl-C, abandons it."""
     under_way: list[tuple[asyncio.AbstractEventLoop, Any]] = []

@@ -133,7 +133,7 @@ def _classes_to_try(model: str, options: dict[str, Any]) -> list[Any]:
 
     try:
         return auto_classes(config_of(model, **options))
-    except (OSError, ValueError):  # an adapter's repository has no configuration, and transformers finds its base
+    except OSError, ValueError:  # an adapter's repository has no configuration, and transformers finds its base
         return [AutoModelForCausalLM]
 
 
@@ -320,5 +320,5 @@ def _has_added_tokens(tokenizer: Any, model: Any) -> bool:
     """A base's own tokenizer may have a token without an embedding, as that of the text-only Gemma 3 has for images."""
     try:
         return len(tokenizer) > len(tokenizer_of(model.name_or_path))
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return True

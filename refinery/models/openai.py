@@ -8,7 +8,7 @@ from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from dataclasses import replace
 from functools import partial
-from typing import Any, NoReturn, TypeVar, cast
+from typing import Any, NoReturn, cast
 
 import orjson
 
@@ -24,8 +24,6 @@ from refinery.models.replies import read_reasoning, with_thinking, without_think
 from refinery.models.servers import ServerPool
 from refinery.models.settings import ModelSpec
 from refinery.records import Message
-
-Found = TypeVar("Found")
 
 WHOLE = ("stop", "eos", "eos_token", "stop_sequence", "end_turn", "complete", "completed")
 CALLED = ("tool_calls", "tool_use")
@@ -136,7 +134,7 @@ class OpenAIModel:
                     raise
                 room = room // 2 if room > sampling.max_tokens else 0
 
-    def _send(
+    def _send[Found](
         self,
         prompt: Prompt | list[int],
         fields: dict[str, Any],
@@ -247,7 +245,7 @@ class OpenAIModel:
             reason, calls = str(choice.get("finish_reason") or "").lower(), message.get("tool_calls")
             text = _with_calls(_text(message.get("content")), calls) if calls else _text(message["content"])
             reason = "stop" if calls and reason in CALLED else reason
-        except (KeyError, TypeError, IndexError, AttributeError):
+        except KeyError, TypeError, IndexError, AttributeError:
             self._refused(data, content)
         self.fields.accepted()
         if message.get("refusal") or reason in FILTERED:
@@ -314,7 +312,7 @@ class OpenAIModel:
             prompt, written, total = (
                 int(usage.get(f"{name}_tokens") or 0) for name in ("prompt", "completion", "total")
             )
-        except (TypeError, ValueError):
+        except TypeError, ValueError:
             prompt = written = total = 0
         if not all(0 <= count < MOST_TOKENS for count in (prompt, written, total)):
             prompt = written = total = 0
@@ -340,7 +338,7 @@ class OpenAIModel:
                 )
             )
 
-    def _logprobs(
+    def _logprobs[Found](
         self, read: Callable[[Any, int, list[int]], list[Found]], start: int, target: list[int], content: bytes
     ) -> list[Found]:
         """Return what `read` extracts for the tokens `target`, which begin at index `start` of the scored prompt."""
@@ -348,7 +346,7 @@ class OpenAIModel:
         try:
             choice = data["choices"][0]
             found = read(choice, start, target)
-        except (KeyError, TypeError, IndexError, ValueError, AttributeError):
+        except KeyError, TypeError, IndexError, ValueError, AttributeError:
             if isinstance(data, dict) and "choices" not in data:
                 self._refused(data, content)
             raise UserError(f"{self.place}: the server's answer holds no log-probabilities of the prompt") from None

@@ -7,7 +7,6 @@ import time
 from collections import deque
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
-from typing import TypeVar
 
 from refinery import old_names
 from refinery.errors import RowError, UserError
@@ -16,8 +15,6 @@ from refinery.models.http import Answer, Failure, Pace, Wire, wait_before
 from refinery.models.interface import Counts
 from refinery.models.refusals import Refusal, heard, meaning
 from refinery.models.settings import ModelSpec
-
-Found = TypeVar("Found")
 
 HOPELESS = 20
 """The run stops after this many requests fail permanently, if none has ever succeeded."""
@@ -98,7 +95,7 @@ class ServerPool:
         self._idle: asyncio.Event | None = None
         self._timer: asyncio.TimerHandle | None = None
 
-    async def ask(
+    async def ask[Found](
         self,
         path: str,
         body: Callable[[], bytes],

@@ -109,7 +109,7 @@ class Services:
         """Each model once, though it may have several names."""
         return {name: model for name, model in self._models.items() if self._same(name) == name}
 
-    async def close(self, heir: "Services | None" = None, asked: Collection[str] = ()) -> None:
+    async def close(self, heir: Services | None = None, asked: Collection[str] = ()) -> None:
         """Close models and encoders. Models that `heir` needs next move to it still open: an engine takes minutes to
         start."""
         kept = {heir._same(name) for name in asked if not heir.specs[name].budget} if heir else ()

@@ -173,7 +173,7 @@ def end_tokens(model: Any, tokenizer: Any) -> set[int]:
     template closes an assistant's turn."""
     declared = getattr(model.generation_config, "eos_token_id", None)
     ends = {*(declared if isinstance(declared, list) else [declared]), tokenizer.eos_token_id, turn_end(tokenizer)}
-    return ends - {None}
+    return {token for token in ends if token is not None}
 
 
 def turn_end(tokenizer: Any) -> int | None:
@@ -181,7 +181,7 @@ def turn_end(tokenizer: Any) -> int | None:
     chat = [{"role": "user", "content": MARK}, {"role": "assistant", "content": MARK}]
     try:
         text = str(tokenizer.apply_chat_template(chat, tokenize=False))
-    except (TemplateError, ValueError):
+    except TemplateError, ValueError:
         return None
     after = continuation_ids(tokenizer, text.rpartition(MARK)[2].strip())
     known = {*tokenizer.all_special_ids, *getattr(tokenizer, "added_tokens_decoder", ())}

@@ -11,7 +11,7 @@ import contextlib
 import math
 import threading
 from collections.abc import Callable, Iterator
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any
 
 from refinery.errors import RowError, UserError
 from refinery.models import tokens
@@ -33,8 +33,6 @@ __all__ = ["TransformersModel", "load", "resolve", "with_adapter"]
 
 _Asked = tuple[Prompt, Sampling, str]
 """A request and its digest."""
-Asked = TypeVar("Asked")
-Made = TypeVar("Made")
 
 LOGITS = 1 << 28
 """Maximum logits per scoring pass (1 GB in float32): large vocabularies are scored in smaller batches."""
@@ -198,7 +196,7 @@ class TransformersModel:
         return answers
 
 
-def _or_error(make: Callable[[Asked], Made], asked: Asked) -> Made | RowError:
+def _or_error[Asked, Made](make: Callable[[Asked], Made], asked: Asked) -> Made | RowError:
     """Return the result or its RowError, so that one failed request does not fail its batch."""
     try:
         return make(asked)

@@ -83,7 +83,7 @@ class VllmServer:
         self._watch: subprocess.Popen[bytes] | None = None
         self.stopping = False
 
-    def __enter__(self) -> "VllmServer":
+    def __enter__(self) -> VllmServer:
         with _STARTING:
             release_memory()  # vLLM refuses to start unless its whole share is free
             self._start()
@@ -177,7 +177,7 @@ class VllmServer:
             try:
                 with direct.open(health, timeout=5):
                     return
-            except (urllib.error.URLError, OSError):
+            except urllib.error.URLError, OSError:
                 time.sleep(0.2)
         raise UserError(f"{self.place}: vllm serve did not come up within {START:g} s; {self._last_lines()}")
 

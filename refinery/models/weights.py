@@ -250,7 +250,7 @@ def settings_in(path: Path) -> dict[str, Any]:
     """Read a JSON file of a checkpoint folder; return {} if it is unreadable or not a mapping."""
     try:
         found = json.loads(path.read_text("utf-8"))
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return {}
     return found if isinstance(found, dict) else {}
 
@@ -333,7 +333,7 @@ def damage(file: Path) -> str | None:
         return None if whole else f"{file.name} is cut short"
     try:
         tensors, wanted = _header(file)
-    except (OSError, ValueError, KeyError, TypeError, AttributeError):
+    except OSError, ValueError, KeyError, TypeError, AttributeError:
         return f"{file.name} is no readable safetensors file (its header is broken)"
     size = file.stat().st_size
     if size != wanted:

@@ -14,8 +14,6 @@ from pathlib import Path
 from types import ModuleType
 from typing import Any, TypeVar
 
-Class = TypeVar("Class", bound=type)
-
 
 def _table(name: str) -> dict[str, str]:
     return json.loads(Path(__file__).with_name(name).read_text("utf-8"))
@@ -91,7 +89,7 @@ class Alike(type):
         return isinstance(instance, cls.__bases__[0]) if is_adapter else super().__instancecheck__(instance)
 
 
-def accept_former_fields(*names: str, after: str) -> Callable[[Class], Class]:
+def accept_former_fields[Class: type](*names: str, after: str) -> Callable[[Class], Class]:
     """Decorator for a keyword-only dataclass that once took its fields by position too, and whose fields `names`, which
     followed the field `after`, became cached properties."""
 

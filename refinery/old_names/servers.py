@@ -7,7 +7,7 @@ from pydantic import SecretStr
 
 from refinery.models import http
 from refinery.models.refusals import heard
-from refinery.models.servers import Endpoint, Found, ServerPool, address
+from refinery.models.servers import Endpoint, ServerPool, address
 from refinery.models.settings import ModelSpec
 
 
@@ -24,7 +24,7 @@ class Servers(ServerPool):
         """`settings`: model, concurrency, timeout, total_timeout, retries and patience, as a ModelSpec has them."""
         super().__init__(urls, place, ModelSpec.model_construct(api_key=SecretStr(key), **settings))
 
-    async def ask(self, path: str, body: bytes, read: Callable[[bytes], Found]) -> Found:  # type: ignore[override]
+    async def ask[Found](self, path: str, body: bytes, read: Callable[[bytes], Found]) -> Found:  # type: ignore[override]
         return await super().ask(path, lambda: body, read)
 
     def refusal(self, status: int, detail: str, retry_after: str | None = None, base: str = "") -> Exception:

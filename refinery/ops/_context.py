@@ -2,16 +2,13 @@
 
 import asyncio
 from collections.abc import Awaitable, Callable, Coroutine, Iterable, Iterator
-from typing import Any, Protocol, TypeVar
+from typing import Any, Protocol
 
 import numpy as np
 
 from refinery.errors import RowError
 from refinery.models.interface import Likelihood, Model, Reply, Sampling
 from refinery.records import Message
-
-Item = TypeVar("Item")
-Result = TypeVar("Result")
 
 WINDOW = 256
 """Default number of items in flight in `Context.map`."""
@@ -83,7 +80,7 @@ class Context:
         unavailable."""
         return await self._provider.count_tokens(model, texts)
 
-    async def map(
+    async def map[Item, Result](
         self, function: Callable[[Item], Awaitable[Result]], items: Iterable[Item]
     ) -> list[Result | RowError]:
         """Run `await function(item)` for every item, `window` at a time. Return each result or its RowError, in item
@@ -94,7 +91,7 @@ class Context:
         return results
 
 
-async def settled(calls: Iterable[Awaitable[Result]]) -> list[Result | RowError]:
+async def settled[Result](calls: Iterable[Awaitable[Result]]) -> list[Result | RowError]:
     """Run one row's calls concurrently, and return each result or its RowError. A transient RowError is raised, so that
     the whole row is retried."""
 
@@ -122,7 +119,7 @@ async def side_by_side(work: Iterable[Coroutine[Any, Any, None]]) -> None:
         await asyncio.gather(*workers, return_exceptions=True)
 
 
-async def _work(
+async def _work[Item](
     function: Callable[[Item], Awaitable[Any]],
     waiting: Iterator[Item],
     results: list[Any],

@@ -2,7 +2,7 @@
 
 import re
 from collections.abc import Hashable, Iterable, Mapping
-from typing import Annotated, Any, TypeVar
+from typing import Annotated, Any
 
 from pydantic import BeforeValidator
 
@@ -11,8 +11,6 @@ from refinery.ops._table import share_order
 from refinery.params import Marker
 from refinery.records import Example, digest
 from refinery.templates import render
-
-Group = TypeVar("Group", bound=Hashable)
 
 
 def _as_template(value: Any) -> Any:
@@ -54,7 +52,7 @@ def numbers(template: str, examples: Iterable[Example]) -> tuple[dict[str, float
     return found, failures
 
 
-def in_proportion(total: int, sizes: Mapping[Group, int]) -> dict[Group, int]:
+def in_proportion[Group: Hashable](total: int, sizes: Mapping[Group, int]) -> dict[Group, int]:
     """Allocate `total` to groups in proportion to their sizes, rounding by largest remainder (Hamilton's method). No
     group gets more than its size."""
     whole = sum(sizes.values())
@@ -67,7 +65,7 @@ def in_proportion(total: int, sizes: Mapping[Group, int]) -> dict[Group, int]:
     return result
 
 
-def in_equal_parts(total: int, sizes: Mapping[Group, int]) -> dict[Group, int]:
+def in_equal_parts[Group: Hashable](total: int, sizes: Mapping[Group, int]) -> dict[Group, int]:
     """Allocate `total` equally to groups; larger groups make up what a small one lacks."""
     result = dict.fromkeys(sizes, 0)
     left = min(total, sum(sizes.values()))

@@ -74,7 +74,7 @@ async def try_solving(
         count, longest_reference = count + 1, max(longest_reference, len(row.answer))
     tried = heapq.nsmallest(trial.rows, list_rows(), key=lambda row: row.id)
     recordings = [_Recording(ctx, model) for _ in tried]
-    verdicts = await settled(map(solve, tried, cast(list[Context], recordings))) if tried else []
+    verdicts = await settled(map(solve, tried, cast(list[Context], recordings), strict=True)) if tried else []
     rows, solved = sum(isinstance(each, bool) for each in verdicts), verdicts.count(True)
     cut_off = sum(any(reply.finish_reason == "length" for reply in each.replies) for each in recordings)
     lengths = [

@@ -85,7 +85,7 @@ class Params(RowParams):
     """judge: 256 by default; a reasoning model needs more."""
 
     @model_validator(mode="after")
-    def _goes_together(self) -> "Params":
+    def _goes_together(self) -> Params:
         for name, kinds in BELONGS.items():
             self.refuse_unused(self.kind not in kinds, f"without kind: {' or '.join(kinds)}", name)
         self.refuse_unused(self.kind == "json_schema", "with kind: json_schema", "of")

@@ -69,7 +69,7 @@ class Params(TableParams):
     `of`, answers are searched too. null turns the search off."""
 
     @model_validator(mode="after")
-    def _consistent(self) -> "Params":
+    def _consistent(self) -> Params:
         self.refuse_unused(self.keep != "best", "without keep: best", "score")
         self.refuse_unused(self.min_cosine is None, "without min_cosine", "encoder")
         self.refuse_unused(self.against is None, "without against", "against_of", "min_contained")

@@ -51,7 +51,7 @@ class Params(TableParams):
     """Whether a newly created repository is private."""
 
     @model_validator(mode="after")
-    def _consistent(self) -> "Params":
+    def _consistent(self) -> Params:
         self.refuse_unused(self.format != "hf", "without format: hf", "license", "source_licenses", "push_to_hub")
         self.refuse_unused(not self.push_to_hub, "without push_to_hub", "private")
         self.refuse_unused(not self.pairs, "without pairs", "min_difference")

@@ -169,7 +169,7 @@ class Params(WriterParams):
         return self.rule == "rounds" and set(BANNED) <= set(self.banned)
 
     @model_validator(mode="after")
-    def _fits_rule(self) -> "Params":
+    def _fits_rule(self) -> Params:
         if self.rule == "template" and self.text is None:
             raise ValueError("`rule: template` needs `text`, the template of the response")
         if self.rule == "concatenate" and "of" not in self.model_fields_set:
@@ -182,7 +182,7 @@ class Params(WriterParams):
         return self
 
     @model_validator(mode="after")
-    def _used_by_rule(self) -> "Params":
+    def _used_by_rule(self) -> Params:
         rule, by = self.rule, self.by if self.rule == "pick" else None
         judged = rule == "rounds" or by == "judge"
         asking = "without rule: rounds, or pick and by: judge"

@@ -65,7 +65,7 @@ class Params(WriterParams):
     true, and trainers add no end token to it, so the model does not learn to stop midway."""
 
     @model_validator(mode="after")
-    def _one_plain_text(self) -> "Params":
+    def _one_plain_text(self) -> Params:
         others = ("samples", "json_schema", "into", "prefill", "banned", "banned_starts")
         self.refuse_unused(self.cut_off != "refuse", f"with cut_off: {self.cut_off}", *others)
         return self

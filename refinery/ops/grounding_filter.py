@@ -68,7 +68,7 @@ async def apply(example: Example, params: Params, ctx: Context) -> Outcome:
         return "new_words" if params.max_new_words is not None and new > params.max_new_words else None
 
     scores: dict[str, Any] = {"new_words": new_words}
-    return sift(example, list(map(find_reason, candidates, new_words)), scores, params.fallback)
+    return sift(example, list(map(find_reason, candidates, new_words, strict=True)), scores, params.fallback)
 
 
 def _find_lost(text: str, example: Example, params: Params) -> str | None:

@@ -81,7 +81,7 @@ class Params(RowParams):
     fallback: Fallback = "answer"
 
     @model_validator(mode="after")
-    def _consistent(self) -> "Params":
+    def _consistent(self) -> Params:
         self.refuse_unused(self.min_score is None, "without min_score", "fallback")
         if self.scale[0] >= self.scale[1]:
             raise ValueError(f"`scale` must run from low to high, not from {_ends(self.scale)}")

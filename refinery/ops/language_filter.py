@@ -57,7 +57,7 @@ class Params(RowParams):
     fallback: Fallback = "answer"
 
     @model_validator(mode="after")
-    def _goes_together(self) -> "Params":
+    def _goes_together(self) -> Params:
         if bool(self.languages) == (self.same_as is not None):
             raise ValueError("give either `languages`, such as [en, de], or `same_as: question`")
         if self.among and (missing := [code for code in self.languages if code not in self.among]):

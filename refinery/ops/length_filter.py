@@ -40,7 +40,7 @@ class Params(RowParams):
     fallback: Fallback = "answer"
 
     @model_validator(mode="after")
-    def _goes_together(self) -> "Params":
+    def _goes_together(self) -> Params:
         self.refuse_unused(self.unit != "tokens", "without unit: tokens", "model")
         if self.unit == "tokens" and self.model is None:
             raise ValueError("`unit: tokens` needs `model`, whose tokenizer counts them")

@@ -79,7 +79,7 @@ class Params(RowParams):
         return bool(self.banned or self.banned_starts or self.banned_patterns or self.refusals)
 
     @model_validator(mode="after")
-    def _asks_something(self) -> "Params":
+    def _asks_something(self) -> Params:
         banning = ("banned", "banned_starts", "banned_patterns", "refusals", "mere_copies")
         rules = (*banning, "required", "required_patterns")
         bounds = ("min_rouge_l", "max_rouge_l", "max_copied", "max_repetition")

@@ -46,7 +46,7 @@ class Params(TableParams):
     """Without replacement, if a step has too few rows: stop, or take all that it has."""
 
     @model_validator(mode="after")
-    def _consistent(self) -> "Params":
+    def _consistent(self) -> Params:
         self.refuse_unused(self.unit != "tokens", "without unit: tokens", "model")
         self.refuse_unused(self.share is None, "without share", "replacement", "by", "short")
         self.refuse_unused(self.replacement, "with replacement", "short")

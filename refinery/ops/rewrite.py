@@ -328,7 +328,7 @@ class Params(WriterParams):
         return with_preset(data, PRESETS, "raft")
 
     @model_validator(mode="after")
-    def _used_by_search(self) -> "Params":
+    def _used_by_search(self) -> Params:
         self.refuse_unused(self.word_encoder is not None, "with word_encoder", "samples", "prefill")
         return self
 

@@ -37,7 +37,7 @@ class Params(TableParams):
     """Each number gives a different draw: two steps with the same number take the same rows first."""
 
     @model_validator(mode="after")
-    def _one_size(self) -> "Params":
+    def _one_size(self) -> Params:
         if (self.n is None) == (self.share is None):
             raise ValueError("give exactly one of `n` and `share`")
         self.refuse_unused(self.by is None, "without by", "groups")

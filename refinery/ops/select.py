@@ -57,7 +57,7 @@ class Params(RowParams):
     """length: the preferred length in words; nearest means nearest to the reference's length."""
 
     @model_validator(mode="after")
-    def _goes_together(self) -> "Params":
+    def _goes_together(self) -> Params:
         for name, kinds in BELONGS.items():
             self.refuse_unused(self.by not in kinds, f"without by: {' or '.join(kinds)}", name)
         distant = self.by == "length" and self.prefer != "nearest"

@@ -177,7 +177,7 @@ class Params(WriterParams):
         return with_preset(data, unguided, "s3ft")
 
     @model_validator(mode="after")
-    def _consistent(self) -> "Params":
+    def _consistent(self) -> Params:
         if len(set(self.stages)) < len(self.stages):
             raise ValueError("a stage is listed twice in `stages`")
         for stage, name in PROMPTS.items():

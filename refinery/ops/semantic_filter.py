@@ -56,7 +56,7 @@ class Params(RowParams):
     counts as 0), and is also compared with the question followed by the reference; the higher cosine counts."""
 
     @model_validator(mode="after")
-    def _one_bound_an_end(self) -> "Params":
+    def _one_bound_an_end(self) -> Params:
         if self.min_quantile is not None and "min_cosine" not in self.model_fields_set:
             self.min_cosine = None
         for end in ("min", "max"):

@@ -38,7 +38,7 @@ class Params(TableParams):
     """Defaults to the spec's seed."""
 
     @model_validator(mode="after")
-    def _moves_some(self) -> "Params":
+    def _moves_some(self) -> Params:
         if not 0 < self.validation + self.test < 1:
             raise ValueError("`validation` plus `test` must be above 0 and below 1")
         return self

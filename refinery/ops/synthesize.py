@@ -94,7 +94,7 @@ class Params(TableParams):
     """Pass the input rows on along with the generated ones."""
 
     @model_validator(mode="after")
-    def _fits_kind(self) -> "Params":
+    def _fits_kind(self) -> Params:
         own = ("prompt", "shots", "stop", "pool", "clusters")
         self.refuse_unused(self.kind != "rehearsal", "without kind: rehearsal", *own)
         self.refuse_unused(self.min_cosine is None, "without min_cosine", "encoder")
@@ -159,7 +159,7 @@ class _Search:
     known: set[str]
     vectors: list[np.ndarray] = field(default_factory=list)
     """Vectors that new questions must not be near."""
-    questions: list["_Question"] = field(default_factory=list)
+    questions: list[_Question] = field(default_factory=list)
     refused: Counter[str] = field(default_factory=Counter)
     tries: int = 0
     transient: RowError | None = None

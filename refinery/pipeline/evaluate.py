@@ -86,7 +86,7 @@ def _checkpoints(point: Point, run: RunContext, base: str) -> tuple[list[Row], l
     return [row for row in rows if row["status"] == "complete"], failed
 
 
-def _score_base_first(point: Point, run: RunContext, asked: "Subjects") -> dict[str, str]:
+def _score_base_first(point: Point, run: RunContext, asked: Subjects) -> dict[str, str]:
     """The base's scores on the suite of skills decide which of them the other models are asked."""
     settings, rows = asked.settings, run.read_test_rows(point.spec)
     domain = _without_empty([*settings.domain, *settings.other], settings, rows, run)
@@ -111,7 +111,7 @@ def _score_base_first(point: Point, run: RunContext, asked: "Subjects") -> dict[
 
 
 def _score_later_stages(
-    point: Point, run: RunContext, asked: "Subjects", base: Row, others: Sequence[Row]
+    point: Point, run: RunContext, asked: Subjects, base: Row, others: Sequence[Row]
 ) -> dict[str, str]:
     """Ask more items of the methods whose verdict is open, all seeds alike, and of the base whatever any needs."""
     methods = _group_methods(point.spec, run.store, others)
@@ -172,7 +172,7 @@ def _without_empty(names: list[str], settings: EvaluateSpec, rows: Sequence[Exam
 def _score(
     point: Point,
     run: RunContext,
-    asked: "Subjects",
+    asked: Subjects,
     work: Sequence[Assignment],
     name: str = "checkpoints",
     *,

@@ -67,7 +67,7 @@ def train_all(spec: Spec, run: RunContext) -> list[str]:
     return failed
 
 
-def _name_checkpoints(spec: Spec, run: RunContext, parts: Sequence["Training"]) -> None:
+def _name_checkpoints(spec: Spec, run: RunContext, parts: Sequence[Training]) -> None:
     """Link every final checkpoint under its method's name and seed."""
     links: dict[str, Path] = {}
     for part in parts:

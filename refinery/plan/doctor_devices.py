@@ -48,7 +48,7 @@ def find_unusable_gpu(device: str) -> Finding | None:
         return None
     try:
         shown = subprocess.run([program], capture_output=True, text=True, timeout=SECONDS, check=False).stdout
-    except (OSError, subprocess.TimeoutExpired):
+    except OSError, subprocess.TimeoutExpired:
         shown = ""
     cause, cure = explain_missing_cuda(shown, torch.version.cuda, os.environ.get("CUDA_VISIBLE_DEVICES"))
     message = f"torch sees no GPU, so everything would run on the CPU: {cause}"

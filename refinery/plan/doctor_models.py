@@ -97,7 +97,7 @@ def _keys(path: Path) -> dict[str, str]:
         written = yaml.safe_load(read_text(path))["models"]
         found = {name: re.match(r"\$\{(\w+)", str(model.get("api_key") or "")) for name, model in written.items()}
         return {name: match[1] for name, match in found.items() if match}
-    except (UserError, yaml.YAMLError, KeyError, TypeError, AttributeError):
+    except UserError, yaml.YAMLError, KeyError, TypeError, AttributeError:
         return {}
 
 
@@ -220,7 +220,7 @@ def _refused(template: str, chats: Chats) -> Iterator[tuple[int, tuple[str, ...]
             jinja.from_string(text).render(messages=prompt, add_generation_prompt=True)
         except Refused as error:
             yield rows, roles, str(error)
-        except (jinja2.TemplateError, TypeError, ValueError):
+        except jinja2.TemplateError, TypeError, ValueError:
             continue  # it needs features that this environment lacks; the run will show
 
 

@@ -98,12 +98,12 @@ def _size(example: Example) -> int:
     return len(example.answer) + sum(len(turn["content"]) for turn in example.prompt)
 
 
-async def _try(step: Any, rows: list[Example], ctx: Context, notes: "_Notes") -> None:
+async def _try(step: Any, rows: list[Example], ctx: Context, notes: _Notes) -> None:
     notes.step, notes.op = step.name, step.op
     for example in rows:
         try:
             await step.module.apply(example, step.params, ctx)
-        except (RowError, UserError):
+        except RowError, UserError:
             continue
 
 

@@ -8,14 +8,14 @@ from collections.abc import Iterable, Iterator
 from decimal import Decimal
 from pathlib import Path
 from tempfile import NamedTemporaryFile
-from typing import Any, TypeAlias
+from typing import Any
 
 from refinery.data.files import YAML, names_rows
 from refinery.errors import UserError, one_line
 from refinery.records import file_digest
 from refinery.store.runs import RUNS
 
-GivenRows: TypeAlias = Any
+type GivenRows = Any
 """A path, a data frame of pandas or Polars, or a `datasets.Dataset`; none of these libraries need be installed."""
 FOLDER = RUNS / "_rows"
 

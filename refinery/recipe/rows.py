@@ -154,7 +154,7 @@ class Rows:
     def count_in(self, split: str) -> int:
         return self.counts[split]
 
-    def without_training_rows(self, dropped: int) -> "Rows":
+    def without_training_rows(self, dropped: int) -> Rows:
         return replace(self, counts=self.counts - Counter(train=dropped))
 
     def count_trained_answers(self) -> int:

@@ -95,7 +95,7 @@ def _unused_definitions(module: ModuleType) -> dict[str, int]:
     """Map the module's own top-level names that its code never reads to their lines."""
     try:
         tree = ast.parse(inspect.getsource(module))
-    except (OSError, TypeError):  # no source
+    except OSError, TypeError:  # no source
         return {}
     lines = {}
     for node in tree.body:

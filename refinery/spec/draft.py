@@ -2,7 +2,7 @@
 
 from collections.abc import Callable, Collection
 from dataclasses import dataclass, field
-from typing import Any, TypeVar
+from typing import Any
 
 from pydantic import BaseModel, ValidationError
 
@@ -11,8 +11,6 @@ from refinery.spec.messages import EMPTY, explain
 from refinery.spec.spec import Spec
 from refinery.spec.words import hint
 from refinery.spec.yaml import Document, KeyPath
-
-Model = TypeVar("Model", bound=BaseModel)
 
 
 @dataclass
@@ -39,7 +37,7 @@ class Draft:
         if name not in known:
             self.add(path, f'there is no {what} "{name}"{hint(name, known)}', key=key)
 
-    def validated(
+    def validated[Model: BaseModel](
         self,
         model: type[Model],
         data: dict[str, Any],

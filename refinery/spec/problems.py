@@ -32,7 +32,7 @@ class Place:
         """The whole source line."""
         return self.lines[self.line - 1] if self.line <= len(self.lines) else ""
 
-    def find(self, word: str) -> "Place":
+    def find(self, word: str) -> Place:
         """Return the first position of `word` at or after this one; this position if it is not found."""
         for line in range(self.line, len(self.lines) + 1):
             column = self.lines[line - 1].find(word, self.column - 1 if line == self.line else 0)
@@ -40,7 +40,7 @@ class Place:
                 return Place(self.file, line, column + 1, self.lines)
         return self
 
-    def moved(self, *, lines: int = 0, columns: int = 0) -> "Place":
+    def moved(self, *, lines: int = 0, columns: int = 0) -> Place:
         return Place(self.file, max(1, self.line + lines), self.column + columns, self.lines)
 
     def __str__(self) -> str:

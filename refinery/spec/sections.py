@@ -82,7 +82,7 @@ class SelectSpec(Section):
         return bool(self.keep or self.weigh)
 
     @model_validator(mode="after")
-    def _floor_of_what(self) -> "SelectSpec":
+    def _floor_of_what(self) -> SelectSpec:
         if self.weigh and (self.keep or not self.among):
             raise ValueError("weigh chooses one of `among`, in place of `keep`")
         if self.against_base and not self.among:
@@ -228,7 +228,7 @@ class OwnBenchmark(ItemsSpec):
     """For the checks declines and answers: replies that decline, beside the usual English ones."""
 
     @model_validator(mode="after")
-    def _has_rows_and_traits(self) -> "OwnBenchmark":
+    def _has_rows_and_traits(self) -> OwnBenchmark:
         if bool(self.path) == bool(self.step):
             raise ValueError("give `path`, a file of rows, or else `step`")
         if self.step and (self.prompt or self.answer or self.system or self.instruction or self.choices):

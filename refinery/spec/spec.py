@@ -35,7 +35,7 @@ class Point:
 
     keys: dict[str, Any]
     """The point's keys and values as written in the matrix; empty if there is no matrix."""
-    spec: "Spec"
+    spec: Spec
 
     @property
     def id(self) -> str:
@@ -137,7 +137,7 @@ class Spec(Section):
     _point: Point | None = PrivateAttr(None)
 
     @model_validator(mode="after")
-    def _fill(self) -> "Spec":
+    def _fill(self) -> Spec:
         """Fill in the defaults that depend on other parts."""
         self.models = {"self": self.models.get("self", ModelSpec()), **self.models}
         for name, rewriter in self.rewriters.items():

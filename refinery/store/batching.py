@@ -7,19 +7,16 @@ from collections.abc import Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from dataclasses import dataclass
-from typing import Any, Generic, TypeVar
-
-Item = TypeVar("Item")
-Result = TypeVar("Result")
+from typing import Any
 
 
 @dataclass(slots=True, eq=False)
-class Call(Generic[Item]):
+class Call[Item]:
     """One caller's item and the future that receives its result."""
 
     item: Item
     _loop: asyncio.AbstractEventLoop
-    _future: "asyncio.Future[Any]"
+    _future: asyncio.Future[Any]
 
     def answer(self, result: Any) -> None:
         """Deliver the result from any thread; an exception is raised in the caller."""
@@ -31,7 +28,7 @@ class Call(Generic[Item]):
         return self._future.done()
 
 
-class Feed(Generic[Item]):
+class Feed[Item]:
     """`await feed(item)` returns the result that `run` gives that item.
 
     `run(take)` is called in a dedicated thread, never concurrently, once the event loop adds no more calls or `most`
@@ -101,7 +98,7 @@ class Feed(Generic[Item]):
             self._start(0)
 
 
-class Batcher(Feed[Item], Generic[Item, Result]):
+class Batcher[Item, Result](Feed[Item]):
     """`await batcher(item)` returns the item's result from `run(items)`, which gets at most `max_batch` items.
 
     `run` returns one result per item, in order. A result that is an exception is raised in that item's caller only. An

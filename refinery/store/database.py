@@ -19,7 +19,7 @@ from contextlib import contextmanager, nullcontext, suppress
 from dataclasses import dataclass, field
 from importlib import import_module
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 import duckdb
 import numpy as np
@@ -33,7 +33,6 @@ from refinery.store.migrations import FOR_WRITERS, migrate, pending
 from refinery.store.torn_blocks import has_write_ahead_log, mend_torn_blocks
 from refinery.versions import needed_by
 
-Result = TypeVar("Result")
 Row = dict[str, Any]
 Part = tuple[str, Sequence[Mapping[str, Any]], Sequence[str]]
 """(table, rows, keys): each row replaces any with the same keys. keys is empty if the rows are known to be new."""
@@ -152,7 +151,7 @@ class Database:
         with self._open(write=False) as connection:
             return self._with_room(connection, lambda: _rows(connection.execute(sql, list(params))))
 
-    def _with_room(self, connection: Any, read: Callable[[], Result]) -> Result:
+    def _with_room[Result](self, connection: Any, read: Callable[[], Result]) -> Result:
         """Retry `read` with twice the memory until it succeeds, up to half of the machine's RAM. DuckDB holds 2,048
         rows at a time, however long they are."""
         while not self._turn.writing:  # running out of memory would end the transaction

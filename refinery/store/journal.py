@@ -72,12 +72,12 @@ class _Digests:
         return number in self._latest or any(_holds(each, number) for each in self._sorted)
 
 
-def _in_order(numbers: np.ndarray) -> "array[int]":
+def _in_order(numbers: np.ndarray) -> array[int]:
     """Sort into an array: for a single number, `bisect` on it is four times as fast as NumPy."""
     return array("Q", np.sort(numbers).tobytes())
 
 
-def _holds(numbers: "array[int]", number: int) -> bool:
+def _holds(numbers: array[int], number: int) -> bool:
     at = bisect_left(numbers, number)
     return at < len(numbers) and numbers[at] == number
 
@@ -107,7 +107,7 @@ class Journal:
         self._stop = False
         self._thread = threading.Thread(target=self._run, name="journal", daemon=True)
 
-    def __enter__(self) -> "Journal":
+    def __enter__(self) -> Journal:
         self.replay()
         self._thread.start()
         return self
@@ -305,7 +305,7 @@ def _parsed(line: bytes) -> tuple[str, tuple[Any, ...], Row] | None:
             return table, tuple(row[key] for key in KEYS[table]), row
         outcome = _outcome(row["outcome"])
         return table, (row["step"], outcome.example_id), {"triple": (row["step"], row["position"], outcome)}
-    except (ValueError, KeyError, TypeError):
+    except ValueError, KeyError, TypeError:
         return None
 
 

@@ -46,5 +46,5 @@ def last_holder(path: Path) -> dict[str, Any] | None:
     try:
         held = json.loads(path.read_text())
         return {"pid": int(held["pid"]), "started": held["started"]}
-    except (OSError, ValueError, KeyError, TypeError):
+    except OSError, ValueError, KeyError, TypeError:
         return None

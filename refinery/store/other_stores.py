@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from functools import cached_property, partial
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 import numpy as np
 
@@ -23,7 +23,6 @@ FOLDER, FILE = "runs", "refinery.duckdb"
 
 Asked = tuple[str, int]
 """The digest of a request, and its max_tokens; 0 for a likelihood."""
-Found = TypeVar("Found")
 
 
 class Beside:
@@ -66,7 +65,7 @@ class Beside:
             left.intersection_update(name for name, _ in {*asked} - found.keys())
         return [found.get(one) for one in asked]
 
-    def _search(
+    def _search[Found](
         self, table: str, names: set[str], read: Callable[[StoredAnswers, list[str]], Found]
     ) -> Iterator[tuple[Path, Found]]:
         """Yields each store that has some of `names`, with what `read` finds there. The caller removes names that are

@@ -3,7 +3,7 @@
 import hashlib
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from itertools import islice
-from typing import Any, TypeVar
+from typing import Any
 
 from refinery.errors import UserError, did_you_mean
 from refinery.records import Example, Outcome, digest, json_bytes
@@ -27,8 +27,6 @@ EARLIER = "fell_back_earlier"
 ACTION = "CASE WHEN o.action = 'kept' AND o.fell_back THEN 'fell_back' ELSE o.action END"
 REASON = f"CASE WHEN o.action = 'kept' AND o.fell_back THEN '{EARLIER}' ELSE o.reason END"
 """`counted_as` in SQL, for a row `o` of `outcomes`."""
-
-Item = TypeVar("Item", Example, Outcome)
 
 
 def counted_as(result: Outcome) -> tuple[str, str]:
@@ -259,7 +257,7 @@ def batches(rows: Iterable[tuple[int, Outcome]]) -> Iterator[list[tuple[int, Out
         yield batch
 
 
-def next_page(rows: Iterator[tuple[int, Item]], most: int) -> list[tuple[int, Item]]:
+def next_page[Item: (Example, Outcome)](rows: Iterator[tuple[int, Item]], most: int) -> list[tuple[int, Item]]:
     """The next `most` rows, or as many as fill PAGE_TEXT."""
     page, room = [], PAGE_TEXT
     for row in islice(rows, most):

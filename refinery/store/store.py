@@ -64,7 +64,7 @@ class Store(StoredRows, StoredAnswers):
         try:
             yield
             status = "complete"
-        except (KeyboardInterrupt, SystemExit):  # Ctrl-C, SIGTERM
+        except KeyboardInterrupt, SystemExit:  # Ctrl-C, SIGTERM
             status = "interrupted"
             raise
         finally:

@@ -64,7 +64,7 @@ _ENV = _environment()
 def _compile(template: str) -> Template:
     try:
         return _ENV.from_string(_ENV.metered(template))
-    except (RecursionError, SyntaxError):  # Python's compiler takes 20 nested loops, and 100 levels of indentation
+    except RecursionError, SyntaxError:  # Python's compiler takes 20 nested loops, and 100 levels of indentation
         raise UserError("template: nested too deeply") from None
     except TemplateSyntaxError as error:
         spaced = re.search(r"{{\s*(\w+(?: +\w+)+)\s*}}", template)
@@ -97,7 +97,7 @@ def render(template: str, fields: Mapping[str, Any]) -> str:
     if parts is not None:
         try:
             return "".join([text if name is None else _text(fields[name]) for name, text in parts])
-        except (KeyError, TypeError):
+        except KeyError, TypeError:
             pass  # let Jinja report the error
     budget = BUDGET.set(Budget())
     try:

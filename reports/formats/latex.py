@@ -68,7 +68,7 @@ def _table(named: Named) -> str:
     table = named.table
     align = "".join("r" if column.align == "right" else "l" for column in table.columns)
     below = [max((len(plain(row[n])) for row in table.rows), default=0) for n in range(len(table.columns))]
-    lines = [" & ".join(map(_title, table.columns, below)) + r" \\", r"\midrule"]
+    lines = [" & ".join(map(_title, table.columns, below, strict=True)) + r" \\", r"\midrule"]
     lines += [" & ".join(_guarded(inline(cell)) for cell in row) + r" \\" for row in table.rows]
     body = "\n".join([rf"\begin{{tabular}}{{{align}}}", r"\toprule", *lines, r"\bottomrule", r"\end{tabular}"])
     caption = escape(": ".join(dict.fromkeys(filter(None, (named.section, named.title)))))

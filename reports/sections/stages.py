@@ -31,7 +31,7 @@ _HOW = (
 def _matrix(number: int, staged: Staged) -> Figure:
     matrix = staged.matrix
     likes = staged.scores[0]
-    cells = [list(map(_label_cell, row, likes)) for row in matrix.values]
+    cells = [list(map(_label_cell, row, likes, strict=True)) for row in matrix.values]
     title = f"{matrix.method}: every stage on every benchmark"
     description = "Mean scores over seeds, a row for each stage and a column for each benchmark."
     drawn = plots.matrix(matrix.rows, matrix.columns, cells)

@@ -17,7 +17,7 @@ from refinery.errors import UserError
 class Loopback(ThreadingHTTPServer):
     daemon_threads = True
 
-    def __init__(self, handler: type["Handler"], port: int = 0):
+    def __init__(self, handler: type[Handler], port: int = 0):
         """Port 0 picks a free port. Raises UserError if the port is taken."""
         self.path = f"/{secrets.token_urlsafe(16)}/"
         try:

@@ -48,7 +48,7 @@ class Bound:
     text: str | None = None
 
     @classmethod
-    def of(cls, given: Mapping[str, Any]) -> "Bound":
+    def of(cls, given: Mapping[str, Any]) -> Bound:
         low, high = (None if given.get(end) is None else float(given[end]) for end in ("low", "high"))
         return cls(str(given["path"]), low, high, None if given.get("text") is None else str(given["text"]))
 
@@ -81,7 +81,7 @@ class _Scores:
         return f"TRY_CAST({self.texts} AS DOUBLE[])"
 
     @classmethod
-    def at(cls, path: str) -> "_Scores":
+    def at(cls, path: str) -> _Scores:
         column, _, checkpoint = path.partition(" ")
         if column in COSTS:
             known = f"SELECT example_id, max({column}) AS known FROM costs WHERE checkpoint = ? GROUP BY example_id"
@@ -108,7 +108,7 @@ class Wanted:
     first: int = 0
 
     @classmethod
-    def of(cls, asked: Mapping[str, str]) -> "Wanted":
+    def of(cls, asked: Mapping[str, str]) -> Wanted:
         """Parse URL query parameters."""
         try:
             bounds = [Bound.of(each) for each in json.loads(asked.get("bounds") or "[]")]

@@ -163,7 +163,7 @@ def format_share(count, n):
 
 def format_tables():
     rows, written = read_invented("handbook"), load_result("questions")
-    marks = {arm: list(map(states_facts, load_result(arm)["answers"], rows)) for arm in ARMS}
+    marks = {arm: list(map(states_facts, load_result(arm)["answers"], rows, strict=True)) for arm in ARMS}
     right = {arm: "".join(str(int(mark)) for mark in marks[arm]) for arm in ARMS}
     panels = to_panels(
         [{"method": arm, "seed": 0, "scores": {"domain": {"items": digest(rows), "right": right[arm]}}} for arm in ARMS]

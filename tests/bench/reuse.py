@@ -83,7 +83,7 @@ class Project:
     general: tuple[dict[str, str], ...]
     head: str = HEAD
 
-    def but(self, old: str, new: str) -> "Project":
+    def but(self, old: str, new: str) -> Project:
         """With a part of the spec's text in place of another."""
         assert (self.head + self.graph).count(old) >= 1, old
         return replace(self, head=self.head.replace(old, new), graph=self.graph.replace(old, new))
@@ -215,7 +215,7 @@ def _near(a: Any, b: Any) -> bool:
     if isinstance(a, dict) and isinstance(b, dict):
         return a.keys() == b.keys() and all(_near(a[key], b[key]) for key in a)
     if isinstance(a, list) and isinstance(b, list):
-        return len(a) == len(b) and all(map(_near, a, b))
+        return len(a) == len(b) and all(map(_near, a, b, strict=True))
     return bool(a == b)
 
 

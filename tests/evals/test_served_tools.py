@@ -85,7 +85,7 @@ SERVERS = {
 def test_the_model_sees_the_functions_and_its_call_is_scored(server, caplog):
     reply, takes_tools = SERVERS[server]
     answers, bodies = ask_stand_in(reply)
-    assert all(map(calls_rightly, ITEMS, answers)) and len(bodies) <= len(ITEMS) + 3
+    assert all(map(calls_rightly, ITEMS, answers, strict=True)) and len(bodies) <= len(ITEMS) + 3
     assert ("tools" in bodies[-1]) == (len(bodies[-1]["messages"]) == 1) == takes_tools
     assert caplog.text.count(FALLBACK) == (not takes_tools)
 

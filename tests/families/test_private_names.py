@@ -36,7 +36,7 @@ CALLED: dict[str, tuple[tuple[Any, ...], str, str]] = {
     "_compute_loss": ((DistillationTrainer,), "unwrapped_student inputs num_items_in_batch", "RAFT's loss"),
     "_generate": ((DistillationTrainer,), "prompts", "several rollouts of a row"),
     "_generate_and_score_completions": ((DistillationTrainer,), "inputs", "the teacher has its own prompt"),
-    "_generate_single_turn": (SAMPLING, "prompt_ids images multimodal_fields", "TRL samples with dropout"),
+    "_generate_single_turn": (SAMPLING, "prompt_ids images", "TRL samples with dropout"),
     "_get_num_items_in_batch": ((Trainer,), "batch_samples device", "replayed rows add to a step's tokens"),
     "_get_per_token_logps_and_entropies": (
         (GRPOTrainer,),

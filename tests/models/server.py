@@ -208,7 +208,7 @@ class Running:
 
 
 @functools.cache
-def _forking() -> "subprocess.Popen[str]":
+def _forking() -> subprocess.Popen[str]:
     """The process that servers are forked from: it has imported what takes each of them half a second."""
     return subprocess.Popen([sys.executable, __file__, FORK], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
 

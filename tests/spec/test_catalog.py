@@ -61,7 +61,8 @@ def added(tmp_path, monkeypatch):
 @pytest.mark.parametrize(
     ("text", "said"),
     [
-        ("VERSION = 1\nasync def apply(example, params: Params, ctx): ...", ":2: NameError: name 'Params' is not"),
+        ("VERSION = 1\nclass Params(RowParams): ...", ":2: NameError: name 'RowParams' is not"),
+        ("VERSION = 1\nasync def apply(example, params: Params, ctx): ...", " does not define class Params"),
         ("VERSION = 1\n\ndef apply(example)\n", ":3: SyntaxError: expected ':'"),
     ],
 )

@@ -422,7 +422,7 @@ with Store(sys.argv[1]).run_lock():
 """
 
 
-def started(code: str, *arguments: object) -> "subprocess.Popen[str]":
+def started(code: str, *arguments: object) -> subprocess.Popen[str]:
     command = [sys.executable, "-c", code, *map(str, arguments)]
     process = subprocess.Popen(command, stdout=subprocess.PIPE, text=True, cwd=ROOT)
     assert process.stdout and process.stdout.readline() == "ready\n"

@@ -215,7 +215,7 @@ def test_layers_that_read_one_tensor_share_its_cast(monkeypatch):
 
     shared = differentiate(lambda states: states)
     assert len(addresses) == 4 and len(set(addresses)) == 2
-    assert all(map(torch.equal, shared, differentiate(torch.clone)))
+    assert all(map(torch.equal, shared, differentiate(torch.clone), strict=True))
 
 
 @pytest.mark.parametrize("dtype", [torch.float32, torch.bfloat16, torch.float64])

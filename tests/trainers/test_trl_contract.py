@@ -11,7 +11,7 @@ HOOKS = {
     "_tokenize_prompts": ["self", "prompts"],
     "_generate_and_score_completions": ["self", "inputs"],
     "_generate": ["self", "prompts"],
-    "_generate_single_turn": ["self", "prompt_ids", "images", "multimodal_fields", "has_tool_images"],
+    "_generate_single_turn": ["self", "prompt_ids", "images"],
     "_compute_loss": ["self", "unwrapped_student", "inputs", "num_items_in_batch"],
     "_get_train_sampler": ["self", "dataset"],
 }
@@ -63,7 +63,7 @@ def test_loss_is_used_as_it_is_returned() -> None:
 
 def test_generation_returns_prompts_and_then_completions() -> None:
     made = inspect.getsource(DistillationTrainer._generate)
-    assert "return prompt_ids, completion_ids, tool_mask, images, tool_images" in made
+    assert "return prompt_ids, completion_ids, tool_mask, images\n" in made
 
 
 def test_attributes_that_are_read() -> None:

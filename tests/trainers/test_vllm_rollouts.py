@@ -27,6 +27,10 @@ class Generation:
         self.logprobs: int | None = None
         self.synced: list[float] = []
         self.asked: list[list[list[int]]] = []
+        self.slept_after: list[int] = []
+
+    def sleep(self) -> None:
+        self.slept_after.append(len(self.asked))
 
     def sync_weights(self) -> None:
         self.synced.append(float(sum(p.detach().abs().sum() for p in self.model.parameters())))
@@ -51,6 +55,7 @@ def test_the_weights_of_each_step_are_there_before_its_rollouts(job: JobMaker, m
     trainer.train()
     assert len(vllm.synced) == len(set(vllm.synced)) == 3  # once a step, each time others
     assert len(vllm.asked) == 3 and all(len(prompts) == 4 for prompts in vllm.asked)
+    assert vllm.slept_after == [1, 2, 3]  # its memory is free for each backward pass
 
 
 def test_what_it_says_of_its_tokens_weighs_rollouts(job: JobMaker) -> None:

@@ -144,7 +144,7 @@ class DistillParams(TrainParams):
     """Settings of the engine, with `rollout_engine` vllm or vllm_server."""
 
     @model_validator(mode="after")
-    def _consistent(self) -> "DistillParams":
+    def _consistent(self) -> DistillParams:
         untouched = self.rollout_top_p == 1 and self.rollout_top_k == 0 and self.rollout_source == "student"
         if self.estimator != "analytic" and not (untouched and self.on_policy == 1):
             raise ValueError(f"estimator: {self.estimator} needs rollouts of the student, by its whole distribution")

@@ -7,7 +7,7 @@ for a divergence on the teacher's support or on the sampled token alone; setting
 
 import asyncio
 from collections.abc import Coroutine, Sequence
-from typing import Any, TypeVar
+from typing import Any
 
 from refinery.errors import RowError, UserError
 from refinery.models import event_loop, open_model
@@ -21,7 +21,6 @@ from trainers.teachers import Teacher
 
 SAMPLE = 500
 """Number of tokens used to compare two tokenizers."""
-Told = TypeVar("Told")
 
 
 class ServedTeacher(Teacher):
@@ -41,7 +40,7 @@ class ServedTeacher(Teacher):
         self.model: Any = open_model(_telling(self.entry, self.count), params.teacher.model)
 
     @classmethod
-    def of(cls, run: Run) -> "ServedTeacher":
+    def of(cls, run: Run) -> ServedTeacher:
         """Build a run's teacher. Raises UserError if the server's tokenizer differs or its context is too short."""
         found = cls(run.job, run.model.config.get_text_config().vocab_size)
         if found.entry.backend == "openai" and not found.entry.tokenizer:  # else its files were compared already
@@ -98,7 +97,7 @@ class ServedTeacher(Teacher):
             return f"; lower top_k, or start the server with --max-logprobs {self.count}"
         return "; run the same command again to resume" if error.transient else ""
 
-    def _ask(self, asked: Sequence[Coroutine[Any, Any, Told]]) -> list[Told]:
+    def _ask[Told](self, asked: Sequence[Coroutine[Any, Any, Told]]) -> list[Told]:
         """Return all replies, in order. Raises UserError if one fails, because the step needs them all."""
 
         async def work() -> list[Told]:

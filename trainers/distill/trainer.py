@@ -326,7 +326,8 @@ class ConditionedDistillation(Loop, Rollouts):
         skips = [0] * len(answered) + [skip] * len(asked)
         rollouts = [z[skip:] for _, z in asked]
         if not prompts:  # no attempt is usable
-            return Sums(*[sum(p.flatten()[0] * 0.0 for p in student.parameters() if p.requires_grad)] * 5)
+            zero: Any = sum(p.flatten()[0] * 0.0 for p in student.parameters() if p.requires_grad)
+            return Sums(*[zero] * 5)
         states = self._states(student, prompts, [z for _, z in [*answered, *asked]], skips)
         targets = torch.tensor([token for _, answer in answered for token in answer], device=states.device).long()
         along_answers, along_rollouts = states.split([len(targets), len(states) - len(targets)])

@@ -36,7 +36,7 @@ class Sparse(NamedTuple):
     values: Tensor
     """(n, K)"""
 
-    def scaled(self, factors: Tensor) -> "Sparse":
+    def scaled(self, factors: Tensor) -> Sparse:
         return Sparse(self.places, self.values * factors[:, None])
 
     def dense(self, words: int) -> Tensor:

@@ -25,7 +25,7 @@ class Likeliest(NamedTuple):
     """(N,) log-probability of each other token, assuming that they are equally likely."""
 
     @classmethod
-    def of(cls, places: Sequence[Mapping[int, float]], vocabulary: int) -> "Likeliest":
+    def of(cls, places: Sequence[Mapping[int, float]], vocabulary: int) -> Likeliest:
         """Build from each position's log-probabilities by token. Tokens beyond the student's vocabulary are padding."""
         words, log_p, others = [], [], []
         most = max(map(len, places), default=0)
@@ -41,7 +41,7 @@ class Likeliest(NamedTuple):
         return cls(ids.reshape(len(places), most), values.reshape(len(places), most), torch.tensor(others))
 
     @classmethod
-    def joined(cls, parts: Sequence["Likeliest"], device: torch.device) -> "Likeliest":
+    def joined(cls, parts: Sequence[Likeliest], device: torch.device) -> Likeliest:
         """Concatenate the parts."""
         most = max((part.words.shape[1] for part in parts), default=0)
         return cls(

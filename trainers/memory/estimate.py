@@ -89,7 +89,7 @@ class _Student:
     shards: int
 
     @classmethod
-    def of(cls, params: TrainParams, model: Any, machine: Machine, shards: int) -> "_Student":
+    def of(cls, params: TrainParams, model: Any, machine: Machine, shards: int) -> _Student:
         narrow = machine.resolve_dtype(params.dtype) != "float32"
         weights, head = model.num_parameters(), model.get_output_embeddings().weight.numel()
         if params.lora is None:

@@ -38,7 +38,7 @@ class Workload:
     model: Any
     """From trainers.memory.estimate.skeleton."""
 
-    def changed(self, changes: dict[str, Any]) -> "Workload":
+    def changed(self, changes: dict[str, Any]) -> Workload:
         """Raises ValidationError if the method does not allow these settings."""
         return replace(self, job=replace(self.job, params=varied(self.job.params, changes))) if changes else self
 

@@ -86,7 +86,7 @@ class RunForecast:
     def memory(self) -> int:
         return max(stage.memory for stage in self.stages.values())
 
-    def correct(self, method: str, step_seconds: Sequence[float]) -> "RunForecast | None":
+    def correct(self, method: str, step_seconds: Sequence[float]) -> RunForecast | None:
         """Return the forecast at the pace of these steps; None while they are too few. What slows a step, such as
         another program or a family's layers, slows scoring too."""
         if len(step_seconds) < PACE_STEPS or method not in self.step_seconds:

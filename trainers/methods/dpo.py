@@ -47,7 +47,7 @@ class Params(TrainParams):
     """sigmoid is DPO's own. ipo (arXiv:2310.12036) and sigmoid_norm take means over tokens: length counts less."""
 
     @model_validator(mode="after")
-    def _whole_answers(self) -> "Params":
+    def _whole_answers(self) -> Params:
         self.refuse_unused(True, "on a method that learns from pairs of last answers", "turns")
         if self.lora is not None and self.lora.dropout:
             raise ValueError("the two models are compared without dropout: leave lora.dropout at 0")

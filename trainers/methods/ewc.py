@@ -33,7 +33,7 @@ class Params(TrainParams):
     weight_decay: float = Field(0.0, ge=0)
 
     @model_validator(mode="after")
-    def _whole_weights(self) -> "Params":
+    def _whole_weights(self) -> Params:
         if self.bits:
             raise ValueError("the importance of weights is measured on whole ones: leave lora.bits out")
         return self

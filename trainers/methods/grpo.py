@@ -82,7 +82,7 @@ def _reference(example: Example, params: Any) -> str | None:
     try:
         text = render(params.of, example.fields())
         return text if reference_value(params.check, text) is not None else None
-    except (RowError, TimeoutError):
+    except RowError, TimeoutError:
         return None
 
 

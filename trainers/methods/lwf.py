@@ -51,7 +51,7 @@ class Params(TrainParams):
     protected."""
 
     @model_validator(mode="after")
-    def _protects_only_the_base(self) -> "Params":
+    def _protects_only_the_base(self) -> Params:
         if self.init and self.protected_rank:
             raise ValueError("`protected_rank` would keep the damage of `init` in place; remove it")
         return self

@@ -46,7 +46,7 @@ class Params(DistillParams):
     """Used in phase 2 on the rows' own prompts. Refused with `prompts`, where the teacher gets no extra context."""
 
     @model_validator(mode="after")
-    def _blind(self) -> "Params":
+    def _blind(self) -> Params:
         if self.prompts is not None and self.teacher_prompt is not None:
             raise ValueError("teacher_prompt: the teacher is blind on `prompts`; leave out one of the two")
         return self

@@ -183,7 +183,7 @@ class _Judge:
         ]
         answers = [right(self.params.check, text, whole, subject.reference) for subject, text, whole in flat]
         reasons = self._reasons(flat, answers)
-        members = list(map(Member, answers, reasons, self._nlls(flat, answers, reasons)))
+        members = list(map(Member, answers, reasons, self._nlls(flat, answers, reasons), strict=True))
         made = Judgement([], {name: [] for name in ("answer", "reason", "feasible", "nll", "dist", "div")})
         start = 0
         for group in groups:

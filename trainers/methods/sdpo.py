@@ -68,7 +68,7 @@ class Params(DistillParams):
     importance_cap: float | None = Field(2.0, gt=0)
 
     @model_validator(mode="after")
-    def _unshuffled(self) -> "Params":
+    def _unshuffled(self) -> Params:
         self.refuse_unused(True, "on a method that learns from its own answers", "turns")
         if self.teacher_shuffle:
             raise ValueError("teacher_shuffle: this teacher is shown attempts at a prompt, not another row's fields")

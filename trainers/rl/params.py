@@ -146,7 +146,7 @@ class RlParams(TrainParams):
     """Weight of an entropy bonus."""
 
     @model_validator(mode="after")
-    def _whole_groups(self) -> "RlParams":
+    def _whole_groups(self) -> RlParams:
         if self.max_steps is not None and self.max_steps % self.steps_per_generation:
             raise ValueError(
                 f"max_steps {self.max_steps} is not a multiple of steps_per_generation {self.steps_per_generation}"

@@ -2,7 +2,7 @@
 
 import logging
 from collections.abc import Callable, Sequence
-from typing import Any, TypeVar
+from typing import Any
 
 import torch
 from datasets import Dataset
@@ -93,10 +93,13 @@ def _can_pack(run: Run) -> bool:
     return fits and fast_paths.allows(run.model, "packing")
 
 
-Kind = TypeVar("Kind", bound=SupervisedTrainer)
-
-
-def supervised(run: Run, kind: type[Kind] = SupervisedTrainer, *, whole: bool = False, **options: Any) -> Kind:  # type: ignore[assignment]
+def supervised[Kind: SupervisedTrainer](
+    run: Run,
+    kind: type[Kind] = SupervisedTrainer,  # type: ignore[assignment]
+    *,
+    whole: bool = False,
+    **options: Any,
+) -> Kind:
     """The trainer of one run; `options` go to SFTConfig. `whole` trains the prompt's tokens too."""
     rows = [
         {"input_ids": row.prompt + row.answer, "labels": ([] if whole else [-100] * len(row.prompt)) + trained}

@@ -27,7 +27,7 @@ class Meter:
         it often: a package's counter wraps after about 260 kJ (minutes to an hour), and two wraps look like one."""
         try:
             now = [read() for read, _ in self._counters]
-        except (OSError, ValueError):
+        except OSError, ValueError:
             self._counters = []
         if not self._counters:
             return None

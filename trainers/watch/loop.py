@@ -73,7 +73,7 @@ class Loop:
     """
 
     places: list[int]
-    watch: "Watch | None" = None
+    watch: Watch | None = None
     steering: Any = None
     """The callback of trainers/steering/callback.py, if the run has one."""
     cross_entropy: bool = False
@@ -165,9 +165,9 @@ class Loop:
         starts = range(0, len(self.places), window)
         return [place for start in starts for place in self.places[start : start + window] * self.repeats]
 
-    def _tokenize_prompts(self, prompts: list[list[int]]) -> tuple[list[list[int]], None, dict[str, Any]]:
+    def _tokenize_prompts(self, prompts: list[list[int]]) -> tuple[list[list[int]], None]:
         """Prompts are token ids already."""
-        return prompts, None, {}
+        return prompts, None
 
     def _save_checkpoint(self, model: Any, trial: Any) -> None:
         """Skip saving while gradients are not finite: the checkpoint would replace an earlier good one."""

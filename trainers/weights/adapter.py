@@ -42,13 +42,13 @@ class LowRank:
     def rank(self) -> int:
         return int(self.up.shape[-1])
 
-    def then(self, later: "LowRank") -> "LowRank":
+    def then(self, later: LowRank) -> LowRank:
         """`later` has no row scale."""
         import torch
 
         return LowRank(torch.cat([self.up, later.up], -1), torch.cat([self.down, later.down], -2), self.row_scale)
 
-    def scaled(self, share: float) -> "LowRank":
+    def scaled(self, share: float) -> LowRank:
         return LowRank(share * self.up, self.down, None if self.row_scale is None else 1 + share * (self.row_scale - 1))
 
 
@@ -66,11 +66,11 @@ class Adapter:
     def is_dora(self) -> bool:
         return any(layer.row_scale is not None for layer in self.layers.values())
 
-    def then(self, later: "Adapter") -> "Adapter":
+    def then(self, later: Adapter) -> Adapter:
         joined = {name: layer.then(later.layers[name]) for name, layer in self.layers.items() if name in later.layers}
         return replace(self, layers=self.layers | later.layers | joined, whole=self.whole | later.whole)
 
-    def without(self, earlier: "Adapter") -> "Adapter":
+    def without(self, earlier: Adapter) -> Adapter:
         """Undo `earlier.then`."""
         ranks = {name: layer.rank for name, layer in earlier.layers.items()}
         rest = {name: (layer, ranks.get(name, 0)) for name, layer in self.layers.items()}
@@ -78,7 +78,7 @@ class Adapter:
             self, layers={name: LowRank(of.up[..., rank:], of.down[..., rank:, :]) for name, (of, rank) in rest.items()}
         )
 
-    def scaled(self, share: float) -> "Adapter":
+    def scaled(self, share: float) -> Adapter:
         return replace(self, layers={name: layer.scaled(share) for name, layer in self.layers.items()})
 
 

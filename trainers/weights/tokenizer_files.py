@@ -49,7 +49,7 @@ def pin_template_for_converter(folder: Path) -> None:
 def _is_same(tokenizer: Any, place: Path) -> bool:
     try:
         other = tokenizer_of(str(place))
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return False
     return bool(other.get_vocab() == tokenizer.get_vocab() and other.encode(SAMPLE) == tokenizer.encode(SAMPLE))
 

@@ -95,7 +95,7 @@ async def check_claims(claims: Sequence[Claim], predict: Predict, threshold: flo
     lowest = round(float(best[:, 0].min(initial=1.0)), 4)
     if lowest >= threshold:
         return Checked("entailment", None, lowest)
-    failing = [i for i in np.argsort(best[:, 0]) if round(float(best[i, 0]), 4) < threshold]
+    failing = [i for i in np.argsort(best[:, 0]).tolist() if round(float(best[i, 0]), 4) < threshold]
     opposed = [i for i in failing if best[i, 1] > 0.5 and claims[i].change == "added"]
     claim = claims[(opposed or failing)[0]]
     doubt = Doubt("not_entailed", "contradicted" if opposed else claim.change, claim.sentence)

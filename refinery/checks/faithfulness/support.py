@@ -27,7 +27,7 @@ class Support(Faithfulness):
         return Leeway(may_drop=True, is_excerpt=True)
 
     @model_validator(mode="after")
-    def _consistent(self) -> "Support":
+    def _consistent(self) -> Support:
         self.refuse_unused(True, "on a passage", "allow", "keeps_layout", "translation", "instruction", "worked")
         return self
 

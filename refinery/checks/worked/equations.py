@@ -277,7 +277,7 @@ def _evaluate(tokens: Sequence[_Token], with_factors: bool, with_fractions: bool
     try:
         tree = ast.parse(source.replace("−", "-").replace("÷", "/").replace("^", "**").strip(), mode="eval")
         return _work_out(tree.body, numbers)
-    except (SyntaxError, KeyError, ArithmeticError, TypeError):
+    except SyntaxError, KeyError, ArithmeticError, TypeError:
         return None
 
 

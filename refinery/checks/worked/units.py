@@ -36,7 +36,7 @@ class Unit:
     power: int = 1
     per: str | None = None
 
-    def differs_from(self, other: "Unit") -> bool:
+    def differs_from(self, other: Unit) -> bool:
         """ "$10" may be short for "$10 per hour"."""
         has_other_rate = bool(self.per and other.per and self.per != other.per)
         return (self.name, self.power) != (other.name, other.power) or has_other_rate

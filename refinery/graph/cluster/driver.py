@@ -19,7 +19,7 @@ from refinery.errors import UserError, one_line
 from refinery.graph.cluster.engines import Machine, engines, lacking_program
 from refinery.graph.cluster.twins import ROUNDS, Twins
 from refinery.graph.cluster.worker import Done, Place, Worker, prepare_process
-from refinery.graph.rows import Part, Result, Row, Task
+from refinery.graph.rows import Part, Row, Task
 from refinery.models.settings import ModelSpec
 from refinery.ops._context import side_by_side
 from refinery.records import digest
@@ -53,7 +53,7 @@ class _Parts:
     """Parts that are worked on at a time."""
     least: int
     """Minimum rows per part: enough to keep the models busy."""
-    done: "asyncio.Queue[Part | None]" = field(default_factory=asyncio.Queue)
+    done: asyncio.Queue[Part | None] = field(default_factory=asyncio.Queue)
     """Finished parts; None marks the end."""
     pace: float = 0.0
     """Throughput of the last part, in rows per second."""
@@ -121,7 +121,7 @@ class RayCluster:
 
     async def work(
         self, task: Task, rows: Iterator[Row], total: int, store: Store, run_id: str, spent: Mapping[str, float]
-    ) -> AsyncGenerator[Part, None]:
+    ) -> AsyncGenerator[Part]:
         asks = bool(task.step.models) and not task.step.columns  # columns: a deferred row would be stored far away
         cost = dict(spent)
         with ExitStack() as spools:
@@ -138,7 +138,7 @@ class RayCluster:
 
     async def _round(
         self, task: Task, rows: Twins, total: int, store: Store, run_id: str, spent: Mapping[str, float]
-    ) -> AsyncGenerator[Part, None]:
+    ) -> AsyncGenerator[Part]:
         shared = folder(store, run_id)
         place = Place(shared, shared / f"{uuid.uuid4().hex}.duckdb", store.path, task.output)
         place.folder.mkdir(parents=True, exist_ok=True)
@@ -172,7 +172,7 @@ class RayCluster:
                     await asyncio.to_thread(relay.collect_all)
             await asyncio.to_thread(take_left, store)
 
-    def each(
+    def each[Result](
         self, function: Callable[..., Result], given: Any, calls: Sequence[tuple[Any, ...]]
     ) -> Iterator[tuple[int, Result]]:
         room = {"num_gpus": 1, "num_cpus": 0} if any(gpus for _, gpus in _nodes()) else {"num_cpus": 1}

@@ -125,7 +125,7 @@ class _StepWork:
         self._told: dict[str, Counts] = {}
         self._spending = os.open(_spending(place, worker), os.O_RDWR | os.O_CREAT)
 
-    async def begin(self, before: "_StepWork | None") -> None:
+    async def begin(self, before: _StepWork | None) -> None:
         """Take over the previous step's models that this step also uses (a step that uses none keeps all for the next).
         If this worker replaces a dead one, restore its usage, so that only the remaining budget is spent."""
         if before:
@@ -262,7 +262,7 @@ def _scratch() -> Path:
             os.kill(int(left.name.removeprefix(prefix).rpartition("-")[0]), 0)
         except ProcessLookupError:
             shutil.rmtree(left, ignore_errors=True)
-        except (PermissionError, ValueError):  # another user's, or another machine's
+        except PermissionError, ValueError:  # another user's, or another machine's
             continue
     return Path(tempfile.mkdtemp(prefix=f"{prefix}{os.getpid()}-"))
 

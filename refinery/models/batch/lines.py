@@ -69,7 +69,7 @@ def parse_results(content: bytes) -> dict[str, Any]:
     """
     try:
         return {line["custom_id"]: line for line in map(load_json, filter(bytes.strip, content.split(b"\n")))}
-    except (ValueError, KeyError, TypeError):
+    except ValueError, KeyError, TypeError:
         raise Failure("bad_response", "the results are not JSON lines with a custom_id") from None
 
 

@@ -15,7 +15,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Mappi
 from contextlib import asynccontextmanager
 from dataclasses import replace
 from itertools import accumulate
-from typing import TYPE_CHECKING, Any, TypeVar, cast
+from typing import TYPE_CHECKING, Any, cast
 
 from refinery.errors import RowError, UserError
 from refinery.models.batch.client import ENDED, QUEUE_FULL, BatchClient, QueueFull
@@ -41,7 +41,6 @@ from refinery.store.batches import BatchRecord, OpenBatches
 if TYPE_CHECKING:
     from openai.types import Batch
 
-T = TypeVar("T")
 
 QUIET_SECONDS = 5.0
 """Requests are submitted once no new one has come for this long."""
@@ -157,7 +156,7 @@ class BatchQueue:
                 self._model.counts.retries += 1
         raise self._error
 
-    def _future_of(self, custom_id: str) -> "asyncio.Future[Result]":
+    def _future_of(self, custom_id: str) -> asyncio.Future[Result]:
         if custom_id not in self._results:
             self._results[custom_id] = asyncio.get_running_loop().create_future()
         return self._results[custom_id]
@@ -165,7 +164,7 @@ class BatchQueue:
     def _start(self, work: Coroutine[Any, Any, None]) -> None:
         """Run `work` in the background. If it fails, every request raises its error."""
 
-        def stop_on_error(task: "asyncio.Task[None]") -> None:
+        def stop_on_error(task: asyncio.Task[None]) -> None:
             if not task.cancelled() and isinstance(error := task.exception(), Exception):
                 self._error = self._error or error
                 self._resolve(dict.fromkeys(self._results))
@@ -266,7 +265,7 @@ class BatchQueue:
         log.warning(f"{self._place}: submitted {len(lines):,} requests as {batch.id}; it may take 24 hours")
         self._follow(record, requests)
 
-    async def _or_stop(self, call: Awaitable[T]) -> T:
+    async def _or_stop[T](self, call: Awaitable[T]) -> T:
         try:
             return await call
         except Failure as failure:
@@ -337,7 +336,7 @@ class BatchQueue:
         for file_id in dict.fromkeys(files):
             try:
                 await self._client.delete(file_id)
-            except (Failure, UserError):
+            except Failure, UserError:
                 log.warning(f"{self._place}: {file_id} could not be deleted at the service; delete it there")
 
     async def _wait_for_end(self, record: BatchRecord, cure: str) -> "Batch":
@@ -379,7 +378,7 @@ class BatchQueue:
         log.warning(f"{self._place}: the account's batch queue is full; {again}")
         return None
 
-    async def _until_reached(self, call: Callable[[], Awaitable[T]]) -> T:
+    async def _until_reached[T](self, call: Callable[[], Awaitable[T]]) -> T:
         """Repeat a call about an open batch for as long as the service is away: the batch goes on without us."""
         warned = False
         while True:

@@ -65,7 +65,7 @@ def _sketch(template: str) -> str:
             return (
                 f"<{min(names).lstrip('_')}>" if names else render(expression[0], {"loop": {"index0": 0, "index": 1}})
             )
-        except (RowError, UserError):
+        except RowError, UserError:
             return expression[0]
 
     return re.sub(r"\{\{.*?\}\}", fill, re.sub(r"\{%.*?%\}\n?", "", template), flags=re.DOTALL)

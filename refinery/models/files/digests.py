@@ -43,7 +43,7 @@ def _digest(file: Path, memory: dict[str, Any]) -> str:
 def _remembered() -> dict[str, Any]:
     try:
         found = json.loads((cache_folder() / "weights.json").read_text("utf-8"))
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return {}
     return found if isinstance(found, dict) else {}
 

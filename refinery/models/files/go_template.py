@@ -58,7 +58,7 @@ def find_frame(tokenizer: Any) -> Frame | None:
         frame = Frame(opening, before_system, after_system, before_answer, after_answer, closing)
         chats = mark("user"), mark("system", "user"), mark(*rounds, "user"), mark("system", *rounds, "user")
         return frame if all(frame.render(chat) == render(chat) for chat in chats) else None
-    except (TemplateError, ValueError):  # the latter if a marker is missing or repeated
+    except TemplateError, ValueError:  # the latter if a marker is missing or repeated
         return None
 
 

@@ -69,7 +69,7 @@ def is_generated_modelfile(path: Path) -> bool:
     try:
         first, _, rest = (text := path.read_text("utf-8")).partition("\n")
         return first == SEAL + digest(rest) if first.startswith(SEAL) else text == _render_unsealed(path.parent)
-    except (OSError, ValueError, UserError):
+    except OSError, ValueError, UserError:
         return False
 
 
@@ -77,7 +77,7 @@ def read_system(folder: Path) -> str:
     """Return the system prompt in a folder's Modelfile, or ""."""
     try:
         text = (folder / MODELFILE).read_text("utf-8")
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return ""
     prompts = re.findall(r'^SYSTEM +(?:"""(.*?)"""|"([^"]*)"|([^\n]*))', text, re.MULTILINE | re.DOTALL)
     return "".join(prompts[-1]) if prompts else ""

@@ -165,7 +165,7 @@ def _compare_tokenizers(place: Path, below: Path, base: str, trust: bool) -> Ite
         with quiet():
             theirs = tokenizer_of(str(below), trust_remote_code=trust)
             ours = tokenizer_of(str(place), trust_remote_code=trust) if weights.has_tokenizer(place) else theirs
-    except (OSError, ValueError):  # loading says why, and what to do
+    except OSError, ValueError:  # loading says why, and what to do
         return
     rows, base_rows = _count_embeddings(place), _count_embeddings(below)
     changed = sorted(ours.get_vocab().items() - theirs.get_vocab().items())

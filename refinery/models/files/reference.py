@@ -22,11 +22,11 @@ class ModelRef:
     fast_paths: bool = True
 
     @classmethod
-    def of(cls, entry: ModelSpec) -> "ModelRef":
+    def of(cls, entry: ModelSpec) -> ModelRef:
         """Return the model of an entry under `models:`."""
         return cls(entry.model, entry.revision, entry.trust_remote_code, entry.chat_template_kwargs, entry.fast_paths)
 
-    def at(self, name: Path | str) -> "ModelRef":
+    def at(self, name: Path | str) -> ModelRef:
         """Return other weights of the same family, such as a checkpoint."""
         return replace(self, name=str(name), revision=None)
 

@@ -45,7 +45,7 @@ class Batch:
             self.logits = self.logits[order]
             self._select(order)
 
-    def with_(self, other: "Batch") -> "Batch":
+    def with_(self, other: Batch) -> Batch:
         """Append the rows of `other`, left-padding both batches to the same width."""
         for layer, new in zip(self.cache.layers, other.cache.layers, strict=True):
             layer.join(new)

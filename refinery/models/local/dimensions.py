@@ -22,7 +22,7 @@ class Dimensions:
     context: int | None
 
     @classmethod
-    def of(cls, model: Any) -> "Dimensions":
+    def of(cls, model: Any) -> Dimensions:
         config = model.config.get_text_config()
         per_layer = list(config.per_layer_config) if getattr(config, "is_heterogeneous", False) else [config]
 

@@ -66,7 +66,7 @@ class EntailmentModel:
         with self._lock:
             model = self._model
             with device_lock(model.device):
-                rows = self._predict_within_memory(model, [pairs[index] for index in order])
+                rows = self._predict_within_memory(model, [pairs[index] for index in order.tolist()])
         result = np.zeros((len(pairs), len(LABELS)), dtype=np.float32)
         for column, label in enumerate(LABELS):
             if label in self._columns:

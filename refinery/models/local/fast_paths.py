@@ -136,7 +136,7 @@ class Verdicts:
     warnings: dict[str, str] = field(default_factory=dict)
     """Of the paths that failed, until they are shown."""
 
-    def __deepcopy__(self, memo: Any) -> "Verdicts":
+    def __deepcopy__(self, memo: Any) -> Verdicts:
         return self  # a model's copy shares them
 
 

@@ -70,14 +70,14 @@ class Head(NamedTuple):
         """(n, V) logits."""
         return product if self.softcap is None else self.softcap * torch.tanh(product / self.softcap)
 
-    def at(self, temperature: float) -> tuple["Head", float]:
+    def at(self, temperature: float) -> tuple[Head, float]:
         """Return (head, remaining divisor) for logits divided by `temperature`. The temperature is folded into the
         head's scale, unless it has a softcap."""
         if self.softcap is not None:
             return self, temperature
         return self._replace(scale=self.scale / temperature), 1.0
 
-    def frozen(self, dtype: torch.dtype) -> "Head":
+    def frozen(self, dtype: torch.dtype) -> Head:
         """This head without gradient, its weight in `dtype`."""
         bias = None if self.bias is None else self.bias.detach()
         return self._replace(weight=self.weight.detach().to(dtype), bias=bias)
@@ -176,7 +176,7 @@ def check_head(model: Any, ids: list[int]) -> None:
     """Raise UserError if `head_of` does not reproduce the model's logits: its architecture transforms them further."""
     try:
         fits = fit_head(model, ids)
-    except (AttributeError, TypeError):  # no backbone or head where transformers' own models have them
+    except AttributeError, TypeError:  # no backbone or head where transformers' own models have them
         fits = False
     if not fits:
         raise UserError(

@@ -75,7 +75,7 @@ class Layer(DynamicLayer):
         self._buffer = self._buffer[..., columns:, :]
         self._view(self._rows, end - columns)
 
-    def join(self, other: "Layer") -> None:
+    def join(self, other: Layer) -> None:
         """Append the rows of `other`, left-padding both to the same width. If they fit the slots of rows that have
         left, only they are copied."""
         assert self._buffer is not None and other._buffer is not None

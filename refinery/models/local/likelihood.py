@@ -37,4 +37,4 @@ def score_unpadded(model: Any, prompts: Sequence[Tokens], continuations: Sequenc
         logprobs.append(logits.gather(1, targets[rows, None])[:, 0] - logits.logsumexp(-1))
         is_greedy.append(logits.argmax(-1) == targets[rows])
     sizes = list(map(len, continuations))
-    return list(map(TokenScores, torch.cat(logprobs).split(sizes), torch.cat(is_greedy).split(sizes)))
+    return list(map(TokenScores, torch.cat(logprobs).split(sizes), torch.cat(is_greedy).split(sizes), strict=True))

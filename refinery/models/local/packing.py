@@ -39,7 +39,7 @@ class _Line:
     count: int = 0
 
     @classmethod
-    def of(cls, prompt: Tokens) -> "_Line":
+    def of(cls, prompt: Tokens) -> _Line:
         return cls(list(prompt), list(range(len(prompt))), [0] * len(prompt))
 
     def add(self, prompt: Tokens, continuation: Tokens) -> list[int]:

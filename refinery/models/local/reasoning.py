@@ -70,7 +70,7 @@ def _rendered_markers(tokenizer: Any) -> tuple[str, str] | None:
     try:
         prompt = str(tokenizer.apply_chat_template([question], tokenize=False, add_generation_prompt=True))
         chat = str(tokenizer.apply_chat_template([question, reply], tokenize=False))
-    except (TemplateError, ValueError, TypeError):
+    except TemplateError, ValueError, TypeError:
         return None
     before, rendered, after = chat.partition(REASONING)
     closing, answered, _ = after.partition(ANSWER)

@@ -48,7 +48,7 @@ class Lexicon:
 def _mends_typo(typo: str, word: str) -> bool:
     """One wrong letter may be anywhere. Beyond that, another first letter may be a prefix that turns the meaning,
     another ending may make another term ("peptidyl"), and a short typo is near too many words."""
-    if len(typo) == len(word) > 3 and sum(map(str.__ne__, typo, word)) == 1:
+    if len(typo) == len(word) > 3 and sum(map(str.__ne__, typo, word, strict=True)) == 1:
         return True
     is_near = len(typo) > 4 and typo[0] == word[0] and abs(len(word) - len(typo)) <= 2
     keeps_ending = typo[-1] == word[-1] or typo.startswith(word) or word.startswith(typo)

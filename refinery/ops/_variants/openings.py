@@ -21,4 +21,4 @@ def find_openings(answers: Iterable[str]) -> dict[str, str]:
 
 
 def _count_shared(one: Sequence[str], other: Sequence[str]) -> int:
-    return sum(takewhile(bool, map(str.__eq__, one, other)))
+    return sum(takewhile(bool, map(str.__eq__, one, other, strict=False)))

@@ -78,7 +78,7 @@ def decide_aim(
     declining = [text for text in exchanges.texts if declines_topic(text)]
     out_of_scope = sum(_NAMES_SCOPE.search(text) is not None for text in declining) / exchanges.total
     are_facts = detected.kind == "facts" and not (detected.rule and can_hold_out_facts(exchanges))
-    has_material = exchanges.share_of(map(_holds_material, exchanges.prompts, exchanges.texts)) > 0.5
+    has_material = exchanges.share_of(map(_holds_material, exchanges.prompts, exchanges.texts, strict=True)) > 0.5
     states_task = bool(options.instruction) or exchanges.state_the_task
     tells_own_facts = exchanges.share_of(map(_OWN_AFFAIRS.search, exchanges.texts)) >= 0.5
     are_questions = exchanges.share_of("?" in prompt or "？" in prompt for prompt in exchanges.prompts) >= 0.5

@@ -127,7 +127,7 @@ def plan(spec: Spec, found: Attribution, costs: Path, settings: Sequence[str] = 
 def _written(spec: Spec, found: Attribution, costs: Path, folder: Path) -> dict[str, Any]:
     assert spec.evaluate is not None
     method, params, sources = _training(spec, found)
-    evaluate = spec.evaluate.model_dump(mode="json", exclude_unset=True) | {"movement": 0}
+    evaluate: dict[str, Any] = spec.evaluate.model_dump(mode="json", exclude_unset=True) | {"movement": 0}
     evaluate["domain"] = [name for name in spec.evaluate.domain if not name.startswith("heldout")]  # source-specific
     for name in filter(spec.evaluate.asks_step, spec.evaluate.own):  # the graph is another one too
         del evaluate["own"][name]

@@ -2,9 +2,9 @@
 
     python tests/bench/peers/install.py FOLDER [NAME ...]
 
-Python 3.11 is what all of them support. Two need what they do not declare: distilabel `requests`; datatrove's extra for
-inference wants GPU engines, so the packages that its endpoint client imports are named here. EasyDistill is not on the
-package index beyond an empty 0.0.1, so it is not measured.
+Run this file with Python 3.11, which all of them support. Two need what they do not declare: distilabel `requests`;
+datatrove's extra for inference wants GPU engines, so the packages that its endpoint client imports are named here.
+EasyDistill is not on the package index beyond an empty 0.0.1, so it is not measured.
 """
 
 import subprocess

@@ -141,7 +141,7 @@ def _environment(folder: Path) -> dict[str, str]:
     return {**os.environ, **{name: str(folder / below) for name, below in at.items()}, **off}
 
 
-def _watch(process: "subprocess.Popen[bytes]", give_up: float) -> int:
+def _watch(process: subprocess.Popen[bytes], give_up: float) -> int:
     """Wait for the end, or put one; the most memory seen, in kB."""
     most = 0
     while True:

@@ -43,7 +43,7 @@ def test_kappa_is_scikit_learns() -> None:
     assert found.kappa == pytest.approx(cohen_kappa_score(people, judge))
     strict = [[each == "correct" for each in some] for some in (people, judge)]
     assert found.kappa_strict == pytest.approx(cohen_kappa_score(*strict))
-    assert found.accuracy == sum(map(str.__eq__, people, judge)) / 60
+    assert found.accuracy == sum(map(str.__eq__, people, judge, strict=True)) / 60
 
 
 def test_no_grade_is_neither_agreement_nor_disagreement() -> None:

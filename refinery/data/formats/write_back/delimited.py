@@ -5,6 +5,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from itertools import chain, islice, pairwise
 from pathlib import Path
+from typing import Any
 
 from refinery.data import Raw, files, tables
 from refinery.data.content import Content
@@ -65,8 +66,9 @@ def write_delimited(content: Content, editor: Editor, to: Path) -> list[str]:
 
 
 def _edit_records(content: Content, edits: Spool, separator: str, *, adds_column: bool) -> Iterator[str]:
+    ended: Iterator[Any] = chain(edits, [None])
     with content.text() as file:
-        for (line, cells, is_mended, new, added), following in pairwise(chain(edits, [None])):
+        for (line, cells, is_mended, new, added), following in pairwise(ended):
             record = "".join(islice(file, following and following[0] - line))
             body = record.rstrip("\r\n")
             ending = record[len(body) :]

@@ -3,13 +3,13 @@
 import codecs
 from collections.abc import Iterable, Iterator
 from pathlib import Path
-from typing import TextIO, TypeAlias
+from typing import TextIO
 
 from refinery.data import limits
 from refinery.data.content import MARKS, Content
 from refinery.records import Spool
 
-Changes: TypeAlias = dict[str | int, "Changes | str"]
+type Changes = dict[str | int, "Changes | str"]
 """The new texts of a row, nested as the row is: {"messages": {3: {"content": "..."}}}."""
 Splice = tuple[int, int, str]
 """(start, end, the text that takes this place)."""
