@@ -147,8 +147,8 @@ def _slip(error: Exception) -> str:
     """Describe the error in almost-valid JSON if it is a common mistake; else return ""."""
     if not isinstance(error, json.JSONDecodeError):
         return ""
-    before, rest = error.doc[: error.pos].rstrip()[-1:], error.doc[error.pos :]
-    if re.match(r",\s*[]}]", before + rest) or re.match(r",\s*[]}]", rest):  # Python 3.13 points at the comma
+    rest = error.doc[error.pos :]
+    if re.match(r",\s*[]}]", rest):
         return "a comma before a closing bracket"
     return next((words for starts, words in SLIPS.items() if rest.startswith(starts)), "")
 
