@@ -180,7 +180,7 @@ def test_the_estimate_is_near_the_peak_and_all_is_given_back(
 ) -> None:
     before = card.live
     manifest = json.loads((train(job_on(twin, method, repeats, **params)) / "manifest.json").read_text())
-    assert manifest["fast_paths"].get("trl_fused_head", True)  # the estimate counts its tile
+    assert method == "raft" or manifest["fast_paths"]["trl_fused_head"]  # the estimate counts its tile
     assert 0.8 < card.peak / manifest["device_memory"]["estimate"] < 1.03
     assert card.reserved - before < 10_000
 

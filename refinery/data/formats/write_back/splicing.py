@@ -9,7 +9,7 @@ from refinery.data import limits
 from refinery.data.content import MARKS, Content
 from refinery.records import Spool
 
-type Changes = dict[str | int, "Changes | str"]
+type Changes = dict[str | int, Changes | str]
 """The new texts of a row, nested as the row is: {"messages": {3: {"content": "..."}}}."""
 Splice = tuple[int, int, str]
 """(start, end, the text that takes this place)."""
