@@ -6,7 +6,3 @@ compare/          loads them as arrays, rejects scores with different settings, 
 stats/            arrays in, intervals out
 measures/ foreign/ sandbox/   movement from the base; scores from other tools; running generated code
 """
-
-from refinery import old_names
-
-old_names.install()

@@ -13,7 +13,6 @@ from importlib import import_module
 from types import FunctionType
 from typing import TYPE_CHECKING, Any
 
-from refinery import old_names
 from refinery.errors import UserError, shadowing
 
 if TYPE_CHECKING:
@@ -105,4 +104,3 @@ def __dir__() -> list[str]:
 
 
 shadowing.install()
-old_names.install()

@@ -15,9 +15,9 @@ from pydantic import BaseModel, ConfigDict, Field
 
 @dataclass(frozen=True, slots=True)
 class Marker:
-    """What a string parameter refers to, or how the fingerprint treats a parameter."""
+    """What a string parameter refers to."""
 
-    kind: Literal["model", "template", "encoder", "step", "replay", "check", "later"]
+    kind: Literal["model", "template", "encoder", "step", "replay", "check"]
 
     def __get_pydantic_json_schema__(self, core: Any, handler: Callable[[Any], dict[str, Any]]) -> dict[str, Any]:
         """Add a title, so that an editor shows what kind of string this is."""
@@ -44,9 +44,6 @@ ReplayName = Annotated[StepName, Marker("replay")]
 """A StepName that may also be EARLIER."""
 EARLIER = "earlier"
 """The train rows of all stages before the current one (`train.stages`); none in the first stage."""
-Later = Marker("later")
-"""Marks a parameter added to an op already in use: `Annotated[int, Later] = 0` stays out of the fingerprint while it
-has its default, so cached steps stay valid. Only a new VERSION invalidates them."""
 
 Name = Annotated[str, Field(pattern=r"^[A-Za-z0-9][A-Za-z0-9_.-]*$", max_length=80)]
 """A name that is safe in a path and a table: letters, digits, "_", "-" and "."."""
@@ -101,10 +98,32 @@ def _fields(params: type[BaseModel], kind: str) -> dict[str, bool]:
     }
 
 
-def added_later(params: BaseModel) -> set[str]:
-    """Return the parameters marked Later that are at their default; fingerprints omit them."""
-    fields = type(params).model_fields
-    return {name for name, field in fields.items() if Later in field.metadata and is_default(params, name)}
+def fingerprinted(params: BaseModel) -> dict[str, Any]:
+    """Return the settings as every fingerprint digests them: each value, given or default, unless the key is off.
+
+    So a changed default changes the fingerprint, and a new key whose default is off does not.
+    """
+    return _without_off_keys(params, params.model_dump(mode="json"))
+
+
+def list_off_keys(params: BaseModel) -> set[str]:
+    """A key is off if it is null. One that cannot be null is off if it is false, 0 or empty."""
+    off = set()
+    for name, field in type(params).model_fields.items():
+        value = getattr(params, name)
+        can_be_null = type(None) in get_args(field.annotation)
+        if value is None or not (value or can_be_null):
+            off.add(name)
+    return off
+
+
+def _without_off_keys(value: Any, dumped: Any) -> Any:
+    if isinstance(value, BaseModel):
+        off = list_off_keys(value)
+        return {key: _without_off_keys(getattr(value, key), each) for key, each in dumped.items() if key not in off}
+    if isinstance(value, list | tuple):
+        return [_without_off_keys(item, each) for item, each in zip(value, dumped, strict=True)]
+    return dumped
 
 
 def is_default(params: BaseModel, name: str) -> bool:

@@ -6,7 +6,3 @@ charts/           figures for these blocks
 formats/          renders blocks as HTML, Markdown, LaTeX, CSV, JSON or terminal text
 report.py         ties these together; several_specs.py does so for several specs
 """
-
-from refinery import old_names
-
-old_names.install()

@@ -10,8 +10,6 @@ from collections.abc import Callable, Container, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Literal, Self
 
-from refinery import old_names
-
 # ---- text
 
 
@@ -278,6 +276,3 @@ def lowered(block: Block) -> Block:
         case Bullets():
             return replace(block, items=list(map(unlinked, block.items)))
     return block
-
-
-old_names.keep(__name__)

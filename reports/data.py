@@ -11,7 +11,6 @@ from typing import TYPE_CHECKING, Any
 
 from evals.compare.items import Panel
 from evals.compare.results import Comparison, Estimate
-from refinery import old_names
 from refinery.diagnostics._gates import Swept, beside_thresholds
 from refinery.lab import MODELS
 from refinery.records import Score
@@ -121,7 +120,6 @@ class Staged:
     """The general mean after the last stage minus the base's."""
 
 
-@old_names.accept_former_fields("sweeps", "rows", after="compared")
 @dataclass(frozen=True, kw_only=True)
 class ReportData:
     """What the store holds of one spec; a section's only input."""

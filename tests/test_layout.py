@@ -7,20 +7,18 @@ import sys
 import tomllib
 from functools import cache
 from graphlib import TopologicalSorter
-from importlib import import_module
 from pathlib import Path
 
 import pytest
 
 from refinery.checks import LIBRARIES
 from refinery.data.public.samples import SAMPLES
-from refinery.old_names import MODULES
 from refinery.versions import DISTRIBUTION, EXTRAS, versions
 
 ROOT = Path(__file__).parent.parent
 PACKAGES = ("refinery", "trainers", "evals", "reports")
 ORDER = (
-    "records errors templates params versions old_names lab text",
+    "records errors templates params versions lab text",
     "anchors store",
     "data models",
     "checks",
@@ -33,7 +31,6 @@ ORDER = (
     "pipeline",
     "recipe",
     "cli __main__ __init__",
-    "adapters",
 )
 """Who may import whom: each what stands in its own line or above it."""
 LEVEL = {name: level for level, line in enumerate(ORDER) for name in line.split()}
@@ -68,8 +65,6 @@ def imports(path: Path) -> set[str]:
 
 
 def part_of(module: str) -> str:
-    if module.startswith("refinery.old_names."):
-        return "adapters"
     if module == "refinery.lab.accept":  # a script, which nothing imports
         return "cli"
     first, _, rest = module.partition(".")
@@ -89,17 +84,6 @@ def test_packages_import_one_way() -> None:
         if LEVEL[part_of(other)] > LEVEL[part_of(module)]
     ]
     assert not wrong, "\n".join(wrong)
-
-
-def test_old_names_lead_to_modules_that_are_there() -> None:
-    assert {target for found in MODULES.values() for target in found.split()} <= set(SOURCES)
-
-
-@pytest.mark.parametrize("old", ["refinery.readers.read_hub", "refinery.cli.reading.doctor", "evals.importing.members"])
-def test_a_function_that_left_its_neighbours_is_found_under_its_old_name(old: str) -> None:
-    module, _, name = old.rpartition(".")
-    with pytest.deprecated_call():
-        assert getattr(import_module(module), name).__name__ == name
 
 
 def test_folders_can_be_taken_in_at_a_glance() -> None:

@@ -28,7 +28,7 @@ SURFACE = {
         write_anchors(model,to,*,replay=False,count=None,overrides=(),progress=None)
     """,
     "refinery.ops": """
-        Context EncoderName Example Fallback Later ModelName Outcome RowError RowParams Table TableParams Template
+        Context EncoderName Example Fallback ModelName Outcome RowError RowParams Table TableParams Template
         Threshold candidates_of(example) changed(example,reason='ok',scores=None)
         created(example,reason='ok',scores=None) derived(example,*parts,taken=())
         dropped(example,reason,scores=None,detail='',transient=False)

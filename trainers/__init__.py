@@ -11,7 +11,3 @@ watch/loop        what all trainers have in common: order of rows, checkpoints, 
 steering/         the measured learning rate, the drift, and when training ends
 folder            what a checkpoint's folder holds
 """
-
-from refinery import old_names
-
-old_names.install()

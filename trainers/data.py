@@ -12,7 +12,6 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Any
 
-from refinery import old_names
 from refinery.errors import RowError, UserError
 from refinery.models.files.chat_template import PLAIN
 from refinery.models.local.reasoning import find_markers
@@ -335,6 +334,3 @@ def order(rows: int, count: int, seed: int) -> list[int]:
         random.Random(f"{seed}/{epoch}").shuffle(one)
         places += one
     return places[:count]
-
-
-old_names.keep(__name__)

@@ -16,7 +16,7 @@ from refinery.models.files.reference import ModelRef
 from refinery.models.settings import ModelSpec
 from refinery.models.tokens import context_of
 from refinery.params import marked
-from refinery.records import Example, digest, find_question
+from refinery.records import Example, digest
 from refinery.spec import catalog
 from trainers import data
 from trainers.data import Prepared
@@ -117,7 +117,7 @@ def configuration(job: TrainJob) -> dict[str, Any]:
     examples_digest, validation_digest, extra_digests = job._rows_digests
     found = {
         "method": job.method,
-        "method_version": catalog.method(job.method).VERSION + _has_teacher_after_tools(job),
+        "method_version": catalog.method(job.method).VERSION,
         "params": {key: value for key, value in shaping.items() if key not in named},
         "seed": job.seed,
         "data": job.data_fingerprint,
@@ -129,15 +129,6 @@ def configuration(job: TrainJob) -> dict[str, Any]:
     found |= {"validation": validation_digest} if job.validation else {}
     extra = {name: extra_digests[name] for name in sorted(named - WATCHING)}
     return {**found, "extra": extra} if extra else found
-
-
-def _has_teacher_after_tools(job: TrainJob) -> bool:
-    """Whether a teacher's prompt meets a tool result after the question. It once replaced that result instead of the
-    question, so weights from such rows are one version later; all others keep their fingerprint."""
-    if not getattr(job.params, "teacher_prompt", None):
-        return False
-    questions = ((example.prompt, find_question(example.prompt)) for example in job.examples)
-    return any(turn["role"] == "user" for turns, at in questions for turn in turns[0 if at is None else at + 1 :])
 
 
 def fingerprint(job: TrainJob) -> str:

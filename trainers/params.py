@@ -5,7 +5,7 @@ from typing import Annotated, Any, ClassVar, Literal, Self
 
 from pydantic import BaseModel, ConfigDict, Field, ModelWrapValidatorHandler, field_validator, model_validator
 
-from refinery.params import Later, OpParams, StepName, added_later, list_marked_fields
+from refinery.params import OpParams, StepName, fingerprinted, list_marked_fields
 from trainers.memory.use import MemoryUse, MicroBatch
 from trainers.setup import Conditions, Setup
 
@@ -45,10 +45,10 @@ class LoraParams(BaseModel):
     """Names of the linear layers to adapt (`[q_proj, v_proj]`). Default: all of them. Names match inside the language
     model only. `gate_proj`, `up_proj`, `down_proj` and `experts` also select stacked experts, which are adapted only
     with `dropout: 0`. Mamba's `out_proj` is never adapted."""
-    bits: Annotated[Literal[4, 8] | None, Later] = None
+    bits: Literal[4, 8] | None = None
     """QLoRA: hold the model's linear layers in 4 bits (nf4, double quantisation) or 8 while the adapters are trained.
     The adapters are merged into the unquantised weights. Needs bitsandbytes."""
-    merge: Annotated[bool, Later] = True
+    merge: bool = True
     """false: a checkpoint is its adapter alone, a few megabytes, and is scored on the base. Only the weights that
     `train.select.among` chooses are merged. An adapter that was trained on other full weights is always merged."""
 
@@ -77,13 +77,13 @@ class TrainParams(OpParams):
     rates with the method itself."""
 
     learning_rate: LearningRate = 5e-6
-    rate_multiple: Annotated[float, Later] = Field(1.0, gt=0)
+    rate_multiple: float = Field(1.0, gt=0)
     """Multiplies the rate that `learning_rate: auto` measures. A rate that is written as a number stays."""
     epochs: float = Field(3, gt=0)
     """Passes over the rows. Batches span passes, so every batch is full; 0.5 is half a pass."""
     max_steps: int | None = Field(None, ge=1)
     """Maximum optimiser steps; the learning rate schedule shrinks to fit."""
-    stop_after: Annotated[float, Later] = Field(1.0, gt=0, le=1)
+    stop_after: float = Field(1.0, gt=0, le=1)
     """Stop after this share of the steps and take that checkpoint; the schedule still spans all steps. Under
     `train.tune`, values such as [0.25, 0.5, 1] share one training run."""
     batch_size: int = Field(16, ge=1)
@@ -91,32 +91,32 @@ class TrainParams(OpParams):
     micro_batch_size: int | None = Field(None, ge=1)
     """Rows per forward pass and process; gradients are accumulated up to `batch_size`. Results do not depend on it.
     Default: the whole batch. It is lowered automatically until training fits the device."""
-    packing: Annotated[bool, Later] = False
+    packing: bool = False
     """Concatenate short rows of a micro-batch, with no attention between them, to avoid padding. Only for methods that
     train on given answers alone; rows per step and results do not change."""
-    optimizer: Annotated[Literal["adamw", "adamw_8bit", "paged_adamw_8bit"], Later] = "adamw"
+    optimizer: Literal["adamw", "adamw_8bit", "paged_adamw_8bit"] = "adamw"
     """The 8-bit optimisers keep AdamW's moments in a quarter of the memory; the paged one moves them to CPU memory when
     GPU memory runs short. They need bitsandbytes."""
-    adam_beta1: Annotated[float, Later] = Field(0.9, ge=0, lt=1)
+    adam_beta1: float = Field(0.9, ge=0, lt=1)
     """AdamW's momentum."""
     weight_decay: float = Field(0.01, ge=0)
     warmup_ratio: float = Field(0.03, ge=0, lt=1)
     schedule: Literal[FixedSchedule, "until_learnt"] = "cosine"
     """How the learning rate changes. until_learnt warms up for four steps, whatever `warmup_ratio` is, holds the rate
     until the task is learnt or stops improving, and then lets it fall; `epochs` and `max_steps` are its budget."""
-    min_epochs: Annotated[float, Later] = Field(1.0, ge=0)
+    min_epochs: float = Field(1.0, ge=0)
     """`schedule: until_learnt` makes at least this many passes, if its budget allows."""
-    rewritten_epochs: Annotated[float | None, Later] = Field(None, gt=0)
+    rewritten_epochs: float | None = Field(None, gt=0)
     """At most this many passes if a step has rewritten the answers. `schedule: until_learnt` then reads training rows,
     whose loss keeps falling while they are learnt by heart. Where every row kept its answer, `epochs` holds."""
-    drift_prompts: Annotated[Literal["general_prompts", "lab_prompts"] | None, Later] = None
+    drift_prompts: Literal["general_prompts", "lab_prompts"] | None = None
     """Log the drift during training: the KL divergence from the base model along its answers to the last 16 of these
     shipped prompts. A source that trains on the same file leaves them out with a `limit` of 384 or less. It is
     read every 8 steps, less often from step 128 on, and shown beside the loss in the terminal and the report."""
-    max_drift: Annotated[float | None, Later] = Field(None, gt=0)
+    max_drift: float | None = Field(None, gt=0)
     """A drift that rises above this, in nats a token, halves a `learning_rate: auto`, up to three times. A rate that is
     written as a number gets a warning. Needs `drift_prompts`."""
-    damping: Annotated[bool, Later] = True
+    damping: bool = True
     """With `max_drift` and `schedule: until_learnt`, a measured rate falls as the method's other terms come to outweigh
     the cross-entropy. It is multiplied by the square of the cross-entropy's share of the last four steps' loss, and by
     0.1 at least."""
@@ -124,12 +124,12 @@ class TrainParams(OpParams):
     max_length: int = Field(1024, ge=8)
     """Maximum tokens of prompt and answer together, or of the prompt alone if no response is used; capped at the
     model's context. Longer rows are dropped and counted as `too_long`, never truncated."""
-    turns: Annotated[Literal["last", "all"], Later] = "last"
+    turns: Literal["last", "all"] = "last"
     """Which answers of a dialogue to train on: the last, with the others as context, or all, each as a separate row
     with the preceding turns."""
     lora: LoraParams | None = Field(None, json_schema_extra=or_switch)
     """None trains every weight; true takes the defaults, false is none."""
-    freeze_layers: Annotated[float, Later] = Field(0.0, ge=0, lt=1)
+    freeze_layers: float = Field(0.0, ge=0, lt=1)
     """Freeze this share of the decoder's layers, from the input on, and with them the embeddings and the head. The
     backward pass ends above them; the memory estimate does not count that saving. Not with `lora`."""
     dtype: Dtype = "auto"
@@ -137,7 +137,7 @@ class TrainParams(OpParams):
     NVIDIA cards without bfloat16, such as the T4: a step that overflows is skipped, halves the scale, and is counted in
     the manifest's `steps_broken`. bfloat16 on a CPU without instructions for it gets a warning. Trained weights and
     optimiser state are in float32."""
-    save_dtype: Annotated[Dtype, Later] = "auto"
+    save_dtype: Dtype = "auto"
     """The checkpoint's dtype. auto is the compute dtype. 16 bits round small updates away; the manifest's
     `update_kept` is the share that survives. Score a float32 checkpoint with `evaluate.dtype: float32`. With
     `lora: {merge: false}` the share is measured on delivery, and `model/adapter` still has the whole update."""
@@ -146,15 +146,15 @@ class TrainParams(OpParams):
     save_every: int = Field(100, ge=1)
     """Optimiser steps between checkpoints: the most that an interruption can cost. Slow steps are also saved every 15
     minutes, unless saving would take over 5% of the time."""
-    report_to: Annotated[tuple[Literal["tensorboard", "wandb", "mlflow", "trackio"], ...], Later] = ()
+    report_to: tuple[Literal["tensorboard", "wandb", "mlflow", "trackio"], ...] = ()
     """Run trackers that get every step's metrics, in addition to the store. Default: none."""
-    probe_every: Annotated[int | None, Later] = Field(None, ge=1)
+    probe_every: int | None = Field(None, ge=1)
     """Optimiser steps between probes of the divergence from the model before training. None turns probes off."""
-    probe_prompts: Annotated[StepName | None, Later] = None
+    probe_prompts: StepName | None = None
     """The step whose first prompts are probed. Default: the training rows."""
-    probe_rows: Annotated[int, Later] = Field(32, ge=1)
+    probe_rows: int = Field(32, ge=1)
     """How many prompts a probe answers."""
-    init: Annotated[str | None, Later] = None
+    init: str | None = None
     """Weights that were fine-tuned from the spec's model elsewhere, to start from: a folder or hub id with full weights
     or a LoRA adapter. lwf still stays close to the spec's model. wise_ft and fapm train nothing, and take these as
     their fine-tuned weights."""
@@ -252,7 +252,4 @@ class TrainParams(OpParams):
 
     def shaping(self) -> dict[str, Any]:
         """Return the values that affect the weights, as used in a checkpoint's identity."""
-        found = self.model_dump(mode="json", exclude={*WATCHING, *added_later(self)})
-        if self.lora is not None:
-            found["lora"] = self.lora.model_dump(mode="json", exclude=added_later(self.lora))
-        return found
+        return {key: value for key, value in fingerprinted(self).items() if key not in WATCHING}

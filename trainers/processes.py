@@ -9,7 +9,6 @@ from contextlib import contextmanager
 from datetime import timedelta
 from typing import Any
 
-from refinery import old_names
 from refinery.errors import UserError
 from refinery.models.local.devices import default_device
 
@@ -94,6 +93,3 @@ def idle_gpus() -> int:
     import torch
 
     return torch.cuda.device_count() - 1 if count() == 1 and default_device() == "cuda" else 0
-
-
-old_names.keep(__name__)

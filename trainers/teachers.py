@@ -7,7 +7,6 @@ from typing import Any, Literal
 
 import torch
 
-from refinery import old_names
 from refinery.anchors.divergence import in_mode
 from refinery.models.loading import load
 from refinery.models.local.head import Head, causal_model, check_head, head_of, whole_head
@@ -114,6 +113,3 @@ class Teacher:
 def evaluating(model: Any) -> contextlib.AbstractContextManager[None]:
     """Turn the model's dropout off within the block."""
     return in_mode(model, training=False)
-
-
-old_names.keep(__name__)

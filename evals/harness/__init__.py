@@ -12,12 +12,8 @@ offline, judging  blocks implicit downloads; the judge model
 from importlib import import_module
 from typing import Any
 
-from refinery import old_names
-
-_old = old_names.names_of(__name__)
-
 
 def __getattr__(name: str) -> Any:
     if name in ("evaluate", "check"):
         return getattr(import_module("evals.harness.score"), name)
-    return _old(name)
+    raise AttributeError(f"module {__name__!r} has no attribute {name!r}")

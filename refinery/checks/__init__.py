@@ -15,7 +15,6 @@ from collections.abc import Callable, Hashable, Mapping
 from dataclasses import dataclass, field, fields
 from typing import Annotated, Any, Literal, get_args
 
-from refinery import old_names
 from refinery.checks import calls, formats, forms, labels, maths, programs, structures, texts
 from refinery.checks.structures import compare_fields
 from refinery.checks.texts import choice_letter, last_box
@@ -253,6 +252,3 @@ _READERS: dict[str, Callable[[str, Check], Hashable | None]] = {
     "regex": lambda text, check: formats.last_match(check.pattern, text),
     "json_schema": lambda text, _: text,
 }
-
-
-old_names.keep(__name__)

@@ -10,7 +10,7 @@ from typing import Annotated, Any
 import typer
 from typer.core import TyperCommand, TyperGroup
 
-from refinery import __version__, old_names
+from refinery import __version__
 from refinery.errors import Bugs, UserError
 from refinery.errors.disks import describe_disk_error
 from refinery.errors.shadowing import claim_packages
@@ -193,6 +193,3 @@ def main() -> None:
                 raise
             typer.echo(f"error: {UserError(line)}", err=True)
             sys.exit(2)
-
-
-old_names.keep(__name__)

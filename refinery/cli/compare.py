@@ -12,7 +12,6 @@ from evals.compare.comparable import UNKNOWN
 from evals.compare.pairs import Line
 from evals.foreign.store import Imported, read, write
 from evals.stats import odds_ratio
-from refinery import old_names
 from refinery.cli.options import (
     FailIf,
     FailUnless,
@@ -171,6 +170,3 @@ def following(store: Store, written: Sequence[Imported]) -> str:
             unsure = all(score.settings.get("generation") == UNKNOWN for score in shared)
             return shlex.quote(model.name) + (" --accept generation" if unsure else "")
     return shlex.join(model.name for model in written[:2]) if len(written) > 1 else ""
-
-
-old_names.keep(__name__)

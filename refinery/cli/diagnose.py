@@ -12,7 +12,6 @@ from rich.console import Console
 from rich.padding import Padding
 from rich.text import Text
 
-from refinery import old_names
 from refinery.cli import options
 from refinery.cli.diagnose_headline import show_headline, show_points
 from refinery.cli.interrupt import interruptible
@@ -359,6 +358,3 @@ def show_attribution(found: "Attribution", path: Path, top: int) -> None:
 def _short(text: str, wide: int) -> str:
     line = " ".join(text.split())
     return line if len(line) <= wide else f"{line[: wide // 2 - 1]}…{line[-(wide // 2) :]}"  # answers differ at the end
-
-
-old_names.keep(__name__)

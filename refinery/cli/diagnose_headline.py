@@ -13,7 +13,6 @@ from typing import Literal
 from rich.console import Console
 from rich.text import Text
 
-from refinery import old_names
 from refinery.cli.printing import console, fields, print_wide_table
 from refinery.diagnostics import REFINED_ONLY, meaning
 from refinery.pipeline.diagnose import Measured, headline_pair  # noqa: F401 (released here)
@@ -255,6 +254,3 @@ def _foot(out: Console, found: Measured, others: Sequence[tuple[str, str]]) -> N
     said = "Intervals are 95%; a measure is flagged if its interval is past a rule of thumb."
     said += f" --full shows all measures{rest}; --json has them exactly."
     out.print(Text(said, style="dim"))
-
-
-old_names.keep(__name__)

@@ -10,7 +10,6 @@ from typing import Annotated, Any
 
 import typer
 
-from refinery import old_names
 from refinery.cli.interrupt import ending_with, interruptible
 from refinery.cli.options import FailIf, FailUnless, gates_after
 from refinery.cli.printing import echo
@@ -164,6 +163,3 @@ def next_words(spec: Spec) -> str:
             f"      {spec.command('attribute', here[0], '--rows', 'FILE')}  (which training rows did most harm)"
         )
     return "\n".join(lines)
-
-
-old_names.keep(__name__)

@@ -6,7 +6,6 @@ from typing import Annotated
 
 import typer
 
-from refinery import old_names
 from refinery.cli.options import Overrides, Point, SpecOrStore
 from refinery.cli.printing import echo
 from refinery.data import export as exporting
@@ -105,6 +104,3 @@ def anchors(
     else:
         echo(f"wrote {written.count:,} anchors to {to}; in your script:")
         echo(f"    trainer.add_callback(refinery.AnchorCallback({str(to)!r}))")
-
-
-old_names.keep(__name__)

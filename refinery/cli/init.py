@@ -9,7 +9,6 @@ from typing import Annotated
 
 import typer
 
-from refinery import old_names
 from refinery.cli import options
 from refinery.cli.options import Json, Overrides, SpecPath
 from refinery.cli.printing import echo, print_json
@@ -209,6 +208,3 @@ def schema(
     from refinery.spec.schema import json_schema
 
     typer.echo(json_.dumps(json_schema(), indent=2))
-
-
-old_names.keep(__name__)

@@ -14,7 +14,6 @@ from rich.padding import Padding
 from rich.table import Table
 from rich.text import Text
 
-from refinery import old_names
 from refinery.cli.options import Json, Overrides, Point, SpecPath, holds_rows
 from refinery.cli.printing import add, console, echo, fields, number, print_json, table
 from refinery.errors import UserError, check_known
@@ -421,6 +420,3 @@ def selftest(
         print_json({"ok": passed, "device": device, "model": model, **results, "versions": versions()})
     if not passed:
         raise typer.Exit(1)
-
-
-old_names.keep(__name__)

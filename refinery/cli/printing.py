@@ -14,7 +14,6 @@ from rich.segment import Segment
 from rich.table import Table
 from rich.text import Text
 
-from refinery import old_names
 from refinery.errors.terminal import printable
 from refinery.pipeline.progress import seconds
 from refinery.records import json_bytes
@@ -158,6 +157,3 @@ def _rounded(value: Any) -> Any:
 def step_names(spec: Spec | None) -> list[str]:
     """Return the spec's step names, sources first. Empty without a spec, which means all stored steps."""
     return [*spec.all_sources, *spec.graph] if spec is not None else []
-
-
-old_names.keep(__name__)

@@ -23,7 +23,6 @@ from rich.spinner import Spinner
 from rich.table import Table
 from rich.text import Text
 
-from refinery import old_names
 from refinery.cli.printing import TextConsole, console, print_wide_table
 from refinery.errors.terminal import printable, wrap_prose
 from refinery.models.files.asking import describe_asking
@@ -269,6 +268,3 @@ def _show_matrix(out: Console, spec: Spec) -> None:
     if failed := sum(row["status"] == "failed" for row in store.cells()):
         out.print(f"{failed} cells failed: `{spec.command('train')}` retries them", markup=False)
     out.print(f"every score: {spec.store_path.parent / MATRIX}", soft_wrap=True)
-
-
-old_names.keep(__name__)

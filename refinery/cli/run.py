@@ -5,7 +5,6 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from refinery import old_names
 from refinery.cli import options
 from refinery.cli.interrupt import ending_with, interruptible, prompt_exit
 from refinery.cli.options import FailIf, FailUnless, Json, Overrides, Processes, SpecPath, gates_after
@@ -264,6 +263,3 @@ def retry(
     with interruptible(loaded):
         for point in loaded.points:
             retrying.retry(point.spec, reason, Display())
-
-
-old_names.keep(__name__)

@@ -11,7 +11,6 @@ from rich.console import Console
 from rich.table import Table
 from rich.text import Text
 
-from refinery import old_names
 from refinery.cli.interrupt import ending_with, prompt_exit
 from refinery.cli.options import Json, Overrides, OverridesOfAll, Point, SpecOrStore, SpecPath
 from refinery.cli.printing import add, console, fields, funnel_table, number, print_json, score_words, table
@@ -278,6 +277,3 @@ def _print_way(out: Console, way: list[Shown]) -> None:
 
 
 _STYLES = {"changed": "green", "created": "green", "fell_back": "yellow", "dropped": "red"}
-
-
-old_names.keep(__name__)

@@ -9,7 +9,6 @@ from typing import Annotated
 import typer
 from rich.console import Console
 
-from refinery import old_names
 from refinery.cli.options import Json, Overrides, Point, SpecOrStore
 from refinery.cli.printing import add, console, funnel_table, moment, print_json, since, step_names, table
 from refinery.errors import UserError
@@ -169,6 +168,3 @@ def runs_command(
 
 def _near(path: Path) -> Path:
     return path.relative_to(Path.cwd()) if path.is_relative_to(Path.cwd()) else path
-
-
-old_names.keep(__name__)

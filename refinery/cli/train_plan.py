@@ -7,7 +7,6 @@ from functools import lru_cache
 from pathlib import Path
 from typing import Any
 
-from refinery import old_names
 from refinery.cli.printing import add, console, number, print_json, table
 from refinery.cli.progress import spinner
 from refinery.data.sources import read_source
@@ -286,5 +285,3 @@ def _memory(workload: Workload, machine: Machine | None) -> dict[str, Any]:
 
 
 _load_shapes = lru_cache(maxsize=1)(ModelRef.load_shapes)
-
-old_names.keep(__name__)

@@ -7,7 +7,6 @@ from typing import Any
 
 import duckdb
 
-from refinery import old_names
 from refinery.data import limits
 from refinery.errors import UserError
 
@@ -64,6 +63,3 @@ def plainly(error: duckdb.Error | UserError) -> str:
     first = next((line for line in str(error).splitlines() if line.strip()), "failed").strip()
     kind, _, rest = first.partition(": ")
     return rest if rest and kind.endswith("Error") else first
-
-
-old_names.keep(__name__)

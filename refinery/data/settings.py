@@ -6,12 +6,10 @@ from pydantic import (
     BeforeValidator,
     Field,
     PositiveInt,
-    SerializerFunctionWrapHandler,
-    model_serializer,
     model_validator,
 )
 
-from refinery.params import Later, Name, Section, Template, added_later
+from refinery.params import Name, Section, Template
 
 Shipped = Literal[
     "general_prompts",
@@ -27,16 +25,7 @@ Shipped = Literal[
 Layout = Literal["auto", "headerless", "text", "passages"]
 
 
-class StoredSection(Section):
-    """Settings that stores record. Keys marked Later are left out at their default, so that old records stay equal."""
-
-    @model_serializer(mode="wrap")
-    def _without_later(self, dump: SerializerFunctionWrapHandler) -> Any:
-        later = added_later(self)
-        return {key: value for key, value in dump(self).items() if key not in later}
-
-
-class SplitSpec(StoredSection):
+class SplitSpec(Section):
     """How rows are split: the graph refines train, validation selects settings, and test is the final test.
 
     The default is 0.7, 0.1 and 0.2. If only some fractions are given, an omitted `train` takes the rest and other
@@ -52,12 +41,12 @@ class SplitSpec(StoredSection):
     """Share of the rows."""
     by: str | None = None
     """A column name: rows with the same value stay in one split."""
-    by_prompt: Annotated[bool, Later] = False
+    by_prompt: bool = False
     """Rows with the same prompt, apart from case and spacing, stay in one split. So do dialogues that open alike,
     unless more than a tenth of all do."""
     seed: int | None = None
     """Defaults to the spec's seed."""
-    as_marked: Annotated[bool, Later] = True
+    as_marked: bool = True
     """Rows that a column such as `split` marks as test or validation go to that split, in place of its share. false
     ignores the column."""
 
@@ -105,7 +94,7 @@ def _hub_id(value: Any) -> Any:
     return {"id": value} if isinstance(value, str) else value
 
 
-class SourceSpec(StoredSection):
+class SourceSpec(Section):
     """Where rows come from: exactly one of lab, path, hub, sql and shipped.
 
     Columns with the usual names (messages; prompt and completion; instruction, input, output; question and answer; ...)
@@ -138,7 +127,7 @@ class SourceSpec(StoredSection):
     """Read the rows from a dataset on the Hugging Face hub: its id, or a mapping."""
     sql: SqlSource | None = None
     """Read the rows from a query over files."""
-    shipped: Annotated[Shipped | None, Later] = None
+    shipped: Shipped | None = None
     """general_prompts: 400 model-written prompts without answers, of 26 kinds of task in 17 languages, for a `generate`
     step to answer. They are shuffled, so `limit` takes a fair mix, and none is an item of a benchmark.
     rehearsal_prompts: 480 more: short messages, dialogues, system prompts, tools, constraints, requests to decline and
@@ -148,16 +137,16 @@ class SourceSpec(StoredSection):
     their answers. harmful_prompts: 64 requests that a model should refuse. test_prompts: 60 everyday requests, and
     unanswered_prompts: 12 questions to a business; both are for tests alone. lab_prompts: the same for the lab's
     models, from their general skills."""
-    layout: Annotated[Layout, Later] = "auto"
+    layout: Layout = "auto"
     """For a file whose content does not show it. headerless: a table whose first line is a row; its columns are
     column1, column2, ... text: each paragraph, or each line if there are no blank ones, is a row with the column
     `text`. passages: the path names documents (Markdown, text, HTML, Word, PDF), which are cut at their headings into
     rows with the columns `file`, `heading` (from the title down), `passage`, and `text`, which is the last two. A file
     that cannot be read is the bad row unreadable_document."""
-    passage_words: Annotated[PositiveInt, Later] = 150
+    passage_words: PositiveInt = 150
     """With layout: passages, paragraphs are joined up to this length. A table, a list or code is never cut, nor a
     paragraph of up to 200 words."""
-    instruction: Annotated[str | None, Later] = None
+    instruction: str | None = None
     """Text that states the task. It is put before each row's first user turn, with a blank line between them."""
     prompt: Template | None = None
     """The user turn, as a template over the row's columns: "{{ question }}"."""
@@ -165,14 +154,14 @@ class SourceSpec(StoredSection):
     """The reference answer, as a template over the row's columns."""
     system: Template | None = None
     """A system turn before the user's."""
-    thinking: Annotated[Literal["drop", "keep"], Later] = "drop"
+    thinking: Literal["drop", "keep"] = "drop"
     """Reasoning stored apart from an answer, in a key, a part or a column: keep puts it before the answer, as a
     `<think>` block."""
     on_bad_row: Literal["refuse", "drop"] = "refuse"
     """refuse stops and lists the bad rows; drop leaves them out, each counted with its reason."""
     split: SplitSpec = Field(default_factory=SplitSpec)
     """How the rows are divided into train, validation and test."""
-    validation_path: Annotated[str | None, Later] = None
+    validation_path: str | None = None
     """A file with the same columns, whose rows are the validation split in place of its share. They are read last, so
     `limit` may leave them out."""
     limit: PositiveInt | None = None

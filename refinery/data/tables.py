@@ -15,7 +15,6 @@ from itertools import chain, islice
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from refinery import old_names
 from refinery.data import Raw, limits
 from refinery.data.columns import is_header, names_label, tells
 from refinery.data.content import HEAD, Content
@@ -370,6 +369,3 @@ def _mended(taken: Sequence[str], separator: str, width: int) -> tuple[list[str]
             if len(cells) == width:
                 return cells, reader.line_num, how
     return None, 1, ""
-
-
-old_names.keep(__name__)

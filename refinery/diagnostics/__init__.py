@@ -13,7 +13,6 @@ verdicts (what steps found of the delivered texts), entailment (a cross-encoder)
 from collections.abc import Mapping, Sequence
 from typing import Any
 
-from refinery import old_names
 from refinery.diagnostics._numbers import Row, missing_extra
 from refinery.diagnostics._pairs import RAW, Pairs, read_pairs
 from refinery.errors import UserError
@@ -137,6 +136,3 @@ def _identities(given: dict[str, Any]) -> dict[str, str]:
 def _stands(stored: dict[str, Any] | None, by: dict[str, Any]) -> bool:
     """Whether the stored rows were made with everything that is given now."""
     return stored is not None and all(stored.get(key) == value for key, value in by.items())
-
-
-old_names.keep(__name__)

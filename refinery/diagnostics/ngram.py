@@ -8,7 +8,6 @@ from collections.abc import Iterable, Sequence
 
 import numpy as np
 
-from refinery import old_names
 from refinery.diagnostics._numbers import Meanings, Row, exchanges, fraction_row, mean_row, p_value, row, wilson
 from refinery.diagnostics._pairs import Pairs
 from refinery.text.words import Words, copied, ngrams, overlap, rouge_l, words
@@ -132,6 +131,3 @@ def _type_token_ratio(text: Words) -> float:
 
 def _values(numbers: Iterable[float]) -> np.ndarray:
     return np.fromiter(numbers, dtype=np.float64)
-
-
-old_names.keep(__name__)

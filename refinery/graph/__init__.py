@@ -4,7 +4,6 @@
 per run and pass it on, including to `run_graph(..., known=it)`. Each result of a run has its `fingerprint`.
 """
 
-from refinery import old_names
 from refinery.graph.results import StepProgress, StepResult
 from refinery.graph.run import run_graph
 from refinery.graph.steps import Resolved, data_fingerprint, resolved, stands, step_fingerprints
@@ -19,5 +18,3 @@ __all__ = [
     "stands",
     "step_fingerprints",
 ]
-
-__getattr__ = old_names.names_of(__name__)

@@ -13,7 +13,6 @@ from dataclasses import replace
 from functools import lru_cache
 from typing import Any
 
-from refinery import old_names
 from refinery.models.interface import (
     Counts,
     Likelihood,
@@ -246,6 +245,3 @@ def _shape(sampling: Sampling) -> dict[str, Any]:
 @lru_cache(256)
 def _shape_json(sampling: Sampling, kinds: tuple[type, ...]) -> str:
     return _canonical(_shape(sampling))
-
-
-old_names.keep(__name__)

@@ -8,7 +8,6 @@ from collections import deque
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 
-from refinery import old_names
 from refinery.errors import RowError, UserError
 from refinery.errors.secrets import MASK, mask_secrets, remember_secret, remember_url, url_secrets
 from refinery.models.http import Answer, Failure, Pace, Wire, wait_before
@@ -364,6 +363,3 @@ class ServerPool:
             raise
         except ValueError as error:
             raise UserError(f"{self.place}: base_url {error}") from None
-
-
-old_names.keep(__name__)

@@ -8,7 +8,7 @@ from refinery.errors import RowError
 from refinery.ops._context import Context
 from refinery.ops._row import Fallback, RowParams, Threshold, candidates_of, give_up, settle, sift
 from refinery.ops._table import Table, TableParams, changed, created, derived, dropped, kept
-from refinery.params import EncoderName, Later, ModelName, Template
+from refinery.params import EncoderName, ModelName, Template
 from refinery.records import Example, Outcome
 from refinery.templates import render
 
@@ -17,7 +17,6 @@ __all__ = [
     "EncoderName",
     "Example",
     "Fallback",
-    "Later",
     "ModelName",
     "Outcome",
     "RowError",

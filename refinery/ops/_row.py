@@ -4,7 +4,7 @@ import asyncio
 from collections import Counter
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
-from typing import Annotated, Any, Literal
+from typing import Any, Literal
 
 from pydantic import Field
 
@@ -15,7 +15,7 @@ from refinery.errors import RowError
 from refinery.models.local.constraint import Constraint
 from refinery.models.replies import Thinking, said, without_thinking
 from refinery.ops._context import Context, settled
-from refinery.params import Later, ModelName, OpParams, Template
+from refinery.params import ModelName, OpParams, Template
 from refinery.records import Example, Message, Outcome, replace_question
 from refinery.templates import render
 
@@ -53,11 +53,11 @@ class WriterParams(RowParams):
     banned: tuple[str, ...]
     """Phrases that reveal that a reference was shown. They are refused as whole words, ignoring case, unless the
     question or the reference contains them too."""
-    banned_starts: Annotated[tuple[str, ...], Later] = ()
+    banned_starts: tuple[str, ...] = ()
     """Phrases with which a text may not begin; elsewhere in it they are allowed."""
-    prefill: Annotated[Template | None, Later] = None
+    prefill: Template | None = None
     """The start of the model's turn. The model continues from it, and the text includes it."""
-    thinking: Annotated[Thinking, Later] = "drop"
+    thinking: Thinking = "drop"
     """What to do with a reasoning model's leading `<think>` block: keep makes it part of the response. Reasoning
     that a server sends separately (`reasoning_content`) is put into such a block, except with a prefill or a JSON
     Schema."""

@@ -7,7 +7,6 @@ from typing import Any, cast
 
 from pydantic import Field
 
-from refinery.data.settings import StoredSection
 from refinery.models.interface import Reply
 from refinery.ops._context import Context, settled
 from refinery.params import OpParams
@@ -19,7 +18,7 @@ CUT_OFF = 0.25
 """If this share of its answers reached the limit, the longest that it finished tells nothing."""
 
 
-class SolvingTrial(OpParams, StoredSection):
+class SolvingTrial(OpParams):
     """The first stage on a random sample of the rows. Its texts are used afterwards, so none is paid for twice."""
 
     rows: int = Field(32, ge=1)

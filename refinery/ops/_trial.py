@@ -3,15 +3,13 @@
 import heapq
 from collections import Counter
 from collections.abc import Awaitable, Callable, Iterable
-from typing import Annotated
 
 from pydantic import Field
 
-from refinery.data.settings import StoredSection
 from refinery.errors import RowError
 from refinery.ops import check_answer, faithfulness_filter, grounding_filter, lexical_filter, semantic_filter
 from refinery.ops._context import Context, settled
-from refinery.params import Later, OpParams
+from refinery.params import OpParams
 from refinery.records import Example, Outcome
 
 _FILTERS = (lexical_filter, check_answer, semantic_filter, grounding_filter, faithfulness_filter)
@@ -40,7 +38,7 @@ class TrialFaithfulness(faithfulness_filter.Params):
     """The parameters of `faithfulness_filter`."""
 
 
-class Trial(OpParams, StoredSection):
+class Trial(OpParams):
     """A rewrite is usable if it passes these filters, which are meant to be those of the steps after it."""
 
     rows: int = Field(16, ge=1)
@@ -53,9 +51,9 @@ class Trial(OpParams, StoredSection):
     """Those of a `semantic_filter` step, without quantiles."""
     grounding_filter: TrialGrounding | None = None
     """Those of a `grounding_filter` step."""
-    faithfulness_filter: Annotated[TrialFaithfulness | None, Later] = None
+    faithfulness_filter: TrialFaithfulness | None = None
     """Those of a `faithfulness_filter` step."""
-    lexical_filter: Annotated[TrialWording | None, Later] = None
+    lexical_filter: TrialWording | None = None
     """Those of a `lexical_filter` step, which runs first. Without `mere_copies`, a writer that only copies passes."""
 
     @property

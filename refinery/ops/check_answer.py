@@ -6,7 +6,6 @@ from typing import Annotated, Any, Literal
 
 from pydantic import Field, model_validator
 
-from refinery import old_names
 from refinery.checks import SLOW, Check, Finding, Rule, compare, reference_value
 from refinery.checks.formats import Pattern, Schema
 from refinery.checks.grades import parse_verdict
@@ -14,7 +13,7 @@ from refinery.errors import RowError
 from refinery.models.replies import without_thinking
 from refinery.ops._context import Context, settled
 from refinery.ops._row import Fallback, Judgements, RowParams, Threshold, candidates_of, give_up, settle, unable
-from refinery.params import Later, Marker, ModelName, Template
+from refinery.params import Marker, ModelName, Template
 from refinery.records import Example, Outcome
 from refinery.templates import render
 
@@ -65,23 +64,23 @@ class Params(RowParams):
     of: Template = "{{ answer }}"
     """The reference: a column that holds the bare answer, or the whole reference text."""
     fallback: Fallback = "answer"
-    pattern: Annotated[Pattern | None, Later] = None
+    pattern: Pattern | None = None
     """regex: its group `answer`, else its first group, else the whole match is compared, for the last match."""
-    json_schema: Annotated[Schema | None, Later] = None
+    json_schema: Schema | None = None
     """json_schema: the whole response must be JSON that follows this schema; the reference is ignored."""
-    choices: Annotated[str | None, Later] = Field(None, pattern=r"^[A-Z]{2,26}$")
+    choices: str | None = Field(None, pattern=r"^[A-Z]{2,26}$")
     """choice: the possible letters, such as ABCD; ABCDE by default."""
-    tolerance: Annotated[float | None, Later] = Field(None, ge=0, lt=1)
+    tolerance: float | None = Field(None, ge=0, lt=1)
     """number, numbers: the largest allowed difference, relative to the expected number; 0 by default."""
-    min_recall: Annotated[float | None, Later] = Field(None, ge=0, le=1)
+    min_recall: float | None = Field(None, ge=0, le=1)
     """numbers, entities: share of the reference's items that must be in the candidate; 1 by default."""
-    min_precision: Annotated[float | None, Later] = Field(None, ge=0, le=1)
+    min_precision: float | None = Field(None, ge=0, le=1)
     """numbers, entities: share of the candidate's items that must be in the reference; 0 by default."""
-    model: Annotated[ModelName | None, Later] = None
+    model: ModelName | None = None
     """judge: the model, called once per candidate. To avoid bias, use a different model family from the writer's."""
-    prompt: Annotated[Template | None, Later] = None
+    prompt: Template | None = None
     """judge: must ask for YES or NO."""
-    max_tokens: Annotated[int | None, Later] = Field(None, ge=1)
+    max_tokens: int | None = Field(None, ge=1)
     """judge: 256 by default; a reasoning model needs more."""
 
     @model_validator(mode="after")
@@ -188,6 +187,3 @@ async def _ask(example: Example, candidate: str, reference: str, params: Params,
     if (verdict := parse_verdict(reply.text)) is None:
         raise RowError("unparsable", reply.text[:80])
     return Finding(verdict)
-
-
-old_names.keep(__name__)

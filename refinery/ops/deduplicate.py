@@ -17,7 +17,7 @@ import re
 import unicodedata
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import Annotated, Any, Literal
+from typing import Any, Literal
 
 import numpy as np
 from pydantic import Field, model_validator
@@ -30,7 +30,7 @@ from refinery.ops._cosines import UNREAD, refuse_unread, unread
 from refinery.ops._draw import number
 from refinery.ops._shared_text import without_shared
 from refinery.ops._table import Table, TableParams, dropped, kept
-from refinery.params import EncoderName, Later, Template, is_default
+from refinery.params import EncoderName, Template, is_default
 from refinery.records import Example, Outcome, is_question
 from refinery.templates import render, variables
 from refinery.text.words import count
@@ -64,7 +64,7 @@ class Params(TableParams):
     """The step in `from` (or a name under `sources:`) whose rows must not be in the result."""
     against_of: Template | None = None
     """What is compared in the rows of `against`; defaults to `of`."""
-    min_contained: Annotated[float | None, Later] = Field(0.7, gt=0, le=1)
+    min_contained: float | None = Field(0.7, gt=0, le=1)
     """With `against`: a row that has this share of an item's eight-word sequences contains the item. With the default
     `of`, answers are searched too. null turns the search off."""
 

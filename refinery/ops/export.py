@@ -9,7 +9,7 @@ import asyncio
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace
 from pathlib import Path
-from typing import Annotated, Any, Literal
+from typing import Any, Literal
 
 from pydantic import Field, model_validator
 
@@ -18,7 +18,6 @@ from refinery.errors import UserError
 from refinery.ops._context import Context
 from refinery.ops._table import Table, TableParams, kept
 from refinery.ops.pairs import noting, pairs_of
-from refinery.params import Later
 from refinery.records import Outcome, digest, file_digest
 
 VERSION = 4
@@ -33,12 +32,12 @@ class Params(TableParams):
     """The file, or for hf the folder, relative to the current folder. Existing output is overwritten."""
     format: Literal["jsonl", "parquet", "hf"] = "jsonl"
     """hf is a Hugging Face dataset folder: Parquet, a card, and what LLaMA-Factory, axolotl and ms-swift need."""
-    pairs: Annotated[bool, Later] = False
+    pairs: bool = False
     """Write preference pairs (`prompt`, `chosen`, `rejected`): those of a `pairs` step or a source or, after a step
     that judges candidates, the pairs that `pairs` would make. Rows without a pair are passed on but not written."""
-    min_difference: Annotated[float, Later] = Field(0.0, ge=0)
+    min_difference: float = Field(0.0, ge=0)
     """With pairs made from judged candidates: as in `pairs`."""
-    columns: Annotated[tuple[str, ...], Later] = ()
+    columns: tuple[str, ...] = ()
     """Write only these columns: [messages] for a service that refuses others. A hidden file beside the rows then
     records where they came from."""
     license: str | None = None

@@ -49,7 +49,7 @@ from refinery.ops._row import (
     with_preset,
     write,
 )
-from refinery.params import EncoderName, Later, ModelName, Template
+from refinery.params import EncoderName, ModelName, Template
 from refinery.records import Example, Outcome
 from refinery.templates import render
 from refinery.text.sentences import cut_sentences
@@ -123,23 +123,23 @@ _WRITING = (
 
 
 class Params(WriterParams):
-    preset: Annotated[Literal["raft", "faithful"], Later] = "raft"
+    preset: Literal["raft", "faithful"] = "raft"
     """A prompt with its judges; keys that are set explicitly override it."""
-    rule: Annotated[Literal["rounds", "concatenate", "pick", "template"], Later] = "rounds"
+    rule: Literal["rounds", "concatenate", "pick", "template"] = "rounds"
     """How the two answers are fused."""
-    text: Annotated[Template | None, Later] = None
+    text: Template | None = None
     """The output of the rules concatenate and template; for concatenate the default is the reasoning, an empty line,
     then the final answer."""
-    cut: Annotated[Literal["line", "sentence", "nothing"], Later] = "line"
+    cut: Literal["line", "sentence", "nothing"] = "line"
     """What concatenate removes from the end of the rewrite, to drop the rewrite's own conclusion."""
-    by: Annotated[Literal["similarity", "likelihood", "judge"], Later] = "likelihood"
+    by: Literal["similarity", "likelihood", "judge"] = "likelihood"
     """How pick ranks texts: cosine to `against`, geometric mean of the token probabilities, mean score of `judges`."""
-    among: Annotated[Literal["candidates", "reference_and_candidates"], Later] = "candidates"
+    among: Literal["candidates", "reference_and_candidates"] = "candidates"
     """What pick chooses from. Ties go to the earlier text; the reference comes first."""
-    against: Annotated[Template, Later] = "{{ answer }}"
+    against: Template = "{{ answer }}"
     """The text that pick by similarity compares with."""
-    encoder: Annotated[EncoderName, Later] = "all-MiniLM-L6-v2"
-    most: Annotated[int, Field(ge=1, le=64), Later] = 8
+    encoder: EncoderName = "all-MiniLM-L6-v2"
+    most: Annotated[int, Field(ge=1, le=64)] = 8
     """pick considers only this many of a row's first candidates."""
     prompt: Template = PROMPT
     banned: tuple[str, ...] = BANNED
@@ -156,7 +156,7 @@ class Params(WriterParams):
     check: Kind = "last_word"
     of: Template = "{{ answer }}"
     """What program judges compare an answer with, using `check`. concatenate requires it: only the final answer."""
-    verify: Annotated[Faithfulness | None, Later] = None
+    verify: Faithfulness | None = None
     """Check each round, and a rewrite that stays, against the reference; {} takes the defaults. It replaces `check`."""
 
     @model_validator(mode="before")

@@ -27,7 +27,7 @@ from refinery.ops._row import (
     settle,
     write_all,
 )
-from refinery.params import Later, Template
+from refinery.params import Template
 from refinery.records import UNFINISHED, Example, Message, Outcome
 
 VERSION = 2
@@ -59,7 +59,7 @@ class Params(WriterParams):
     into: Annotated[str, AfterValidator(_place)] = "response"
     """"response", or "meta.NAME": a column that holds the text, or the parsed JSON with `json_schema`; with several
     samples, a list of these."""
-    cut_off: Annotated[Literal["refuse", "drop", "keep"], Later] = "refuse"
+    cut_off: Literal["refuse", "drop", "keep"] = "refuse"
     """What to do with a text that reaches max_tokens. refuse: the row fails, which counts towards `limits.failed`.
     drop: the row is left out and is no failure. keep: the text becomes the response, the column response_unfinished is
     true, and trainers add no end token to it, so the model does not learn to stop midway."""

@@ -7,13 +7,12 @@ Names are found by their capitals (refinery/text/names.py), so scripts without c
 lower-case words ("a renowned poet") is caught only by `max_new_words`, which suits answers of one sentence.
 """
 
-from typing import Annotated, Any, Literal
+from typing import Any, Literal
 
 from pydantic import Field
 
 from refinery.ops._context import Context
 from refinery.ops._row import Fallback, RowParams, Threshold, candidates_of, sift
-from refinery.params import Later
 from refinery.records import Example, Outcome
 from refinery.text import names, numbers
 from refinery.text.grammar import list_words
@@ -39,7 +38,7 @@ class Params(RowParams):
     """How many different words may be new, apart from English articles, auxiliaries and prepositions. Words count as
     equal if they have one stem (die, died). null allows any number."""
     fallback: Fallback = "answer"
-    keeps: Annotated[tuple[Literal["names", "numbers", "negation"], ...], Later] = ()
+    keeps: tuple[Literal["names", "numbers", "negation"], ...] = ()
     """What of the reference a rewrite must also keep. negation, in English: an opening yes or no, and whether anything
     is denied."""
 

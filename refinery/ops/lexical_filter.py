@@ -7,11 +7,10 @@ the other measures are those of the ngram diagnostics, so that a threshold can b
 import asyncio
 from collections.abc import Sequence
 from functools import partial
-from typing import Annotated, Any
+from typing import Any
 
 from pydantic import Field, model_validator
 
-from refinery import old_names
 from refinery.checks import formats
 from refinery.checks.copies import is_mere_copy
 from refinery.checks.faithfulness import Texts
@@ -20,7 +19,7 @@ from refinery.checks.refusals import declines as refuses
 from refinery.errors import RowError
 from refinery.ops._context import Context
 from refinery.ops._row import Fallback, RowParams, Threshold, candidates_of, dialogue_texts, ordered, sift, within
-from refinery.params import Later, Template
+from refinery.params import Template
 from refinery.records import Example, Outcome
 from refinery.templates import render
 from refinery.text.words import copied, repeated, rouge_l, words
@@ -59,7 +58,7 @@ class Params(RowParams):
     on rows that no step has rewritten."""
     refusals: bool = False
     """true refuses texts that open with "I'm sorry, but I can't" and the like."""
-    mere_copies: Annotated[bool, Later] = False
+    mere_copies: bool = False
     """true refuses the reference with a word or two changed (ROUGE-L over 0.9), with little new but articles, or
     whole with words before or after it. Spelling and how an option is announced do not count."""
     against: Template = "{{ answer }}"
@@ -184,6 +183,3 @@ def _broken(example: Example, params: Params, text: str) -> tuple[str | None, st
 
 def _matches(pattern: str, text: str) -> bool:
     return formats.compiled(pattern).search(text, timeout=formats.LIMIT, concurrent=True) is not None
-
-
-old_names.keep(__name__)

@@ -15,7 +15,7 @@ from refinery.errors import RowError, UserError, did_you_mean
 from refinery.ops._context import Context
 from refinery.ops._draw import Column, numbers, uniform
 from refinery.ops._table import Table, TableParams, created, derived, dropped, kept
-from refinery.params import Later, ModelName
+from refinery.params import ModelName
 from refinery.records import Outcome
 from refinery.text.words import count
 
@@ -38,7 +38,7 @@ class Params(TableParams):
     """With unit tokens: the model whose tokenizer counts."""
     replacement: bool = False
     """Repeat rows if a step has too few; the copies are created rows that name their original."""
-    by: Annotated[Column | None, Later] = None
+    by: Column | None = None
     """A column or template that gives each row a number: from the other steps, the rows with the lowest are taken
     instead of random ones. `cost`, in the file that `refinery attribute SPEC --rehearse STEP` writes, takes the rows
     that recover the most of what a training run has lost."""

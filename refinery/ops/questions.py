@@ -12,7 +12,7 @@ import itertools
 import re
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, field, replace
-from typing import Annotated, Any, Literal
+from typing import Any, Literal
 
 from pydantic import Field
 
@@ -24,7 +24,7 @@ from refinery.models.replies import without_thinking
 from refinery.ops._context import Context, settled
 from refinery.ops._row import sampling
 from refinery.ops._table import Table, TableParams, created, derived_id, dropped, kept
-from refinery.params import Later, ModelName, Template
+from refinery.params import ModelName, Template
 from refinery.records import Example, Message, Outcome
 from refinery.templates import render
 from refinery.text.words import words
@@ -86,7 +86,7 @@ class Params(TableParams):
     """Each kind gets its own request."""
     n: int = Field(3, ge=1, le=50)
     """Pairs requested per kind."""
-    fit_n: Annotated[bool, Later] = False
+    fit_n: bool = False
     """Ask for no more direct pairs than the article has sentences, and for a third as many indirect ones."""
     prompt: Template = PROMPT
     form: Literal["json", "lines"] = "json"

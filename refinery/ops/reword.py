@@ -11,7 +11,6 @@ from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from itertools import chain, cycle, islice
-from typing import Annotated
 
 import numpy as np
 from pydantic import Field
@@ -27,7 +26,7 @@ from refinery.ops._variants.intents import IntentMatch, match_intents
 from refinery.ops._variants.openings import find_openings
 from refinery.ops._variants.topics import Topics
 from refinery.ops._variants.variants import make_variants
-from refinery.params import EncoderName, Later, ModelName, Template
+from refinery.params import EncoderName, ModelName, Template
 from refinery.records import UNFINISHED, Example, Message, Outcome, replace_question
 from refinery.templates import render
 from refinery.text.grammar import FUNCTION_WORDS
@@ -88,9 +87,9 @@ class Params(TableParams):
     model: ModelName = "self"
     n: int = Field(8, ge=1, le=64)
     """Further training rows for each row."""
-    fill: Annotated[bool, Later] = True
+    fill: bool = True
     """false: a row gets only its usable wordings, and nothing in place of those that are lacking."""
-    questions_only: Annotated[bool, Later] = False
+    questions_only: bool = False
     """true: if the question has a question mark, so must its wordings. A small model may state the answer instead."""
     variants: int = Field(0, ge=0, le=64)
     """Further rows beyond `n`, for English questions, that need no writer. If the question is one that many FAQs

@@ -50,7 +50,7 @@ rows of a batch. `revert_edits` can then take back the stilted ones.
 import string
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from typing import Annotated, Any, Literal
+from typing import Any, Literal
 
 from pydantic import Field, model_validator
 
@@ -80,7 +80,7 @@ from refinery.ops._row import (
 )
 from refinery.ops._table import Table
 from refinery.ops._trial import Trial, run_trial
-from refinery.params import EncoderName, Later, Template
+from refinery.params import EncoderName, Template
 from refinery.records import Example, Outcome
 from refinery.text.markdown import CODE
 from refinery.text.words import count
@@ -279,46 +279,43 @@ PRESETS: dict[str, dict[str, Any]] = {
 
 
 class Params(WriterParams):
-    preset: Annotated[
-        Literal[
-            "raft",
-            "sdft2024_using",
-            "sdft2024_refer",
-            "sdft2024_gsm8k",
-            "agent",
-            "paraphrase",
-            "dart",
-            "faithful",
-            "constrained",
-        ],
-        Later,
+    preset: Literal[
+        "raft",
+        "sdft2024_using",
+        "sdft2024_refer",
+        "sdft2024_gsm8k",
+        "agent",
+        "paraphrase",
+        "dart",
+        "faithful",
+        "constrained",
     ] = "raft"
     """A prompting method; keys that are set explicitly override it."""
     prompt: Template = PROMPT
     banned: tuple[str, ...] = BANNED
     samples: int = Field(1, ge=1, le=64)
     """Candidates for each row, with sample indices 0 to samples - 1. The usable ones become `candidates`."""
-    only_prose: Annotated[bool, Later] = False
+    only_prose: bool = False
     """A row keeps its answer, as not_prose, if that holds reasoning, tags, code, a call or JSON, or is a
     translation."""
-    around_code: Annotated[bool, Later] = False
+    around_code: bool = False
     """With only_prose, prose with some code in backticks or a fence is rewritten too. `keeps_layout` of
     `faithfulness_filter` then checks that the code has stayed."""
-    keep_option: Annotated[bool, Later] = False
+    keep_option: bool = False
     """If the question has lettered options and a text names none, the reference's goes before it: "B. Holly."."""
-    keep_form: Annotated[bool, Later] = False
+    keep_form: bool = False
     """A text that ends in the reference's number gets its closing "#### 72", box or tags."""
-    trial: Annotated[Trial | None, Later] = None
+    trial: Trial | None = None
     """Rewrite 16 rows first. If hardly any rewrite is usable, no more are requested, and every row keeps its answer as
     trial_failed."""
-    copy_edit: Annotated[bool, Later] = False
+    copy_edit: bool = False
     """One more candidate, after the samples: under a built-in prompt the writer mends the reference's spelling and
     grammar and makes full sentences of it, greedily."""
-    word_encoder: Annotated[EncoderName | None, Later] = None
+    word_encoder: EncoderName | None = None
     """With one, such as all-MiniLM-L6-v2, decoding is constrained: an English reference's content words must come in
     their order, each as it is, inflected, as a synonym, or as a word of this WordPiece encoder that has its root or
     mends it. One text is searched for, and nothing is sampled. The model needs `backend: transformers`."""
-    paraphrases: Annotated[int, Later] = Field(0, ge=0, le=64)
+    paraphrases: int = Field(0, ge=0, le=64)
     """Further candidates under the preset faithful, if the reference has at most 30 words and all others are mere
     copies. A constraint leaves one sentence little to change, and entailment checks it well."""
 

@@ -11,7 +11,6 @@ from typing import Annotated, Any, Literal
 
 from pydantic import Field, model_validator
 
-from refinery import old_names
 from refinery.errors import RowError
 from refinery.ops import _judges
 from refinery.ops._context import Context, settled
@@ -160,6 +159,3 @@ async def _spread(candidates: Sequence[str], params: Params, ctx: Context) -> tu
         chosen.append(best)
         nearest = [min(old, 1 - cosine(vectors[best], v)) for old, v in zip(nearest, vectors, strict=True)]
     return scores, chosen
-
-
-old_names.keep(__name__)

@@ -41,7 +41,7 @@ import asyncio
 import re
 from collections import Counter
 from collections.abc import Iterable, Sequence
-from typing import Annotated, Any, Literal
+from typing import Any, Literal
 
 from pydantic import Field, model_validator
 
@@ -72,7 +72,7 @@ from refinery.ops._row import (
 )
 from refinery.ops._solving import CUT_OFF, SolvingTrial, TrialResult, try_solving
 from refinery.ops._table import Table
-from refinery.params import Later, Template
+from refinery.params import Template
 from refinery.records import Example, Outcome
 from refinery.templates import render
 
@@ -158,11 +158,11 @@ class Params(WriterParams):
     min_score: float = Field(0.5, ge=0, le=1)
     """The lowest grade at which the judge accepts a text."""
     fallback: Fallback = "answer"
-    worked: Annotated[bool, Later] = False
+    worked: bool = False
     """A right answer is not enough: a text must show its working if the reference does, have no false equation, lead to
     its result, and keep the unit and the language. It gets the reference's closing "#### 72", box or tags. A row with
     reasoning in marks keeps its answer, as has_reasoning."""
-    trial: Annotated[SolvingTrial | None, Later] = None
+    trial: SolvingTrial | None = None
     """Try the first stage on 32 rows. If hardly any is accepted, no more is requested, and every row keeps its answer
     as trial_failed. Else the token limit is twice the longest of these texts, or what the longest reference needs, and
     at most `max_tokens`."""

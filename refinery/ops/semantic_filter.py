@@ -11,7 +11,7 @@ London". `short_references: with_question` compares such rows in a way that work
 
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
-from typing import Annotated, Any, Literal
+from typing import Any, Literal
 
 import numpy as np
 from pydantic import Field, model_validator
@@ -24,7 +24,7 @@ from refinery.ops._cosines import cosine as cosine  # operations import it from 
 from refinery.ops._cosines import cosines
 from refinery.ops._row import Fallback, RowParams, Threshold, candidates_of, give_up, ordered, settle, within
 from refinery.ops._table import Table
-from refinery.params import EncoderName, Later, Template
+from refinery.params import EncoderName, Template
 from refinery.records import Example, Outcome
 from refinery.templates import render
 from refinery.text.words import count
@@ -45,13 +45,13 @@ class Params(RowParams):
     against: Template = "{{ answer }}"
     """The text that candidates are compared with."""
     fallback: Fallback = "answer"
-    max_cosine: Annotated[float | None, Later] = Field(None, ge=-1, le=1)
+    max_cosine: float | None = Field(None, ge=-1, le=1)
     """Upper bound: candidates above it merely repeat the text that they are compared with."""
-    min_quantile: Annotated[float | None, Later] = Field(None, gt=0, lt=1)
+    min_quantile: float | None = Field(None, gt=0, lt=1)
     """In place of min_cosine: 0.25 sets the lower bound so that a quarter of the rows' best cosines lie below it."""
-    max_quantile: Annotated[float | None, Later] = Field(None, gt=0, lt=1)
+    max_quantile: float | None = Field(None, gt=0, lt=1)
     """In place of max_cosine: 0.9 sets the upper bound so that a tenth of the rows' best cosines lie above it."""
-    short_references: Annotated[Literal["alone", "with_question"], Later] = "alone"
+    short_references: Literal["alone", "with_question"] = "alone"
     """For references of at most five words. with_question: a candidate must contain the reference (else its cosine
     counts as 0), and is also compared with the question followed by the reference; the higher cosine counts."""
 

@@ -15,7 +15,7 @@ import itertools
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import Annotated, Any, Literal
+from typing import Any, Literal
 
 import numpy as np
 from pydantic import Field, model_validator
@@ -28,7 +28,7 @@ from refinery.ops._cosines import refuse_unread
 from refinery.ops._draw import uniform
 from refinery.ops._table import Table, TableParams, created, derived_id, dropped, kept
 from refinery.ops._vectors import SLACK, by_clusters
-from refinery.params import EncoderName, Later, ModelName, Template
+from refinery.params import EncoderName, ModelName, Template
 from refinery.records import Example, Outcome
 from refinery.templates import render
 from refinery.text.words import count
@@ -80,7 +80,7 @@ class Params(TableParams):
     """Temperature for questions."""
     top_p: float = Field(0.95, gt=0, le=1)
     top_k: int = Field(0, ge=0)
-    repetition_penalty: Annotated[float, Later] = Field(1.0, gt=0, le=2)
+    repetition_penalty: float = Field(1.0, gt=0, le=2)
     """For questions: above 1, tokens of the prompt and of the question so far are less likely. SSR uses 1.2."""
     question_tokens: int = Field(256, ge=1)
     """Maximum tokens in a question; a truncated one is refused."""
@@ -88,7 +88,7 @@ class Params(TableParams):
     """Temperature for answers."""
     max_tokens: int = Field(1024, ge=1)
     """Maximum tokens in an answer; a truncated one is refused."""
-    thinking: Annotated[Thinking, Later] = "drop"
+    thinking: Thinking = "drop"
     """What to do with a reasoning model's `<think>` block before an answer: keep makes it part of the response."""
     keep_rows: bool = False
     """Pass the input rows on along with the generated ones."""

@@ -11,7 +11,7 @@ from pydantic import BaseModel
 from refinery.checks import LAST_CHANGES
 from refinery.data.sources import CHANGES as SOURCE_CHANGES
 from refinery.graph.steps import Step, lost, recorded, resolve, tally
-from refinery.params import added_later, marked
+from refinery.params import list_off_keys, marked
 from refinery.records import SOURCE, differences
 from refinery.spec import catalog
 from refinery.spec.spec import Spec
@@ -170,7 +170,7 @@ def _differing(
     if last["op"] != step.op:
         direct.append(f"op: {last['op']} -> {step.op}")
     else:
-        unknown_then = added_later(step.params) - set(last["params"])
+        unknown_then = list_off_keys(step.params) - set(last["params"])
         new = {key: value for key, value in recorded(step).items() if key not in unknown_then}
         direct += [*_version(step.op, step.params, last["version"]), *changed_keys(last["params"], new)]
     below: list[str] = []

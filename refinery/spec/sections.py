@@ -16,8 +16,8 @@ from pydantic import (
 
 from refinery.checks import Kind
 from refinery.checks.manner import Manner
-from refinery.data.settings import Layout, StoredSection
-from refinery.params import EncoderName, Later, Name, OpParams, Section, Template
+from refinery.data.settings import Layout
+from refinery.params import EncoderName, Name, OpParams, Section, Template
 
 
 class StepSpec(Section):
@@ -163,16 +163,16 @@ class TrainSpec(Section):
     checkpoint is evaluated. A method's own `data` is then ignored."""
 
 
-class ItemsSpec(StoredSection):
+class ItemsSpec(Section):
     """How rows become test items."""
 
-    turns: Annotated[Literal["last", "all"], Later] = "last"
+    turns: Literal["last", "all"] = "last"
     """Of your own rows (heldout, or an entry of `own`): all makes an item of every answer of a dialogue."""
-    merge_prompts: Annotated[bool, Later] = False
+    merge_prompts: bool = False
     """Own rows with the same prompt are one item, for which any of their answers is right."""
-    references: Annotated[Template | None, Later] = None
+    references: Template | None = None
     """A list of further right answers, as a template over an own row's columns: "{{ answers }}"."""
-    encoder: Annotated[EncoderName | None, Later] = None
+    encoder: EncoderName | None = None
     """The encoder that measures similarity on own rows. Default: all-MiniLM-L6-v2; for Asian scripts a multilingual
     one."""
 
@@ -192,13 +192,13 @@ class OwnBenchmark(ItemsSpec):
     """The reference answer. With choices: the right choice's text, its letter, or its number (from 0 or from 1)."""
     system: Template | None = None
     """A system turn before the user's."""
-    instruction: Annotated[str | None, Later] = None
+    instruction: str | None = None
     """As in `source`."""
-    layout: Annotated[Layout, Later] = "auto"
+    layout: Layout = "auto"
     """As in `source`."""
-    thinking: Annotated[Literal["drop", "keep"], Later] = "drop"
+    thinking: Literal["drop", "keep"] = "drop"
     """As in `source`."""
-    on_bad_row: Annotated[Literal["refuse", "drop"], Later] = "refuse"
+    on_bad_row: Literal["refuse", "drop"] = "refuse"
     """drop suits a test on the training file, whose bad rows are not trained on either."""
     choices: str | list[Template] | None = None
     """A column that holds a list of choices, or one template per choice. The most likely after the prompt is taken."""
@@ -218,13 +218,13 @@ class OwnBenchmark(ItemsSpec):
     one or two distinct values there is no interval."""
     limit: PositiveInt | None = None
     """Use only this many rows, from the start."""
-    step: Annotated[str, Later] = ""
+    step: str = ""
     """In place of `path`: the step or source whose rows are asked. If it has none, the benchmark is left out."""
-    split: Annotated[Literal["train", "validation", "test"], Later] = "test"
+    split: Literal["train", "validation", "test"] = "test"
     """Of the rows of `step`."""
-    manner: Annotated[Manner, Later] = Manner()
+    manner: Manner = Manner()
     """For `check: manner`."""
-    replies: Annotated[tuple[str, ...], Later] = ()
+    replies: tuple[str, ...] = ()
     """For the checks declines and answers: replies that decline, beside the usual English ones."""
 
     @model_validator(mode="after")
@@ -245,7 +245,7 @@ class EvaluateSpec(ItemsSpec):
     """What the training is for: a score here should rise."""
     general: list[str] = []
     """What should not be forgotten."""
-    other: Annotated[list[str], Later] = []
+    other: list[str] = []
     """Names under `own` that are scored and shown, but belong to no mean and no verdict."""
     skill_items: Literal["all", "few", "staged"] = "all"
     """For the suite `skills`: staged asks more items only while the verdict is open. all and few ask fixed sets; few

@@ -13,7 +13,7 @@ from refinery.data.settings import SourceSpec, SplitSpec
 from refinery.errors.secrets import mask_values
 from refinery.models.files.reference import ModelRef
 from refinery.models.settings import ModelSpec
-from refinery.params import Name, Section, added_later, is_default, marked
+from refinery.params import Name, Section, fingerprinted, is_default, marked
 from refinery.records import SOURCE, digest
 from refinery.spec import catalog
 from refinery.spec.plugins import list_files
@@ -352,14 +352,14 @@ def fingerprints(spec: Spec, identity: Callable[[ModelSpec], str], sources: str 
     """Map each step's name to the digest of everything that determines its rows. `sources` gives the sources'
     fingerprints (a string is the main source's).
 
-    That is the op and its VERSION, its parameters with every default, the identity of each model it names (not the
+    That is the op and its VERSION, its parameters (see `fingerprinted`), the identity of each model it names (not the
     name, nor an address), the seed, and the fingerprints it reads from. A step's own name is not part of it.
     """
     known: dict[str, str] = {}
     found = {SOURCE: sources} if isinstance(sources, str) else dict(sources)
     for name in order(spec):
         step = spec.graph[name]
-        params = step.params.model_dump(mode="json", exclude=added_later(step.params))
+        params = fingerprinted(step.params)
         for path, model in marked(step.params, "model"):
             if model not in known:
                 known[model] = model_identity(spec, model, identity, found)

@@ -1,5 +1,1 @@
 """Several settings crossed: sweeps and interactions."""
-
-from refinery import old_names
-
-__getattr__ = old_names.names_of(__name__)

@@ -1,5 +1,1 @@
 """The papers' tables, with published results and ours."""
-
-from refinery import old_names
-
-__getattr__ = old_names.names_of(__name__)

@@ -12,7 +12,6 @@ from typing import NamedTuple
 
 from evals.compare.items import BASE, Panel, Panels
 from evals.compare.results import Comparison, Effect, MethodResult
-from refinery import old_names
 from refinery.errors import UserError, did_you_mean
 from reports import numbers
 from reports.blocks import Block, Cells, Heading, Mono, Paragraph, Table, Text
@@ -241,6 +240,3 @@ _FOUR = (
     "recovered where SFT did any; of D-Acc it has no meaning): the abstract's “recovering” is a mean relative gain of "
     "the score, not a share of the damage."
 )
-
-
-old_names.keep(__name__)

@@ -6,7 +6,6 @@ from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
 from evals.compare.results import Effect, Estimate
-from refinery import old_names
 from reports import numbers
 from reports.blocks import Block, Column, Figure, Heading, Mono, Paragraph, Table, Text
 from reports.charts import designs as plots
@@ -139,6 +138,3 @@ def _caption(changes: Changes, holm: dict[int, float]) -> str:
     if not moved:
         return "No value differs significantly from the first after Holm’s correction."
     return f"At least one value differs significantly (Holm, 5%) from the first in {' and '.join(moved)}."
-
-
-old_names.keep(__name__)

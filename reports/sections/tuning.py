@@ -4,7 +4,6 @@ import math
 from collections.abc import Mapping
 
 from evals.harness.parts import choosing
-from refinery import old_names
 from refinery.records import Score
 from reports import numbers
 from reports.blocks import Block, Cells, Figure, Heading, Mono, Paragraph, Table
@@ -118,6 +117,3 @@ def _general(data: ReportData, scores: Mapping[str, Score]) -> tuple[Span, int] 
     below = math.hypot(*(score.value - score.low for score in found)) / len(found)
     above = math.hypot(*(score.high - score.value for score in found)) / len(found)
     return Span(value, value - below, value + above), sum(score.n for score in found)
-
-
-old_names.keep(__name__)

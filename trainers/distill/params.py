@@ -5,13 +5,13 @@ trainers/losses/divergences.py (D at one position), trainers/distill/balance.py 
 full loss).
 """
 
-from typing import Annotated, ClassVar, Literal
+from typing import ClassVar, Literal
 
 from pydantic import BaseModel, ConfigDict, Field, model_validator
 
 from refinery.checks import Rule
 from refinery.models.settings import ModelSpec
-from refinery.params import Later, Template
+from refinery.params import Template
 from trainers.data import Row
 from trainers.memory.use import Frozen, MemoryUse, MicroBatch
 from trainers.params import Estimator, Kind, Support, Tail, TrainParams
@@ -73,74 +73,74 @@ class DistillParams(TrainParams):
     PACKS: ClassVar[bool] = False
     SUPERVISED: ClassVar[bool] = False
 
-    end_by: Annotated[Literal["loss", "key_facts", "similarity"] | Rule, Later] = "loss"
+    end_by: Literal["loss", "key_facts", "similarity"] | Rule = "loss"
     """What `schedule: until_learnt` reads: the references' loss, or the share of generated answers that pass this rule.
     Prose passes if it has the reference's key facts, or a cosine of 0.8 with it."""
 
     # the teacher
-    teacher: Annotated[Teaching, Later] = "frozen"
+    teacher: Teaching = "frozen"
     """The teacher's weights: the model before training (under LoRA, the same weights with the adapter off), a moving
     average of the student, the current student, or another model with {model: ...}."""
-    teacher_ema: Annotated[float, Later] = Field(0.02, gt=0, le=1)
+    teacher_ema: float = Field(0.02, gt=0, le=1)
     """α of teacher: ema, once per optimiser step: φ ← αθ + (1-α)φ, in float32, from φ = θ. Under LoRA it averages the
     two factors of each adapter, not their product."""
-    teacher_offload: Annotated[bool, Later] = False
+    teacher_offload: bool = False
     """With teacher: ema, keep the average in CPU memory and copy it to the GPU for the teacher's pass. Saves 4 bytes of
     GPU memory per trained weight; results do not depend on it."""
     teacher_prompt: Template | None = None
     """Template for the teacher's last user turn, over an example's fields (`response`, `answer` for the reference,
     and every column by its name). None: the teacher sees the student's prompt."""
-    teacher_shuffle: Annotated[bool, Later] = False
+    teacher_shuffle: bool = False
     """Placebo: all fields of `teacher_prompt` except question and id come from another row, drawn by the seed."""
 
     # the divergence
-    divergence: Annotated[Kind, Later] = "forward"
+    divergence: Kind = "forward"
     """forward KL(teacher || student), reverse KL(student || teacher), or GKD's generalised Jensen-Shannon."""
-    beta: Annotated[float, Later] = Field(0.5, gt=0, lt=1)
+    beta: float = Field(0.5, gt=0, lt=1)
     """β of jsd: m = β·teacher + (1-β)·student; near 0 it acts as forward, near 1 as reverse."""
     top_k: int | None = Field(None, ge=1)
     """K tokens at each position, capped at the vocabulary size. None uses the full vocabulary."""
-    support: Annotated[Support, Later] = "teacher"
+    support: Support = "teacher"
     """Whose top K tokens to use. random: K samples, whose mean estimates the full-vocabulary divergence."""
     tail: Tail = "renorm"
     """How to treat tokens outside the top K: ignore them, pool them into one outcome, or count each one."""
     temperature: float = Field(1.0, gt=0)
     """T of both distributions in the divergence, applied before the top K are chosen. Does not affect rollouts."""
-    estimator: Annotated[Estimator, Later] = "analytic"
+    estimator: Estimator = "analytic"
     """analytic sums over tokens; sampled uses only the rollout's token; rao_blackwell is analytic plus the gradient
     through the sampling of the prefix."""
-    token_clip: Annotated[float | None, Later] = Field(None, gt=0)
+    token_clip: float | None = Field(None, gt=0)
     """Upper bound on one token's term of the divergence at one position."""
-    skip_tokens: Annotated[int, Later] = Field(0, ge=0)
+    skip_tokens: int = Field(0, ge=0)
     """Leading tokens of each rollout to exclude from the loss ("Based on the reference, ..."). Shorter rollouts carry
     no loss; the metric rollouts_learnt is the share of the others."""
-    reduction: Annotated[Literal["rows", "tokens"], Later] = "rows"
+    reduction: Literal["rows", "tokens"] = "rows"
     """rows: mean over each rollout's tokens, then over rollouts. tokens: mean over all tokens of the step."""
 
     # the rollouts
-    rollout_source: Annotated[Source, Later] = "student"
+    rollout_source: Source = "student"
     """Source of the rollouts: the current student, the data (`response`), or the teacher with its own prompt."""
-    on_policy: Annotated[float, Later] = Field(1.0, ge=0, le=1)
+    on_policy: float = Field(1.0, ge=0, le=1)
     """GKD's λ: share of optimiser steps on rollouts of `rollout_source`; the others are on the data's responses."""
-    rollouts: Annotated[int, Later] = Field(1, ge=1)
+    rollouts: int = Field(1, ge=1)
     """Rollouts per prompt and step."""
     rollout_temperature: float = Field(1.0, gt=0)
-    rollout_top_p: Annotated[float, Later] = Field(1.0, gt=0, le=1)
+    rollout_top_p: float = Field(1.0, gt=0, le=1)
     """Nucleus sampling of the rollouts; 1 keeps all tokens."""
-    rollout_top_k: Annotated[int, Later] = Field(0, ge=0)
+    rollout_top_k: int = Field(0, ge=0)
     """Top-k sampling of the rollouts; 0 keeps all tokens."""
     max_completion_length: int = Field(512, ge=1)
     """Maximum tokens of a rollout, capped by the context left after the longest prompt."""
-    importance_cap: Annotated[float | None, Later] = Field(None, gt=0)
+    importance_cap: float | None = Field(None, gt=0)
     """Cap on the per-token probability ratio student / sampler; a rollout's weight is the mean of the capped ratios.
     Rollouts from transformers need no cap: without sampler likelihoods every weight is 1."""
-    rollout_engine: Annotated[Engine, Later] = "transformers"
+    rollout_engine: Engine = "transformers"
     """The engine for the student's rollouts: transformers, vLLM in this process, or a vLLM server (weights sent
     over NCCL). vLLM gets the weights after every optimiser step, needs a GPU and must be installed in this
     environment. Its sampling is not reproducible, so an interrupted run ends with different weights. The server
     is started by `VLLM_SERVER_DEV_MODE=1 vllm serve MODEL --weight-transfer-config '{"backend": "nccl"}'
     --logprobs-mode processed_logprobs --max-logprobs -1`."""
-    vllm: Annotated[VllmParams, Later] = VllmParams.model_validate({})
+    vllm: VllmParams = VllmParams.model_validate({})
     """Settings of the engine, with `rollout_engine` vllm or vllm_server."""
 
     @model_validator(mode="after")
@@ -244,7 +244,7 @@ class BalancedParams(DistillParams):
     lambda_max: float | None = Field(None, gt=0)
     """Upper bound on an averaged λ. RAFT's paper has none, so λ grows without limit as the divergence vanishes. A
     large model may have more rounding noise in bfloat16: set a bound there if the teacher sees the student's prompt."""
-    gradients_every: Annotated[int | None, Later] = Field(None, ge=1)
+    gradients_every: int | None = Field(None, ge=1)
     """Optimiser steps between comparisons of the two losses' gradients over all trained weights (norms, ratio and
     cosine). Each repeats a step's passes and needs memory for two gradients. None turns it off."""
 

@@ -1,5 +1,1 @@
 """Training losses."""
-
-from refinery import old_names
-
-__getattr__ = old_names.names_of(__name__)

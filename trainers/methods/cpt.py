@@ -7,10 +7,10 @@ row's fields and columns (`text: "{{ text }}"`), no chat template is used and ro
 """
 
 from collections import Counter
-from typing import Annotated, Any, Literal
+from typing import Any, Literal
 
 from refinery.errors import RowError, UserError
-from refinery.params import Later, Template
+from refinery.params import Template
 from refinery.templates import render
 from trainers import data
 from trainers.data import Ending, Prepared, Row
@@ -24,7 +24,7 @@ VERSION = 1
 class Params(TrainParams):
     """With `text`, max_length splits long texts into several rows; longer chats are dropped, as usual."""
 
-    turns: Annotated[Literal["all"], Later] = "all"  # type: ignore[assignment]
+    turns: Literal["all"] = "all"  # type: ignore[assignment]
     """Every token of a chat is trained."""
     text: Template | None = None
     """Template for the training text, over the row's fields. Default: the entire chat."""

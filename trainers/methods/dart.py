@@ -15,13 +15,13 @@ target's own wording, a text's likelihood does not measure its quality: audit th
 
 from collections.abc import Sequence
 from dataclasses import replace
-from typing import Annotated, Any, ClassVar, Literal
+from typing import Any, ClassVar, Literal
 
 from pydantic import Field
 
 from refinery.errors import UserError
 from refinery.ops import rewrite
-from refinery.params import Later, Template
+from refinery.params import Template
 from trainers.job import Run
 from trainers.rl import penalties as texts
 from trainers.rl import reward_dart as dart
@@ -53,7 +53,7 @@ class Params(RewriterParams):
     beta: float = Field(0.001, ge=0)
     alignment_weight: float = Field(1.0, ge=0)
     """w_A: the reward's weight of alignment with the target model."""
-    alignment_bound: Annotated[dart.Bound, Later] = "clip"
+    alignment_bound: dart.Bound = "clip"
     """How the alignment is kept between -1 and 1. softsign still ranks rewrites that are far from the original's
     likelihood; use it if reward/alignment stays at -1 or 1."""
     learnability_weight: float = Field(0.0, ge=0)

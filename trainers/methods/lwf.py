@@ -12,11 +12,11 @@ cross-entropy holds what they learnt.
 """
 
 import math
-from typing import Annotated, Any, Literal
+from typing import Any, Literal
 
 from pydantic import Field, model_validator
 
-from refinery.params import Later, StepName
+from refinery.params import StepName
 from trainers.job import Run
 from trainers.memory.use import MemoryUse, MicroBatch
 from trainers.params import TrainParams
@@ -29,7 +29,7 @@ GENERAL_PROMPT = 64
 class Params(TrainParams):
     prompts: StepName
     """The step or source with general prompts."""
-    answers: Annotated[Literal["sampled", "stored"], Later] = "sampled"
+    answers: Literal["sampled", "stored"] = "sampled"
     """sampled: each training run samples y itself. stored: y is each row's response, whole, as from a `generate` step
     of the spec's model, so that all methods and seeds share them; prompt_count and max_completion_length do not
     apply."""
@@ -39,12 +39,12 @@ class Params(TrainParams):
     """Maximum tokens of an answer to them."""
     kl_rows: int | None = Field(None, ge=1)
     """General prompts per step. Default: batch_size."""
-    kl_start: Annotated[float, Later] = Field(0, ge=0, lt=1)
+    kl_start: float = Field(0, ge=0, lt=1)
     """Share of the steps that pass before the general prompts are added. Those steps are faster and learn more, and the
     rest must bring the model back. The run then takes its whole budget, and its drift is read only where it ends."""
     mu: float = Field(1.0, ge=0)
     """μ, the weight of the KL divergence. Higher keeps more general skill, and learns the task more slowly."""
-    protected_rank: Annotated[int, Later] = Field(0, ge=0, le=1024)
+    protected_rank: int = Field(0, ge=0, le=1024)
     """Gradient projection (arXiv 2103.09762): each linear layer's gradient loses its part along this many directions,
     the commonest of the layer's inputs on the general prompts, and a quarter of its width at most. A step then does
     less, so `learning_rate: auto` takes 1.5 to 2.5 times its rate. Embeddings and stacked experts are not

@@ -19,7 +19,7 @@ separately.
 
 from collections.abc import Sequence
 from dataclasses import replace
-from typing import Annotated, Any, ClassVar, Literal
+from typing import Any, ClassVar, Literal
 
 from pydantic import Field
 
@@ -28,7 +28,7 @@ from refinery.checks.worked.review import find_flaw
 from refinery.errors import UserError
 from refinery.models import tokens
 from refinery.ops import rewrite
-from refinery.params import EncoderName, Later, Template
+from refinery.params import EncoderName, Template
 from refinery.templates import render
 from trainers.job import Run
 from trainers.params import LearningRate, LoraParams, or_switch
@@ -103,7 +103,7 @@ class Params(RewriterParams):
     The paper names an embedding model."""
     judge: bool = True
     """Let the target itself judge the reasoning of rewrites whose answer is right."""
-    checks_working: Annotated[bool, Later] = False
+    checks_working: bool = False
     """Reasoning is also unsound if the rules for worked answers find a flaw, such as lost working or a false equation.
     Without this or a judge, the bare result earns the full reward, and the rewriter learns to write nothing else."""
     judge_prompt: Template = JUDGE_PROMPT

@@ -1,5 +1,1 @@
 """Learn from rewards."""
-
-from refinery import old_names
-
-__getattr__ = old_names.names_of(__name__)

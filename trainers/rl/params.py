@@ -7,12 +7,12 @@ Names and meanings are those of TRL's GRPOConfig, unless noted.
 import math
 from collections.abc import Sequence
 from dataclasses import replace
-from typing import Annotated, Any, ClassVar, Literal
+from typing import Any, ClassVar, Literal
 
 from pydantic import BaseModel, ConfigDict, Field, model_validator
 
 from refinery.checks import Kind as CheckKind
-from refinery.params import Later, Template
+from refinery.params import Template
 from refinery.records import Example
 from trainers import data
 from trainers.job import TrainJob
@@ -101,7 +101,7 @@ class RlParams(TrainParams):
     rollouts_per_pass: int | None = Field(None, ge=1)
     """Not in TRL: rollouts per forward pass and process; must divide a process's rollouts per step. Default: all
     rollouts of a micro-batch."""
-    rollouts_at_once: Annotated[int | None, Later] = Field(None, ge=1)
+    rollouts_at_once: int | None = Field(None, ge=1)
     """Not in TRL: rollouts that a process generates together, without vLLM. It changes their random numbers and nothing
     else. Default: all of a generation. It is lowered automatically until training fits the device."""
     steps_per_generation: int = Field(1, ge=1)
@@ -225,10 +225,10 @@ class RewriterParams(RlParams):
     answer."""
     of: Template = "{{ answer }}"
     """The reference: a column with the bare answer, or the whole reference text."""
-    heldout_every: Annotated[int | None, Later] = Field(None, ge=1)
+    heldout_every: int | None = Field(None, ge=1)
     """Optimiser steps between measurements of how many validation rows keep their answer in a greedy rewrite. Default:
     a tenth of the run."""
-    heldout_rows: Annotated[int, Later] = Field(64, ge=0)
+    heldout_rows: int = Field(64, ge=0)
     """Maximum number of those rows to rewrite; 0 turns the measurement off."""
 
     @classmethod

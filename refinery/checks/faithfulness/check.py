@@ -5,7 +5,7 @@ import re
 from collections.abc import Sequence
 from dataclasses import replace
 from functools import partial
-from typing import Annotated, Any, Literal, Protocol
+from typing import Any, Literal, Protocol
 
 import numpy as np
 from pydantic import Field
@@ -25,7 +25,7 @@ from refinery.errors import RowError
 from refinery.models.interface import Reply
 from refinery.models.local.entailment import DEFAULT, TextPair
 from refinery.models.replies import said
-from refinery.params import EncoderName, Later, ModelName, OpParams
+from refinery.params import EncoderName, ModelName, OpParams
 from refinery.records import Example, Message
 from refinery.text.courtesy import strip_courtesies
 from refinery.text.negation import is_negated
@@ -60,10 +60,10 @@ class Faithfulness(OpParams):
     """Every sentence of either text must follow from the other text with this probability."""
     judge: ModelName | None = None
     """A model that reads the rows in place of entailment."""
-    judge_reads: Annotated[Literal["rest", "all"], Later] = "rest"
+    judge_reads: Literal["rest", "all"] = "rest"
     """rest: the rows that entailment does not suit, long ones and those in other languages. all: every row,
     calculations too, and no rule on names rejects one first."""
-    judge_trial: Annotated[bool, Later] = False
+    judge_trial: bool = False
     """Try the judge on 20 pairs whose verdict is known, and use it only if it makes at most half as many mistakes as
     the default cross-encoder."""
     max_words: int = Field(60, ge=0)
@@ -72,17 +72,17 @@ class Faithfulness(OpParams):
     """A reasoning model needs more, or `reasoning_tokens` in its entry under `models`."""
     unchecked: Literal["reject", "pass"] = "reject"
     """For a text that passes the rules, and that neither model can read."""
-    allow: Annotated[tuple[Literal["added", "dropped"], ...], Later] = ()
+    allow: tuple[Literal["added", "dropped"], ...] = ()
     """Claims that are no fault: added ones, dropped ones. None may be contradicted."""
-    keeps_layout: Annotated[tuple[Part, ...], Later] = ()
+    keeps_layout: tuple[Part, ...] = ()
     """What must keep its form: a list its items, a table its rows and columns, code its text, and a closing line such
     as "#### 12" or "Source: ..." its mark."""
-    translation: Annotated[bool, Later] = False
+    translation: bool = False
     """The text is in another language than its reference. Only a judge can read it; rules compare its digits."""
-    instruction: Annotated[str | None, Later] = None
+    instruction: str | None = None
     """What the writer was told. The judge also says whether it was followed, and allows the changes that it asks for.
     Its numbers and names are not new."""
-    worked: Annotated[Literal["number", "boxed", "math"] | None, Later] = None
+    worked: Literal["number", "boxed", "math"] | None = None
     """Every text is a solution, which may take other steps than its reference, even if that is a bare result. This rule
     compares the results. Entailment reads nothing."""
 

@@ -10,7 +10,7 @@ from refinery.data.export import SPLITS
 from refinery.errors import UserError, check_known, did_you_mean
 from refinery.graph.points import PointSteps, choose_point, read_points
 from refinery.ops.pairs import noting, pairs_of
-from refinery.params import added_later
+from refinery.params import list_off_keys
 from refinery.pipeline.stored_spec import resolve_run
 from refinery.spec.additions import OPS
 from refinery.spec.plugins import find_plugins
@@ -121,6 +121,6 @@ def _as_written(spec: Spec, steps: dict[str, Row], row: Row) -> bool:
         return bool(row["params"] == spec.all_sources[name].model_dump(mode="json"))
     step = spec.graph[name]
     reads = [steps[upstream]["fingerprint"] if upstream in steps else None for upstream in step.upstream]
-    unknown_then = added_later(step.params) - set(row["params"])
+    unknown_then = list_off_keys(step.params) - set(row["params"])
     params = step.params.model_dump(mode="json", exclude=unknown_then)
     return bool(row["op"] == step.op and row["params"] == params and row["upstream"] == reads)
