@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from functools import cache
 from typing import Annotated, Any, Literal, get_args
 
-from pydantic import BaseModel, ConfigDict, Field
+from pydantic import BaseModel, ConfigDict, Field, model_validator
 
 
 @dataclass(frozen=True, slots=True)
@@ -52,18 +52,64 @@ ENV_KEY = r"\$\{[A-Z_][A-Z0-9_]*(?::-(?:EMPTY)?)?\}"
 """Regular expression for an API key in a spec: an environment variable whose default is not a real key."""
 
 
-class Section(BaseModel):
-    """Base of every part of a spec: unknown keys are refused, defaults are checked like given values."""
-
-    model_config = ConfigDict(
-        extra="forbid", validate_default=True, allow_inf_nan=False, protected_namespaces=(), populate_by_name=True
-    )
+AUTO = "auto"
 
 
-class OpParams(BaseModel):
-    """Base of every op's and method's `Params`: unknown keys are refused, defaults are checked like given values."""
+def auto(without_rows: Any, **constraints: Any) -> Any:
+    """Declare a key whose default is `auto`: loading a spec gives it the value that `choose_auto` returns.
+
+    So code never meets the word. `without_rows` stands in until then, and where the key has no say.
+    """
+    return Field(without_rows, json_schema_extra=_show_auto, **constraints)
+
+
+def _show_auto(schema: dict[str, Any]) -> None:
+    described = {key: schema.pop(key) for key in ("title", "description") if key in schema}
+    schema.pop("default", None)
+    choices = schema.pop("anyOf", None) or [dict(schema)]
+    schema.clear()
+    schema.update(described, anyOf=[*choices, {"const": AUTO}], default=AUTO)
+
+
+@cache
+def list_auto_fields(params: type[BaseModel]) -> list[str]:
+    return [name for name, field in params.model_fields.items() if field.json_schema_extra is _show_auto]
+
+
+class Keys(BaseModel):
+    """Base of all that a spec sets: unknown keys are refused, defaults are checked like given values."""
 
     model_config = ConfigDict(extra="forbid", validate_default=True, allow_inf_nan=False, protected_namespaces=())
+
+    @model_validator(mode="before")
+    @classmethod
+    def _unset_auto(cls, data: Any) -> Any:
+        """Writing `auto` is the same as leaving the key out."""
+        if not isinstance(data, dict):
+            return data
+        return {key: value for key, value in data.items() if key not in list_auto_fields(cls) or value != AUTO}
+
+    def list_open_keys(self) -> list[str]:
+        """Return the keys that are still `auto`."""
+        return [name for name in list_auto_fields(type(self)) if name not in self.model_fields_set]
+
+
+class Section(Keys):
+    """Base of every part of a spec."""
+
+    model_config = ConfigDict(populate_by_name=True)
+
+
+class OpParams(Keys):
+    """Base of every op's and method's `Params`."""
+
+    def choose_auto(self, rows: Any) -> dict[str, Any]:
+        """Return a value for each key that is declared with `auto`; those that the spec sets are then ignored.
+
+        `rows` is the `Survey` of the source that the rows come from (refinery/spec/auto/survey.py). Raise ValueError,
+        with the cure, if the rows do not tell.
+        """
+        return {}
 
     def refuse_unused(self, unused: bool, where: str, *names: str) -> None:
         """For validators: raise ValueError if `unused` is true and any of `names` is not at its default, as in "judges

@@ -14,8 +14,8 @@ from refinery.data.notes import source_notes
 from refinery.data.pairs import rejected
 from refinery.data.settings import SourceSpec
 from refinery.data.sources import read_source
+from refinery.data.turns import every_turn
 from refinery.records import Outcome
-from trainers.data import every_turn
 
 ASKED, ANSWERED = "Is the lock at Lauenburg open?", "Yes, until six."
 ARGUMENTS = {"lock": "Lauenburg"}

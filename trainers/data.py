@@ -172,20 +172,6 @@ def _ids(tokenizer: Any, texts: list[str]) -> list[list[int]]:
     return tokenizer(texts, add_special_tokens=False, verbose=False)["input_ids"] if texts else []
 
 
-def every_turn(examples: Sequence[Example]) -> list[Example]:
-    """Return one row per assistant turn, with the preceding turns as its prompt; none for a turn that the source marks
-    as not to be trained on."""
-    found = []
-    for example in examples:
-        unlearnt = example.unlearnt_turns
-        for place, turn in enumerate(example.prompt):
-            if turn["role"] == "assistant" and place not in unlearnt and (said := turn["content"]).strip():
-                before, name = example.prompt[:place], f"{example.id}/{place}"
-                found.append(replace(example, id=name, prompt=before, answer=said, response=said))
-        found.append(example)
-    return found
-
-
 def prompt_ids(examples: Sequence[Example], tokenizer: Any, *, max_length: int) -> list[list[int]]:
     """Tokenise each chat up to and including the assistant header. Drops prompts that leave no token for an answer
     within `max_length`. Raises UserError if none is left."""

@@ -10,6 +10,7 @@ from functools import cached_property
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Literal
 
+from refinery.data.turns import every_turn
 from refinery.errors import UserError
 from refinery.models.files.chat_template import PLAIN
 from refinery.models.files.reference import ModelRef
@@ -219,7 +220,7 @@ def base_config(job: TrainJob) -> Any:
 
 def learnt(job: TrainJob) -> Sequence[Example]:
     """Return the rows to train on; with `turns: all`, one per assistant turn."""
-    return data.every_turn(job.examples) if job.params.turns == "all" else job.examples
+    return every_turn(job.examples) if job.params.turns == "all" else job.examples
 
 
 def _told(job: TrainJob, prepared: Prepared, longest: int) -> list[str]:

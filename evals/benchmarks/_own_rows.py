@@ -16,10 +16,10 @@ from refinery.checks import agrees, forms, key_facts
 from refinery.checks.language import is_english
 from refinery.data.pairs import rejected
 from refinery.data.splits import normalise_prompt
+from refinery.data.turns import every_turn
 from refinery.errors import RowError, UserError
 from refinery.records import Example
 from refinery.spec.sections import EvaluateSpec, ItemsSpec
-from trainers.data import every_turn
 
 
 @dataclass(frozen=True)

@@ -26,7 +26,7 @@ from importlib.util import find_spec
 from itertools import takewhile
 from math import sqrt
 from statistics import fmean, median
-from typing import Literal, get_args
+from typing import get_args
 
 from refinery.checks import calls, labels, programs, structures, texts
 from refinery.checks.forms import SHORT_WORDS as SHORT_WORDS
@@ -35,12 +35,10 @@ from refinery.checks.language import asks_translation, is_english
 from refinery.checks.structures import is_free_text, read_fields
 from refinery.checks.worked import signs
 from refinery.checks.worked.final import find_final
+from refinery.data.settings import AnswerKind as AnswerKind
 from refinery.text.sentences import is_finished
 from refinery.text.words import count, estimate_words, words
 
-AnswerKind = Literal[
-    "labels", "facts", "numbers", "calls", "json", "yaml", "xml", "code", "decisions", "translations", "mixed", "prose"
-]
 ANSWER_KINDS: tuple[AnswerKind, ...] = get_args(AnswerKind)
 
 MOST = 0.8

@@ -23,6 +23,10 @@ Shipped = Literal[
     "unanswered_prompts",
 ]
 Layout = Literal["auto", "headerless", "text", "passages"]
+AnswerKind = Literal[
+    "labels", "facts", "numbers", "calls", "json", "yaml", "xml", "code", "decisions", "translations", "mixed", "prose"
+]
+AimName = Literal["knowledge", "manner", "scope", "task"]
 
 
 class SplitSpec(Section):
@@ -157,6 +161,10 @@ class SourceSpec(Section):
     thinking: Literal["drop", "keep"] = "drop"
     """Reasoning stored apart from an answer, in a key, a part or a column: keep puts it before the answer, as a
     `<think>` block."""
+    answers: AnswerKind | Literal["auto", "documents"] = "auto"
+    """The kind of the answers, from which the rule that checks them follows. auto detects it."""
+    aim: AimName | Literal["auto"] = "auto"
+    """What the rows teach (docs/aims.md), from which the split and the test follow. auto detects it."""
     on_bad_row: Literal["refuse", "drop"] = "refuse"
     """refuse stops and lists the bad rows; drop leaves them out, each counted with its reason."""
     split: SplitSpec = Field(default_factory=SplitSpec)

@@ -6,7 +6,7 @@ refinery/data/formats/chats.py reads the turns inside a column.
 import json
 import re
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import Any
 
 from refinery.data import Raw
@@ -18,7 +18,7 @@ from refinery.data.formats.chats import parsed as parsed
 from refinery.data.formats.requests import unpack_request
 from refinery.data.settings import SourceSpec
 from refinery.errors import RowError
-from refinery.records import TOOLS, Message, json_bytes
+from refinery.records import TOOLS, Example, Message, json_bytes
 from refinery.templates import missing, render, same, variable
 
 NOTHING = ("nan", "none", "null", "n/a", "<noinput>")
@@ -396,3 +396,17 @@ def _turns_in(text: str) -> list[Message]:
             said = f"{turns.pop()['content']}\n\n{said}"
         turns.append({"role": role, "content": said})
     return turns if {"user", "assistant"} <= {turn["role"] for turn in turns} else []
+
+
+def every_turn(examples: Sequence[Example]) -> list[Example]:
+    """Return one row per assistant turn, with the preceding turns as its prompt; none for a turn that the source marks
+    as not to be trained on."""
+    found = []
+    for example in examples:
+        unlearnt = example.unlearnt_turns
+        for place, turn in enumerate(example.prompt):
+            if turn["role"] == "assistant" and place not in unlearnt and (said := turn["content"]).strip():
+                before, name = example.prompt[:place], f"{example.id}/{place}"
+                found.append(replace(example, id=name, prompt=before, answer=said, response=said))
+        found.append(example)
+    return found

@@ -1,12 +1,11 @@
 """What the user says about a file of rows. None is for Refinery to decide."""
 
 from dataclasses import dataclass
-from typing import Literal, get_args
+from typing import get_args
 
 from refinery.checks.answer_kinds import ANSWER_KINDS
+from refinery.data.settings import AimName
 from refinery.errors import UserError, check_known
-
-AimName = Literal["knowledge", "manner", "scope", "task"]
 
 
 @dataclass(frozen=True)

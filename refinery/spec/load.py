@@ -4,7 +4,7 @@ One mistake does not hide the others: the invalid value is removed and the rest 
 """
 
 import copy
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from os import PathLike
 from pathlib import Path
 from typing import Any
@@ -14,10 +14,11 @@ from refinery.errors import UserError
 from refinery.params import OpParams
 from refinery.records import SOURCE
 from refinery.spec import catalog, check_rows, check_stages, matrix, yaml
+from refinery.spec.auto.resolve import AutoValues, resolve_auto
 from refinery.spec.draft import Draft
 from refinery.spec.messages import has
 from refinery.spec.problems import Place, Problem, SpecErrors
-from refinery.spec.spec import Point, Spec
+from refinery.spec.spec import Point, Spec, point_id
 from refinery.spec.words import hint_addition, key_hint, meant
 from refinery.spec.yaml import Document, KeyPath
 
@@ -52,8 +53,15 @@ def resolve_spec(spec: Spec | Path | str) -> Spec:
     return spec if isinstance(spec, Spec) else load_spec(spec)
 
 
-def checked(document: Document, path: Path, overrides: Sequence[str] = (), files: bool = True) -> Spec:
-    """Like `load_spec`, for a parsed document. Suggested commands refer to the spec by `path`."""
+def checked(
+    document: Document,
+    path: Path,
+    overrides: Sequence[str] = (),
+    files: bool = True,
+    recorded: Mapping[str, AutoValues] | None = None,
+) -> Spec:
+    """Like `load_spec`, for a parsed document. Suggested commands refer to the spec by `path`. `recorded`: the
+    `auto_values` of a stored run, by the id of each point; they hold whatever has become of its rows."""
     if document.data is None and not document.problems:
         document.problems.append(Problem(Place(str(path), 1, 1, ""), "the file is empty; a spec needs a source"))
     elif document.data is not None and not isinstance(document.data, dict):
@@ -68,6 +76,9 @@ def checked(document: Document, path: Path, overrides: Sequence[str] = (), files
     whole = document.data.get(matrix.KEY) is None
     for keys, one in [({}, document)] if whole else matrix.documents(document):
         draft = build(one, path.stem, files)
+        if not one.problems:
+            for key_path, message in resolve_auto(draft.spec, (recorded or {}).get(point_id(keys))):
+                draft.add(key_path, message)
         check_stages.check(draft, check_rows.check(draft))
         if one is not document:
             document.problems += one.problems

@@ -129,6 +129,7 @@ class Spec(Section):
     """The file that it was read from."""
     _overrides: Sequence[str] = PrivateAttr(())
     """The overrides applied to it, as `key.path=value`."""
+    _auto: dict[str, dict[str, Any]] = PrivateAttr(default_factory=dict)
     _misfits: list[Any] = PrivateAttr(default_factory=list)
     """The Problems that stop its graph from running. It loads all the same, since its other parts can be used."""
     _home: Path | None = PrivateAttr(None)
@@ -176,6 +177,11 @@ class Spec(Section):
         overrides = (part for each in self._overrides for part in ("--set", each))
         plugins = (part for file in list_files() for part in ("--plugin", str(file)))
         return shlex.join(["refinery", verb, str(self._file or "SPEC"), *options, *overrides, *plugins])
+
+    @property
+    def auto_values(self) -> dict[str, dict[str, Any]]:
+        """What `auto` became, by section and key: {"graph.right": {"kind": "number"}}."""
+        return self._auto
 
     @property
     def model_ref(self) -> ModelRef:

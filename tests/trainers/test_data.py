@@ -6,10 +6,11 @@ from typing import Any
 import pytest
 from transformers import AutoTokenizer
 
+from refinery.data.turns import every_turn
 from refinery.errors import UserError
 from refinery.records import Example
 from tests.tiny import TEMPLATE, tiny_model
-from trainers.data import Chat, every_turn, order, prepare, steps
+from trainers.data import Chat, order, prepare, steps
 from trainers.methods.raft import TEACHER_PROMPT
 
 

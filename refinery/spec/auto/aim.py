@@ -20,11 +20,11 @@ from typing import get_args
 from refinery.checks.answer_kinds import FACT_PROMPT_WORDS, Answers, Detected, can_hold_out_facts
 from refinery.checks.manner import Manner
 from refinery.checks.refusals import declines_topic
+from refinery.data.settings import AimName, SourceSpec
 from refinery.models.files.asking import find_shared_system
 from refinery.models.replies import read_answer
-from refinery.recipe.aims.traits import find_manner
-from refinery.recipe.options import AimName, RowOptions
 from refinery.records import Example
+from refinery.spec.auto.traits import find_manner
 from refinery.text.negation import read_yes_or_no
 from refinery.text.words import copied, estimate_words, words
 
@@ -67,27 +67,26 @@ class Aim:
 
 
 def decide_aim(
-    sample: Sequence[Example], detected: Detected, options: RowOptions, *, count: int, has_other_test: bool
+    sample: Sequence[Example], detected: Detected, source: SourceSpec, *, count: int, has_other_test: bool = False
 ) -> Aim:
     """`count`: answers in the whole file. `has_other_test`: its author tests on rows with answers of their own."""
     exchanges = _read_exchanges(sample)
     is_prose = detected.kind == "prose" or (detected.rule == "decision" and _only_open_alike(exchanges))
-    manner = (
-        find_manner(exchanges, is_given=options.aim == "manner") if is_prose or options.aim == "manner" else Manner()
-    )
+    manner = find_manner(exchanges, is_given=source.aim == "manner") if is_prose or source.aim == "manner" else Manner()
     declining = [text for text in exchanges.texts if declines_topic(text)]
     out_of_scope = sum(_NAMES_SCOPE.search(text) is not None for text in declining) / exchanges.total
     are_facts = detected.kind == "facts" and not (detected.rule and can_hold_out_facts(exchanges))
     has_material = exchanges.share_of(map(_holds_material, exchanges.prompts, exchanges.texts, strict=True)) > 0.5
-    states_task = bool(options.instruction) or exchanges.state_the_task
+    states_task = bool(source.instruction) or exchanges.state_the_task
     tells_own_facts = exchanges.share_of(map(_OWN_AFFAIRS.search, exchanges.texts)) >= 0.5
     are_questions = exchanges.share_of("?" in prompt or "？" in prompt for prompt in exchanges.prompts) >= 0.5
+    is_kind_given = source.answers != "auto"
     signs: list[tuple[AimName, bool, str]] = [
-        *((name, options.aim == name, "--aim says so") for name in get_args(AimName)),
-        ("knowledge", are_facts and options.answers == "facts" and not detected.rule, "--answers says so"),
+        *((name, source.aim == name, "you say so") for name in get_args(AimName)),
+        ("knowledge", are_facts and source.answers == "facts" and not detected.rule, "you say that they are facts"),
         ("task", are_facts and has_other_test, "the test rows have answers of their own"),
-        ("knowledge", are_facts and bool(options.answers or exchanges.ask_for_facts), "each row has a fact of its own"),
-        ("task", options.answers is not None, "--answers names its kind"),
+        ("knowledge", are_facts and (is_kind_given or exchanges.ask_for_facts), "each row has a fact of its own"),
+        ("task", is_kind_given, "you name the kind of answer"),
         ("task", are_facts, "the prompts ask for no facts"),
         ("task", detected.kind not in ("prose", "mixed", "decisions"), "other rows show how an answer is made"),
         ("task", states_task, "the prompts share an instruction"),

@@ -1,0 +1,67 @@
+"""Fill in every key of a spec that is `auto`, and keep a record of what it became."""
+
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass, field
+from functools import partial
+from typing import Any
+
+from refinery.errors import RowError, UserError
+from refinery.lab import MODELS
+from refinery.params import Keys, OpParams, varied
+from refinery.spec.auto.survey import Survey
+from refinery.spec.spec import Spec
+from refinery.spec.yaml import KeyPath
+
+AutoValues = Mapping[str, Mapping[str, Any]]
+"""As `Spec.auto_values`."""
+
+
+def resolve_auto(spec: Spec, recorded: AutoValues | None = None) -> list[tuple[KeyPath, str]]:
+    """Change `spec` in place. Return a place and a message for each key that the rows do not decide.
+
+    A key stays open while its rows cannot be read.
+    """
+    resolver = _Resolver(spec, recorded or {})
+    for name, step in spec.graph.items():
+        if isinstance(step.params, OpParams) and (rows := resolver.survey(name)):
+            step.params = resolver.fill(("graph", name), step.params, partial(step.params.choose_auto, rows))
+    return resolver.problems
+
+
+@dataclass
+class _Resolver:
+    spec: Spec
+    recorded: AutoValues
+    problems: list[tuple[KeyPath, str]] = field(default_factory=list)
+    surveys: dict[str, Survey] = field(default_factory=dict)
+
+    def survey(self, name: str) -> Survey | None:
+        """Of the source behind a step's first input. None if there is none, which is reported elsewhere."""
+        seen = set()
+        while name in self.spec.graph and name not in seen:
+            seen.add(name)
+            name = self.spec.graph[name].upstream[0]
+        if name not in self.spec.all_sources:
+            return None
+        if name not in self.surveys:
+            source = self.spec.all_sources[name]
+            self.surveys[name] = Survey(source, is_lab_model=self.spec.model in MODELS, may_download=False)
+        return self.surveys[name]
+
+    def fill[Part: Keys](self, path: KeyPath, part: Part, choose: Callable[[], Mapping[str, Any]]) -> Part:
+        """Return `part` with the chosen values of its open keys."""
+        section, open_keys = ".".join(map(str, path)), part.list_open_keys()
+        if not open_keys:
+            return part
+        try:
+            chosen = self.recorded[section] if section in self.recorded else choose()
+        except UserError:
+            return part
+        except (ValueError, RowError) as error:
+            self.problems.append((path, str(error)))
+            return part
+        values = {key: chosen[key] for key in open_keys if key in chosen}
+        if not values:
+            return part
+        self.spec.auto_values.setdefault(section, {}).update(values)
+        return varied(part, values)

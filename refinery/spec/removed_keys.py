@@ -1,0 +1,6 @@
+"""Keys that specs may still have, although what they turned on is now always on."""
+
+REMOVED_KEYS = frozenset(
+    "alignment_bound around_code checks_working fit_n judge_reads max_words short_references tie_rows".split()
+)
+"""A spec with any of them is told in one line to remove them all. The spec of a stored run is read without them."""
