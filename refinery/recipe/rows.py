@@ -95,9 +95,8 @@ def survey_rows(
         same = rows.evidence.texts[0][:40]
         raise UserError(f"{path}: every row has the answer {same!r}; name their column with --answer-column")
     if options.aim not in (None, "task") and rows.purpose != "answers":
-        raise UserError(
-            f"{path}: --aim goes with prompts and their answers, and these are {rows.purpose}; leave it out"
-        )
+        problem = f"--aim goes with prompts and their answers, and these are {rows.purpose}"
+        raise UserError(f"{path}: {problem}; leave it out")
 
     keys = rows.columns.keys
     test = options.test or _find_beside(path, "test", keys, rows.notes)
@@ -133,10 +132,8 @@ def _split_rows(rows: Rows) -> Rows:
     source.split = SplitSpec.model_validate({"seed": 0, **split})
     rows = replace(rows, source=source, split=split)
     if split.get("by_prompt") is False:
-        note = (
-            f"Only {len(rows.scan.prompts):,} prompts differ, too few to hold some out: the test asks trained prompts."
-        )
-        rows.notes.append(note)
+        too_few = f"Only {len(rows.scan.prompts):,} prompts differ, too few to hold some out"
+        rows.notes.append(f"{too_few}: the test asks trained prompts.")
     return replace(rows, counts=rows.count_splits(source.split))
 
 
