@@ -184,6 +184,10 @@ class TrainParams(OpParams):
         """Return how many of a run's first `steps` wait for the method's anchors."""
         return 0
 
+    def list_open_keys(self) -> list[str]:
+        preset = self.PRESETS.get(getattr(self, "preset", ""), {})
+        return [name for name in super().list_open_keys() if name not in preset]
+
     @model_validator(mode="wrap")
     @classmethod
     def _preset(cls, data: Any, handler: ModelWrapValidatorHandler[Self]) -> Self:

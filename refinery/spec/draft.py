@@ -8,6 +8,7 @@ from pydantic import BaseModel, ValidationError
 
 from refinery.records import SOURCE
 from refinery.spec.messages import EMPTY, explain
+from refinery.spec.removed_keys import REMOVED_KEYS
 from refinery.spec.spec import Spec
 from refinery.spec.words import hint
 from refinery.spec.yaml import Document, KeyPath
@@ -25,12 +26,27 @@ class Draft:
     spec: Spec = field(init=False)
     broken: set[KeyPath] = field(default_factory=set)
     """Paths with a reported mistake; follow-up errors there are suppressed."""
+    removed: list[KeyPath] = field(default_factory=list)
+    """Where the spec has one of REMOVED_KEYS."""
 
     def add(self, path: KeyPath, message: str, *, key: bool = False) -> None:
         """Report a mistake, unless the value was already reported as unreadable YAML."""
         if not any(path[: len(unread)] == unread for unread in self.document.unread):
             self.document.add(path, message, key=key)
         self.broken.add(path)
+
+    def add_unknown_key(self, path: KeyPath, message: str) -> None:
+        if path[-1] in REMOVED_KEYS:
+            self.removed.append(path)
+        else:
+            self.add(path, message, key=True)
+
+    def report_removed_keys(self) -> None:
+        """One message names them all."""
+        if self.removed:
+            keys = ", ".join(".".join(map(str, path)) for path in dict.fromkeys(self.removed))
+            message = f"remove {keys}: Refinery now does by itself what was set there (CHANGELOG.md)"
+            self.document.add(self.removed[0], message, key=True)
 
     def check_name(self, path: KeyPath, what: str, name: str, known: Collection[str], *, key: bool = False) -> None:
         """Report a name that is none of the `known` ones."""
@@ -53,7 +69,9 @@ class Draft:
             except ValidationError as error:
                 found = explain(error.errors(), data, model, lambda path: self.document.typed(place(path)))
                 for path, message, at_key in found:
-                    if not self.follows(place(path), message, earlier):
+                    if message.startswith("unknown key"):
+                        self.add_unknown_key(place(path), message)
+                    elif not self.follows(place(path), message, earlier):
                         self.add(place(path), message, key=at_key)
                     repair(data, path)
         return None

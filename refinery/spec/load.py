@@ -76,7 +76,9 @@ def checked(
     whole = document.data.get(matrix.KEY) is None
     for keys, one in [({}, document)] if whole else matrix.documents(document):
         draft = build(one, path.stem, files)
-        if not one.problems:
+        if recorded is None:
+            draft.report_removed_keys()
+        if not draft.broken:
             for key_path, message in resolve_auto(draft.spec, (recorded or {}).get(point_id(keys))):
                 draft.add(key_path, message)
         check_stages.check(draft, check_rows.check(draft))
@@ -87,6 +89,13 @@ def checked(
     if document.problems:
         raise SpecErrors([*document.problems, *_list_misfits(found)])
     return found[0].spec if whole else _varied(document.data[matrix.KEY], found)
+
+
+def resolve_rest(spec: Spec) -> None:
+    """Resolve the keys that are still `auto`, since their rows had to be downloaded. Raises UserError if one stays."""
+    for each in {id(each): each for each in (spec, *(point.spec for point in spec.points))}.values():
+        for path, message in resolve_auto(each, is_final=True):
+            raise UserError(f"{'.'.join(map(str, path))}: {message}")
 
 
 def refuse_misfits(spec: Spec) -> None:
@@ -188,7 +197,7 @@ def _split(
     own = {key: value for key, value in written.items() if key not in kept}
     for key in [each for each in own if each not in params.model_fields]:
         message = f'{kind} {name} has no "{key}"{key_hint(key, [kind, other, *params.model_fields])}'
-        draft.add((*path, key), message, key=True)
+        draft.add_unknown_key((*path, key), message)
         del own[key]
     shared = {key: value for key, value in defaults.items() if key in params.model_fields and key not in own}
 

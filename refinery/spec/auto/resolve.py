@@ -9,6 +9,7 @@ from refinery.errors import RowError, UserError
 from refinery.lab import MODELS
 from refinery.params import Keys, OpParams, varied
 from refinery.spec.auto.survey import Survey
+from refinery.spec.sections import MethodSpec
 from refinery.spec.spec import Spec
 from refinery.spec.yaml import KeyPath
 
@@ -16,15 +17,23 @@ AutoValues = Mapping[str, Mapping[str, Any]]
 """As `Spec.auto_values`."""
 
 
-def resolve_auto(spec: Spec, recorded: AutoValues | None = None) -> list[tuple[KeyPath, str]]:
+def resolve_auto(
+    spec: Spec, recorded: AutoValues | None = None, *, is_final: bool = False
+) -> list[tuple[KeyPath, str]]:
     """Change `spec` in place. Return a place and a message for each key that the rows do not decide.
 
-    A key stays open while its rows cannot be read.
+    A key stays open while its rows cannot be read without a download, or at all. With `is_final` they are downloaded,
+    and UserError is raised if they cannot be read.
     """
-    resolver = _Resolver(spec, recorded or {})
+    resolver = _Resolver(spec, recorded or {}, is_final)
     for name, step in spec.graph.items():
         if isinstance(step.params, OpParams) and (rows := resolver.survey(name)):
             step.params = resolver.fill(("graph", name), step.params, partial(step.params.choose_auto, rows))
+    methods: dict[KeyPath, MethodSpec] = {("rewriters", name): method for name, method in spec.rewriters.items()}
+    methods |= {("train", "methods", name): each for name, each in spec.train.methods.items()} if spec.train else {}
+    for path, method in methods.items():
+        if isinstance(method.params, OpParams) and (rows := resolver.survey(method.data)):
+            method.params = resolver.fill(path, method.params, partial(method.params.choose_auto, rows))
     return resolver.problems
 
 
@@ -32,6 +41,7 @@ def resolve_auto(spec: Spec, recorded: AutoValues | None = None) -> list[tuple[K
 class _Resolver:
     spec: Spec
     recorded: AutoValues
+    is_final: bool
     problems: list[tuple[KeyPath, str]] = field(default_factory=list)
     surveys: dict[str, Survey] = field(default_factory=dict)
 
@@ -45,7 +55,7 @@ class _Resolver:
             return None
         if name not in self.surveys:
             source = self.spec.all_sources[name]
-            self.surveys[name] = Survey(source, is_lab_model=self.spec.model in MODELS, may_download=False)
+            self.surveys[name] = Survey(source, self.spec.model in MODELS, self.spec.models, may_download=self.is_final)
         return self.surveys[name]
 
     def fill[Part: Keys](self, path: KeyPath, part: Part, choose: Callable[[], Mapping[str, Any]]) -> Part:
@@ -56,6 +66,8 @@ class _Resolver:
         try:
             chosen = self.recorded[section] if section in self.recorded else choose()
         except UserError:
+            if self.is_final:
+                raise
             return part
         except (ValueError, RowError) as error:
             self.problems.append((path, str(error)))

@@ -4,6 +4,7 @@ import heapq
 import random
 import re
 from collections import Counter
+from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 from functools import cached_property, lru_cache
 from typing import Literal
@@ -20,6 +21,7 @@ from refinery.data.turns import every_turn
 from refinery.errors import RowError, UserError
 from refinery.models import encoder
 from refinery.models.replies import read_answer, split_reasoning, without_thinking
+from refinery.models.settings import ModelSpec
 from refinery.records import Example
 from refinery.spec.auto.aim import Aim, decide_aim
 from refinery.templates import render
@@ -63,6 +65,8 @@ class Survey:
     source: SourceSpec
     is_lab_model: bool = False
     """The spec's model is a shipped one, which knows only its own small world."""
+    models: Mapping[str, ModelSpec] = field(default_factory=dict)
+    """The spec's, by name."""
     hint: AnswerKind | None = None
     """What the columns' names say about the answers."""
     has_other_test: bool = False
