@@ -53,15 +53,16 @@ site: .venv/ready  # the manual with its search, in build/site
 bench: .venv/ready
 	$(BIN)/python tests/bench/distill_memory.py
 
-.venv/demo: pyproject.toml constraints.txt
-	@echo "Installing into .venv; torch is a large download."
+$(BIN)/pip:  # an environment that is there already keeps its Python
 	$(PYTHON) -m venv .venv
+
+.venv/demo: pyproject.toml constraints.txt | $(BIN)/pip
+	@echo "Installing into .venv; torch is a large download."
 	$(BIN)/python -m pip install --no-compile --constraint constraints.txt --editable ".[train,eval]"
 	touch $@
 
-.venv/ready: pyproject.toml constraints.txt
+.venv/ready: pyproject.toml constraints.txt | $(BIN)/pip
 	@echo "Installing into .venv, with all extras and the test tools; this takes some minutes."
-	$(PYTHON) -m venv .venv
 	$(BIN)/python -m pip install --quiet --no-compile --constraint constraints.txt --editable ".[all,dev]"
 	touch .venv/demo $@
 

@@ -14,6 +14,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 import psutil
+import pytest
 
 START = 300.0
 """Seconds in which a node must be up. It ends where its agents take over 15 s to come up, as on a busy machine: then it
@@ -70,6 +71,7 @@ class Nodes:
 def ray_nodes(count: int, log: Path, gpus: int = 0) -> Iterator[Nodes]:
     """So many nodes of one processor each for the block, which say that they have so many GPUs; what else they say goes
     to the file `log`. Nodes and drivers share a token, which Ray asks for."""
+    pytest.importorskip("ray", reason="Ray is not installed; it has no build for Python 3.15")
     head = "127.0.0.2"
     port, client = _free(head), _free(head)
     with contextlib.ExitStack() as stack:
