@@ -20,9 +20,9 @@ Cause = Literal[
 
 THINKING = {
     "thinking": "the server turns it on, and the model is scored without, so start llama-server with --reasoning off, "
-    "or send Ollama think: false",
+    "or send Ollama reasoning_effort: none (on /v1) or think: false (on /api/chat)",
     "no_thinking": "the server turns it off, and the model is scored with it, so start llama-server with --reasoning "
-    "on, or give Ollama think: true",
+    "on, or send Ollama reasoning_effort: medium (on /v1) or think: true (on /api/chat)",
 }
 """By the key of `Probe.other_prompts` that has the server's counts."""
 

@@ -2,7 +2,8 @@
 
 Every setting is sent, even at its neutral value, because servers fill in missing ones: vLLM and SGLang from the model's
 generation_config.json, llama.cpp and Ollama from their own defaults. If a service rejects a field by name, the field is
-sent under its alternative name, or omitted, for as long as the model is open.
+sent under its alternative name, or omitted, for as long as the model is open. Ollama's /v1 ignores `top_k`, `min_p` and
+the repetition penalty without an error: there the Modelfile sets them.
 """
 
 import json

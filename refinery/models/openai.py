@@ -63,6 +63,7 @@ class OpenAIModel:
         self._loading = threading.Lock()
         self._tokenizer: Any = None
         self._reasons = False
+        self._stops_cut_reasoning = False
 
     async def generate(self, prompt: Prompt, sampling: Sampling, sample: int = 0) -> Reply:
         check_text(*texts_of(prompt))
@@ -76,7 +77,7 @@ class OpenAIModel:
 
     async def generate_with(self, chat: list[Message], fields: dict[str, Any], sampling: Sampling) -> Reply:
         """`fields`: more of the request's body, such as `tools`. Calls are returned in the text."""
-        return await self._send(chat, fields, sampling, "", partial(self.read_reply, chat, sampling))
+        return await self._write(chat, sampling, "", fields)
 
     async def count_prompt_tokens(self, chat: list[Message], fields: dict[str, Any]) -> int:
         """Return what the server counts for such a request, or 0 if it does not say. It costs a short answer."""
@@ -111,16 +112,37 @@ class OpenAIModel:
     async def _tokenize(self, prompt: Prompt, options: dict[str, Any]) -> list[int]:
         return tokens.prompt_ids(self._tokenizer or await asyncio.to_thread(self._tokens), prompt, options)
 
-    async def _write(self, prompt: Prompt | list[int], sampling: Sampling, name: str) -> Reply:
+    async def _write(
+        self, prompt: Prompt | list[int], sampling: Sampling, name: str, fields: dict[str, Any] | None = None
+    ) -> Reply:
+        """vLLM and SGLang look for stop strings in the reasoning too, and then reply without content. Such a server
+        gets none, and `read_reply` applies them to the answer."""
+        write = partial(self._write_with_room, prompt, sampling, name, fields or {})
+        if not sampling.stop or not _is_chat(prompt):
+            return await write(sampling.stop)
+        if not self._stops_cut_reasoning:
+            try:
+                return await write(sampling.stop)
+            except RowError as error:
+                if error.reason != "empty_response":
+                    raise
+        reply = await write(())
+        self._stops_cut_reasoning = True
+        return reply
+
+    async def _write_with_room(
+        self, prompt: Prompt | list[int], sampling: Sampling, name: str, fields: dict[str, Any], stop: tuple[str, ...]
+    ) -> Reply:
         """A model that is seen to reason gets more tokens. They are not asked for at once, since a small server refuses
         a limit beyond its context, and a model that repeats itself would use them up."""
 
         def send(room: int, may_retry: bool = False) -> Awaitable[Reply]:
             limited = replace(sampling, max_tokens=sampling.max_tokens + room) if room else sampling
-            read = partial(self.read_reply, prompt, limited)  # a subclass may have it without `may_retry`
-            return self._send(prompt, {}, limited, name, partial(read, may_retry=True) if may_retry else read)
+            read = partial(self.read_reply, prompt, limited, may_retry=may_retry)
+            sent = limited if stop == limited.stop else replace(limited, stop=stop)
+            return self._send(prompt, fields, sent, name, read)
 
-        room = self.spec.reasoning_tokens
+        room = self.spec.extra_reasoning_tokens
         if not self._reasons:
             try:
                 return await send(0, may_retry=room > 0)
@@ -241,26 +263,33 @@ class OpenAIModel:
             if data["choices"] == [] and written:
                 raise RowError("empty_response", f"no choice, though {written} tokens are to be paid")
             choice = data["choices"][0]
-            message = choice.get("message") or {"content": choice["text"]}
-            reason, calls = str(choice.get("finish_reason") or "").lower(), message.get("tool_calls")
-            text = _with_calls(_text(message.get("content")), calls) if calls else _text(message["content"])
-            reason = "stop" if calls and reason in CALLED else reason
+            # Gemini adds a cause, as in "content_filter: PROHIBITED_CONTENT".
+            full_reason = str(choice.get("finish_reason") or "").lower()
+            reason = full_reason.partition(":")[0]
+            # It also leaves out the content, or the whole message, of a reply without text.
+            message = choice.get("message") or {"content": choice.get("text") if reason else choice["text"]}
+            text = _text(message.get("content"))
+            if calls := message.get("tool_calls"):
+                text = _with_calls(text, calls)
+                reason = "stop" if reason in CALLED else reason
         except KeyError, TypeError, IndexError, AttributeError:
             self._refused(data, content)
         self.fields.accepted()
         if message.get("refusal") or reason in FILTERED:
-            raise RowError("refused", self.servers.clean(str(message.get("refusal") or reason)))
+            raise RowError("refused", self.servers.clean(str(message.get("refusal") or full_reason)))
         if reason and reason not in WHOLE + CUT:
-            raise Failure("server_error", self.servers.clean(f"finish_reason {reason}"))
+            raise Failure("server_error", self.servers.clean(f"finish_reason {full_reason}"))
         if text is not None and not isinstance(text, str):
             raise Failure("bad_response", "content is not text")
+        if text and sampling.stop and read_reasoning(message):
+            text = text.lstrip()  # the blank line after the reasoning ends no answer
         for stop in sampling.stop:  # not every service supports stop texts
             text, found, _ = (text or "").partition(stop)
             reason = "stop" if found else reason
         if may_retry and reason in CUT and _has_reasoned(text or "", message, data.get("usage")):
             raise _NeedsRoom("cut_off")
         if not text or not text.strip():
-            if reason in CUT and "message" in choice:
+            if reason in CUT and "text" not in choice:
                 used = f"finish_reason length after {written or sampling.max_tokens:,} tokens, all of it reasoning"
                 raise RowError("cut_off", f"{used}: raise `max_tokens`, or turn thinking off")
             raise RowError("empty_response", f"finish_reason {reason or None}")
@@ -318,12 +347,14 @@ class OpenAIModel:
             prompt = written = total = 0
         spent = prompt, max(written, total - prompt)
         if self.spec.price:
-            self._charge(spent, batched)
+            self._charge(spent, usage.get("prompt_tokens_details"), batched)
         return spent
 
-    def _charge(self, spent: tuple[int, int], batched: bool) -> None:
+    def _charge(self, spent: tuple[int, int], prompt_details: Any, batched: bool) -> None:
         counts, budget = self.counts, self.spec.budget
-        counts.cost += self.spec.cost(*spent, batched=batched) or 0.0
+        reads = _read_count(prompt_details, "cached_tokens", spent[0])
+        writes = _read_count(prompt_details, "cache_write_tokens", spent[0])
+        counts.cost += self.spec.cost(*spent, batched=batched, cache_reads=reads, cache_writes=writes) or 0.0
         if budget is None:
             return
         if spent == (0, 0):
@@ -356,9 +387,19 @@ class OpenAIModel:
         return found
 
 
+def _read_count(details: Any, key: str, limit: int) -> int:
+    """Return a count of tokens from the details of `usage`; 0 if it is missing or impossible."""
+    count = details.get(key) if isinstance(details, dict) else None
+    return count if isinstance(count, int) and 0 <= count <= limit else 0
+
+
+def _is_chat(prompt: Prompt | list[int]) -> bool:
+    return not isinstance(prompt, str) and not (prompt and isinstance(prompt[0], int))
+
+
 def _encode_prompt(prompt: Prompt | list[int]) -> tuple[str, str]:
     """Return the path that takes this prompt, and its fields of the body as JSON."""
-    if isinstance(prompt, str) or (prompt and isinstance(prompt[0], int)):
+    if not _is_chat(prompt):
         return "/completions", f'"prompt":{json.dumps(prompt)}'
     messages = cast(list[Message], prompt)
     return CHAT, f'"messages":{canonical_messages(messages)}{GO_ON if continues(messages) else ""}'

@@ -11,6 +11,9 @@ from refinery.params import Section
 
 BATCH_PRICE_SHARE = 0.5
 """What a request in a batch costs, as a share of the direct price."""
+CACHE_WRITE_FACTOR = 1.25
+"""What OpenAI and Anthropic charge for a token that is written to the prompt cache, relative to the input price."""
+REASONING_TOKENS = 25_000
 
 
 def program(command: str) -> str | None:
@@ -25,6 +28,9 @@ class Price(Section):
     """For prompt tokens."""
     output: NonNegativeFloat
     """For generated tokens."""
+    cached_input: NonNegativeFloat | None = None
+    """For prompt tokens that the service reads from its prompt cache; defaults to `input`. Those that it writes to the
+    cache count 1.25 times `input`."""
 
 
 class ModelSpec(Section):
@@ -78,9 +84,10 @@ class ModelSpec(Section):
     counts as a failure."""
     price: Price | None = None
     """For plan and budget; a cost is unknown without it."""
-    reasoning_tokens: int = Field(default=0, ge=0)
-    """openai: once reasoning has cut a reply short, that request and all later ones may use this many tokens more than
-    their `max_tokens`, or as many as the server allows. Changing it does not rerun any step."""
+    reasoning_tokens: int | None = Field(default=None, ge=0)
+    """Once reasoning has cut a server's reply short, that request and all later ones may use this many tokens more than
+    their `max_tokens`, or as many as the server allows. Default: 25,000 with backend openai, else 0. Changing it does
+    not rerun any step."""
     budget: PositiveFloat | None = None
     """USD that one run may spend on this model; needs a price. Requests in flight at the limit are still billed."""
     batch: bool = False
@@ -145,6 +152,13 @@ class ModelSpec(Section):
         return self.batch_size if self.backend == "transformers" else self.concurrency * max(1, len(self.urls))
 
     @property
+    def extra_reasoning_tokens(self) -> int:
+        """`reasoning_tokens`, or its default. Local weights get none, so that both of their backends answer alike."""
+        if self.reasoning_tokens is not None:
+            return self.reasoning_tokens
+        return REASONING_TOKENS if self.backend == "openai" else 0
+
+    @property
     def scores_text(self) -> bool:
         """Whether it gives likelihoods. vLLM 0.31 fails when it scores a prompt with an adapter."""
         if self.backend == "vllm":
@@ -161,7 +175,24 @@ class ModelSpec(Section):
         """`extra_body` with the switches of the chat template."""
         return {**self.extra_body, **({"chat_template_kwargs": found} if (found := self.template_options) else {})}
 
-    def cost(self, prompt_tokens: int, completion_tokens: int, *, batched: bool = False) -> float | None:
-        """Return the cost of these tokens in USD, or None if no price is set."""
-        price, share = self.price, BATCH_PRICE_SHARE if batched else 1
-        return share * (prompt_tokens * price.input + completion_tokens * price.output) / 1e6 if price else None
+    def cost(
+        self,
+        prompt_tokens: int,
+        completion_tokens: int,
+        *,
+        batched: bool = False,
+        cache_reads: int = 0,
+        cache_writes: int = 0,
+    ) -> float | None:
+        """Return the cost of these tokens in USD, or None if no price is set. `cache_reads` and `cache_writes` are
+        among the prompt tokens."""
+        price = self.price
+        if price is None:
+            return None
+        total = prompt_tokens * price.input + completion_tokens * price.output
+        total += cache_writes * price.input * (CACHE_WRITE_FACTOR - 1)
+        if price.cached_input is not None:
+            total -= cache_reads * (price.input - price.cached_input)
+        if batched:
+            total *= BATCH_PRICE_SHARE
+        return total / 1e6

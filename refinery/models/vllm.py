@@ -45,6 +45,9 @@ ACCELERATORS = ("nvidia[0-9]*", "kfd", "dxg", "accel*")
 SHARE = "--gpu-memory-utilization"
 ALL_ENGINES = 0.88
 """Share of a GPU that several models divide among them; the rest is for their processes' CUDA contexts."""
+ONE_ENGINE = 0.92
+"""Share of a GPU for an engine that has it to itself. vLLM's own default is all of it from 0.35 on, which leaves this
+process no room for its CUDA context."""
 SCORING_SHARE = 0.8
 """Of a GPU, for an engine that scores. vLLM fills its share with weights and cache, and the log-probabilities of a
 prompt come on top: about 3 GiB for a chunk of 2,048 tokens and a vocabulary of 150,000."""
@@ -157,6 +160,8 @@ class VllmServer:
         found += ["--trust-remote-code"] if spec.trust_remote_code else []
         if not any(each.replace("_", "-").startswith("--max-model-len") for each in spec.args):
             found += [f"--max-model-len={spec.max_context or -1}"]  # -1: as much of the model's context as fits
+        if declared_share(spec) is None and _has_accelerator():  # on a CPU it would be a share of host memory
+            found += [f"{SHARE}={ONE_ENGINE}"]
         if spec.adapter:
             folder = adapter_folder(spec.adapter)
             rank = json.loads((folder / "adapter_config.json").read_text("utf-8")).get("r", 16)
@@ -268,8 +273,8 @@ def with_share(spec: ModelSpec, share: float) -> ModelSpec:
 
 
 def share_gpus(models: Mapping[str, ModelSpec], groups: Iterable[Collection[str]]) -> dict[str, ModelSpec]:
-    """Return the models with a share of the GPU for each engine that runs beside another local model on one GPU, since
-    vLLM's default is 92%. `groups`: the names that run at the same time. Shares follow weights and ENGINE_BYTES."""
+    """Return the models with a share of the GPU for each engine that runs beside another local model on one GPU.
+    `groups`: the names that run at the same time. Shares follow weights and ENGINE_BYTES."""
     shares: list[tuple[ModelSpec, float]] = []
     for group in groups:
         local = [models[name] for name in group if models[name].backend != "openai"]
@@ -287,7 +292,7 @@ def share_gpus(models: Mapping[str, ModelSpec], groups: Iterable[Collection[str]
 
 
 def leave_room(models: Mapping[str, ModelSpec], scoring: Collection[str], encoder_bytes: int) -> dict[str, ModelSpec]:
-    """Return the models with a smaller share than vLLM's 92% for each engine that has a GPU to itself, but scores text
+    """Return the models with a smaller share than ONE_ENGINE for each engine that has a GPU to itself, but scores text
     (`scoring`), or stays while encoders load. An engine whose weights would not fit that share keeps its own."""
     engines = {name: spec for name, spec in models.items() if spec.backend == "vllm" and declared_share(spec) is None}
     if not engines or not (scoring or encoder_bytes) or (machine := _find_gpu()) is None:
@@ -331,8 +336,12 @@ def _visible_gpu(device: str, place: str) -> dict[str, str]:
 def arithmetic(dtype: str, devices: Path = Path("/dev"), processor: Path = CPU_INFO) -> str:
     """Return the dtype to serve in. Auto means the weights' dtype, often bfloat16. A CPU without bfloat16 instructions
     gets float32, in which prefill is five times and decoding thirteen times as fast."""
-    on_cpu = not any(next(devices.glob(name), None) for name in ACCELERATORS)
+    on_cpu = not _has_accelerator(devices)
     return "float32" if dtype == "auto" and on_cpu and has_bfloat16(processor) is False else dtype
+
+
+def _has_accelerator(devices: Path = Path("/dev")) -> bool:
+    return any(next(devices.glob(name), None) for name in ACCELERATORS)
 
 
 def _free_port() -> int:

@@ -105,7 +105,7 @@ def describe_forecast(spec: Spec, steps: list[StepForecast]) -> list[str]:
     entries = {step.model: spec.models[step.model] for step in steps}
     unpriced = [name for name, entry in entries.items() if entry.backend == "openai" and not entry.price]
     prices = " ".join(f"--set 'models.{name}.price={{input: 2.5, output: 10}}'" for name in unpriced)
-    room = max(entry.reasoning_tokens for entry in entries.values())
+    room = max(entry.extra_reasoning_tokens for entry in entries.values())
     notes = {
         f"For the {'rest of the ' * bool(costs)}cost, give USD per million tokens: {prices}": unpriced,
         f"A model that reasons also writes up to {room:,} tokens of that a request (`reasoning_tokens`).": room,

@@ -188,7 +188,8 @@ def test_garbage_fails_the_row(garbage: str) -> None:
     assert reasons(results) == {(reason, passing)} and len(results) == 2
     assert ("turn thinking off" in str(results[0])) == (garbage == "thoughts")
     asked_again = passing or reason == "bad_response"
-    assert stats["requests"] == (4 if asked_again else 2)  # what the model said is not asked again
+    # What the model said is not asked again, but for reasoning that needs more room.
+    assert stats["requests"] == (4 if asked_again or garbage == "thoughts" else 2)
 
 
 def test_a_prompt_too_long_is_told_apart() -> None:

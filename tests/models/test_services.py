@@ -321,3 +321,79 @@ def test_an_error_in_an_answer_with_status_200():
 def test_thoughts_by_other_names(tag):
     assert without_thinking(f"<{tag}>a bird</{tag}>{WORDS}") == WORDS
     assert without_thinking(f"a bird</{tag}>{WORDS}") == WORDS and without_thinking(f"<{tag}>a bi") == ""
+
+
+# ---- reasoning that uses up the limit, or meets a stop string
+
+
+def thinking_for(tokens, cut_choice, context=10**6):
+    """A rule: the model needs `tokens` to answer, and the server refuses a limit beyond its context."""
+
+    def rule(number, body):
+        if body["max_tokens"] > context:
+            return 400, error(f"This model's maximum context length is {context} tokens.")
+        return 200, whole() if body["max_tokens"] >= tokens else {"choices": [cut_choice]}
+
+    return rule
+
+
+GEMINI_CUT = {"finish_reason": "length", "message": {"role": "assistant"}}
+
+
+@pytest.mark.parametrize("cut_choice", [GEMINI_CUT, {"finish_reason": "length"}])
+def test_a_cut_reply_without_content_gets_room_to_reason_by_default(cut_choice):
+    (reply,), server = ask(thinking_for(20_000, cut_choice))
+    assert reply.text == WORDS and server.number == 2
+    (reply,), server = ask(thinking_for(20_000, cut_choice), reasoning_tokens=0)
+    assert reply.reason == "cut_off" and server.number == 1
+
+
+def test_room_to_reason_shrinks_to_the_servers_context():
+    (reply,), _ = ask(thinking_for(2000, GEMINI_CUT, context=4096))
+    assert reply.text == WORDS
+
+
+def test_local_weights_get_no_room_to_reason_by_default():
+    assert ModelSpec(backend="vllm").extra_reasoning_tokens == 0
+
+
+@pytest.mark.parametrize("more", [{}, {"message": {"role": "assistant"}}])
+def test_geminis_blocked_reply_is_a_refusal_and_asked_once(more):
+    blocked = {"choices": [{"finish_reason": "content_filter: PROHIBITED_CONTENT", **more}]}
+    (reply,), server = ask(lambda number, body: (200, blocked))
+    assert reply.reason == "refused" and "prohibited_content" in reply.detail and server.number == 1
+
+
+def test_stop_strings_end_the_answer_and_not_the_reasoning():
+    def like_vllm(number, body):
+        if body.get("stop"):
+            return 200, whole(None, reasoning_content="Read it again. ")
+        return 200, whole("\n\nA heron.\nQ: And", reasoning_content="Read it again. Q: Which bird?")
+
+    replies, server = ask(like_vllm, sampling=Sampling(stop=("Q:", "\n")))
+    assert [reply.text for reply in replies] == ["A heron."] and server.number == 2
+
+
+def test_an_answer_that_begins_with_a_stop_string_is_empty():
+    def rule(number, body):
+        return 200, whole("" if body.get("stop") else "Q: And")
+
+    (reply,), _ = ask(rule, sampling=Sampling(stop=("Q:",)))
+    assert reply.reason == "empty_response"
+
+
+@pytest.mark.parametrize(
+    ("details", "price", "dollars"),
+    [
+        ({"cache_write_tokens": 800}, {}, 200 + 800 * 1.25),
+        ({"cached_tokens": 800}, {}, 1000),
+        ({"cached_tokens": 800}, {"cached_input": 1e5}, 200 + 80),
+        ({"cached_tokens": 8000, "cache_write_tokens": "many"}, {"cached_input": 0}, 1000),
+    ],
+)
+def test_tokens_of_the_prompt_cache_have_their_own_price(details, price, dollars):
+    entry = ModelSpec(backend="openai", model="m", base_url="http://a/v1", price={"input": 1e6, "output": 0, **price})
+    model = open_model(entry)
+    usage = {"prompt_tokens": 1000, "completion_tokens": 8, "prompt_tokens_details": details}
+    model.read_reply("Which bird?", Sampling(), json_bytes(whole(usage=usage)))
+    assert model.counts.cost == pytest.approx(dollars)

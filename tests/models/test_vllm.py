@@ -217,3 +217,15 @@ def test_an_adapter_brings_its_tokenizer(tmp_path: Path) -> None:
     assert f"--tokenizer={resolve('lab')}" in VllmServer(spec, "here")._arguments(1)
     (tmp_path / "tokenizer.json").write_text("{}")
     assert f"--tokenizer={tmp_path}" in VllmServer(spec, "here")._arguments(1)
+
+
+@pytest.mark.parametrize(
+    ("has_gpu", "args", "shares"),
+    [(True, [], ["0.92"]), (True, ["--gpu-memory-utilization=0.5"], ["0.5"]), (False, [], [])],
+)
+def test_an_engine_never_gets_all_of_a_gpu(
+    monkeypatch: pytest.MonkeyPatch, has_gpu: bool, args: list[str], shares: list[str]
+) -> None:
+    monkeypatch.setattr("refinery.models.vllm._has_accelerator", lambda *_: has_gpu)
+    arguments = VllmServer(entry("vllm", args=args), "")._arguments(0)
+    assert [each.partition("=")[2] for each in arguments if each.startswith("--gpu-memory")] == shares

@@ -38,7 +38,8 @@ SEAL = "# A run replaces this file unless it is edited: "
 """Begins the first line, which ends with the digest of the rest."""
 NO_THINKING = (
     "# It was trained without thinking. llama-server needs --reasoning off. Ollama prefers the GGUF file's template,\n"
-    "# which thinks, to TEMPLATE: send think: false, or start it with OLLAMA_GO_TEMPLATE=1."
+    "# which thinks, to TEMPLATE: send reasoning_effort: none (on /v1) or think: false (on /api/chat),\n"
+    "# or start it with OLLAMA_GO_TEMPLATE=1."
 )
 PINNED = (
     "# It was trained without thinking, and a GGUF file of this folder never thinks. To let it, give llama-server\n"
