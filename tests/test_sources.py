@@ -386,17 +386,3 @@ def test_the_split_follows_the_seed_and_not_the_order(tmp_path: Path) -> None:
 def test_a_row_without_its_group_is_bad(tmp_path: Path) -> None:
     file = write(tmp_path / "d.jsonl", [*many(3, 3), {"question": "q", "answer": "a"}])
     assert read(file, split={"by": "group"}, on_bad_row="drop")[3].reason == "missing_column"
-
-
-def test_other_scripts_have_a_version_of_their_own(tmp_path: Path) -> None:
-    """Steps read them otherwise than they once did; what was made of English stands."""
-
-    def version(*answers: str) -> int:
-        path = tmp_path / "rows.jsonl"
-        path.write_text("".join(json.dumps({"question": "q", "answer": each}) + "\n" for each in answers), "utf-8")
-        with sources.Reading(SourceSpec(path=str(path))) as reading:
-            return reading.version
-
-    assert version("snow", "Schnee über Nacht", "снег") == 2
-    assert version("snow", "雪") == version("หิมะ") == 3
-    assert version(*["snow"] * 120, "雪") == 2  # a word in passing

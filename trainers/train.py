@@ -231,7 +231,7 @@ def _attempt(run: Run, folder: Path, progress: Progress | None, say: Say, show_d
         "answer_tokens": sum(len(prepared.rows[place].answer) for place in places),
         "prompts": prepared.prompts,
         "end_token": prepared.ending.token,
-        **_describe_dtype(get_compute_dtype(run)),
+        "compute_dtype": get_compute_dtype(run),
         "device": str(trainer.accelerator.device),
         "processes": trainer.accelerator.num_processes,
         **run.notes,
@@ -239,10 +239,6 @@ def _attempt(run: Run, folder: Path, progress: Progress | None, say: Say, show_d
         "final": watch.final(),
         "resumed_at_step": step_of(resumed) if resumed else 0,
     }
-
-
-def _describe_dtype(compute_dtype: str) -> dict[str, Any]:
-    return {"compute_dtype": compute_dtype, "bfloat16": compute_dtype == "bfloat16"}
 
 
 def _forget_embeddings() -> None:
@@ -264,13 +260,13 @@ def _changed(job: TrainJob, folder: Path, tuned: Path) -> dict[str, Any]:
         dtype = str(arithmetic(dtype=job.params.dtype)[1]).removeprefix("torch.")
         saved = write_result(job, model, tokenizer, folder, job.params.resolve_save_dtype(dtype))
         untrained = {"rows_trained": 0, "rows_dropped": {}, "steps": 0, "answer_tokens": 0, "prompts": {}}
-        return {**untrained, **saved, **_describe_dtype(dtype), "device": "cpu", "made_of": job.params.init}
+        return {**untrained, **saved, "compute_dtype": dtype, "device": "cpu", "made_of": job.params.init}
     trained = read_json(tuned / MANIFEST) or {}
-    dtype = trained.get("compute_dtype", "bfloat16" if trained["bfloat16"] else "float32")
-    saved = write_result(job, model, tokenizer, folder, job.params.resolve_save_dtype(dtype)) | _describe_dtype(dtype)
+    dtype = trained["compute_dtype"]
+    saved = write_result(job, model, tokenizer, folder, job.params.resolve_save_dtype(dtype))
     kept = ("rows_trained", "rows_dropped", "steps", "answer_tokens", "prompts", "end_token", "device")
     measured = {"learning_rate": trained["learning_rate"]} if "learning_rate" in trained else {}
-    return {**{key: trained[key] for key in kept}, **measured, **saved, "made_of": tuned.name}
+    return {**{key: trained[key] for key in kept}, **measured, **saved, "compute_dtype": dtype, "made_of": tuned.name}
 
 
 class Stopped(UserError):

@@ -18,7 +18,7 @@ from tqdm import tqdm
 
 from evals.harness.greedy import decode_stream
 from refinery.models.interface import Sampling
-from refinery.models.local import decoding, fast_paths, likelihood
+from refinery.models.local import decoding, fast_paths
 from refinery.models.local.devices import is_out_of_memory, release_memory
 from refinery.models.local.dimensions import count_cache_room
 from refinery.models.local.kv_cache import rope_switch
@@ -30,8 +30,6 @@ from refinery.records import Message
 
 AT_ONCE = 1 << 14
 """Tokens scored before the results are passed to the cache hook."""
-LOGITS = likelihood.LOGITS
-"""A released name."""
 BATCH_LOGITS = 1 << 30
 """Logits of one of lm-eval's batches, which holds them for every position, twice: 4 GiB in bfloat16."""
 BATCH_TOKENS = {"loglikelihood": 1 << 14, "generate": 1 << 16}

@@ -24,6 +24,7 @@ from refinery.models.replies import read_answer
 from refinery.params import Marker
 from refinery.text import names as name_rules
 from refinery.text import numbers as number_rules
+from refinery.text.bare_words import split_compounds
 from refinery.text.numbers import last_number as last_number
 
 Rule = Literal[
@@ -229,7 +230,7 @@ def _read_call_or_words(text: str) -> Hashable | None:
 _READERS: dict[str, Callable[[str, Check], Hashable | None]] = {
     "last_word": lambda text, _: texts.last_word(text),
     "exact": lambda text, _: texts.exact(text),
-    "contains": lambda text, _: tuple(texts.pieces(text)) or None,
+    "contains": lambda text, _: tuple(split_compounds(text)) or None,
     "number": lambda text, _: read_final_number(text),
     "boxed": lambda text, _: None if (content := last_box(text)) is None else texts.box_value(content),
     "choice": lambda text, check: choice_letter(text, check.choices),

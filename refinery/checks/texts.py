@@ -5,12 +5,10 @@ import unicodedata
 from collections.abc import Hashable
 from functools import lru_cache
 
-from refinery.text.bare_words import bare_words, is_glued, split_compounds, split_glued
+from refinery.text.bare_words import bare_words, is_glued, split_glued
 from refinery.text.numbers import NUMBER, last_number, ungroup_digits
 from refinery.text.sentences import cut_sentences
 from refinery.text.words import UNSPACED, is_unspaced, marks
-
-words, pieces = bare_words, split_compounds  # the released names
 
 
 def exact(text: str) -> str | None:

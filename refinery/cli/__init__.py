@@ -151,11 +151,10 @@ app = typer.Typer(
 
 
 def command(name: str) -> Any:
-    """Load a command: the function of that name in its module, or NAME_command if the plain name belongs to a released
-    function with other parameters."""
+    """Load a command: the function of that name in its module."""
     module = import_module(f"refinery.cli.{MODULES.get(name, name)}")
     plain = {"import": "import_", "eval": "evaluate"}.get(name, name)
-    loaded = _click_command(vars(module).get(f"{name}_command") or vars(module)[plain], name)
+    loaded = _click_command(getattr(module, plain), name)
     loaded.params += _click_command(_shared_options, name).params
     return loaded
 

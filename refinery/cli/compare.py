@@ -35,7 +35,7 @@ from reports.formats import terminal
 from reports.formats.markdown import render
 
 
-def compare_command(
+def compare(
     what: Annotated[
         list[str],
         typer.Argument(

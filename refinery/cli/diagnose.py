@@ -37,8 +37,6 @@ WIDTH = 80
 NUMBER = 15
 COUNT = 7
 """Column widths of a value and its n; the measure's name gets the rest of the line."""
-RELEASED_LABELS = {f"{unit}_ratio": f"{unit}, refined over raw" for unit in ("words", "tokens", "characters")}
-"""Lines of --full that scripts find by their label."""
 
 
 def diagnose(
@@ -183,7 +181,6 @@ def _family(out: Console, family: str, rows: dict[str, Any], apart: bool, read: 
     out.print(Text(f"{title:<{WIDTH - len(heads)}}", style="bold"), Text(heads, style="dim"), sep="")
     for name in known:
         label, how = meaning(family, name) or (name, "")
-        label = RELEASED_LABELS.get(name, label)
         if ":" in name:
             label = f"{label}: {name.split(':', 1)[1]}"
         only = rows.get(name + REFINED_ONLY) if apart else None

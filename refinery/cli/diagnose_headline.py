@@ -15,7 +15,7 @@ from rich.text import Text
 
 from refinery.cli.printing import console, fields, print_wide_table
 from refinery.diagnostics import REFINED_ONLY, meaning
-from refinery.pipeline.diagnose import Measured, headline_pair  # noqa: F401 (released here)
+from refinery.pipeline.diagnose import Measured
 from refinery.store.store import Row
 from reports import numbers as table
 from reports.versions import MEASURED, PointMeasures, tabulate_points

@@ -14,7 +14,7 @@ from refinery.recipe.external.export import choose_format
 from refinery.recipe.external.export import export as export_rows
 
 
-def export_command(
+def export(
     spec: SpecOrStore,
     step: Annotated[str, typer.Argument(help="The step whose rows are written.", show_default=False)],
     to: Annotated[Path, typer.Option("--to", help="The file to write, or for hf the folder.", show_default=False)],

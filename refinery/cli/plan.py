@@ -45,7 +45,7 @@ if TYPE_CHECKING:  # loads the measures, which a plan does not need
     from reports.versions import RowsCompared, StepVersion
 
 STATES = {"stands": "up to date"}
-"""Words for people; JSON keeps the released values."""
+"""Words for people; JSON has the keys."""
 
 
 def plan(spec: SpecPath, set_: Overrides = [], json: Json = False) -> None:  # noqa: B006

@@ -89,7 +89,7 @@ def run(
     gates()
 
 
-def refine_command(
+def refine(
     rows: Annotated[
         Path,
         typer.Argument(
@@ -225,7 +225,7 @@ def repair(
         run_pipeline(loaded, [], Display())
 
 
-def train_command(
+def train(
     spec: SpecPath,
     plan: Annotated[
         bool, typer.Option("--plan", help="Only list the training runs with their steps, tokens and memory.")

@@ -28,7 +28,7 @@ from refinery.store.history import Funnel, Shown, Wanted
 from refinery.store.store import Row, Store
 
 
-def show_command(
+def show(
     spec: SpecOrStore,
     step: Annotated[
         str, typer.Argument(help="A step, for its rows; or a benchmark, for the answers to its items.")

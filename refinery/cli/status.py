@@ -24,7 +24,7 @@ COLUMNS = 4
 """Checkpoints side by side, so that a table of scores fits 80 columns."""
 
 
-def status_command(spec: SpecOrStore, set_: Overrides = [], json: Json = False, point: Point = "") -> None:  # noqa: B006
+def status(spec: SpecOrStore, set_: Overrides = [], json: Json = False, point: Point = "") -> None:  # noqa: B006
     store, loaded = opened(spec, set_)
     points = read_points(store, loaded, point)
     is_labelled = bool(point) or not have_same_rows(points)
@@ -141,7 +141,7 @@ def _measured(row: Row) -> tuple[str, str, str]:
     return row["benchmark"], row["metric"], row["fingerprint"]
 
 
-def runs_command(
+def runs(
     path: Annotated[Path, typer.Argument(help="A folder of runs, a spec, or a .duckdb store.")] = Path("runs"),
     set_: Overrides = [],  # noqa: B006
     json: Json = False,

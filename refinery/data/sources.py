@@ -32,19 +32,13 @@ from refinery.data.turns import convert_row, laid_open, open_nested
 from refinery.errors import RowError, UserError, did_you_mean
 from refinery.records import NOT_LEARNT, TEMPLATE_KWARGS, Example, Outcome, Spool, canonical, digest, file_digest
 from refinery.templates import same
-from refinery.text.words import FOREIGN
 
 LAB_COLUMNS = ("question", "answer", "key", "case", "domain")
 SHOWN = 5
 """Bad rows listed in an error message."""
-VERSION = 2
-FOREIGN_VERSION = 3
-"""The version of a source in which over 1% of rows use a FOREIGN script: steps count its words, compare its answers and
-embed its texts differently than under VERSION."""
-CHAT_VERSION = 4
-"""The version of a source with chats, or with splits of its own. It is no part of the fingerprint: only sources whose
-rows come out differently are stored again."""
-CHANGES = {CHAT_VERSION: "all parts of turns are read, and held-out rows stay out of train"}
+VERSION = 5
+"""Raise it when the same file is read as other rows. It is no part of a source's fingerprint, which digests the rows:
+only sources whose rows come out differently are stored again."""
 SPLITS = ("train", "validation", "test")
 
 
@@ -101,7 +95,6 @@ class Reading:
         how, words = bytearray(), {"ok": 0}
         details, texts = array("I"), {"": 0}
         marks, conversations = bytearray(), Conversations(by_prompt=self.source.split.by_prompt)
-        foreign, chats = 0, False
         split = self.source.split
         by = self.source.split.by
         bad: list[Any] = []
@@ -116,9 +109,7 @@ class Reading:
                 conversations.skip()
             else:
                 content = digest([row[0], row[1]])
-                foreign += any(map(_is_foreign, (row[1], *(turn["content"] for turn in row[0]))))
                 conversations.add(row[0], row[1])
-                chats = chats or len(row[0]) > 1 or bool(columns and shape(columns).chat)
             mark = read_split_mark(row[2]) if len(row) == 3 and split.as_marked else None
             marks.append(SPLITS.index(mark[1]) if mark else 0)
             details.append(texts.setdefault(_describe(left_out), len(texts)))
@@ -164,10 +155,8 @@ class Reading:
             self._count_as(f"marked_as_{SPLITS[code]}", np.flatnonzero(marked == code))
         self._count_as("asked_in_train", held[again])
         self.train_rows = int(train.sum())
-        version = FOREIGN_VERSION if 100 * foreign > self.rows else VERSION
-        self.version = CHAT_VERSION if chats or marked.any() or _held_out_files(self.source) else version
         # prompts and answers are in the ids
-        whole = [b"source %d\n" % version, self._ids, self._splits.tobytes(), rest.digest()]
+        whole = [b"source 2\n", self._ids, self._splits.tobytes(), rest.digest()]
         self._fingerprint = hashlib.sha256(b"".join(whole)).hexdigest()[:32]
 
     def _count_as(self, reason: str, rows: np.ndarray) -> None:
@@ -228,10 +217,6 @@ def _held_out_files(source: SourceSpec) -> bool:
     return bool(notes) and len(kept) < len(files.files_of(Path(source.path or ""))[0])
 
 
-def _is_foreign(text: str) -> bool:
-    return not text.isascii() and FOREIGN.search(text) is not None
-
-
 def reading_key(source: SourceSpec) -> str | None:
     """Return a digest of the source's files and settings: equal keys give equal rows. None for a hub source, whose
     content is unknown until it is read."""
@@ -242,11 +227,10 @@ def reading_key(source: SourceSpec) -> str | None:
     if source.hub is not None or not all(read) or any(files.is_saved(Path(name)) for name in named):
         return None
     found = [file_digest(file) for each in read for file in each]
-    version = [CHAT_VERSION, 2] if source.sql else CHAT_VERSION
     found += [file.name for file in train_files(source)[0]] if _held_out_files(source) else []
     if source.layout == "passages":  # a file's name is a column
         found += [str(documents.VERSION), *(str(file) for each in read for file in each)]
-    return digest({"version": version, "files": found, "settings": source.model_dump(mode="json")})
+    return digest({"version": VERSION, "files": found, "settings": source.model_dump(mode="json")})
 
 
 def _spooled(raws: Iterable[Raw]) -> tuple[Spool, list[str]]:

@@ -13,7 +13,7 @@ from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass, field
 from threading import Event
 
-from refinery.data.sources import Reading
+from refinery.data.sources import VERSION, Reading
 from refinery.graph.results import BEAT, Callback, StepProgress
 from refinery.graph.steps import is_complete, readings
 from refinery.records import SOURCE, Example
@@ -106,7 +106,7 @@ def arriving(
             fingerprint = found[name] = each if isinstance(each, str) else each.fingerprint()
             if not isinstance(each, str) and fingerprint not in coming and not is_complete(store, fingerprint):
                 params = spec.all_sources[name].model_dump(mode="json")
-                store.start_step(fingerprint, run_id, name, SOURCE, each.version, params, [], {})
+                store.start_step(fingerprint, run_id, name, SOURCE, VERSION, params, [], {})
                 arrival = coming[fingerprint] = Arrival(each, begin)
                 arrival.written = writer.submit(_write, store, fingerprint, arrival, stop)
             store.name_step(name, fingerprint)

@@ -43,7 +43,7 @@ def write(bucket: Bucket, store: Store, point: Point, fingerprints: Mapping[str,
                 bucket.remove(f"{WRITTEN}/{name}")
             yield f"{step}: no row is left for {bucket.address}/{name}{left_out}"
             continue
-        mark = f"{WRITTEN}/{name}/{found['sum'] + cut_off}"  # older files hold the cut rows too
+        mark = f"{WRITTEN}/{name}/{found['sum']}"
         if not (bucket.has(mark) and bucket.has(name)):
             with TemporaryDirectory(dir=store.path.parent) as folder:
                 rows, file = (outcome for _, outcome in store.stream(fingerprint)), Path(folder, "rows.parquet")

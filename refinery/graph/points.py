@@ -5,6 +5,7 @@ from dataclasses import dataclass
 
 from refinery import models
 from refinery.errors import UserError
+from refinery.graph.steps import has_params
 from refinery.records import SOURCE, canonical
 from refinery.spec.spec import Spec, fingerprints, order, shown
 from refinery.store.graphs import StoredPoint, list_points, list_versions, set_points
@@ -49,16 +50,11 @@ def read_points(store: Store, spec: Spec | None, wanted: str = "") -> list[Point
     names = [*spec.all_sources, *spec.graph] if spec else []
     stored = list_points(store) or [NO_MATRIX]
     is_recorded = bool(stored[0].id)
-    if spec and spec.matrix and not is_recorded:  # the store is an older release's, or the matrix is new
-        stored = points_of(spec)
     specs = {each.id: each.spec for each in spec.points} if spec else {}
     found = []
     for point in match_points(stored, wanted, spec._overrides if spec else ()):
         if is_recorded:
             steps = next((each.steps for each in list_versions(store, point.id, names)), [])
-        elif spec and _varies_rows(spec):
-            rows = {name: store.step(each) for name, each in find_fingerprints(store, specs[point.id], []).items()}
-            steps = [{**row, "name": name} for name, row in rows.items() if row]
         else:
             steps = latest(store, names)
         found.append(PointSteps(point, specs.get(point.id, spec), steps))
@@ -71,9 +67,8 @@ def find_fingerprints(store: Store, spec: Spec, notes: list[str]) -> dict[str, s
     source: dict[str, str] = {}
     stored = store.query("SELECT * FROM steps WHERE op = ? ORDER BY started_at DESC", [SOURCE])
     for name, described in spec.all_sources.items():
-        settings = described.model_dump(mode="json")
         rows = [row for row in [store.last_step(name)] if row] + stored
-        same = [row for row in rows if row["params"] == settings]
+        same = [row for row in rows if has_params(row, described)]
         read = [row for row in rows if row["name"] == name] or same
         if not read:
             return {}
@@ -89,11 +84,6 @@ def find_fingerprints(store: Store, spec: Spec, notes: list[str]) -> dict[str, s
         notes.append(f"Steps are shown as they last ran, since their models cannot be identified now: {error}")
         last = {name: store.last_step(name) for name in order(spec)}
         return {**source, **{name: row["fingerprint"] for name, row in last.items() if row}}
-
-
-def _varies_rows(spec: Spec) -> bool:
-    """Whether the spec's matrix may give its points different rows."""
-    return any(not key.startswith(("methods", "train")) for key in spec.matrix)
 
 
 def have_same_rows(points: Sequence[PointSteps], step: str = "") -> bool:

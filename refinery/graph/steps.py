@@ -335,6 +335,29 @@ def recorded(step: Step) -> dict[str, Any]:
     return step.params.model_dump(mode="json")
 
 
+def pair_params(stored: Mapping[str, Any], params: BaseModel) -> tuple[dict[str, Any], dict[str, Any]]:
+    """Return a stored step's parameters and the spec's, to be compared. A key that only one side has is left out if it
+    is off: it was added or removed by a release, and does nothing."""
+    now = params.model_dump(mode="json")
+    return _without_idle_keys(stored, now), _without_idle_keys(now, stored)
+
+
+def _without_idle_keys(values: Mapping[str, Any], other: Mapping[str, Any]) -> dict[str, Any]:
+    kept = {}
+    for key, value in values.items():
+        if isinstance(value, dict) and isinstance(other.get(key), dict):
+            kept[key] = _without_idle_keys(value, other[key])
+        elif value or key in other:
+            kept[key] = value
+    return kept
+
+
+def has_params(row: Mapping[str, Any], params: BaseModel) -> bool:
+    """Whether a stored step or source was made with these parameters."""
+    then, now = pair_params(row["params"], params)
+    return then == now
+
+
 class StoredTable:
     """The train rows of a stored step, as a table operation sees them (refinery/ops/_table.py)."""
 

@@ -9,9 +9,9 @@ from typing import Any, Literal
 from pydantic import BaseModel
 
 from refinery.checks import LAST_CHANGES
-from refinery.data.sources import CHANGES as SOURCE_CHANGES
-from refinery.graph.steps import Step, lost, recorded, resolve, tally
-from refinery.params import list_off_keys, marked
+from refinery.data.sources import VERSION as SOURCE_VERSION
+from refinery.graph.steps import Step, lost, pair_params, recorded, resolve, tally
+from refinery.params import marked
 from refinery.records import SOURCE, differences
 from refinery.spec import catalog
 from refinery.spec.spec import Spec
@@ -92,7 +92,7 @@ def rows_of(spec: Spec, sources: Mapping[str, str]) -> dict[str, Row]:
     """Return the steps and sources of a spec that never ran, by name, in the form of store rows."""
     found: dict[str, Row] = {}
     for name, fingerprint in sources.items():
-        made = {"op": SOURCE, "version": 0, "params": spec.all_sources[name].model_dump(mode="json")}
+        made = {"op": SOURCE, "version": SOURCE_VERSION, "params": spec.all_sources[name].model_dump(mode="json")}
         found[name] = {**made, "fingerprint": fingerprint, "models": {}, "upstream": []}
     for step in resolve(spec, sources):
         made = {"op": step.op, "version": catalog.version(step.op, step.params), "params": recorded(step)}
@@ -131,15 +131,15 @@ def _methods(old: Spec, new: Spec, called: Mapping[str, list[str]], after: Mappi
 # -- why a step runs ---------------------------------------------------------------------------------------------------
 
 
-def why_source(spec: Spec, name: str, last: Row | None, version: int = 0) -> list[str]:
-    """Return why a source is read again. `last`: the stored source of that name; `version`: the current reader's
-    version (refinery/data/sources.py)."""
+def why_source(spec: Spec, name: str, last: Row | None) -> list[str]:
+    """Return why a source is read again. `last`: the stored source of that name."""
     if last is None:
         return ["new"]
-    if last.get("version", version) < version:
-        why = f" ({SOURCE_CHANGES[version]})" if version in SOURCE_CHANGES else ""
-        return [f"source version {last['version']} -> {version}{why}"]
-    return changed_keys(last["params"], spec.all_sources[name].model_dump(mode="json")) or ["its rows changed"]
+    if changed := changed_keys(*pair_params(last["params"], spec.all_sources[name])):
+        return changed
+    if last["version"] < SOURCE_VERSION:
+        return ["its rows changed, or this release reads them differently"]
+    return ["its rows changed"]
 
 
 def why_step(step: Step, same: Row | None, last: Row | None, store: Store, running: Sequence[str]) -> list[str]:
@@ -170,9 +170,8 @@ def _differing(
     if last["op"] != step.op:
         direct.append(f"op: {last['op']} -> {step.op}")
     else:
-        unknown_then = list_off_keys(step.params) - set(last["params"])
-        new = {key: value for key, value in recorded(step).items() if key not in unknown_then}
-        direct += [*_version(step.op, step.params, last["version"]), *changed_keys(last["params"], new)]
+        direct += _version(step.op, step.params, last["version"])
+        direct += changed_keys(*pair_params(last["params"], step.params))
     below: list[str] = []
     for name, identity in step.models.items():
         if last["models"].get(name, identity) != identity:

@@ -69,7 +69,7 @@ def plan(spec: Spec, store: Store) -> list[StepPlan]:
                 plans[name] = StepPlan(name, SOURCE, [], known[name], "stands", [], 0)
             else:
                 assert not isinstance(each, str)
-                why = why_source(spec, name, last.get(name), each.version)
+                why = why_source(spec, name, last.get(name))
                 plans[name] = StepPlan(name, SOURCE, [], known[name], "runs", why, each.rows)
                 dry.add_source(known[name], each)
         steps = resolve(spec, known)

@@ -96,23 +96,6 @@ class StoredAnswers(Database):
             found[text] = np.asarray(vector, dtype=np.float32)
         return found
 
-    # ---- names from the first release, kept for compatibility
-
-    def add_generations(self, rows: Sequence[Mapping[str, Any]]) -> None:
-        self.replace("generations", rows, GENERATION_KEYS)
-
-    def add_likelihoods(self, rows: Sequence[Mapping[str, Any]]) -> None:
-        self.replace("likelihoods", rows, LIKELIHOOD_KEYS)
-
-    def generations(self, digests: Sequence[str]) -> dict[str, list[Row]]:
-        return self.answers("generations", digests)
-
-    def likelihoods(self, digests: Sequence[str]) -> dict[str, Row]:
-        return {digest: rows[0] for digest, rows in self.answers("likelihoods", digests).items()}
-
-    def whole(self, table: str, digests: Sequence[str]) -> dict[str, list[Row]]:
-        return self.answers(table, digests, whole=True)
-
 
 def _insert_vectors(connection: Any, encoder: str, texts: Sequence[str], vectors: np.ndarray) -> None:
     """The engine reads the numbers in place. As text, they take several times as long."""

@@ -119,10 +119,10 @@ class Database:
     given text is not valid Unicode.
     """
 
-    def __init__(self, path: Path | str, *, read_only: bool = False, glances: bool = False, engine: Any = None):
-        """`glances`: for reading another spec's store; raise UserError if its schema is older or a process holds it for
-        longer than GLANCE. `engine` is deprecated; passing one has the same effect."""
-        self.path, self.read_only, self._glances = Path(path).absolute(), read_only, glances or engine is not None
+    def __init__(self, path: Path | str, *, read_only: bool = False, glances: bool = False):
+        """`glances`: for reading the answers in another spec's store, which is never migrated. Raise UserError if a
+        process holds it for longer than GLANCE."""
+        self.path, self.read_only, self._glances = Path(path).absolute(), read_only, glances
         self._turn = _turns.setdefault(self.path, _Turn())
         self._bodies = Names()
         if not self.path.exists():

@@ -1,8 +1,4 @@
-"""Which steps the names of a spec stood for: at each point of its matrix, and in each version of its graph.
-
-In a store from a release without versions, they begin with its last run, and the views know a matrix's points after the
-next `run --stage refine`.
-"""
+"""Which steps the names of a spec stood for: at each point of its matrix, and in each version of its graph."""
 
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass

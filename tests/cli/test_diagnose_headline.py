@@ -2,9 +2,9 @@
 
 import pytest
 
-from refinery.cli.diagnose_headline import LOOKS, headline_pair, show_headline
+from refinery.cli.diagnose_headline import LOOKS, show_headline
 from refinery.diagnostics import PACKAGE, all_families, meaning
-from refinery.pipeline.diagnose import Measured
+from refinery.pipeline.diagnose import Measured, headline_pair
 from refinery.spec.catalog import module
 
 FAMILIES = {name: family for family in all_families() for name in module(PACKAGE, family).MEANINGS}

@@ -10,7 +10,6 @@ from pathlib import Path
 from statistics import fmean
 from typing import Any
 
-import duckdb
 import numpy as np
 import pytest
 from scipy import stats
@@ -251,14 +250,6 @@ def test_ways_to_name_a_point(wanted: str, overrides: list[str], ids: str) -> No
     else:
         with pytest.raises(UserError, match=r"no point of the matrix fits .* 3 \(graph.close.max=0.5 model=lab\)"):
             match_points(POINTS, wanted, overrides)
-
-
-def test_a_matrix_in_a_store_from_before_points_were_recorded(copy: None) -> None:
-    with duckdb.connect("runs/grid/refinery.duckdb") as connection:
-        for view in ("scores", "rows", "outcomes", "steps"):
-            connection.execute(f"DROP VIEW current_{view}")
-        connection.execute("DROP TABLE points; DROP TABLE graphs; DELETE FROM migrations WHERE name = 'graphs'")
-    assert [count_refined("grid.yaml", "--point", number) for number in "123"] == [6, 2, 12]
 
 
 # ---- the viewer

@@ -17,6 +17,7 @@ from refinery.pipeline.context import RunContext
 from refinery.pipeline.evaluate import evaluate_final
 from refinery.pipeline.progress import Progress
 from refinery.spec.load import load_spec
+from refinery.store.answers import GENERATION_KEYS
 from refinery.store.store import Store
 from tests.models.server import saying
 from tests.ray_nodes import OFF, ray_nodes
@@ -84,7 +85,7 @@ def test_scores_are_those_of_one_process(project, tmp_path):
     assert evaluated(spec, there, cluster)[0] == [] and cluster.calls == 4
     assert len(replies(there)) == len(set(asked)), "what the judge said elsewhere is kept"
     once = len(asked)
-    here.add_generations(replies(there))
+    here.replace("generations", replies(there), GENERATION_KEYS)
     assert evaluated(spec, here)[0] == [] and len(asked) == once
     assert told(there) == told(here) and there.samples() == here.samples()
     measured = {each.split()[0] for each in told(there)}

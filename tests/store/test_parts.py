@@ -137,7 +137,7 @@ def test_the_first_of_two_that_write_the_same_part_counts(store: Store, known: K
 def test_workers_know_what_the_models_of_their_step_answered(store: Store) -> None:
     place = store.path.with_name("known.duckdb")
     names = ["a" * 32, "b" * 32]
-    store.add_generations([generation(1, digest=names[0]), generation(2, digest=names[1], model="other")])
+    store.replace("generations", [generation(1, digest=names[0]), generation(2, digest=names[1], model="other")], ())
     store.copy_answers(place, ["m"])
     known = Known(place, store.path)
     assert known.answers("generations", names).keys() == {names[0]}

@@ -8,7 +8,6 @@ from pathlib import Path
 
 import pytest
 
-from refinery.store import Store
 from tests.cli_tools import call
 
 ARCHIVE = Path(__file__).parents[1] / "data" / "released" / "store.tar.xz"
@@ -42,13 +41,3 @@ def test_every_training_and_score_stands(folder: Path, monkeypatch: pytest.Monke
     assert len(manifests) == 3 and all(path.read_bytes() == text for path, text in manifests.items())
     assert not list(folder.rglob("model.safetensors"))
     assert call("compare", "small.yaml", "raft", "--json").json == before
-
-
-def test_answers_are_found_by_the_names_that_they_had(folder: Path) -> None:
-    store = Store(folder / "runs" / "small" / "refinery.duckdb")
-    digests = [row["digest"] for row in store.query("SELECT digest FROM generations LIMIT 3")]
-    assert store.generations(digests) == store.answers("generations", digests) and len(digests) == 3
-    assert set(store.whole("generations", digests)) == set(digests)
-    before = store.count("generations")
-    store.add_generations([row for rows in store.whole("generations", digests).values() for row in rows])
-    assert store.count("generations") == before

@@ -8,12 +8,13 @@ from peft import LoraConfig, get_peft_model
 from transformers import AutoModelForCausalLM, AutoTokenizer
 
 from refinery.models.loading import load
+from refinery.models.local.devices import Machine
 from refinery.models.weights import resolve
 from refinery.records import Example
 from tests.tiny import CONTEXT, tiny_model
 from tests.trainers.conftest import JobMaker
 from trainers.job import course
-from trainers.memory.estimate import Footprint, footprint, skeleton
+from trainers.memory.estimate import Footprint, estimate_training, skeleton
 from trainers.memory.use import MemoryUse
 from trainers.params import TrainParams
 
@@ -22,7 +23,8 @@ GENERAL = [Example("g", [{"role": "user", "content": "say it"}], "it", "it")]
 
 def estimate(job: Any, on_gpu: bool = False) -> Footprint:
     found = course(job, AutoTokenizer.from_pretrained(tiny_model()))
-    return footprint(job, found, skeleton(str(tiny_model()), None, False), on_gpu)
+    machine = Machine("cuda" if on_gpu else "cpu", 0)
+    return estimate_training(job, found, skeleton(str(tiny_model()), None, False), machine)
 
 
 def sizes(lora: LoraConfig | None = None) -> tuple[int, int]:
@@ -68,7 +70,7 @@ def test_a_model_in_a_few_bits(job: JobMaker, bits: Any) -> None:
         there += state.absmax.nbytes + state.state2.absmax.nbytes
     one = job("sft", lora={"rank": 4, "bits": bits}, dtype="float32")
     rows = course(one, AutoTokenizer.from_pretrained(resolve("lab")))
-    found = footprint(one, rows, skeleton("lab", None, False), on_gpu=False)
+    found = estimate_training(one, rows, skeleton("lab", None, False), Machine("cpu", 0))
     adapters = found.training // 12
     assert found.weights - 4 * adapters == pytest.approx(there, rel=0.01)
 
@@ -94,7 +96,7 @@ def test_eager_attention_saves_its_scores(job: JobMaker) -> None:
     model.set_attn_implementation("eager")
     longest = max(row.tokens for row in planned.prepared.rows)
     scores = model.config.num_hidden_layers * model.config.num_attention_heads * longest**2
-    assert footprint(one, planned, model, False).activations - fused == 2 * 4 * scores
+    assert estimate_training(one, planned, model, Machine("cpu", 0)).activations - fused == 2 * 4 * scores
 
 
 def test_rollouts_are_counted(job: JobMaker) -> None:

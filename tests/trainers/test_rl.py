@@ -12,6 +12,7 @@ from trl import GRPOConfig, GRPOTrainer
 
 from refinery.errors import UserError
 from refinery.models.local import passes
+from refinery.models.local.devices import Machine
 from refinery.store.store import Store
 from tests.trainers import rl_processes, together
 from tests.trainers.conftest import JobMaker, gap, make_examples
@@ -19,7 +20,7 @@ from tests.trainers.test_train import Killed, killer, manifest
 from tests.trainers.two_processes import STEADY
 from trainers.job import course, directory
 from trainers.losses.fused_head import _from_logits
-from trainers.memory.estimate import Footprint, footprint, skeleton
+from trainers.memory.estimate import Footprint, estimate_training, skeleton
 from trainers.rl import trainer as rl
 from trainers.train import _prepare, train
 from trainers.watch.loop import METRICS
@@ -353,7 +354,7 @@ def test_memory_is_that_of_all_rollouts_of_a_pass(job: JobMaker) -> None:
     def estimate(**params: Any) -> Footprint:
         one = job("grpo", **{**SMALL, "micro_batch_size": 1, **params})
         found = course(one, AutoTokenizer.from_pretrained(one.model))
-        return footprint(one, found, skeleton(one.model, None, False), on_gpu=False)
+        return estimate_training(one, found, skeleton(one.model, None, False), Machine("cpu", 0))
 
     four = estimate()
     assert estimate(num_generations=8).activations == 2 * four.activations

@@ -66,11 +66,6 @@ class Footprint:
         return self.resident + self.activations + self.buffers
 
 
-def footprint(job: TrainJob, course: Course, model: Any, on_gpu: bool) -> Footprint:
-    """Estimate the memory on one CUDA card with bfloat16, or on a CPU. `model`: from `skeleton`."""
-    return estimate_training(job, course, model, Machine("cuda" if on_gpu else "cpu", 0))
-
-
 @dataclass(frozen=True)
 class _Student:
     """The trained model, as it lies on one device."""

@@ -16,9 +16,6 @@ from trainers.job import TrainJob
 from trainers.weights.rounding import remember_weights
 from trainers.weights.stored import list_floats, open_weights
 
-Weights = dict[str, Tensor]
-"""A released name."""
-
 
 def changed(job: TrainJob, tuned: Path, change: Callable[[str, Tensor, Tensor], Tensor]) -> tuple[Any, Any]:
     """Return (model, tokenizer) with each weight set to `change(name, before, after)`, in the fine-tuned dtype.

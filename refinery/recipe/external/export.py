@@ -9,8 +9,8 @@ from refinery.data import export as exporting
 from refinery.data.export import SPLITS
 from refinery.errors import UserError, check_known, did_you_mean
 from refinery.graph.points import PointSteps, choose_point, read_points
+from refinery.graph.steps import has_params
 from refinery.ops.pairs import noting, pairs_of
-from refinery.params import list_off_keys
 from refinery.pipeline.stored_spec import resolve_run
 from refinery.spec.additions import OPS
 from refinery.spec.plugins import find_plugins
@@ -118,9 +118,7 @@ def _as_written(spec: Spec, steps: dict[str, Row], row: Row) -> bool:
     `refinery plan` shows them."""
     name = row["name"]
     if name not in spec.graph:
-        return bool(row["params"] == spec.all_sources[name].model_dump(mode="json"))
+        return has_params(row, spec.all_sources[name])
     step = spec.graph[name]
     reads = [steps[upstream]["fingerprint"] if upstream in steps else None for upstream in step.upstream]
-    unknown_then = list_off_keys(step.params) - set(row["params"])
-    params = step.params.model_dump(mode="json", exclude=unknown_then)
-    return bool(row["op"] == step.op and row["params"] == params and row["upstream"] == reads)
+    return bool(row["op"] == step.op and has_params(row, step.params) and row["upstream"] == reads)
