@@ -175,6 +175,17 @@ class ReportData:
         return found
 
     @property
+    def auto_values(self) -> dict[str, dict[str, Any]]:
+        """What the keys that were `auto` became, by section. A learning rate is the one measured for the first seed."""
+        recorded = self.runs[0]["auto_values"] if self.runs else None
+        sections = {name: dict(values) for name, values in (recorded or {}).get(self.spec.point.id, {}).items()}
+        for name, (first, *_) in self.trained.items():
+            rate = (first["manifest"] or {}).get("learning_rate")
+            if rate is not None and first["params"].get("learning_rate") == "auto":
+                sections.setdefault(f"train.methods.{name}", {})["learning_rate"] = rate
+        return sections
+
+    @property
     def label(self) -> str:
         """The spec's name and its matrix point, to distinguish it from other specs."""
         return f"{self.spec.name} {self.spec.point.label}".strip()

@@ -103,7 +103,7 @@ def test_a_short_password_is_masked_in_messages_and_in_the_stored_spec():
     Path("s.yaml").write_text(SPEC.format(entry='base_url: "http://h/v1"'))
     done = call("run", "s.yaml", "--stage", "refine", "--set", "models.self.base_url=http://me:pw7@127.0.0.1:1/v1")
     assert done.code == 2 and "cannot reach http://me:***@127.0.0.1:1/v1" in done.err
-    assert "me:REDACTED@" in Store("runs/s/refinery.duckdb").runs()[0]["spec"]
+    assert "me:REDACTED@" in Store("runs/s/refinery.duckdb").runs()[0]["overrides"][0]
     assert "pw7" not in done.err + call("status", "runs/s").out
 
 

@@ -16,13 +16,11 @@ from refinery.cli.printing import add, console, table
 from refinery.cli.progress import Display
 from refinery.errors import UserError
 from refinery.errors.secrets import mask_secrets
+from refinery.graph.stored_run import record_run
 from refinery.models.weights import folder, is_adapter
-from refinery.pipeline.stored_spec import spec_text
-from refinery.records import digest
 from refinery.spec.sections import EvaluateSpec
 from refinery.spec.spec import Spec
 from refinery.store.store import Store
-from refinery.versions import versions
 from reports import numbers
 
 ANSWERS_FILE = "served.json"
@@ -41,7 +39,7 @@ def check_served(spec: Spec) -> None:
     if any(run["name"] != spec.name for run in store.runs()):
         raise UserError(f"{store.path.parent} holds another run; name a new folder with --out")
     with store.run_lock():
-        run_id = store.start_run(spec.name, spec_text(spec), digest(spec.public()), versions())
+        run_id = record_run(store, spec)
         with store.finishing(run_id):
             probes, end_tokens = run_probes(weights, entry, SERVED)
             _print_checks(out, diagnose(probes, end_tokens).checks)

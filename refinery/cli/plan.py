@@ -20,17 +20,18 @@ from refinery.errors import UserError, check_known
 from refinery.graph.points import match_points, points_of
 from refinery.graph.row_totals import final_steps
 from refinery.graph.steps import source_fingerprints, stands
+from refinery.graph.stored_run import stored_spec
 from refinery.models.local.devices import default_device, describe_device, format_bytes
 from refinery.pipeline.progress import tokens
-from refinery.pipeline.stored_spec import stored_spec
 from refinery.plan.batch_rounds import count_rounds, describe_rounds
-from refinery.plan.changes import Change, Difference, Effect, difference, list_changes, rows_of
+from refinery.plan.changes import Change, Difference, Effect, difference, list_changes, list_outdated, rows_of
 from refinery.plan.cost import Estimate, estimate
 from refinery.plan.doctor import Finding, checkup
 from refinery.plan.doctor_devices import find_unusable_gpu
 from refinery.plan.plan import StepPlan, stop_words
 from refinery.plan.plan import plan as plan_steps
 from refinery.records import SOURCE
+from refinery.spec.auto.describe import describe_auto
 from refinery.spec.load import load_spec
 from refinery.spec.notes import spec_notes
 from refinery.spec.problems import SpecErrors
@@ -69,6 +70,8 @@ def plan(spec: SpecPath, set_: Overrides = [], json: Json = False) -> None:  # n
     if others:
         out.print(f"in store: also what {', '.join(others)} can answer", style="dim", soft_wrap=True)
     _why(out, steps)
+    for line in describe_auto(loaded.auto_values):
+        out.print(f"auto: {line}", markup=False, soft_wrap=True)
     for note in spec_notes(loaded):
         out.print(f"note: {note}", markup=False, soft_wrap=True)
     if loaded.train:
@@ -91,7 +94,7 @@ def _plain(spec: Spec, steps: Sequence[StepPlan], costs: Mapping[str, Estimate])
         "cost": _sum([each.cost for each in costs.values()]),
     }
     training = {"runs_at_most": trainings(spec)} if spec.train else None
-    return {"steps": listed, "total": total, "train": training}
+    return {"steps": listed, "total": total, "train": training, "auto": spec.auto_values}
 
 
 def _sum(values: Sequence[float | None]) -> float | None:
@@ -190,10 +193,11 @@ def diff(
     before = next((each for each in former.points if each.id == chosen.id), former.points[0]).spec
     with looked_at(former.store_path if new else whole.store_path) as store:
         known = rows_of(before, source_fingerprints(before, store)) if new else _last_steps(store, before)
+        outdated = set() if new else list_outdated(store, known)
     unfinished = [] if new else [name for name, row in known.items() if row["status"] != "complete"]
     with looked_at(after.store_path) as store:
         sources = source_fingerprints(after, store)
-        found = difference(before, after, known, sources)
+        found = difference(before, after, known, sources, outdated)
         coming = rows_of(after, sources)
         made = [name for name, row in coming.items() if new is None and stands(store, row["fingerprint"])]
     effects = [_as_stored(each, made, unfinished) for each in found.steps]
@@ -288,9 +292,7 @@ def _as_stored(effect: Effect, made: Collection[str], unfinished: Collection[str
 def _last_spec(spec: Spec) -> Spec:
     """The spec of the newest run."""
     store = Store(spec.store_path, read_only=True)
-    run = next(
-        iter(store.query("SELECT name, spec FROM runs WHERE name = ? ORDER BY started_at DESC", [spec.name])), None
-    )
+    run = next((run for run in store.runs() if run["name"] == spec.name), None)
     if run is None:
         raise UserError(f"{store.path} holds no run of {spec.name} yet")
     return stored_spec(run)

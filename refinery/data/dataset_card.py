@@ -62,6 +62,8 @@ class About:
     """The quoted texts of queries and of templates that mask. The card hides them: they may be what was masked."""
     masked_columns: frozenset[str] = frozenset()
     """The columns that such templates read, normalized by `same`."""
+    overrides: tuple[str, ...] = ()
+    """Those of the run that made the step."""
 
 
 def slug(name: str) -> str:
@@ -107,6 +109,8 @@ def card(info: About, counts: Mapping[str, int], columns: Mapping[str, str], fol
     ]
     if info.spec:
         parts.append(f"## Spec\n\nThe run that made these rows was asked for:\n\n{fenced(redacted(info.spec), 'yaml')}")
+    if info.overrides:
+        parts.append(f"With these overrides:\n\n{fenced(redacted('\n'.join(info.overrides)), 'text')}")
     text = "\n\n".join(parts) + "\n"
     for literal in info.literals:
         text = re.sub(rf"""(?<=['"]){re.escape(literal)}(?=\\?['"])""", "...", text)

@@ -63,6 +63,7 @@ def about(store: Store, fingerprint: str, called: Mapping[str, str] = MappingPro
     masking = [text for part in sources.values() for text in _masking_templates(part)]
     literals = sorted({text for code in (*filter(None, queries), *masking) for text in LITERAL.findall(code)})
     info = About(title, own["name"], fingerprint, funnel(store, rows), sources, run["spec"] if run else "")
+    info = replace(info, overrides=tuple(run["overrides"] if run else ()))
     masked = frozenset(same(name) for text in masking for name in variables(text))
     return replace(info, literals=tuple(literals), masked_columns=masked)
 

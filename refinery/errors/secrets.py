@@ -154,9 +154,7 @@ def mask_secrets(text: str, mask: str = MASK) -> str:
 
 def mask_spec(text: str) -> str:
     """Mask the text of a loaded spec for the store. Comments are searched by pattern, as old keys are left in them."""
-    return re.sub(
-        r"(?m)(?:^|\s)#(?! --set ).*", lambda line: mask_secrets(line[0], REDACTED), mask_known(text, REDACTED)
-    )
+    return re.sub(r"(?m)(?:^|\s)#.*", lambda line: mask_secrets(line[0], REDACTED), mask_known(text, REDACTED))
 
 
 def mask_values(value: Any) -> Any:

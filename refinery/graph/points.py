@@ -2,13 +2,15 @@
 
 from collections.abc import Sequence
 from dataclasses import dataclass
+from datetime import datetime
 
 from refinery import models
 from refinery.errors import UserError
 from refinery.graph.steps import has_params
+from refinery.graph.stored_run import stored_spec
 from refinery.records import SOURCE, canonical
 from refinery.spec.spec import Spec, fingerprints, order, shown
-from refinery.store.graphs import StoredPoint, list_points, list_versions, set_points
+from refinery.store.graphs import StoredPoint, list_points, list_versions, read_graph, set_points
 from refinery.store.history import latest
 from refinery.store.store import Row, Store
 
@@ -62,8 +64,37 @@ def read_points(store: Store, spec: Spec | None, wanted: str = "") -> list[Point
 
 
 def find_fingerprints(store: Store, spec: Spec, notes: list[str]) -> dict[str, str]:
-    """Map step name to fingerprint, sources first. Sources are not re-read: each uses the latest stored read with the
-    spec's settings, or else the latest with its name."""
+    """Map step name to fingerprint, sources first. A spec whose graph is that of the last run gets that run's steps,
+    even if a release or a model has changed since."""
+    remarks: list[str] = []
+    current = _compute_fingerprints(store, spec, remarks)
+    last = read_graph(store, spec.point.id)
+    if last and (remarks or current != last.fingerprints) and _has_same_graph(store, spec, last.started_at):
+        notes.append("The steps are shown as they last ran; `refinery plan` says why some would now run again.")
+        names = (*spec.all_sources, *order(spec))
+        return {name: last.fingerprints[name] for name in names if name in last.fingerprints}
+    notes += remarks
+    return current
+
+
+def _has_same_graph(store: Store, spec: Spec, started_at: datetime) -> bool:
+    """Whether the spec describes the same steps as that of the run which was under way at `started_at`."""
+    try:
+        runs = [run for run in store.runs() if run["started_at"] <= started_at]
+        points = stored_spec(runs[0]).points if runs else []
+    except UserError:
+        return False
+    return any(each.id == spec.point.id and _describe_graph(each.spec) == _describe_graph(spec) for each in points)
+
+
+def _describe_graph(spec: Spec) -> list[object]:
+    public = spec.public()
+    return [public.get(key) for key in ("seed", "model", "models", "source", "sources", "graph", "rewriters")]
+
+
+def _compute_fingerprints(store: Store, spec: Spec, notes: list[str]) -> dict[str, str]:
+    """Sources are not re-read: each uses the latest stored read with the spec's settings, or else the latest with its
+    name."""
     source: dict[str, str] = {}
     stored = store.query("SELECT * FROM steps WHERE op = ? ORDER BY started_at DESC", [SOURCE])
     for name, described in spec.all_sources.items():

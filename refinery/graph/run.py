@@ -17,6 +17,7 @@ from refinery.graph.results import Callback, StepProgress, StepResult
 from refinery.graph.rows import Cluster
 from refinery.graph.run_step import Runner
 from refinery.graph.steps import Resolved, Step, data_fingerprint, located, resolve, stands, step_fingerprints, tally
+from refinery.graph.stored_run import record_run
 from refinery.graph.table_step import without_writing
 from refinery.models import event_loop
 from refinery.models.cache import Counts
@@ -26,7 +27,7 @@ from refinery.models.settings import ModelSpec
 from refinery.models.vllm import leave_room, share_gpus
 from refinery.ops._context import Provider
 from refinery.params import marked
-from refinery.records import SOURCE, digest
+from refinery.records import SOURCE
 from refinery.spec.spec import Spec
 from refinery.store.graphs import record_graph
 from refinery.store.journal import Journal
@@ -147,8 +148,7 @@ def _few_collections() -> Iterator[None]:
 
 @contextmanager
 def _own_run(spec: Spec, store: Store) -> Iterator[str]:
-    public = spec.public()
-    run_id = store.start_run(spec.name, str(public), digest(public), {})
+    run_id = record_run(store, spec)
     with store.finishing(run_id):
         yield run_id
 

@@ -12,8 +12,9 @@ from evals.compare.outcomes import ModelVerdict
 from evals.compare.pairs import adjust
 from evals.compare.pairs import compare as compare_arms
 from refinery.errors import UserError, did_you_mean
+from refinery.graph.stored_run import stored_spec
 from refinery.pipeline.comparison_table import CURE, Compared
-from refinery.pipeline.stored_spec import opened, resolve_run, stored_spec
+from refinery.pipeline.stored_spec import opened, resolve_run
 from refinery.spec.sections import ReportSpec
 from refinery.spec.spec import Spec
 from refinery.store.runs import RUNS, only_store

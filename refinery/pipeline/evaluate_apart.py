@@ -16,7 +16,7 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 from evals.compare.items import ANSWERS
-from evals.harness import judging, results
+from evals.harness import judging
 from evals.harness import score as harness
 from evals.harness.models import Subject
 from evals.harness.parts import STAGED
@@ -125,7 +125,7 @@ def _known(store: Store, spec: Spec) -> Iterator[Path]:
         store.copy_answers(path, [identity(spec.models[judge])] if judge else [])
         known = Store(path)
         for row in store.checkpoints():
-            known.add_scores(results.standing(store, row["fingerprint"]))
+            known.add_scores(store.scores(row["fingerprint"]))
         known.add_samples([Sample(**{**row, "checkpoint": ""}) for row in store.query(ONE_PROMPT)])
         known.add_samples([Sample(**row) for row in store.query(OF_STAGED)])
         yield path

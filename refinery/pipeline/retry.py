@@ -6,12 +6,10 @@ from collections.abc import Sequence
 from refinery.errors import check_known
 from refinery.graph.run import run_graph
 from refinery.graph.steps import Step, ask_again, is_complete, resolved
+from refinery.graph.stored_run import record_run
 from refinery.pipeline.progress import Progress
-from refinery.pipeline.stored_spec import spec_text
-from refinery.records import digest
 from refinery.spec.spec import Spec
 from refinery.store.store import Store
-from refinery.versions import versions
 from reports.numbers import counted
 
 
@@ -37,7 +35,7 @@ def retry(spec: Spec, reasons: Sequence[str], progress: Progress) -> None:
             if ids:
                 progress.note(f"{name}: retrying {counted(len(ids), 'row')}")
         part = spec.model_copy(update={"graph": {name: one for name, one in spec.graph.items() if name in done}})
-        run_id = store.start_run(spec.name, spec_text(spec), digest(spec.public()), versions())
+        run_id = record_run(store, spec)
         with store.finishing(run_id), progress.during("retry"):
             results = run_graph(part, store, run_id=run_id, progress=progress.step, known=known)
         for step in steps:

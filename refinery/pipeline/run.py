@@ -17,6 +17,7 @@ from refinery.graph.points import record_points
 from refinery.graph.row_totals import fates
 from refinery.graph.run import StepResult
 from refinery.graph.steps import Resolved
+from refinery.graph.stored_run import record_run
 from refinery.lab import MODELS
 from refinery.models.files.asking import find_shared_system, write_asking
 from refinery.models.local.cpu import has_bfloat16, limit_spinning
@@ -24,17 +25,15 @@ from refinery.models.local.devices import default_device, find_machine, format_b
 from refinery.pipeline.context import RunContext
 from refinery.pipeline.progress import Progress, describe, seconds
 from refinery.pipeline.rewriters import train_rewriters
-from refinery.pipeline.stored_spec import spec_text
 from refinery.plan.doctor_devices import find_unusable_gpu
 from refinery.plan.libraries import all_libraries
-from refinery.records import SOURCE, digest
+from refinery.records import SOURCE
 from refinery.spec import catalog
-from refinery.spec.load import resolve_spec
+from refinery.spec.load import resolve_rest, resolve_spec
 from refinery.spec.notes import spec_notes
 from refinery.spec.spec import Spec, asked
 from refinery.store.outcomes import EARLIER
 from refinery.store.store import Store
-from refinery.versions import versions
 from trainers.named_paths import CHOSEN, deliver_checkpoint
 from trainers.processes import count, first
 
@@ -68,6 +67,7 @@ def run(
         raise UserError(f"--on {on}: a cluster works on the stages refine and evaluate; {rest}")
     if count() > 1 and wanted != ["train"]:
         raise UserError("several processes train and do nothing else: refinery train; run the other stages in one")
+    resolve_rest(spec)
     if not first():
         store = Store(spec.store_path, read_only=True)
         with using_device(spec.device):
@@ -75,7 +75,7 @@ def run(
         return store
     store, progress = Store(spec.store_path), progress or Progress()
     with store.run_lock(), all_libraries(spec), using_device(spec.device), _keeping_datasets(spec):
-        run_id = store.start_run(spec.name, spec_text(spec), digest(spec.public()), versions())
+        run_id = record_run(store, spec)
         current = RunContext(store, run_id, progress, processes=processes)
         failed: dict[str, list[str]] = {}
         with store.finishing(run_id):

@@ -5,15 +5,13 @@ from collections.abc import Sequence
 from os import PathLike
 from pathlib import Path
 
-import yaml
-
 from refinery.errors import UserError
+from refinery.graph.stored_run import stored_spec
 from refinery.spec.load import checked, load_spec
-from refinery.spec.problems import SpecErrors
 from refinery.spec.spec import Spec
-from refinery.spec.yaml import parse, read_text
-from refinery.store.runs import OVERRIDE, RUNS, spec_and_overrides, store_in
-from refinery.store.store import Row, Store
+from refinery.spec.yaml import read
+from refinery.store.runs import RUNS, store_in
+from refinery.store.store import Store
 
 WRITTEN = "eval.yaml"
 """File name of the spec that `refinery eval` writes."""
@@ -59,30 +57,10 @@ def spec_of(path: Path, overrides: Sequence[str] = ()) -> Spec:
     if place.suffix != ".duckdb":
         return load_spec(place, overrides)
     here = [*overrides, f"store={json.dumps(str(place))}"]
-    if (written := place.parent / WRITTEN).exists():
-        return load_spec(written, here, files=False)
     runs = Store(place, read_only=True).runs()
+    if (written := place.parent / WRITTEN).exists():
+        recorded = runs[0]["auto_values"] if runs else None
+        return checked(read(written, here), written, here, files=False, recorded=recorded or {})
     if not runs:
         raise UserError(f"{place}: this store has no run; name the spec")
     return stored_spec(runs[0], here)
-
-
-def spec_text(spec: Spec) -> str:
-    """Return the spec text stored with a run: its file, followed by its overrides as comments. It never holds an API
-    key: specs refer to keys as ${NAME}, overrides of `api_key` are left out, and the store masks other credentials."""
-    if spec._file is None or not spec._file.exists():  # made in Python, or read from a store
-        return str(yaml.safe_dump(spec.public(), sort_keys=False))
-    text = read_text(spec._file)
-    lines = [f"{OVERRIDE}{override}" for override in spec._overrides if "api_key" not in override]
-    return "\n".join([text.rstrip("\n"), *lines, ""])
-
-
-def stored_spec(run: Row, overrides: Sequence[str] = ()) -> Spec:
-    """Return the spec of a row of the table `runs`, with that run's overrides and then `overrides`."""
-    name = f"{run['name']}.yaml"
-    text, before = spec_and_overrides(run)
-    given = [*before, *overrides]
-    try:
-        return checked(parse(text, name, given), Path(name), given, files=False)
-    except SpecErrors as error:
-        raise UserError(f"the spec of the last run cannot be read any more: {error.problems[0].message}") from error

@@ -1,6 +1,6 @@
 """Compare two specs, or a spec and its store, and work out what must run again. Calls no model."""
 
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from difflib import unified_diff
 from pathlib import Path
@@ -15,10 +15,12 @@ from refinery.params import marked
 from refinery.records import SOURCE, differences
 from refinery.spec import catalog
 from refinery.spec.spec import Spec
+from refinery.store.runs import has_old_fingerprints
 from refinery.store.store import Row, Store
 
 SHORT = 24
 """A changed value is truncated to this many characters for display."""
+OLD_RULE = "made by release 0.4.0 or earlier, whose fingerprints followed another rule"
 
 
 @dataclass(frozen=True, slots=True)
@@ -65,9 +67,12 @@ def list_changes(old: Mapping[str, Any], new: Mapping[str, Any]) -> list[Change]
     ]
 
 
-def difference(old: Spec, new: Spec, before: Mapping[str, Row], sources: Mapping[str, str]) -> Difference:
+def difference(
+    old: Spec, new: Spec, before: Mapping[str, Row], sources: Mapping[str, str], outdated: Collection[str] = ()
+) -> Difference:
     """Compare two specs. `before`: the old spec's steps and sources by name, from the store or `rows_of`. `sources`:
-    the fingerprints of the new spec's sources. An added or removed step, model or method is a single change."""
+    the fingerprints of the new spec's sources. `outdated`: the result of `list_outdated`. An added or removed step,
+    model or method is a single change."""
     changes = list_changes(old.public(), new.public())
     steps = resolve(new, sources)
     after = {**sources, **{step.name: step.fingerprint for step in steps}}
@@ -82,10 +87,17 @@ def difference(old: Spec, new: Spec, before: Mapping[str, Row], sources: Mapping
         elif name not in before or step is None:
             effects.append(Effect(name, "runs", "directly", why_source(new, name, before.get(name))))
         else:
-            direct, below = _differing(step, before[name], lambda known: called.get(known, []), old.seed != new.seed)
+            seed, is_old = old.seed != new.seed, name in outdated
+            direct, below = _differing(step, before[name], lambda known: called.get(known, []), seed, is_old)
             effects.append(Effect(name, "runs", "directly" if direct else "indirectly", direct + below))
     effects += [Effect(name, "is gone") for name in old.graph if name not in new.graph]
-    return Difference(changes, effects, list(_methods(old, new, called, after)))
+    return Difference(changes, effects, list(_methods(old, new, called, after, outdated)))
+
+
+def list_outdated(store: Store, steps: Mapping[str, Row]) -> set[str]:
+    """Return the names of these steps, and train.NAME for the methods, that have fingerprints of the old rule."""
+    made = dict(steps) | {f"train.{row['name']}": row for row in store.checkpoints() if row["role"] == "final"}
+    return {name for name, row in made.items() if has_old_fingerprints(store, row["run_id"])}
 
 
 def rows_of(spec: Spec, sources: Mapping[str, str]) -> dict[str, Row]:
@@ -100,7 +112,9 @@ def rows_of(spec: Spec, sources: Mapping[str, str]) -> dict[str, Row]:
     return found
 
 
-def _methods(old: Spec, new: Spec, called: Mapping[str, list[str]], after: Mapping[str, str]) -> Iterator[Effect]:
+def _methods(
+    old: Spec, new: Spec, called: Mapping[str, list[str]], after: Mapping[str, str], outdated: Collection[str]
+) -> Iterator[Effect]:
     """Yield whether each method is retrained because its rows or settings differ. The run still skips retraining if a
     step reproduces the same rows."""
     before = old.train.methods if old.train else {}
@@ -117,6 +131,8 @@ def _methods(old: Spec, new: Spec, called: Mapping[str, list[str]], after: Mappi
         why += ["stages"] if old.train.stages != new.train.stages else []
         if more := [seed for seed in new.train.seeds if seed not in old.train.seeds]:
             why.append(f"seeds {', '.join(map(str, more))}")
+        if f"train.{name}" in outdated:
+            why.append(OLD_RULE)
         reads = [stage.data for stage in new.train.stages] or [method.data]
         changed = ", ".join(dict.fromkeys(each for each in reads if after[each] not in called))
         if why:
@@ -149,7 +165,8 @@ def why_step(step: Step, same: Row | None, last: Row | None, store: Store, runni
     if same is None:
         if last is None:
             return ["new"]
-        direct, below = _differing(step, last, lambda known: _names(store, known), None)
+        is_old = has_old_fingerprints(store, last["run_id"])
+        direct, below = _differing(step, last, lambda known: _names(store, known), None, is_old)
         return direct + below
     known = tally(store, step.fingerprint)
     if known.transient:
@@ -162,10 +179,11 @@ def why_step(step: Step, same: Row | None, last: Row | None, store: Store, runni
 
 
 def _differing(
-    step: Step, last: Row, called: Callable[[str], list[str]], seed: bool | None
+    step: Step, last: Row, called: Callable[[str], list[str]], seed: bool | None, is_old: bool
 ) -> tuple[list[str], list[str]]:
     """Compare a step with the last step of its name; return (changes in the step itself, changes in the steps and
-    rewriters it uses). `called`: a fingerprint's former names. `seed`: whether the seed differs; None if unknown."""
+    rewriters it uses). `called`: a fingerprint's former names. `seed`: whether the seed differs; None if unknown.
+    `is_old`: whether `last` has a fingerprint of the old rule."""
     direct = ["seed"] if seed else []
     if last["op"] != step.op:
         direct.append(f"op: {last['op']} -> {step.op}")
@@ -185,6 +203,8 @@ def _differing(
         reads = zip(step.upstream, step.reads, strict=True)
         if both := [name for name, print_ in reads if name in known and print_ not in last["upstream"]]:
             below.append(f"upstream {', '.join(both)} changed")
+    if is_old and not direct:
+        direct = [OLD_RULE]
     if not direct and not below:
         folders = [f"encoder {each}" for _, each in marked(step.params, "encoder") if Path(each).is_dir()]
         direct = [" or ".join([*(["seed"] if seed is None else []), *folders]) + " changed"]

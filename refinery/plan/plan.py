@@ -15,6 +15,7 @@ from refinery.models import event_loop
 from refinery.plan.changes import why_source, why_step
 from refinery.plan.dry_run import DryRun
 from refinery.records import SOURCE
+from refinery.spec.load import resolve_rest
 from refinery.spec.spec import Spec, step_notes
 from refinery.store.store import Store
 
@@ -57,6 +58,7 @@ def stop_words(step: StepPlan) -> str:
 
 def plan(spec: Spec, store: Store) -> list[StepPlan]:
     """Return the plan of every step, sources first. Reads the sources and hashes local weights; calls no model."""
+    resolve_rest(spec)
     with tempfile.TemporaryDirectory() as folder, readings(spec, store) as read:
         dry = DryRun(spec, store, Path(folder))
         plans: dict[str, StepPlan] = {}

@@ -12,13 +12,16 @@ import logging
 import os
 import random
 import re
+import shutil
 import threading
 import time
+import weakref
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from contextlib import contextmanager, nullcontext, suppress
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field
 from importlib import import_module
 from pathlib import Path
+from tempfile import mkdtemp
 from typing import Any
 
 import duckdb
@@ -29,7 +32,7 @@ from refinery.errors.disks import FREE_SPACE, full_disk_reason
 from refinery.records import as_json, from_json
 from refinery.store.digest_set import Names
 from refinery.store.lock import exclusive
-from refinery.store.migrations import FOR_WRITERS, migrate, pending
+from refinery.store.migrations import migrate, pending
 from refinery.store.torn_blocks import has_write_ahead_log, mend_torn_blocks
 from refinery.versions import needed_by
 
@@ -123,6 +126,8 @@ class Database:
         """`glances`: for reading the answers in another spec's store, which is never migrated. Raise UserError if a
         process holds it for longer than GLANCE."""
         self.path, self.read_only, self._glances = Path(path).absolute(), read_only, glances
+        self._file = self.path
+        """What DuckDB opens: `path`, or a copy of it."""
         self._turn = _turns.setdefault(self.path, _Turn())
         self._bodies = Names()
         if not self.path.exists():
@@ -132,19 +137,31 @@ class Database:
                 self.path.parent.mkdir(parents=True, exist_ok=True)
             except OSError as error:
                 raise UserError(f"{path}: cannot make the folder ({error.strerror})") from error
-            current = False
-        else:
-            with self._open(write=False) as connection:
-                current = {*self._pending(connection)} <= (FOR_WRITERS if read_only else set())
-        if not current and self._glances:
-            raise UserError(f"{path}: the layout is an older Refinery's")
-        if not current:
-            lock = self.path.with_name(self.path.name + ".lock")
-            # do not migrate while another version is running: it would write rows in its own schema
-            alone = exclusive(lock, f"the store {self.path.name}") if self.path.exists() else nullcontext()
-            with alone, self._open(write=True) as connection:
-                self._pending(connection)
-                migrate(connection)
+            self._migrate()
+            return
+        with self._open(write=False) as connection:
+            lacking = self._pending(connection)
+        if not lacking or glances:  # the tables of answers are the same in every released layout
+            return
+        if read_only and not (os.access(self.path, os.W_OK) and os.access(self.path.parent, os.W_OK)):
+            self._use_copy()
+        # do not migrate while another version is running: it would write rows in its own schema
+        with exclusive(Path(f"{self._file}.lock"), f"the store {self.path.name}"):
+            self._migrate()
+
+    def _migrate(self) -> None:
+        with self._open(write=True) as connection:
+            self._pending(connection)
+            migrate(connection)
+
+    def _use_copy(self) -> None:
+        """A store that cannot be written, as in an archive or a colleague's folder, is migrated and read as a copy."""
+        folder = mkdtemp(prefix="refinery-")
+        weakref.finalize(self, shutil.rmtree, folder, ignore_errors=True)
+        self._file, self._turn = Path(folder, self.path.name), _Turn()
+        for suffix in ("", ".wal"):
+            with suppress(FileNotFoundError):
+                shutil.copyfile(f"{self.path}{suffix}", f"{self._file}{suffix}")
 
     def query(self, sql: str, params: Sequence[Any] = ()) -> list[Row]:
         """Return the rows of an internal SELECT (never user SQL; see sql.py), with JSON columns decoded."""
@@ -249,7 +266,7 @@ class Database:
                 return
             if patience is None:
                 patience = WRITE_PATIENCE if write else GLANCE if self._glances else READ_PATIENCE
-            with _attached(self.path, write, patience) as engine:
+            with _attached(self._file, write, patience) as engine:
                 connection = self._turn.connection = engine.cursor()
                 try:
                     connection.execute("USE store")

@@ -53,13 +53,31 @@ def list_points(store: Store) -> list[StoredPoint]:
     return [StoredPoint(row["point"], row["number"], row["label"], row["keys"]) for row in rows]
 
 
+@dataclass(frozen=True)
+class StoredGraph:
+    """The rows of the table `graphs` for one version."""
+
+    version: int
+    started_at: datetime
+    fingerprints: dict[str, str]
+    """By name; also of steps that the run did not reach."""
+
+
+def read_graph(store: Store, point: str) -> StoredGraph | None:
+    """Return the newest version of the point's graph."""
+    rows = store.query("SELECT * FROM graphs WHERE point = ? QUALIFY version = max(version) OVER ()", [point])
+    if not rows:
+        return None
+    return StoredGraph(rows[0]["version"], rows[0]["started_at"], {row["name"]: row["step"] for row in rows})
+
+
 def record_graph(store: Store, point: str, fingerprints: Mapping[str, str]) -> None:
     """Add a version to the point, unless its newest has just these names and fingerprints."""
-    sql = "SELECT * FROM graphs WHERE point = ? QUALIFY version = max(version) OVER ()"
-    newest = store.query(sql, [point])
-    if {row["name"]: row["step"] for row in newest} != dict(fingerprints):
-        shared = {"point": point, "version": newest[0]["version"] + 1 if newest else 1, "started_at": now()}
-        store.replace("graphs", [{**shared, "name": name, "step": step} for name, step in fingerprints.items()], ())
+    newest = read_graph(store, point)
+    if newest and newest.fingerprints == dict(fingerprints):
+        return
+    shared = {"point": point, "version": newest.version + 1 if newest else 1, "started_at": now()}
+    store.replace("graphs", [{**shared, "name": name, "step": step} for name, step in fingerprints.items()], ())
 
 
 def list_versions(store: Store, point: str, names: Iterable[str] = ()) -> list[GraphVersion]:

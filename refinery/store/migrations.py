@@ -17,8 +17,6 @@ MIGRATIONS = {
     for file in sorted(Path(__file__).with_name("layout").glob("*.sql"))
 }
 """Name to statements."""
-FOR_WRITERS = {"run_stages"}
-"""A reader does without these, so a store that lacks no others is read as it is."""
 
 
 def pending(connection: Any) -> list[str]:

@@ -1,7 +1,7 @@
 """Reuse answers from the stores of other specs, so that a request is not sent twice.
 
 By default a spec's store is runs/NAME/refinery.duckdb, so each store can find its siblings. They are only read. Locked
-stores and stores with another schema version are skipped: requests that only they have answered are sent again.
+stores and those of a newer Refinery are skipped: requests that only they have answered are sent again.
 """
 
 import threading

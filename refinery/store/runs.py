@@ -12,9 +12,6 @@ from refinery.store.history import Funnel, funnel, latest
 from refinery.store.lock import last_holder
 from refinery.store.store import Row, Store
 
-OVERRIDE = "# --set "
-"""Prefix of the lines appended to a run's spec text, one per override."""
-
 
 @dataclass(frozen=True, slots=True)
 class Status:
@@ -110,8 +107,7 @@ def store_in(folder: Path) -> Path:
     return found
 
 
-def spec_and_overrides(run: Row) -> tuple[str, list[str]]:
-    """Return a run's spec text and its overrides."""
-    lines = run["spec"].rstrip("\n").split("\n")
-    overrides = [line.removeprefix(OVERRIDE) for line in lines if line.startswith(OVERRIDE)]
-    return "\n".join(line for line in lines if not line.startswith(OVERRIDE)), overrides
+def has_old_fingerprints(store: Store, run_id: str) -> bool:
+    """Whether a run's steps and checkpoints were named under the rule of release 0.4.0 or earlier, which left some
+    defaults out. No spec gives those fingerprints now."""
+    return bool(store.query("SELECT id FROM runs WHERE id = ? AND auto_values IS NULL", [run_id]))

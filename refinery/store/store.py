@@ -46,9 +46,18 @@ class Store(StoredRows, StoredAnswers):
 
     # ---- runs
 
-    def start_run(self, name: str, spec_text: str, spec_digest: str, versions: Mapping[str, Any]) -> str:
-        """Record a run and return its id. Credentials in `spec_text` are masked."""
+    def start_run(
+        self,
+        name: str,
+        spec_text: str,
+        spec_digest: str,
+        versions: Mapping[str, Any],
+        overrides: Sequence[str] = (),
+        auto_values: Mapping[str, Any] | None = None,
+    ) -> str:
+        """Record a run and return its id. Credentials are masked. `auto_values`: by the id of each point."""
         run: Row = {"id": uuid.uuid4().hex, "name": name, "spec": mask_spec(spec_text), "spec_digest": spec_digest}
+        run |= {"overrides": [mask_spec(each) for each in overrides], "auto_values": mask_values(auto_values or {})}
         run |= {"versions": dict(versions), "status": "running", "started_at": now(), "finished_at": None}
         self.replace("runs", [run], ["id"])
         return run["id"]
@@ -76,8 +85,6 @@ class Store(StoredRows, StoredAnswers):
     def run_stages(self) -> list[Row]:
         """Return each stage as the run that worked longest on it had it, since a repeated command finds the work
         done. Only runs of one spec count: the newest that had a forecast, or else the newest."""
-        if not self.query("FROM migrations WHERE name = 'run_stages'"):
-            return []
         timed = "SELECT s.*, r.spec_digest, r.started_at FROM run_stages s JOIN runs r ON r.id = s.run_id"
         newest = "SELECT spec_digest FROM timed ORDER BY forecast_seconds IS NULL, started_at DESC LIMIT 1"
         longest = "row_number() OVER (PARTITION BY stage ORDER BY seconds DESC) = 1"

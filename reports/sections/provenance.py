@@ -7,7 +7,7 @@ from typing import Any
 import yaml
 
 from refinery.records import SOURCE, digest
-from refinery.store.runs import spec_and_overrides
+from refinery.spec.auto.describe import describe_auto
 from refinery.store.store import Row
 from reports import numbers
 from reports.blocks import Block, Bullets, Cells, Code, Details, Heading, Mono, Paragraph, Table, Text
@@ -18,6 +18,7 @@ def render(data: ReportData) -> list[Block]:
     return [
         Heading("Provenance"),
         *(_run(data, data.runs[0]) if data.runs else []),
+        *_auto_values(data),
         *([Heading("Data and steps", 3), *_rows(data), _steps(data), *_prompts(data)] if data.steps else []),
         *_judges(data),
         *(_models(data) if data.steps or data.requests else []),
@@ -42,11 +43,16 @@ def _run(data: ReportData, run: Row) -> list[Block]:
         Code(repeat(data, run), "sh", copy=True),
         Bullets(again),
     ]
-    if digest(resolved) != run["spec_digest"]:
+    if run["auto_values"] is None:
+        blocks.append(Paragraph(_OTHER_DEFAULTS, "warning"))
+    elif digest(resolved) != run["spec_digest"]:
         blocks.append(Paragraph(_OTHER_SPEC, "warning"))
     text = yaml.safe_dump(resolved, sort_keys=False, allow_unicode=True, width=100)
+    as_run: list[Block] = [Code(run["spec"], "yaml")]
+    if run["overrides"]:
+        as_run += [Paragraph("With these overrides:"), Bullets([Mono(each) for each in run["overrides"]])]
     blocks += [
-        Details("The spec, as it was run", [Code(run["spec"], "yaml")]),
+        Details("The spec, as it was run", as_run),
         Details("The spec, resolved: overrides and every default filled in", [Code(text, "yaml")]),
     ]
     if run["versions"]:
@@ -55,10 +61,15 @@ def _run(data: ReportData, run: Row) -> list[Block]:
     return blocks
 
 
+def _auto_values(data: ReportData) -> list[Block]:
+    lines: list[Text] = [*describe_auto(data.auto_values)]
+    return [Heading("What auto became", 3), Bullets(lines)] if lines else []
+
+
 def repeat(data: ReportData, run: Row) -> str:
     """Return a shell script that repeats the run: pinned libraries, the spec, the command and the expected digests."""
     file = f"{data.spec.name}.yaml"
-    text, overrides = spec_and_overrides(run)
+    text, overrides = run["spec"].rstrip("\n"), run["overrides"]
     end = f"SPEC_{digest(text, 8)}"
     made_with = {name: version for name, version in run["versions"].items() if name in ("python", "refinery")}
     # A local version, as in 2.13.0+cpu, is not on the package index; nor is Refinery.
@@ -85,6 +96,10 @@ def _expected(data: ReportData, run: Row) -> list[str]:
     return [" ".join(f"# expected: {each}".split()) for each in found]
 
 
+_OTHER_DEFAULTS = (
+    "The last run was made by a release with other defaults. The resolved spec below has the present ones; the "
+    "parameters of each step and of the weights are those that were used."
+)
 _OTHER_SPEC = (
     "The spec that this report was made with differs from that of the last run: the report shows what the store holds "
     "for the present spec."

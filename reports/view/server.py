@@ -17,7 +17,7 @@ from refinery.spec.yaml import read_text
 from refinery.store import costs
 from refinery.store.database import Held
 from refinery.store.history import Funnel, funnel, named
-from refinery.store.runs import holder, spec_and_overrides, status_of
+from refinery.store.runs import holder, status_of
 from refinery.store.store import Row, Store
 from reports.formats.html import colours
 from reports.versions import StepVersion, find_last_step, list_step_versions
@@ -83,7 +83,7 @@ class Run:
         if self.spec and self.spec._file and self.spec._file.exists():
             return mask_spec(read_text(self.spec._file)), str(self.spec._file)
         last = next(iter(self.store.runs()), None)
-        return (spec_and_overrides(last)[0], f"{last['name']}.yaml") if last else ("", "")
+        return (last["spec"], f"{last['name']}.yaml") if last else ("", "")
 
 
 Asked = Mapping[str, str]

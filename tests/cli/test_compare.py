@@ -458,9 +458,8 @@ def test_a_stored_spec_that_this_version_does_not_know_is_said(tmp_path: Path) -
 def test_suites_of_a_store_are_the_benchmarks_they_stand_for(tmp_path: Path) -> None:
     """Two of three lost everything: the mean is not of the third alone, and a spec's overrides count."""
     spec = "source: {lab: clinic}\nevaluate: {domain: [tool_use], general: [lab_sums], data: data}\n"
-    spec += "# --set evaluate.general=[math, lab_sums]\n"
     store = Store(tmp_path / "refinery.duckdb")
-    run = store.start_run("x", spec, "d", {})
+    run = store.start_run("x", spec, "d", {}, ["evaluate.general=[math, lab_sums]"])
     known: dict = {"primary_metric": "acc"}
     for name, role, right in (("base", "base", 1.0), ("sft", "final", 0.0)):
         store.start_checkpoint(name, run, name, "sft", {}, 0, "", "base", "", role)

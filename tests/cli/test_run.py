@@ -19,7 +19,6 @@ from refinery.graph.run import StepProgress, StepResult
 from refinery.models.cache import Counts
 from refinery.pipeline.progress import Generation, Progress, Task, describe
 from refinery.pipeline.run import losses, run
-from refinery.pipeline.stored_spec import spec_text
 from refinery.spec.load import load_spec
 from refinery.spec.spec import Spec
 from refinery.store.store import Store
@@ -184,15 +183,18 @@ def test_no_time_is_foretold_from_what_the_store_answered(watched):
     assert lines.count(lines[-1]) == 1, "silence is told once"
 
 
-def test_overrides_are_kept_with_the_run(tmp_path, monkeypatch):
+def test_overrides_are_kept_with_the_run_and_a_comment_is_none(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
+    monkeypatch.setenv("SECRET", "a-key-of-some-length")
     with serve(answer="play") as server:
         path = project(tmp_path, server.url, rows=3)
-        call("run", "spec.yaml", "--stage", "refine", "--set", "graph.fused.rounds=1")
-        (run,) = Store(tmp_path / "runs/small/refinery.duckdb").runs()
-        assert run["spec"] == path.read_text().rstrip("\n") + "\n# --set graph.fused.rounds=1\n"
-    monkeypatch.setenv("SECRET", "s")
-    assert "api_key" not in spec_text(load_spec(path, ["models.self.api_key=${SECRET}"]))
+        path.write_text(path.read_text() + "# --set source.limit=2\n")
+        overrides = ["--set", "graph.fused.rounds=1", "--set", "models.self.api_key=${SECRET}"]
+        assert call("run", "spec.yaml", "--stage", "refine", *overrides).code == 0
+    (run,) = Store(tmp_path / "runs/small/refinery.duckdb").runs()
+    assert (run["spec"], run["overrides"]) == (path.read_text(), ["graph.fused.rounds=1"])
+    changes = call("diff", "spec.yaml", "--json").json["changes"]
+    assert [(change["key"], change["old"], change["new"]) for change in changes] == [("graph.fused.rounds", 1, 2)]
 
 
 @pytest.mark.slow

@@ -190,7 +190,15 @@ def make_spec(*, train: bool) -> Spec:
 
 
 def fill(store: Store, spec: Spec, *, train: bool) -> None:
-    run = {"id": "f" * 32, "name": "toy", "spec": SPEC, "spec_digest": "0123456789abcdef" * 2, "status": "complete"}
+    run = {
+        "id": "f" * 32,
+        "name": "toy",
+        "spec": SPEC,
+        "overrides": [],
+        "auto_values": {},
+        "spec_digest": "0123456789abcdef" * 2,
+        "status": "complete",
+    }
     run |= {"versions": {"python": "3.11.9", "refinery": "0.1.0", "torch": "2.13.0"}, "started_at": START}
     store.replace("runs", [{**run, "finished_at": START + timedelta(minutes=14)}], ["id"])
     fill_steps(store, spec)

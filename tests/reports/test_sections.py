@@ -21,7 +21,7 @@ from refinery.spec.sections import StageSpec
 from refinery.spec.spec import EvaluateSpec, MethodSpec
 from refinery.store.store import Store
 from reports import numbers
-from reports.blocks import Explorer, Figure, Paragraph, Table, plain
+from reports.blocks import Bullets, Explorer, Figure, Heading, Paragraph, Table, plain
 from reports.formats import tables as machine
 from reports.formats import terminal
 from reports.gather.items import PER_BENCHMARK
@@ -320,12 +320,22 @@ def test_evaluations_cost_time_and_tokens(data: Any, toy: SimpleNamespace, tmp_p
 # ---- provenance
 
 
+def test_provenance_says_what_auto_became_with_the_measured_rate(data: Any) -> None:
+    run = {**data.runs[0], "auto_values": {"": {"graph.agrees": {"kind": "number"}}}}
+    first = data.checkpoints["raft"][0]
+    measured = {**first, "params": {"learning_rate": "auto"}, "manifest": {"learning_rate": 0.0003}}
+    resolved = replace(data, runs=[run], checkpoints={**data.checkpoints, "raft": [measured]})
+    lines = ["graph.agrees: kind number", "train.methods.raft: learning_rate 0.0003"]
+    assert Bullets(lines) in provenance.render(resolved)
+    assert Heading("What auto became", 3) not in provenance.render(data)
+
+
 def test_the_block_to_copy_writes_the_spec_as_it_was_and_runs_it_with_its_overrides(data: Any, tmp_path: Path) -> None:
     """Run by a real shell, with `pip` and `refinery` replaced by programs that write down what they are given."""
     text = data.runs[0]["spec"] + "SPEC 'quoted' $HOME `id` \\\nEOF\n"
-    stored = f"{text}# --set train.seeds=[0, 1]\n# --set name=it's\n"
+    overrides = ["train.seeds=[0, 1]", "name=it's"]
     versions = {**data.runs[0]["versions"], "torch": "2.13.0+cpu"}  # neither this nor Refinery is on the index
-    script = provenance.repeat(data, {**data.runs[0], "spec": stored, "versions": versions})
+    script = provenance.repeat(data, {**data.runs[0], "spec": text, "overrides": overrides, "versions": versions})
     for program in ("pip", "refinery"):
         (tmp_path / program).write_text(f'#!/bin/sh\nfor a in "$@"; do echo "$a"; done > {tmp_path}/{program}.said\n')
         (tmp_path / program).chmod(0o755)

@@ -104,7 +104,7 @@ def test_stores_that_cannot_be_read_are_passed_over(tmp_path, monkeypatch):
         found = answers(beside, "generations", [(name, 8) for name in names])
         assert holder.poll() is None, "a glance, not a wait until the store is free"
         holder.kill()
-    assert [row and row["text"] for row in found] == [None, None, None, "well"]
+    assert [row and row["text"] for row in found] == [None, None, "older", "well"]
     assert at(tmp_path, "older").read_bytes() == before
 
 

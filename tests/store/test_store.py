@@ -43,7 +43,7 @@ points: point number label keys
 preferences: step against example_id rater kind first choice texts model created_at
 readings: key fingerprint
 run_stages: run_id stage seconds peak_bytes forecast_seconds corrected_seconds forecast_bytes
-runs: id name spec spec_digest versions status started_at finished_at
+runs: id name spec spec_digest versions status started_at finished_at overrides auto_values
 samples: checkpoint benchmark metric item value prompt target response fingerprint
 scores: checkpoint benchmark metric value low high n fingerprint higher_is_better settings
 steps: fingerprint run_id name op version params upstream models status started_at finished_at
@@ -121,14 +121,6 @@ def test_a_resumed_run_does_not_hide_what_its_stages_took_and_another_spec_does(
     assert add("edited", refine=3) == {"refine": 3}
 
 
-def test_a_store_without_stages_is_read_as_it_is(store: Store) -> None:
-    with duckdb.connect(str(store.path)) as connection:
-        connection.execute("DROP TABLE run_stages; DELETE FROM migrations WHERE name = 'run_stages'")
-    before = store.path.read_bytes()
-    assert Store(store.path, read_only=True, glances=True).run_stages() == [] and store.path.read_bytes() == before
-    assert Store(store.path).query("FROM run_stages") == []
-
-
 LATER = "ALTER TABLE runs ADD COLUMN machine VARCHAR"
 
 
@@ -136,19 +128,65 @@ def test_a_store_of_the_first_layout_is_brought_up_to_date(tmp_path: Path, monke
     path = tmp_path / "s.duckdb"
     with monkeypatch.context() as patch:
         patch.setattr(migrations, "MIGRATIONS", {"initial": migrations.MIGRATIONS["initial"]})
-        run = Store(path).start_run("a", "x", "d", {})
+        Store(path).execute("INSERT INTO runs (id, spec) VALUES ('r', 'x')")
     described_too = f"{LATER}; COMMENT ON COLUMN runs.machine IS 'Where it ran.'"
     monkeypatch.setitem(migrations.MIGRATIONS, "later", described_too)
     upgraded = Store(path)
-    assert upgraded.runs()[0]["id"] == run
+    assert upgraded.runs()[0]["id"] == "r"
     assert upgraded.runs()[0]["machine"] is None
     names = [row["name"] for row in upgraded.query("SELECT name FROM migrations ORDER BY applied_at")]
     assert names == [
         *"initial readings preferences embeddings cells names passed costs cost_inputs choices graphs".split(),
-        "run_stages",
+        *"run_stages overrides scored_thoughts".split(),
         "later",
     ]
     assert described(path)[1] == []
+
+
+def open_before(migration: str, path: Path, monkeypatch: pytest.MonkeyPatch) -> Store:
+    """Make a store with the layout that came before `migration`."""
+    names = list(migrations.MIGRATIONS)
+    with monkeypatch.context() as patch:
+        earlier = {name: migrations.MIGRATIONS[name] for name in names[: names.index(migration)]}
+        patch.setattr(migrations, "MIGRATIONS", earlier)
+        return Store(path)
+
+
+@pytest.mark.parametrize(
+    ("text", "appended"),
+    [
+        ("name: a\n", []),
+        ("name: a\n", ["seed=1", "train.seeds=[0, 1]", "graph.x.prompt=a=b # c"]),
+        ("# --set source.limit=5\nname: a\n# --set seed=2\nseed: 0\n", []),
+        ("name: a\n# --set seed=2\nseed: 0\n", ["seed=1"]),
+        ("name: a\n# --set is how a key=value is given\n", ["seed=1"]),
+    ],
+)
+def test_appended_overrides_move_to_their_column(
+    text: str, appended: list[str], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    stored = text + "".join(f"# --set {override}\n" for override in appended)
+    open_before("overrides", tmp_path / "s.duckdb", monkeypatch).execute("INSERT INTO runs (spec) VALUES (?)", [stored])
+    (run,) = Store(tmp_path / "s.duckdb").runs()
+    assert (run["spec"], run["overrides"], run["auto_values"]) == (text, appended, None)
+
+
+def test_scores_of_thoughts_are_kept_but_not_under_their_fingerprint(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    store = open_before("scored_thoughts", tmp_path / "s.duckdb", monkeypatch)
+    evaluations = {
+        "wrong": ("<think>hm</think>4", {}),
+        "right": ("<think>hm</think>4", {"thoughts": "left out of answers"}),
+        "plain": ("4", {}),
+    }
+    for name, (response, settings) in evaluations.items():
+        store.add_scores([Score("c", name, "acc", 0.5, 0, 1, 2, name, True, settings)])
+        store.add_samples([Sample("c", name, "acc", "i", 0.5, "p", "4", response, name)])
+    upgraded = Store(store.path)
+    fingerprints = {score.benchmark: score.fingerprint for score in upgraded.scores()}
+    assert [name for name in evaluations if fingerprints[name] != name] == ["wrong"]
+    assert {sample.benchmark: sample.fingerprint for sample in upgraded.samples()} == fingerprints
 
 
 def test_in_an_older_store_a_name_stands_for_the_step_that_was_made_last(store: Store) -> None:

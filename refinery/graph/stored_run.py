@@ -1,0 +1,38 @@
+"""Store a spec with its run, and read it back as it was run."""
+
+from collections.abc import Sequence
+from pathlib import Path
+
+import yaml
+
+from refinery.errors import UserError
+from refinery.records import digest
+from refinery.spec.load import checked
+from refinery.spec.problems import SpecErrors
+from refinery.spec.spec import Spec
+from refinery.spec.yaml import parse, read_text
+from refinery.store.store import Row, Store
+from refinery.versions import versions
+
+
+def record_run(store: Store, spec: Spec) -> str:
+    """Start a run of the spec, and return its id. No API key is stored: specs refer to keys as ${NAME}, overrides of
+    `api_key` are left out, and the store masks other credentials."""
+    if spec._file is not None and spec._file.exists():
+        text = read_text(spec._file)
+        overrides = [override for override in spec._overrides if "api_key" not in override]
+    else:  # made in Python, or read from a store
+        text, overrides = yaml.safe_dump(spec.public(), sort_keys=False), []
+    auto_values = {point.id: point.spec.auto_values for point in spec.points}
+    return store.start_run(spec.name, text, digest(spec.public()), versions(), overrides, auto_values)
+
+
+def stored_spec(run: Row, overrides: Sequence[str] = ()) -> Spec:
+    """Return the spec of a row of the table `runs`, with that run's overrides and then `overrides`. Each `auto` has
+    the value that it had then."""
+    name = f"{run['name']}.yaml"
+    given = [*run["overrides"], *overrides]
+    try:
+        return checked(parse(run["spec"], name, given), Path(name), given, False, run["auto_values"] or {})
+    except SpecErrors as error:
+        raise UserError(f"the spec of the last run cannot be read any more: {error.problems[0].message}") from error
