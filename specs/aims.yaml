@@ -12,7 +12,7 @@ sources:
   general: {shipped: lab_prompts, limit: 8} # for a real model, general_prompts
 
 graph:
-  reworded: {op: reword, from: source, n: 2, samples: 4, max_tokens: 24}
+  reworded: {op: reword, from: source, n: 2, samples: 4, guided: false, hold_out: false, max_tokens: 24}
   imitated: {op: imitate, from: general, examples: [["Hello.", "Arr, hello."]], manner: {words: [arr]}, max_tokens: 24}
   declined: {op: off_topic, from: [general, source], replies: ["Sorry, that is outside my scope."]}
 

@@ -26,7 +26,8 @@ source:
   split: {validation: 0, test: 0} # nothing is trained or tested here: every row is refined
 
 graph:
-  rewritten: {op: rewrite, from: source, model: self}
-  close: {op: semantic_filter, from: rewritten, min_cosine: 0.8, encoder: all-MiniLM-L6-v2}
+  rewritten: {op: rewrite, from: source, preset: raft}
+  close: {op: semantic_filter, from: rewritten, min_cosine: 0.8}
+  faithful: {op: faithfulness_filter, from: close} # a cosine does not see a changed fact
 
 report: {sections: [funnel, diagnostics, examples, provenance]}

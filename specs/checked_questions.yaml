@@ -20,10 +20,10 @@ source:
   split: {validation: 0, test: 0}
 
 graph:
-  asked: {op: questions, from: source, text: "{{ text }}", n: 4}
+  asked: {op: questions, from: source}
   supported: {op: support_filter, from: asked, passage: "{{ text }}", heading: "{{ title }}"}
   uncovered: {op: uncovered, from: [source, supported]}
-  asked_again: {op: questions, from: uncovered, text: "{{ uncovered }}", kinds: [direct], n: 4}
+  asked_again: {op: questions, from: uncovered, preset: uncovered}
   supported_again: {op: support_filter, from: asked_again, passage: "{{ text }}", heading: "{{ title }}"}
   distinct: {op: reconcile, from: [supported, supported_again]}
   written: {op: export, from: distinct, to: runs/checked_questions/pairs.jsonl}

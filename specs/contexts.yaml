@@ -21,16 +21,14 @@ graph:
   rewritten: # RAFT's Eq 1: the model answers again, in the light of the reference
     op: rewrite
     from: source
-    model: self
+    preset: raft
     prompt: "{{ question }}\nReference: {{ answer }}\nSay it in your own words."
     samples: 4
-    temperature: 0.7
     max_tokens: 96
   close: # Eqs 2 and 3: what does not mean the same falls back to the reference
     op: semantic_filter
     from: rewritten
     min_cosine: 0.8
-    encoder: all-MiniLM-L6-v2
   agrees: # a cosine does not see a wrong word; the rule of plain text does
     op: check_answer
     from: close
@@ -38,11 +36,8 @@ graph:
   fused: # Eq 4: the reference's facts in the model's manner
     op: fuse
     from: agrees
-    model: self
+    preset: raft
     prompt: "{{ question }}\nReference: {{ answer }}\nDraft: {{ rewrite }}\nMerge them."
-    rounds: 3
-    judges: [answer_and_likelihood]
-    stop_at: 0.8
     max_tokens: 96
 
 train:

@@ -25,6 +25,8 @@ rewriters:
     check: last_word
     of: "{{ key }}"
     prompt: &asks "{{ question }}\nReference: {{ answer }}\nSay it in your own words." # lab
+    leak_cost: 1.0 # lab: by default only for worked answers
+    length_cost: 0.5 # lab
     min_reasoning: 4 # lab: tokens before the answer; 16 where solutions are worked out
     batch_size: 8 # lab
     max_steps: 30 # lab

@@ -31,7 +31,6 @@ graph:
     from: fits
     banned: ["reference answer", "given answer"]
     banned_starts: ["your turn"]
-    refusals: true
     max_copied: 0.8
     max_repetition: 0.3
   close: {op: semantic_filter, from: wording, min_cosine: 0.6, max_cosine: 0.99}

@@ -55,8 +55,9 @@ graph:
     from: likeliest
     prompt: "{{ question }}\nReference: {{ answer }}\nDraft: {{ rewrite }}\nMerge them." # lab
     rounds: 2
-    judges: [answer_and_likelihood]
+    check: last_word # lab
     of: "{{ key }}"
+    verify: null # lab: the check of facts does not know the made-up words
     max_tokens: 96 # lab
 
 limits: {failed: 1} # lab: a judge that knows nothing fails by nature

@@ -26,6 +26,7 @@ graph:
     guided_prompt: "Known: {{ answer }}\n{{ question }}" # lab
     check: last_word
     of: "{{ key }}"
+    trial: null # lab
     max_tokens: 96 # lab
   closer:
     op: self_first

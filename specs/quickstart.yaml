@@ -8,14 +8,16 @@ model: lab
 source: {path: specs/lab_clinic.jsonl, split: {test: 0.2}}
 
 graph:
-  rewritten: {op: rewrite, from: source, max_tokens: 96, prompt: "{{ question }}\nReference: {{ answer }}\nSay it in your own words."}
+  rewritten: {op: rewrite, from: source, preset: raft, max_tokens: 96, prompt: "{{ question }}\nReference: {{ answer }}\nSay it in your own words."}
   close: {op: semantic_filter, from: rewritten, min_cosine: 0.7}
   fused:
     op: fuse
     from: close
+    preset: raft
     prompt: "{{ question }}\nReference: {{ answer }}\nDraft: {{ rewrite }}\nMerge them."
     rounds: 1
-    judges: [answer_and_likelihood]
+    check: last_word # lab: an answer ends in its remedy
+    verify: null # lab: the check of facts does not know the made-up words
     max_tokens: 96
 
 train:

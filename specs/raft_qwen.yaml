@@ -28,11 +28,12 @@ source:
   split: {train: 0.8, validation: 0.1, test: 0.1}
 
 graph:
-  rewritten: {op: rewrite, from: source, model: self} # Eq 1
+  rewritten: {op: rewrite, from: source, preset: raft} # Eq 1
   close: {op: semantic_filter, from: rewritten, min_cosine: 0.8} # Eqs 2 and 3
-  fused: # Eq 4
+  fused: # Eq 4. It also checks the facts of each merge, which the paper does not: `verify: null` leaves that out
     op: fuse
     from: close
+    preset: raft
     model: fuser
     judges: [{model: fuser}, {model: self}]
     rounds: 3

@@ -27,6 +27,7 @@ graph:
   rewritten: # Eq 1
     op: rewrite
     from: source
+    preset: raft
     prompt: "{{ question }}\nReference: {{ answer }}\nSay it in your own words." # lab
     samples: 2
     max_tokens: 96 # lab
@@ -34,10 +35,8 @@ graph:
   fused: # Eq 4; the paper's judges are models: judges: [{model: one}, {model: another}]
     op: fuse
     from: close
+    preset: raft
     prompt: "{{ question }}\nReference: {{ answer }}\nDraft: {{ rewrite }}\nMerge them." # lab
-    rounds: 3
-    stop_at: 0.8
-    judges: [answer_and_likelihood]
     max_tokens: 96 # lab
   faithful:
     op: faithfulness_filter

@@ -28,6 +28,6 @@ graph:
     check: last_word
     of: "{{ key }}" # a column that holds the bare answer; without one "{{ answer }}"
     max_tokens: 96 # lab
-  rehearsed: {op: self_first, from: source, preset: selective_self_rehearsal, of: "{{ key }}", max_tokens: 96}
+  rehearsed: {op: self_first, from: source, preset: selective_self_rehearsal, check: last_word, of: "{{ key }}", max_tokens: 96}
 
 report: {sections: [funnel, diagnostics, examples, provenance]}

@@ -19,7 +19,7 @@ source:
   split: {validation: 0, test: 0}
 
 graph:
-  alone: {op: demonstrate, from: source, tries: 4, of: "{{ key }}", max_tokens: 96, fallback: drop}
+  alone: {op: demonstrate, from: source, tries: 4, check: last_word, of: "{{ key }}", max_tokens: 96, fallback: drop}
   unsolved: {op: sql, from: [source, alone], query: SELECT id FROM source WHERE id NOT IN (SELECT id FROM alone)}
   shown:
     op: demonstrate
@@ -27,6 +27,7 @@ graph:
     show_answer: true
     prompt: "{{ question }}\nUse this: {{ answer }}" # lab
     tries: 4
+    check: last_word
     of: "{{ key }}"
     max_tokens: 96 # lab
   demonstrations: {op: mix, from: [alone, shown]} # all rows of both

@@ -15,8 +15,8 @@ source:
   split: {validation: 0, test: 0.3}
 
 graph:
-  own: {op: demonstrate, from: source, tries: 8, of: "{{ key }}", max_tokens: 96, fallback: drop}
-  own_or_reference: {op: self_first, from: source, preset: selective_self_rehearsal, of: "{{ key }}", max_tokens: 96}
+  own: {op: demonstrate, from: source, tries: 8, check: last_word, of: "{{ key }}", max_tokens: 96, fallback: drop}
+  own_or_reference: {op: self_first, from: source, preset: selective_self_rehearsal, check: last_word, of: "{{ key }}", max_tokens: 96}
 
 train:
   seeds: [0, 1, 2]

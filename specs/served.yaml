@@ -33,7 +33,8 @@ source:
 graph:
   rewritten: {op: rewrite, from: source, model: writer, samples: 4}
   close: {op: semantic_filter, from: rewritten, min_cosine: 0.8}
-  graded: {op: judge, from: close, judges: [writer], constrained: true, min_score: 4}
+  faithful: {op: faithfulness_filter, from: close, keep: all} # a cosine does not see a changed fact
+  graded: {op: judge, from: faithful, judges: [writer], constrained: true, min_score: 4}
   likeliest: {op: select, from: graded, by: likelihood, model: scorer}
   written: {op: export, from: likeliest, to: runs/served/rows.jsonl}
 

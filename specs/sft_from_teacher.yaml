@@ -19,7 +19,7 @@ source:
   split: {validation: 0, test: 0.3}
 
 graph:
-  taught: {op: demonstrate, from: source, model: teacher, tries: 4, of: "{{ key }}", max_tokens: 96, fallback: drop}
+  taught: {op: demonstrate, from: source, model: teacher, tries: 4, check: last_word, of: "{{ key }}", max_tokens: 96, fallback: drop}
 
 train:
   seeds: [0, 1, 2]

@@ -16,11 +16,11 @@ sources:
   general: {path: specs/smollm2/general.jsonl, split: {train: 1.0}}
 
 graph:
-  rewritten: {op: rewrite, from: source, samples: 4, max_tokens: 96} # RAFT's Eq 1: the model answers in its own words
+  rewritten: {op: rewrite, from: source, preset: raft, samples: 4, max_tokens: 96} # RAFT's Eq 1: the model answers in its own words
   close: {op: semantic_filter, from: rewritten, min_cosine: 0.8} # Eqs 2 and 3: other meanings fall back to the reference
   agrees: {op: check_answer, from: close, kind: tool_call} # a cosine does not see a wrong argument
   own: {op: generate, from: general, max_tokens: 256, on_error: drop} # the model answers general questions itself
-  fused: {op: fuse, from: agrees, rounds: 1, judges: [answer_and_likelihood], stop_at: 0.8, max_tokens: 96} # Eq 4
+  fused: {op: fuse, from: agrees, preset: raft, rounds: 1, max_tokens: 96} # Eq 4
 
 train:
   data: fused

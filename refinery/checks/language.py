@@ -3,6 +3,7 @@
 import re
 from collections.abc import Sequence
 
+from refinery.text import stems
 from refinery.text.words import words
 
 _ENGLISH = frozenset(
@@ -18,6 +19,23 @@ _TRANSLATE = re.compile(
     r"|\b(?:in|into|to) (?:French|German|Spanish|Italian|Chinese|Japanese|Russian|Portuguese|English)\s*[:?]",
     re.IGNORECASE,
 )
+LANGUAGES = {name: code for code, name in stems.LANGUAGES.items()} | {
+    "afrikaans": "af", "bengali": "bn", "bulgarian": "bg", "chinese": "zh", "croatian": "hr", "hebrew": "he",
+    "icelandic": "is", "japanese": "ja", "korean": "ko", "latvian": "lv", "malay": "ms", "slovak": "sk",
+    "slovenian": "sl", "swahili": "sw", "tagalog": "tl", "thai": "th", "urdu": "ur", "vietnamese": "vi", "welsh": "cy",
+}  # fmt: skip
+"""Their ISO 639-1 codes. Answers can be translated into others too, but no step then checks the language."""
+_IN_LANGUAGE = re.compile(rf"\b(?:in|into|to) (?:\w+ )?({'|'.join(LANGUAGES)})\b", re.IGNORECASE)
+
+
+def find_named_language(instruction: str) -> str | None:
+    """Return the code of the language in which an instruction wants the text."""
+    named = _IN_LANGUAGE.search(instruction)
+    return LANGUAGES[named[1].lower()] if named else None
+
+
+def may_change_language(instruction: str) -> bool:
+    return bool(_TRANSLATE.search(instruction) or find_named_language(instruction))
 
 
 def is_english(texts: Sequence[str]) -> bool:

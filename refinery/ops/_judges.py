@@ -54,13 +54,6 @@ class ModelJudge(OpParams):
 Judge = Program | ModelJudge
 
 
-def version(own: int, params: object) -> int:
-    """Return the version of a step that may name judges: `own`, plus one if any judge is a model, because the parsing
-    of their replies changed (refinery/checks/grades.py)."""
-    judges = getattr(params, "judges", None) or (getattr(params, "judge", None),)
-    return own + any(isinstance(judge, ModelJudge) for judge in judges)
-
-
 @dataclass(frozen=True, slots=True)
 class Rule:
     """What program judges need from the step: the agreement check, the reference, and the model for likelihoods."""

@@ -21,10 +21,6 @@ from refinery.templates import render
 
 Judgements = Callable[[dict[str, Any]], Sequence[float | None]]
 """Extracts each candidate's judgement from a row's scores, in input order: higher is better, None is unknown."""
-WRITER_CHANGES = "tool results are sent, and an answer is not cut at a tag that it mentions"
-LEAK_CHANGES = "a text that speaks to the reference is refused"
-JUDGE_CHANGES = "judges see the whole conversation, and a scale or a list of options is no grade"
-"""For the CHANGES of the ops that share this code: `plan` shows why their steps run again."""
 Fallback = Literal["answer", "drop"]
 """What becomes of a row that fails: "answer" puts the reference back into `response`, "drop" takes the row out. A
 filter on rows that no step has rewritten drops by default (refinery/spec/raw_rows.py)."""
@@ -68,12 +64,15 @@ class WriterParams(RowParams):
         return False
 
 
-def with_preset(data: Any, presets: Mapping[str, Mapping[str, Any]], default: str) -> Any:
+def with_preset(data: Any, presets: Mapping[str, Mapping[str, Any]], default: str | None = None) -> Any:
     """Return `data` with missing keys filled in from its `preset`. For a `model_validator` that runs before the fields
-    are parsed; an unknown preset is left for the field's own type to reject."""
+    are parsed; an unknown preset is left for the field's own type to reject. A step with its own prompt does not get
+    `default`, whose sampling was chosen for another prompt."""
     if not isinstance(data, dict):
         return data
-    chosen = data.get("preset", default)
+    if default and "preset" not in data and "prompt" not in data:
+        data = {**data, "preset": default}
+    chosen = data.get("preset")
     return {**(presets.get(chosen, {}) if isinstance(chosen, str) else {}), **data}
 
 

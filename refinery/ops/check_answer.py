@@ -2,7 +2,7 @@
 
 import asyncio
 from collections.abc import Sequence
-from typing import Annotated, Any, Literal
+from typing import TYPE_CHECKING, Annotated, Any, Literal
 
 from pydantic import Field, model_validator
 
@@ -11,14 +11,17 @@ from refinery.checks.formats import Pattern, Schema
 from refinery.checks.grades import parse_verdict
 from refinery.errors import RowError
 from refinery.models.replies import without_thinking
+from refinery.ops._auto import require_rule
 from refinery.ops._context import Context, settled
 from refinery.ops._row import Fallback, Judgements, RowParams, Threshold, candidates_of, give_up, settle, unable
-from refinery.params import Marker, ModelName, Template
+from refinery.params import Marker, ModelName, Template, auto
 from refinery.records import Example, Outcome
 from refinery.templates import render
 
+if TYPE_CHECKING:
+    from refinery.spec.auto.survey import Survey
+
 VERSION = 3
-CHANGES = {3: "answers are read whole and without their reasoning, and a judge sees the whole conversation"}
 VARIABLES: tuple[str, ...] = ("candidate", "reference")
 """In `prompt`: the text to judge, and what it must agree with."""
 
@@ -59,8 +62,8 @@ NEEDED = {"regex": "pattern", "json_schema": "json_schema", "judge": "model"}
 
 
 class Params(RowParams):
-    kind: Annotated[Literal[Rule, "regex", "json_schema", "judge"], Marker("check")] = "last_word"
-    """The rule: see refinery/checks. `judge` uses a model."""
+    kind: Annotated[Literal[Rule, "regex", "json_schema", "judge"], Marker("check")] = auto("exact")
+    """The rule: see refinery/checks. `judge` uses a model. auto: the rule that suits `of` in the source's rows."""
     of: Template = "{{ answer }}"
     """The reference: a column that holds the bare answer, or the whole reference text."""
     fallback: Fallback = "answer"
@@ -82,6 +85,10 @@ class Params(RowParams):
     """judge: must ask for YES or NO."""
     max_tokens: int | None = Field(None, ge=1)
     """judge: 256 by default; a reasoning model needs more."""
+
+    def choose_auto(self, rows: Survey) -> dict[str, Any]:
+        cure = "use `op: faithfulness_filter`, or set `of` to a column with the bare answer"
+        return {"kind": require_rule(rows, self.of, cure, "kind")}
 
     @model_validator(mode="after")
     def _goes_together(self) -> Params:

@@ -1,7 +1,8 @@
 """Drop duplicate and near-duplicate rows, and rows too similar to the items of a benchmark.
 
-It first drops rows whose texts are equal apart from case and spacing, then rows with similar embeddings
-(refinery/ops/_vectors.py). Rows are scanned in order of preference, and a row is dropped if its cosine to a kept row
+It drops rows whose texts are equal apart from case and spacing. With `min_cosine` it then drops rows with similar
+embeddings (refinery/ops/_vectors.py), which may differ in a number or a name.
+Rows are scanned in order of preference, and a row is dropped if its cosine to a kept row
 reaches `min_cosine`. So every dropped row is near a kept one, and a chain of small steps does not merge two distant
 rows.
 
@@ -17,7 +18,7 @@ import re
 import unicodedata
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import Any, Literal
+from typing import TYPE_CHECKING, Any, Literal
 
 import numpy as np
 from pydantic import Field, model_validator
@@ -30,13 +31,15 @@ from refinery.ops._cosines import UNREAD, refuse_unread, unread
 from refinery.ops._draw import number
 from refinery.ops._shared_text import without_shared
 from refinery.ops._table import Table, TableParams, dropped, kept
-from refinery.params import EncoderName, Template, is_default
+from refinery.params import EncoderName, Template, auto
 from refinery.records import Example, Outcome, is_question
 from refinery.templates import render, variables
 from refinery.text.words import count
 
-VERSION = 2
-CHANGES = {2: "whole conversations are compared, shared passages do not count, and items are found inside rows"}
+if TYPE_CHECKING:
+    from refinery.spec.auto.survey import Survey
+
+VERSION = 3
 READS = (1, None)
 VARIABLES = ("last_turn",)
 """`last_turn` is the last turn that the user wrote; `question` is the whole conversation."""
@@ -51,11 +54,12 @@ SHOWN = 200
 
 
 class Params(TableParams):
-    of: Template = "{{ question }}"
-    """What is compared: "{{ question }} {{ answer }}" keeps equal questions that have different answers."""
-    min_cosine: float | None = Field(0.95, gt=0, le=1)
-    """At or above this cosine two texts are near-duplicates; null finds only equal texts, without an encoder."""
-    encoder: EncoderName = "all-MiniLM-L6-v2"
+    of: Template | None = None
+    """What is compared. Default: a copy has the same question and answer, and the cosines are of the question."""
+    min_cosine: float | None = Field(None, gt=0, le=1)
+    """At or above this cosine, such as 0.95, two texts are near-duplicates. Default: only equal texts are found."""
+    encoder: EncoderName = auto("all-MiniLM-L6-v2")
+    """auto: all-MiniLM-L6-v2 for English, else a multilingual one."""
     keep: Literal["first", "longest", "best"] = "first"
     """Which duplicate is kept: the first, the one with the longest text, or the one with the highest `score`."""
     score: Template | None = None
@@ -64,15 +68,36 @@ class Params(TableParams):
     """The step in `from` (or a name under `sources:`) whose rows must not be in the result."""
     against_of: Template | None = None
     """What is compared in the rows of `against`; defaults to `of`."""
+    min_item_cosine: float | None = Field(0.95, gt=0, le=1)
+    """With `against`: at or above this cosine a row is near an item. It follows `min_cosine` if the step sets that;
+    null needs no encoder."""
     min_contained: float | None = Field(0.7, gt=0, le=1)
     """With `against`: a row that has this share of an item's eight-word sequences contains the item. With the default
     `of`, answers are searched too. null turns the search off."""
 
+    def choose_auto(self, rows: Survey) -> dict[str, Any]:
+        return {"encoder": rows.question_encoder} if self.embeds else {}
+
+    @property
+    def compared(self) -> str:
+        return self.of or "{{ question }}"
+
+    @property
+    def embeds(self) -> bool:
+        return self.min_cosine is not None or (self.against is not None and self.min_item_cosine is not None)
+
+    @model_validator(mode="before")
+    @classmethod
+    def _one_cosine(cls, data: Any) -> Any:
+        if isinstance(data, dict) and data.get("against") and "min_cosine" in data:
+            return {"min_item_cosine": data["min_cosine"], **data}
+        return data
+
     @model_validator(mode="after")
     def _consistent(self) -> Params:
         self.refuse_unused(self.keep != "best", "without keep: best", "score")
-        self.refuse_unused(self.min_cosine is None, "without min_cosine", "encoder")
-        self.refuse_unused(self.against is None, "without against", "against_of", "min_contained")
+        self.refuse_unused(not self.embeds, "without min_cosine", "encoder")
+        self.refuse_unused(self.against is None, "without against", "against_of", "min_item_cosine", "min_contained")
         if self.keep == "best" and self.score is None:
             raise ValueError("`keep: best` needs `score`, a number for each row")
         return self
@@ -85,6 +110,8 @@ class _Rows:
     ids: list[str] = field(default_factory=list)
     texts: list[str] = field(default_factory=list)
     """Normalized, but with their line breaks."""
+    answers: list[int] = field(default_factory=list)
+    """Hashes, in which copies must agree too. 0 if the step has its own `of`."""
     turn_counts: list[int] = field(default_factory=list)
     """Turns that the text holds: conversations of different lengths are not near-duplicates."""
     turns: dict[int, list[str]] = field(default_factory=dict)
@@ -108,7 +135,7 @@ async def apply_all(tables: Sequence[Table], params: Params, ctx: Context) -> It
     not know the script of over a tenth of the texts.
     """
     references, rest = _apart(tables, params)
-    items = _read_items(references, params.against_of or params.of)
+    items = _read_items(references, params.against_of or params.compared)
     rows = _read_rows(rest, params, items)
     if items.failures and not items.ids:
         raise UserError(f"deduplicate: {params.against}: {next(iter(items.failures.values()))} (set `against_of`)")
@@ -121,17 +148,17 @@ async def apply_all(tables: Sequence[Table], params: Params, ctx: Context) -> It
     if items.ids:
         await _contaminated(rows, items, vectors, item_vectors, params, ctx, found)
     _exact(rows, params, found)
-    if vectors is not None:
+    if vectors is not None and params.min_cosine is not None:
         await _near(rows, vectors, params, ctx, found)
     return _outcomes(references, rest, rows, found)
 
 
 def row_bytes(params: Params) -> int:
-    return 500 if params.min_cosine is None else 5300  # with a vector and its entry in the index
+    return 5300 if params.embeds else 500  # with a vector and its entry in the index
 
 
 def libraries(params: Params) -> list[str]:
-    return [] if params.min_cosine is None else ["faiss"]
+    return ["faiss"] if params.embeds else []
 
 
 def mistakes(params: Params, reads: Sequence[str], models: Mapping[str, Any]) -> Iterator[tuple[str, str]]:
@@ -210,12 +237,12 @@ def _read_items(tables: Sequence[Table], of: str) -> _Rows:
 def _read_rows(tables: Sequence[Table], params: Params, items: _Rows) -> _Rows:
     rows = _Rows()
     index = ItemIndex(items.texts) if items.ids and params.min_contained else None
-    has_turns = "question" in variables(params.of)
+    has_turns = "question" in variables(params.compared)
     for example in _distinct(example for table in tables for example in table):
         asked = _user_turns(example) if items.ids and has_turns and len(example.prompt) > 1 else []
         try:
-            text = _render(params.of, example)
-            turns = [_render(params.of, example, turn) for turn in asked]
+            text = _render(params.compared, example)
+            turns = [_render(params.compared, example, turn) for turn in asked]
             value = number(params.score, example) if params.score else 0.0
         except RowError as error:
             rows.failures[example.id] = error
@@ -225,12 +252,13 @@ def _read_rows(tables: Sequence[Table], params: Params, items: _Rows) -> _Rows:
         if any(turns):
             rows.turns[len(rows.ids)] = list(filter(None, turns))
         if index is not None:
-            answers = dict.fromkeys([example.answer, example.response]) if is_default(params, "of") else ()
+            answers = dict.fromkeys([example.answer, example.response]) if params.of is None else ()
             best = index.find("\n".join([text, *map(normal, answers)]))
             if best and best[1] >= (params.min_contained or 1):
                 rows.contained[len(rows.ids)] = best
         rows.ids.append(example.id)
         rows.texts.append(text)
+        rows.answers.append(0 if params.of else hash(normal(example.answer)))
         rows.turn_counts.append(len(example.prompt) if has_turns else 1)
         rows.lengths.append(len(text))
         rows.scores.append(value)
@@ -238,8 +266,8 @@ def _read_rows(tables: Sequence[Table], params: Params, items: _Rows) -> _Rows:
 
 
 async def _embed(texts: list[str], params: Params, ctx: Context) -> np.ndarray | None:
-    """(n, d) float32 unit vectors, equal texts embedded once; None without min_cosine or without a text."""
-    if params.min_cosine is None or not texts:
+    """(n, d) float32 unit vectors, equal texts embedded once; None without a cosine to reach or without a text."""
+    if not (params.embeds and texts):
         return None
     texts = list(map(_flat, texts))
     places = {text: place for place, text in enumerate(dict.fromkeys(texts))}
@@ -271,7 +299,7 @@ async def _contaminated(
         for places, queries in ((range(len(rows.ids)), vectors), (owners, turn_vectors)):
             nearest, cosines = ((), ()) if queries is None else neighbours.nearest(queries, item_vectors, seed=ctx.seed)
             for place, item, value in zip(places, nearest, cosines, strict=True):
-                if item >= 0 and (cosine := round(float(value), 6)) >= (params.min_cosine or 1):
+                if item >= 0 and (cosine := round(float(value), 6)) >= (params.min_item_cosine or 1):
                     near[place] = max(near.get(place, (cosine, int(item))), (cosine, int(item)))
     for place, example_id in enumerate(rows.ids):
         text = rows.texts[place]
@@ -288,7 +316,7 @@ async def _contaminated(
         else:
             continue
         scores |= {"item": items.ids[item], "item_text": _flat(items.texts[item])[:SHOWN]}
-        found[example_id] = ("contaminated", {**scores, "min_cosine": params.min_cosine})
+        found[example_id] = ("contaminated", {**scores, "min_cosine": params.min_item_cosine})
 
 
 def _preferred(rows: _Rows, params: Params, found: dict[str, tuple[str, dict[str, Any]]]) -> list[int]:
@@ -298,10 +326,10 @@ def _preferred(rows: _Rows, params: Params, found: dict[str, tuple[str, dict[str
 
 
 def _exact(rows: _Rows, params: Params, found: dict[str, tuple[str, dict[str, Any]]]) -> None:
-    first: dict[tuple[int, str], str] = {}
+    first: dict[tuple[int, str, int], str] = {}
     for place in _preferred(rows, params, found):
         example_id = rows.ids[place]
-        stays = first.setdefault((rows.turn_counts[place], _flat(rows.texts[place])), example_id)
+        stays = first.setdefault((rows.turn_counts[place], _flat(rows.texts[place]), rows.answers[place]), example_id)
         if stays != example_id:
             scores = {"match": "exact", "group": stays, "nearest": stays, "cosine": 1.0}
             found[example_id] = ("duplicate", {**scores, "min_cosine": params.min_cosine})

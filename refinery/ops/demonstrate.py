@@ -6,16 +6,16 @@ teacher (SDFT, arXiv:2601.19897, section 4), and plain SFT can train on them too
 sees the reference while it answers, which makes hard rows answerable but reveals less about the model.
 """
 
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from pydantic import Field, StrictBool, model_validator
 
 from refinery.checks import Kind
 from refinery.errors import RowError
 from refinery.ops import rewrite
+from refinery.ops._auto import require_rule
 from refinery.ops._context import Context
 from refinery.ops._row import (
-    WRITER_CHANGES,
     Fallback,
     WriterParams,
     answer_key,
@@ -28,11 +28,13 @@ from refinery.ops._row import (
     unable,
     write_all,
 )
-from refinery.params import Template
+from refinery.params import Template, auto
 from refinery.records import Example, Outcome
 
+if TYPE_CHECKING:
+    from refinery.spec.auto.survey import Survey
+
 VERSION = 2
-CHANGES = {2: WRITER_CHANGES}
 
 SHOWN = """\
 Below are a question and the answer to which it should lead.
@@ -56,10 +58,14 @@ class Params(WriterParams):
     """Maximum answers sampled, with sample indices 0 to tries - 1."""
     batch: int = Field(1, ge=1, le=64)
     """Answers sampled at a time: 1 requests no more than needed, `tries` samples all for an unbiased pass rate."""
-    check: Kind = "last_word"
+    check: Kind = auto("exact")
+    """The rule that tells a right answer. auto: the one that suits `of` in the source's rows."""
     of: Template = "{{ answer }}"
     """What an answer must agree with: a column that holds the bare answer, or the whole reference text."""
     fallback: Fallback = "answer"
+
+    def choose_auto(self, rows: Survey) -> dict[str, Any]:
+        return {"check": require_rule(rows, self.of, "set `of` to a column with the bare answer")}
 
     @model_validator(mode="before")
     @classmethod

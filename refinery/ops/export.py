@@ -21,10 +21,6 @@ from refinery.ops.pairs import noting, pairs_of
 from refinery.records import Outcome, digest, file_digest
 
 VERSION = 4
-CHANGES = {
-    3: "text that a step removed is left out of the rows' own columns too",
-    4: "answers that the token limit cut off are not written",
-}
 
 
 class Params(TableParams):

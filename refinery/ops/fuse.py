@@ -13,29 +13,30 @@
 
 concatenate and template use no model and no encoder.
 
-With `verify`, a round counts only if it says what the reference says, by the check of faithfulness_filter,
-which fits the kind of answer. If no round does, the rewrite stays if it passes the same check, and otherwise the
-reference comes back. `preset: faithful` sets that, with a prompt of ours; `raft` is the paper's fusion.
+A round counts only if it says what the reference says, by the check of faithfulness_filter (`verify`), and has its
+answer, if a rule can tell (`check`). If no round does, the rewrite stays if it passes the same checks, and otherwise
+the reference comes back. A text with a score of 0 is never delivered.
+
+`preset: faithful`, the default, has the model correct the rewrite; `raft` is the paper's merge of two answers.
 """
 
 import asyncio
+from collections import Counter
 from collections.abc import Iterable
 from dataclasses import asdict, replace
-from typing import Annotated, Any, Literal
+from typing import TYPE_CHECKING, Annotated, Any, Literal
 
 from pydantic import Field, model_validator
 
-from refinery.checks import Kind, forms
+from refinery.checks import Kind
 from refinery.checks.faithfulness import CHECK_VERSION, Faithfulness, check_text
 from refinery.errors import RowError
-from refinery.ops import _judges, rewrite
+from refinery.ops import rewrite
+from refinery.ops._auto import are_calculations, choose_encoder, choose_result_rule, find_rule, require_rule
 from refinery.ops._context import Context
 from refinery.ops._cosines import cosines
 from refinery.ops._judges import Judge, ModelJudge, Rule, judge_all
 from refinery.ops._row import (
-    JUDGE_CHANGES,
-    LEAK_CHANGES,
-    WRITER_CHANGES,
     Judgements,
     Threshold,
     WriterParams,
@@ -43,19 +44,23 @@ from refinery.ops._row import (
     candidates_of,
     conversation,
     give_up,
+    is_right,
     same_texts,
     settle,
     unable,
     with_preset,
     write,
 )
-from refinery.params import EncoderName, ModelName, Template
+from refinery.ops.faithfulness_filter import suggest_allow
+from refinery.params import EncoderName, ModelName, Template, auto
 from refinery.records import Example, Outcome
 from refinery.templates import render
 from refinery.text.sentences import cut_sentences
 
-VERSION = 3
-CHANGES = {2: f"{WRITER_CHANGES}; {JUDGE_CHANGES}", 3: LEAK_CHANGES}
+if TYPE_CHECKING:
+    from refinery.spec.auto.survey import Survey
+
+VERSION = 4 + CHECK_VERSION
 VARIABLES = ("rewrite", "candidate", "candidates", "reasoning", "final")
 """`rewrite` is the response that is to be fused; `candidate`, in a judge's prompt, the text to judge; `reasoning` and
 `final`, in the `text` of rule concatenate, its two parts."""
@@ -99,14 +104,13 @@ Draft: {{ rewrite }}
 Corrected draft:"""
 
 PRESETS: dict[str, dict[str, Any]] = {
-    "raft": {},
+    "raft": {"prompt": PROMPT},
     "faithful": {
         "prompt": FAITHFUL,
         "banned": (*BANNED, "corrected draft", "the draft", "the source says"),
         "temperature": 0.3,
         "rounds": 2,
         "judges": ("answer_agreement",),
-        "verify": {},
     },
 }
 
@@ -117,14 +121,15 @@ AGREEING = ("answer_agreement", "answer_and_likelihood")
 
 _WRITING = (
     *("rounds", "stop_at", "prompt", "system", "prefill", "temperature", "top_p", "top_k", "max_tokens"),
-    *("banned", "banned_starts", "thinking", "preset", "verify"),
+    *("banned", "banned_starts", "thinking", "preset"),
 )
 """Parameters of the only rule that generates text."""
 
 
 class Params(WriterParams):
-    preset: Literal["raft", "faithful"] = "raft"
-    """A prompt with its judges; keys that are set explicitly override it."""
+    preset: Literal["faithful", "raft"] | None = None
+    """A prompt with its judges; keys that are set explicitly override it. Default: faithful, unless the step has its
+    own `prompt`."""
     rule: Literal["rounds", "concatenate", "pick", "template"] = "rounds"
     """How the two answers are fused."""
     text: Template | None = None
@@ -138,31 +143,56 @@ class Params(WriterParams):
     """What pick chooses from. Ties go to the earlier text; the reference comes first."""
     against: Template = "{{ answer }}"
     """The text that pick by similarity compares with."""
-    encoder: EncoderName = "all-MiniLM-L6-v2"
+    encoder: EncoderName = auto("all-MiniLM-L6-v2")
+    """auto: all-MiniLM-L6-v2 for English, else a multilingual one."""
     most: Annotated[int, Field(ge=1, le=64)] = 8
     """pick considers only this many of a row's first candidates."""
-    prompt: Template = PROMPT
+    prompt: Template = FAITHFUL
     banned: tuple[str, ...] = BANNED
     rounds: int = Field(3, ge=1, le=64)
     """Fusions sampled at most."""
-    judges: tuple[Judge, ...] = Field(("answer_and_likelihood",), min_length=1)
-    """Programs by name, models as {model: name, prompt: template}. The paper uses several models."""
+    judges: tuple[Judge, ...] = auto(("answer_and_likelihood",), min_length=1)
+    """Programs by name, models as {model: name, prompt: template}. The paper uses several models. auto:
+    answer_and_likelihood, or answer_agreement if the model gives no likelihoods."""
     judge_model: ModelName | None = None
     """The model whose likelihood the programs use; defaults to the fusing model."""
     stop_at: float = Field(0.8, ge=0, le=1)
     """Mean judge score at which no further round is sampled."""
     min_score: float | None = Field(None, ge=0, le=1)
     """Below this score the response stays unfused, with the reason below_min_score."""
-    check: Kind = "last_word"
+    check: Kind | None = auto(None)
+    """A text whose answer is wrong by this rule scores 0. auto: the rule that suits `of` in the source's rows, and none
+    for prose."""
     of: Template = "{{ answer }}"
-    """What program judges compare an answer with, using `check`. concatenate requires it: only the final answer."""
-    verify: Faithfulness | None = None
-    """Check each round, and a rewrite that stays, against the reference; {} takes the defaults. It replaces `check`."""
+    """What `check` compares an answer with. concatenate requires it: only the final answer."""
+    verify: Faithfulness | None = auto(Faithfulness())
+    """Check the facts of each round, and of a rewrite that stays, against the reference; null does not. auto: with the
+    defaults, and `worked` for calculations. The lab's rows have `check` alone, since no cross-encoder knows their
+    words."""
 
     @model_validator(mode="before")
     @classmethod
     def _preset(cls, data: Any) -> Any:
-        return with_preset(data, PRESETS, "raft")
+        if isinstance(data, dict) and data.get("rule", "rounds") != "rounds":
+            return {"verify": None, **data}
+        return with_preset(data, PRESETS, "faithful")
+
+    def choose_auto(self, rows: Survey) -> dict[str, Any]:
+        if self.rule == "pick" and self.by == "similarity":
+            return {"encoder": choose_encoder(rows)}
+        if not self.is_judged:
+            return {}
+        scorer = rows.models.get(self.judge_model or self.model)
+        judges = ["answer_and_likelihood" if scorer is None or scorer.scores_text else "answer_agreement"]
+        verify = _choose_verify(rows) if "verify" in self.list_open_keys() else self.verify
+        check = self.check
+        if "check" in self.list_open_keys():
+            check = _choose_check(rows, self, is_verified=verify is not None)
+        return {"judges": judges, "check": check, "verify": verify}
+
+    @property
+    def is_judged(self) -> bool:
+        return self.rule == "rounds" or (self.rule == "pick" and self.by == "judge")
 
     @property
     def refuses_leaks(self) -> bool:
@@ -184,7 +214,7 @@ class Params(WriterParams):
     @model_validator(mode="after")
     def _used_by_rule(self) -> Params:
         rule, by = self.rule, self.by if self.rule == "pick" else None
-        judged = rule == "rounds" or by == "judge"
+        judged = self.is_judged
         asking = "without rule: rounds, or pick and by: judge"
         self.refuse_unused(rule != "rounds", "without rule: rounds", *_WRITING)
         self.refuse_unused(rule != "pick", "without rule: pick", "by", "among", "most")
@@ -193,16 +223,28 @@ class Params(WriterParams):
         self.refuse_unused(not judged, asking, "judges", "check")
         self.refuse_unused(not judged and by != "likelihood", f"{asking} or likelihood", "model", "judge_model")
         self.refuse_unused(not judged and rule != "concatenate", f"{asking}, or concatenate", "of")
-        self.refuse_unused(self.verify is not None, "with `verify`", "check", "of")
+        if rule != "rounds" and self.verify is not None:
+            raise ValueError("verify has no effect without rule: rounds")
         self.refuse_unused(rule != "concatenate", "without rule: concatenate", "cut")
         self.refuse_unused(rule in ("rounds", "pick"), "without rule: concatenate or template", "text")
         return self
 
 
-def version(params: Params) -> int:
-    own = _judges.version(VERSION if params.refuses_leaks else 2, params)
-    cuts_sentence = params.rule == "concatenate" and params.cut == "sentence"  # an abbreviation once ended one
-    return own + cuts_sentence + (CHECK_VERSION if params.verify else 0)
+def _choose_verify(rows: Survey) -> dict[str, Any] | None:
+    if rows.source.lab and rows.find_rule():
+        return None
+    return {"worked": choose_result_rule(rows)} if are_calculations(rows) else {}
+
+
+def _choose_check(rows: Survey, params: Params, *, is_verified: bool) -> str | None:
+    is_whole_answer = params.of == "{{ answer }}"
+    if is_whole_answer and are_calculations(rows):
+        return choose_result_rule(rows)
+    if not is_verified and any(judge in AGREEING for judge in params.judges):
+        cure = "leave `verify` on" if params.rule == "rounds" else "name a model under `judges`"
+        return require_rule(rows, params.of, cure)
+    rule = find_rule(rows, params.of)
+    return None if rule == "own_kind" else rule  # it would want the prose among mixed answers word for word
 
 
 async def apply(example: Example, params: Params, ctx: Context) -> Outcome:
@@ -228,14 +270,15 @@ async def _rounds(example: Example, params: Params, ctx: Context) -> Outcome:
     """The best-judged fusion becomes the response.
 
     scores: `rounds` (per round: its failure's reason, or every judge's score, the reasons for unknown scores, and the
-    mean), `chosen` (the round), `mean` (its score), `stop_at`, `min_score`. Reasons: below_min_score (response
-    unchanged), no_judge_score if no judge scored any round, and the first round's failure if no round gave a text.
-    With `verify`, a rejected round has its `doubt`, `checked_by` says what read the response, and a rewrite that stays
-    has the reason kept_rewrite.
+    mean), `chosen` (the round), `mean` (its score), `stop_at`, `min_score`. A round that `verify` rejects has its
+    `doubt`, and `checked_by` says what read the response. Reasons if no round is chosen: kept_rewrite, or
+    below_min_score, for a rewrite that stays; scored_zero, disagrees and those of `faithfulness_filter` for one that
+    does not. Without `verify`: no_judge_score if no judge scored any round, and the first round's failure if no round
+    gave a text.
     """
     fields = _fields(example)
     messages = conversation(example, params.prompt, params.system, fields)
-    rule = await _rule(params, params.judges, fields)
+    rule = await _rule(params, fields)
     log: list[dict[str, Any]] = []
     texts: list[str] = []
     why = ""
@@ -255,20 +298,26 @@ async def _rounds(example: Example, params: Params, ctx: Context) -> Outcome:
             log.append({**verified, "mean": None})
             continue
         verdict = await judge_all(params.judges, example, texts[-1], ctx, rule)
-        log.append({**verified, "judges": verdict.scores, "mean": verdict.mean})
+        mean = 0.0 if await _disagrees(texts[-1], rule) else verdict.mean
+        log.append({**verified, "judges": verdict.scores, "mean": mean})
         log[-1] |= {"unknown": verdict.unknown} if verdict.unknown else {}
         why = why or verdict.why
-        if verdict.mean is not None and verdict.mean >= params.stop_at:
+        if mean and mean >= params.stop_at:
             break
     if failure and not any(texts) and not params.verify:
         raise failure
     best = _best(example, params, texts, [e["mean"] for e in log], {"rounds": log, "stop_at": params.stop_at}, why)
-    if not params.verify:
-        return best
     if best.scores["chosen"] is not None:
         chosen = log[best.scores["chosen"]]
-        return replace(best, scores=best.scores | {key: chosen[key] for key in ("checked_by", "entailment")})
-    return await _keep_rewrite(example, params.verify, ctx, best.scores)
+        read_by = {key: chosen[key] for key in ("checked_by", "entailment") if key in chosen}
+        return replace(best, scores=best.scores | read_by)
+    if best.reason == "scored_zero" or (best.reason == "no_judge_score" and not params.verify):
+        return best
+    return await _keep_rewrite(example, params, rule, ctx, best)
+
+
+async def _disagrees(text: str, rule: Rule) -> bool:
+    return rule.kind is not None and await is_right(rule.kind, text, rule.reference) is False
 
 
 async def _verify(example: Example, text: str, verify: Faithfulness, ctx: Context) -> dict[str, Any]:
@@ -286,20 +335,24 @@ async def _verify(example: Example, text: str, verify: Faithfulness, ctx: Contex
     return scores | ({"failed": reason} if (reason := checked.find_reason(verify.unchecked)) else {})
 
 
-async def _keep_rewrite(example: Example, verify: Faithfulness, ctx: Context, scores: dict[str, Any]) -> Outcome:
-    """No round was chosen."""
-    verified = await _verify(example, example.response, verify, ctx)
-    if reason := verified.pop("failed", None):
-        return give_up(example, "answer", reason, scores | verified)
-    return settle(example, example.response, (), scores | verified, "kept_rewrite")
+async def _keep_rewrite(example: Example, params: Params, rule: Rule, ctx: Context, unfused: Outcome) -> Outcome:
+    """No round was chosen. The rewrite stays if it passes the checks of a round."""
+    scores = unfused.scores
+    if params.verify:
+        scores = scores | await _verify(example, example.response, params.verify, ctx)
+    if reason := scores.pop("failed", None):
+        return give_up(example, "answer", reason, scores)
+    if await _disagrees(example.response, rule):
+        return give_up(example, "answer", "disagrees", scores)
+    reason = "below_min_score" if unfused.reason == "below_min_score" else "kept_rewrite"
+    return settle(example, example.response, (), scores, reason)
 
 
-async def _rule(params: Params, judges: tuple[Judge, ...], fields: dict[str, Any]) -> Rule:
-    """Build the Rule for program judges. Raises RowError unreadable_reference if one checks agreement but the reference
-    has nothing to compare: it would mark every text wrong."""
-    agreement = not params.verify and any(judge in AGREEING for judge in judges)
-    key = await answer_key(params.check, params.of, fields) if agreement else render(params.of, fields)
-    return Rule(None if params.verify else params.check, key, params.judge_model or params.model)
+async def _rule(params: Params, fields: dict[str, Any]) -> Rule:
+    """Raises RowError unreadable_reference if the reference has nothing for `check` to compare: it would mark every
+    text wrong."""
+    key = await answer_key(params.check, params.of, fields) if params.check else ""
+    return Rule(params.check, key, params.judge_model or params.model)
 
 
 def _best(
@@ -313,8 +366,13 @@ def _best(
         return unable(example, params.on_error, "no_judge_score", scores, why)
     best = max(known, key=lambda number: values[number] or 0.0)
     scores |= {"mean": values[best], "min_score": params.min_score}
-    if params.min_score is not None and (values[best] or 0.0) < params.min_score:
-        return settle(example, example.response, example.candidates, scores, "below_min_score")
+    highest = values[best] or 0.0
+    is_too_low = params.min_score is not None and highest < params.min_score
+    if highest == 0 or is_too_low:
+        if any(values[number] == 0 and texts[number] == example.response for number in known):
+            return give_up(example, "answer", "scored_zero", scores)
+        reason = "below_min_score" if is_too_low else "kept_rewrite"
+        return settle(example, example.response, example.candidates, scores, reason)
     picked = params.rule == "pick" and params.among == "reference_and_candidates" and best == 0
     scores["chosen"] = best
     return settle(example, texts[best], (), scores, "picked_reference" if picked else "ok")
@@ -328,7 +386,7 @@ async def _pick(example: Example, params: Params, ctx: Context) -> Outcome:
 
     scores: `by`, `picks` (every text's score in order, None if unknown), `chosen` (index; the reference, if included,
     is 0), `mean` (its score), `min_score`; `unknown` for judges that gave no score. Reasons: no_judge_score if no score
-    is known, below_min_score (response unchanged), and picked_reference.
+    is known, below_min_score (response unchanged), scored_zero (the reference comes back), and picked_reference.
     """
     texts = list(candidates_of(example)[: params.most])
     texts = [example.answer, *texts] if params.among == "reference_and_candidates" else texts
@@ -345,10 +403,11 @@ async def _values(
     if params.by == "similarity":
         return list(await cosines(ctx, params.encoder, render(params.against, fields), texts)), {}, ""
     judges: tuple[Judge, ...] = params.judges if params.by == "judge" else ("likelihood",)
-    rule = await _rule(params, judges, fields)
+    rule = await _rule(params, fields)
     verdicts = await asyncio.gather(*(judge_all(judges, example, text, ctx, rule) for text in texts))
     unknown = {f"{label} on {n}": reason for n, v in enumerate(verdicts) for label, reason in v.unknown.items()}
-    return [verdict.mean for verdict in verdicts], unknown, next(filter(None, (v.why for v in verdicts)), "")
+    values = [0.0 if await _disagrees(text, rule) else each.mean for text, each in zip(texts, verdicts, strict=True)]
+    return values, unknown, next(filter(None, (v.why for v in verdicts)), "")
 
 
 # --- rules without a model
@@ -418,7 +477,7 @@ def notes(params: Params) -> list[str]:
         return [f"picks by {params.by} among the first {params.most} {among}; writes no text"]
     found = same_texts(params, params.rounds, "rounds")
     models = {judge.model for judge in params.judges if isinstance(judge, ModelJudge)}
-    if params.verify:
+    if params.preset == "faithful":
         return found
     if not models:
         return [*found, "no model judges its rounds, only rules; the paper's fusion has several model judges"]
@@ -427,28 +486,22 @@ def notes(params: Params) -> list[str]:
     return found
 
 
-def unchecked(params: Params) -> list[str]:
-    """Return the warnings to show if no later step checks the answers."""
-    judged = params.rule == "rounds" or (params.rule == "pick" and params.by == "judge")
-    if not judged or params.min_score is not None or params.verify:
-        return []
-    return ["a text that its judges score 0 can be picked: set `min_score`, or add a check_answer step after it"]
-
-
 def checks(params: Params) -> bool:
     """Whether the step rejects wrong answers."""
-    return params.verify is not None
+    return params.verify is not None or params.check is not None
 
 
 def advice(params: Params, outcomes: Iterable[Outcome]) -> str | None:
-    """Return a note after the run if texts were delivered against their judges, or prose was judged by one word."""
-    rows = [each for each in outcomes if each.example and each.scores.get("chosen") is not None]
-    notes = []
-    if zeros := sum(each.scores["mean"] == 0 for each in rows):
-        notes.append(f"{zeros:,} of {len(rows):,} chosen texts have a score of 0")
-    compares = params.rule == "rounds" and any(judge in AGREEING for judge in params.judges)
-    if compares and not (params.verify or {"check", "of"} & params.model_fields_set):
-        prose = sum(forms.find_form(each.example.answer) == "prose" for each in rows if each.example)
-        notes += ["its judge compares last words, which say little about prose"] * (prose > len(rows) / 2)
-    cure = "`verify: {}` checks each round against the reference" if params.rule == "rounds" else "set `min_score`"
-    return f"{', and '.join(notes)}; {cure}" if notes else None
+    """Return a note after the run if most rows fell back for claims that `allow` would permit, or could not be read."""
+    if params.verify is None:
+        return None
+    reasons, changes = Counter[str](), Counter[str]()
+    for outcome in outcomes:
+        reasons[outcome.reason] += 1
+        if outcome.action == "fell_back" and "doubt" in outcome.scores:
+            changes[outcome.scores["doubt"]["change"]] += 1
+    rows = reasons.total() - reasons["fell_back_earlier"]
+    notes = suggest_allow(params.verify, changes, rows, "verify: {{allow: [{}]}}")
+    if unread := reasons["unchecked"]:
+        notes.append(f"{unread:,} rows not in English fell back unchecked; `verify: {{judge: NAME}}` reads them")
+    return "; ".join(notes) or None

@@ -17,7 +17,6 @@ from refinery.errors import RowError
 from refinery.models.replies import said
 from refinery.ops._context import Context
 from refinery.ops._row import (
-    WRITER_CHANGES,
     WriterParams,
     conversation,
     give_up,
@@ -31,7 +30,6 @@ from refinery.params import Template
 from refinery.records import UNFINISHED, Example, Message, Outcome
 
 VERSION = 2
-CHANGES = {2: WRITER_CHANGES}
 
 OWN_FIELDS = ("question", "answer", "response", "candidates", "id")
 

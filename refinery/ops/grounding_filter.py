@@ -1,4 +1,4 @@
-"""Keep a rewrite only if it brings no facts of its own: no number and no name that prompt and reference lack.
+"""Keep a rewrite only if it has the reference's names, numbers and negation, and no number or name of its own.
 
 A model that is shown the answer "Beirut" may write "killed in Beirut on December 24, 1858". That contains the
 reference and lies close to it, so check_answer and semantic_filter pass it, and training would teach the date.
@@ -22,11 +22,6 @@ from refinery.text.stems import stem_word
 from refinery.text.words import words
 
 VERSION = 4
-CHANGES = {
-    2: "numbers are read however they are written",
-    3: "words are compared by their stems, not by three letters",
-    4: 'a heading such as "Final Answer" is no name',
-}
 THRESHOLDS = {"max_new_words": Threshold("$.new_words", "new_words")}
 
 _JOINING = list_words("articles", "auxiliaries", "prepositions", "directions") | {"it", "its", "and", "s"}
@@ -38,7 +33,7 @@ class Params(RowParams):
     """How many different words may be new, apart from English articles, auxiliaries and prepositions. Words count as
     equal if they have one stem (die, died). null allows any number."""
     fallback: Fallback = "answer"
-    keeps: tuple[Literal["names", "numbers", "negation"], ...] = ()
+    keeps: tuple[Literal["names", "numbers", "negation"], ...] = ("names", "numbers", "negation")
     """What of the reference a rewrite must also keep. negation, in English: an opening yes or no, and whether anything
     is denied."""
 
@@ -68,6 +63,11 @@ async def apply(example: Example, params: Params, ctx: Context) -> Outcome:
 
     scores: dict[str, Any] = {"new_words": new_words}
     return sift(example, list(map(find_reason, candidates, new_words, strict=True)), scores, params.fallback)
+
+
+def checks(params: Params) -> bool:
+    """Whether the step rejects wrong answers."""
+    return bool(params.keeps)
 
 
 def _find_lost(text: str, example: Example, params: Params) -> str | None:

@@ -7,6 +7,7 @@ answer that reaches the token limit is kept, and is trained without an end token
 """
 
 from dataclasses import replace
+from typing import TYPE_CHECKING, Any
 
 from pydantic import Field
 
@@ -17,10 +18,13 @@ from refinery.models.replies import without_thinking
 from refinery.ops._context import Context
 from refinery.ops._draw import uniform
 from refinery.ops._row import Fallback, RowParams, give_up, settle
-from refinery.params import EncoderName, ModelName
+from refinery.params import EncoderName, ModelName, auto
 from refinery.records import UNFINISHED, Example, Message, Outcome
 from refinery.text.numbers import all_numbers
 from refinery.text.words import copied, repeated, words
+
+if TYPE_CHECKING:
+    from refinery.spec.auto.survey import Survey
 
 VERSION = 1
 VARIABLES: tuple[str, ...] = ()
@@ -38,8 +42,12 @@ class Params(RowParams):
     """What an answer must show. If an example opens with one of its words, the model's answer is begun so too."""
     min_cosine: float = Field(0.75, ge=-1, le=1)
     """Between the answers with and without the exchanges."""
-    encoder: EncoderName = "all-MiniLM-L6-v2"
+    encoder: EncoderName = auto("all-MiniLM-L6-v2")
+    """auto: by the language of the prompts."""
     max_tokens: int = Field(96, ge=1)
+
+    def choose_auto(self, rows: Survey) -> dict[str, Any]:
+        return {"encoder": rows.question_encoder}
 
 
 async def apply(example: Example, params: Params, ctx: Context) -> Outcome:

@@ -14,13 +14,12 @@ from pydantic import Field, model_validator
 from refinery.checks.grades import parse_rubric
 from refinery.errors import RowError
 from refinery.ops._context import Context
-from refinery.ops._row import JUDGE_CHANGES, Fallback, Judgements, RowParams, Threshold, give_up, settle, unable
+from refinery.ops._row import Fallback, Judgements, RowParams, Threshold, give_up, settle, unable
 from refinery.params import ModelName, Template
 from refinery.records import Example, Outcome
 from refinery.templates import render
 
 VERSION = 3
-CHANGES = {3: JUDGE_CHANGES}
 VARIABLES = ("candidate", "rubric", "low", "high")
 """`candidate` is the text to grade, `rubric` the criteria with what they mean, `low` and `high` the scale's ends."""
 THRESHOLDS = {"min_score": Threshold("$.texts[*].mean", unknown_passes=False)}

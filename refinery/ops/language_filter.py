@@ -13,18 +13,23 @@ from typing import Annotated, Any, Literal
 
 from pydantic import AfterValidator, Field, model_validator
 
+from refinery.checks.language import is_english
 from refinery.ops._context import Context
 from refinery.ops._row import Fallback, RowParams, candidates_of, sift
 from refinery.records import Example, Outcome, is_question
+from refinery.text.words import words
 from refinery.versions import needed_by
 
 VERSION = 2
-CHANGES = {2: "the language of a short last question is that of the earlier ones"}
 THRESHOLDS = {
     "min_confidence": "the language of a text below it is not stored",
     "min_letters": "how many letters a text has is not stored",
 }
 
+SURE_LANGUAGE = 0.8
+"""Below this confidence a short text may be taken for one in a related language."""
+TELLING_WORDS = 8
+"""A shorter English text may lack all the words that `is_english` counts."""
 NO_LANGUAGE = "zxx"
 """What the library calls code, numbers and the like."""
 
@@ -106,6 +111,19 @@ def _reason(language: str | None, wanted: tuple[str, ...] | None, params: Params
     if language is None or wanted is None:
         return None if params.unknown == "keep" else "unknown_language"
     return None if language in wanted else "wrong_language"
+
+
+def changes_language(text: str, reference: str) -> bool:
+    """Whether a text is surely in another language than its reference. Without py3langid, only English is told from
+    the rest."""
+    said, given = words(text), words(reference)
+    if 2 * sum(word in given for word in said) >= len(said):  # most rewrites, so the library is seldom loaded
+        return False
+    if find_spec("py3langid") is None:
+        return min(len(said), len(given)) >= TELLING_WORDS and is_english([text]) != is_english([reference])
+    params = Params(same_as="answer", min_confidence=SURE_LANGUAGE)
+    languages = {recognise(each, params)[0] for each in (text, reference)}
+    return len(languages - {None}) == 2
 
 
 def recognise(text: str, params: Params) -> tuple[str | None, float | None]:

@@ -24,21 +24,16 @@ from refinery.records import Example, Outcome
 from refinery.templates import render
 from refinery.text.words import copied, repeated, rouge_l, words
 
-VERSION = 9
-CHANGES = {
-    3: "raw rows do not excuse themselves, and earlier turns count as given",
-    4: "`refusals` knows more wordings, and reads through Markdown",
-    5: "`mere_copies` sees through hyphens and mended typos",
-    6: "`mere_copies` counts no word that is only spelt otherwise, nor what is appended to a copy",
-    7: "`mere_copies` refuses one swapped phrase, and added articles",
-    9: "`mere_copies` sets aside only an option that is announced in full words",
-}
+VERSION = 10
 THRESHOLDS = {
     "min_rouge_l": Threshold("$.rouge_l", "rouge_low"),
     "max_rouge_l": Threshold("$.rouge_l", "rouge_high"),
     "max_copied": Threshold("$.copied_4", "copied"),
     "max_repetition": Threshold("$.rep_4", "repetitive"),
 }
+PHRASE_RULES = ("banned", "banned_starts", "banned_patterns", "required", "required_patterns")
+OVERLAP_BOUNDS = ("min_rouge_l", "max_rouge_l", "max_copied")
+BOUNDS = (*OVERLAP_BOUNDS, "max_repetition")
 
 
 class Params(RowParams):
@@ -56,11 +51,13 @@ class Params(RowParams):
     """Allows a banned phrase, start or pattern that the question or the reference also contains, since it is their
     subject, and a refusal if the reference refuses too. With false there are no exceptions; that is the default
     on rows that no step has rewritten."""
-    refusals: bool = False
-    """true refuses texts that open with "I'm sorry, but I can't" and the like."""
-    mere_copies: bool = False
-    """true refuses the reference with a word or two changed (ROUGE-L over 0.9), with little new but articles, or
-    whole with words before or after it. Spelling and how an option is announced do not count."""
+    refusals: bool = True
+    """Refuses texts that open with "I'm sorry, but I can't" and the like. On rows that no step has rewritten, that is
+    the default only if the step has no other rule."""
+    mere_copies: bool = True
+    """Refuses the reference with a word or two changed (ROUGE-L over 0.9), with little new but articles, or
+    whole with words before or after it. Spelling and how an option is announced do not count. Off by default on
+    rows that no step has rewritten, and beside a bound of the step's own on the overlap."""
     against: Template = "{{ answer }}"
     """What ROUGE-L and copying are measured against."""
     min_rouge_l: float | None = Field(None, ge=0, le=1)
@@ -77,13 +74,23 @@ class Params(RowParams):
     def bans(self) -> bool:
         return bool(self.banned or self.banned_starts or self.banned_patterns or self.refusals)
 
+    @model_validator(mode="before")
+    @classmethod
+    def _own_bound(cls, data: Any) -> Any:
+        if isinstance(data, dict) and any(data.get(name) is not None for name in OVERLAP_BOUNDS):
+            return {"mere_copies": False, **data}
+        return data
+
+    @property
+    def has_own_rule(self) -> bool:
+        has_bound = any(getattr(self, name) is not None for name in BOUNDS)
+        return has_bound or any(getattr(self, name) for name in PHRASE_RULES)
+
     @model_validator(mode="after")
     def _asks_something(self) -> Params:
-        banning = ("banned", "banned_starts", "banned_patterns", "refusals", "mere_copies")
-        rules = (*banning, "required", "required_patterns")
-        bounds = ("min_rouge_l", "max_rouge_l", "max_copied", "max_repetition")
-        if not any(getattr(self, name) for name in rules) and all(getattr(self, name) is None for name in bounds):
-            raise ValueError(f"no rule is given: set at least one of {', '.join((*rules, *bounds))}")
+        if not (self.has_own_rule or self.refusals or self.mere_copies):
+            rules = ", ".join(("refusals", "mere_copies", *PHRASE_RULES, *BOUNDS))
+            raise ValueError(f"no rule is given: set at least one of {rules}")
         alone = self.min_rouge_l is None and self.max_rouge_l is None and self.max_copied is None
         self.refuse_unused(alone, "without min_rouge_l, max_rouge_l or max_copied", "against")
         self.refuse_unused(not self.bans, "where nothing is banned", "unless_given")
@@ -119,12 +126,14 @@ async def apply(example: Example, params: Params, ctx: Context) -> Outcome:
 
 
 def raw_defaults(params: Params) -> dict[str, Any]:
-    """A raw row's reference is its text, and would excuse whatever is in it."""
-    return {"unless_given": False} if params.bans else {}
-
-
-def version(params: Params) -> int:
-    return VERSION if params.mere_copies else 4
+    """A raw row's reference is its text: the row is a copy of it, and would excuse whatever is in it. A refusal may be
+    what the row teaches."""
+    defaults = {"mere_copies": False}
+    if "refusals" not in params.model_fields_set:
+        defaults["refusals"] = not params.has_own_rule
+    if params.model_copy(update=defaults).bans:
+        defaults["unless_given"] = False
+    return defaults
 
 
 def libraries(params: Params) -> list[str]:

@@ -6,6 +6,7 @@ step that declines covers nothing.
 
 from collections.abc import Iterable, Sequence
 from dataclasses import replace
+from typing import Any
 
 from pydantic import Field
 
@@ -13,7 +14,7 @@ from refinery.checks.manner import is_declining
 from refinery.ops._context import Context
 from refinery.ops._table import Table, TableParams, changed, dropped
 from refinery.ops._vectors import nearest
-from refinery.params import EncoderName
+from refinery.params import EncoderName, auto
 from refinery.records import Outcome
 
 VERSION = 1
@@ -27,7 +28,11 @@ class Params(TableParams):
     """They become the prompts' answers, in turn."""
     max_cosine: float = Field(0.45, ge=-1, le=1)
     """A prompt that is nearer than this to a row's question is on its topic."""
-    encoder: EncoderName = "all-MiniLM-L6-v2"
+    encoder: EncoderName = auto("all-MiniLM-L6-v2")
+    """auto: by the language of the prompts."""
+
+    def choose_auto(self, rows: Any) -> dict[str, Any]:
+        return {"encoder": rows.question_encoder}
 
 
 async def apply_all(tables: Sequence[Table], params: Params, ctx: Context) -> Iterable[Outcome]:

@@ -14,7 +14,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Any, Literal
 
-from pydantic import Field
+from pydantic import Field, model_validator
 
 from refinery.checks.faithfulness import split_statements
 from refinery.checks.formats import parse_json
@@ -22,15 +22,14 @@ from refinery.errors import RowError
 from refinery.models.interface import Reply
 from refinery.models.replies import without_thinking
 from refinery.ops._context import Context, settled
-from refinery.ops._row import sampling
+from refinery.ops._row import sampling, with_preset
 from refinery.ops._table import Table, TableParams, created, derived_id, dropped, kept
 from refinery.params import ModelName, Template
 from refinery.records import Example, Message, Outcome
 from refinery.templates import render
 from refinery.text.words import words
 
-VERSION = 2
-CHANGES = {2: "a reply is not cut at a tag that it mentions"}
+VERSION = 3
 VARIABLES = ("article", "n", "kind", "task", "form")
 """`article` is the text, `n` how many pairs, `kind` direct or indirect, `task` the instruction for that kind, `form`
 the output format."""
@@ -57,9 +56,17 @@ Read this text:
 {{ article }}
 
 Write {{ n }} questions about it, each with its answer. {{ task }} Every question must make sense to someone who does \
-not have the text: name what it is about, and do not speak of "the text" or "the article". Answer in full sentences.
+not have the text: name what it is about, and do not speak of "the text" or "the article". Answer in full sentences. \
+Write in the language of the text.
 
 {{ form }}"""
+PRESETS: dict[str, dict[str, Any]] = {
+    "uncovered": {
+        "prompt": PROMPT.replace("{{ article }}", "{{ text }}\n\nAsk only about this part of it:\n\n{{ article }}"),
+        "text": "{{ uncovered }}",
+        "kinds": ("direct",),
+    },
+}
 SCHEMA = {
     "type": "object",
     "properties": {
@@ -79,15 +86,16 @@ SCHEMA = {
 
 
 class Params(TableParams):
+    preset: Literal["uncovered"] | None = None
+    """uncovered, after the operation of that name: direct questions about the sentences that it found, with their whole
+    passage in view. Keys that are set explicitly override it."""
     model: ModelName = "self"
     text: Template = "{{ text if text is defined and text else answer }}"
     """The article: a column, or the row's answer if there is no column `text`."""
     kinds: tuple[Kind, ...] = Field(("direct", "indirect"), min_length=1)
     """Each kind gets its own request."""
-    n: int = Field(3, ge=1, le=50)
-    """Pairs requested per kind."""
-    fit_n: bool = False
-    """Ask for no more direct pairs than the article has sentences, and for a third as many indirect ones."""
+    n: int = Field(10, ge=1, le=50)
+    """Direct pairs requested, but no more than the article has sentences; and a third as many indirect ones."""
     prompt: Template = PROMPT
     form: Literal["json", "lines"] = "json"
     """json falls back to lines if a reply is not JSON; lines asks for lines from the start."""
@@ -99,6 +107,11 @@ class Params(TableParams):
     max_tokens: int = Field(1024, ge=1)
     keep_articles: bool = False
     """Pass the articles on along with their questions."""
+
+    @model_validator(mode="before")
+    @classmethod
+    def _preset(cls, data: Any) -> Any:
+        return with_preset(data, PRESETS)
 
 
 @dataclass(slots=True)
@@ -116,7 +129,7 @@ def most_rows(params: Params, rows: int) -> int:
 
 def _count_pairs(params: Params, kind: Kind, sentences: int) -> int:
     fitting = min(params.n, sentences) // (3 if kind == "indirect" else 1)
-    return max(1, fitting) if params.fit_n else params.n
+    return max(1, fitting)
 
 
 async def apply_all(tables: Sequence[Table], params: Params, ctx: Context) -> Iterable[Outcome]:
@@ -181,7 +194,7 @@ async def _expand(example: Example, params: Params, ctx: Context) -> _Found:
     article = render(params.text, example.fields())
     if not article.strip():
         raise RowError("empty_article")
-    sentences = len(split_statements(article)) if params.fit_n else 0
+    sentences = len(split_statements(article))
     counts = {kind: _count_pairs(params, kind, sentences) for kind in params.kinds}
     replies = await settled(_ask(example, article, kind, counts[kind], params, ctx) for kind in params.kinds)
     failures = [reply for reply in replies if isinstance(reply, RowError)]

@@ -15,13 +15,14 @@ from collections import defaultdict
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, replace
 from functools import cache
+from typing import TYPE_CHECKING, Any
 
 import numpy as np
 from pydantic import Field
 
 from refinery.ops._context import Context
 from refinery.ops._table import Table, TableParams, dropped, kept
-from refinery.params import EncoderName
+from refinery.params import EncoderName, auto
 from refinery.records import Example, Outcome
 from refinery.text import names
 from refinery.text.grammar import list_words
@@ -29,6 +30,9 @@ from refinery.text.negation import is_negated
 from refinery.text.numbers import with_digits
 from refinery.text.stems import read_stems, stem_word
 from refinery.text.words import words
+
+if TYPE_CHECKING:
+    from refinery.spec.auto.survey import Survey
 
 VERSION = 1
 READS = (1, None)
@@ -43,7 +47,14 @@ _JOINING = list_words("articles", "auxiliaries", "prepositions")
 class Params(TableParams):
     min_cosine: float | None = Field(0.85, gt=0, le=1)
     """From this cosine on two questions are alike; null finds only the same ones, without an encoder."""
-    encoder: EncoderName = "all-MiniLM-L6-v2"
+    encoder: EncoderName = auto("all-MiniLM-L6-v2")
+    """auto: all-MiniLM-L6-v2 for English, else a multilingual one."""
+
+    def choose_auto(self, rows: Survey) -> dict[str, Any]:
+        if self.min_cosine is None:
+            return {}
+        # of documents, the source's questions are only headings
+        return {"encoder": rows.encoder if rows.purpose == "documents" else rows.question_encoder}
 
 
 @dataclass(frozen=True)

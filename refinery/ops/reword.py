@@ -6,16 +6,19 @@ facts are seen equally often: where wordings are lacking, the question's content
 Dialogues and long prompts are only repeated.
 """
 
+import math
 import random
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from itertools import chain, cycle, islice
+from typing import TYPE_CHECKING, Any
 
 import numpy as np
 from pydantic import Field
 
 from refinery.checks.faithfulness import find_pointer
+from refinery.checks.language import is_english
 from refinery.errors import RowError
 from refinery.models.interface import Reply
 from refinery.models.replies import without_thinking
@@ -26,7 +29,7 @@ from refinery.ops._variants.intents import IntentMatch, match_intents
 from refinery.ops._variants.openings import find_openings
 from refinery.ops._variants.topics import Topics
 from refinery.ops._variants.variants import make_variants
-from refinery.params import EncoderName, ModelName, Template
+from refinery.params import EncoderName, ModelName, Template, auto
 from refinery.records import UNFINISHED, Example, Message, Outcome, replace_question
 from refinery.templates import render
 from refinery.text.grammar import FUNCTION_WORDS
@@ -34,19 +37,17 @@ from refinery.text.markdown import strip_list_marks
 from refinery.text.numbers import all_numbers
 from refinery.text.words import estimate_words, words
 
+if TYPE_CHECKING:
+    from refinery.spec.auto.survey import Survey
+
 VERSION = 7
-CHANGES = {
-    2: "variants also use words that are near the whole row",
-    3: "variants have words of other rows in them, and most only the start of their answer",
-    4: "variants are shipped wordings of the same question, or its key words in the sentences of other questions",
-    5: "a row with few words of its own gets more key words",
-    6: "prepositions and pronouns are no key words, and key words take turns by their stems",
-    7: "a wording that two rows have is not held out, and none may point at a text",
-}
 THRESHOLDS = dict.fromkeys(
     ["min_cosine", "min_test_cosine", "min_intent_cosine"], "wordings that were refused are only counted"
 )
 MAX_WORDS = 40
+VARIANTS = 60
+WORDING_TOKENS = 96
+"""For a question whose length is not known beforehand."""
 SAME = 0.75
 """Two wordings that share this much of their words (Jaccard) are one, for a test."""
 MIN_TESTED = 0.5
@@ -87,27 +88,31 @@ class Params(TableParams):
     model: ModelName = "self"
     n: int = Field(8, ge=1, le=64)
     """Further training rows for each row."""
-    fill: bool = True
-    """false: a row gets only its usable wordings, and nothing in place of those that are lacking."""
-    questions_only: bool = False
-    """true: if the question has a question mark, so must its wordings. A small model may state the answer instead."""
-    variants: int = Field(0, ge=0, le=64)
+    fill: bool = auto(True)
+    """false: a row gets only its usable wordings, and nothing in place of those that are lacking. auto: false for
+    questions that were written from documents."""
+    questions_only: bool = auto(False)
+    """true: if the question has a question mark, so must its wordings. A small model may state the answer instead.
+    auto: true for questions that were written from documents."""
+    variants: int = auto(0, ge=0, le=64)
     """Further rows beyond `n`, for English questions, that need no writer. If the question is one that many FAQs
     share, up to half are shipped wordings of it. A tenth repeat the question. The others put the row's key words, or
     near ones from the encoder's vocabulary, into the sentences of other questions; few of those are good English. Three
     in four get only the start of their answer, marked as unfinished: up to the word after the first that sets it apart
-    from the other answers."""
+    from the other answers. auto: 60 for an English FAQ, else 0."""
     samples: int = Field(16, ge=1, le=128)
     """Wordings that are written for each row."""
     prompt: Template = PROMPT
-    guided: bool = False
+    guided: bool = auto(False)
     """Use built-in English prompts that begin the model's reply, in place of `prompt`. A small model would answer the
-    question otherwise."""
-    hold_out: bool = False
+    question otherwise. auto: for English questions and a local model, unless `prompt` is set."""
+    hold_out: bool = auto(False)
     """Put one wording of each row into the test split, and train on none that is much the same. It is a shipped one
     if `variants` finds the question among the common ones, else the written one with the fewest of the question's
-    words. Nothing is held out unless half of the rows have one."""
-    encoder: EncoderName = "all-MiniLM-L6-v2"
+    words. Nothing is held out unless half of the rows have one. auto: if the rows teach facts, and have no other
+    test."""
+    encoder: EncoderName = auto("all-MiniLM-L6-v2")
+    """auto: all-MiniLM-L6-v2 for English, else a multilingual one."""
     min_cosine: float = Field(0.5, ge=-1, le=1)
     """Between a wording and its question."""
     min_test_cosine: float = Field(0.7, ge=-1, le=1)
@@ -118,7 +123,29 @@ class Params(TableParams):
     temperature: float = Field(0.9, ge=0)
     top_p: float = Field(0.95, gt=0, le=1)
     top_k: int = Field(0, ge=0)
-    max_tokens: int = Field(64, ge=1)
+    max_tokens: int = auto(64, ge=1)
+    """auto: by the longest question, or 1,024 for a server."""
+
+    def choose_auto(self, rows: Survey) -> dict[str, Any]:
+        if rows.purpose == "documents":  # the questions do not exist yet
+            return {"fill": False, "questions_only": True, "max_tokens": WORDING_TOKENS, "encoder": rows.encoder}
+        questions = [row.question for row in rows.scan.sample if can_reword(row)]
+        are_english = is_english(questions)
+        writer = rows.models.get(self.model)
+        is_served = writer is not None and writer.backend == "openai"
+        guided = self.guided
+        if "guided" in self.list_open_keys():
+            guided = are_english and not is_served and "prompt" not in self.model_fields_set
+        tokens = (2 if guided else 6) * max(map(estimate_words, questions), default=0)
+        # a short fact hangs on a name, which no near word can stand for
+        is_faq = rows.aim.name == "knowledge" and rows.kind != "facts" and not rows.is_lab_model
+        return {
+            "variants": VARIANTS if is_faq and are_english else 0,
+            "guided": guided,
+            "hold_out": rows.aim.has_facts and not rows.has_other_test,
+            "encoder": rows.question_encoder,
+            "max_tokens": 1024 if is_served else max(24, 8 * math.ceil(tokens / 8)),
+        }
 
 
 @dataclass(frozen=True)

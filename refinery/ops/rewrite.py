@@ -5,12 +5,19 @@
 With the original model as the writer, the texts are close to its own distribution, so training on them changes it less.
 The reference keeps them correct, which the model alone might not be. Lexical leaks ("the reference answer says ...")
 are refused by a list of phrases, following the acceptance rules of self-distillation (Yang et al., 2024).
-Unless `banned` replaces that list, a text that speaks to the reference in other words ("I agree") is refused too.
+Unless `banned` replaces that list, a text that speaks to the reference in other words ("I agree") is refused too. So
+is a refusal, unless the reference is one. Whether the facts stayed is for a later step: faithfulness_filter, or fuse.
 
 `preset` selects a prompting method. It sets the prompt, the banned phrases, and the paper's system prompt,
-prefill and temperature; a key that is set explicitly overrides it. All wording is ours.
+prefill and temperature; a key that is set explicitly overrides it. All wording is ours. The papers' presets rewrite
+every row, without a trial.
 
-    faithful         ours, for prose: a paraphrase after four examples, so that a writer adds and drops less
+    closer           the default: a paraphrase after four examples, so that a writer adds and drops less; two samples
+    faithful         the same, but lists become sentences, which needs `keeps_layout: []` in a later check; one sample
+    mend             spelling, grammar and punctuation are corrected, greedily
+    shorten          about half the length, which needs `allow: [dropped]` in a later check
+    sentence         a reference of a few words becomes one sentence
+    worked           a calculation is solved again, step by step, with the reference in view
     constrained      ours, for English prose: decoded under `word_encoder`, so that no content word is lost or moved
     raft             RAFT (arXiv:2606.00147) Eq 1; its prompt is not public
     sdft2024_using   self-distillation (arXiv:2402.13669) of instruction data: the reference as a guide
@@ -56,7 +63,8 @@ from pydantic import Field, model_validator
 
 from refinery.checks import agrees, forms, language, programs
 from refinery.checks.copies import is_mere_copy
-from refinery.checks.faithfulness import Texts, restore_choice
+from refinery.checks.faithfulness import Leeway, Texts, find_changed_layout, read_texts, restore_choice
+from refinery.checks.refusals import declines
 from refinery.checks.worked.closing import restore_form
 from refinery.checks.worked.review import has_own_reasoning, read_result
 from refinery.errors import RowError
@@ -67,8 +75,6 @@ from refinery.ops import _constrained
 from refinery.ops._context import Context
 from refinery.ops._copy_edit import write_copy_edit
 from refinery.ops._row import (
-    LEAK_CHANGES,
-    WRITER_CHANGES,
     WriterParams,
     conversation,
     give_up,
@@ -80,13 +86,13 @@ from refinery.ops._row import (
 )
 from refinery.ops._table import Table
 from refinery.ops._trial import Trial, run_trial
+from refinery.ops.language_filter import changes_language
 from refinery.params import EncoderName, Template
 from refinery.records import Example, Outcome
 from refinery.text.markdown import CODE
 from refinery.text.words import count
 
-VERSION = 3
-CHANGES = {2: WRITER_CHANGES, 3: LEAK_CHANGES}
+VERSION = 4 + SEARCH_VERSION
 SHORT_WORDS = 30
 
 PROMPT = """\
@@ -161,6 +167,46 @@ FAITHFUL_IN_LAYOUT = _FAITHFUL.substitute(
     items=":\n- a pair of boots\n- 2 litres of water to drink\n- a map",
 )
 FAITHFUL_BANNED = ("the notes", "paraphrase")
+
+TASK = """\
+A text answers this question, which you neither repeat nor answer yourself:
+{{{{ question }}}}
+
+The text:
+{{{{ answer }}}}
+
+{task}
+Reply with the new text only."""
+"""For `str.format`. The task comes last, where a small model heeds it."""
+LAYOUT = "\nLists, tables and code keep their layout, and so does a last line with a result, a source or a signature."
+MEND = TASK.format(
+    task="Correct the spelling, grammar and punctuation of the text. Change nothing else:\nkeep its words, its "
+    f"language and every name and number. If it has no mistake, repeat it.{LAYOUT}"
+)
+SHORTEN = TASK.format(
+    task="Shorten the text to about half its length, in its own language.\nKeep what answers the question, "
+    f"with its conditions, names and numbers; leave out filler and side remarks. Add nothing.{LAYOUT}"
+)
+
+SENTENCE = "Context: {{ question }} {{ answer }}.\n\nUsing the context, answer in one full sentence: {{ question }}"
+"""For short references, which small models answer with chatter under a longer prompt."""
+
+WORKED = """\
+Below are a problem and a solution to it that is known to be right.
+
+Problem:
+{{ question }}
+
+Known solution:
+{{ answer }}
+
+Now solve the problem yourself, step by step and in its language. Write out every calculation, and end with the same \
+result. Write as if you had not been shown a solution."""
+WORKED_BANNED = (
+    *BANNED,
+    *(f"{word} solution" for word in ("known", "given", "provided", "reference", "above")),
+    *("solution provided", "solution given", "solution above", "been shown a"),
+)
 
 SDFT_USING = """\
 Here are an instruction and an answer to it that is right. Let the answer guide you, and write a response of your own.
@@ -249,9 +295,19 @@ DART_BANNED = (
     "the student",
 )
 
-_SDFT = {"banned": SDFT_BANNED, "banned_starts": ("your turn",)}
+_FAITHFUL_KEYS = {"temperature": 0.5, "banned": (*BANNED, *FAITHFUL_BANNED)}
+_EVERY_ROW = {"only_prose": False, "trial": None}
+_AS_WRITTEN = {**_EVERY_ROW, "keep_option": False, "keep_form": False}
+_SDFT = {"banned": SDFT_BANNED, "banned_starts": ("your turn",), **_AS_WRITTEN}
 PRESETS: dict[str, dict[str, Any]] = {
-    "raft": {},
+    "closer": {"prompt": FAITHFUL_IN_LAYOUT, **_FAITHFUL_KEYS, "samples": 2},
+    "faithful": {"prompt": FAITHFUL, **_FAITHFUL_KEYS},
+    "mend": {"prompt": MEND, **_FAITHFUL_KEYS, "temperature": 0.0},
+    "shorten": {"prompt": SHORTEN, **_FAITHFUL_KEYS, "samples": 2},
+    "sentence": {"prompt": SENTENCE},
+    "worked": {"prompt": WORKED, "banned": WORKED_BANNED},
+    "constrained": {"prompt": _constrained.PROMPT, "temperature": 0.0, "word_encoder": encoder.DEFAULT},
+    "raft": {"prompt": PROMPT, **_AS_WRITTEN},
     "sdft2024_using": {"prompt": SDFT_USING, **_SDFT},
     "sdft2024_refer": {"prompt": SDFT_REFER, **_SDFT},
     "sdft2024_gsm8k": {
@@ -265,49 +321,41 @@ PRESETS: dict[str, dict[str, Any]] = {
         "temperature": 0.0,
         "top_p": 1.0,
         "banned": (*BANNED, "existing solution", "given solution", "provided solution", "original solution"),
+        **_EVERY_ROW,
     },
-    "paraphrase": {"prompt": PARAPHRASE},
-    "dart": {"prompt": DART, "samples": 4, "temperature": 0.7, "top_p": 1.0, "banned": DART_BANNED},
-    "faithful": {
-        "prompt": FAITHFUL,
-        "temperature": 0.5,
-        "banned": (*BANNED, *FAITHFUL_BANNED),
-        "keep_option": True,
-    },
-    "constrained": {"prompt": _constrained.PROMPT, "temperature": 0.0, "word_encoder": encoder.DEFAULT},
+    "paraphrase": {"prompt": PARAPHRASE, **_EVERY_ROW},
+    "dart": {"prompt": DART, "samples": 4, "top_p": 1.0, "banned": DART_BANNED, **_EVERY_ROW},
 }
+Preset = Literal[
+    "closer", "faithful", "mend", "shorten", "sentence", "worked", "constrained",
+    "raft", "sdft2024_using", "sdft2024_refer", "sdft2024_gsm8k", "agent", "paraphrase", "dart",
+]  # fmt: skip
+UNFIT = ("refusal", "wrong_language", "changed_layout")
+"""Reasons for which a text is rejected as a filter would reject it: they are no failures of the step."""
 
 
 class Params(WriterParams):
-    preset: Literal[
-        "raft",
-        "sdft2024_using",
-        "sdft2024_refer",
-        "sdft2024_gsm8k",
-        "agent",
-        "paraphrase",
-        "dart",
-        "faithful",
-        "constrained",
-    ] = "raft"
-    """A prompting method; keys that are set explicitly override it."""
-    prompt: Template = PROMPT
+    preset: Preset | None = None
+    """A prompting method; keys that are set explicitly override it. Default: closer, unless the step has its own
+    `prompt`."""
+    prompt: Template = FAITHFUL_IN_LAYOUT
     banned: tuple[str, ...] = BANNED
     samples: int = Field(1, ge=1, le=64)
     """Candidates for each row, with sample indices 0 to samples - 1. The usable ones become `candidates`."""
-    only_prose: bool = False
-    """A row keeps its answer, as not_prose, if that holds reasoning, tags, code, a call or JSON, or is a
-    translation."""
-    around_code: bool = False
-    """With only_prose, prose with some code in backticks or a fence is rewritten too. `keeps_layout` of
-    `faithfulness_filter` then checks that the code has stayed."""
-    keep_option: bool = False
+    only_prose: bool = True
+    """A row keeps its answer, as not_prose, if that holds reasoning, tags, a call or JSON, is mostly code, or is a
+    translation. Code in backticks or a fence must stay as it is."""
+    keep_language: bool = True
+    """A text in another language than its reference is refused. By default not if `prompt` asks for a translation or
+    names a language. Without the extra `checks`, only English is told from other languages."""
+    keep_option: bool = True
     """If the question has lettered options and a text names none, the reference's goes before it: "B. Holly."."""
-    keep_form: bool = False
+    keep_form: bool = True
     """A text that ends in the reference's number gets its closing "#### 72", box or tags."""
-    trial: Trial | None = None
-    """Rewrite 16 rows first. If hardly any rewrite is usable, no more are requested, and every row keeps its answer as
-    trial_failed."""
+    trial: Trial | None = Trial()
+    """Rewrite 16 rows first. If hardly any rewrite passes the filters that follow, no more are requested, and every row
+    keeps its answer as trial_failed. By default there is a trial if a filter follows and the source has over 100 rows;
+    null turns it off."""
     copy_edit: bool = False
     """One more candidate, after the samples: under a built-in prompt the writer mends the reference's spelling and
     grammar and makes full sentences of it, greedily."""
@@ -322,7 +370,11 @@ class Params(WriterParams):
     @model_validator(mode="before")
     @classmethod
     def _preset(cls, data: Any) -> Any:
-        return with_preset(data, PRESETS, "raft")
+        if not isinstance(data, dict):
+            return data
+        if language.may_change_language(f"{data.get('system')}\n{data.get('prompt')}"):
+            data = {"keep_language": False, **data}
+        return with_preset(data, PRESETS, "constrained" if data.get("word_encoder") else "closer")
 
     @model_validator(mode="after")
     def _used_by_search(self) -> Params:
@@ -332,11 +384,6 @@ class Params(WriterParams):
     @property
     def refuses_leaks(self) -> bool:
         return set(BANNED) <= set(self.banned)
-
-
-def version(params: Params) -> int:
-    own = (VERSION if params.refuses_leaks else 2) + 2 * params.only_prose  # it once let reasoning be replaced
-    return own + (params.trial.version if params.trial else 0) + (SEARCH_VERSION if params.word_encoder else 0)
 
 
 def needs_all(params: Params) -> bool:
@@ -351,13 +398,16 @@ async def prepare(tables: Sequence[Table], params: Params, ctx: Context) -> str 
 
 
 def _keeps_wording(example: Example, params: Params) -> bool:
+    answer = example.answer
     if not params.only_prose:
         return False
-    unguarded = CODE.sub("it", example.answer) if params.around_code else example.answer
-    has_code = programs.holds_code(unguarded) or (params.around_code and _is_mostly_code(example.answer))
-    has_form = forms.find_form(example.answer) in ("calls", "json") or has_code
-    has_marks = has_own_reasoning(example.answer) if params.keep_form else may_hold_reasoning(example.answer)
-    return has_form or has_marks or language.asks_translation(example.question)
+    if forms.find_form(answer) in ("calls", "json") or language.asks_translation(example.question):
+        return True
+    if _is_mostly_code(answer) or programs.holds_code(CODE.sub("it", answer)):  # unmarked code cannot be guarded
+        return True
+    if params.keep_form and read_result(answer):  # tags around the result come back
+        return has_own_reasoning(answer)
+    return may_hold_reasoning(answer)
 
 
 def _is_mostly_code(answer: str) -> bool:
@@ -368,7 +418,8 @@ async def apply(example: Example, params: Params, ctx: Context) -> Outcome:
     """The first usable sample becomes the response, all usable ones the candidates.
 
     scores: `valid`, and `refused` with the count of each reason if samples were refused. If no sample is usable, the
-    row fails with the first sample's reason. A transient failure of any sample fails the row too: on retry the row gets
+    row fails with the first sample's reason, or falls back as refusal, wrong_language or changed_layout.
+    A transient failure of any sample fails the row too: on retry the row gets
     all its samples, the answered ones from the store.
     """
     if _keeps_wording(example, params):
@@ -384,11 +435,30 @@ async def _rewrite(example: Example, params: Params, ctx: Context) -> Outcome:
     edits = [await write_copy_edit(example, params, ctx)] if params.copy_edit else []
     constraint = await _constrained.constrain_answer(example, params.word_encoder, ctx) if params.word_encoder else None
     samples = await write_all(example, params, ctx, messages, range(params.samples), constraint=constraint) + edits
+    samples = [_refuse_unfit(example, sample, params) for sample in samples]
     if params.paraphrases and _is_short_and_copied(example, _list_usable(example, samples, params)):
         samples += await _write_paraphrases(example, params, ctx)
-    if not (texts := _list_usable(example, samples, params)):
-        raise next(sample for sample in samples if isinstance(sample, RowError))
-    return settle(example, texts[0], texts, {"valid": len(texts), "refused": refusals(samples)})
+    texts = _list_usable(example, samples, params)
+    scores = {"valid": len(texts), "refused": refusals(samples)}
+    if texts:
+        return settle(example, texts[0], texts, scores)
+    failure = next(sample for sample in samples if isinstance(sample, RowError))
+    if failure.reason not in UNFIT:
+        raise failure
+    return give_up(example, params.on_error, failure.reason, scores, failure.detail)
+
+
+def _refuse_unfit(example: Example, sample: str | RowError, params: Params) -> str | RowError:
+    if isinstance(sample, RowError):
+        return sample
+    texts = read_texts(example, sample)
+    if declines(texts.response) and not declines(texts.reference):
+        return RowError("refusal", sample[:80])
+    if params.keep_language and changes_language(texts.response, texts.reference):
+        return RowError("wrong_language", sample[:80])
+    if params.only_prose and find_changed_layout(texts, ["code"], Leeway(may_drop=params.preset == "shorten")):
+        return RowError("changed_layout", "code")
+    return sample
 
 
 def _is_short_and_copied(example: Example, texts: Sequence[str]) -> bool:
@@ -401,7 +471,7 @@ async def _write_paraphrases(example: Example, params: Params, ctx: Context) -> 
     free = params.model_copy(update=PRESETS["faithful"] | {"banned": banned})
     messages = conversation(example, free.prompt, free.system, example.fields())
     samples = await write_all(example, free, ctx, messages, range(params.samples, params.samples + params.paraphrases))
-    return [*_list_usable(example, samples, free), *(each for each in samples if isinstance(each, RowError))]
+    return [_refuse_unfit(example, sample, free) for sample in samples]
 
 
 def _list_usable(example: Example, samples: Sequence[str | RowError], params: Params) -> list[str]:
@@ -416,14 +486,30 @@ def _list_usable(example: Example, samples: Sequence[str | RowError], params: Pa
 
 
 def advice(params: Params, outcomes: Iterable[Outcome]) -> str | None:
-    """Return a note after the run if the trial failed, or if texts reached their limit."""
-    counts = Counter((each.reason, each.detail if each.reason == "trial_failed" else "") for each in outcomes)
-    if why := next((detail for _, detail in counts if detail), None):
-        cures = {"(cut_off": "raise `max_tokens`", "(judge_cut_off": "raise `judge_max_tokens`, here and in the filter"}
-        cure = next((cures[key] for key in cures if key in why), "name a stronger `model` or another `prompt`")
-        return f"{why}, so rewriting stopped and all rows keep their answers; to rewrite them, {cure}"
-    cut = counts["cut_off", ""]
-    return f"{cut:,} of {counts.total():,} rows used up `max_tokens` ({params.max_tokens:,}); raise it" if cut else None
+    """Return a note after the run if the trial failed, if texts reached their limit, or if most rows were left out."""
+    counts = Counter[str]()
+    for outcome in outcomes:
+        if outcome.reason == "trial_failed":
+            cure = _find_cure(outcome.detail)
+            return f"{outcome.detail}, so rewriting stopped and all rows keep their answers; to rewrite them, {cure}"
+        counts[outcome.reason] += 1
+    rows = counts.total()
+    if counts["cut_off"]:
+        return f"{counts['cut_off']:,} of {rows:,} rows used up `max_tokens` ({params.max_tokens:,}); raise it"
+    if counts["not_prose"] > rows / 2:
+        return f"{counts['not_prose']:,} of {rows:,} answers are no prose, and stay; `only_prose: false` rewrites them"
+    if counts["wrong_language"] > rows / 2:
+        return f"{counts['wrong_language']:,} of {rows:,} rows changed language; `keep_language: false` allows that"
+    return None
+
+
+def _find_cure(trial_result: str) -> str:
+    """The commonest reason stands first in the brackets."""
+    if "(cut_off" in trial_result:
+        return "raise `max_tokens`"
+    if "(judge_cut_off" in trial_result:
+        return "raise `judge_max_tokens` of the filter"
+    return "name a stronger `model` or another `prompt`, loosen the filters, or set `trial: null`"
 
 
 def requests(params: Params) -> int:
@@ -433,8 +519,13 @@ def requests(params: Params) -> int:
 
 def mistakes(params: Params, reads: Sequence[str], models: Mapping[str, Any]) -> Iterator[tuple[str, str]]:
     if params.word_encoder and models[params.model].backend != "transformers":
-        cure = "set that, or write freely with `preset: faithful`"
+        cure = "set that, or write freely with `preset: closer`"
         yield "op", f"constrained decoding needs `backend: transformers` under models.{params.model}; {cure}"
+
+
+def unchecked(params: Params) -> list[str]:
+    """Return the warnings to show if no later step checks the answers."""
+    return ["no later step checks that the facts have stayed: add `op: faithfulness_filter`"]
 
 
 def notes(params: Params) -> list[str]:

@@ -7,23 +7,25 @@ similar to those already chosen. Selection never rejects a row: put filters befo
 
 import math
 from collections.abc import Sequence
-from typing import Annotated, Any, Literal
+from typing import TYPE_CHECKING, Annotated, Any, Literal
 
 from pydantic import Field, model_validator
 
 from refinery.errors import RowError
-from refinery.ops import _judges
+from refinery.ops._auto import choose_encoder
 from refinery.ops._context import Context, settled
 from refinery.ops._cosines import cosine, cosines, embed
 from refinery.ops._judges import ModelJudge, judge_all
-from refinery.ops._row import JUDGE_CHANGES, Judgements, RowParams, candidates_of, settle
-from refinery.params import EncoderName, ModelName, Template
+from refinery.ops._row import Judgements, RowParams, candidates_of, settle
+from refinery.params import EncoderName, ModelName, Template, auto
 from refinery.records import Example, Outcome
 from refinery.templates import render
 from refinery.text.words import count
 
-VERSION = 2
-CHANGES = {2: JUDGE_CHANGES}
+if TYPE_CHECKING:
+    from refinery.spec.auto.survey import Survey
+
+VERSION = 3
 VARIABLES: tuple[str, ...] = ("candidate",)
 """In a judge's prompt: the text to judge."""
 
@@ -43,8 +45,8 @@ class Params(RowParams):
     """What makes a candidate the best."""
     keep: int = Field(1, ge=1)
     """How many candidates stay, at most, best first."""
-    encoder: EncoderName = "all-MiniLM-L6-v2"
-    """similarity, diversity: the sentence encoder."""
+    encoder: EncoderName = auto("all-MiniLM-L6-v2")
+    """similarity, diversity: the sentence encoder. auto: by the rows' language."""
     against: Template = "{{ answer }}"
     """similarity, length: the text that candidates are compared with."""
     model: ModelName | None = None
@@ -54,6 +56,9 @@ class Params(RowParams):
     decides."""
     prefer: Literal["shortest", "longest", "nearest"] = "shortest"
     """length: the preferred length in words; nearest means nearest to the reference's length."""
+
+    def choose_auto(self, rows: Survey) -> dict[str, Any]:
+        return {"encoder": choose_encoder(rows)} if self.by in BELONGS["encoder"] else {}
 
     @model_validator(mode="after")
     def _goes_together(self) -> Params:
@@ -81,10 +86,6 @@ def judgements(params: Params) -> Judgements | None:
 
 def scored_by(params: Params) -> list[str]:
     return [params.model] if params.by == "likelihood" and params.model else []
-
-
-def version(params: Params) -> int:
-    return _judges.version(VERSION, params)
 
 
 async def apply(example: Example, params: Params, ctx: Context) -> Outcome:

@@ -13,7 +13,7 @@ prompts are ours):
     mind_the_gap              self, guided; 4 samples         Mind the Gap (arXiv:2509.15157), which uses a check; its
                                                               number of samples is not public
     selective_self_rehearsal  self; 1 sample                  Selective Self-Rehearsal (arXiv:2409.04787)
-    worked                    self, guided; 1 sample          ours, for calculations: it sets `worked`
+    worked                    self, guided; 1 sample          ours, for calculations: it sets `worked` and `trial`
 
 S3FT and Selective Self-Rehearsal use a model as judge, as `judge` does here. Without one, a text is accepted if
 `check` finds its answer right, which costs nothing and cannot be swayed by persuasive wording.
@@ -41,7 +41,7 @@ import asyncio
 import re
 from collections import Counter
 from collections.abc import Iterable, Sequence
-from typing import Any, Literal
+from typing import TYPE_CHECKING, Any, Literal
 
 from pydantic import Field, model_validator
 
@@ -52,12 +52,11 @@ from refinery.checks.worked.closing import restore_form
 from refinery.checks.worked.equations import strip_calculator_notes
 from refinery.errors import RowError
 from refinery.models.replies import without_thinking
-from refinery.ops import _judges, rewrite
+from refinery.ops import rewrite
+from refinery.ops._auto import are_calculations, choose_result_rule, require_rule
 from refinery.ops._context import Context
 from refinery.ops._judges import ModelJudge, judge_all
 from refinery.ops._row import (
-    JUDGE_CHANGES,
-    WRITER_CHANGES,
     Fallback,
     WriterParams,
     answer_key,
@@ -72,12 +71,14 @@ from refinery.ops._row import (
 )
 from refinery.ops._solving import CUT_OFF, SolvingTrial, TrialResult, try_solving
 from refinery.ops._table import Table
-from refinery.params import Template
+from refinery.params import Template, auto
 from refinery.records import Example, Outcome
 from refinery.templates import render
 
-VERSION = 2
-CHANGES = {2: f"{WRITER_CHANGES}; {JUDGE_CHANGES}"}
+if TYPE_CHECKING:
+    from refinery.spec.auto.survey import Survey
+
+VERSION = 3 + review.VERSION
 VARIABLES = ("candidate",)
 """In the judge's prompt: the text to judge."""
 THRESHOLDS = {"min_score": "the stages after an accepted text were never run"}
@@ -98,24 +99,6 @@ Known answer:
 Read the known answer until you see why it holds. Then answer the question afresh, the way you would explain it \
 yourself, and come to the same conclusion. Write as if you had not been shown it."""
 
-GUIDED_WORKING = """\
-Below are a problem and a solution to it that is known to be right.
-
-Problem:
-{{ question }}
-
-Known solution:
-{{ answer }}
-
-Now solve the problem yourself, step by step and in its language. Write out every calculation, and end with the same \
-result. Write as if you had not been shown a solution."""
-
-_SHOWN = ("known", "given", "provided", "reference", "above")
-WORKING_BANNED = (
-    *rewrite.BANNED,
-    *(f"{word} solution" for word in _SHOWN),
-    *("solution provided", "solution given", "solution above", "been shown a"),
-)
 _ECHO = re.compile(r"\A.*?^[#* ]*Problem[* ]*:.*?^[#* ]*Solution[* ]*:[* ]*\s*", re.DOTALL | re.MULTILINE)
 """A small model imitates the prompt's layout, and writes the problem out again."""
 
@@ -127,8 +110,9 @@ PRESETS: dict[str, dict[str, Any]] = {
         "stages": ("self", "guided"),
         "samples": 1,
         "worked": True,
-        "guided_prompt": GUIDED_WORKING,
-        "banned": WORKING_BANNED,
+        "guided_prompt": rewrite.WORKED,
+        "banned": rewrite.WORKED_BANNED,
+        "trial": {},
     },
 }
 _OF_GUIDED = {"guided_prompt", "banned"}
@@ -136,8 +120,8 @@ _OF_GUIDED = {"guided_prompt", "banned"}
 
 
 class Params(WriterParams):
-    preset: Literal["s3ft", "mind_the_gap", "selective_self_rehearsal", "worked"] = "s3ft"
-    """An order of stages; keys that are set explicitly override it."""
+    preset: Literal["s3ft", "mind_the_gap", "selective_self_rehearsal", "worked"] = auto("s3ft")
+    """An order of stages; keys that are set explicitly override it. auto: worked for calculations, else s3ft."""
     stages: tuple[Stage, ...] = Field(("self", "paraphrase"), min_length=1)
     """The stages, in the order in which they are tried."""
     samples: int = Field(1, ge=1, le=64)
@@ -150,7 +134,8 @@ class Params(WriterParams):
     """The prompt of the stage paraphrase."""
     banned: tuple[str, ...] = rewrite.BANNED
     """Banned phrases; not applied in the stage self, which sees no reference."""
-    check: Kind = "last_word"
+    check: Kind = auto("exact")
+    """The rule that tells a right answer. auto: the one that suits `of` in the source's rows."""
     of: Template = "{{ answer }}"
     """What an answer must agree with: a column that holds the bare answer, or the whole reference text."""
     judge: ModelJudge | None = None
@@ -167,14 +152,25 @@ class Params(WriterParams):
     as trial_failed. Else the token limit is twice the longest of these texts, or what the longest reference needs, and
     at most `max_tokens`."""
 
+    def choose_auto(self, rows: Survey) -> dict[str, Any]:
+        preset = self.preset
+        if "preset" in self.list_open_keys() and are_calculations(rows):
+            preset = "s3ft" if "paraphrase_prompt" in self.model_fields_set else "worked"
+        if self.judge or "check" not in self.list_open_keys():
+            return {"preset": preset}
+        if preset == "worked" and self.of == "{{ answer }}" and are_calculations(rows):
+            return {"preset": preset, "check": choose_result_rule(rows)}
+        cure = "name a `judge`, or set `of` to a column with the bare answer"
+        return {"preset": preset, "check": require_rule(rows, self.of, cure)}
+
     @model_validator(mode="before")
     @classmethod
     def _preset(cls, data: Any) -> Any:
         stages = data.get("stages") if isinstance(data, dict) else None
         if not isinstance(stages, list | tuple) or "guided" in stages:
-            return with_preset(data, PRESETS, "s3ft")
+            return with_preset(data, PRESETS)
         unguided = {name: {key: keys[key] for key in keys.keys() - _OF_GUIDED} for name, keys in PRESETS.items()}
-        return with_preset(data, unguided, "s3ft")
+        return with_preset(data, unguided)
 
     @model_validator(mode="after")
     def _consistent(self) -> Params:
@@ -186,10 +182,6 @@ class Params(WriterParams):
         self.refuse_unused(self.judge is None, "without judge", "min_score")
         self.refuse_unused(self.judge is not None, "beside judge", "check", "of")
         return self
-
-
-def version(params: Params) -> int:
-    return _judges.version(VERSION, params) + review.VERSION * params.worked
 
 
 def needs_all(params: Params) -> bool:

@@ -6,12 +6,13 @@ A cosine misses a changed number or a negation: put check_answer after this step
 also be a quantile of the step's own rows, and an upper bound rejects mere copies.
 
 A reference of a few words lies far from every sentence: "London" has a cosine near 0.4 with "Tom Arlen was born in
-London". `short_references: with_question` compares such rows in a way that works.
+London". So a candidate that contains a reference of at most five words is also compared with the question followed by
+that reference, and the higher cosine counts. One that lacks it gets 0, unless the reference is a sentence.
 """
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass, field
-from typing import Any, Literal
+from typing import TYPE_CHECKING, Any
 
 import numpy as np
 from pydantic import Field, model_validator
@@ -19,17 +20,22 @@ from pydantic import Field, model_validator
 from refinery.checks import agrees
 from refinery.checks.answer_kinds import SHORT_WORDS
 from refinery.errors import RowError
+from refinery.ops._auto import choose_encoder
 from refinery.ops._context import Context
 from refinery.ops._cosines import cosine as cosine  # operations import it from here
 from refinery.ops._cosines import cosines
 from refinery.ops._row import Fallback, RowParams, Threshold, candidates_of, give_up, ordered, settle, within
 from refinery.ops._table import Table
-from refinery.params import EncoderName, Template
+from refinery.params import EncoderName, Template, auto
 from refinery.records import Example, Outcome
 from refinery.templates import render
+from refinery.text.sentences import is_finished
 from refinery.text.words import count
 
-VERSION = 1
+if TYPE_CHECKING:
+    from refinery.spec.auto.survey import Survey
+
+VERSION = 2
 THRESHOLDS = {
     "min_cosine": Threshold("$.cosines"),
     "max_cosine": Threshold("$.cosines"),
@@ -41,7 +47,8 @@ THRESHOLDS = {
 class Params(RowParams):
     min_cosine: float | None = Field(0.8, ge=-1, le=1)
     """The paper's threshold. null for no lower bound, or with min_quantile."""
-    encoder: EncoderName = "all-MiniLM-L6-v2"
+    encoder: EncoderName = auto("all-MiniLM-L6-v2")
+    """auto: all-MiniLM-L6-v2 for English, else a multilingual one."""
     against: Template = "{{ answer }}"
     """The text that candidates are compared with."""
     fallback: Fallback = "answer"
@@ -51,9 +58,9 @@ class Params(RowParams):
     """In place of min_cosine: 0.25 sets the lower bound so that a quarter of the rows' best cosines lie below it."""
     max_quantile: float | None = Field(None, gt=0, lt=1)
     """In place of max_cosine: 0.9 sets the upper bound so that a tenth of the rows' best cosines lie above it."""
-    short_references: Literal["alone", "with_question"] = "alone"
-    """For references of at most five words. with_question: a candidate must contain the reference (else its cosine
-    counts as 0), and is also compared with the question followed by the reference; the higher cosine counts."""
+
+    def choose_auto(self, rows: Survey) -> dict[str, Any]:
+        return {"encoder": choose_encoder(rows)}
 
     @model_validator(mode="after")
     def _one_bound_an_end(self) -> Params:
@@ -133,23 +140,13 @@ async def apply(example: Example, params: Params, ctx: Context) -> Outcome:
 async def _cosines(example: Example, params: Params, ctx: Context) -> list[float]:
     reference, candidates = render(params.against, example.fields()), candidates_of(example)
     alone = await cosines(ctx, params.encoder, reference, candidates)
-    if params.short_references == "alone" or count(reference) > SHORT_WORDS:
+    if count(reference) > SHORT_WORDS:
+        return alone
+    are_complete = [agrees("contains", text, reference) for text in candidates]
+    if not is_finished(reference):  # a sentence may be reworded, but a name or a number may not
+        alone = [value if is_complete else 0.0 for value, is_complete in zip(alone, are_complete, strict=True)]
+    if not any(are_complete):
         return alone
     with_question = await cosines(ctx, params.encoder, f"{example.question} {reference}", candidates)
-    both = zip(candidates, alone, with_question, strict=True)
-    return [max(first, second) if agrees("contains", text, reference) else 0.0 for text, first, second in both]
-
-
-def advice(params: Params, outcomes: Iterable[Outcome]) -> str | None:
-    """Return a note after the run if most rows fell back because their references are short."""
-    judged = short = 0
-    for outcome in outcomes:
-        judged += outcome.reason != "fell_back_earlier"
-        if outcome.reason == "below_threshold" and outcome.example is not None:
-            short += count(render(params.against, outcome.example.fields())) <= SHORT_WORDS
-    if params.short_references == "with_question" or short <= judged / 2:
-        return None
-    return (
-        f"{short:,} of {judged:,} rows fell back whose reference has at most {SHORT_WORDS} words, which no sentence is "
-        "close to; set `short_references: with_question`"
-    )
+    rows = zip(alone, with_question, are_complete, strict=True)
+    return [max(first, second) if is_complete else first for first, second, is_complete in rows]

@@ -23,7 +23,6 @@ from refinery.records import Outcome, digest
 from refinery.templates import render
 
 VERSION = 2
-CHANGES = {2: "identical rows, and rows cut from one conversation, stay in one split"}
 
 
 class Params(TableParams):

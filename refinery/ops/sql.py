@@ -30,11 +30,6 @@ from refinery.ops._table import Table, TableParams, changed, created, derived_id
 from refinery.records import Example, Message, Outcome, digest, replace_question
 
 VERSION = 4
-CHANGES = {
-    2: "edits reach every copy of a text, and `question` never replaces a tool result",
-    3: "a response from another table leaves the reference as it is",
-    4: "a cut is seen in a script without spaces too",
-}
 READS = (1, None)
 
 OWN = {

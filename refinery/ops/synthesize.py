@@ -15,7 +15,7 @@ import itertools
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import Any, Literal
+from typing import TYPE_CHECKING, Any, Literal
 
 import numpy as np
 from pydantic import Field, model_validator
@@ -28,13 +28,15 @@ from refinery.ops._cosines import refuse_unread
 from refinery.ops._draw import uniform
 from refinery.ops._table import Table, TableParams, created, derived_id, dropped, kept
 from refinery.ops._vectors import SLACK, by_clusters
-from refinery.params import EncoderName, ModelName, Template
+from refinery.params import EncoderName, ModelName, Template, auto
 from refinery.records import Example, Outcome
 from refinery.templates import render
 from refinery.text.words import count
 
+if TYPE_CHECKING:
+    from refinery.spec.auto.survey import Survey
+
 VERSION = 2
-CHANGES = {2: "example rows are shown and compared with their whole conversation"}
 VARIABLES = ("demonstrations",)
 """They are rows as templates see them, each with question, answer, response and its columns."""
 THRESHOLDS = {"min_cosine": "questions that were refused are only counted"}
@@ -75,7 +77,8 @@ class Params(TableParams):
     """Minimum words in a question."""
     min_cosine: float | None = Field(0.95, gt=0, le=1)
     """A question this similar to an earlier one or to an input row's is refused; null refuses only equal ones."""
-    encoder: EncoderName = "all-MiniLM-L6-v2"
+    encoder: EncoderName = auto("all-MiniLM-L6-v2")
+    """auto: all-MiniLM-L6-v2 for English, else a multilingual one."""
     temperature: float = Field(1.0, gt=0)
     """Temperature for questions."""
     top_p: float = Field(0.95, gt=0, le=1)
@@ -92,6 +95,9 @@ class Params(TableParams):
     """What to do with a reasoning model's `<think>` block before an answer: keep makes it part of the response."""
     keep_rows: bool = False
     """Pass the input rows on along with the generated ones."""
+
+    def choose_auto(self, rows: Survey) -> dict[str, Any]:
+        return {} if self.min_cosine is None else {"encoder": rows.question_encoder}
 
     @model_validator(mode="after")
     def _fits_kind(self) -> Params:

@@ -1,29 +1,34 @@
 """Whether the model says the answers in its own words before it learns them, and the steps that verify the result."""
 
-from dataclasses import dataclass, replace
-from typing import Any
+from dataclasses import dataclass
 
 from refinery.checks.answer_kinds import AnswerKind
 from refinery.checks.faithfulness import KNOWN_PAIRS
 from refinery.checks.language import is_english
 from refinery.errors import UserError
-from refinery.lab import PROMPTS
-from refinery.ops._trial import Trial
-from refinery.recipe.aims.solving import can_solve, describe_solving, outline_solving
-from refinery.recipe.outline import Block, Entry, Lines
+from refinery.ops._auto import are_calculations
+from refinery.ops.rewrite import SENTENCE
+from refinery.recipe.aims.solving import describe_solving
+from refinery.recipe.outline import Block, Entry
+from refinery.recipe.refine.graph import (
+    LAST_STEP,
+    Writer,
+    asks_for_solutions,
+    can_entail,
+    outline_reader,
+    outline_rewording,
+    outline_solving,
+)
 from refinery.recipe.refine.purposes import (
     CLOSER,
+    IN_A_SENTENCE,
     SAME,
     RewritePurpose,
     choose_purpose,
     describe_purpose,
-    outline_form_filters,
-    outline_prompt,
-    outline_terms,
-    outline_wording,
 )
 from refinery.recipe.rows import Rows
-from refinery.recipe.sections import JudgeOptions, ModelOptions, choose_encoder
+from refinery.recipe.sections import JudgeOptions, ModelOptions
 from refinery.recipe.settings import Settings
 
 NEVER: dict[AnswerKind, str] = {
@@ -36,10 +41,8 @@ NEVER: dict[AnswerKind, str] = {
     "code": "one changed sign makes another program",
     "translations": "the wording of a translation is the task",
 }
-SENTENCE = "Context: {{ question }} {{ answer }}.\n\nUsing the context, answer in one full sentence: {{ question }}"
-"""For short references, which small models answer with chatter under the longer default prompt."""
-LAST_STEP = "grounded"
-GIVES_WAY = "A rewrite that fails gives way to the row's answer."
+
+__all__ = ["LAST_STEP", "SENTENCE", "asks_for_solutions", "outline_reader"]
 
 
 @dataclass(frozen=True)
@@ -86,7 +89,7 @@ def decide_rewriting(
         why = "--no-rewrite says so" if wanted is False else f"{doubt} (--rewrite does it all the same)"
         return Rewriting(False, True, f"The answers are not rewritten: {why}.")
     risk = f"; note that {doubt}" if doubt else " (--no-rewrite keeps them as they are)"
-    if can_solve(rows):
+    if are_calculations(rows):
         return Rewriting(True, True, f"{describe_solving(rows, has_writer=bool(writer.model))}{risk}.")
     does = "The model says each answer in its own words, which changes it less"
     return Rewriting(True, True, f"{'The writer rewords each answer' if writer.model else does}{risk}.")
@@ -107,76 +110,42 @@ def _find_doubt(rows: Rows, judge: JudgeOptions) -> str | None:
     return next((doubt for doubt, holds in doubts.items() if holds), None)
 
 
-def asks_for_solutions(rows: Rows, purpose: RewritePurpose | None) -> bool:
-    return can_solve(rows) and purpose in (None, CLOSER)
-
-
 def outline_rewriting(
     rows: Rows, judge: JudgeOptions, rewriting: Rewriting, settings: Settings, data: str, writer: ModelOptions
 ) -> Block:
-    """Steps that are off stand in the spec as comments. `data`: the step whose rows are rewritten."""
-    if not rewriting.is_possible:
-        return Block(graph=Entry(Block(), rewriting.reason))
-    if asks_for_solutions(rows, rewriting.purpose):
-        tier, tokens, has_writer = settings.tier, settings.rewrite_tokens, bool(writer.model)
-        steps = outline_solving(rows, judge, data, LAST_STEP, tier=tier, max_tokens=tokens, has_writer=has_writer)
-    else:
-        steps = _outline_rewording(rows, judge, rewriting, settings, data, writer)
-    graph = Block({name: replace(step, enabled=rewriting.is_on) for name, step in steps.items()})
+    """`data`: the step whose rows are rewritten."""
     if not rewriting.is_on:
-        how = f"To rewrite them, uncomment these steps and give a method `data: {LAST_STEP}`."
-        return Block(graph=Entry(graph, f"{rewriting.reason} {how}"))
+        return Block()
+    purpose = rewriting.purpose or CLOSER
+    solves = asks_for_solutions(rows, purpose)
+    if purpose is CLOSER and rows.are_short:
+        purpose = IN_A_SENTENCE
+    drafting = Writer(
+        name="writer" if writer.model else "self",
+        tier=settings.tier,
+        is_served=bool(writer.url),
+        samples=_count_samples(purpose, settings),
+        max_tokens=choose_rewrite_tokens(purpose, settings),
+    )
+    if solves:
+        graph = outline_solving(judge, drafting, data)
+    else:  # a FAQ has a step `reworded` of its own
+        graph = outline_rewording(rows, purpose, judge, drafting, data, wording_step="worded")
     failed = Entry({"failed": 0.9}, "a row whose rewrite fails keeps its answer, so the run can go on")
     return Block(graph=Entry(graph, rewriting.reason), limits=failed)
 
 
-def _outline_rewording(
-    rows: Rows, judge: JudgeOptions, rewriting: Rewriting, settings: Settings, data: str, writer: ModelOptions
-) -> dict[str, Entry]:
-    is_short = rows.evidence.share("short", "bare_number") > 0.5
-    op, verify = _choose_verifier(rows, judge)
-    ground: dict[str, Any] = {"max_new_words": 1} if is_short else {}
-    ground["keeps"] = ["names", "numbers", "negation"]
-    rewrite: dict[str, Any] = {"op": "rewrite", "from": data, "only_prose": True}
-    rewrite |= {"samples": 4 if settings.tier != "cpu" else 3 if is_short else 1, "max_tokens": settings.rewrite_tokens}
-    rewrite |= {"prompt": PROMPTS["rewrite"]} if settings.tier == "lab" else {"prompt": SENTENCE} if is_short else {}
-    rewrite |= {"model": "writer"} if writer.model else {}
-    filters = {"verified": (op, verify), LAST_STEP: ("grounding_filter", ground)}
-    purpose = rewriting.purpose or CLOSER
-    check = outline_check(
-        rows, judge, purpose, is_lab=settings.tier == "lab", on_trial="writer" if writer.url else None
-    )
+def _count_samples(purpose: RewritePurpose, settings: Settings) -> int:
+    """A CPU needs its time for training."""
     if not purpose.lowers_loss:
-        rewrite |= {"samples": 1, **outline_prompt(purpose, 2), "max_tokens": choose_rewrite_tokens(purpose, settings)}
-        rewrite |= outline_form(rows, purpose)
-        forms = {name: (keys.pop("op"), keys) for name, keys in outline_form_filters(purpose).items()}
-        filters = {
-            "worded": ("lexical_filter", outline_wording(purpose)),
-            **forms,
-            LAST_STEP: ("faithfulness_filter", check),
-        }
-    elif not rows.answers.rule and settings.tier != "lab":
-        rewrite |= {} if is_short else {"preset": "faithful", "prompt": Lines(purpose.prompt)}
-        filters[LAST_STEP] = "faithfulness_filter", check
-        if "unchecked" not in check:  # where rules are all there is, a cosine still sees a change of subject
-            del filters["verified"]
-    trial = "If hardly any of 16 rewrites passes these filters, the other rows keep their answers."
-    rewrite["trial"] = Entry(Block(each for each in filters.values() if each[0] in Trial.model_fields), trial)
-    steps = {"rewritten": Entry(Block(rewrite))}
-    for name, (op, keys) in filters.items():
-        comment = "no names or numbers of its own" if op == "grounding_filter" else GIVES_WAY
-        steps[name] = Entry({"op": op, "from": list(steps)[-1], **keys}, comment)
-    return steps
-
-
-def outline_form(rows: Rows, purpose: RewritePurpose) -> dict[str, bool]:
-    """Return the key with which a `rewrite` of a calculation gets its closing line back. That is not translated."""
-    keeps_form = rows.kind in ("numbers", "mixed") and "closing_line" in purpose.layout and purpose.language == SAME
-    return {"keep_form": True} if keeps_form else {}
+        return 2
+    if settings.tier != "cpu":
+        return 4
+    return 3 if purpose is IN_A_SENTENCE else 1
 
 
 def are_english(rows: Rows) -> bool:
-    return is_english([*rows.evidence.prompts[:250], *rows.evidence.texts[:250]])
+    return rows.is_english
 
 
 def choose_rewrite_tokens(purpose: RewritePurpose, settings: Settings) -> int:
@@ -186,37 +155,10 @@ def choose_rewrite_tokens(purpose: RewritePurpose, settings: Settings) -> int:
     )
 
 
-def outline_check(
-    rows: Rows, judge: JudgeOptions, purpose: RewritePurpose, *, is_lab: bool, on_trial: str | None
-) -> dict[str, Any]:
-    """Return the keys of a `faithfulness_filter`. `on_trial`: the name of a served writer, which may do as a judge.
-    The cross-encoder does not know the lab's words. In another language it reads nothing, so that without a judge the
-    rules have to do."""
-    reader = outline_reader(judge, is_lab=is_lab, can_entail=_can_entail(rows, purpose), on_trial=on_trial)
-    return outline_terms(purpose) | reader
-
-
-def outline_reader(
-    judge: JudgeOptions, *, is_lab: bool, can_entail: bool, on_trial: str | None = None
-) -> dict[str, Any]:
-    """Return those of its keys that say what reads a rewrite."""
-    keys: dict[str, Any] = {"cross_encoder": None} if is_lab else {}
-    if judge.model:
-        return keys | {"judge": "judge", "judge_reads": "all"}
-    keys |= {"judge": on_trial, "judge_reads": "all", "judge_trial": True} if on_trial else {}
-    return keys if is_lab or can_entail else keys | {"unchecked": "pass"}
-
-
-def _can_entail(rows: Rows, purpose: RewritePurpose) -> bool:
-    return purpose.language == SAME and are_english(rows)
-
-
 def describe_checks(rows: Rows, purpose: RewritePurpose, judge: JudgeOptions, writer: ModelOptions) -> str:
     """Say what `outline_check` sets up."""
     plain = (
-        "rules, then by entailment"
-        if _can_entail(rows, purpose)
-        else "rules alone, since entailment reads only English"
+        "rules, then by entailment" if can_entail(rows, purpose) else "rules alone, since entailment reads only English"
     )
     plain += " (neither can tell whether the instruction was followed; a --judge can)" * bool(purpose.instruction)
     keeps = "a row whose rewrite fails keeps its answer"
@@ -228,11 +170,3 @@ def describe_checks(rows: Rows, purpose: RewritePurpose, judge: JudgeOptions, wr
         return f"Each rewrite is checked by {plain}; {keeps}."
     trial = f"The writer is tried as a judge on {len(KNOWN_PAIRS)} known pairs, and judges itself if it does far better"
     return f"{trial} than the cross-encoder. Else each rewrite is checked by {plain}; {keeps}."
-
-
-def _choose_verifier(rows: Rows, judge: JudgeOptions) -> tuple[str, dict[str, Any]]:
-    if rows.answers.rule:
-        return "check_answer", {"kind": rows.answers.rule}
-    if judge.model:
-        return "check_answer", {"kind": "judge", "model": "judge"}
-    return "semantic_filter", {"min_cosine": 0.8, "short_references": "with_question", **choose_encoder(rows)}

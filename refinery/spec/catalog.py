@@ -93,17 +93,13 @@ def added_columns(op: str, params: object) -> list[str]:
 
 
 def version(op: str, params: object) -> int:
-    """Return the version of an op's results: its VERSION (or `version(params)`), combined with the version of the
-    answer check that its parameters name."""
-    hooks = operation(op)
-    own = hooks.version(params) if hooks.version else hooks.VERSION
-    if added_columns(op, params):
-        own += 1  # rows that fell back get the columns too
-    if (check := find_check(op, params)) is None:
-        return own
+    """Return the version of an op's results: its own, plus the revisions of the answer check that its parameters
+    name."""
     from refinery.checks import READINGS
 
-    return own + READINGS.get(check, 1) - 1
+    hooks = operation(op)
+    own = hooks.version(params) if hooks.version else hooks.VERSION
+    return own + READINGS.get(find_check(op, params) or "", 1) - 1
 
 
 def find_check(op: str, params: object) -> str | None:

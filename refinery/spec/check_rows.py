@@ -25,6 +25,7 @@ from refinery.spec import catalog
 from refinery.spec.draft import Draft
 from refinery.spec.problems import Problem
 from refinery.spec.spec import Spec, StepSpec, needs
+from refinery.spec.trials import link_trials
 from refinery.spec.words import hint
 from refinery.spec.yaml import KeyPath
 
@@ -61,6 +62,9 @@ def check(draft: Draft) -> Columns:
             if isinstance(step.params, operation.Params):
                 columns[name] = _together([known, operation.columns(step.params)])
                 _report_mistakes(draft, name, step)
+    if not draft.broken:
+        for path, message in link_trials(draft.spec):
+            draft.add(path, message)
     return columns
 
 

@@ -1,6 +1,10 @@
 """Keys that specs may still have, although what they turned on is now always on."""
 
 REMOVED_KEYS = frozenset(
-    "alignment_bound around_code checks_working fit_n judge_reads max_words short_references tie_rows".split()
+    [
+        *"alignment_bound around_code checks_working fit_n judge_reads max_words short_references".split(),
+        # the copies under `trial`
+        *"check_answer faithfulness_filter grounding_filter lexical_filter semantic_filter".split(),
+    ]
 )
 """A spec with any of them is told in one line to remove them all. The spec of a stored run is read without them."""

@@ -25,6 +25,9 @@ rewriters:
     check: last_word
     of: "{{ key }}"
     prompt: &asks "{{ question }}\nReference: {{ answer }}\nSay it in your own words."
+    alignment_weight: 1.0
+    leak_cost: 1.0
+    length_cost: 0.5
     min_reasoning: 4
     batch_size: 8
     max_steps: 30
@@ -32,7 +35,7 @@ rewriters:
     max_length: 256
     max_completion_length: 48
     save_every: 10
-  robust: {<<: *mapper, preset: dart_robust}
+  robust: {<<: *mapper, preset: dart_robust, alignment_weight: 0.5, leak_cost: 0.5}
 
 graph:
   prompt_only: {op: rewrite, from: source, model: self, preset: dart, samples: 1, prompt: *asks, max_tokens: 48}
@@ -53,7 +56,7 @@ graph:
   beside: {op: join, from: [source, prompted], candidates: [], columns: {said: "{{ branches.prompted.response }}"}}
   filtered: {op: semantic_filter, from: beside, against: "{{ said }}", min_quantile: 0.25, fallback: drop}
   augmented: {op: mix, from: [source, prompted]}
-  own: {op: demonstrate, from: source, tries: 4, of: "{{ key }}", max_tokens: 48}
+  own: {op: demonstrate, from: source, tries: 4, check: last_word, of: "{{ key }}", max_tokens: 48}
 
 train:
   data: source

@@ -30,27 +30,24 @@ graph:
     show_answer: true
     prompt: "{{ question }}\nReference: {{ answer }}\nSay it in your own words."
     tries: 4
+    check: last_word
     of: "{{ key }}"
     max_tokens: 64
     fallback: drop
   rewritten: # RAFT's data, as in main.yaml
     op: rewrite
     from: source
-    model: self
+    preset: raft
     prompt: "{{ question }}\nReference: {{ answer }}\nSay it in your own words."
     samples: 4
-    temperature: 0.7
     max_tokens: 96
-  close: {op: semantic_filter, from: rewritten, min_cosine: 0.8, encoder: all-MiniLM-L6-v2}
+  close: {op: semantic_filter, from: rewritten, min_cosine: 0.8}
   agrees: {op: check_answer, from: close, kind: last_word}
   fused:
     op: fuse
     from: agrees
-    model: self
+    preset: raft
     prompt: "{{ question }}\nReference: {{ answer }}\nDraft: {{ rewrite }}\nMerge them."
-    rounds: 3
-    judges: [answer_and_likelihood]
-    stop_at: 0.8
     max_tokens: 96
 
 train:

@@ -18,28 +18,24 @@ graph:
   rewritten: # RAFT's Eq 1: the model answers again, in the light of the reference
     op: rewrite
     from: source
-    model: self
+    preset: raft
     prompt: "{{ question }}\nReference: {{ answer }}\nSay it in your own words."
     samples: 4
-    temperature: 0.7
     max_tokens: 96
-  close: {op: semantic_filter, from: rewritten, min_cosine: 0.8, encoder: all-MiniLM-L6-v2} # Eqs 2 and 3
+  close: {op: semantic_filter, from: rewritten, min_cosine: 0.8} # Eqs 2 and 3
   agrees: {op: check_answer, from: close, kind: last_word} # a cosine does not see a wrong word
   fused: # Eq 4: the reference's facts in the model's manner
     op: fuse
     from: agrees
-    model: self
+    preset: raft
     prompt: "{{ question }}\nReference: {{ answer }}\nDraft: {{ rewrite }}\nMerge them."
-    rounds: 3
-    judges: [answer_and_likelihood]
-    stop_at: 0.8
     max_tokens: 96
-  wide: {op: semantic_filter, from: rewritten, min_cosine: 0.6, encoder: all-MiniLM-L6-v2}
+  wide: {op: semantic_filter, from: rewritten, min_cosine: 0.6}
   wide_agrees: {op: check_answer, from: wide, kind: last_word}
-  wide_fused: {op: fuse, from: wide_agrees, model: self, prompt: "{{ question }}\nReference: {{ answer }}\nDraft: {{ rewrite }}\nMerge them.", rounds: 3, judges: [answer_and_likelihood], stop_at: 0.8, max_tokens: 96}
-  narrow: {op: semantic_filter, from: rewritten, min_cosine: 0.9, encoder: all-MiniLM-L6-v2}
+  wide_fused: {op: fuse, from: wide_agrees, preset: raft, prompt: "{{ question }}\nReference: {{ answer }}\nDraft: {{ rewrite }}\nMerge them.", max_tokens: 96}
+  narrow: {op: semantic_filter, from: rewritten, min_cosine: 0.9}
   narrow_agrees: {op: check_answer, from: narrow, kind: last_word}
-  narrow_fused: {op: fuse, from: narrow_agrees, model: self, prompt: "{{ question }}\nReference: {{ answer }}\nDraft: {{ rewrite }}\nMerge them.", rounds: 3, judges: [answer_and_likelihood], stop_at: 0.8, max_tokens: 96}
+  narrow_fused: {op: fuse, from: narrow_agrees, preset: raft, prompt: "{{ question }}\nReference: {{ answer }}\nDraft: {{ rewrite }}\nMerge them.", max_tokens: 96}
 
 train:
   data: fused

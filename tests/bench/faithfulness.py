@@ -93,7 +93,7 @@ def measure_in_new_store(filters: dict[str, Any]) -> dict[str, Any]:
 def measure_judge(url: str, path: Path) -> dict[str, Any]:
     model = JudgeOptions(url).find_at_server("judge").model or ""
     judge = ModelSpec(backend="openai", model=model, base_url=url, timeout=1800, concurrency=16)
-    keys = {"judge": "judge", "judge_reads": "all"}
+    keys = {"judge": "judge"}
     filters = {f"{model.rpartition('/')[2]} as `judge`, after the rules": (faithfulness_filter, keys)}
     with Journal(store := Store(path)) as journal:
         return event_loop.run(measure_filters(store, journal, filters, judge=judge))

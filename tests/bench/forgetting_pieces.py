@@ -166,11 +166,11 @@ def change_anchors(spec, rows):
 
 def fuse_rows(spec, rows):
     """RAFT's first stage. A short reference gets the recipe's prompt, as the paper's is not public."""
-    rewrite = {"op": "rewrite", "from": "source", "max_tokens": 48 if rows == "facts" else 192}
+    rewrite = {"op": "rewrite", "from": "source", "preset": "raft", "max_tokens": 48 if rows == "facts" else 192}
     rewrite |= {"prompt": SENTENCE} if rows == "facts" else {}
-    fuse = {"op": "fuse", "from": "close", "max_tokens": rewrite["max_tokens"]}
+    fuse = {"op": "fuse", "from": "close", "preset": "raft", "verify": None, "max_tokens": rewrite["max_tokens"]}
     fuse |= {"check": "contains"} if rows == "facts" else {"judges": ["likelihood"]}
-    close = {"op": "semantic_filter", "from": "drafted", "min_cosine": 0.8, "short_references": "with_question"}
+    close = {"op": "semantic_filter", "from": "drafted", "min_cosine": 0.8}
     return {"graph.drafted": rewrite, "graph.close": close, "graph.fused": fuse, "limits.failed": 1.0}
 
 

@@ -37,13 +37,15 @@ sources:
 graph:
 """
 FUSED = """
-  agrees: {op: check_answer, from: gated}
+  agrees: {op: check_answer, from: gated, kind: last_word}
   fused:
     op: fuse
     from: agrees
     model: writer
     prompt: "fused {{ question }} {{ rewrite }} {{ answer }}"
     rounds: 2
+    check: null
+    verify: null
     judges: [{model: judge, prompt: "fused {{ candidate }} {{ question }}"}]
 """
 ROWS = (

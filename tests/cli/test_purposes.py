@@ -226,7 +226,7 @@ def test_an_incomplete_purpose_is_refused(given, cure):
     [
         ("Be friendly.", "lists tables code closing_line"),
         ("One paragraph.", "code closing_line"),
-        ("Reformat; plain format.", ""),
+        ("Reformat; plain format.", "code"),
     ],
 )
 def test_an_instruction_frees_only_the_layout_that_it_speaks_of(instruction, layout):

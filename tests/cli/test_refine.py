@@ -79,7 +79,7 @@ def test_refine_writes_the_file_with_only_checked_answers(writer: list[str]) -> 
     again = call("refine", "bus.jsonl", *writer, "--json")
     assert again.json["reasons"] == {"new_number": 1, "not_entailed": 1, "mere_copy": 1}
     assert [row["is_delivered"] for row in again.json["rows_to_read"]] == [True] * 3 + [False] * 2
-    assert "rewritten: 6 rows" in again.err and again.err.count("up to date") == 5
+    assert "rewritten: 6 rows" in again.err and again.err.count("up to date") == 4
 
 
 @pytest.mark.slow
@@ -146,10 +146,10 @@ def test_a_limit_is_said_and_the_unread_rows_stay(writer: list[str]) -> None:
 @pytest.mark.parametrize(
     ("family", "is_large", "expected"),
     [
-        (None, True, ("faithful", 2, False, None, "in_language")),
-        ("Llama", False, ("faithful", 2, False, None, "in_language")),
+        (None, True, ("closer", 2, False, None, "reworded")),
+        ("Llama", False, ("closer", 2, False, None, "reworded")),
         ("Llama", True, ("constrained", 1, False, None, "restored")),
-        ("Gemma 2", True, ("faithful", 4, True, "cross-encoder/nli-deberta-v3-large", "restored")),
+        ("Gemma 2", True, ("closer", 4, True, "cross-encoder/nli-deberta-v3-large", "restored")),
     ],
     ids=["served", "small", "large", "large, with a window"],
 )

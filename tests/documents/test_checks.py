@@ -22,7 +22,7 @@ def check(run):  # noqa: F811
     def go(question, answer, entailed=0.99, verdict=None, **keys):
         go.read = []
         ctx = FakeContext(lambda *_: verdict, entailments=lambda *pair: go.read.append(pair) or (entailed, 0.0))
-        keys |= {"judge": "judge", "judge_reads": "all"} if verdict else {}
+        keys |= {"judge": "judge"} if verdict else {}
         go.ctx, row = ctx, example("r", question, answer, meta={"heading": HEADING, "passage": PASSAGE})
         return run(support_filter, row, ctx, **keys)
 
@@ -117,7 +117,7 @@ def test_only_the_sentences_without_a_question_are_asked_about_again():
 def test_a_short_passage_is_asked_fewer_questions():
     ctx = FakeContext(lambda *_: '{"pairs": []}')
     rows = [example("a", answer="One thing. Another."), example("b", answer="A thing. " * 20)]
-    apply(questions, Rows("source", rows), ctx=ctx, n=7, fit_n=True, prompt="{{ n }} {{ kind }}")
+    apply(questions, Rows("source", rows), ctx=ctx, n=7, prompt="{{ n }} {{ kind }}")
     asked = sorted(each["messages"][0]["content"] for each in ctx.requests)
     assert asked == ["1 indirect", "2 direct", "2 indirect", "7 direct"]
 

@@ -1,5 +1,3 @@
-import json
-
 import pytest
 
 from refinery import checks
@@ -10,7 +8,7 @@ from refinery.ops import check_answer
 
 def test_candidates_that_disagree_go(fake, row, run):
     example = row(response="Lyon", candidates=("Lyon", "So, Paris!", "I say paris"))
-    outcome = run(check_answer, example, fake())
+    outcome = run(check_answer, example, fake(), kind="last_word")
     assert (outcome.action, outcome.example.response) == ("changed", "So, Paris!")
     assert outcome.example.candidates == ("So, Paris!", "I say paris")
     assert outcome.scores == {"agrees": [False, True, True], "winner": 1, "kind": "last_word"}
@@ -152,16 +150,6 @@ def test_a_transient_failure_is_the_rows(fake, row, run):
 def test_what_does_not_go_together_is_refused(params, message):
     with pytest.raises(ValueError, match=message):
         check_answer.Params(**params)
-
-
-def test_todays_parameters_are_what_a_plain_step_is_made_of():
-    """Later additions stay out of the fingerprint."""
-    later = {
-        name
-        for name, info in check_answer.Params.model_fields.items()
-        if "later" in json.dumps(info.metadata, default=str)
-    }
-    assert set(check_answer.Params.model_fields) - later == {"on_error", "kind", "of", "fallback"}
 
 
 def test_requests():

@@ -37,7 +37,7 @@ def ctx(fake, monkeypatch):
 @pytest.fixture
 def match(run, row, ctx):
     def go(reference, text, question="Where is the frog?"):
-        run(rewrite, row(reference, question=question), ctx, preset="constrained")
+        run(rewrite, row(reference, question=question), ctx, preset="constrained", only_prose=False)
         return Matcher(ctx.requests[-1]["constraint"]).advance(text)
 
     return go

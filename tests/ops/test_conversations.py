@@ -86,7 +86,7 @@ def test_questions_about_one_passage_are_no_duplicates(separator):
         for word in ("mill", "dyke")
         for number, question in enumerate(asked)
     ]
-    outcomes = apply(deduplicate, Rows("raw", rows), ctx=BagOfWords())
+    outcomes = apply(deduplicate, Rows("raw", rows), min_cosine=0.95, ctx=BagOfWords())
     assert stay(outcomes) == ["mill0", "mill1", "mill3", "dyke0", "dyke1", "dyke3"]
     assert [(each.reason, each.scores["group"]) for each in outcomes[5:7]] == [
         ("shared_text", "dyke1"),

@@ -19,7 +19,7 @@ CUT_OFF = Reply("You pay", "length", 5, 5)
 )
 def test_the_edit_follows_the_samples_and_either_may_fail(run, row, fake, sampled, edited, candidates, refused):
     ctx = fake(lambda _, chat, sample: edited if chat[-1]["content"].endswith(f"{REFERENCE}\nEdited:") else sampled)
-    outcome = run(rewrite, row(REFERENCE), ctx, copy_edit=True)
+    outcome = run(rewrite, row(REFERENCE), ctx, samples=1, copy_edit=True)
     assert (list(outcome.example.candidates), outcome.scores["refused"]) == (candidates, refused)
-    assert len(ctx.requests) == rewrite.requests(rewrite.Params(copy_edit=True)) == 2
+    assert len(ctx.requests) == rewrite.requests(rewrite.Params(samples=1, copy_edit=True)) == 2
     assert [request["temperature"] for request in ctx.requests] == [0, rewrite.Params().temperature]

@@ -6,7 +6,8 @@ from pydantic import ValidationError
 
 from refinery.errors import UserError
 from refinery.ops import deduplicate
-from tests.ops.tables import Rows, Seeded, apply, example, examples, stay
+from tests.ops.tables import Rows, Seeded, example, examples, stay
+from tests.ops.tables import apply as apply_table
 
 
 class Embedding(Seeded):
@@ -26,6 +27,11 @@ class Embedding(Seeded):
             angle = np.deg2rad(float(last)) if last.isdigit() else 0
             found[row, place], found[row, place + 1] = np.cos(angle), np.sin(angle)
         return found
+
+
+def apply(*args, **keys):
+    """Most tests here are of near-duplicates among questions."""
+    return apply_table(*args, **{"of": "{{ question }}", "min_cosine": 0.95, **keys})
 
 
 def questions(*texts, prefix="r", **more):
@@ -104,6 +110,14 @@ def test_the_longest_near_duplicate_stays():
     rows = questions("a 1", "a 10")
     outcomes = apply(deduplicate, Rows("raw", rows), keep="longest", ctx=Embedding())
     assert stay(outcomes) == ["r1"]
+
+
+def test_by_default_only_exact_copies_go_also_beside_test_items():
+    rows = [example("x", "a 0", "one"), example("y", "a 0", "two"), example("z", "a 1", "one")]
+    rows += [example("copy", "A  0", "One"), example("leak", "b 1", "one")]
+    assert stay(apply_table(deduplicate, Rows("raw", rows))) == ["x", "y", "z", "leak"]
+    tables = Rows("raw", rows), Rows("bench", [example("item", "b 0", "three")])
+    assert stay(apply_table(deduplicate, *tables, against="bench", ctx=Embedding())) == ["x", "y", "z"]
 
 
 def test_what_is_compared_is_the_templates():

@@ -1,3 +1,5 @@
+from functools import partial
+
 import pytest
 
 from refinery.errors import RowError
@@ -5,6 +7,12 @@ from refinery.models.interface import Reply
 from refinery.ops import demonstrate
 
 DRAWS = ["It is Lyon.", " ", "So it is Paris.", "Surely Nice", "Yes: Paris"]
+
+
+@pytest.fixture
+def run(run):
+    """These answers end in the word that is asked for."""
+    return partial(run, check="last_word")
 
 
 def by_number(*draws):

@@ -113,7 +113,9 @@ def test_rules_find_the_losses_that_entailment_overlooks(check, answer, response
 
 @pytest.mark.parametrize(("item", "reason"), [("hard cheeses", "ok"), ("hard cakes", "not_entailed")])
 def test_an_item_holds_in_the_plural(check, item, reason):
-    outcome = check(f"There are figs and {item}.", doubting("Hard cheese"), answer="- Fig\n- Hard cheese")
+    outcome = check(
+        f"There are figs and {item}.", doubting("Hard cheese"), answer="- Fig\n- Hard cheese", keeps_layout=[]
+    )
     assert outcome.reason == reason
 
 
@@ -148,7 +150,7 @@ def test_an_abbreviation_may_be_spelt_out(check, name, reason):
     ],
 )
 def test_numbers_that_only_count_items_are_no_facts(check, answer, response, reason):
-    assert check(response, answer=answer, question="What do we need for the walk?").reason == reason
+    assert check(response, answer=answer, question="What do we need for the walk?", keeps_layout=[]).reason == reason
 
 
 def test_a_bare_answer_is_read_with_its_question(check):
@@ -222,7 +224,7 @@ def test_the_faithful_rewrite_puts_a_missing_option_back_and_leaves_a_wrong_one(
     example, ctx = row(EXAM["answer"], EXAM["answer"], EXAM["question"]), fake(lambda _, __, sample: replies[sample])
     outcome = run(rewrite, example, ctx, preset="faithful", samples=3)
     assert outcome.example.candidates == ("B. Holly. Its leaves are waxy.", *replies[1:])
-    assert run(rewrite, example, ctx).example.response == replies[0]
+    assert run(rewrite, example, ctx, keep_option=False).example.response == replies[0]
 
 
 @pytest.mark.parametrize("reply", ["It stands -20°C.", "E. coli does it no harm."])
@@ -237,8 +239,8 @@ def test_the_closest_candidates_are_the_sure_ones_that_lose_and_add_the_fewest_w
     texts += ("A large, roofed and heated terrace is for visitors.",)
     example = row("The terrace for visitors is roofed and heated.", texts[0], QUESTION, candidates=texts)
     ctx = fake(entailments=doubting("Perhaps", (0.6, 0.0)))
-    assert run(faithfulness_filter, example, ctx).example.candidates == (*texts[:4], texts[5])
-    outcome = run(faithfulness_filter, example, ctx, keep="closest")
+    assert run(faithfulness_filter, example, ctx, keep="all").example.candidates == (*texts[:4], texts[5])
+    outcome = run(faithfulness_filter, example, ctx)
     assert outcome.example.candidates == (whole, reordered)
     assert outcome.scores["reasons"] == ["not_closest", None, "not_closest", None, "new_number", "not_closest"]
     assert faithfulness_filter.judgements(faithfulness_filter.Params())(outcome.scores) == [1, 1, 1, 1, 0, 1]
@@ -292,7 +294,7 @@ def test_the_first_faithful_candidate_wins(run, row, fake):
     ],
 )
 def test_other_kinds_of_answer_go_by_their_own_rule(check, answer, response, reason):
-    outcome = check(response, None, answer=answer)
+    outcome = check(response, None, answer=answer, keeps_layout=[])
     assert (outcome.reason, outcome.scores["checked_by"]) == (reason, ["kind"])
 
 
@@ -318,12 +320,11 @@ def test_another_language_is_unchecked_without_a_judge(check):
     assert "1 not in English fell back" in note and "`judge`" in note
 
 
-def test_the_judge_reads_long_answers_only(check):
-    assert check(RIGHT, judge="NO").reason == "ok"
-    judged = check(RIGHT, None, '**NO**\nDROPPED: "includes the garden"', max_words=5)
+def test_the_judge_reads_short_answers_too(check):
+    judged = check(RIGHT, None, '**NO**\nDROPPED: "includes the garden"')
     assert doubt_of(judged) == ("judged_unfaithful", "dropped", "It includes the garden and is valid for a day.")
-    assert doubt_of(check(RIGHT, None, "No.", max_words=5)) == ("judged_unfaithful", "changed", "")
-    unknown = check(RIGHT, None, "Hard to tell.", max_words=5)
+    assert doubt_of(check(RIGHT, None, "No.")) == ("judged_unfaithful", "changed", "")
+    unknown = check(RIGHT, None, "Hard to tell.")
     assert (unknown.reason, unknown.failed, unknown.example.response) == ("unknown_verdict", True, REFERENCE)
 
 
@@ -413,12 +414,15 @@ def test_a_verified_fusion_delivers_only_checked_text(run, row, fake, rewritten,
     assert outcome.example.fell_back == (response == REFERENCE)
 
 
-def test_fusion_says_when_it_delivers_a_zero_or_judges_prose_by_its_last_word(run, row, fake):
-    keys = {"judges": ["answer_agreement"]}
-    outcome = run(fuse, row(REFERENCE, RIGHT), fake(answers=lambda *request: RIGHT), **keys)
-    note = fuse.advice(fuse.Params(**keys), [outcome])
-    assert "1 of 1 chosen texts have a score of 0" in note and "last words" in note and "verify" in note
-    assert "last words" not in fuse.advice(fuse.Params(**keys, check="last_word"), [outcome])
+def test_allow_is_suggested_when_most_rows_fall_back_for_what_it_permits(run, row, fake):
+    shorter = RIGHT.replace("For twelve euros you", "You")
+    for op, hint in ((faithfulness_filter, "`allow: [dropped]`"), (fuse, "`verify: {allow: [dropped]}`")):
+        lost, kept = (
+            run(op, row(REFERENCE, text, QUESTION), fake(lambda *_, text=text: text, entailments=lambda *_: SURE))
+            for text in (shorter, RIGHT)
+        )
+        assert hint in op.advice(op.Params(), [lost, lost, kept])
+        assert op.advice(op.Params(), [lost, kept]) is None
 
 
 @pytest.mark.parametrize(

@@ -26,7 +26,8 @@ def check(run, row, fake):
 
     def go(answer, response, verdict=None, entailments=lambda *_: SURE, question="What is there to know?", **keys):
         go.ctx = fake(entailments=entailments, answers=lambda *_: verdict)
-        keys |= {"judge": "judge", "judge_reads": "all"} if verdict else {}
+        keys |= {"judge": "judge"} if verdict else {}
+        keys.setdefault("keeps_layout", [])
         return run(faithfulness_filter, row(answer, response, question), go.ctx, **keys).reason
 
     return go
@@ -86,8 +87,7 @@ def test_a_last_sentence_is_no_closing_line(check, last):
 )
 def test_prose_is_rewritten_around_marked_code(run, row, fake, answer, reason):
     ctx = fake(answers=lambda *_: f"So: {answer}")
-    assert run(rewrite, row(answer), ctx, only_prose=True, around_code=True).reason == reason
-    assert run(rewrite, row(answer), ctx, only_prose=True).reason == "not_prose"
+    assert run(rewrite, row(answer), ctx).reason == reason
 
 
 @pytest.mark.parametrize("answer", [STEPS, TABLE])
@@ -199,7 +199,7 @@ def test_the_judge_is_shown_the_instruction_and_says_if_it_was_ignored(check):
 
 @pytest.mark.parametrize("verdict", [Reply("<think>Well", "length", 9, 256), RowError("cut_off", "raise `max_tokens`")])
 def test_a_judge_that_runs_out_of_tokens_names_its_own_key(run, row, fake, verdict):
-    keys = {"judge": "judge", "judge_reads": "all"}
+    keys = {"judge": "judge"}
     outcome = run(faithfulness_filter, row(FEE, f"So: {FEE}"), fake(answers=lambda *_: verdict), **keys)
     assert outcome.reason == "judge_cut_off" and "`judge_max_tokens`" in outcome.detail
     assert "`judge_max_tokens`" in faithfulness_filter.advice(faithfulness_filter.Params(**keys), [outcome])
@@ -213,8 +213,8 @@ def test_a_judge_on_trial_is_used_only_if_it_clearly_beats_the_cross_encoder(run
                 return "YES" if is_faithful else "NO"
         return "YES" if "permit" in messages[0]["content"] else RowError("refused")
 
-    ctx, keys = fake(answers=answer, entailments=lambda *_: SURE), {"judge": "self", "judge_trial": True}
-    outcomes = [run(faithfulness_filter, row(FEE, f"So: {FEE}"), ctx, **keys, judge_reads="all") for _ in range(2)]
+    ctx, keys = fake(answers=answer, entailments=lambda *_: SURE), {"judge": "self"}
+    outcomes = [run(faithfulness_filter, row(FEE, f"So: {FEE}"), ctx, **keys) for _ in range(2)]
     assert [each.scores["checked_by"] for each in outcomes] == [[reader]] * 2
     assert len(ctx.requests) == len(KNOWN_PAIRS) + 2 * (reader == "judge")
     note = faithfulness_filter.advice(faithfulness_filter.Params(**keys), outcomes)

@@ -1,4 +1,5 @@
 import math
+from functools import partial
 
 import pytest
 
@@ -7,6 +8,12 @@ from refinery.models.interface import Reply
 from refinery.ops import fuse
 
 ROUNDS = ["Hm, Lyon", "Surely Paris", "Yes, Paris"]
+
+
+@pytest.fixture
+def run(run):
+    """The paper's fusion, of answers that their last word decides."""
+    return partial(run, preset="raft", check="last_word", verify=None)
 
 
 def by_round(*texts):
@@ -34,9 +41,9 @@ def test_the_best_round_wins_by_the_product_of_agreement_and_likelihood(fake, ro
 
 def test_a_good_round_stops_the_search_and_equals_keep_the_first(fake, row, run):
     ctx = fake(by_round(*ROUNDS), flat(0.8))
-    outcome = run(fuse, row(), ctx, judges=["likelihood"], judge_model="small", stop_at=0.8)
+    outcome = run(fuse, row(), ctx, check=None, judges=["likelihood"], judge_model="small", stop_at=0.8)
     assert (outcome.scores["chosen"], len(ctx.requests), ctx.scored[0][0]) == (0, 1, "small")
-    outcome = run(fuse, row(), fake(by_round(*ROUNDS), flat(0.5)), judges=["likelihood"])
+    outcome = run(fuse, row(), fake(by_round(*ROUNDS), flat(0.5)), check=None, judges=["likelihood"])
     assert (outcome.scores["chosen"], outcome.example.response) == (0, "Hm, Lyon")
 
 
@@ -69,7 +76,7 @@ def test_models_judge_and_the_mean_of_several_decides(fake, row, run):
 
 def test_an_unreadable_grade_is_unknown_and_never_zero(fake, row, run):
     grades = ["It is quite good", "0.1", "9/10"]
-    outcome = run(fuse, row(), fake(graded(*grades)), judges=[{"model": "a"}])
+    outcome = run(fuse, row(), fake(graded(*grades)), check=None, judges=[{"model": "a"}])
     assert outcome.scores["chosen"] == 1
     rounds = outcome.scores["rounds"]
     assert [entry["mean"] for entry in rounds] == [None, 0.1, None]
@@ -83,10 +90,10 @@ def test_the_mean_is_over_known_scores(fake, row, run):
 
 
 def test_no_known_score_on_any_round_falls_back(fake, row, run):
-    outcome = run(fuse, row(response="Paris!"), fake(graded("?", "?", "?")), judges=[{"model": "a"}])
+    outcome = run(fuse, row(response="Paris!"), fake(graded("?", "?", "?")), check=None, judges=[{"model": "a"}])
     assert (outcome.action, outcome.reason, outcome.example.response) == ("fell_back", "no_judge_score", "It is Paris.")
     assert outcome.detail == "unparsable: ?"
-    dropped = run(fuse, row(), fake(graded("?", "?", "?")), judges=[{"model": "a"}], on_error="drop")
+    dropped = run(fuse, row(), fake(graded("?", "?", "?")), check=None, judges=[{"model": "a"}], on_error="drop")
     assert dropped.action == "dropped"
 
 
@@ -125,26 +132,39 @@ def test_a_judge_that_cannot_take_the_prompt_is_unknown(fake, row, run):
     assert outcome.scores["mean"] == pytest.approx(0.5)
 
 
-def test_zero_is_taken_unless_something_forbids_it():
-    assert "min_score" in fuse.unchecked(fuse.Params())[0]
-    assert "min_score" in fuse.unchecked(fuse.Params(rule="pick", by="judge"))[0]
-    for params in ({"min_score": 0.5}, {"rule": "pick"}, {"rule": "concatenate", "of": "x"}):
-        assert fuse.unchecked(fuse.Params(**params)) == []
+@pytest.mark.parametrize(
+    ("rewrite", "response", "reason"),
+    [
+        ("Paris!", "Paris!", "kept_rewrite"),
+        ("Oh, Nice", "It is Paris.", "disagrees"),
+        ("Surely Paris", "It is Paris.", "scored_zero"),
+    ],
+)
+def test_a_text_with_a_score_of_zero_is_never_delivered(fake, row, run, rewrite, response, reason):
+    """The first round is wrong, whatever the judge says."""
+    outcome = run(fuse, row(response=rewrite), fake(graded("1", "0", "0")), judges=[{"model": "a"}])
+    assert (outcome.example.response, outcome.reason) == (response, reason)
+
+
+def test_pick_returns_the_reference_if_all_texts_score_zero(fake, row, run):
+    example = row(response="Lyon", candidates=("Lyon", "Nice"))
+    outcome = run(fuse, example, fake(), preset=None, rule="pick", by="judge")
+    assert (outcome.example.response, outcome.reason) == ("It is Paris.", "scored_zero")
 
 
 def test_requests_and_notes():
-    assert fuse.scored_by(fuse.Params()) == ["self"]
+    assert fuse.scored_by(fuse.Params(preset="raft")) == ["self"]
     assert fuse.scored_by(fuse.Params(judges=["answer_agreement", {"model": "a"}])) == []
-    assert fuse.requests(fuse.Params()) == 6
+    assert fuse.requests(fuse.Params(preset="raft")) == 6
     assert fuse.requests(fuse.Params(judges=["answer_agreement"], rounds=2)) == 2
-    assert fuse.requests(fuse.Params(judges=["likelihood", {"model": "a"}])) == 9
-    assert fuse.notes(fuse.Params(judges=[{"model": "a"}, {"model": "b"}])) == []
-    assert "only rules" in fuse.notes(fuse.Params())[0]
-    assert "one model judge (a)" in fuse.notes(fuse.Params(judges=[{"model": "a"}, {"model": "a"}]))[0]
+    assert fuse.requests(fuse.Params(preset="raft", judges=["likelihood", {"model": "a"}])) == 9
+    assert fuse.notes(fuse.Params(preset="raft", judges=[{"model": "a"}, {"model": "b"}])) == []
+    assert "only rules" in fuse.notes(fuse.Params(preset="raft"))[0]
+    assert "one model judge (a)" in fuse.notes(fuse.Params(preset="raft", judges=[{"model": "a"}, {"model": "a"}]))[0]
 
 
 @pytest.mark.parametrize("params", [{}, {"rule": "pick", "by": "judge"}])
 @pytest.mark.parametrize("judge", ["answer_agreement", "answer_and_likelihood"])
 def test_a_reference_without_what_the_check_reads_is_told_before_anything_is_asked(fake, row, run, params, judge):
     with pytest.raises(RowError, match="unreadable_reference"):
-        run(fuse, row(), fake(lambda *_: pytest.fail("asked")), check="number", judges=[judge], **params)
+        run(fuse, row(), fake(lambda *_: pytest.fail("asked")), check="number", judges=[judge], preset=None, **params)

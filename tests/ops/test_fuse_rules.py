@@ -137,7 +137,8 @@ def test_a_text_that_cannot_be_scored_is_unknown(fake, row, run):
         ({"rule": "pick", "by": "judge"}, 8, ["self"]),
         ({"rule": "pick", "by": "judge", "judges": [{"model": "a"}, {"model": "b"}]}, 16, []),
         ({"rule": "pick", "by": "judge", "judges": ["answer_agreement"]}, 0, []),
-        ({"rule": "rounds"}, 6, ["self"]),
+        ({"rule": "rounds"}, 2, []),
+        ({"rule": "rounds", "preset": "raft"}, 6, ["self"]),
     ],
     ids=str,
 )

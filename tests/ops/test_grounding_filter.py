@@ -49,8 +49,8 @@ def test_numbers_of_a_list_are_no_facts(fake, row, run):
 )
 def test_keeps_refuses_what_a_rewrite_loses(fake, row, run, answer, rewrite, reason):
     example = row(answer, rewrite, QUESTION)
-    assert run(grounding_filter, example, fake(), keeps=["names", "numbers", "negation"]).reason == reason
-    assert run(grounding_filter, example, fake()).reason == "ok"
+    assert run(grounding_filter, example, fake()).reason == reason
+    assert run(grounding_filter, example, fake(), keeps=[]).reason == "ok"
 
 
 def test_a_signpost_is_no_name_but_a_name_in_a_heading_is(fake, row, run):

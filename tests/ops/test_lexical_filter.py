@@ -32,7 +32,7 @@ REASONS = [
 
 @pytest.mark.parametrize(("reason", "params", "bad", "good"), REASONS, ids=[case[0] for case in REASONS])
 def test_each_reason(fake, row, run, reason, params, bad, good):
-    example = row(response=bad, candidates=(bad, good))
+    example, params = row(response=bad, candidates=(bad, good)), {"mere_copies": False, **params}
     outcome = run(lexical_filter, example, fake(), **params)
     assert (outcome.action, outcome.reason, outcome.example.response) == ("changed", "ok", good)
     assert outcome.scores["reasons"] == [reason, None] and outcome.scores["winner"] == 1
@@ -116,7 +116,7 @@ def test_a_pattern_that_never_ends_fails_its_row(fake, row, run):
 @pytest.mark.parametrize(
     ("params", "message"),
     [
-        ({}, "no rule is given: set at least one of banned"),
+        ({"refusals": False, "mere_copies": False}, "no rule is given"),
         ({"banned_patterns": ["(a"]}, "does not work: missing \\)"),
         ({"banned": [" "]}, "`banned` contains an empty phrase"),
         ({"min_rouge_l": 0.9, "max_rouge_l": 0.5}, "min_rouge_l 0.9 is above max_rouge_l 0.5"),

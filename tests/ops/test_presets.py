@@ -1,75 +1,45 @@
-"""Digests that must never move: steps that people have run stand only while these do.
-
-If a change of wording or of a default is meant, raise the op's VERSION and pin the new digests.
-"""
+"""What presets send must never move: stored replies are found by their request, and users have paid for them."""
 
 from types import SimpleNamespace
 
 import pytest
 
+from refinery.records import digest
 from refinery.spec import catalog
-from refinery.spec.spec import Spec, fingerprints
 
-MODELS = {name: {"model": name} for name in ("self", "other", "judge")}
-
-
-def fingerprint(op, **params):
-    """Of one step, its models going by their names."""
-    params = catalog.module(catalog.OPS, op).Params(**params)
-    graph = {"s": {"op": op, "from": "source", "params": params}}
-    spec = Spec.model_validate({"name": "s", "source": {"lab": "clinic"}, "models": MODELS, "graph": graph})
-    return fingerprints(spec, lambda model: model.model, "src")["s"]
-
-
-WRITTEN = {"model": "other", "samples": 4, "prompt": "{{ question }} {{ answer }}", "system": "s", "banned": ("a",),
-           "temperature": 0, "max_tokens": 96}  # fmt: skip
-JUDGED = {"rounds": 5, "judges": ["likelihood", {"model": "judge"}], "judge_model": "other", "stop_at": 0.9,
-          "min_score": 0.4, "check": "number", "of": "{{ key }}"}  # fmt: skip
-
-
-@pytest.mark.parametrize(
-    ("op", "params", "pinned"),
-    [
-        ("rewrite", {}, "9a4da0aae587712524d8794cec8ef4e5"),
-        ("rewrite", WRITTEN, "eb5a6d6483788defd0546cc2add2a1e0"),
-        ("fuse", {}, "6d52c478449eacde36118276d34f3686"),
-        ("fuse", JUDGED, "bb4c9ceca911fd4b2a7a01769a2bf93f"),
-    ],
-)
-def test_steps_without_presets_and_rules_keep_their_digests(op, params, pinned):
-    assert fingerprint(op, **params) == pinned
+OWN = "{{ question }} {{ answer }}"
+REQUESTS = [
+    ("rewrite", {"prompt": OWN}, "5780b6ca"),
+    ("rewrite", {"preset": "faithful"}, "aaf35874"),
+    ("rewrite", {"preset": "faithful", "prompt": OWN}, "56965515"),
+    ("rewrite", {"preset": "raft"}, "d3ebe676"),
+    ("rewrite", {"preset": "sdft2024_using"}, "87a20cd0"),
+    ("rewrite", {"preset": "sdft2024_refer"}, "f0a117c0"),
+    ("rewrite", {"preset": "sdft2024_gsm8k"}, "d94390d3"),
+    ("rewrite", {"preset": "agent"}, "c3812e97"),
+    ("rewrite", {"preset": "paraphrase"}, "dade4bf3"),
+    ("rewrite", {"preset": "dart"}, "5a7a6676"),
+    ("rewrite", {"preset": "closer"}, "d68f408b"),
+    ("rewrite", {"preset": "mend"}, "565d5a5e"),
+    ("rewrite", {"preset": "shorten"}, "16bf5eac"),
+    ("rewrite", {"preset": "sentence"}, "3b8f32ea"),
+    ("rewrite", {"preset": "worked"}, "45f2a6c5"),
+    ("fuse", {"prompt": OWN, "check": "last_word", "verify": None}, "08a22e84"),
+    ("fuse", {"preset": "raft", "check": "last_word", "verify": None}, "ebf9bde5"),
+    ("fuse", {"preset": "faithful"}, "61bd0349"),
+    ("demonstrate", {"show_answer": True, "check": "last_word"}, "c723a7b9"),
+    ("self_first", {"preset": "s3ft", "check": "last_word"}, "a0eeafcb"),
+    ("self_first", {"preset": "mind_the_gap", "check": "last_word"}, "004ef435"),
+]
+"""The digests are of what release 0.4.0 sent: for closer, mend, shorten, sentence and worked, from the specs that its
+commands wrote."""
 
 
-@pytest.mark.parametrize(
-    ("op", "params", "pinned"),
-    [
-        ("rewrite", {"preset": "raft"}, "9a4da0aae587712524d8794cec8ef4e5"),
-        ("rewrite", {"preset": "sdft2024_using"}, "c0fa99dc644c74ce71d7776652638a9e"),
-        ("rewrite", {"preset": "sdft2024_refer"}, "96fd57dfb349ecc70e7b5ab2701191d8"),
-        ("rewrite", {"preset": "sdft2024_gsm8k"}, "33b66d53e8998c368a3696cf6194371c"),
-        ("rewrite", {"preset": "agent"}, "c9f0c3ccb41dfbea90a243fbd2707b76"),
-        ("rewrite", {"preset": "paraphrase"}, "d7167d421f62434152f66506b216b8b8"),
-        ("fuse", {"rule": "rounds"}, "6d52c478449eacde36118276d34f3686"),
-        ("fuse", {"rule": "concatenate", "of": "{{ answer }}"}, "05f0795904010e0b501b1e77392afb52"),
-        ("fuse", {"rule": "pick"}, "3e0a8f8abf07cba754548843a0573fb6"),
-        ("generate", {}, "72146d4cc233562718c9e51d4d8bf6f5"),
-        ("judge", {}, "f0c1a1025b07272507768df488a94b48"),
-        ("demonstrate", {}, "522703e0a014e3513bdf5ef69f67115b"),
-        ("demonstrate", {"show_answer": True}, "7d8d01c8b1e68e24274fb662694f51da"),
-        ("self_first", {}, "adb02dea9da151356f9a04a25ebf1044"),
-        ("self_first", {"preset": "mind_the_gap"}, "e3eb539465b9e351860a0acbfc8e5583"),
-        ("self_first", {"preset": "selective_self_rehearsal"}, "204a8958125abe51f391f744e4bbe877"),
-    ],
-    ids=str,
-)
-def test_what_presets_and_defaults_stand_for(op, params, pinned):
-    assert fingerprint(op, **params) == pinned
-
-
-def test_a_preset_is_what_it_fills_in():
-    """The name alone would hide a change of wording."""
-    assert fingerprint("rewrite", preset="agent") != fingerprint("rewrite", preset="agent", temperature=0.7)
-    assert fingerprint("rewrite", preset="agent", prompt="{{ question }}") != fingerprint("rewrite", preset="agent")
+@pytest.mark.parametrize(("op", "keys", "pinned"), REQUESTS, ids=str)
+def test_requests_are_those_that_stores_hold(fake, row, run, op, keys, pinned):
+    ctx = fake(lambda *_: "Surely it is in Lyon.", entailments=lambda *_: (0.0, 1.0))
+    run(catalog.module(catalog.OPS, op), row(response="Nice, I think."), ctx, **keys)
+    assert digest(ctx.requests, 8) == pinned
 
 
 def test_a_step_counts_how_its_check_reads_as_part_of_its_version():
@@ -80,11 +50,3 @@ def test_a_step_counts_how_its_check_reads_as_part_of_its_version():
         found = {rule: catalog.version(op, module.Params(**{key: rule})) - module.VERSION for rule in rules}
         assert found == {"last_word": 0, "number": 3}
     assert catalog.version("mix", SimpleNamespace(kind="number")) == 1
-
-
-def test_a_fusion_runs_again_after_a_change_of_the_rules_only_if_it_verifies(monkeypatch):
-    fuse = catalog.module(catalog.OPS, "fuse")
-    steps = fuse.Params(), fuse.Params(verify={})
-    before = [catalog.version("fuse", params) for params in steps]
-    monkeypatch.setattr(fuse, "CHECK_VERSION", fuse.CHECK_VERSION + 1)
-    assert [catalog.version("fuse", params) != old for params, old in zip(steps, before, strict=True)] == [False, True]

@@ -58,8 +58,7 @@ def test_pairs_become_rows_behind_their_article():
     assert [row.example.meta["kind"] for row in made] == ["direct", "direct", "indirect"]
     assert first.meta["shelf"] == 3
     assert {r["schema"] is questions.SCHEMA for r in ctx.requests} == {True}
-    assert all("Copper conducts. Glass does not." in r["prompt"] and "Write 2 questions" in r["prompt"]
-               for r in ctx.requests)  # fmt: skip
+    assert all("Copper conducts. Glass does not." in r["prompt"] for r in ctx.requests)
 
 
 def test_the_same_replies_give_the_same_rows():
@@ -102,8 +101,10 @@ def test_near_equal_and_empty_questions_of_one_article_go():
 
 def test_more_pairs_than_asked_for_are_left_out():
     many = as_json(*((f"Number {i} of what?", "x") for i in range(9)))
-    outcomes = apply(questions, Rows("a", [ARTICLE]), ctx=Answering(lambda _: many), kinds=["direct"], max_overlap=1)
-    assert Counter(o.action for o in outcomes) == {"dropped": 1, "created": 3}
+    outcomes = apply(
+        questions, Rows("a", [ARTICLE]), ctx=Answering(lambda _: many), kinds=["direct"], max_overlap=1, n=2
+    )
+    assert Counter(o.action for o in outcomes) == {"dropped": 1, "created": 2}
 
 
 def test_failures_are_the_articles():

@@ -17,7 +17,7 @@ PAY, DUSK, SOUP = "You pay 12 euros for a ticket.", "At dusk they shut the garde
 def restore(run, row, fake):
     def go(*texts, answer=" ".join(OLD), question=QUESTION, doubted="wrong", judge=None, **params):
         ctx = fake(entailments=doubting(doubted), answers=lambda _, messages, __: judge(messages[-1]["content"]))
-        keys = {"judge": "judge", "max_words": 0} if judge else {}
+        keys = {"judge": "judge"} if judge else {}
         outcome = run(restore_sentences, row(answer, texts[0], question, candidates=texts), ctx, **keys, **params)
         is_passed = run(faithfulness_filter, outcome.example, ctx, **keys).reason == "ok"
         assert is_passed == (outcome.reason != "not_mended")

@@ -14,9 +14,9 @@ def test_first_usable_sample_wins_and_all_usable_are_candidates(fake, row, run):
     assert sorted(r["sample"] for r in ctx.requests) == [0, 1, 2, 3]
 
 
-def test_defaults_are_the_papers(fake, row, run):
+def test_preset_raft_samples_as_the_paper(fake, row, run):
     ctx = fake(lambda *_: "Paris.")
-    run(rewrite, row(), ctx)
+    run(rewrite, row(), ctx, preset="raft")
     (request,) = ctx.requests
     assert (request["temperature"], request["top_p"], request["max_tokens"], request["model"]) == (
         0.7,
@@ -111,12 +111,10 @@ def test_every_preset_shows_question_and_reference(fake, row, run, preset):
     request = sent(fake, row, run, preset=preset, word_encoder=None)
     (asked,) = [turn["content"] for turn in request["messages"] if turn["role"] == "user"]
     assert "Capital of France?" in asked and "It is Paris." in asked
-    sampling = {"agent": (0.0, 1.0), "dart": (0.7, 1.0), "faithful": (0.5, 0.9), "constrained": (0.0, 0.9)}
-    assert (request["temperature"], request["top_p"]) == sampling.get(preset, (0.7, 0.9))
 
 
 def test_the_presets_are_all_in_the_parameters_type():
-    choices = rewrite.Params.model_json_schema()["properties"]["preset"]["enum"]
+    choices = rewrite.Params.model_json_schema()["properties"]["preset"]["anyOf"][0]["enum"]
     assert choices == list(rewrite.PRESETS)
 
 

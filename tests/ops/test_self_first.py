@@ -10,6 +10,12 @@ from refinery.ops import self_first
 WORDS = {"self": "own {{ question }}", "guided": "guided {{ answer }}", "paraphrase": "say {{ answer }}"}
 
 
+@pytest.fixture
+def run(run):
+    """These answers end in the word that is asked for."""
+    return lambda *args, **keys: run(*args, **(keys if "judge" in keys else {"check": "last_word", **keys}))
+
+
 def prompts(*stages):
     """Parameters, of the stages that are tried where none is named."""
     return {self_first.PROMPTS[stage]: WORDS[stage] for stage in stages or ("self", "paraphrase")}

@@ -7,15 +7,14 @@ import pytest
 
 from refinery.errors import RowError
 from refinery.ops import semantic_filter
-from refinery.params import added_later
-from refinery.spec.sections import StepSpec
 
 
 def at(degrees):
     return (math.cos(math.radians(degrees)), math.sin(math.radians(degrees)))
 
 
-VECTORS = {"It is Paris.": at(0), "near": at(10), "far": at(50), "nearer": at(-5), "gold": at(50)}
+VECTORS = {"It is Paris.": at(0), "near": at(10), "far": at(50), "nearer": at(-5), "Gold.": at(50)}
+VECTORS["Capital of France? It is Paris."] = at(90)
 
 
 def test_failing_candidates_go_and_the_closest_becomes_the_response(fake, row, run):
@@ -41,13 +40,13 @@ def test_or_the_row_is_dropped(fake, row, run):
 
 def test_the_threshold_itself_passes_and_a_text_equals_itself(fake, row, run):
     third = (1 / 3, 2 / 3, 2 / 3 - 1e-8)  # float32: its square is not 1
-    vectors = {"It is Paris.": third}
+    vectors = {"It is Paris.": third, "Capital of France? It is Paris.": (1, 0, 0)}
     outcome = run(semantic_filter, row(), fake(vectors=vectors), min_cosine=1)
     assert (outcome.action, outcome.reason, outcome.scores["cosine"]) == ("kept", "ok", 1.0)
 
 
 def test_against_names_another_text(fake, row, run):
-    example = row(response="far", meta={"gold": "gold"})
+    example = row(response="far", meta={"gold": "Gold."})
     outcome = run(semantic_filter, example, fake(vectors=VECTORS), against="{{ gold }}")
     assert outcome.scores["cosine"] == 1.0
 
@@ -153,15 +152,6 @@ def test_only_quantiles_need_all_rows():
 def test_bounds_that_make_no_sense(params, message):
     with pytest.raises(ValueError, match=message):
         semantic_filter.Params(**params)
-
-
-def test_the_papers_step_has_the_fingerprint_it_always_had():
-    """Steps that were run before there were other bounds stand."""
-    step = StepSpec.model_validate({"op": "semantic_filter", "from": "source", "params": semantic_filter.Params()})
-    left = step.params.model_dump(mode="json", exclude=added_later(step.params))
-    assert left == {"on_error": "answer", "min_cosine": 0.8, "encoder": "all-MiniLM-L6-v2", "against": "{{ answer }}",
-                    "fallback": "answer"}  # fmt: skip
-    assert semantic_filter.VERSION == 1
 
 
 def test_the_quantile_takes_the_place_of_the_default():

@@ -15,18 +15,15 @@ def vectors():
     return dict(zip(texts, Encoder().encode(texts), strict=True))
 
 
-def test_with_question_keeps_the_right_sentence_alone(fake, row, run, vectors):
+def test_only_the_right_sentence_is_close_to_a_name(fake, row, run, vectors):
     def judge(text, **params):
         return run(semantic_filter, row(ANSWER, text, QUESTION), fake(vectors=vectors), **params).reason
 
-    assert judge(RIGHT) == "below_threshold"
-    reasons = [judge(text, short_references="with_question") for text in (RIGHT, ANSWER, WRONG, ASIDE)]
+    reasons = [judge(text) for text in (RIGHT, ANSWER, WRONG, ASIDE)]
     assert reasons == ["ok", "ok", "below_threshold", "below_threshold"]
 
 
-def test_the_key_is_named_when_most_rows_fall_back_for_their_short_references(fake, row, run, vectors):
-    refused, kept = (
-        run(semantic_filter, row(ANSWER, text, QUESTION), fake(vectors=vectors)) for text in (RIGHT, ANSWER)
-    )
-    assert "short_references: with_question" in semantic_filter.advice(semantic_filter.Params(), [refused] * 2 + [kept])
-    assert semantic_filter.advice(semantic_filter.Params(), [refused] + [kept] * 2) is None
+def test_a_short_sentence_may_be_reworded(fake, row, run):
+    texts = ["The gate is closed.", "The gate is shut."]
+    ctx = fake(vectors=dict(zip(texts, Encoder().encode(texts), strict=True)))
+    assert run(semantic_filter, row(*texts), ctx).reason == "ok"

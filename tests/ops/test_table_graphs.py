@@ -30,7 +30,7 @@ graph:
 """
 
 GRAPH = """
-  clean: {{op: deduplicate, from: [source, bench], against: bench, min_cosine: null}}
+  clean: {{op: deduplicate, from: [source, bench], against: bench, of: "{{{{ question }}}}", min_cosine: null}}
   part: {{op: sample, from: clean, share: 0.5, by: topic}}
   rest:
     op: sql

@@ -55,9 +55,9 @@ def test_thinking_alone_is_refused(reply, error):
     [
         (rewrite, {}),
         (generate, {}),
-        (self_first, {}),
-        (demonstrate, {}),
-        (fuse, {"judges": ["answer_agreement"]}),
+        (self_first, {"check": "last_word"}),
+        (demonstrate, {"check": "last_word"}),
+        (fuse, {"verify": None}),
     ],
     ids=lambda value: getattr(value, "__name__", ""),
 )

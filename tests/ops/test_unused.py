@@ -37,7 +37,7 @@ UNUSED = [
     ("lexical_filter", {"max_repetition": 0.5, "against": "x"}, "against has no effect without min_rouge_l"),
     (
         "lexical_filter",
-        {"required": ["x"], "unless_given": False},
+        {"required": ["x"], "refusals": False, "unless_given": False},
         "unless_given has no effect where nothing is banned",
     ),
     ("deduplicate", {"min_cosine": None, "encoder": "a/b"}, "encoder has no effect without min_cosine"),
@@ -48,7 +48,7 @@ UNUSED = [
     ("mix", {"share": 0.2, "replacement": True, "short": "take_all"}, "short has no effect with replacement"),
     ("sample", {"n": 3, "groups": "equal"}, "groups has no effect without by"),
     ("self_first", {"min_score": 0.3}, "min_score has no effect without judge"),
-    ("self_first", {"judge": {"model": "a"}, "check": "exact"}, "check has no effect beside judge"),
+    ("self_first", {"judge": {"model": "a"}, "check": "number"}, "check has no effect beside judge"),
     ("self_first", {"guided_prompt": "x"}, "guided_prompt has no effect without guided among the stages"),
     ("self_first", {"stages": ["self"], "banned": []}, "banned has no effect without guided or paraphrase"),
     ("synthesize", {"n": 3, "clusters": 2, "pool": 3}, "pool and clusters have no effect without kind: rehearsal"),

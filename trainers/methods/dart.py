@@ -15,13 +15,13 @@ target's own wording, a text's likelihood does not measure its quality: audit th
 
 from collections.abc import Sequence
 from dataclasses import replace
-from typing import Any, ClassVar, Literal
+from typing import TYPE_CHECKING, Any, ClassVar, Literal
 
 from pydantic import Field
 
 from refinery.errors import UserError
 from refinery.ops import rewrite
-from refinery.params import Template
+from refinery.params import Template, auto
 from trainers.job import Run
 from trainers.rl import penalties as texts
 from trainers.rl import reward_dart as dart
@@ -30,9 +30,12 @@ from trainers.rl.params import RewriterParams, plan
 from trainers.rl.rewriter import REWRITES, prepare, right, subjects
 from trainers.setup import Conditions, Setup
 
+if TYPE_CHECKING:
+    from refinery.spec.auto.survey import Survey
+
 __all__ = ["REWRITES", "Params", "build", "plan", "prepare"]
 
-VERSION = 1
+VERSION = 2
 TEACHER = "the model before training"
 
 SCALED = 512
@@ -51,25 +54,24 @@ class Params(RewriterParams):
     max_completion_length: int = Field(2048, ge=1)
     epsilon_high: float | None = Field(0.28, gt=0)
     beta: float = Field(0.001, ge=0)
-    alignment_weight: float = Field(1.0, ge=0)
-    """w_A: the reward's weight of alignment with the target model."""
-    alignment_bound: dart.Bound = "clip"
-    """How the alignment is kept between -1 and 1. softsign still ranks rewrites that are far from the original's
-    likelihood; use it if reward/alignment stays at -1 or 1."""
+    alignment_weight: float = Field(0.5, ge=0)
+    """w_A: the reward's weight of alignment with the target model. Below 1, a right rewrite earns more than a wrong
+    one, however unlikely the model finds it."""
     learnability_weight: float = Field(0.0, ge=0)
     """w_L. Like leak_cost, it applies only if `check` finds a short answer in the rewrite and the reference."""
-    leak_cost: float = Field(1.0, ge=0)
+    leak_cost: float = auto(1.0, ge=0)
     """Penalty if the final answer appears in the first `leak_share` of the text, or after fewer than `min_reasoning`
     tokens. The answer is what `check` reads in the reference (its last number, last word, letter or box). Rows without
     such a short answer, or whose question already contains it, get no penalty. The manifest counts the former
     (rows_without_short_answer). If no row has a short answer, training is refused unless this and learnability_weight
-    are 0."""
+    are 0. auto: 1 if the references show their working, else 0."""
     leak_share: float = Field(0.2, ge=0, lt=1)
     """The opening share of the text in which the final answer counts as leaked."""
     min_reasoning: int = Field(16, ge=0)
     """Tokens that must come before the final answer, or it counts as leaked."""
-    length_cost: float = Field(0.5, ge=0)
-    """Penalty for a length outside 0.4 to 1.6 times the original's; the full cost applies at 0.2 and 2.5 times."""
+    length_cost: float = auto(0.5, ge=0)
+    """Penalty for a length outside 0.4 to 1.6 times the original's; the full cost applies at 0.2 and 2.5 times.
+    auto: 0.5 if the references show their working, else 0."""
     repetition_cost: float = Field(0.5, ge=0)
     """Penalty if more than a tenth of the 4-grams are repeated; the full cost applies at four tenths."""
     copy_cost: float = Field(0.0, ge=0)
@@ -92,14 +94,16 @@ class Params(RewriterParams):
         },
     }
 
+    def choose_auto(self, rows: Survey) -> dict[str, Any]:
+        chosen = super().choose_auto(rows)
+        if rows.are_short or not (rows.is_worked_out or rows.reasons):  # no reasoning precedes them, or sets a length
+            return chosen | {"leak_cost": 0.0, "length_cost": 0.0}
+        return chosen | {"leak_cost": 1.0, "length_cost": 0.5}
+
     @classmethod
     def set_up(cls, conditions: Conditions) -> Setup:
         if (setup := super().set_up(conditions)).refusal:
             return setup
-        # a right rewrite must earn more than a wrong one, however unlikely the model finds it
-        setup = setup.add(alignment_bound="softsign", alignment_weight=0.5)
-        if conditions.are_short or not conditions.are_worked:  # no reasoning precedes them, and they set no length
-            setup = setup.add(leak_cost=0, length_cost=0)
         steps = cls.outline_rewriting(conditions, "dart")
         steps["likeliest"] = {"op": "select", "by": "likelihood", "model": "self"}
         reason = "DART: a mapper learns by RL to write right answers that the model finds likely."
@@ -144,7 +148,7 @@ class _Judge:
         self._look_around()
         flat = [(g.place, text, whole) for g in groups for text, whole in zip(g.texts, g.whole, strict=True)]
         of = [self.subjects[place] for place, _, _ in flat]
-        check, bound = self.params.check, self.params.alignment_bound
+        check = self.params.check
         gates = [right(check, text, whole, s.reference) for (_, text, whole), s in zip(flat, of, strict=True)]
         words = [self.target.words(text) for _, text, _ in flat]
         likely = self.target.mean_log_probs([(s.question, ids) for s, ids in zip(of, words, strict=True)])
@@ -164,7 +168,7 @@ class _Judge:
             made.told["gate"].append(float(gate))
             gain = 0.0
             if gate:
-                gain = dart.alignment(own, original, self.scale, bound)  # type: ignore[arg-type]
+                gain = dart.alignment(own, original, self.scale)  # type: ignore[arg-type]
                 made.told["alignment"].append(gain)
                 made.told["learnability"] += [learnt[i]] if i in learnt else []
             rewards.append(dart.reward(gate, gain, learnt.get(i, 0.0), penalties, self.weights))

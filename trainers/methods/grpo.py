@@ -11,7 +11,7 @@ model imitates no one else's answers.
 from collections import Counter
 from collections.abc import Sequence
 from dataclasses import replace
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from pydantic import Field, field_validator
 
@@ -19,7 +19,8 @@ from refinery.checks import Check, compare, formats, reference_value
 from refinery.checks import Kind as CheckKind
 from refinery.errors import RowError, UserError
 from refinery.models.replies import without_thinking
-from refinery.params import Template
+from refinery.ops._auto import choose_check
+from refinery.params import Template, auto
 from refinery.records import Example
 from refinery.templates import render
 from trainers import data
@@ -27,14 +28,17 @@ from trainers.job import Run, TrainJob
 from trainers.rl.params import RlParams, plan
 from trainers.rl.references import Unpassable, find_unpassable
 
+if TYPE_CHECKING:
+    from refinery.spec.auto.survey import Survey
+
 __all__ = ["Params", "build", "plan", "prepare"]
 
 VERSION = 1
 
 
 class Params(RlParams):
-    check: CheckKind = "contains"
-    """The rule that compares a rollout with the reference."""
+    check: CheckKind = auto("contains")
+    """The rule that compares a rollout with the reference. auto: the one that suits `of` in the rows."""
     of: Template = "{{ answer }}"
     """The reference: a column that holds the bare answer, or the whole reference text."""
     answer_weight: float = 1.0
@@ -49,6 +53,10 @@ class Params(RlParams):
     `max_completion_length`. Default: no penalty."""
     overlong_weight: float = Field(1.0, ge=0)
     """w_overlong: the weight of the penalty for an overlong rollout."""
+
+    def choose_auto(self, rows: Survey) -> dict[str, Any]:
+        chosen = super().choose_auto(rows)
+        return chosen | choose_check(self, rows, self.of) if self.answer_weight else chosen
 
     @field_validator("format")
     @classmethod

@@ -64,22 +64,19 @@ class Params(BalancedParams):
 
 def _outline_first_stage(conditions: Conditions) -> dict[str, dict[str, Any]]:
     """The paper's prompts are not public. Under `preset: raft` a model pads a short answer, which then misses the
-    cosine; `faithful` shows it examples. A rule, or else the check of that preset, keeps a fusion from being wrong."""
+    cosine; the default prompts show it examples."""
     limit, samples = conditions.answer_tokens, 4 if conditions.tier != "cpu" or conditions.rows <= FEW_ROWS else 1
-    rewrite: dict[str, Any] = {"op": "rewrite", "samples": samples, "max_tokens": limit, "only_prose": True}
-    close = {"op": "semantic_filter", "min_cosine": MIN_COSINE, "short_references": "with_question"}
-    fuse: dict[str, Any] = {"op": "fuse", "model": conditions.writer, "rounds": 3, "stop_at": 0.8, "max_tokens": limit}
-    checked = {}
-    if conditions.rule:
-        rewrite |= {"keep_form": True} if conditions.are_worked else {}
-        checked = {"right": {"op": "check_answer", "kind": conditions.rule}}
-        fuse |= {"check": conditions.rule, "judge_model": "self", "min_score": 0.001}
-    else:
-        rewrite |= {} if "rewrite" in conditions.prompts else {"preset": "faithful"}
-        fuse |= {"preset": "faithful"} | ({"verify": dict(conditions.verify)} if conditions.verify else {})
-    return {
-        "written": rewrite | conditions.replace_prompt("rewrite"),
-        **checked,
-        "close": close | dict(conditions.encoder),
-        "fused": fuse | conditions.replace_prompt("fuse"),
-    }
+    rewrite = {"op": "rewrite", "samples": samples, "max_tokens": limit, **conditions.replace_prompt("rewrite")}
+    fuse: dict[str, Any] = {"op": "fuse", "model": conditions.writer, "rounds": 3, "max_tokens": limit}
+    if conditions.rule and conditions.tier == "lab":  # no cross-encoder knows the lab's words
+        fuse["verify"] = None
+    elif conditions.verify and not conditions.are_worked:
+        fuse["verify"] = dict(conditions.verify)
+    steps = {"written": rewrite}
+    if conditions.rule:  # any text with the right answer will do, so the model's likelihood chooses
+        steps["right"] = {"op": "check_answer", "kind": conditions.rule}
+        fuse |= {"preset": "raft", "check": conditions.rule, "judge_model": "self"}
+        if "prompt" not in rewrite:
+            rewrite |= {"preset": "raft", "only_prose": True, "keep_form": True}
+    steps["close"] = {"op": "semantic_filter", "min_cosine": MIN_COSINE}
+    return steps | {"fused": fuse | conditions.replace_prompt("fuse")}

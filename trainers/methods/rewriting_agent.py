@@ -40,7 +40,7 @@ from trainers.setup import Conditions, Setup
 
 __all__ = ["REWRITES", "Params", "build", "plan", "prepare"]
 
-VERSION = 1
+VERSION = 2
 TEACHER = "the model before training"
 VARIABLES = ("reference", "candidate")
 SMALLEST_JUDGE = 1e9
@@ -102,10 +102,8 @@ class Params(RewriterParams):
     """The embedding model that measures diversity. None uses the mean of the target's last hidden states, as released.
     The paper names an embedding model."""
     judge: bool = True
-    """Let the target itself judge the reasoning of rewrites whose answer is right."""
-    checks_working: bool = False
-    """Reasoning is also unsound if the rules for worked answers find a flaw, such as lost working or a false equation.
-    Without this or a judge, the bare result earns the full reward, and the rewriter learns to write nothing else."""
+    """Let the target itself judge the reasoning of rewrites whose answer is right. For calculations, rules check
+    the working in any case: else the bare result would earn the full reward."""
     judge_prompt: Template = JUDGE_PROMPT
     """Template over an example's fields, `reference` and `candidate`; must ask for YES or NO."""
     judge_unknown: Literal["strict", "lenient"] = "strict"
@@ -131,11 +129,10 @@ class Params(RewriterParams):
             conditions = replace(conditions, prompts={"rewrite": rewrite.PROMPT})
         reason = "The rewriting agent: an adapter learns by RL to write right answers that are likely and varied."
         setup = replace(setup, steps=cls.outline_rewriting(conditions, "agent"), reason=reason)
-        by_rules = conditions.are_worked and not judges and conditions.rule in CALCULATIONS
+        by_rules = conditions.rule in CALCULATIONS
         instead = "rules check the working" if by_rules else "only final answers are checked"
         unjudged = f"a model under 1B cannot judge reasoning, so {instead}"
         setup = setup.add(judge=judges, **conditions.replace_prompt("rewrite"))
-        setup = setup.add(checks_working=True) if by_rules else setup
         return setup.warn({unjudged: conditions.are_worked and not judges})
 
 
@@ -204,7 +201,7 @@ class _Judge:
         """Return v_rea. Judges rewrites with a correct answer, or all under the soft gate; unjudged ones are True."""
         found: list[bool | None] = [True] * len(flat)
         judged = [i for i, answer in enumerate(answers) if self.how.gate == "soft" or answer]
-        for i in judged if self.params.checks_working else ():
+        for i in judged if self.params.check in CALCULATIONS else ():
             subject, text, _ = flat[i]
             found[i] = find_flaw(text, subject.example.answer, subject.example.conversation) is None
         wanted = [i for i in judged if self.judging and found[i]]

@@ -10,7 +10,7 @@ the teacher, this uses the moving average, not the trust region. Feedback is a t
 not a running program.
 """
 
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from pydantic import Field, model_validator
 
@@ -18,13 +18,17 @@ from refinery.checks import Check
 from refinery.checks import Kind as CheckKind
 from refinery.errors import UserError
 from refinery.models.tokens import context_of
-from refinery.params import Template
+from refinery.ops._auto import choose_check
+from refinery.params import Template, auto
 from trainers import data
 from trainers.distill import build as conditioned
 from trainers.distill.params import DistillParams, Kind, Support, Tail, Teaching
 from trainers.job import Run, TrainJob
 from trainers.params import LearningRate
 from trainers.setup import Conditions, Setup
+
+if TYPE_CHECKING:
+    from refinery.spec.auto.survey import Survey
 
 __all__ = ["Params", "build", "prepare"]
 
@@ -55,8 +59,8 @@ class Params(DistillParams):
     rollouts: int = Field(8, ge=1)
     teacher: Teaching = "ema"
     teacher_ema: float = Field(0.05, gt=0, le=1)
-    check: CheckKind = "contains"
-    """How an attempt is checked against the row's answer."""
+    check: CheckKind = auto("contains")
+    """How an attempt is checked against the row's answer. auto: by the rule that suits the rows."""
     feedback: Template | None = None
     """Template for feedback, over the row's fields, `attempt` and `correct`: "{{ '' if correct else hint }}"."""
     teacher_prompt: Template | None = TEACHER_PROMPT
@@ -66,6 +70,9 @@ class Params(DistillParams):
     support: Support = "student"
     tail: Tail = "bucket"
     importance_cap: float | None = Field(2.0, gt=0)
+
+    def choose_auto(self, rows: Survey) -> dict[str, Any]:
+        return super().choose_auto(rows) | choose_check(self, rows) | {"turns": "last"}
 
     @model_validator(mode="after")
     def _unshuffled(self) -> Params:

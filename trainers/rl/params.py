@@ -7,12 +7,13 @@ Names and meanings are those of TRL's GRPOConfig, unless noted.
 import math
 from collections.abc import Sequence
 from dataclasses import replace
-from typing import Any, ClassVar, Literal
+from typing import TYPE_CHECKING, Any, ClassVar, Literal
 
 from pydantic import BaseModel, ConfigDict, Field, model_validator
 
 from refinery.checks import Kind as CheckKind
-from refinery.params import Template
+from refinery.ops._auto import choose_check
+from refinery.params import Template, auto
 from refinery.records import Example
 from trainers import data
 from trainers.job import TrainJob
@@ -20,6 +21,9 @@ from trainers.memory.use import MemoryUse, MicroBatch
 from trainers.params import FixedSchedule, LearningRate, TrainParams, smaller_divisors
 from trainers.rl.references import Unpassable, find_unpassable
 from trainers.setup import Conditions, Setup
+
+if TYPE_CHECKING:
+    from refinery.spec.auto.survey import Survey
 
 SIZES = {
     "lab": {"batch_size": 8, "num_generations": 8, "max_steps": 30},
@@ -158,6 +162,9 @@ class RlParams(TrainParams):
             raise ValueError("rollouts and their probabilities are taken without dropout: leave lora.dropout at 0")
         return self
 
+    def choose_auto(self, rows: Survey) -> dict[str, Any]:
+        return super().choose_auto(rows) | {"turns": "last"}
+
     @classmethod
     def set_up(cls, conditions: Conditions) -> Setup:
         if conditions.rule is None:
@@ -220,9 +227,9 @@ class RewriterParams(RlParams):
     prompt: Template
     """The rewriter's prompt, over an example's fields; the rewrite op that calls it later should use the same one."""
     system: Template | None = None
-    check: CheckKind = "boxed"
+    check: CheckKind = auto("boxed")
     """The rule that finds a rewrite's final answer and compares it with the reference. A truncated rewrite has no
-    answer."""
+    answer. auto: the rule that suits `of` in the rows."""
     of: Template = "{{ answer }}"
     """The reference: a column with the bare answer, or the whole reference text."""
     heldout_every: int | None = Field(None, ge=1)
@@ -230,6 +237,9 @@ class RewriterParams(RlParams):
     a tenth of the run."""
     heldout_rows: int = Field(64, ge=0)
     """Maximum number of those rows to rewrite; 0 turns the measurement off."""
+
+    def choose_auto(self, rows: Survey) -> dict[str, Any]:
+        return super().choose_auto(rows) | choose_check(self, rows, self.of)
 
     @classmethod
     def set_up(cls, conditions: Conditions) -> Setup:
@@ -248,7 +258,7 @@ class RewriterParams(RlParams):
     def outline_rewriting(cls, conditions: Conditions, preset: str) -> dict[str, dict[str, Any]]:
         """Return the steps in which a rewriter is asked as it was trained, and its answers are checked."""
         rewrite: dict[str, Any] = {"op": "rewrite", "preset": preset, **conditions.replace_prompt("rewrite")}
-        rewrite |= {"max_tokens": conditions.answer_tokens} | ({"keep_form": True} if conditions.are_worked else {})
+        rewrite["max_tokens"] = conditions.answer_tokens
         return {"written": rewrite, "right": {"op": "check_answer", "kind": conditions.rule}}
 
     def find_unpassable(self, examples: Sequence[Example]) -> Unpassable | None:

@@ -6,24 +6,21 @@ question, y the original demonstration, y' the rewrite, a the answer, π₀ the 
 and ℓ(y|x) = (1/|y|) Σ_t log π₀(y_t | x, y_<t):
 
     R = g · (1 + w_A · A + w_L · L) - Σ_j c_j · P_j
-    A = clip( (ℓ(y'|x) - ℓ(y|x)) / s, -1, 1 )            s: robust_scale of ℓ(y|x) over the training rows
+    A = z / (1 + |z|),  z = (ℓ(y'|x) - ℓ(y|x)) / s       s: robust_scale of ℓ(y|x) over the training rows
     L = clip( log π₀(a | x, reasoning of y') - log π₀(a | x), -5, 5 ) / 5        means over the answer's tokens
 
 g is 1 if y' gives the required answer, else 0, which leaves only the penalties. A measures the gain over the original,
 so an unchanged text scores exactly 0. The penalties P_j in [0, 1] (trainers/rl/penalties.py and `easy` below) punish
 changes that raise the likelihood without improving the demonstration.
 
-With the bound softsign, A = z / (1 + |z|) of the same quotient z. Uniform demonstrations have a small s, and the clip
-then gives nearly every rewrite -1: it no longer ranks them, and at w_A = 1 a right one earns no more than a wrong one.
+A is not clipped: uniform demonstrations have a small s, and a clip would give nearly every rewrite -1 and rank none.
 """
 
 import math
 import statistics
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
-from typing import Literal
 
-Bound = Literal["clip", "softsign"]
 PENALTIES = ("leak", "length", "repetition", "copy", "meta", "skip", "easy")
 
 
@@ -43,10 +40,10 @@ def robust_scale(values: Sequence[float], floor: float = 0.05) -> float:
     return max(floor, 1.4826 * statistics.median(abs(value - middle) for value in values))
 
 
-def alignment(rewritten: float, original: float, scale: float, bound: Bound = "clip") -> float:
+def alignment(rewritten: float, original: float, scale: float) -> float:
     """A, from the mean log-likelihoods of y' and y."""
     gain = (rewritten - original) / scale
-    return gain / (1 + abs(gain)) if bound == "softsign" else min(1.0, max(-1.0, gain))
+    return gain / (1 + abs(gain))
 
 
 def learnability(after: float, before: float, most: float = 5.0) -> float:

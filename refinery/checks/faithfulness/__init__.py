@@ -28,9 +28,9 @@ from refinery.checks.faithfulness.check import (
 from refinery.checks.faithfulness.entailment import SURE
 from refinery.checks.faithfulness.judge import write_request
 from refinery.checks.faithfulness.known_pairs import CROSS_ENCODER_RIGHT, KNOWN_PAIRS, MIN_JUDGE_RIGHT
-from refinery.checks.faithfulness.layout import Part
+from refinery.checks.faithfulness.layout import Part, find_changed_layout
 from refinery.checks.faithfulness.leaks import find_leak, find_pointer
 from refinery.checks.faithfulness.options import ANNOUNCEMENT, read_choice, remove_choice, restore_choice
-from refinery.checks.faithfulness.records import Checked, Doubt, Texts, read_texts
+from refinery.checks.faithfulness.records import Checked, Doubt, Leeway, Texts, read_texts
 from refinery.checks.faithfulness.rules import count_changed_words
 from refinery.checks.faithfulness.support import Support, check_support, find_support, is_lead_in, split_statements

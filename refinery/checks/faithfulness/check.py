@@ -5,10 +5,10 @@ import re
 from collections.abc import Sequence
 from dataclasses import replace
 from functools import partial
-from typing import Any, Literal, Protocol
+from typing import Any, Literal, Protocol, get_args
 
 import numpy as np
-from pydantic import Field
+from pydantic import Field, model_validator
 
 from refinery.checks import agrees, forms
 from refinery.checks.faithfulness.entailment import Predict, check_claims, list_claims
@@ -25,14 +25,14 @@ from refinery.errors import RowError
 from refinery.models.interface import Reply
 from refinery.models.local.entailment import DEFAULT, TextPair
 from refinery.models.replies import said
-from refinery.params import EncoderName, ModelName, OpParams
+from refinery.params import AUTO, EncoderName, ModelName, OpParams
 from refinery.records import Example, Message
 from refinery.text.courtesy import strip_courtesies
 from refinery.text.negation import is_negated
 from refinery.text.sentences import split_sentences
-from refinery.text.words import count, words
+from refinery.text.words import words
 
-CHECK_VERSION = 15 + review.VERSION
+CHECK_VERSION = 16 + review.VERSION
 """Part of the version of the steps that run the check, so that none keeps the decisions of older rules."""
 MIN_ENTAILMENT = 0.5
 
@@ -59,22 +59,17 @@ class Faithfulness(OpParams):
     min_entailment: float = Field(MIN_ENTAILMENT, ge=0, le=1)
     """Every sentence of either text must follow from the other text with this probability."""
     judge: ModelName | None = None
-    """A model that reads the rows in place of entailment."""
-    judge_reads: Literal["rest", "all"] = "rest"
-    """rest: the rows that entailment does not suit, long ones and those in other languages. all: every row,
-    calculations too, and no rule on names rejects one first."""
+    """A model that reads every row in place of entailment, calculations too. No rule on names rejects one first."""
     judge_trial: bool = False
     """Try the judge on 20 pairs whose verdict is known, and use it only if it makes at most half as many mistakes as
-    the default cross-encoder."""
-    max_words: int = Field(60, ge=0)
-    """A longer reference goes to the judge, if there is one."""
+    the default cross-encoder. Default: true for `judge: self`, which would else pass its own mistakes."""
     judge_max_tokens: int = Field(256, ge=1)
     """A reasoning model needs more, or `reasoning_tokens` in its entry under `models`."""
     unchecked: Literal["reject", "pass"] = "reject"
     """For a text that passes the rules, and that neither model can read."""
     allow: tuple[Literal["added", "dropped"], ...] = ()
     """Claims that are no fault: added ones, dropped ones. None may be contradicted."""
-    keeps_layout: tuple[Part, ...] = ()
+    keeps_layout: tuple[Part, ...] = get_args(Part)
     """What must keep its form: a list its items, a table its rows and columns, code its text, and a closing line such
     as "#### 12" or "Source: ..." its mark."""
     translation: bool = False
@@ -84,7 +79,18 @@ class Faithfulness(OpParams):
     Its numbers and names are not new."""
     worked: Literal["number", "boxed", "math"] | None = None
     """Every text is a solution, which may take other steps than its reference, even if that is a bare result. This rule
-    compares the results. Entailment reads nothing."""
+    compares the results. Entailment then reads nothing, and by default steps and layout are free."""
+
+    @model_validator(mode="before")
+    @classmethod
+    def _dependent_defaults(cls, data: Any) -> Any:
+        if not isinstance(data, dict):
+            return data
+        if data.get("judge") == "self":
+            data = {"judge_trial": True, **data}
+        if data.get("worked") not in (None, AUTO):
+            data = {"cross_encoder": None, "allow": ("added", "dropped"), "keeps_layout": (), **data}
+        return data
 
     @property
     def leeway(self) -> Leeway:
@@ -102,10 +108,9 @@ def suits_entailment(texts: Texts) -> bool:
 
 
 def choose_method(texts: Texts, params: Faithfulness, *, has_judge: bool) -> Method:
-    is_readable = params.cross_encoder is not None and not params.translation and suits_entailment(texts)
-    is_short = params.judge_reads == "rest" and count(texts.reference) <= params.max_words
-    if has_judge and not (is_readable and is_short):
+    if has_judge:
         return "judge"
+    is_readable = params.cross_encoder is not None and not params.translation and suits_entailment(texts)
     return "entailment" if is_readable else "rules"
 
 
@@ -166,13 +171,12 @@ async def check_texts(texts: Texts, params: Faithfulness, ctx: Models) -> Checke
         return Checked("rules", doubt)
     score = await score_judge(params, ctx)
     has_judge = params.judge is not None and (score is None or score >= MIN_JUDGE_RIGHT)
-    method, reads_all = choose_method(texts, params, has_judge=has_judge), params.judge_reads == "all"
-    reader = "entailment" if method == "judge" and not reads_all else method
+    method = choose_method(texts, params, has_judge=has_judge)
     if params.worked:  # math may take seconds
         ruled = await asyncio.to_thread(_check_kind, texts, params.worked, leeway)
     else:
-        ruled = check_rules(replace(texts, prompt=f"{texts.prompt}\n{leeway.instruction}"), reader, leeway)
-    if ruled.doubt or (ruled.by == "kind" and not (has_judge and reads_all)):
+        ruled = check_rules(replace(texts, prompt=f"{texts.prompt}\n{leeway.instruction}"), method, leeway)
+    if ruled.doubt or (ruled.by == "kind" and not has_judge):
         return ruled
     if method == "entailment":
         models = [partial(ctx.entail, name) for name in (params.cross_encoder, params.second_cross_encoder) if name]

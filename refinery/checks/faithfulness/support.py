@@ -7,6 +7,7 @@ from pydantic import model_validator
 
 from refinery.checks.faithfulness.check import Faithfulness, Models, check_texts
 from refinery.checks.faithfulness.entailment import FRAGMENT_WORDS
+from refinery.checks.faithfulness.layout import Part
 from refinery.checks.faithfulness.leaks import find_pointer
 from refinery.checks.faithfulness.records import Checked, Doubt, Leeway, Texts
 from refinery.checks.faithfulness.rules import find_changed_negation, find_new_name, find_new_number
@@ -21,6 +22,8 @@ MIN_NEW_WORDS = 2
 
 class Support(Faithfulness):
     """The check of a rewrite in one direction: an answer may leave out most of its passage, and add nothing."""
+
+    keeps_layout: tuple[Part, ...] = ()
 
     @property
     def leeway(self) -> Leeway:

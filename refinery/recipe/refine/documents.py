@@ -12,7 +12,7 @@ from refinery.data import files
 from refinery.data.formats.write_back import replacing
 from refinery.errors import UserError
 from refinery.graph.points import choose_point, read_points
-from refinery.ops.questions import PROMPT
+from refinery.ops.reword import WORDING_TOKENS
 from refinery.ops.uncovered import measure_coverage
 from refinery.pipeline.progress import Progress
 from refinery.pipeline.run import run
@@ -21,11 +21,10 @@ from refinery.recipe import sections
 from refinery.recipe.aims.training import can_embed
 from refinery.recipe.columns import choose_columns, choose_passages
 from refinery.recipe.options import RowOptions
-from refinery.recipe.outline import Block, Entry, Lines, merge_blocks
-from refinery.recipe.refine.purposes import RewritePurpose
+from refinery.recipe.outline import Block, Entry, merge_blocks
+from refinery.recipe.refine.graph import outline_reader
 from refinery.recipe.refine.spec import find_judge, fit_writer
-from refinery.recipe.rewriting import outline_check
-from refinery.recipe.rows import Rows, survey_rows
+from refinery.recipe.rows import survey_rows
 from refinery.recipe.sections import JudgeOptions, ModelOptions
 from refinery.recipe.settings import Settings
 from refinery.recipe.spec_file import format_command, is_written, load_written, name_after, write_spec
@@ -39,13 +38,9 @@ from refinery.versions import install_command
 STEPS = ASKED, FAITHFUL, UNCOVERED, ASKED_AGAIN, FAITHFUL_AGAIN, DISTINCT, WORDINGS = (
     *("asked", "faithful", "uncovered", "asked_again", "faithful_again", "distinct", "wordings"),
 )
-PAIRS, FURTHER_WORDINGS = 10, 2
-"""Of each kind for a passage, at most; and for a pair."""
+FURTHER_WORDINGS = 2
+"""Of a pair."""
 REPLY_TOKENS = 1024
-ANSWERING = RewritePurpose("is asked about", PROMPT, layout=())
-_IN_ITS_LANGUAGE = " Write in the language of the text.\n\n{{ form }}"
-FIRST_PROMPT = PROMPT.replace("\n\n{{ form }}", _IN_ITS_LANGUAGE)
-SECOND_PROMPT = FIRST_PROMPT.replace("{{ article }}", "{{ text }}\n\nAsk only about this part of it:\n\n{{ article }}")
 
 
 @dataclass(frozen=True)
@@ -159,30 +154,30 @@ def write_questions_spec(
         local = fit_writer(model, rows, overrides, target, log, may_search=False, least_tokens=REPLY_TOKENS)
         models = merge_blocks(sections.outline_models(model, local.settings, judge), local.premises)
     is_lab = local is not None and local.settings.tier == "lab"
-    check = outline_check(rows, judge, ANSWERING, is_lab=is_lab, on_trial=None if local else "self")
+    check = outline_reader(judge, is_lab=is_lab, can_entail=rows.is_english, on_trial=None if local else "self")
     for line in _describe_plan(check):
         log(line)
     source = Block(path=path, **rows.columns.keys, passage_words=Entry(150, "less for a writer with a short context"))
     source["on_bad_row"] = Entry("drop", "a document that cannot be read is named, and the others go on")
-    graph = _outline_steps(rows, check, local.settings if local else None)
+    graph = _outline_steps(check, local.settings if local else None)
     steps = Block(source=Block(source, split={"train": 1.0}), graph=graph, limits={"failed": 0.9})
     write_spec(target, command, merge_blocks(Block(name=target.stem), models, steps), None)
     log(f"wrote {target}")
     return load_spec(target, overrides)
 
 
-def _outline_steps(rows: Rows, check: dict[str, Any], settings: Settings | None) -> Block:
+def _outline_steps(check: dict[str, Any], settings: Settings | None) -> Block:
     """`settings`: of a local writer."""
     tokens, reasoning_tokens = (settings.rewrite_tokens, settings.reasoning_tokens) if settings else (REPLY_TOKENS, 0)
-    asking = {"n": PAIRS, "fit_n": True, "max_overlap": 1, "max_tokens": tokens}
-    first = Block({"op": "questions", "from": SOURCE, **asking, "prompt": Lines(FIRST_PROMPT)})
-    second = Block(
-        first | {"from": UNCOVERED, "prompt": Lines(SECOND_PROMPT)}, text="{{ uncovered }}", kinds=["direct"]
-    )
-    encoder = sections.choose_encoder(rows) if can_embed() else {"min_cosine": None}
-    distinct = {"op": "reconcile", "from": [FAITHFUL, FAITHFUL_AGAIN], **encoder}
-    wordings = {"op": "reword", "from": DISTINCT, "n": FURTHER_WORDINGS, "samples": 2 * FURTHER_WORDINGS, "fill": False}
-    wordings |= {"questions_only": True, "min_cosine": 0.7, "max_tokens": 96 + reasoning_tokens, **encoder}
+    first = {"op": "questions", "from": SOURCE, "max_overlap": 1, "max_tokens": tokens}  # `reconcile` finds the copies
+    second = first | {"from": UNCOVERED, "preset": "uncovered"}
+    distinct: dict[str, Any] = {"op": "reconcile", "from": [FAITHFUL, FAITHFUL_AGAIN]}
+    if not can_embed():
+        distinct["min_cosine"] = None
+    wordings = {"op": "reword", "from": DISTINCT, "n": FURTHER_WORDINGS, "samples": 2 * FURTHER_WORDINGS}
+    wordings["min_cosine"] = 0.7
+    if reasoning_tokens:
+        wordings["max_tokens"] = WORDING_TOKENS + reasoning_tokens
     supported = {"op": "support_filter", "from": ASKED, **check}
     steps = {
         ASKED: Entry(first, "Direct questions, which one sentence answers, and indirect ones."),

@@ -7,46 +7,25 @@ from importlib.util import find_spec
 from typing import Any, get_args
 
 from refinery.checks.faithfulness import Part
-from refinery.checks.language import asks_translation
+from refinery.checks.language import LANGUAGES, asks_translation, find_named_language
 from refinery.errors import UserError, did_you_mean
-from refinery.ops.rewrite import FAITHFUL_IN_LAYOUT
+from refinery.ops.language_filter import SURE_LANGUAGE
+from refinery.ops.rewrite import LAYOUT, TASK
 from refinery.recipe.outline import Entry, Lines
-from refinery.text import stems
 from refinery.text.words import words
 from refinery.versions import install_command
 
-LANGUAGES = {name: code for code, name in stems.LANGUAGES.items()} | {
-    "afrikaans": "af", "bengali": "bn", "bulgarian": "bg", "chinese": "zh", "croatian": "hr", "hebrew": "he",
-    "icelandic": "is", "japanese": "ja", "korean": "ko", "latvian": "lv", "malay": "ms", "slovak": "sk",
-    "slovenian": "sl", "swahili": "sw", "tagalog": "tl", "thai": "th", "urdu": "ur", "vietnamese": "vi", "welsh": "cy",
-}  # fmt: skip
-"""Their ISO 639-1 codes. Answers can be translated into others too, but no step then checks the language."""
 SAME, ANY = "same", "any"
-SURE_LANGUAGE = 0.8
-"""Below it the identifier may take a short text for a related language."""
 MAX_SHORTENED = 0.9
 
-TASK = """\
-A text answers this question, which you neither repeat nor answer yourself:
-{{{{ question }}}}
-
-The text:
-{{{{ answer }}}}
-
-{task}
-Reply with the new text only."""
-"""The task comes last, where a small model heeds it."""
-LAYOUT = "\nLists, tables and code keep their layout, and so does a last line with a result, a source or a signature."
 _NAMING_BLOCKS = r"list|bullet|step|table|paragraph|sentence|prose|line|layout|format|markdown|plain text|words"
 NAMES_LAYOUT: dict[Part, str] = {
     "lists": _NAMING_BLOCKS,
     "tables": _NAMING_BLOCKS,
-    "code": r"code|format|markdown|plain text",
     "closing_line": r"clos|last|final|end\b|sign|source|####|format|layout",
 }
 """An instruction with such a word may ask for another layout of that part."""
 _TRANSLATE = re.compile(r"translate(?:\s*[:=]\s*(?P<named>.*)|(?:\s+(?:in)?to)?\s*(?P<word>\w*)\.?)", re.IGNORECASE)
-_IN_LANGUAGE = re.compile(rf"\b(?:in|into|to) (?:\w+ )?({'|'.join(LANGUAGES)})\b", re.IGNORECASE)
 
 
 @dataclass(frozen=True)
@@ -55,7 +34,10 @@ class RewritePurpose:
 
     summary: str
     """What becomes of each answer, for the user."""
-    prompt: str
+    preset: str
+    """Of `rewrite`."""
+    prompt: str | None = None
+    """In place of the preset's."""
     allow: tuple[str, ...] = ()
     """Claims that may be "added" or "dropped"."""
     language: str = SAME
@@ -73,25 +55,14 @@ class RewritePurpose:
     """The text is to be likelier under the model, so a local one searches for it, and may prefer the reference."""
 
 
-CLOSER = RewritePurpose("is said in the model's own words", FAITHFUL_IN_LAYOUT, must_differ=True, lowers_loss=True)
+CLOSER = RewritePurpose("is said in the model's own words", "closer", must_differ=True, lowers_loss=True)
+IN_A_SENTENCE = RewritePurpose("is said in a full sentence", "sentence", lowers_loss=True)
+"""What `run` does by default to answers of a few words."""
 PURPOSES = {
     "closer": CLOSER,
-    "mend": RewritePurpose(
-        "has its spelling and grammar mended",
-        TASK.format(
-            task="Correct the spelling, grammar and punctuation of the text. Change nothing else:\nkeep its words, its "
-            f"language and every name and number. If it has no mistake, repeat it.{LAYOUT}"
-        ),
-        is_greedy=True,
-    ),
+    "mend": RewritePurpose("has its spelling and grammar mended", "mend", is_greedy=True),
     "shorten": RewritePurpose(
-        "is shortened, and may lose details",
-        TASK.format(
-            task="Shorten the text to about half its length, in its own language.\nKeep what answers the question, "
-            f"with its conditions, names and numbers; leave out filler and side remarks. Add nothing.{LAYOUT}"
-        ),
-        allow=("dropped",),
-        max_length=MAX_SHORTENED,
+        "is shortened, and may lose details", "shorten", allow=("dropped",), max_length=MAX_SHORTENED
     ),
 }
 """And translate:LANGUAGE."""
@@ -123,7 +94,9 @@ def _translate_into(language: str) -> RewritePurpose:
     name = next((name.title() for name, code in LANGUAGES.items() if code == language.lower()), language)
     task = f"Translate the text into {_quote(name)}. Add nothing and leave nothing out; digits stay digits.{LAYOUT}"
     code = _find_code(language) or ANY
-    return RewritePurpose(f"is translated into {name}", TASK.format(task=task), language=code, is_greedy=True)
+    return RewritePurpose(
+        f"is translated into {name}", "faithful", TASK.format(task=task), language=code, is_greedy=True
+    )
 
 
 def _follow(instruction: str, are_english: bool) -> RewritePurpose:
@@ -133,13 +106,11 @@ def _follow(instruction: str, are_english: bool) -> RewritePurpose:
     )
     hint = did_you_mean(instruction, [*PURPOSES, "translate"]) if instruction.isalpha() else ""
     summary = f'is rewritten as "{" ".join(instruction.split())}"{hint} says'
-    layout = tuple(
-        part for part, names in NAMES_LAYOUT.items() if not re.search(rf"(?i)(?<!\w)(?:{names})", instruction)
-    )
-    purpose = RewritePurpose(summary, TASK.format(task=task), layout=layout, instruction=instruction)
-    if not (named := _IN_LANGUAGE.search(instruction)):
+    named = [part for part, names in NAMES_LAYOUT.items() if re.search(rf"(?i)(?<!\w)(?:{names})", instruction)]
+    layout = tuple(part for part in get_args(Part) if part not in named)
+    purpose = RewritePurpose(summary, "faithful", TASK.format(task=task), layout=layout, instruction=instruction)
+    if not (code := find_named_language(instruction)):
         return replace(purpose, language=ANY if asks_translation(instruction) else SAME)
-    code = LANGUAGES[named[1].lower()]
     return purpose if code == "en" and are_english else replace(purpose, language=code)
 
 
@@ -150,22 +121,25 @@ def _quote(text: str) -> str:
 
 def outline_prompt(purpose: RewritePurpose, samples: int) -> dict[str, Any]:
     """Return the keys of a `rewrite`."""
-    keys: dict[str, Any] = {"preset": "faithful", "prompt": Lines(purpose.prompt)}
-    keys |= (
-        {"temperature": 0} if purpose.is_greedy else {"samples": Entry(samples, "more give a row more chances to pass")}
-    )
-    return keys | ({"around_code": True} if "code" in purpose.layout else {})
+    keys: dict[str, Any] = {"preset": purpose.preset}
+    if purpose.prompt:
+        keys["prompt"] = Entry(Lines(purpose.prompt))
+    if not purpose.is_greedy:
+        keys["samples"] = samples
+    elif purpose.prompt:
+        keys["temperature"] = 0
+    if purpose.language != SAME or "closing_line" not in purpose.layout:
+        keys["keep_form"] = False
+    return keys
 
 
 def outline_terms(purpose: RewritePurpose) -> dict[str, Any]:
     """Return the keys of a `faithfulness_filter`."""
-    keys = {"allow": purpose.allow, "keeps_layout": purpose.layout, "translation": purpose.language != SAME}
-    return {key: value for key, value in (keys | {"instruction": purpose.instruction}).items() if value}
-
-
-def outline_wording(purpose: RewritePurpose) -> dict[str, Any]:
-    """Return the keys of a `lexical_filter`."""
-    return {"mere_copies": purpose.must_differ, "refusals": True}
+    keys = {"allow": purpose.allow, "translation": purpose.language != SAME, "instruction": purpose.instruction}
+    keys = {key: value for key, value in keys.items() if value}
+    if purpose.layout != get_args(Part):
+        keys["keeps_layout"] = purpose.layout
+    return keys
 
 
 def outline_form_filters(purpose: RewritePurpose) -> dict[str, dict[str, Any]]:
@@ -173,8 +147,8 @@ def outline_form_filters(purpose: RewritePurpose) -> dict[str, dict[str, Any]]:
     steps: dict[str, dict[str, Any]] = {}
     if purpose.max_length:
         steps["shorter"] = {"op": "length_filter", "unit": "characters", "max_ratio": purpose.max_length}
-    if purpose.language != ANY and find_spec("py3langid"):
-        wanted = {"same_as": "answer"} if purpose.language == SAME else {"languages": [purpose.language]}
+    if purpose.language not in (SAME, ANY) and find_spec("py3langid"):
+        wanted = {"languages": [purpose.language]}
         steps["in_language"] = {"op": "language_filter", **wanted, "min_confidence": SURE_LANGUAGE}
     return steps
 

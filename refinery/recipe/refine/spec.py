@@ -12,12 +12,10 @@ mend and translate take one greedy text. shorten and an instruction sample two, 
 from collections.abc import Callable, Sequence
 from dataclasses import asdict, dataclass, replace
 from pathlib import Path
-from typing import Any
 
 from refinery.errors import UserError
 from refinery.lab import PROMPTS
 from refinery.models.local.devices import find_machine, format_bytes, using_device
-from refinery.models.local.entailment import LARGE
 from refinery.models.weights import no_weights
 from refinery.recipe import sections
 from refinery.recipe.aims import solving
@@ -26,22 +24,24 @@ from refinery.recipe.engine import choose_vllm_context
 from refinery.recipe.fit import heed_dtype, read_premises
 from refinery.recipe.options import RowOptions
 from refinery.recipe.outline import Block, Entry, merge_blocks
+from refinery.recipe.refine.graph import (
+    LAST_STEP,
+    Writer,
+    asks_for_solutions,
+    outline_check,
+    outline_rewording,
+    outline_solving,
+)
 from refinery.recipe.refine.purposes import (
-    CLOSER,
     RewritePurpose,
     choose_purpose,
     describe_purpose,
-    outline_form_filters,
-    outline_prompt,
-    outline_wording,
 )
 from refinery.recipe.rewriting import (
     are_english,
     choose_rewrite_tokens,
     describe_checks,
     find_obstacle,
-    outline_check,
-    outline_form,
 )
 from refinery.recipe.rows import Rows, survey_rows
 from refinery.recipe.sections import JudgeOptions, ModelOptions
@@ -57,17 +57,12 @@ from refinery.recipe.spec_file import (
 )
 from refinery.spec.load import load_spec
 from refinery.spec.spec import Spec
+from refinery.spec.yaml import parse
 from refinery.versions import needed_by
 from trainers.memory.inference import choose_inference
 
-TRIAL_ROWS = 100
-"""A smaller file costs little more than its trial."""
 PROMPT_TOKENS = 448
 """Of the instruction and its examples."""
-STRICT = {"second_cross_encoder": LARGE}
-"""For the free rewrites of a writer that gets enough rows through all the same."""
-EXACT = {"cross_encoder": LARGE}
-"""For constrained rewrites. The small one overlooks their slips, and doubts many of their right sentences."""
 
 
 @dataclass(frozen=True)
@@ -113,7 +108,7 @@ def write_refining_spec(
     writer = writer.find_at_server("model")
     judge = find_judge(judge, writer)
     turns = ["Of a dialogue, only the last answer is reworded."] * rows.has_turns
-    solves = chosen is CLOSER and solving.can_solve(rows) and not (fuse or _read_preset(overrides))
+    solves = asks_for_solutions(rows, chosen) and not (fuse or _read_preset(overrides))
     plan = [describe_purpose(chosen), describe_checks(rows, chosen, judge, writer)]
     plan = [f"{solving.describe_solving(rows)}.", *["The judge reads it too."] * bool(judge.model)] if solves else plan
     for line in [
@@ -129,11 +124,12 @@ def write_refining_spec(
     else:
         local = fit_writer(model, rows, overrides, target, log, may_search=chosen.lowers_loss and not solves)
         models = merge_blocks(sections.outline_models(model, local.settings, judge), local.premises)
+    drafting = describe_writer(rows, chosen, local)
     if solves:
-        tier, tokens = local.settings.tier if local else "server", _choose_tokens(rows, chosen, local)
-        graph = Block(solving.outline_solving(rows, judge, "source", "faithful", tier=tier, max_tokens=tokens))
+        graph = outline_solving(judge, drafting, "source")
     else:
-        graph = _outline_steps(rows, chosen, judge, local, _read_preset(overrides), fuse=fuse)
+        graph = outline_rewording(rows, chosen, judge, drafting, "source", wording_step="reworded")
+        graph |= _outline_fusion(rows, chosen, judge, drafting, fuse=fuse)
     graph |= solving.outline_stripping(rows, list(graph)[-1])
     steps = Block(graph=graph, limits=Entry({"failed": 0.9}, "a row whose rewrite fails keeps its answer"))
     if is_new_purpose:
@@ -188,8 +184,8 @@ def fit_writer(
 
 
 def _read_preset(overrides: Sequence[str]) -> str | None:
-    assignments = (map(str.strip, override.partition("=")) for override in reversed(overrides))
-    return next((value for key, _, value in assignments if key == "graph.rewritten.preset"), None)
+    """The steps after the first depend on its preset, so the user's is needed before there is a spec."""
+    return parse("graph: {rewritten: {preset: null}}", "--set", overrides).data["graph"]["rewritten"].get("preset")
 
 
 def _is_strict(settings: Settings, rows: Rows) -> bool:
@@ -204,71 +200,37 @@ def _outline_source(rows: Rows) -> Block:
     return Block(source=Block(source, split=Entry({"train": 1.0}, "every row is refined")))
 
 
-def _outline_drafts(purpose: RewritePurpose, local: LocalWriter | None, preset: str | None) -> dict[str, Any]:
-    """`preset`: the one that the user has set, which brings its own prompt."""
-    if local and local.is_constrained:
-        constrained = Entry("constrained", "it keeps the content words; `faithful` rewords freely")
-        return {"preset": constrained, "paraphrases": Entry(4, "for a short answer that would stay a copy")}
-    tier = local.settings.tier if local else "server"
-    is_large = purpose.lowers_loss and local is not None and local.settings.parameters >= LARGE_WRITER
-    drafts = outline_prompt(purpose, 4 if is_large else {"gpu": 3, "lab": 1}.get(tier, 2))
-    if preset not in (None, "faithful"):
-        del drafts["prompt"]
-    drafts |= {"prompt": PROMPTS["rewrite"]} if tier == "lab" else {}
-    return drafts | (
-        {"copy_edit": Entry(True, "a further text, which keeps the answer's own terms")} if is_large else {}
+def describe_writer(rows: Rows, purpose: RewritePurpose, local: LocalWriter | None) -> Writer:
+    """`local`: None for a server."""
+    if local is None:
+        longest = max(len(row.answer) for row in rows.scan.longest)
+        return Writer(
+            tier="server", is_served=True, samples=2, max_tokens=max(1024, min(4096, round_up(longest / 2, 256)))
+        )
+    settings = local.settings
+    is_large = purpose.lowers_loss and settings.parameters >= LARGE_WRITER
+    return Writer(
+        tier=settings.tier,
+        is_served=False,
+        samples=4 if is_large else {"gpu": 3, "lab": 1}.get(settings.tier, 2),
+        max_tokens=choose_rewrite_tokens(purpose, settings),
+        is_large=is_large,
+        is_strict=purpose.lowers_loss and _is_strict(settings, rows),
+        is_constrained=local.is_constrained,
     )
 
 
-def _choose_tokens(rows: Rows, purpose: RewritePurpose, local: LocalWriter | None) -> int:
-    if local:
-        return choose_rewrite_tokens(purpose, local.settings)
-    return max(1024, min(4096, round_up(max(len(row.answer) for row in rows.scan.longest) / 2, 256)))
-
-
-def _outline_steps(
-    rows: Rows,
-    purpose: RewritePurpose,
-    judge: JudgeOptions,
-    local: LocalWriter | None,
-    preset: str | None,
-    *,
-    fuse: bool,
-) -> Block:
-    """`local`: None for a server, which gives no likelihoods."""
-    settings = local.settings if local else None
-    tier = settings.tier if settings else "server"
-    tokens = _choose_tokens(rows, purpose, local)
-    is_constrained = local is not None and local.is_constrained
-    plain_check = outline_check(rows, judge, purpose, is_lab=tier == "lab", on_trial=None if local else "self")
-    plain_check |= EXACT if is_constrained else {}
-    is_strict = purpose.lowers_loss and settings is not None and _is_strict(settings, rows)
-    check = plain_check | (STRICT if is_strict and not is_constrained else {})
-    rewrite = {"op": "rewrite", "from": "source", **_outline_drafts(purpose, local, preset), "only_prose": True}
-    rewrite |= {"max_tokens": tokens, **outline_form(rows, purpose)}
-    if rows.count > TRIAL_ROWS:
-        trial = "If hardly any of 16 rewrites passes, the other rows keep their answers."
-        filters = Block(lexical_filter=outline_wording(purpose), faithfulness_filter=plain_check)  # it restores nothing
-        rewrite["trial"] = Entry(filters, trial)
-    graph = Block(rewritten=Block(rewrite))
-    reworded = {"op": "lexical_filter", "from": "rewritten", **outline_wording(purpose)}
-    graph["reworded"] = Entry(reworded, "copies teach no new style" * purpose.must_differ)
-    for name, step in {} if is_constrained or tier == "lab" else outline_form_filters(purpose).items():
-        graph[name] = {"op": step["op"], "from": list(graph)[-1], **step}
-    if is_constrained:
-        revert = {"op": "revert_edits", "from": "reworded"}
-        graph["reverted"] = Entry(revert, "an edit that raises the loss is taken back")
-    if is_strict:
-        restore = {"op": "restore_sentences", "from": list(graph)[-1], **check}
-        graph["restored"] = Entry(restore, "If no rewrite passes, a doubtful sentence gives way to the reference's.")
-    keep = {} if purpose.instruction else {"keep": "closest"}  # the closest would be the one that follows it least
-    faithful = Block({"op": "faithfulness_filter", "from": list(graph)[-1], **keep, **check})
-    graph["faithful"] = Entry(faithful, "Nothing is contradicted, and no fact added or dropped unless `allow` says so.")
+def _outline_fusion(rows: Rows, purpose: RewritePurpose, judge: JudgeOptions, writer: Writer, *, fuse: bool) -> Block:
+    """The steps after the check. A server gives no likelihoods to pick by."""
+    graph, last = Block(), LAST_STEP
     if fuse:
-        fusion = {"op": "fuse", "from": "faithful", "preset": "faithful", "verify": check, "max_tokens": tokens}
-        fusion |= {"prompt": PROMPTS["fuse"]} if tier == "lab" else {}
+        verify = outline_check(rows, judge, purpose, writer)
+        fusion = {"op": "fuse", "from": last, "verify": verify, "max_tokens": writer.max_tokens}
+        if writer.tier == "lab":
+            fusion |= {"preset": "faithful", "prompt": PROMPTS["fuse"]}
         graph["fused"] = Entry(fusion, "If no merged text passes the same check, the rewrite stays.")
-    if settings and purpose.lowers_loss:
-        pick = {"op": "fuse", "from": list(graph)[-1], "rule": "pick", "among": "reference_and_candidates"}
+        last = "fused"
+    if purpose.lowers_loss and not writer.is_served:
+        pick = {"op": "fuse", "from": last, "rule": "pick", "among": "reference_and_candidates"}
         graph["likeliest"] = Entry(pick, "The text with the lowest loss under the model, which may be the reference.")
     return graph

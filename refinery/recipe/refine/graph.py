@@ -1,0 +1,158 @@
+"""The steps that rewrite answers and check the rewrites, for `refine` and `run ROWS` alike. They hold only the keys
+that the purpose and the writer call for: the operations' defaults do the rest."""
+
+from dataclasses import dataclass
+from typing import Any
+
+from refinery.lab import PROMPTS
+from refinery.models.local.entailment import LARGE
+from refinery.ops._auto import are_calculations
+from refinery.recipe.outline import Block, Entry
+from refinery.recipe.refine.purposes import (
+    CLOSER,
+    IN_A_SENTENCE,
+    SAME,
+    RewritePurpose,
+    outline_form_filters,
+    outline_prompt,
+    outline_terms,
+)
+from refinery.recipe.rows import Rows
+from refinery.recipe.sections import JudgeOptions
+
+FIRST_STEP, LAST_STEP = "rewritten", "faithful"
+SOLUTIONS = {"gpu": 4, "server": 2}
+"""Samples in each stage of solving. A CPU writes one."""
+
+Steps = dict[str, tuple[dict[str, Any], str]]
+"""By name: the keys without `from`, and a comment."""
+
+
+@dataclass(frozen=True, kw_only=True)
+class Writer:
+    name: str = "self"
+    """Under `models`."""
+    tier: str
+    """As in `Settings`, or server."""
+    is_served: bool
+    samples: int
+    max_tokens: int
+    is_large: bool = False
+    """A local one with the time for a copy edit beside its paraphrases."""
+    is_strict: bool = False
+    """It gets enough rows past the large cross-encoder."""
+    is_constrained: bool = False
+
+
+def asks_for_solutions(rows: Rows, purpose: RewritePurpose | None) -> bool:
+    return are_calculations(rows) and purpose in (None, CLOSER)
+
+
+def outline_solving(judge: JudgeOptions, writer: Writer, data: str) -> Block:
+    """The model's own right solution, else one that it wrote with the reference in view, else the reference. Another
+    model has no answers that are the learner's own, so it only rewrites. `data`: the step with the rows."""
+    first: dict[str, Any] = {"op": "self_first"}
+    if writer.name != "self":
+        first = {"op": "rewrite", "model": writer.name, "preset": "worked"}
+    elif writer.tier == "lab":
+        first |= {"preset": "worked", "guided_prompt": PROMPTS["rewrite"]}
+    first |= {"samples": SOLUTIONS.get(writer.tier, 1), "max_tokens": writer.max_tokens}
+    check = {"op": "faithfulness_filter"}
+    if judge.model:
+        check["judge"] = "judge"
+    reading = "Rules cannot see a step that is wrongly reasoned; a `judge` here reads for that."
+    return _chain({FIRST_STEP: (first, ""), LAST_STEP: (check, reading)}, data)
+
+
+def outline_rewording(
+    rows: Rows, purpose: RewritePurpose, judge: JudgeOptions, writer: Writer, data: str, *, wording_step: str
+) -> Block:
+    """`data`: the step with the rows. `wording_step`: the name of the step that rejects copies."""
+    steps: Steps = {FIRST_STEP: (_outline_drafts(purpose, writer), "")}
+    if purpose is IN_A_SENTENCE:
+        steps["verified"] = _outline_verifier(rows, judge), "the sentence gives the row's answer"
+        steps[LAST_STEP] = {"op": "grounding_filter", "max_new_words": 1}, "and adds nothing to it"
+        return _chain(steps, data)
+    if purpose.must_differ:
+        steps[wording_step] = {"op": "lexical_filter"}, "copies teach no new style"
+    else:
+        steps[wording_step] = {"op": "lexical_filter", "mere_copies": False}, "a light edit will do"
+    if writer.tier != "lab":
+        steps |= {name: (keys, "") for name, keys in outline_form_filters(purpose).items()}
+    if purpose is CLOSER and rows.source.lab:
+        steps["verified"] = {"op": "check_answer"}, "no cross-encoder knows the lab's words"
+    if writer.is_constrained:
+        steps["reverted"] = {"op": "revert_edits"}, "an edit that raises the loss is taken back"
+    check = outline_check(rows, judge, purpose, writer)
+    if writer.is_strict:
+        restoring = "If no rewrite passes, a doubtful sentence gives way to the reference's."
+        steps["restored"] = {"op": "restore_sentences", **check}, restoring
+    if are_calculations(rows) and not (purpose.instruction or purpose.language != SAME):
+        check["worked"] = None  # it is the same working in other words, and no new solution
+    faithful = "Nothing is contradicted, and no fact added or dropped unless `allow` says so."
+    steps[LAST_STEP] = {"op": "faithfulness_filter", **check}, faithful
+    return _chain(steps, data)
+
+
+def _chain(steps: Steps, data: str) -> Block:
+    graph = Block()
+    for name, (keys, comment) in steps.items():
+        step = {"op": keys["op"], "from": data, **keys}
+        has_entries = any(isinstance(value, Entry) for value in keys.values())
+        graph[name] = Entry(Block(step) if has_entries else step, comment)
+        data = name
+    return graph
+
+
+def _outline_drafts(purpose: RewritePurpose, writer: Writer) -> dict[str, Any]:
+    keys: dict[str, Any] = {"op": "rewrite"}
+    if writer.name != "self":
+        keys["model"] = writer.name
+    if writer.is_constrained:
+        keys["preset"] = Entry("constrained", "it keeps the content words; `closer` rewords freely")
+        keys["paraphrases"] = Entry(4, "for a short answer that would stay a copy")
+    else:
+        keys |= outline_prompt(purpose, writer.samples)
+        if writer.is_large:
+            keys["copy_edit"] = Entry(True, "a further text, which keeps the answer's own terms")
+    if writer.tier == "lab":
+        keys["prompt"] = PROMPTS["rewrite"]
+    return keys | {"max_tokens": writer.max_tokens}
+
+
+def _outline_verifier(rows: Rows, judge: JudgeOptions) -> dict[str, Any]:
+    if rows.answers.rule:
+        return {"op": "check_answer"}
+    if judge.model:
+        return {"op": "check_answer", "kind": "judge", "model": "judge"}
+    return {"op": "semantic_filter"}
+
+
+def outline_check(rows: Rows, judge: JudgeOptions, purpose: RewritePurpose, writer: Writer) -> dict[str, Any]:
+    """Return the keys of a `faithfulness_filter`. A served writer may do as a judge."""
+    on_trial = writer.name if writer.is_served else None
+    reader = outline_reader(judge, is_lab=writer.tier == "lab", can_entail=can_entail(rows, purpose), on_trial=on_trial)
+    if writer.is_constrained:  # the small one overlooks such a rewrite's slips, and doubts many right sentences
+        reader["cross_encoder"] = LARGE
+    elif writer.is_strict:
+        reader["second_cross_encoder"] = LARGE
+    return outline_terms(purpose) | reader
+
+
+def outline_reader(
+    judge: JudgeOptions, *, is_lab: bool, can_entail: bool, on_trial: str | None = None
+) -> dict[str, Any]:
+    """Return the keys that say what reads a rewrite. The cross-encoder does not know the lab's words. In another
+    language it reads nothing, so that without a judge the rules have to do. `on_trial`: a model to try as a judge."""
+    keys: dict[str, Any] = {"cross_encoder": None} if is_lab else {}
+    if judge.model:
+        return keys | {"judge": "judge"}
+    if on_trial:
+        keys |= {"judge": on_trial, "judge_trial": True}
+    if not (is_lab or can_entail):
+        keys["unchecked"] = "pass"
+    return keys
+
+
+def can_entail(rows: Rows, purpose: RewritePurpose) -> bool:
+    return purpose.language == SAME and rows.is_english

@@ -1,0 +1,68 @@
+"""Give the trial of each `rewrite` the settings of the steps that it names, so that one edit of a filter is enough."""
+
+from collections.abc import Iterator
+from typing import Any
+
+from refinery.errors import UserError
+from refinery.ops._trial import TrialFilter
+from refinery.spec import catalog
+from refinery.spec.auto.survey import Survey
+from refinery.spec.raw_rows import FILTERS
+from refinery.spec.sections import StepSpec
+from refinery.spec.spec import Spec
+from refinery.spec.yaml import KeyPath
+
+TRIED_OPS = (*FILTERS, "grounding_filter", "faithfulness_filter", "revert_edits", "restore_sentences")
+MAX_UNTRIED_ROWS = 100
+"""A file of this size costs little more than its trial."""
+
+
+def link_trials(spec: Spec) -> Iterator[tuple[KeyPath, str]]:
+    """Change `spec` in place, once its `auto` keys are filled in. Yield the place and the message of each mistake."""
+    for name, step in spec.graph.items():
+        params: Any = step.params
+        if step.op != "rewrite" or getattr(params, "trial", None) is None:
+            continue
+        names = params.trial.steps
+        if names is None:
+            names = _list_following_filters(spec, name)
+        if "trial" not in params.model_fields_set and not (names and _has_many_rows(spec)):
+            params.trial = None
+            continue
+        filters = []
+        for each in filter(spec.graph.__contains__, names):  # an unknown name is reported with all others
+            tried = spec.graph[each]
+            if _judges_one_row(tried):
+                version = catalog.version(tried.op, tried.params)
+                filters.append(TrialFilter(op=tried.op, version=version, params=tried.params))
+            else:
+                message = f'a trial cannot run "{each}", which is no filter of single rows; leave it out'
+                yield ("graph", name, "trial", "steps"), message
+        params.trial = params.trial.model_copy(update={"filters": tuple(filters)})
+
+
+def _list_following_filters(spec: Spec, name: str) -> list[str]:
+    """Past a fork, a rewrite that fails on one branch may pass on the other."""
+    chain = [name]
+    while True:
+        readers = [each for each, step in spec.graph.items() if chain[-1] in step.upstream]
+        if len(readers) != 1 or readers[0] in chain:
+            return chain[1:]
+        reader = spec.graph[readers[0]]
+        if reader.op not in TRIED_OPS or not _judges_one_row(reader):
+            return chain[1:]
+        chain += readers
+
+
+def _judges_one_row(step: StepSpec) -> bool:
+    if step.op not in catalog.names(catalog.OPS) or step.op == "rewrite":
+        return False
+    operation = catalog.operation(step.op)
+    return isinstance(step.params, operation.Params) and not (operation.is_table or operation.needs_all(step.params))
+
+
+def _has_many_rows(spec: Spec) -> bool:
+    try:
+        return spec.source is None or Survey(spec.source, may_download=False).count > MAX_UNTRIED_ROWS
+    except UserError:  # not downloaded yet, or unreadable, which is reported elsewhere
+        return True
