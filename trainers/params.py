@@ -5,7 +5,7 @@ from typing import Annotated, Any, ClassVar, Literal, Self
 
 from pydantic import BaseModel, ConfigDict, Field, ModelWrapValidatorHandler, field_validator, model_validator
 
-from refinery.params import OpParams, StepName, fingerprinted, list_marked_fields
+from refinery.params import OpParams, StepName, auto, fingerprinted, list_marked_fields
 from trainers.memory.use import MemoryUse, MicroBatch
 from trainers.setup import Conditions, Setup
 
@@ -63,8 +63,8 @@ def or_switch(schema: dict[str, Any]) -> None:
 
 
 class TrainParams(OpParams):
-    """Parameters that a `tune:` grid may vary and `train.defaults` may set, for any method. Defaults follow RAFT's
-    paper, plus a cosine schedule with 3% warm-up and clipping at 1, which the paper does not state."""
+    """Parameters that a `tune:` grid may vary and `train.defaults` may set, for any method. Those that are `auto`
+    follow from the rows (docs/steering.md)."""
 
     PRESETS: ClassVar[dict[str, dict[str, Any]]] = {}
     """For methods with a `preset`: each preset's defaults for the parameters that are not given."""
@@ -72,22 +72,26 @@ class TrainParams(OpParams):
     """Whether the method can pack rows."""
     SUPERVISED: ClassVar[bool] = True
     """Whether cross-entropy on the response is part of the loss."""
+    BUDGET_FACTOR: ClassVar[int] = 1
+    """`epochs: auto` is this many times plain SFT's, for a method that learns more slowly."""
     PROBED_KEYS: ClassVar[frozenset[str]] = frozenset()
     """If a method trains other parameters than the model's, the keys that shape them. `learning_rate: auto` then tries
     rates with the method itself."""
 
-    learning_rate: LearningRate = 5e-6
+    learning_rate: LearningRate = "auto"
+    """auto measures one in a few steps, before training."""
     rate_multiple: float = Field(1.0, gt=0)
     """Multiplies the rate that `learning_rate: auto` measures. A rate that is written as a number stays."""
-    epochs: float = Field(3, gt=0)
-    """Passes over the rows. Batches span passes, so every batch is full; 0.5 is half a pass."""
+    epochs: float = auto(3, gt=0)
+    """Passes over the rows. Batches span passes, so every batch is full; 0.5 is half a pass. auto: as many as make 800
+    steps, but 2 to 20; at most 4 for long answers, and at least 10 for facts."""
     max_steps: int | None = Field(None, ge=1)
     """Maximum optimiser steps; the learning rate schedule shrinks to fit."""
     stop_after: float = Field(1.0, gt=0, le=1)
     """Stop after this share of the steps and take that checkpoint; the schedule still spans all steps. Under
     `train.tune`, values such as [0.25, 0.5, 1] share one training run."""
-    batch_size: int = Field(16, ge=1)
-    """Rows per optimiser step, over all processes."""
+    batch_size: int = auto(16, ge=1)
+    """Rows per optimiser step, over all processes. auto is 8, 16 from 2,000 rows, and 32 from 20,000."""
     micro_batch_size: int | None = Field(None, ge=1)
     """Rows per forward pass and process; gradients are accumulated up to `batch_size`. Results do not depend on it.
     Default: the whole batch. It is lowered automatically until training fits the device."""
@@ -101,32 +105,36 @@ class TrainParams(OpParams):
     """AdamW's momentum."""
     weight_decay: float = Field(0.01, ge=0)
     warmup_ratio: float = Field(0.03, ge=0, lt=1)
-    schedule: Literal[FixedSchedule, "until_learnt"] = "cosine"
+    schedule: Literal[FixedSchedule, "until_learnt"] = auto("cosine")
     """How the learning rate changes. until_learnt warms up for four steps, whatever `warmup_ratio` is, holds the rate
-    until the task is learnt or stops improving, and then lets it fall; `epochs` and `max_steps` are its budget."""
-    min_epochs: float = Field(1.0, ge=0)
-    """`schedule: until_learnt` makes at least this many passes, if its budget allows."""
-    rewritten_epochs: float | None = Field(None, gt=0)
+    until the task is learnt or stops improving, and then lets it fall; `epochs` and `max_steps` are its budget. auto
+    is until_learnt; but cosine for pairs and documents, and if the spec fixes both the rate and the length."""
+    min_epochs: float = auto(1.0, ge=0)
+    """`schedule: until_learnt` makes at least this many passes, if its budget allows. auto is 5 for facts, else 1."""
+    rewritten_epochs: float | None = auto(None, gt=0)
     """At most this many passes if a step has rewritten the answers. `schedule: until_learnt` then reads training rows,
-    whose loss keeps falling while they are learnt by heart. Where every row kept its answer, `epochs` holds."""
-    drift_prompts: Literal["general_prompts", "lab_prompts"] | None = None
+    whose loss keeps falling while they are learnt by heart. Where every row kept its answer, `epochs` holds.
+    auto is 2 for worked solutions."""
+    drift_prompts: Literal["general_prompts", "lab_prompts"] | None = auto(None)
     """Log the drift during training: the KL divergence from the base model along its answers to the last 16 of these
     shipped prompts. A source that trains on the same file leaves them out with a `limit` of 384 or less. It is
-    read every 8 steps, less often from step 128 on, and shown beside the loss in the terminal and the report."""
+    read every 8 steps, less often from step 128 on, and shown beside the loss in the terminal and the report. auto
+    is general_prompts, or lab_prompts for a shipped model; null turns it off."""
     max_drift: float | None = Field(None, gt=0)
     """A drift that rises above this, in nats a token, halves a `learning_rate: auto`, up to three times. A rate that is
-    written as a number gets a warning. Needs `drift_prompts`."""
+    written as a number gets a warning."""
     damping: bool = True
     """With `max_drift` and `schedule: until_learnt`, a measured rate falls as the method's other terms come to outweigh
     the cross-entropy. It is multiplied by the square of the cross-entropy's share of the last four steps' loss, and by
     0.1 at least."""
     max_grad_norm: float = Field(1.0, gt=0)
-    max_length: int = Field(1024, ge=8)
+    max_length: int = auto(1024, ge=8)
     """Maximum tokens of prompt and answer together, or of the prompt alone if no response is used; capped at the
-    model's context. Longer rows are dropped and counted as `too_long`, never truncated."""
-    turns: Literal["last", "all"] = "last"
+    model's context. Longer rows are dropped and counted as `too_long`, never truncated. auto has room for the longest
+    row, up to 8,192."""
+    turns: Literal["last", "all"] = auto("last")
     """Which answers of a dialogue to train on: the last, with the others as context, or all, each as a separate row
-    with the preceding turns."""
+    with the preceding turns. auto is all."""
     lora: LoraParams | None = Field(None, json_schema_extra=or_switch)
     """None trains every weight; true takes the defaults, false is none."""
     freeze_layers: float = Field(0.0, ge=0, lt=1)
@@ -213,7 +221,8 @@ class TrainParams(OpParams):
         where = "on this method, which learns from more than given answers: say packing: false for it"
         self.refuse_unused(not self.PACKS, where, "packing")
         self.refuse_unused(self.lora is not None, "with lora: remove one of the two", "freeze_layers")
-        self.refuse_unused(self.drift_prompts is None, "without drift_prompts", "max_drift")
+        is_unwatched = self.drift_prompts is None and "drift_prompts" not in self.list_open_keys()
+        self.refuse_unused(is_unwatched, "without drift_prompts", "max_drift")
         return self
 
     def last_step(self, planned: int) -> int:

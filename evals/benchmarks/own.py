@@ -105,7 +105,7 @@ def _keep_asked(own: OwnBenchmark, rows: list[Example]) -> list[Example]:
 
 def read_rows(name: str, own: OwnBenchmark) -> list[Example]:
     try:
-        with Reading(_source(own), f"evaluate.own.{name}", list_choices=not ranks(own)) as reading:
+        with Reading(read_as_source(own), f"evaluate.own.{name}", list_choices=not ranks(own)) as reading:
             return _keep_asked(own, [outcome.example for outcome in reading.outcomes() if outcome.example])
     except BadRows as error:  # a source may leave rows out, a benchmark only if told to
         raise UserError(error.problem) from error
@@ -135,7 +135,7 @@ class _Items(SourceSpec):
     holds_out = False  # a benchmark's test files are what it is there for
 
 
-def _source(own: OwnBenchmark) -> SourceSpec:
+def read_as_source(own: OwnBenchmark) -> SourceSpec:
     answer = own.answer
     if answer is None and ranks(own):
         known = {same(name): name for name in _columns(own)}
@@ -154,7 +154,7 @@ def ranks(own: OwnBenchmark) -> bool:
 def mistake(name: str, own: OwnBenchmark) -> str:
     """Return an error message with a fix if the file's columns cannot be used; otherwise ""."""
     there = _columns(own)
-    if not there or not (message := columns.unreadable(_source(own), there)):
+    if not there or not (message := columns.unreadable(read_as_source(own), there)):
         return ""
     words = [word for word in ("prompt", "answer") if f'{word}: "' in message]
     likely = {"prompt": variable(there[0]), "answer": variable(there[-1])}
@@ -223,7 +223,7 @@ def _answers_are_positions(name: str, own: OwnBenchmark, rows: Sequence[Example]
             kinds.add("position" if is_position else "text")
         elif is_position and answer not in (letters[choices.index(answer)], str(choices.index(answer))):
             unclear = unclear or (number, answer)
-    template = _source(own).answer or ""
+    template = read_as_source(own).answer or ""
     if unclear is None or re.search(r"{{\s*\w[\w.]*\[", template):  # such as {{ choices[label] }}: a text
         return False
     if len(kinds) == 1:

@@ -157,6 +157,6 @@ def used(source: SourceSpec, columns: Sequence[str]) -> set[str]:
         names.add(found.answer)
         if found.chat or same(found.answer or "").startswith("chosen"):
             names |= {name for name in columns if same(name) in map(same, REJECTED)}
-    if source.thinking == "keep":
+    if source.keeps_thinking:
         names.add(found.thought)
     return {name for name in names if name}

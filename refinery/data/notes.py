@@ -59,7 +59,7 @@ def _row_notes(source: SourceSpec) -> tuple[list[str], set[str]]:
     notes = []
     if left_out.keys:
         notes.append(f"rows are read without {', '.join(left_out.keys[:SHOWN])}, for which their turns have no place")
-    if "thoughts_left_out" in left_out.labels and source.thinking == "drop":
+    if "thoughts_left_out" in left_out.labels and not source.keeps_thinking:
         notes.append("the answers' reasoning is left out; `thinking: keep` puts it before each answer")
     marks = (read_split_mark(raw.values) for raw in raws if raw.values and source.split.as_marked)
     columns = {mark[0] for mark in marks if mark}

@@ -6,10 +6,11 @@ from pydantic import (
     BeforeValidator,
     Field,
     PositiveInt,
+    PrivateAttr,
     model_validator,
 )
 
-from refinery.params import Name, Section, Template
+from refinery.params import Name, Section, Template, auto
 
 Shipped = Literal[
     "general_prompts",
@@ -23,6 +24,7 @@ Shipped = Literal[
     "unanswered_prompts",
 ]
 Layout = Literal["auto", "headerless", "text", "passages"]
+Thinking = Literal["auto", "drop", "keep"]
 AnswerKind = Literal[
     "labels", "facts", "numbers", "calls", "json", "yaml", "xml", "code", "decisions", "translations", "mixed", "prose"
 ]
@@ -32,9 +34,13 @@ AimName = Literal["knowledge", "manner", "scope", "task"]
 class SplitSpec(Section):
     """How rows are split: the graph refines train, validation selects settings, and test is the final test.
 
-    The default is 0.7, 0.1 and 0.2. If only some fractions are given, an omitted `train` takes the rest and other
-    omitted ones are 0. Rows with the same value in the column `by` stay in one split; without `by`, identical rows do,
-    and rows cut from one conversation. A held-out row whose prompt also occurs in train is counted as asked_in_train.
+    Without shares, a spec that trains and tests nothing refines every row. One that trains holds out a tenth for
+    validation (at most 200) and 15% for the test (at most 500), unless `evaluate.domain` names another test. It learns
+    every row if they are under 30 or the aim is to know them. If only some shares are given, an omitted `train` takes
+    the rest and other omitted ones are 0.
+
+    Rows with the same value in the column `by` stay in one split; without `by`, identical rows do, and rows cut from
+    one conversation. A held-out row whose prompt also occurs in train is counted as asked_in_train.
     """
 
     train: float | None = Field(default=None, gt=0, le=1)
@@ -45,21 +51,32 @@ class SplitSpec(Section):
     """Share of the rows."""
     by: str | None = None
     """A column name: rows with the same value stay in one split."""
-    by_prompt: bool = False
+    by_prompt: bool = auto(False)
     """Rows with the same prompt, apart from case and spacing, stay in one split. So do dialogues that open alike,
-    unless more than a tenth of all do."""
+    unless more than a tenth of all do. auto is true, unless the prompts are too few to fill every split."""
     seed: int | None = None
     """Defaults to the spec's seed."""
     as_marked: bool = True
     """Rows that a column such as `split` marks as test or validation go to that split, in place of its share. false
     ignores the column."""
 
+    _has_shares: bool = PrivateAttr(True)
+
+    @property
+    def has_shares(self) -> bool:
+        """False until `auto` is resolved; all rows are train rows meanwhile."""
+        return self._has_shares
+
+    def dump_given(self) -> dict[str, Any]:
+        shares = set() if self.has_shares else {"train", "validation", "test"}
+        return self.model_dump(exclude_unset=True, exclude=shares)
+
     @model_validator(mode="after")
     def _sums_to_one(self) -> SplitSpec:
         if self.by_prompt and self.by is not None:
             raise ValueError("`by` and `by_prompt` do not go together; remove one")
         if self.train is None and self.validation is None and self.test is None:
-            self.train, self.validation, self.test = 0.7, 0.1, 0.2
+            self._has_shares = False
         held = (self.validation or 0.0, self.test or 0.0)
         self.validation, self.test = held
         if self.train is None:
@@ -158,22 +175,26 @@ class SourceSpec(Section):
     """The reference answer, as a template over the row's columns."""
     system: Template | None = None
     """A system turn before the user's."""
-    thinking: Literal["drop", "keep"] = "drop"
+    thinking: Thinking = "auto"
     """Reasoning stored apart from an answer, in a key, a part or a column: keep puts it before the answer, as a
-    `<think>` block."""
+    `<think>` block. auto keeps it, unless the template `answer` says what an answer holds."""
     answers: AnswerKind | Literal["auto", "documents"] = "auto"
     """The kind of the answers, from which the rule that checks them follows. auto detects it."""
     aim: AimName | Literal["auto"] = "auto"
     """What the rows teach (docs/aims.md), from which the split and the test follow. auto detects it."""
     on_bad_row: Literal["refuse", "drop"] = "refuse"
     """refuse stops and lists the bad rows; drop leaves them out, each counted with its reason."""
-    split: SplitSpec = Field(default_factory=SplitSpec)
+    split: SplitSpec = auto({})
     """How the rows are divided into train, validation and test."""
     validation_path: str | None = None
     """A file with the same columns, whose rows are the validation split in place of its share. They are read last, so
     `limit` may leave them out."""
     limit: PositiveInt | None = None
     """Read only the first N rows."""
+
+    @property
+    def keeps_thinking(self) -> bool:
+        return self.answer is None if self.thinking == "auto" else self.thinking == "keep"
 
     @model_validator(mode="after")
     def _exactly_one(self) -> SourceSpec:

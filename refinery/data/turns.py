@@ -92,7 +92,7 @@ def convert_row(
         last = Turn("assistant", _render(source.answer, row, "answer"))
     elif last is None:
         last = _answer(_get(row, found.answer or ""), found.answer or "", left_out)
-    keep = source.thinking == "keep"
+    keep = source.keeps_thinking
     if keep and found.thought and not last.thought:
         last = Turn(last.role, last.text, _beside(row, found.thought, left_out))
     answer = last.as_message(keep, left_out)["content"]

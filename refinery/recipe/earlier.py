@@ -21,8 +21,8 @@ from refinery.errors import UserError
 from refinery.models import weights
 from refinery.pipeline.stored_spec import stored_spec
 from refinery.recipe.outline import Block, Entry
-from refinery.recipe.sections import MAX_TEST_ROWS
 from refinery.records import UNFINISHED, Example
+from refinery.spec.auto.split import MAX_TEST
 from refinery.spec.sections import EvaluateSpec
 from refinery.spec.spec import Spec
 from refinery.store.runs import RUNS
@@ -113,7 +113,7 @@ def _read_task(store: Store, name: str, step: str, evaluate: EvaluateSpec, bench
             with suppress(UserError):  # the file may have moved
                 tested = read_rows(benchmark, own) if own.path else tested
         if rule["check"] in (*KINDS, *CONDUCT, "key_facts") and len(tested) > 1:
-            return EarlierTask(name, trained, spread(tested, MAX_TEST_ROWS), rule)
+            return EarlierTask(name, trained, spread(tested, MAX_TEST), rule)
     return EarlierTask(name, trained, [], {})
 
 

@@ -11,7 +11,7 @@ from collections.abc import Callable, Sequence
 from refinery.models.settings import ModelSpec, program
 from refinery.models.tokens import context_of
 from refinery.models.vllm import SCORING_SHARE, find_start_error, with_share
-from refinery.recipe.sections import choose_max_length, list_vllm_arguments
+from refinery.recipe.sections import count_longest_tokens, list_vllm_arguments
 from refinery.recipe.settings import BaseShapes, Settings
 from refinery.spec.spec import Spec
 
@@ -29,7 +29,7 @@ def choose_vllm_context(
     is_off_gpu = spec.device in ("cpu", "mps")  # an engine would take the GPU that the spec avoids
     if is_named or is_off_gpu or settings.tier == "lab" or settings.inference.bits or not program("vllm"):
         return None
-    needed = max(SUITE_TOKENS, choose_max_length(settings) + 2 * settings.rewrite_tokens)
+    needed = max(SUITE_TOKENS, count_longest_tokens(settings) + 2 * settings.rewrite_tokens)
     context = min(needed, context_of(base.skeleton.config) or needed)
     log("trying whether vLLM starts with this model")
     entry = ModelSpec(

@@ -13,7 +13,6 @@ from refinery.pipeline.progress import to_stderr
 from refinery.recipe import cure, sections
 from refinery.recipe.aims import comparing
 from refinery.recipe.aims.documents import Asked, ask_about_documents
-from refinery.recipe.aims.solving import SOLVED_BUDGET
 from refinery.recipe.aims.testing import list_changed_skills, outline_tests
 from refinery.recipe.aims.training import check_writer, plan_training
 from refinery.recipe.cleaning import Cleaning, decide_cleaning, describe_faults, outline_cleaning
@@ -32,7 +31,7 @@ from refinery.recipe.given_rows import GivenRows, provide_file, provide_optional
 from refinery.recipe.options import RowOptions
 from refinery.recipe.outline import Block, Entry, merge_blocks
 from refinery.recipe.refine.documents import are_documents
-from refinery.recipe.rewriting import LAST_STEP, Rewriting, asks_for_solutions, decide_rewriting, outline_rewriting
+from refinery.recipe.rewriting import LAST_STEP, Rewriting, decide_rewriting, outline_rewriting
 from refinery.recipe.rows import Rows, survey_rows
 from refinery.recipe.sections import JudgeOptions, ModelOptions
 from refinery.recipe.settings import Settings
@@ -268,15 +267,12 @@ def outline_spec(
     *,
     baseline: bool = True,
 ) -> Block:
-    train = Block(data=cleaning.last_step, seeds=Entry([0], "[0, 1, 2] also shows how much depends on chance"))
-    epochs = Entry(float(settings.epochs), f"{settings.steps:,} steps over {rows.count_in('train'):,} rows")
     shared = merge_blocks(
-        Block(name=name, train=train),
+        Block(name=name, train=Block(data=cleaning.last_step)),
         sections.outline_models(model, settings, judge),
         Block(models=writer.outline_entry("writer")),
         sections.outline_source(rows),
         sections.outline_defaults(rows, settings),
-        Block(train=Block(defaults=Block(epochs=epochs))),
         sections.outline_evaluation(rows, settings, judge),
     )
     tested = [task.name for task in earlier if task.tested]
@@ -287,33 +283,19 @@ def outline_spec(
     data = MIXED if earlier else training.data
     if training.is_anchored:
         refined = None if data == cleaning.last_step else data
-        learns_solutions = rewriting.is_on and asks_for_solutions(rows, rewriting.purpose)
-        recipe = cure.outline_finetuning(
-            settings,
-            refined,
-            training.params | (SOLVED_BUDGET if learns_solutions else {}),
-            baseline=baseline,
-            has_facts=rows.aim.has_facts,
-            is_reworded=training.rewords,
-            steps=training.steps,
-            kl_start=training.kl_start,
-        )
+        can_compare = not training.rewords  # else the choice would not see that the baseline knows one wording
+        recipe = cure.outline_finetuning(settings, refined, baseline=baseline, can_compare=can_compare)
     else:
         recipe = cure.outline_unanchored(training.data, data, training.params, baseline=baseline)
-    until_learnt = Block(schedule=Entry("until_learnt", "ends once the task is learnt; epochs is its budget"))
-    if settings.min_epochs > 1:
-        until_learnt["min_epochs"] = Entry(settings.min_epochs, "a fact must be seen several times")
     return merge_blocks(
         shared,
         outline_cleaning(cleaning),
         outline_rewriting(rows, judge, rewriting, settings, cleaning.last_step, writer),
         training.outline,
         outline_rehearsal(earlier, training.data),
-        Block(train=Block(defaults=until_learnt)),
         recipe,
         general,
         outline_tests(rows, training, settings, judge),
-        sections.outline_validation(rows, judge),
     )
 
 
@@ -322,6 +304,6 @@ def _outline_other_method(rows: Rows) -> Block:
         reason = "Every token of each text is learnt; `refinery repair` brings back general skill that this costs."
         name, method = "cpt", Entry({"method": "cpt", "text": rows.columns.document}, reason)
     else:
-        name, method = "dpo", Entry({"method": "dpo", "beta": 0.1}, "a higher beta keeps it closer to the base")
-    select = Entry({"among": [name], "by": "loss"}, "its weights go to runs/NAME/model")
+        name, method = "dpo", Entry({"method": "dpo"}, "a higher `beta` keeps it closer to the base")
+    select = Entry({"among": [name]}, "its weights go to runs/NAME/model")
     return Block(train=Block(methods=Block({name: method}), select=select))

@@ -12,7 +12,7 @@ from refinery.pipeline.progress import to_stderr
 from refinery.recipe.engine import choose_vllm_context
 from refinery.recipe.outline import Block, Entry, merge_blocks, render_yaml
 from refinery.recipe.rows import Rows
-from refinery.recipe.sections import choose_max_length
+from refinery.recipe.sections import count_longest_tokens
 from refinery.recipe.settings import BaseShapes, Settings, choose_settings, load_base
 from refinery.spec.load import checked
 from refinery.spec.spec import Spec
@@ -40,18 +40,16 @@ def fit_outline(
     path: Path,
     *,
     rewrites: bool = False,
-    has_small_steps: bool = False,
     log: Callable[[str], None] = to_stderr,
 ) -> tuple[Block, Settings]:
     """Return the outline that `build` makes for the first of full fine-tuning, LoRA and (on CUDA) LoRA over 4-bit
     weights that fits. Micro-batch and gradient checkpointing are chosen when training begins, so the spec suits other
-    cards too. `path` names the spec in messages.
-    `has_small_steps`: see `heed_dtype`. Raises UserError if nothing fits."""
+    cards too. `path` names the spec in messages. Raises UserError if nothing fits."""
     start, premises = read_premises(model, overrides, path)
     assert start.train is not None
     defaults = start.train.defaults
     with using_device(start.device), needed_by("choosing settings"):
-        machine = heed_dtype(find_machine(), start, has_small_steps=has_small_steps)
+        machine = heed_dtype(find_machine(), start, trains=True)
         base = load_base(start)
         settings = choose_settings(base, rows, machine, defaults, rewrites=rewrites)
         settings = replace(settings, inference=Inference(machine.choose_fast_dtype(base.skeleton.config)))
@@ -63,7 +61,7 @@ def fit_outline(
             if (
                 fitting.fits(needed, fitting.find_model_memory(machine)) or "lora" in defaults
             ):  # the run warns of the user's own choice
-                settings = replace(settings, memory=needed, inference=_fit_inference(spec, base, settings, log))
+                settings = replace(settings, inference=_fit_inference(spec, base, settings, log))
                 settings = replace(settings, vllm_context=choose_vllm_context(start, base, settings, overrides, log))
                 return merge_blocks(build(settings), premises), settings
     peak = format_bytes(fitting.add_headroom(needed, machine) if machine.device == "cpu" else needed)
@@ -73,11 +71,10 @@ def fit_outline(
     )
 
 
-def heed_dtype(machine: Machine, premises: Spec, *, has_small_steps: bool = False) -> Machine:
-    """One `--set train.defaults.dtype=auto` keeps a CPU in float32 throughout. That is the default for a training run
-    that `has_small_steps`: bfloat16 would round a third of its update away."""
+def heed_dtype(machine: Machine, premises: Spec, *, trains: bool = False) -> Machine:
+    """A CPU that `trains` stays in float32 throughout, unless told otherwise: bfloat16 rounds small updates away."""
     asked = premises.train.defaults.get("dtype") if premises.train else None
-    is_wide = asked in ("auto", "float32") or (asked is None and has_small_steps)
+    is_wide = asked in ("auto", "float32") or (asked is None and trains)
     return replace(machine, fast_bfloat16=False) if is_wide else machine
 
 
@@ -114,7 +111,7 @@ def _estimate_training(spec: Spec, base: BaseShapes, settings: Settings) -> int:
 def _fit_inference(spec: Spec, base: BaseShapes, settings: Settings, log: Callable[[str], None]) -> Inference:
     """Raises UserError if not even one of the longest rows fits beside the weights."""
     encoders = estimate_encoders(spec) if settings.machine.device == "cpu" else 0
-    inference = choose_inference(base.skeleton, choose_max_length(settings), settings.machine, encoders)
+    inference = choose_inference(base.skeleton, count_longest_tokens(settings), settings.machine, encoders)
     if not inference.batch_size:
         needs = f"generation and evaluation need about {format_bytes(inference.memory)}"
         raise UserError(f"model {base.name}: {needs}, too much for {settings.machine}; take a smaller model")

@@ -94,7 +94,7 @@ def write_repair_spec(
             Block(train=Block(defaults=lora)),
         )
 
-    outline, settings = fit_outline(build, base, surveyed, overrides, target, has_small_steps=True, log=log)
+    outline, settings = fit_outline(build, base, surveyed, overrides, target, log=log)
     write_spec(target, command, outline, path or None)
     for line in [*describe_long_rows(settings), f"wrote {target}"]:
         log(line)
@@ -138,7 +138,6 @@ def _outline_repair(tuned: str, rows: Rows | None, judge: JudgeOptions, settings
         Block(train=Block(defaults=Block(init=tuned))),
         sections.outline_evaluation(rows, settings, judge),
         cure.outline_repair(settings, "tuned_answers" if rows else None, checked_rows),
-        sections.outline_validation(rows, judge),
     )
 
 

@@ -8,8 +8,8 @@ import re
 from collections import Counter
 from collections.abc import Iterator
 from dataclasses import dataclass, field, replace
+from functools import cached_property
 from pathlib import Path
-from typing import Any
 
 from refinery.data import columns, files
 from refinery.data.settings import SourceSpec, SplitSpec
@@ -41,10 +41,6 @@ class Rows(Survey):
     """A file of test rows."""
     test_in_train: int = 0
     """How many of its prompts the training file has too."""
-    learns_all: bool = False
-    """No row is held out: the aim says so, or they are few."""
-    split: dict[str, Any] = field(default_factory=dict)
-    """What the source's key becomes."""
     counts: Counter[str] = field(default_factory=Counter)
     """Rows in each split."""
     faults: list[Fault] = field(default_factory=list)
@@ -53,27 +49,31 @@ class Rows(Survey):
     beside: str | None = None
     """Such a file that suits neither validation nor the test, and whose loss is shown."""
 
-    @property
-    def learns_by_heart(self) -> bool:
-        return self.learns_all and self.aim.name != "manner"
-
-    @property
+    @cached_property
     def source_keys(self) -> dict[str, str]:
-        return self.columns.keys | ({"validation_path": self.validation} if self.validation else {})
+        keys = self.columns.keys | self._state_findings()
+        return keys | ({"validation_path": self.validation} if self.validation else {})
 
-    @property
-    def has_key_facts(self) -> bool:
-        """Whether the answers are prose that is to be known."""
-        return not self.answers.rule and (self.kind == "facts" or (self.kind == "prose" and self.learns_by_heart))
+    def _state_findings(self) -> dict[str, str]:
+        """Return `answers` and `aim` where the rows alone would not give them: an option, the columns' names or a test
+        file has a say."""
+        stated = {}
+        source = self.source.model_copy(update={"answers": "auto", "aim": "auto"})
+        alone = Survey(source)
+        if self.source.answers != "auto":
+            stated["answers"] = self.source.answers
+        elif (alone.purpose, alone.detected.kind) != (self.purpose, self.detected.kind):
+            stated["answers"] = self.detected.kind
+        alone = Survey(source.model_copy(update=stated)) if stated else alone
+        if self.options.aim or alone.aim.name != self.aim.name:
+            stated["aim"] = self.aim.name
+        return stated
 
     def count_in(self, split: str) -> int:
         return self.counts[split]
 
     def without_training_rows(self, dropped: int) -> Rows:
         return replace(self, counts=self.counts - Counter(train=dropped))
-
-    def count_trained_answers(self) -> int:
-        return round(self.counts["train"] * (self.scan.answers / self.count if self.has_turns else 1))
 
 
 def survey_rows(
@@ -88,7 +88,7 @@ def survey_rows(
     missing, empty, tiny or unlabelled."""
     choice = choice or choose_columns(path, options)
     rows = _open_rows(path, options, choice, is_trained_on)
-    if _has_reasoning_apart(choice, rows.scan, options):
+    if not rows.source.keeps_thinking and _has_reasoning_apart(choice, rows.scan, options):
         rows = _open_rows(path, options, replace(choice, keys=choice.keys | {"thinking": "keep"}), is_trained_on)
     _check_usable(path, rows.scan, min_rows)
     if len(set(rows.evidence.texts)) == 1 < len(rows.sample):
@@ -112,8 +112,8 @@ def survey_rows(
         test, tested, beside = (validation, others, None) if is_test else (test, tested, validation)
     validation = None if learns_all or validation == test else validation
     in_train = sum(hash(normalise_prompt(row.prompt)) in rows.scan.prompts for row in tested)
-    rows = replace(rows, test=test, test_in_train=in_train, learns_all=learns_all, validation=validation, beside=beside)
-    rows = _split_rows(rows)
+    rows = replace(rows, test=test, test_in_train=in_train, validation=validation, beside=beside)
+    rows = _split_rows(rows, learns_all=learns_all)
     return replace(rows, faults=_find_faults(rows, tested)) if rows.purpose == "answers" and not is_trained_on else rows
 
 
@@ -126,11 +126,11 @@ def _open_rows(path: str, options: RowOptions, choice: ColumnChoice, is_trained_
     return Rows(source, hint=choice.hint, may_be_pairs=may_be_pairs, **about)  # type: ignore[arg-type]
 
 
-def _split_rows(rows: Rows) -> Rows:
+def _split_rows(rows: Rows, *, learns_all: bool) -> Rows:
     source = rows.source.model_copy(update={"validation_path": rows.validation})
-    split = {"train": 1.0} if rows.learns_all else choose_split(replace(rows, source=source), has_test=not rows.test)
+    split = {"train": 1.0} if learns_all else choose_split(replace(rows, source=source), has_test=not rows.test)
     source.split = SplitSpec.model_validate({"seed": 0, **split})
-    rows = replace(rows, source=source, split=split)
+    rows = replace(rows, source=source)
     if split.get("by_prompt") is False:
         too_few = f"Only {len(rows.scan.prompts):,} prompts differ, too few to hold some out"
         rows.notes.append(f"{too_few}: the test asks trained prompts.")

@@ -6,11 +6,12 @@ from typing import Any
 from refinery.checks.language import is_english
 from refinery.errors import UserError
 from refinery.models.encoder import MULTILINGUAL
-from refinery.recipe.cure import ANCHORS, count_anchor_tokens
+from refinery.recipe.cure import count_anchor_tokens
 from refinery.recipe.model_options import ModelOptions as ModelOptions
 from refinery.recipe.outline import Block, Entry
 from refinery.recipe.rows import Rows
 from refinery.recipe.settings import Settings, round_up
+from refinery.spec.auto import measures
 
 CHECKS = {
     "exact": "an answer is right if it is exactly the label",
@@ -41,7 +42,6 @@ PURPOSES = {
     "held-out loss. To answer questions on them, a model needs the rows that `refinery refine` makes of documents, or "
     "`refinery init knowledge_qa` of a table.",
 }
-MAX_TEST_ROWS = 500
 
 
 class JudgeOptions(ModelOptions):
@@ -76,7 +76,8 @@ def choose_encoder(rows: Rows, texts: Sequence[str] = ()) -> dict[str, str]:
     return {} if fits_default else {"encoder": MULTILINGUAL}
 
 
-def choose_max_length(settings: Settings) -> int:
+def count_longest_tokens(settings: Settings) -> int:
+    """Of a row or an anchor, with its answer."""
     return min(settings.context, round_up(max(settings.longest_row, count_anchor_tokens(settings)), 128))
 
 
@@ -106,41 +107,27 @@ def outline_models(model: str, settings: Settings, judge: JudgeOptions, **others
 
 
 def outline_source(rows: Rows) -> Block:
-    source = Block(path=Entry(rows.path, f"{rows.count:,} rows"), **rows.source_keys)
+    uses = {"train": "are learnt", "validation": "validate", "test": "are the test"}
+    counts = ", ".join(f"{rows.count_in(split):,} {use}" for split, use in uses.items() if rows.count_in(split))
+    source = Block(path=Entry(rows.path, f"{rows.count:,} rows: {counts}"), **rows.source_keys)
     if bad := rows.scan.bad:
         reasons = ", ".join(f"{reason} {count:,}" for reason, count in bad.most_common())
         source["on_bad_row"] = Entry("drop", f"{bad.total():,} rows are left out ({reasons})")
-    reason = f"{rows.count_in('validation')} rows choose settings"
-    reason += f"; the test is {rows.test}" if rows.test else f", {rows.count_in('test')} others are the test"
-    reason += "; rows with one prompt stay together" if rows.split.get("by_prompt") else ""
-    if rows.learns_all:
-        reason = f"the aim is {rows.aim.name}, so all are learnt" if rows.aim.learns_all else "too few to hold some out"
-    source["split"] = Entry(rows.split, reason)
+    if rows.learns_all and rows.test and not rows.aim.learns_all:
+        source["split"] = Entry({"train": 1.0}, "too few to hold some out")
     return Block(source=source)
 
 
 def outline_defaults(rows: Rows | None, settings: Settings) -> Block:
-    """The settings that all methods share, without the number of steps."""
-    fits = f"training takes about {settings.memory / 2**30:.1f} of {settings.machine}"
-    defaults = Block(
-        learning_rate=Entry("auto", f"a few steps measure it, for {settings.describe_training()}"),
-        drift_prompts=Entry(ANCHORS[settings.tier].long.shipped, "the KL divergence from the base on these is watched"),
-        batch_size=Entry(settings.batch_size, fits),
-        max_length=Entry(choose_max_length(settings), "longer rows would be left out, and counted"),
-    )
+    """What all methods need on this machine."""
+    defaults = Block()
     if rows and rows.has_turns:
-        defaults["turns"] = Entry("all", "every answer of a dialogue is learnt")
-    if in_float16 := settings.inference.dtype == "float16":
+        defaults["turns"] = Entry("all", "every answer of a dialogue is learnt; last learns the last alone")
+    if settings.inference.dtype == "float16":
         defaults["dtype"] = Entry("float16", "this card has no bfloat16, and is far slower in float32")
-    elif settings.inference.dtype == "bfloat16":
-        defaults["dtype"] = Entry(
-            "bfloat16", "this CPU is faster in it; one without it needs auto, wherever this stands"
-        )
     if settings.lora:
         defaults["lora"] = outline_lora(settings, "all weights would not fit")
-        if settings.machine.device == "cuda" and not settings.machine.native_bfloat16 and not in_float16:
-            defaults["save_dtype"] = Entry("bfloat16", "half the disk and host memory of float32")
-    return Block(train=Block(defaults=defaults))
+    return Block(train=Block(defaults=defaults)) if defaults else Block()
 
 
 def outline_lora(settings: Settings, reason: str) -> Entry:
@@ -153,48 +140,23 @@ def get_validation_rule(rows: Rows) -> str | None:
     return None if rows.answers.rule == "own_kind" else rows.answers.rule
 
 
-def outline_validation(rows: Rows | None, judge: JudgeOptions) -> Block:
-    """The keys of `train.select` that say how validation rows are scored."""
-    if rows is None:
-        return Block()
-    rule = get_validation_rule(rows)
-    select = Block(check=rule) if rule else Block(by="judge" if judge.model else "loss")
-    if rows.kind == "numbers" and rows.count_in("validation"):
-        select["against_base"] = Entry(True, "training on solutions can leave a model worse at them")
-    return Block(train=Block(select=select))
-
-
 def outline_evaluation(rows: Rows | None, settings: Settings, judge: JudgeOptions) -> Block:
     evaluate = _outline_domain_test(rows, settings, judge) if rows else Block()
-    evaluate |= {"judge": "judge"} if judge.model else {}
-    evaluate |= {"backend": Entry("self", "each checkpoint is served like that model")} if settings.vllm_context else {}
+    if judge.model:
+        evaluate["judge"] = "judge"
+    if settings.vllm_context:
+        evaluate["backend"] = Entry("self", "each checkpoint is served like that model")
     evaluate |= {"batch_size": settings.inference.batch_size, **settings.inference.list_precision_keys()}
-    evaluate["movement"] = Entry(0, "32 also measures the KL divergence from the base model")
     return Block(evaluate=evaluate)
 
 
 def choose_measures(rows: Rows, judge: JudgeOptions) -> dict[str, str]:
     """Return the `check` of each domain benchmark, by the end of its name."""
-    if rows.purpose == "pairs":
-        return {"_preference": "preference"}
-    if rows.purpose == "documents":  # a continuation need not resemble the original to be learnt
-        return {"_loss": "loss"}
     if rows.aim.has_traits and not rows.test:
         return {}
-    if rule := rows.answers.rule:
-        return {"": rule, "_loss": "loss"} if rule in ("own_kind", "call_or_words") else {"": rule}
-    if rows.has_key_facts and not judge.model and (rows.test or rows.learns_all):
-        return {"": "key_facts", "_loss": "loss"}
-    return {"_judged": "judge"} if judge.model else {"_similarity": "similarity", "_loss": "loss"}
-
-
-def _choose_items(rows: Rows, measures: dict[str, str]) -> dict[str, Any]:
-    """Return the keys that say how rows become test items. Two labels for one text are noise, not both right."""
-    keys: dict[str, Any] = {"turns": "all"} if rows.has_turns else {}
-    if rows.repeats_prompts and rows.purpose == "answers" and rows.kind not in ("labels", "decisions"):
-        keys["merge_prompts"] = True
-    keys |= {"references": rows.columns.references} if rows.columns.references else {}
-    return keys | (choose_encoder(rows) if "_similarity" in measures else {})
+    return measures.choose_measures(
+        rows, has_judge=bool(judge.model), asks_trained_facts=rows.learns_all or bool(rows.test)
+    )
 
 
 def list_domain(rows: Rows, judge: JudgeOptions) -> list[str]:
@@ -204,25 +166,22 @@ def list_domain(rows: Rows, judge: JudgeOptions) -> list[str]:
 
 
 def _outline_domain_test(rows: Rows, settings: Settings, judge: JudgeOptions) -> Block:
-    measures, names = choose_measures(rows, judge), list_domain(rows, judge)
-    items = _choose_items(rows, measures)
-    evaluate = Block({} if rows.learns_all else items)
-    if rows.test or rows.learns_all:
-        comment = "recall asks training rows again; --test gives wordings of your own." if names else ""
-        if rows.test:
-            comment = f"{rows.test_in_train:,} of its prompts are among the training rows too."
-        file = {"path": rows.test or rows.path, **rows.columns.keys, **items}
+    checks, names = choose_measures(rows, judge), list_domain(rows, judge)
+    references = {"references": rows.columns.references} if rows.columns.references else {}
+    evaluate = Block(domain=names)
+    if rows.test:
+        file = {"path": rows.test, **rows.columns.keys, **references}
         file.pop("passage_words", None)  # only what is trained on needs many short rows
-        limit: dict[str, Any] = {} if rows.test else {"limit": MAX_TEST_ROWS}
-        limit |= {"on_bad_row": "drop"} if rows.scan.bad and not rows.test else {}
-        checks = zip(names, measures.values(), strict=True)
-        own = Block({name: {**file, "check": check, **limit} for name, check in checks})
-        evaluate["own"] = Entry(own, comment if not rows.test or rows.test_in_train else "")
-    elif rows.answers.rule:
-        evaluate["check"] = rows.answers.rule
-    evaluate["domain"] = Entry(names, describe_check(rows, judge))
+        own = Block({name: {**file, "check": check} for name, check in zip(names, checks.values(), strict=True)})
+        leaks = f"{rows.test_in_train:,} of its prompts are among the training rows too." if rows.test_in_train else ""
+        evaluate["own"] = Entry(own, leaks)
+    else:
+        evaluate |= references
+    if rows.learns_all and not rows.test and names:
+        evaluate["domain"] = Entry(names, "recall asks training rows again; --test gives wordings of your own")
+    elif rows.answers.rule and not rows.test:
+        evaluate["check"] = Entry(rows.answers.rule, CHECKS[rows.answers.rule])
     tokens = max(settings.answer_tokens, 96 if settings.tier == "lab" else 0)
-    room = "95% of the answers that are learnt, and a quarter more"
-    room = "the model's own working" if rows.is_worked_out else room
+    room = "the model's own working" if rows.is_worked_out else "95% of the answers, and a quarter more"
     evaluate["max_tokens"] = Entry(tokens, f"room for {room}")
     return evaluate

@@ -1,13 +1,7 @@
-"""Training settings for a model and its rows. Downloads the model's small files, and no weights.
-
-The batch size is 8, 16 from 2,000 rows and 32 from 20,000. The budget is the epochs of BUDGET_STEPS steps, but 2 to 20.
-Facts get at least 10 epochs, the kinds in MOST_EPOCHS at most 4, and rows that are learnt by heart at least
-RECALL_STEPS steps.
-"""
+"""What a written spec needs to know of the model. Downloads its small files, and no weights."""
 
 import math
 from dataclasses import dataclass, field, replace
-from statistics import fmean
 from typing import Any
 
 from refinery.errors import UserError
@@ -19,25 +13,18 @@ from refinery.models.replies import THOUGHTS
 from refinery.models.tokens import context_of, switch
 from refinery.recipe.rows import Rows
 from refinery.records import Example
+from refinery.spec.auto.training import LENGTHS, choose_batch_size
+from refinery.spec.auto.training import round_up as round_up
 from refinery.spec.spec import Spec
 from refinery.templates import render
 from trainers import data
-from trainers.memory.forecast import count_own_tokens
 from trainers.memory.inference import Inference
+from trainers.methods.cpt import TEXT_TOKENS
 from trainers.setup import Tier
 
-BUDGET_STEPS, MAX_EPOCHS = 800, 20
-RECALL_STEPS = 100
-"""The least budget for rows that are all to be known, however few they are."""
-MOST_EPOCHS = dict.fromkeys(["prose", "numbers", "translations", "decisions"], 4)
-"""Long answers are soon learnt by heart: on 150 rows of Dolly the validation loss is no lower after 2.5 epochs than
-after half of them."""
 LARGE_WRITER = 1e9
 """Parameters from which writing a text takes longer than checking it with the large cross-encoder. Below them, a
 model's wordings of a question teach little."""
-MAX_LENGTH = 8192
-DOCUMENT_TOKENS = 1024
-"""Longer documents continue in further rows."""
 TOKENISED = 500
 """Rows whose lengths stand for all."""
 SOLUTION_TOKENS: dict[Tier, int] = {"lab": 128, "cpu": 512, "gpu": 1024}
@@ -67,18 +54,11 @@ class Settings:
     """Whether the model may write reasoning before its answers."""
     reasoning_tokens: int
     """To add to a token limit."""
-    epochs: float
-    """The budget: training ends sooner if the task is learnt."""
-    min_epochs: int
     batch_size: int
-    is_batch_size_given: bool
-    steps: int
-    """Optimiser steps of `epochs` over the training rows."""
+    """The user's, or what `auto` will be."""
     context: int
     """The most tokens that a row may have."""
     longest_row: int
-    row_tokens: float
-    """Of an average row, without the beginning that all share: what it costs a CPU's step."""
     answer_tokens: int
     """Token limit of an answer to a domain prompt."""
     rewrite_tokens: int
@@ -89,34 +69,13 @@ class Settings:
     """A sample and the longest rows, tokenised."""
     lora: Any = None
     """The value of `lora` with which training fits. It and the following are set by fit.py."""
-    memory: int = 0
-    """Estimated bytes of training."""
     inference: Inference = field(default_factory=Inference)
     vllm_context: int | None = None
     """None: the model generates and is scored in this process."""
 
-    def describe_training(self) -> str:
-        size = f"{self.parameters / 1e9:.1f}B" if self.parameters >= 1e9 else f"{self.parameters / 1e6:.0f}M"
-        return f"{'LoRA on' if self.lora else 'full fine-tuning of'} {size} parameters"
-
     def keep_reasoning(self) -> dict[str, str]:
         """Return keys for a `generate` step. Answers without their reasoning would teach the model to skip it."""
         return {"thinking": "keep"} if self.reasons else {}
-
-
-def choose_batch_size(rows: int) -> int:
-    return 8 if rows < 2000 else 16 if rows < 20_000 else 32
-
-
-def choose_epochs(rows: Rows, count: int, batch_size: int) -> tuple[int, int]:
-    """Return the least and the most epochs. A fact must be seen more often than a format. `count`: samples in one."""
-    if rows.purpose != "answers":  # no reading tells when pairs or documents are learnt
-        return (2, 2) if count < 10_000 else (1, 1)
-    least = 5 if rows.learns_by_heart or rows.kind == "facts" else 1
-    most = MOST_EPOCHS.get(rows.kind, MAX_EPOCHS)
-    if rows.learns_by_heart:  # to learn them by heart is the aim
-        most = max(MAX_EPOCHS, round(RECALL_STEPS * batch_size / count))
-    return least, max(2 * least, min(most, round(BUDGET_STEPS * batch_size / count)))
 
 
 def load_base(spec: Spec) -> BaseShapes:
@@ -152,7 +111,7 @@ def choose_settings(
     may_reason = switches.get("enable_thinking") is not False
     reasoning = REASONING_TOKENS if plain_rows and may_reason and data.Chat(tokenizer).ending.thinks_first else 0
 
-    limit = defaults.get("max_length", MAX_LENGTH)
+    limit = defaults.get("max_length", LENGTHS[-1])
     context = min(context_of(base.skeleton.config) or limit, limit)
     lengths = _measure_rows(rows, sample, tokenizer, context)
     tier: Tier = "lab" if base.name in MODELS else "cpu" if machine.device == "cpu" else "gpu"
@@ -162,9 +121,7 @@ def choose_settings(
     rewrite_tokens = max(answer_tokens, round_up(2.5 * lengths.answer + 32, 16) + reasoning)
     answer_tokens = rewrite_tokens if rewrites else answer_tokens
 
-    prepared, count = lengths.prepared, round(lengths.samples)
-    batch_size = defaults.get("batch_size") or choose_batch_size(count)
-    min_epochs, epochs = choose_epochs(rows, count, batch_size) if rows else (1, 1)
+    prepared = lengths.prepared
     return Settings(
         machine=machine,
         tier=tier,
@@ -172,14 +129,9 @@ def choose_settings(
         chat_template_kwargs=switches,
         reasons=may_reason and THOUGHTS.search(template) is not None,
         reasoning_tokens=reasoning,
-        epochs=epochs,
-        min_epochs=min_epochs,
-        batch_size=batch_size,
-        is_batch_size_given="batch_size" in defaults,
-        steps=math.ceil(count * epochs / batch_size),
+        batch_size=defaults.get("batch_size") or choose_batch_size(rows.count_in("train") if rows else 0),
         context=context,
         longest_row=max(max(row.tokens, len(row.prompt) + answer_tokens) for row in prepared.rows),
-        row_tokens=lengths.row,
         answer_tokens=min(answer_tokens, context // 2),
         rewrite_tokens=min(rewrite_tokens, context // 2),
         too_long=lengths.too_long,
@@ -192,10 +144,7 @@ class _Lengths:
     prepared: data.Prepared
     answer: int
     """Tokens that 95% of the answers stay within."""
-    samples: float
-    """Training samples in one epoch."""
     too_long: int
-    row: float = math.inf
 
 
 def _thin_out(sample: list[Example]) -> list[Example]:
@@ -216,20 +165,14 @@ def _measure_rows(rows: Rows | None, sample: list[Example], tokenizer: Any, cont
     fitting = [row for row in prepared.rows if not row.id.startswith("longest")] or prepared.rows
     answer = sorted(len(row.answer) for row in fitting)[len(fitting) * 95 // 100]
     if rows is None:
-        return _Lengths(prepared, answer, 0, 0)
+        return _Lengths(prepared, answer, 0)
     if rows.columns.document:
-        length = min(context, DOCUMENT_TOKENS)
+        length = min(context, TEXT_TOKENS)
         texts = [render(rows.columns.document, row.fields()) for row in sample]
         with quiet():  # the tokenizer warns of texts that are longer than the context
             sizes = [len(ids) + 1 for ids in tokenizer(texts)["input_ids"]]
         pieces = [data.Row("", [], [0] * min(size, length), []) for size in sizes]
-        samples = rows.count_in("train") * fmean(math.ceil(size / length) for size in sizes)
-        return _Lengths(replace(prepared, rows=pieces), answer, samples, 0)
+        return _Lengths(replace(prepared, rows=pieces), answer, 0)
     share, longest_left_out = min(1, len(fitting) / len(sample)), len(longest) + len(fitting) - len(prepared.rows)
     too_long = max(round((1 - share) * rows.count), longest_left_out) if prepared.dropped["too_long"] else 0
-    samples = max(1, share * rows.count_trained_answers())
-    return _Lengths(prepared, answer, samples, too_long, count_own_tokens(fitting))
-
-
-def round_up(value: float, step: int) -> int:
-    return math.ceil(value / step) * step
+    return _Lengths(prepared, answer, too_long)

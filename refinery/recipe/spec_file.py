@@ -71,7 +71,7 @@ def warn_of_changed_rows(spec: Spec, log: Callable[[str], None]) -> None:
     earlier = _read_header(spec._file, WRITTEN_FOR) if rows and spec._file and spec._file.is_file() else None
     if rows and earlier and earlier != _digest_rows(rows):
         cure = f"delete {spec._file} and repeat the command at its top to choose them again"
-        log(f"warning: {rows} has changed since the check, split and epochs in {spec._file} were chosen; {cure}")
+        log(f"warning: {rows} has changed since the tests and token limits in {spec._file} were chosen; {cure}")
 
 
 def _digest_rows(rows: str) -> str:
@@ -80,11 +80,12 @@ def _digest_rows(rows: str) -> str:
 
 def write_spec(path: Path, command: str, outline: Block, rows: str | None) -> None:
     """Check the spec, then write it whole or not at all. `rows`: the path of its source."""
-    head = [f"# Run: {format_command('run', str(path))}", f"{WRITTEN_BY}{command}"]
+    head = [f"{WRITTEN_BY}{command}"]
     head += [f"{WRITTEN_FOR}{_digest_rows(rows)}"] if rows else []
-    text = "\n".join(
-        [*head, "# Edit it and run it again: what is finished and unchanged is kept.", render_yaml(outline)]
+    head.append(
+        f"# Edit it and run it again: {format_command('run', str(path))}. `refinery plan` shows the keys left out."
     )
+    text = "\n".join([*head, render_yaml(outline)])
     checked(parse(text, str(path)), path)
     partial = path.with_name(f".{path.name}.partial")
     try:

@@ -8,6 +8,7 @@ from pydantic import ValidationError
 
 from refinery.data import files
 from refinery.data.public.samples import draw_if_missing
+from refinery.data.settings import SourceSpec
 from refinery.errors import UserError, did_you_mean
 from refinery.models.settings import ModelSpec
 from refinery.models.weights import no_weights
@@ -116,10 +117,12 @@ def _train(draft: Draft, columns: Columns) -> None:
             draft.add(("train", "seeds", number), f"the seed {seed} is listed twice")
     if train.select.of:
         check_template(draft, ("train", "select", "of"), train.select.of, columns[SOURCE], EXAMPLE_FIELDS)
-    if train.tune and draft.spec.source and draft.spec.source.split.validation == 0:
+    if train.tune and draft.spec.source and _lacks_split(draft.spec.source, "validation"):
         draft.add(("train", "tune"), "tuning needs validation rows, but `source.split.validation` is 0", key=True)
     for number, name in enumerate(train.select.among):
         draft.check_name(("train", "select", "among", number), "method", name, draft.names("train", "methods"))
+    if train.select.weigh and draft.is_resolved and not train.select.among:
+        draft.add(("train", "select"), "weigh chooses one of `among`, in place of `keep`")
     if train.select.by == "judge" and not (draft.spec.evaluate and draft.spec.evaluate.judge):
         draft.add(("train", "select", "by"), "by: judge needs a model's name under evaluate.judge")
     general = draft.spec.evaluate.general if draft.spec.evaluate else []
@@ -134,6 +137,10 @@ def _train(draft: Draft, columns: Columns) -> None:
             draft.add(("train", "defaults", key), f'no method has "{key}"{hint(key, sorted(fields))}', key=True)
     for key, values in train.tune.items():
         _grid(draft, key, values)
+
+
+def _lacks_split(source: SourceSpec, name: str) -> bool:
+    return source.split.has_shares and getattr(source.split, name) == 0
 
 
 def _params(draft: Draft, path: KeyPath, spec: MethodSpec, columns: Columns) -> None:
@@ -170,7 +177,8 @@ def _grid(draft: Draft, key: str, values: list) -> None:
 def _evaluate(draft: Draft) -> None:
     evaluate = draft.spec.evaluate
     assert evaluate is not None
-    if not evaluate.domain and not evaluate.general and not draft.is_broken("evaluate"):
+    is_known = draft.is_resolved or not draft.spec.train
+    if is_known and not evaluate.domain and not evaluate.general and not draft.is_broken("evaluate"):
         if not any(path[0] == "evaluate" for path in draft.broken):
             draft.add(("evaluate",), "name at least one benchmark under domain or general", key=True)
     seen: set[str] = set()
@@ -196,12 +204,10 @@ def _evaluate(draft: Draft) -> None:
 
 
 def _suites(evaluate: EvaluateSpec) -> dict[str, tuple[str, ...]]:
-    """Specs and plugins that are older than the suites of skills may have given their names to a benchmark."""
-    taken = {name for name in (*evaluate.own, *catalog.benchmarks()) if "skills" in name}
     suites = catalog.suites()
     if evaluate.skill_items == "staged":
         suites["skills"] = tuple(catalog.module(catalog.BENCHMARKS, "skill_suite").names())
-    return {name: benchmarks for name, benchmarks in suites.items() if name not in taken}
+    return suites
 
 
 def _evaluate_options(draft: Draft, evaluate: EvaluateSpec, used: set[str]) -> None:
@@ -246,7 +252,7 @@ def _benchmark(draft: Draft, name: str) -> str | None:
     if name not in known and (name.startswith(("lab_", "heldout")) or not builtin.exists(name)):
         return f'there is no benchmark "{name}"{hint_addition(name, [*known, *catalog.suites(), *evaluate.own])}'
     split = catalog.module(catalog.BENCHMARKS, "heldout").SPLITS.get(name)
-    if split and (draft.spec.source is None or getattr(draft.spec.source.split, split) == 0):
+    if split and (draft.spec.source is None or _lacks_split(draft.spec.source, split)):
         return "there are no held-out rows: " + (f"source.split.{split} is 0" if draft.spec.source else "no source")
     if name not in known:
         return None

@@ -26,6 +26,8 @@ class Draft:
     spec: Spec = field(init=False)
     broken: set[KeyPath] = field(default_factory=set)
     """Paths with a reported mistake; follow-up errors there are suppressed."""
+    is_resolved: bool = False
+    """Whether every key that was `auto` has its value, so that checks may rely on it."""
     removed: list[KeyPath] = field(default_factory=list)
     """Where the spec has one of REMOVED_KEYS."""
 
@@ -91,8 +93,9 @@ class Draft:
 
     @property
     def rows(self) -> list[str]:
-        """Names of all sources and steps."""
-        return [SOURCE, *self.names("sources"), *self.names("graph")]
+        """Names of all sources and steps, with those of the recipe's anchors."""
+        written = [SOURCE, *self.names("sources"), *self.names("graph")]
+        return list(dict.fromkeys([*written, *self.spec.sources, *self.spec.graph]))
 
     def is_broken(self, *path: str | int) -> bool:
         return any(path[:depth] in self.broken for depth in range(1, len(path) + 1))

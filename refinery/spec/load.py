@@ -5,6 +5,7 @@ One mistake does not hide the others: the invalid value is removed and the rest 
 
 import copy
 from collections.abc import Collection, Mapping, Sequence
+from functools import partial
 from os import PathLike
 from pathlib import Path
 from typing import Any
@@ -14,7 +15,9 @@ from refinery.errors import UserError
 from refinery.params import OpParams
 from refinery.records import SOURCE
 from refinery.spec import catalog, check_rows, check_stages, matrix, yaml
-from refinery.spec.auto.resolve import AutoValues, resolve_auto
+from refinery.spec.auto.anchors import take_amendments
+from refinery.spec.auto.resolve import resolve_auto
+from refinery.spec.auto.resolver import AutoValues
 from refinery.spec.draft import Draft
 from refinery.spec.messages import has
 from refinery.spec.problems import Place, Problem, SpecErrors
@@ -59,6 +62,8 @@ def checked(
     overrides: Sequence[str] = (),
     files: bool = True,
     recorded: Mapping[str, AutoValues] | None = None,
+    *,
+    may_download: bool = False,
 ) -> Spec:
     """Like `load_spec`, for a parsed document. Suggested commands refer to the spec by `path`. `recorded`: the
     `auto_values` of a stored run, by the id of each point; they hold whatever has become of its rows."""
@@ -73,14 +78,19 @@ def checked(
         if "{" in (text := document.typed(key) or ""):
             templates.note_place(text, str(node.start_mark))
     found: list[Point] = []
+    needs_download = False
     whole = document.data.get(matrix.KEY) is None
     for keys, one in [({}, document)] if whole else matrix.documents(document):
         draft = build(one, path.stem, files)
         if recorded is None:
             draft.report_removed_keys()
         if not draft.broken:
-            for key_path, message in resolve_auto(draft.spec, (recorded or {}).get(point_id(keys))):
+            resolver = resolve_auto(draft.spec, (recorded or {}).get(point_id(keys)), is_final=may_download)
+            for key_path, message in resolver.problems:
                 draft.add(key_path, message)
+            draft.is_resolved = not resolver.lacks_rows
+            has_hub = any(source.hub for source in draft.spec.all_sources.values())
+            needs_download = needs_download or (resolver.lacks_rows and has_hub)
         check_stages.check(draft, check_rows.check(draft))
         if one is not document:
             document.problems += one.problems
@@ -88,14 +98,18 @@ def checked(
         found.append(Point(keys, draft.spec))
     if document.problems:
         raise SpecErrors([*document.problems, *_list_misfits(found)])
-    return found[0].spec if whole else _varied(document.data[matrix.KEY], found)
+    spec = found[0].spec if whole else _varied(document.data[matrix.KEY], found)
+    if needs_download:
+        spec._load_with_rows = partial(checked, document, path, overrides, files, recorded, may_download=True)
+    return spec
 
 
 def resolve_rest(spec: Spec) -> None:
-    """Resolve the keys that are still `auto`, since their rows had to be downloaded. Raises UserError if one stays."""
-    for each in {id(each): each for each in (spec, *(point.spec for point in spec.points))}.values():
-        for path, message in resolve_auto(each, is_final=True):
-            raise UserError(f"{'.'.join(map(str, path))}: {message}")
+    """Resolve the keys that are still `auto`, since their rows had to be downloaded first."""
+    if spec._load_with_rows:
+        resolved = spec._load_with_rows()
+        spec.__dict__.update(resolved.__dict__)
+        spec.__pydantic_private__ = resolved.__pydantic_private__
 
 
 def refuse_misfits(spec: Spec) -> None:
@@ -121,6 +135,7 @@ def build(document: Document, stem: str, files: bool = True) -> Draft:
     """Validate each part of the spec in isolation; problems are added to `document`."""
     draft = Draft(document, _with_defaults(document.data, stem), files)
     data = copy.deepcopy(draft.data)
+    amendments = take_amendments(data)
     train = _mapping(data, "train")
     parts: list[tuple[KeyPath, Any, str, dict[str, Any]]] = [
         (("graph",), data, catalog.OPS, {}),
@@ -143,6 +158,7 @@ def build(document: Document, stem: str, files: bool = True) -> Draft:
     if found is None:
         raise SpecErrors(document.problems)
     draft.spec = found
+    found._amendments = amendments
     return draft
 
 
@@ -162,7 +178,7 @@ def _with_defaults(written: dict[str, Any], stem: str) -> dict[str, Any]:
     if "source" in data and not misspelt and not {"graph", "train", "evaluate"} & set(written):
         data["graph"] = copy.deepcopy(PAPER_GRAPH)
         data["train"] = {"methods": copy.deepcopy(PAPER_METHODS)}
-        data["evaluate"] = {"domain": ["heldout"], "general": _paper_general(data.get("model", "lab"))}
+        data["evaluate"] = {"general": _paper_general(data.get("model", "lab"))}
     elif isinstance(data.get("train"), dict) and "methods" not in data["train"]:
         data["train"] = {**data["train"], "methods": copy.deepcopy(PAPER_METHODS)}
     return data

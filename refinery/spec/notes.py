@@ -6,7 +6,6 @@ from contextlib import suppress
 from itertools import islice
 from typing import Any
 
-from refinery.checks.answer_kinds import SHORT_WORDS, Answers, detect_kind
 from refinery.data.files import PEEK
 from refinery.data.notes import named_in, source_notes
 from refinery.data.sources import read_raw_rows, read_source
@@ -16,7 +15,6 @@ from refinery.spec.additions import Addition
 from refinery.spec.plugins import collect_sources
 from refinery.spec.spec import Spec, train_notes
 from refinery.templates import same
-from refinery.text.words import count
 
 COUNTED = 10_000
 _QUOTED = re.compile(r"""["']([\w -]+)["']""")
@@ -28,9 +26,9 @@ def spec_notes(spec: Spec) -> list[str]:
     plain = spec.public()
     quoted = [word for code in collect_sources().values() for word in _QUOTED.findall(code.decode(errors="replace"))]
     found = source_notes(spec.all_sources, plain | {"plugins": quoted})  # a plugin reads a column by its name
-    if spec.source and "split" not in spec.source.model_fields_set:
-        share = f"{spec.source.split.train:.0%}"
-        found.append(f"source: steps get {share} of the rows; split: {{train: 1.0}} gives them all")
+    if spec.source and spec.source.split.test and not spec.evaluate and "source.split" in spec.auto_values:
+        share = f"{spec.source.split.test:.0%}"
+        found.append(f"source: {share} of the rows are held out for a test; `split: {{train: 1.0}}` trains on all")
     named = named_in({key: value for key, value in plain.items() if key != "models"})
     own = spec.models["self"].model
     for name, model in spec.models.items():
@@ -39,14 +37,7 @@ def spec_notes(spec: Spec) -> list[str]:
     if evaluate := spec.evaluate:
         idle = [name for name in evaluate.own if name not in (*evaluate.domain, *evaluate.general, *evaluate.other)]
         found += [f"evaluate.own.{name}: it is not evaluated; list it under domain or general" for name in idle]
-    return (
-        found
-        + list(_limit_notes(spec))
-        + _heldout_notes(spec)
-        + train_notes(spec)
-        + list(_reward_notes(spec))
-        + _typo_notes(spec)
-    )
+    return [*found, *_limit_notes(spec), *train_notes(spec), *_reward_notes(spec), *_typo_notes(spec)]
 
 
 def _limit_notes(spec: Spec) -> Iterator[str]:
@@ -91,26 +82,3 @@ def _typo_notes(spec: Spec) -> list[str]:
         files, used = catalog.benchmarks(), {*spec.evaluate.domain, *spec.evaluate.general}
         additions += [catalog.benchmark(file) for file in {files[name] for name in used & files.keys()}]
     return sorted(line for addition in additions for line in addition.describe_typos())
-
-
-def _heldout_notes(spec: Spec) -> list[str]:
-    """Warn if `heldout` looks for long references verbatim, only because no rule was chosen."""
-    select = spec.train.select if spec.train else None
-    chosen = (spec.evaluate and spec.evaluate.check) or (select and {"check", "of"} & select.model_fields_set)
-    if chosen or not (spec.evaluate and "heldout" in spec.evaluate.domain and spec.source):
-        return []
-    cure = "for prose use heldout_judged instead, or heldout_similarity and heldout_loss"
-    note = "heldout: an answer is right only if it contains the whole reference, so one in other words scores 0"
-    if not spec.source.path:  # reading it may take long
-        return [f"{note}; evaluate.check names another rule (number, last_word, ...); {cure}"]
-    try:
-        outcomes = read_source(spec.source.model_copy(update={"limit": PEEK, "on_bad_row": "drop"}))
-        rows = [outcome.example for outcome in outcomes if outcome.example]
-        if sum(count(row.answer) <= SHORT_WORDS for row in rows) > len(rows) / 2:
-            return []
-        rule = detect_kind(Answers([row.question for row in rows], [row.answer for row in rows])).rule
-    except UserError:  # reported when the source is read
-        return []
-    if rule and rule != "contains":
-        return [f"{note}; these answers suit `check: {rule}` under evaluate"]
-    return [f"{note}; evaluate.check names another rule (number, last_word, ...); {cure}"]

@@ -105,7 +105,7 @@ def _shorthands(definitions: dict[str, Json]) -> None:
         "additionalProperties": False,
     }
     for part in ("domain", "general"):
-        definitions["EvaluateSpec"]["properties"][part]["items"] = {"anyOf": [named, task]}
+        definitions["EvaluateSpec"]["properties"][part]["anyOf"][0]["items"] = {"anyOf": [named, task]}
     definitions["ReportSpec"]["properties"]["sections"]["items"]["enum"] = catalog.names(catalog.SECTIONS)
     train = definitions["TrainSpec"]
     train["required"] = [name for name in train.get("required", []) if name != "methods"]

@@ -16,8 +16,8 @@ from pydantic import (
 
 from refinery.checks import Kind
 from refinery.checks.manner import Manner
-from refinery.data.settings import Layout
-from refinery.params import EncoderName, Name, OpParams, Section, Template
+from refinery.data.settings import Layout, Thinking
+from refinery.params import EncoderName, Name, OpParams, Section, Template, auto
 
 
 class StepSpec(Section):
@@ -37,15 +37,18 @@ class StepSpec(Section):
 class SelectSpec(Section):
     """How an answer to a validation item is judged when tuned settings are chosen (refinery/checks/)."""
 
-    check: Kind = "contains"
-    """The rule that compares a validation answer with the reference."""
-    by: Literal["check", "loss", "judge"] = "check"
+    check: Kind = auto("contains")
+    """The rule that compares a validation answer with the reference. auto: `evaluate.check`, or the one that suits the
+    answers."""
+    by: Literal["check", "loss", "judge"] = auto("check")
     """The validation score: the share of answers that pass `check`; for prose, the references' loss, or the share that
-    `evaluate.judge` accepts."""
-    among: list[Name] = []
+    `evaluate.judge` accepts. auto takes the first that can mark these answers, and the judge before the loss."""
+    among: list[Name] = auto([])
     """Names under `methods`, the preferred one first. The first whose validation score is `within` the best (inside its
     95% interval if `within` is 0), or with `keep` the one of those that keeps most, is copied to the run's folder as
-    `model`, and the run ends with a verdict on it. Without validation rows, every method counts as within."""
+    `model`, and the run ends with a verdict on it. Without validation rows, every method counts as within. auto: the
+    recipe (method anchored), and after it the other methods if there are validation rows and general benchmarks. None
+    without the recipe, or with `report.comparisons`."""
     of: Template | None = None
     """What the answer must agree with, as a template over the row's columns. Default: the reference answer."""
     limit: PositiveInt | None = None
@@ -62,20 +65,21 @@ class SelectSpec(Section):
     """With `keep`: the lowest acceptable mean change of the general benchmarks against the base, -0.02 for two points
     lost. A setting below it is taken only if there is no other."""
 
-    weigh: NonNegativeFloat = 0.0
+    weigh: NonNegativeFloat = auto(0.0)
     """With `among`: what a point of general skill is worth in points of the validation score. At 0.5, a method that
     scores 80 and drops 10 points of general skill counts as 75, and the highest is chosen. The drop is measured on
     items that the final test does not use, as with `keep`; a gain counts as 0. Tuned settings go by validation
-    alone."""
-
-    tie_rows: NonNegativeInt = 0
+    alone. auto is 0.5 if there are general benchmarks, unless `keep` or `within` is set."""
+    tie_rows: NonNegativeInt = 1
     """With `weigh`: a lead of this many validation rows is taken for chance, and only the rest of a lead counts. Among
     six rows, one is otherwise worth 17 points. It does not apply to a loss."""
-    max_drift: PositiveFloat | None = None
+    max_drift: PositiveFloat | None = auto(None)
     """With `weigh`: if one candidate's drift ended within this and every other's above it, and none of those has a
-    better validation score, it is chosen without the items of general skill. Needs `drift_prompts`."""
-    against_base: bool = False
-    """With `among`: score the base model on the validation rows too. The verdict then says if no candidate beats it."""
+    better validation score, it is chosen without the items of general skill. auto is the `max_drift` of the first
+    candidate."""
+    against_base: bool = auto(False)
+    """With `among`: score the base model on the validation rows too. The verdict then says if no candidate beats it.
+    auto is true, unless they are scored by their loss."""
 
     @property
     def sets_items_aside(self) -> bool:
@@ -83,9 +87,10 @@ class SelectSpec(Section):
 
     @model_validator(mode="after")
     def _floor_of_what(self) -> SelectSpec:
-        if self.weigh and (self.keep or not self.among):
+        lacks_candidates = not self.among and "among" not in self.list_open_keys()
+        if self.weigh and (self.keep or lacks_candidates):
             raise ValueError("weigh chooses one of `among`, in place of `keep`")
-        if self.against_base and not self.among:
+        if self.against_base and lacks_candidates:
             raise ValueError("against_base has no effect without `among`")
         if self.floor is not None and self.keep is None:
             raise ValueError("floor has no effect without keep: general")
@@ -139,8 +144,8 @@ class StageSpec(Section):
 
 
 class TrainSpec(Section):
-    """The model learns each row's answer given its prompt: in a dialogue the last assistant turn, or every assistant
-    turn with `turns: all`. Method cpt learns the whole text."""
+    """The model learns each row's answer given its prompt: in a dialogue every assistant turn, or the last alone with
+    `turns: last`. Method cpt learns the whole text."""
 
     data: str = ""
     """The step whose rows the methods train on, or "source". Default: the graph's last step."""
@@ -166,15 +171,15 @@ class TrainSpec(Section):
 class ItemsSpec(Section):
     """How rows become test items."""
 
-    turns: Literal["last", "all"] = "last"
-    """Of your own rows (heldout, or an entry of `own`): all makes an item of every answer of a dialogue."""
-    merge_prompts: bool = False
-    """Own rows with the same prompt are one item, for which any of their answers is right."""
+    turns: Literal["last", "all"] = auto("last")
+    """Of your own rows (heldout, or an entry of `own`): all and auto make an item of every answer of a dialogue."""
+    merge_prompts: bool = auto(False)
+    """Own rows with the same prompt are one item, for which any of their answers is right. auto is true, except for
+    labels and decisions, where two answers to one prompt are noise."""
     references: Template | None = None
     """A list of further right answers, as a template over an own row's columns: "{{ answers }}"."""
-    encoder: EncoderName | None = None
-    """The encoder that measures similarity on own rows. Default: all-MiniLM-L6-v2; for Asian scripts a multilingual
-    one."""
+    encoder: EncoderName | None = auto(None)
+    """The encoder that measures similarity on own rows. auto: all-MiniLM-L6-v2 for English, else a multilingual one."""
 
 
 Conduct = Literal["manner", "declines", "answers", "admits"]
@@ -196,19 +201,20 @@ class OwnBenchmark(ItemsSpec):
     """As in `source`."""
     layout: Layout = "auto"
     """As in `source`."""
-    thinking: Literal["drop", "keep"] = "drop"
+    thinking: Thinking = "auto"
     """As in `source`."""
     on_bad_row: Literal["refuse", "drop"] = "refuse"
     """drop suits a test on the training file, whose bad rows are not trained on either."""
     choices: str | list[Template] | None = None
     """A column that holds a list of choices, or one template per choice. The most likely after the prompt is taken."""
-    check: Kind | Literal["judge", "similarity", "loss", "preference", "key_facts"] | Conduct = "exact"
+    check: Kind | Literal["judge", "similarity", "loss", "preference", "key_facts"] | Conduct = auto("exact")
     """How a generated answer is compared with the reference; judge uses the model under evaluate.judge. For prose
     without a judge: similarity (the cosine of sentence embeddings) and loss (of the reference, in bits per byte).
     key_facts: it has the reference's numbers, names and the words that set it apart in the file, and no other number.
     For pairs: preference (whether the chosen answer is likelier than the rejected one). Whatever the reference: manner
     (the answer has the traits under `manner`), declines, answers (it does not decline; rows whose reference does are
-    left out) and admits (it says that it does not know)."""
+    left out) and admits (it says that it does not know). auto: the rule that suits the answers; for prose the judge, or
+    else similarity."""
     chat_template: bool | None = None
     """Whether to use the model's chat template. Default: only for generated answers."""
     max_tokens: PositiveInt | None = None
@@ -241,18 +247,21 @@ class OwnBenchmark(ItemsSpec):
 class EvaluateSpec(ItemsSpec):
     """Benchmarks and suites by name, or {task: file.yaml} for an lm-eval task file (kept as the file's path)."""
 
-    domain: list[str] = []
-    """What the training is for: a score here should rise."""
-    general: list[str] = []
-    """What should not be forgotten."""
+    domain: list[str] = auto([])
+    """What the training is for: a score here should rise. auto, in a spec that trains: heldout, or where every row is
+    learnt, recall (the rows asked again) and reworded (the wordings that a step `reword` holds out). Prose has no rule,
+    so heldout becomes heldout_judged, or without a judge heldout_similarity and heldout_loss."""
+    general: list[str] = auto([])
+    """What should not be forgotten. auto: the suite `skills`, if the spec trains and names no benchmark at all."""
     other: list[str] = []
     """Names under `own` that are scored and shown, but belong to no mean and no verdict."""
-    skill_items: Literal["all", "few", "staged"] = "all"
+    skill_items: Literal["all", "few", "staged"] = auto("all")
     """For the suite `skills`: staged asks more items only while the verdict is open. all and few ask fixed sets; few
-    has the easiest items, with shorter answers."""
-    check: Kind | None = None
-    """The rule by which the benchmark heldout compares an answer with the reference. Default: train.select.check, which
-    is contains."""
+    has the easiest items, with shorter answers. auto is staged if the run delivers a model and scores in this process.
+    Else it is all."""
+    check: Kind | None = auto(None)
+    """The rule by which the benchmark heldout compares an answer with the reference. auto: `train.select.check`, or the
+    one that suits the answers."""
     backend: str = "transformers"
     """How checkpoints are run: transformers runs the weights in this process; vllm starts its own `vllm serve` for each
     checkpoint in turn. A name under models uses that entry's settings: with backend vllm to serve the checkpoints, with
@@ -261,8 +270,8 @@ class EvaluateSpec(ItemsSpec):
     (`likelihood`). Scores from different backends are not compared."""
     batch_size: PositiveInt = 64
     """Maximum items per batch; fewer if they do not fit the device. A server does its own batching."""
-    max_tokens: PositiveInt = 512
-    """Token limit of a generated answer, unless its benchmark has its own."""
+    max_tokens: PositiveInt = auto(512)
+    """Token limit of a generated answer, unless its benchmark has its own. auto is 512, or more for long references."""
     limit: PositiveInt | None = None
     """Use only this many items of each lm-eval task, from the start, as lm-eval's --limit does. A benchmark may be a
     group of tasks: for mmlu it counts each of the 57 subjects."""
@@ -288,9 +297,10 @@ class EvaluateSpec(ItemsSpec):
     lengths: dict[str, PositiveInt] = {}
     """Token limit of an answer per generative benchmark, overriding its default (ifeval has 1,280). Scores with
     different limits are not compared."""
-    movement: NonNegativeInt = 32
+    movement: NonNegativeInt = auto(32)
     """Number of items with generated answers, from domain and from general each, on which a checkpoint's distance from
-    the base is measured (evals/measures/movement.py); 0 turns this off."""
+    the base is measured (evals/measures/movement.py); 0 turns this off. auto is 32, but 0 if the run
+    delivers a model or has `report.comparisons`."""
     judge: str | None = None
     """A name under models: the grader for benchmarks that need a judge. Preferably from another model family."""
 

@@ -9,7 +9,7 @@ from typing import Any, Literal
 
 from pydantic import Field, PrivateAttr, model_validator
 
-from refinery.data.settings import SourceSpec, SplitSpec
+from refinery.data.settings import SourceSpec
 from refinery.errors.secrets import mask_values
 from refinery.models.files.reference import ModelRef
 from refinery.models.settings import ModelSpec
@@ -130,6 +130,10 @@ class Spec(Section):
     _overrides: Sequence[str] = PrivateAttr(())
     """The overrides applied to it, as `key.path=value`."""
     _auto: dict[str, dict[str, Any]] = PrivateAttr(default_factory=dict)
+    _amendments: dict[str, dict[str, Any]] = PrivateAttr(default_factory=dict)
+    """Keys that the spec changes in the sources and steps of the recipe's anchors, by their names."""
+    _load_with_rows: Callable[[], Spec] | None = PrivateAttr(None)
+    """Set while keys are still `auto`, because their rows have to be downloaded."""
     _misfits: list[Any] = PrivateAttr(default_factory=list)
     """The Problems that stop its graph from running. It loads all the same, since its other parts can be used."""
     _home: Path | None = PrivateAttr(None)
@@ -157,8 +161,6 @@ class Spec(Section):
                 model.revision = model.revision or self.revision
                 model.trust_remote_code = model.trust_remote_code or self.trust_remote_code
         for source in self.all_sources.values():
-            if source is not self.source and "split" not in source.model_fields_set:
-                source.split = SplitSpec(train=1.0)
             if source.split.seed is None:
                 source.split.seed = self.seed
         for name in find_raw_steps(self.graph, self.all_sources):
@@ -265,6 +267,15 @@ def needs(spec: Spec, step: StepSpec) -> list[str]:
     """Return the step's dependencies: the steps it reads, and those that its rewriters are trained on."""
     asked = (spec.models[name].from_ for _, name in marked(step.params, "model") if name in spec.models)
     return [*step.upstream, *(spec.rewriters[name].data for name in asked if name in spec.rewriters)]
+
+
+def list_steps_behind(spec: Spec, name: str) -> list[StepSpec]:
+    """Return a step, its first input, that one's first input, and so on. A source has none."""
+    steps: dict[str, StepSpec] = {}
+    while name in spec.graph and name not in steps:
+        steps[name] = spec.graph[name]
+        name = steps[name].upstream[0]
+    return list(steps.values())
 
 
 def list_needed(spec: Spec, method: str) -> tuple[list[str], list[str]]:

@@ -16,7 +16,7 @@ from refinery import lab
 from refinery.errors import UserError
 from refinery.models.settings import ModelSpec
 from refinery.ops import rewrite
-from refinery.params import Later, marked
+from refinery.params import marked
 from refinery.spec import catalog, task_files
 from refinery.spec.load import load_spec
 from refinery.spec.problems import SpecErrors

@@ -5,17 +5,18 @@ trainers/losses/divergences.py (D at one position), trainers/distill/balance.py 
 full loss).
 """
 
-from typing import ClassVar, Literal
+from typing import Any, ClassVar, Literal
 
 from pydantic import BaseModel, ConfigDict, Field, model_validator
 
 from refinery.checks import Rule
 from refinery.models.settings import ModelSpec
-from refinery.params import Template
+from refinery.params import Template, auto
 from trainers.data import Row
 from trainers.memory.use import Frozen, MemoryUse, MicroBatch
 from trainers.params import Estimator, Kind, Support, Tail, TrainParams
 from trainers.setup import Conditions, Setup
+from trainers.steering.marks import choose_prose_marking
 
 Balance = Literal["ema", "initial", "gradient"]
 Source = Literal["student", "stored", "teacher"]
@@ -73,9 +74,9 @@ class DistillParams(TrainParams):
     PACKS: ClassVar[bool] = False
     SUPERVISED: ClassVar[bool] = False
 
-    end_by: Literal["loss", "key_facts", "similarity"] | Rule = "loss"
+    end_by: Literal["loss", "key_facts", "similarity"] | Rule = auto("loss")
     """What `schedule: until_learnt` reads: the references' loss, or the share of generated answers that pass this rule.
-    Prose passes if it has the reference's key facts, or a cosine of 0.8 with it."""
+    Prose passes if it has the reference's key facts, or a cosine of 0.8 with it. auto is what suits the answers."""
 
     # the teacher
     teacher: Teaching = "frozen"
@@ -164,11 +165,18 @@ class DistillParams(TrainParams):
             raise ValueError("support: random needs top_k, the number of draws, and estimator: analytic")
         return self
 
+    def choose_auto(self, rows: Any) -> dict[str, Any]:
+        """An on-policy method learns to answer in its own words, which the references' loss does not show."""
+        if rows.source.shipped:
+            return {"schedule": "cosine"}
+        if rows.answers.rule not in (None, "own_kind"):
+            return {"end_by": rows.answers.rule}
+        return {"end_by": "contains" if rows.kind == "facts" else choose_prose_marking(rows.evidence.texts)}
+
     @classmethod
     def set_up(cls, conditions: Conditions) -> Setup:
-        """An on-policy method learns to answer in its own words, which the references' loss does not show."""
         limit = max(LEAST_ROLLOUT[conditions.tier] * (not conditions.fixed_form), conditions.answer_tokens)
-        setup = super().set_up(conditions).add(end_by=conditions.marking, max_completion_length=limit)
+        setup = super().set_up(conditions).add(max_completion_length=limit)
         is_informed = cls.model_fields["teacher_prompt"].default is not None or cls.SUPERVISED
         uninformed = "its teacher is the model itself and sees no answer, so it learns nothing until you name another"
         return setup.warn({f"{uninformed} under `teacher`": not is_informed})

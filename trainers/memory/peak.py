@@ -20,12 +20,16 @@ from trainers.memory.fitting import Workload, add_headroom, choose_settings
 from trainers.memory.host import estimate_host
 from trainers.memory.inference import estimate_generation
 
+GENERAL_TOKENS = 512
+"""Of the longest shipped prompt with its answer."""
+
 
 def estimate_peaks(
     spec: Spec, pending: Sequence[Pending], workloads: Sequence[Workload], machine: Machine
 ) -> dict[str, int]:
     """Return bytes by stage. `workloads`: of `pending`, at least one."""
-    model, tokens, settings = workloads[0].model, workloads[0].job.params.max_length, spec.evaluate
+    model, settings = workloads[0].model, spec.evaluate
+    tokens = _count_longest(workloads[0], settings.max_tokens if settings else 0)
     rows, dtype = (settings.batch_size, settings.dtype) if settings else (1, "auto")
     scoring = estimate_generation(model, rows, tokens, dtype, machine)
     fitted = {each.job.name: chosen.memory for each in workloads if (chosen := choose_settings(each, machine))}
@@ -40,6 +44,13 @@ def estimate_peaks(
         "report": max(scoring, estimate_encoder_bytes([ENCODER, CROSS_ENCODER]) if diagnoses else 0),
     }
     return {stage: add_headroom(needed, machine) for stage, needed in needs.items()}
+
+
+def _count_longest(workload: Workload, answer_tokens: int) -> int:
+    """Return the tokens of the longest row or general prompt with its answer. `max_length` may be far more."""
+    rows = workload.course.prepared.rows
+    longest = max(max(row.tokens, len(row.prompt) + answer_tokens) for row in rows)
+    return min(workload.job.params.max_length, max(GENERAL_TOKENS, longest))
 
 
 def estimate_encoders(spec: Spec) -> int:

@@ -19,6 +19,8 @@ from trainers.params import TrainParams
 from trainers.setup import Conditions, Setup
 
 VERSION = 1
+TEXT_TOKENS = 1024
+"""Longer texts continue in further rows."""
 
 
 class Params(TrainParams):
@@ -31,6 +33,10 @@ class Params(TrainParams):
     pack: bool = False
     """Concatenate all texts and split every max_length tokens, so that no batch is padded. A row may then start
     anywhere in a text and hold several texts, which attend to each other. Only with `text`."""
+
+    def choose_auto(self, rows: Any) -> dict[str, Any]:
+        """No reading of answers tells when a text is learnt."""
+        return {"schedule": "cosine"} | ({"max_length": TEXT_TOKENS} if self.text else {})
 
     @classmethod
     def set_up(cls, conditions: Conditions) -> Setup:

@@ -7,22 +7,19 @@ on the tokens that the model finds least likely; the weight cancels that factor.
 code (learning rate 5e-5, batches of 256, one pass) and reports tasks on which it is worse than cross-entropy.
 """
 
-from typing import Any
-
-from pydantic import Field
+from typing import Any, ClassVar, Literal
 
 from trainers.job import Run
-from trainers.params import LearningRate, TrainParams
+from trainers.params import TrainParams
 
 VERSION = 1
 
 
 class Params(TrainParams):
-    """The paper's learning rate, batch size and epochs."""
+    PRESETS: ClassVar[dict[str, dict[str, Any]]] = {"paper": {"learning_rate": 5e-5, "batch_size": 256, "epochs": 1}}
 
-    learning_rate: LearningRate = 5e-5
-    batch_size: int = Field(256, ge=1)
-    epochs: float = Field(1, gt=0)
+    preset: Literal["paper"] | None = None
+    """paper: its learning rate, batch size and epochs, in place of `auto`."""
 
 
 def build(run: Run) -> Any:

@@ -20,7 +20,7 @@ from trainers import data
 from trainers.data import Prepared, Row
 from trainers.job import Run, TrainJob
 from trainers.memory.use import MemoryUse, MicroBatch
-from trainers.params import LearningRate, TrainParams
+from trainers.params import FixedSchedule, TrainParams
 from trainers.setup import Conditions, Setup
 
 VERSION = 1
@@ -29,7 +29,8 @@ VERSION = 1
 class Params(TrainParams):
     PACKS: ClassVar[bool] = False
 
-    learning_rate: LearningRate = 1e-6
+    schedule: FixedSchedule = "cosine"
+    """How the learning rate falls after the warm-up."""
     beta: float = Field(0.1, gt=0)
     """How close the model stays to the one before training; τ for ipo."""
     loss: Literal[
@@ -52,6 +53,9 @@ class Params(TrainParams):
         if self.lora is not None and self.lora.dropout:
             raise ValueError("the two models are compared without dropout: leave lora.dropout at 0")
         return self
+
+    def choose_auto(self, rows: Any) -> dict[str, Any]:
+        return {"turns": "last"}
 
     @property
     def rate_factor(self) -> float:

@@ -7,11 +7,12 @@ Each optimiser step is on rollouts of the student with probability λ (`on_polic
 gradient flows through the sampling.
 """
 
+from typing import Any, ClassVar, Literal
+
 from pydantic import Field
 
 from trainers.distill.build import build, prepare
 from trainers.distill.params import DistillParams, Kind
-from trainers.params import LearningRate
 
 __all__ = ["Params", "build", "prepare"]
 
@@ -21,8 +22,10 @@ VERSION = 1
 class Params(DistillParams):
     """Defaults from the paper's summarisation runs; it finds λ = 1 best in most others."""
 
-    learning_rate: LearningRate = 3e-4
-    batch_size: int = Field(32, ge=1)
+    PRESETS: ClassVar[dict[str, dict[str, Any]]] = {"paper": {"learning_rate": 3e-4, "batch_size": 32, "epochs": 3}}
+
+    preset: Literal["paper"] | None = None
+    """paper: its learning rate, batch size and epochs, in place of `auto`."""
     divergence: Kind = "jsd"
     beta: float = Field(0.5, gt=0, lt=1)
     on_policy: float = Field(0.5, ge=0, le=1)

@@ -52,7 +52,7 @@ class Params(TrainParams):
 
     @model_validator(mode="after")
     def _protects_only_the_base(self) -> Params:
-        if self.init and self.protected_rank:
+        if self.init and self.protected_rank and "protected_rank" not in self.list_open_keys():
             raise ValueError("`protected_rank` would keep the damage of `init` in place; remove it")
         return self
 

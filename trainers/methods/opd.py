@@ -9,11 +9,10 @@ trainers/methods/reinvoke.py, which trains the student on other data first.
 `estimator: analytic` sums over tokens instead, for the same mean and far less noise. Rows need no response.
 """
 
-from pydantic import Field
+from typing import Any, ClassVar, Literal
 
 from trainers.distill.build import build, prepare
 from trainers.distill.params import DistillParams, Estimator, Kind
-from trainers.params import LearningRate
 
 __all__ = ["Params", "build", "prepare"]
 
@@ -21,10 +20,9 @@ VERSION = 1
 
 
 class Params(DistillParams):
-    """Defaults for full fine-tuning; with LoRA the authors use a learning rate of 1e-4."""
+    PRESETS: ClassVar[dict[str, dict[str, Any]]] = {"paper": {"learning_rate": 5e-5, "batch_size": 64, "epochs": 1}}
 
-    learning_rate: LearningRate = 5e-5
-    epochs: float = Field(1, gt=0)
-    batch_size: int = Field(64, ge=1)
+    preset: Literal["paper"] | None = None
+    """paper: its learning rate, batch size and epochs, in place of `auto`. With LoRA the authors use 1e-4."""
     divergence: Kind = "reverse"
     estimator: Estimator = "sampled"

@@ -15,11 +15,12 @@ from pydantic import Field
 from refinery.params import Template
 from trainers.distill.build import build, prepare
 from trainers.distill.params import DistillParams, Kind
-from trainers.params import LearningRate, LoraParams
+from trainers.params import LoraParams
 
 __all__ = ["Params", "build", "prepare"]
 
 VERSION = 1
+PACE = {"learning_rate": 2e-4, "batch_size": 32, "epochs": 3}
 
 TEACHER_PROMPT = """\
 Problem: {{ question }}
@@ -32,14 +33,12 @@ Once you have understood the reference solution, reason step by step in your own
 
 class Params(DistillParams):
     PRESETS: ClassVar[dict[str, dict[str, Any]]] = {
-        "paper": {},
-        "released": {"divergence": "forward", "token_clip": 0.05, "max_completion_length": 1024},
+        "paper": PACE,
+        "released": {**PACE, "divergence": "forward", "token_clip": 0.05, "max_completion_length": 1024},
     }
 
-    preset: Literal["paper", "released"] = "paper"
-    """Defaults for the parameters that are not given."""
-    learning_rate: LearningRate = 2e-4
-    batch_size: int = Field(32, ge=1)
+    preset: Literal["paper", "released"] | None = None
+    """Defaults for the parameters that are not given. Without one it is `paper`, at a measured rate."""
     lora: LoraParams | None = LoraParams.model_validate({"rank": 64, "alpha": 128})
     teacher_prompt: Template | None = TEACHER_PROMPT
     divergence: Kind = "jsd"

@@ -42,7 +42,7 @@ class Params(TrainParams):
             return Setup(
                 refusal="it takes more memory than full fine-tuning, and here that is too much or `lora` is set"
             )
-        return Setup({"frozen_share": 0.5}, reason="Plain SFT on all but this share of each matrix's top directions.")
+        return Setup(reason="Plain SFT on all but the share `frozen_share` of each matrix's top directions.")
 
     def declare_memory(self, batch: MicroBatch) -> MemoryUse:
         """The first factors, the frozen ones, and both kinds joined for the backward pass."""

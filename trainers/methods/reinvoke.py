@@ -32,6 +32,7 @@ class Params(DistillParams):
 
     schedule: FixedSchedule = "cosine"
     """How the learning rate falls after the warm-up, in each phase."""
+    epochs: float = Field(3, gt=0)
     prompts: StepName | None = None
     """The step or source with the prompts for phase 2. Default: the rows' own prompts."""
     second_learning_rate: float = Field(5e-5, gt=0)
@@ -53,9 +54,8 @@ class Params(DistillParams):
 
     @classmethod
     def set_up(cls, conditions: Conditions) -> Setup:
-        """Both phases have a fixed length."""
-        keys = {"schedule": "cosine", "epochs": min(conditions.epochs, 3), "prompts": conditions.general_answers}
-        return Setup(keys | {"max_completion_length": super().set_up(conditions).params["max_completion_length"]})
+        limit = super().set_up(conditions).params["max_completion_length"]
+        return Setup({"prompts": conditions.general_answers, "max_completion_length": limit})
 
 
 def plan(job: TrainJob, prepared: data.Prepared, tokenizer: Any) -> tuple[data.Plan, dict[str, Any]]:

@@ -17,10 +17,10 @@ from typing import Any, ClassVar, Literal
 
 from pydantic import Field
 
-from refinery.params import Template
+from refinery.lab import PROMPTS
+from refinery.params import Template, auto
 from trainers.distill.build import build, prepare
-from trainers.distill.params import DistillParams, Kind, Teaching
-from trainers.params import LearningRate
+from trainers.distill.params import DistillParams, Teaching
 from trainers.setup import Conditions, Setup
 
 __all__ = ["Params", "build", "prepare"]
@@ -50,47 +50,61 @@ LAB_RATE_MULTIPLE = 1
 BATCH_SIZES = {2000: 32, 200: 16, 0: 8}
 """From so many rows on. The paper has 16 to 64, on thousands of prompts."""
 SMALLEST_TEACHER = 7e9
+PUBLISHED = {"teacher_prompt": TEACHER_PROMPT, "batch_size": 32, "rate_multiple": 1.0}
 
 
 class Params(DistillParams):
     PRESETS: ClassVar[dict[str, dict[str, Any]]] = {
-        "paper": {},
-        "released": {
-            "divergence": "forward",
-            "teacher_ema": 0.01,
-            "skip_tokens": 3,
-            "importance_cap": 2.0,
-            "learning_rate": 2e-5,
-            "epochs": 1,
-            "warmup_ratio": 0.1,
+        "paper": {
+            **PUBLISHED,
+            "divergence": "reverse",
+            "teacher_ema": 0.02,
+            "skip_tokens": 0,
+            "importance_cap": None,
+            "learning_rate": 1e-5,
+            "epochs": 2,
+            "warmup_ratio": 0.03,
         },
+        "released": {**PUBLISHED, "skip_tokens": 3, "learning_rate": 2e-5, "epochs": 1},
     }
+    BUDGET_FACTOR: ClassVar[int] = 2
+    """It sees an answer only through its own rollouts."""
 
-    preset: Literal["paper", "released"] = "released"
-    """Defaults for the parameters that are not given."""
-    learning_rate: LearningRate = 1e-5
-    epochs: float = Field(2, gt=0)
-    batch_size: int = Field(32, ge=1)
+    preset: Literal["paper", "released"] | None = None
+    """Defaults for the parameters that are not given. Without one it is the released code's method, with the rate, the
+    length and the teacher's prompt fitted to the rows."""
+    rate_multiple: float = auto(1.0, gt=0)
+    """auto is 4, and 1 for a shipped model."""
+    batch_size: int = auto(32, ge=1)
+    """auto is 8, 16 from 200 rows, and 32 from 2,000."""
+    warmup_ratio: float = Field(0.1, ge=0, lt=1)
     weight_decay: float = Field(0.0, ge=0)
     teacher: Teaching = "ema"
-    teacher_ema: float = Field(0.02, gt=0, le=1)
-    teacher_prompt: Template | None = TEACHER_PROMPT
-    """`response` is the demonstration; for new facts show `{{ text }}` (a column), the answer, or both."""
-    divergence: Kind = "reverse"
+    teacher_ema: float = Field(0.01, gt=0, le=1)
+    teacher_prompt: Template | None = auto(TEACHER_PROMPT)
+    """`response` is the demonstration; for new facts show `{{ text }}` (a column), the answer, or both. auto asks for
+    reasoning only if the answers have working."""
+    skip_tokens: int = auto(3, ge=0)
+    """auto is 3, and 0 for answers that are short or have a fixed form."""
+    importance_cap: float | None = Field(2.0, gt=0)
     max_completion_length: int = Field(1024, ge=1)
+
+    def choose_auto(self, rows: Any) -> dict[str, Any]:
+        chosen = super().choose_auto(rows)
+        count = rows.count_splits(rows.source.split)["train"]
+        chosen["batch_size"] = next(size for least, size in BATCH_SIZES.items() if count >= least)
+        chosen["skip_tokens"] = 0 if rows.fixed_form or rows.are_short else 3
+        if self.learning_rate == "auto":
+            chosen["rate_multiple"] = LAB_RATE_MULTIPLE if rows.is_lab_model else RATE_MULTIPLE
+        if rows.is_lab_model:
+            chosen["teacher_prompt"] = PROMPTS["teacher"].replace("answer", "response")
+        elif not (rows.is_worked_out or rows.reasons):
+            chosen["teacher_prompt"] = SAME_FORM if rows.fixed_form else BRIEF
+        return chosen
 
     @classmethod
     def set_up(cls, conditions: Conditions) -> Setup:
-        batch_size = conditions.batch_size or next(
-            size for rows, size in BATCH_SIZES.items() if conditions.rows >= rows
-        )
-        multiple = LAB_RATE_MULTIPLE if conditions.tier == "lab" else RATE_MULTIPLE
-        keys: dict[str, Any] = {"preset": "released", "rate_multiple": multiple, "batch_size": batch_size}
-        keys["epochs"] = 2 * conditions.epochs  # it sees an answer only through its own rollouts
-        keys["skip_tokens"] = 0 if conditions.fixed_form or conditions.are_short else 3
-        if not conditions.are_worked:
-            keys["teacher_prompt"] = SAME_FORM if conditions.fixed_form else BRIEF
-        setup = super().set_up(conditions).add(**keys | conditions.replace_prompt("teacher", "teacher_prompt"))
+        setup = super().set_up(conditions)
         reason = "SDFT: along its own rollouts, the model learns from a moving average of itself that sees the answer."
         weak_points = {
             "in its paper, a model under 7B learns less by it than by SFT": conditions.parameters < SMALLEST_TEACHER,

@@ -10,14 +10,20 @@ from typing import Any
 from refinery.errors import UserError, check_known
 from refinery.lab import PROMPTS
 from refinery.recipe import cure
-from refinery.recipe.aims.solving import SOLVED_BUDGET
 from refinery.recipe.earlier import PREFIX as EARLIER
 from refinery.recipe.outline import Block, Entry, Lines, merge_blocks
 from refinery.recipe.rewriting import LAST_STEP, SENTENCE, are_english, find_obstacle, outline_reader
 from refinery.recipe.rows import Rows
-from refinery.recipe.sections import JudgeOptions, ModelOptions, choose_encoder, choose_max_length, get_validation_rule
+from refinery.recipe.sections import (
+    JudgeOptions,
+    ModelOptions,
+    choose_encoder,
+    count_longest_tokens,
+    get_validation_rule,
+)
 from refinery.recipe.settings import Settings
 from refinery.spec import catalog
+from refinery.spec.auto.training import choose_epochs
 from refinery.spec.spec import Spec, asking
 from refinery.spec.yaml import path_of
 from trainers.setup import Conditions, Setup
@@ -26,7 +32,6 @@ from trainers.steering.marks import choose_prose_marking
 BASELINE, RECIPE, LORA, REFINED = "sft", "anchored", "lora", "sft_refined"
 ALIASES = {"agent": "rewriting_agent"}
 GENERAL_ANSWERS, GENERAL_ROWS = "general_answers", 128
-ROUNDING = "bfloat16 would round most of its small update away"
 
 
 @dataclass(frozen=True)
@@ -75,10 +80,10 @@ def describe_conditions(rows: Rows, settings: Settings, writer: ModelOptions, ju
         are_worked=rows.is_worked_out or rows.reasons,
         fixed_form=find_obstacle(rows) or "",
         answer_tokens=settings.answer_tokens,
-        max_length=choose_max_length(settings),
+        max_length=count_longest_tokens(settings),
         context=settings.context,
-        batch_size=settings.batch_size if settings.is_batch_size_given else None,
-        epochs=settings.epochs,
+        batch_size=None,
+        epochs=choose_epochs(rows, rows.count_in("train"), settings.batch_size)[1],
         general_answers=GENERAL_ANSWERS,
         writer="writer" if writer.model else "self",
         encoder=choose_encoder(rows),
@@ -141,9 +146,7 @@ def _set_up(name: str, conditions: Conditions, recipe: Block) -> tuple[str, Setu
     if name == REFINED:
         step = _value(recipe.get("graph", {})).get(LAST_STEP)
         cure = conditions.fixed_form or "they are not rewritten without --rewrite"
-        anchored = _value(_value(_value(recipe["train"])["methods"]).get(RECIPE, {}))
-        budget = {key: anchored[key] for key in SOLVED_BUDGET if key in anchored}
-        refined = Setup({"data": LAST_STEP, **budget}, reason="Plain SFT on the rewritten answers.")
+        refined = Setup({"data": LAST_STEP}, reason="Plain SFT on the rewritten answers.")
         return "sft", refined if step is not None and step.enabled else Setup(refusal=cure)
     params: Any = catalog.method(method := ALIASES.get(name, name)).Params
     return method, params.set_up(conditions)
@@ -151,15 +154,9 @@ def _set_up(name: str, conditions: Conditions, recipe: Block) -> tuple[str, Setu
 
 def _list_shared_keys(recipe: Block) -> dict[str, Any]:
     """Return those of `train.defaults` that a rewriter needs too. Steps load its weights whole."""
-    defaults = _value(_value(recipe["train"])["defaults"])
-    keys = {key: _value(defaults[key]) for key in ("drift_prompts", "dtype", "save_dtype", "lora") if key in defaults}
-    keys |= {"save_dtype": Entry("float32", ROUNDING)} if _needs_float32(recipe) else {}
+    defaults = _value(_value(recipe["train"]).get("defaults", {}))
+    keys = {key: _value(defaults[key]) for key in ("dtype", "lora") if key in defaults}
     return keys | ({"lora": {**keys["lora"], "merge": True}} if "lora" in keys else {})
-
-
-def _needs_float32(recipe: Block) -> bool:
-    """Whether a rewriter is saved and run in it. Only the spec for a CPU names bfloat16."""
-    return bool(_value(_value(_value(recipe["train"])["defaults"]).get("dtype")) == "bfloat16")
 
 
 def _add_method(arms: Arms, name: str, method: str, setup: Setup, data: str) -> None:
@@ -204,7 +201,8 @@ def outline_comparison(recipe: Block, arms: Arms, settings: Settings) -> Block:
     prompts = {"shipped": long.shipped, "limit": GENERAL_ROWS}
     answering = cure.outline_answering(settings, long) | {"from": "general_requests"}
     general = Block(
-        sources=Block(general_requests=prompts), graph=Block({GENERAL_ANSWERS: Entry(answering, long.reason)})
+        sources=Block(general_requests=prompts),
+        graph=Block({GENERAL_ANSWERS: Entry(answering, "the base answers them")}),
     )
     reason = "The run ends with a table of these differences, each corrected for their number."
     report = Block(baseline=BASELINE, comparisons=Entry(arms.comparisons, reason))
@@ -214,30 +212,23 @@ def outline_comparison(recipe: Block, arms: Arms, settings: Settings) -> Block:
     outline |= {"rewriters": arms.rewriters} if arms.rewriters else {}
     models = _value(outline["models"])
     for name in arms.rewriters:
-        models[name] = _outline_rewriter_model(name, _value(models["self"]), in_float32=_needs_float32(recipe))
+        models[name] = Entry({"from": name, **_value(models["self"])}, "it runs as its control does")
     train, evaluate = _value(outline["train"]), _value(outline["evaluate"])
     train["methods"] = arms.methods
-    train["select"] = Block({key: each for key, each in _value(train["select"]).items() if key in ("check", "by")})
-    if "skill_items" in evaluate:
-        evaluate["skill_items"] = Entry("all" if settings.tier == "gpu" else "few", "the same items for every arm")
+    del train["select"]
+    if settings.tier == "cpu":
+        evaluate["skill_items"] = Entry("few", "all takes four times as long")
     return _without_unread(outline)
 
 
-def _outline_rewriter_model(name: str, control: Mapping[str, Any], *, in_float32: bool) -> Entry:
-    if not in_float32:
-        return Entry({"from": name, **control}, "it runs as its control does")
-    fewer = {"batch_size": max(1, control["batch_size"] // 2)} if "batch_size" in control else {}
-    return Entry({"from": name, **control, **fewer, "dtype": "float32"}, ROUNDING)
-
-
 def _without_unread(outline: Block) -> Block:
-    graph, train = _value(outline["graph"]), _value(outline["train"])
+    graph, train = _value(outline.get("graph", {})), _value(outline["train"])
     readers = [train["methods"], outline.get("rewriters", {}), _value(outline["evaluate"]).get("own", {})]
     read = [train["data"], *(text for reader in readers for text in _list_texts(reader))]
     for name in read:
         read += [each for each in _list_texts(_value(graph.get(name, {})).get("from")) if each not in read]
     for key in ("graph", "sources"):
-        kept = Block({name: each for name, each in _value(outline.pop(key)).items() if name in read})
+        kept = Block({name: each for name, each in _value(outline.pop(key, {})).items() if name in read})
         outline |= {key: kept} if kept else {}
     return outline
 

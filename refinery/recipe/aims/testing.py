@@ -6,7 +6,7 @@ from evals.skills import SKILLS
 from refinery.recipe.aims.training import REWORDED, Training, ask_as_the_file, can_embed, outline_off_topic
 from refinery.recipe.outline import Block, Entry, merge_blocks
 from refinery.recipe.rows import Rows
-from refinery.recipe.sections import JudgeOptions, choose_measures, list_domain
+from refinery.recipe.sections import JudgeOptions, list_domain
 from refinery.recipe.settings import Settings
 from refinery.spec.auto.aim import Aim
 
@@ -28,8 +28,7 @@ def list_changed_skills(aim: Aim) -> list[str]:
 def outline_tests(rows: Rows, training: Training, settings: Settings, judge: JudgeOptions) -> Block:
     own, other, parts = dict[str, Any](), dict[str, Any](), []
     has_wordings = training.rewords and not rows.test
-    if has_wordings and rows.aim.name == "knowledge":
-        own["reworded"] = {"step": REWORDED, "check": next(iter(choose_measures(rows, judge).values()))}
+    reworded = [REWORDED] if has_wordings and rows.aim.name == "knowledge" else []
     if rows.aim.name == "knowledge" and settings.tier != "lab" and can_embed():
         parts.append(_outline_prompts(rows, "unanswered_prompts", "unanswered", (NOT_SAID,), max_cosine=0.6))
         other["unanswered"] = {"step": "unanswered", "split": "train", "check": "admits"}
@@ -45,7 +44,9 @@ def outline_tests(rows: Rows, training: Training, settings: Settings, judge: Jud
         own["manner"]["max_tokens"] = max(96, settings.answer_tokens)  # a text that is cut short would pass for brief
     if rows.beside:
         other["validation_loss"] = {"path": rows.beside, **rows.columns.keys, "check": "loss"}
-    evaluate = Block(own=Block(own | other), domain=[*own, *list_domain(rows, judge)]) if own or other else Block()
+    evaluate = Block(own=Block(own | other)) if own or other else Block()
+    if reworded or own:
+        evaluate["domain"] = [*reworded, *own, *list_domain(rows, judge)]
     evaluate |= {"other": Entry(list(other), "shown in the report, and no part of the verdict")} if other else {}
     return merge_blocks(*parts, Block(evaluate=evaluate))
 

@@ -1,14 +1,10 @@
 """The steps that an aim adds to the rows, and the method that learns them.
 
 An English FAQ gets WORDINGS and VARIANTS of each question, or FEWER_WRITTEN with a base of under 1B and no writer. The
-lab's model writes no wordings. A question that matches no shipped one is learnt from its key words alone. Over variants
-the recipe trains for one epoch, or two for the smallest files. It takes 16 rows a step unless the user gave a
-`batch_size`, and is not damped. With full weights it freezes layers, and on a CPU its anchors join late from about 30
-rows on.
+lab's model writes no wordings. A question that matches no shipped one is learnt from its key words alone.
 """
 
 import json
-import math
 from dataclasses import dataclass, field
 from importlib.util import find_spec
 from typing import Any
@@ -22,23 +18,14 @@ from refinery.recipe.outline import Block, Entry, merge_blocks
 from refinery.recipe.rows import Rows
 from refinery.recipe.sections import ModelOptions, choose_encoder
 from refinery.recipe.settings import LARGE_WRITER, Settings, round_up
+from refinery.spec.auto.measures import REWORDED as REWORDED
 from refinery.text.words import estimate_words
 from trainers.data import spread
 
-REWORDED = "reworded"
 WORDINGS, VARIANTS = 8, 60
 """Further rows for each fact: those that a model writes, and those that an English FAQ gets without one."""
 FEWER_WRITTEN = {"n": 4, "variants": 64, "samples": 8}
 """A small model's wordings keep the question's words, and teach less than variants."""
-VARIED_BATCH_SIZE = 16
-FROZEN_SHARE = 0.5
-"""Of the layers, over variants. The upper ones suffice for a FAQ, and the backward pass is half as long."""
-KL_START = 0.67
-"""Over variants. A step without anchors takes half the time and learns more, and the last third undoes the drift."""
-MIN_STEPS_FOR_KL_START = 128
-"""A shorter run has little time to save, and too few steps left to undo its drift."""
-MOST_SEEN = 27
-"""The budget without variants: how often a fact is trained on, in all its wordings."""
 EXAMPLES = 3
 """Rows in view of the model that imitates them."""
 OFF_TOPIC = 160
@@ -55,9 +42,6 @@ class Training:
     is_anchored: bool = True
     """False where the base's own answers would teach the opposite."""
     rewords: bool = False
-    steps: float | None = None
-    """Those that are taken at least, if they are far more than the file's own rows would take."""
-    kl_start: float = 0
 
 
 def check_writer(writer: ModelOptions, rows: Rows, *, rewrites: bool) -> None:
@@ -96,35 +80,11 @@ def _plan_rewording(rows: Rows, settings: Settings, writer: ModelOptions, data: 
     is_writer_small = not writer.model and settings.parameters < LARGE_WRITER
     with_variants = FEWER_WRITTEN if is_writer_small else {"n": WORDINGS, "variants": VARIANTS}
     counts = with_variants if is_faq and are_english else {"n": WORDINGS}
-    variants = counts.get("variants", 0)
     step = {"op": "reword", "from": data, **counts, "guided": is_guided, "hold_out": not rows.test}
     step |= {"max_tokens": 1024 if writer.url else max(24, tokens), **choose_encoder(rows, questions)}
     step |= {"model": "writer"} if writer.model else {}
     reason = "Each question in other words, so that its fact is known however it is asked for."
-    per_fact = 1 + counts["n"] + variants
-    params = _pace_variants(settings, per_fact) if variants else _pace_wordings(settings, per_fact)
-    steps = rows.count_in("train") * per_fact / params.get("batch_size", settings.batch_size) if variants else None
-    outline = Block(graph=Block({REWORDED: Entry(step, reason)}))
-    return Training(REWORDED, outline, params, rewords=True, steps=steps, kl_start=_choose_kl_start(settings, steps))
-
-
-def _choose_kl_start(settings: Settings, steps: float | None) -> float:
-    """`steps`: None without variants. It is measured with full weights, and a GPU has no need of the time."""
-    is_long = steps is not None and steps >= MIN_STEPS_FOR_KL_START
-    return KL_START if is_long and settings.tier == "cpu" and not settings.lora else 0
-
-
-def _pace_wordings(settings: Settings, per_fact: int) -> dict[str, Any]:
-    return {"epochs": math.ceil(max(MOST_SEEN, settings.epochs) / per_fact), "min_epochs": 1}
-
-
-def _pace_variants(settings: Settings, per_fact: int) -> dict[str, Any]:
-    """Damping would lower the rate before the facts are told apart: a token or two of each answer decide that, and they
-    are a small share of the loss. Larger steps need fewer anchors in all."""
-    epochs = math.ceil(settings.epochs / per_fact)
-    larger = {} if settings.is_batch_size_given else {"batch_size": max(VARIED_BATCH_SIZE, settings.batch_size)}
-    frozen = {} if settings.lora else {"freeze_layers": FROZEN_SHARE}
-    return {"epochs": epochs, "min_epochs": 1, **larger, **frozen, "damping": False}
+    return Training(REWORDED, Block(graph=Block({REWORDED: Entry(step, reason)})), rewords=True)
 
 
 def _plan_scope(rows: Rows, settings: Settings, inside: Training) -> Training:
@@ -135,7 +95,7 @@ def _plan_scope(rows: Rows, settings: Settings, inside: Training) -> Training:
         scoped={"op": "mix", "from": [inside.data, "declined"]},
     )
     outline = merge_blocks(inside.outline, Block(sources=Block(general=prompts), graph=graph))
-    return Training("scoped", outline, inside.params, is_anchored=False, rewords=inside.rewords)
+    return Training("scoped", outline, is_anchored=False, rewords=inside.rewords)
 
 
 def _plan_manner(rows: Rows, settings: Settings, data: str) -> Training:
@@ -144,13 +104,13 @@ def _plan_manner(rows: Rows, settings: Settings, data: str) -> Training:
         return Training(data)
     typical = [row for row in rows.sample if shows_manner(row.answer, rows.aim.manner)] or rows.sample
     shorter = sorted(typical, key=lambda row: len(row.question + row.answer))[: max(EXAMPLES, len(typical) // 2)]
-    sets = cure.ANCHORS[settings.tier].tokens
-    sources = Block({s.source: {"shipped": s.shipped, "limit": cure.count_anchors(settings, s, 0)} for s in sets})
+    anchors = cure.ANCHORS[settings.tier]
+    sources = Block(anchors.outline(anchors.count_prompts())[0])
     graph = Block(prompts={"op": "mix", "from": list(sources)}) if len(sources) > 1 else Block()
     step = Block({"op": "imitate", "from": next(iter(graph or sources))})
     step["examples"] = [[row.question, row.answer] for row in spread(shorter, EXAMPLES)]
     step["manner"] = rows.aim.manner.model_dump(exclude_defaults=True)
-    step["max_tokens"] = min(max(sets.values()), max(48, settings.answer_tokens)) + settings.reasoning_tokens
+    step["max_tokens"] = min(max(anchors.tokens.values()), max(48, settings.answer_tokens)) + settings.reasoning_tokens
     step |= choose_encoder(rows)
     graph["imitated"] = Entry(step, "The base answers general prompts with a few of your rows in view.")
     graph["mannered"] = {"op": "mix", "from": [data, "imitated"]}

@@ -22,6 +22,7 @@ from refinery.recipe.outline import Block, Entry, merge_blocks
 from refinery.recipe.settings import Settings, load_base
 from refinery.recipe.spec_file import format_command, name_after, write_spec
 from refinery.records import SOURCE, digest
+from refinery.spec.auto.anchor_sets import Anchors, PromptSet
 from refinery.spec.load import load_spec
 from refinery.spec.spec import Spec
 from refinery.store.runs import RUNS
@@ -94,10 +95,10 @@ def _check_target(to: Path, *, replay: bool) -> None:
         raise UserError(f"--to {to}: it exists, and would be replaced; delete it, or name another file")
 
 
-def share_prompts(anchors: cure.Anchors, count: int | None) -> dict[cure.PromptSet, int]:
+def share_prompts(anchors: Anchors, count: int | None) -> dict[PromptSet, int]:
     """Return how many of each set to take, by default as the recipe. If one runs out, the others make up `count`."""
 
-    def share(scale: int) -> dict[cure.PromptSet, int]:
+    def share(scale: int) -> dict[PromptSet, int]:
         return {each: min(each.size, max(1, round(each.share * scale))) for each in anchors.tokens}
 
     if count is None:
@@ -109,7 +110,7 @@ def share_prompts(anchors: cure.Anchors, count: int | None) -> dict[cure.PromptS
 def _outline_answers(settings: Settings, count: int | None, *, replay: bool) -> Block:
     anchors, sources, graph = cure.ANCHORS[settings.tier], Block(), Block()
     for prompts, limit in share_prompts(anchors, count).items():
-        sources[prompts.source] = Entry({"shipped": prompts.shipped, "limit": limit}, prompts.kinds)
+        sources[prompts.source] = {"shipped": prompts.shipped, "limit": limit}
         step = cure.outline_answering(settings, prompts) | ({"from": SOURCE} if prompts == anchors.long else {})
         if replay:  # a chat template would close a cut answer, and teach the model to stop there
             step.pop("thinking", None)
@@ -124,7 +125,7 @@ def _outline_answers(settings: Settings, count: int | None, *, replay: bool) -> 
         graph["held_out"] = Entry(rest, "The drift is read on prompts that are never anchors.")
         greedy = {"from": "held_out", "max_tokens": DRIFT_TOKENS, "temperature": 0, "thinking": "keep"}
         graph[HELD_OUT] = cure.outline_answering(settings, long) | greedy
-    source = sources.pop(long.source).value | {"split": {"train": 1.0}}  # a spec needs one of this name
+    source = sources.pop(long.source)  # a spec needs one of this name
     return Block(source=source, graph=graph, **({"sources": sources} if sources else {}))
 
 

@@ -22,7 +22,7 @@ from refinery.errors import RowError, UserError
 from refinery.models import encoder
 from refinery.models.replies import read_answer, split_reasoning, without_thinking
 from refinery.models.settings import ModelSpec
-from refinery.records import Example
+from refinery.records import SOURCE, Example
 from refinery.spec.auto.aim import Aim, decide_aim
 from refinery.templates import render
 
@@ -94,7 +94,7 @@ class Survey:
             raise UserError(f"{self.source.hub.id} is not downloaded yet")
         settings = {"split": split.model_copy(update={"seed": split.seed or 0}), "validation_path": validation_path}
         source = self.source.model_copy(update={"on_bad_row": "drop", "answers": "auto", "aim": "auto", **settings})
-        return _scan_once(source.model_dump_json(), reading_key(source))
+        return _scan_once(type(source), source.model_dump_json(), reading_key(source))
 
     @property
     def count(self) -> int:
@@ -129,6 +129,8 @@ class Survey:
         """The same, whatever the rows are for."""
         if self.purpose != "answers":
             return Detected("prose", None, f"they are {self.purpose}")
+        if self.source.shipped:
+            return Detected("prose", None, "they are prompts alone")
         given = self.source.answers
         if given == "auto" and self.source.lab and self.source.answer in (None, ANSWER):
             return Detected("prose", "last_word", "the lab's answers end in the word that is asked for")
@@ -208,6 +210,26 @@ class Survey:
         return self.scan.answers < FEW_ROWS
 
     @property
+    def learns_all(self) -> bool:
+        """No row is held out, since the aim says so or they are few."""
+        return self.source.split.train == 1 and self.purpose == "answers" and (self.aim.learns_all or self.are_few)
+
+    @property
+    def learns_by_heart(self) -> bool:
+        return self.learns_all and self.aim.name != "manner"
+
+    @property
+    def has_key_facts(self) -> bool:
+        """Whether the answers are prose that is to be known."""
+        return not self.answers.rule and (self.kind == "facts" or (self.kind == "prose" and self.learns_by_heart))
+
+    @property
+    def fixed_form(self) -> bool:
+        """Whether the form of an answer is the task, so that one in other words would be wrong."""
+        has_form = self.kind not in ("prose", "facts", "numbers", "decisions")
+        return has_form or self.reasons or self.aim.name == "manner"
+
+    @property
     def repeats_prompts(self) -> bool:
         return len(self.scan.prompts) < self.count
 
@@ -240,12 +262,12 @@ def _are_pairs(sample: list[Example]) -> bool:
 
 
 @lru_cache(maxsize=4)
-def _scan_once(settings: str, content: str | None) -> Scan:
+def _scan_once(kind: type[SourceSpec], settings: str, content: str | None) -> Scan:
     """A command loads its spec several times. `content`, the digest of the files, ends the cache when they change."""
-    source = SourceSpec.model_validate_json(settings)
+    source = kind.model_validate_json(settings)
     scan, draw = Scan(), random.Random(0)
     longest: list[tuple[int, int, Example]] = []
-    with Reading(source, source.path or "source") as reading:
+    with Reading(source, source.path or SOURCE) as reading:
         for outcome in reading.outcomes():
             if (row := outcome.example) is None:
                 scan.bad[outcome.reason] += 1
