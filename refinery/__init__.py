@@ -28,9 +28,9 @@ if TYPE_CHECKING:
     from refinery.recipe.external.anchors import write_anchors
     from refinery.recipe.external.evaluation import evaluate
     from refinery.recipe.external.export import export
+    from refinery.recipe.external.repair import repair
     from refinery.recipe.finetune import init
     from refinery.recipe.refine.verbs import diagnose, refine
-    from refinery.recipe.repair import repair
     from refinery.records import Example
     from refinery.spec.load import load_spec
     from refinery.spec.plugins import load_plugin
@@ -72,7 +72,7 @@ WHERE = {
     "export": "refinery.recipe.external.export",
     "refine": "refinery.recipe.refine.verbs",
     "init": "refinery.recipe.finetune",
-    "repair": "refinery.recipe.repair",
+    "repair": "refinery.recipe.external.repair",
     "load_plugin": "refinery.spec.plugins",
     "load_spec": "refinery.spec.load",
     "open_store": "refinery.pipeline.stored_spec",

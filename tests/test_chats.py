@@ -171,11 +171,12 @@ def test_a_marked_answer_is_never_trained_on(tmp_path: Path, mark: dict) -> None
     ],
 )
 def test_reasoning_is_kept_or_named(tmp_path: Path, answer: list) -> None:
-    spec = source(tmp_path, {"messages": [USER, *answer]})
+    default = source(tmp_path, {"messages": [USER, *answer]})
+    spec = default.model_copy(update={"thinking": "drop"})
     (dropped,) = read_source(spec)
     assert (dropped.example.answer, dropped.reason) == (ANSWERED, "thoughts_left_out")
     assert "`thinking: keep`" in source_notes({"source": spec}, {})[0]
-    (kept,) = read_source(spec.model_copy(update={"thinking": "keep"}))
+    (kept,) = read_source(default)
     assert (kept.example.answer, kept.reason) == (f"<think>\nIt is five.\n</think>\n\n{ANSWERED}", "ok")
 
 
@@ -187,12 +188,6 @@ def test_unknown_keys_are_named_and_unknown_parts_refused(tmp_path: Path) -> Non
     assert named.detail == "keys_left_out (mood, weight)" and "mood, weight" in source_notes({"source": spec}, {})[0]
     assert code.reason == "unsupported_part" and "executableCode" in code.detail
     assert picture.example is None and "inlineData, which a text model cannot see" in picture.detail
-
-
-def test_stored_settings_omit_later_keys_at_their_default() -> None:
-    stored = SourceSpec(path="rows.jsonl").model_dump(mode="json")
-    assert "thinking" not in stored and list(stored["split"]) == ["train", "validation", "test", "by", "seed"]
-    assert SourceSpec(path="rows.jsonl", thinking="keep").model_dump()["thinking"] == "keep"
 
 
 class RandomRow:

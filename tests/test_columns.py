@@ -94,8 +94,8 @@ def test_what_people_call_them(row: dict[str, Any], prompt: list[str], answer: s
         (
             {"messages": [{"user": "q"}, {"role": "assistant", "reasoning_content": "Hm.", "content": "a"}]},
             "q",
-            "a",
-            {"thoughts_left_out"},
+            "<think>\nHm.\n</think>\n\na",
+            set(),
         ),
         (
             {"messages": [["q", "a"], {"user": "r"}, {"role": "assistant", "content": "b", "weight": 0}]},

@@ -192,7 +192,7 @@ def test_the_hub_is_a_source(monkeypatch: pytest.MonkeyPatch) -> None:
 def test_the_lab_is_a_source() -> None:
     from refinery import lab
 
-    rows = examples(sources.read_source(SourceSpec(lab="clinic", split=SplitSpec(by="case"))))
+    rows = examples(sources.read_source(SourceSpec(lab="clinic", split=SplitSpec(validation=0.1, test=0.2, by="case"))))
     assert len(rows) > 100 and {e.split for e in rows} == {"train", "validation", "test"}
     assert tuple(lab.source_rows("clinic")[0]) == sources.LAB_COLUMNS
 
@@ -314,7 +314,7 @@ def test_equal_rows_have_ids_of_their_own(tmp_path: Path) -> None:
 def test_what_is_asked_twice_is_not_held_out_in_silence(tmp_path: Path) -> None:
     """Equal rows stay together; those that only ask the same are counted."""
     twice = [*QA, *reversed(QA), *({**row, "answer": "Nobody knows."} for row in QA)]
-    rows = read(write(tmp_path / "d.jsonl", twice))
+    rows = read(write(tmp_path / "d.jsonl", twice), split={"test": 0.3, "by_prompt": False})
     splits = defaultdict(set)
     for example in examples(rows):
         splits[example.question, example.answer].add(example.split)
@@ -373,7 +373,7 @@ def test_groups_stay_together_and_shares_are_exact(tmp_path: Path, count: int, g
 def test_the_split_follows_the_seed_and_not_the_order(tmp_path: Path) -> None:
     def splits(rows: list[dict], seed: int) -> dict[str, str]:
         file = write(tmp_path / "d.jsonl", rows)
-        return {e.id: e.split for e in examples(read(file, split={"by": "group", "seed": seed}))}
+        return {e.id: e.split for e in examples(read(file, split={"test": 0.3, "by": "group", "seed": seed}))}
 
     rows = many(400, 400)
     assert splits(rows, 1) == splits(rows[::-1], 1)

@@ -45,7 +45,7 @@ def test_files_that_may_be_meant_are_read_and_named(tmp_path: Path, names: tuple
 def test_a_column_that_names_the_split_decides(tmp_path: Path) -> None:
     rows = [{"question": f"q{n}", "answer": "a", "Split": "test" if n < 10 else "train"} for n in range(110)]
     file = write(tmp_path / "rows.jsonl", rows)
-    outcomes = read_source(spec(file))
+    outcomes = read_source(spec(file, split={"validation": 0.1, "test": 0.2}))
     assert {(row.example.split, row.reason) for row in outcomes[:10]} == {("test", "marked_as_test")}
     assert Counter(row.example.split for row in outcomes[10:]) == {"train": 90, "validation": 10}
     (note,) = source_notes({"source": spec(file)}, {})
@@ -76,7 +76,7 @@ def splits_by_order(examples: list) -> list[set[str]]:
 @pytest.mark.parametrize("window", [4, 2])
 def test_rows_of_one_conversation_share_a_split(tmp_path: Path, window: int) -> None:
     file = write(tmp_path / "rows.jsonl", cut_rows(window))
-    examples = [row.example for row in read_source(spec(file))]
+    examples = [row.example for row in read_source(spec(file, split={"test": 0.2}))]
     assert all(len(each) == 1 for each in splits_by_order(examples))
     assert abs(sum(example.split == "test" for example in examples) - 24) <= 3  # the greeting ties none together
     whole = Rows("raw", [row.example for row in read_source(spec(file, split={"train": 1.0}))])
@@ -86,7 +86,7 @@ def test_rows_of_one_conversation_share_a_split(tmp_path: Path, window: int) -> 
 
 def test_a_conversation_that_by_tears_apart_is_counted(tmp_path: Path) -> None:
     rows = [{**row, "number": number} for number, row in enumerate(cut_rows(4)[:-1])]
-    outcomes = read_source(spec(write(tmp_path / "rows.jsonl", rows), split={"by": "number"}))
+    outcomes = read_source(spec(write(tmp_path / "rows.jsonl", rows), split={"test": 0.3, "by": "number"}))
     is_train = [row.example.split == "train" for row in outcomes]
     inside = [n for n in range(len(rows)) if not is_train[n] and any(is_train[n + 1 : n - n % 3 + 3])]
     assert [n for n, row in enumerate(outcomes) if row.reason == "asked_in_train"] == inside != []

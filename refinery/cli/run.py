@@ -217,7 +217,7 @@ def repair(
     instruction: options.Instruction = None,
     system: options.SystemPrompt = None,
 ) -> None:
-    from refinery.recipe.repair import write_repair_spec
+    from refinery.recipe.external.repair import write_repair_spec
 
     about_rows = options.row_options(locals())
     loaded = write_repair_spec(tuned, base, rows=rows, out=out, overrides=set_, **about_rows)

@@ -34,10 +34,10 @@ AimName = Literal["knowledge", "manner", "scope", "task"]
 class SplitSpec(Section):
     """How rows are split: the graph refines train, validation selects settings, and test is the final test.
 
-    Without shares, a spec that trains and tests nothing refines every row. One that trains holds out a tenth for
-    validation (at most 200) and 15% for the test (at most 500), unless `evaluate.domain` names another test. It learns
-    every row if they are under 30 or the aim is to know them. If only some shares are given, an omitted `train` takes
-    the rest and other omitted ones are 0.
+    Without shares or `by`, a spec that trains and tests nothing refines every row. One that trains holds out a tenth
+    for validation (at most 200) and 15% for the test (at most 500), unless `evaluate.domain` names another test. It
+    learns every row if they are under 30 or the aim is to know them. If only some shares are given, an omitted `train`
+    takes the rest and other omitted ones are 0.
 
     Rows with the same value in the column `by` stay in one split; without `by`, identical rows do, and rows cut from
     one conversation. A held-out row whose prompt also occurs in train is counted as asked_in_train.

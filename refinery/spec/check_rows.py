@@ -45,13 +45,19 @@ Columns = dict[str, list[str] | None]
 """Maps a source or step to the columns that templates over its rows may use; None if they are unknown."""
 
 
-def check(draft: Draft) -> Columns:
-    """Report every inconsistency between sources, models and steps to the draft; return their columns."""
+def check_sources(draft: Draft) -> Columns:
+    """Report what is wrong with the names, models and sources to the draft; return the sources' columns."""
     _names(draft)
     _models(draft)
     columns: Columns = {SOURCE: _source(draft, ("source",), draft.spec.source) if draft.spec.source else None}
     for name, source in draft.spec.sources.items():
         columns[name] = _source(draft, ("sources", name), source)
+    return columns
+
+
+def check_steps(draft: Draft, of_sources: Columns) -> Columns:
+    """Report every inconsistency between the steps and what they read; return all columns."""
+    columns = dict(of_sources)
     for name in _graph(draft):
         step, sound = draft.spec.graph[name], not draft.is_broken("graph", name, "op")
         known = _together(columns.get(upstream) for upstream in step.upstream)

@@ -39,7 +39,7 @@ HERE = ("transformers", "vllm")
 
 
 def check(draft: Draft, columns: Columns) -> None:
-    """Report every mistake in these sections to the draft. `columns` comes from check_rows.check."""
+    """Report every mistake in these sections to the draft."""
     _checkpoints(draft)
     _rewriters(draft, columns)
     if draft.spec.train:

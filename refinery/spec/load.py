@@ -84,6 +84,7 @@ def checked(
         draft = build(one, path.stem, files)
         if recorded is None:
             draft.report_removed_keys()
+        columns = check_rows.check_sources(draft)
         if not draft.broken:
             resolver = resolve_auto(draft.spec, (recorded or {}).get(point_id(keys)), is_final=may_download)
             for key_path, message in resolver.problems:
@@ -91,7 +92,7 @@ def checked(
             draft.is_resolved = not resolver.lacks_rows
             has_hub = any(source.hub for source in draft.spec.all_sources.values())
             needs_download = needs_download or (resolver.lacks_rows and has_hub)
-        check_stages.check(draft, check_rows.check(draft))
+        check_stages.check(draft, check_rows.check_steps(draft, columns))
         if one is not document:
             document.problems += one.problems
         draft.spec._file, draft.spec._overrides = path, tuple(overrides)

@@ -32,7 +32,7 @@ from evals.skills import EVERYDAY
 from refinery.pipeline.evaluate import record_base
 from refinery.pipeline.progress import Progress
 from refinery.pipeline.stored_spec import spec_of
-from refinery.recipe.repair import write_repair_spec
+from refinery.recipe.external.repair import write_repair_spec
 from refinery.records import digest
 from refinery.store.store import Store
 from reports.data import VALIDATION

@@ -105,7 +105,7 @@ def test_general_change_counts_gains_only_if_asked():
     assert general_change(scores, base, with_gains=False) == pytest.approx(-0.1)
 
 
-@pytest.mark.parametrize("keys", [{"weigh": 1}, {"weigh": 1, "among": ["a"], "keep": "general"}])
+@pytest.mark.parametrize("keys", [{"weigh": 1, "among": []}, {"weigh": 1, "among": ["a"], "keep": "general"}])
 def test_weigh_needs_among_and_excludes_keep(keys):
     with pytest.raises(ValueError, match="weigh chooses one of"):
         SelectSpec(**keys)

@@ -69,8 +69,8 @@ FILES = {
     "passages": (vary("ferry", "{0} {0} {0} {0} {0} {0} {0} {0} {0} {0}"), {}, "task", "made from"),
     "passages in the system prompt": ([{"system": row["answer"]} | row for row in FAQ], {}, "task", "made from"),
     "an instruction": (FAQ, {"instruction": "Reply."}, "task", "instruction"),
-    "a kind": (FAQ, {"answers": "prose"}, "task", "--answers"),
-    "the option": (FAQ, {"aim": "task"}, "task", "--aim"),
+    "a kind": (FAQ, {"answers": "prose"}, "task", "you name the kind"),
+    "the option": (FAQ, {"aim": "task"}, "task", "you say so"),
     "many": (
         [row | {"answer": f"{row['answer']} Page {n} has it."} for n in range(34) for row in FAQ],
         {},

@@ -12,7 +12,7 @@ import refinery
 from refinery.lab import BASE
 from refinery.models.files.reference import ModelRef
 from refinery.models.local.devices import Machine
-from refinery.recipe.repair import write_repair_spec
+from refinery.recipe.external.repair import write_repair_spec
 from refinery.store.store import Store
 from tests.cli_tools import call
 from tests.gpu.twins import GIB, SHAPES, write_shapes

@@ -49,17 +49,13 @@ def list_ops(spec, method):
     return [spec.graph[name].op for name in reversed(list_needed(spec, method)[0])]
 
 
-@pytest.mark.parametrize(("is_fast", "trained", "saved"), [(True, "bfloat16", "float32"), (False, "auto", "auto")])
-def test_a_rewriter_that_trains_in_bfloat16_on_a_cpu_is_saved_and_run_unrounded(monkeypatch, is_fast, trained, saved):
-    monkeypatch.setattr("refinery.recipe.fit.find_machine", lambda: Machine("cpu", 64 * GIB, fast_bfloat16=is_fast))
-    spec = refinery.init(write_rows("sums.jsonl", worked()), write_model(), methods="dart,agent")
-    own = spec.models["self"]
-    for name in ("dart_rewriter", "agent_rewriter"):
-        params, model = spec.rewriters[name].params, spec.models[name]
-        assert (own.dtype, params.dtype, params.save_dtype, model.dtype) == (trained, trained, saved, saved)
-        assert model.batch_size == own.batch_size // (2 if is_fast else 1)
-        assert model.model_copy(update={"from_": None, "dtype": own.dtype, "batch_size": own.batch_size}) == own
-    assert spec.train.methods["dart"].params.save_dtype == "auto"
+@pytest.mark.parametrize(("overrides", "dtype"), [([], "auto"), (["train.defaults.dtype=bfloat16"], "bfloat16")])
+def test_a_cpu_trains_in_bfloat16_only_if_told_to(monkeypatch, overrides, dtype):
+    monkeypatch.setattr("refinery.recipe.fit.find_machine", lambda: Machine("cpu", 64 * GIB, fast_bfloat16=True))
+    spec = refinery.init(write_rows("sums.jsonl", worked()), write_model(), methods="dart", overrides=overrides)
+    trained = [each.params.dtype for each in (spec.rewriters["dart_rewriter"], *spec.train.methods.values())]
+    assert {*trained, spec.models["self"].dtype, spec.evaluate.dtype} == {dtype}
+    assert spec.models["dart_rewriter"].model_copy(update={"from_": None}) == spec.models["self"]
 
 
 def test_each_paper_is_whole_and_a_rewriter_has_its_prompted_control():

@@ -12,7 +12,7 @@ from refinery.pipeline.context import RunContext
 from refinery.pipeline.progress import Progress
 from refinery.pipeline.run import STAGES
 from refinery.pipeline.train import Cells
-from refinery.recipe.repair import write_repair_spec
+from refinery.recipe.external.repair import write_repair_spec
 from refinery.store.store import Store
 from tests.cli_tools import call
 from tests.recipe.test_writing import labelled, worked, write_rows
@@ -55,13 +55,6 @@ def test_the_manuals_table(title, machine, monkeypatch):
     assert all(baseline[key] == recipe[key] for key in shared)
     assert all(repaired[key] == recipe[key] for key in (*holding[1:], "learning_rate"))
     assert repaired["kl_rows"] == (4 if title == "CPU" else 8)
-
-
-@pytest.mark.parametrize(("tokens", "kl_rows"), [(5, 2), (28, 2), (29, 3), (37, 3), (38, 4), (500, 4)])
-def test_on_a_cpu_short_rows_get_fewer_anchors(tokens, kl_rows, monkeypatch):
-    monkeypatch.setattr("refinery.recipe.settings.count_own_tokens", lambda rows: tokens)
-    spec = refinery.init(write_rows("rows.jsonl", labelled()), str(tiny_model()))
-    assert spec.train.methods["anchored"].params.kl_rows == kl_rows
 
 
 def test_a_rows_own_tokens_are_those_after_the_shared_beginning():

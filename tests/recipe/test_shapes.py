@@ -617,7 +617,7 @@ def test_each_shape_is_decided_or_refused_with_options_that_work(shape):
     assert shape.says in "\n".join(describe_rows(rows, JudgeOptions())) and set(rows.scan.bad) <= {"unwanted_answer"}
     assert all(agrees(rule, each, each) for each in rows.evidence.texts) if rule else True
     assert rule or bool(choose_encoder(rows)) == shape.multilingual
-    assert shape.recalls or (rows.split["by_prompt"] and rows.count_in("test"))
+    assert shape.recalls or (rows.source.split.by_prompt and rows.count_in("test"))
 
 
 @pytest.mark.slow

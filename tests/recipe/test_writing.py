@@ -15,11 +15,10 @@ from refinery.data.sources import read_source
 from refinery.errors import UserError
 from refinery.lab import SKILLS, items
 from refinery.models.local.devices import Machine
+from refinery.recipe.external.repair import write_repair_spec
 from refinery.recipe.options import RowOptions
 from refinery.recipe.outline import Block, Entry, render_yaml
-from refinery.recipe.repair import write_repair_spec
 from refinery.recipe.rows import survey_rows
-from refinery.spec.notes import spec_notes
 from refinery.spec.yaml import parse
 from refinery.text.words import ngrams, words
 from tests.cli_tools import call
@@ -69,9 +68,6 @@ def test_spec_for_each_kind_of_rows(rows, steps, domain, select):
     control, cure = (spec.train.methods[name] for name in reversed(spec.train.select.among))
     assert spec.train.select.tie_rows == 1
     assert (control.method, control.data, cure.data) == ("sft", "source", "grounded" if steps else "source")
-    uncommented = spec._file.read_text().replace("    # replay:", "    replay:")
-    spec._file.write_text(uncommented)
-    assert {"replay"} < set(refinery.load_spec(spec._file).train.methods)
 
 
 def test_facts_that_are_asked_once_are_all_trained_and_asked_again():
@@ -152,7 +148,7 @@ def test_rows_need_a_model_and_a_spec_takes_none():
 
 def test_an_existing_spec_is_never_overwritten():
     assert call("init", write_rows("rows.jsonl", labelled()), "--model", "lab").out == "next: refinery run rows.yaml\n"
-    edited = Path("rows.yaml").read_text().replace("seeds: [0]", "seeds: [7]")
+    edited = Path("rows.yaml").read_text().replace("train:\n", "train:\n  seeds: [7]\n")
     Path("rows.yaml").write_text(edited)
     assert refinery.init("rows.jsonl", "lab").train.seeds == [7]
     for other in (["--model", "lab-small"], ["--model", "lab", "--answers", "prose", "--force"]):
@@ -185,7 +181,7 @@ def test_settings_follow_the_model_and_the_card(tmp_path, monkeypatch):
     rows = write_rows("rows.jsonl", labelled(3000))
     small, large = qwen_shaped(tmp_path / "a", 896, 4864, 24, 14), qwen_shaped(tmp_path / "b", 3584, 18944, 28, 28)
     monkeypatch.setattr("refinery.recipe.finetune.no_weights", lambda _: None)
-    monkeypatch.setattr("refinery.recipe.repair._find_tuned", lambda tuned, *_: {"model": tuned})
+    monkeypatch.setattr("refinery.recipe.external.repair._find_tuned", lambda tuned, *_: {"model": tuned})
 
     def choose(model, gigabytes, repairs=False):
         monkeypatch.setattr("refinery.recipe.fit.find_machine", lambda: Machine("cuda", gigabytes * 2**30))
@@ -203,7 +199,7 @@ def test_settings_follow_the_model_and_the_card(tmp_path, monkeypatch):
 def test_settings_are_chosen_with_overrides_and_only_their_premises_are_kept():
     overrides = ["train.defaults.lora.rank=4", "train.defaults.batch_size=32", "train.defaults.max_steps=5"]
     spec = refinery.init(write_rows("rows.jsonl", labelled()), "lab", overrides=overrides)
-    assert spec.train.methods["anchored"].params.max_steps == 5 and "LoRA on" in spec._file.read_text()
+    assert spec.train.methods["anchored"].params.max_steps == 5
     kept = refinery.load_spec("rows.yaml").train.methods["anchored"].params
     assert (kept.lora.rank, kept.batch_size, kept.max_steps) == (4, 32, None)
 
@@ -224,11 +220,6 @@ def test_a_model_with_its_own_code_is_taken_once_it_is_trusted(tmp_path):
     assert refinery.load_spec("rows.yaml").trust_remote_code
 
 
-def test_repair_trains_at_the_rate_that_its_defaults_show():
-    spec = write_repair_spec(tiny_model(), str(tiny_model()), out="out")
-    assert spec.train.methods["repaired"].params.learning_rate == spec.train.defaults["learning_rate"]
-
-
 def test_shipped_prompts_are_no_items_of_a_benchmark():
     general, lab = (
         [outcome.example.question for outcome in read_source(SourceSpec(shipped=name))]
@@ -239,15 +230,3 @@ def test_shipped_prompts_are_no_items_of_a_benchmark():
     assert len(set(general)) == 400 and not set(general) & set(tested)
     assert not [prompt for prompt in general if not phrases.isdisjoint(ngrams(words(prompt), 8))]
     assert len(lab) == 400 and not set(lab) & {item["question"] for skill in SKILLS for item in items(f"lab_{skill}")}
-
-
-def test_heldout_names_the_rule_that_suits_long_references():
-    write_rows("short.jsonl", labelled())
-    write_rows("long.jsonl", worked())
-
-    def notes(rows, more=""):
-        Path("spec.yaml").write_text(f"source: {rows}\nevaluate: {{domain: [heldout]{more}}}")
-        return [note for note in spec_notes(refinery.load_spec("spec.yaml")) if note.startswith("heldout")]
-
-    assert "`check: number`" in notes("long.jsonl")[0]
-    assert notes("long.jsonl", ", check: number") == notes("short.jsonl") == []

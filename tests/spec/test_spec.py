@@ -6,11 +6,10 @@ import subprocess
 import sys
 from collections.abc import Callable
 from pathlib import Path
-from typing import Annotated
 
 import pytest
 import yaml
-from pydantic import SecretStr
+from pydantic import SecretStr, create_model
 
 from refinery import lab
 from refinery.errors import UserError
@@ -204,7 +203,7 @@ def test_what_a_task_file_may_hold(tmp_path: Path, text: str, harmless: bool) ->
 
 def test_three_lines_are_the_whole_paper(spec_of: Callable[..., Spec], tmp_path: Path) -> None:
     rows = tmp_path / "rows.jsonl"
-    rows.write_text('{"question": "q", "answer": "a"}\n')
+    rows.write_text("".join(f'{{"question": "Twice {n}?", "answer": "{2 * n}"}}\n' for n in range(40)))
     spec = spec_of(f"model: lab\nsource:\n  path: {rows}\n")
     assert spec.name == "small" and spec.store == "runs/small/refinery.duckdb"
     assert [(step.op, step.upstream) for step in spec.graph.values()] == [
@@ -365,17 +364,22 @@ def test_an_encoder_in_a_folder_counts_by_its_weights(
     assert print_with(b"one") == print_with(b"one") != print_with(b"another")
 
 
-def test_a_parameter_added_later_counts_from_its_first_use(
-    spec_of: Callable[..., Spec], monkeypatch: pytest.MonkeyPatch
-) -> None:
+@pytest.mark.parametrize(("kind", "off"), [(int, 0), (bool, False), (tuple[int, ...], ()), (int | None, None)])
+def test_a_new_key_that_is_off_changes_no_fingerprint(spec_of, monkeypatch, kind, off) -> None:
     before = prints(spec_of(SMALL))
-
-    class Params(rewrite.Params):
-        extra: Annotated[int, Later] = 0
-
-    monkeypatch.setattr(rewrite, "Params", Params)
+    monkeypatch.setattr(rewrite, "Params", create_model("Params", __base__=rewrite.Params, extra=(kind, off)))
     assert prints(spec_of(SMALL)) == before
-    assert prints(spec_of(SMALL.replace("temperature: 0.7", "extra: 1")))["rewritten"] != before["rewritten"]
+    value = "[1]" if off == () else "1"
+    assert prints(spec_of(SMALL.replace("temperature: 0.7", f"extra: {value}")))["rewritten"] != before["rewritten"]
+
+
+@pytest.mark.parametrize(("kind", "old", "new"), [(int, 3, 4), (bool, True, False), (bool | None, None, False)])
+def test_a_changed_default_changes_the_fingerprint(spec_of, monkeypatch, kind, old, new) -> None:
+    base, fingerprints_by_default = rewrite.Params, []
+    for default in (old, new):
+        monkeypatch.setattr(rewrite, "Params", create_model("Params", __base__=base, extra=(kind, default)))
+        fingerprints_by_default.append(prints(spec_of(SMALL))["rewritten"])
+    assert fingerprints_by_default[0] != fingerprints_by_default[1]
 
 
 @pytest.mark.slow

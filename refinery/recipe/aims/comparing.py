@@ -223,7 +223,8 @@ def outline_comparison(recipe: Block, arms: Arms, settings: Settings) -> Block:
 
 def _without_unread(outline: Block) -> Block:
     graph, train = _value(outline.get("graph", {})), _value(outline["train"])
-    readers = [train["methods"], outline.get("rewriters", {}), _value(outline["evaluate"]).get("own", {})]
+    evaluate = _value(outline["evaluate"])  # the benchmark `reworded` reads the step of that name
+    readers = [train["methods"], outline.get("rewriters", {}), evaluate.get("own", {}), evaluate["domain"]]
     read = [train["data"], *(text for reader in readers for text in _list_texts(reader))]
     for name in read:
         read += [each for each in _list_texts(_value(graph.get(name, {})).get("from")) if each not in read]

@@ -21,6 +21,8 @@ def resolve_splits(resolver: Resolver) -> None:
         assert rows is not None
         if given.has_shares:
             choice = partial(_choose_grouping, rows, given)
+        elif given.by or given.by_prompt:  # whoever says what stays together means to hold rows out
+            choice = partial(choose_split, rows, has_test=True)
         elif name == SOURCE:
             choice = partial(_choose_for_spec, resolver.spec, rows)
         else:

@@ -100,10 +100,14 @@ def choose_training(params: Any, rows: TrainingRows, max_length: int, tuned: Seq
         chosen.pop("end_by", None)
         return chosen
     chosen["min_epochs"] = min_epochs
-    is_rewritten = any(step.op in ("rewrite", "self_first") for step in rows.steps)
-    if survey.kind == "numbers" and is_rewritten and "end_by" not in chosen:
+    if survey.kind == "numbers" and any(map(_writes_solutions, rows.steps)) and "end_by" not in chosen:
         chosen["rewritten_epochs"] = SOLVED_EPOCHS
     return chosen
+
+
+def _writes_solutions(step: StepSpec) -> bool:
+    """The rows of a paper's rewriter get plain SFT's budget, as they do in that paper."""
+    return step.op in ("rewrite", "self_first") and getattr(step.params, "preset", None) not in ("dart", "agent")
 
 
 def choose_batch_size(rows: int) -> int:
