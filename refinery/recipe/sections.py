@@ -125,6 +125,8 @@ def outline_defaults(rows: Rows | None, settings: Settings) -> Block:
         defaults["turns"] = Entry("all", "every answer of a dialogue is learnt; last learns the last alone")
     if settings.inference.dtype == "float16":
         defaults["dtype"] = Entry("float16", "this card has no bfloat16, and is far slower in float32")
+    elif settings.inference.dtype == "bfloat16":  # on a CPU that is told to; a rewriter takes it from here
+        defaults["dtype"] = "bfloat16"
     if settings.lora:
         defaults["lora"] = outline_lora(settings, "all weights would not fit")
     return Block(train=Block(defaults=defaults)) if defaults else Block()
