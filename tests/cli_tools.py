@@ -27,6 +27,8 @@ graph:
   fused:
     op: fuse
     from: agrees
+    check: null
+    verify: null
     rounds: 2
     judges: [{{model: judge}}]
     prompt: "{{{{ question }}}} {{{{ rewrite }}}} {{{{ answer }}}}"

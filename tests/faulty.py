@@ -35,12 +35,14 @@ graph:
 """
 GRAPH = """
   rewritten: {op: rewrite, from: source, model: writer, prompt: "rewritten {{ question }} {{ answer }}"}
-  agrees: {op: check_answer, from: rewritten}
-  clean: {op: deduplicate, from: agrees, min_cosine: null}
+  agrees: {op: check_answer, from: rewritten, kind: last_word}
+  clean: {op: deduplicate, from: agrees, of: "{{ question }}"}
   asked: {op: questions, from: clean, model: writer, kinds: [direct], n: 2, form: lines, keep_articles: true}
   fused:
     op: fuse
     from: asked
+    check: null
+    verify: null
     model: writer
     prompt: "fused {{ question }} {{ rewrite }} {{ answer }}"
     rounds: 2

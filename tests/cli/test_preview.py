@@ -85,7 +85,7 @@ def test_table_steps_see_the_rows_at_hand_and_say_so(folder, server):
 models: {{self: {{backend: openai, model: writer, base_url: "{url}"}}}}
 source: {{path: rows.jsonl, split: {{train: 1.0, validation: 0, test: 0}}}}
 graph:
-  rewritten: {{op: rewrite, from: source}}
+  rewritten: {{op: rewrite, from: source, preset: raft}}
   some: {{op: sample, from: rewritten, n: 2}}
 """
     project(folder, server.url, spec=spec)

@@ -38,7 +38,8 @@ graph:
   rewritten: {op: rewrite, from: source, max_tokens: 50, prompt: "{{ question }} Rewrite {{ answer }}"}
 """
 FUSED = """
-  fused: {op: fuse, from: rewritten, rounds: 2, judges: [{model: judge}], prompt: "{{ question }} Fuse {{ rewrite }}"}
+  fused: {op: fuse, from: rewritten, rounds: 2, check: null, verify: null,
+          judges: [{model: judge}], prompt: "{{ question }} Fuse {{ rewrite }}"}
 """
 ASKED = """
   asked: {op: questions, from: fused, kinds: [direct], n: 2, form: lines, text: "{{ question }} {{ response }}"}

@@ -33,10 +33,12 @@ source:
 store: STORE
 graph:
   rewritten: {op: rewrite, from: source, model: writer, prompt: "{{ question }} Rewrite {{ answer }}"}
-  agrees: {op: check_answer, from: rewritten}
+  agrees: {op: check_answer, from: rewritten, kind: last_word}
   fused:
     op: fuse
     from: agrees
+    check: null
+    verify: null
     model: writer
     prompt: "{{ question }} Fuse {{ rewrite }} with {{ answer }}"
     rounds: 3

@@ -29,10 +29,12 @@ source:
 graph:
   rewritten: {op: rewrite, from: source, prompt: "rewrite {{ question }} = {{ answer }}"}
   close: {op: semantic_filter, from: rewritten, min_cosine: 0.8}
-  agrees: {op: check_answer, from: close}
+  agrees: {op: check_answer, from: close, kind: last_word}
   fused:
     op: fuse
     from: agrees
+    check: null
+    verify: null
     prompt: "fuse {{ question }} = {{ rewrite }}"
     rounds: 2
     stop_at: 1.0
