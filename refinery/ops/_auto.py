@@ -31,6 +31,8 @@ def choose_check(params: Keys, rows: Survey, of: str = "{{ answer }}") -> dict[s
     """For a method whose reward needs a rule. It is not looked for if the spec names one."""
     if "check" not in params.list_open_keys():
         return {}
+    if rows.kind == "facts" and find_rule(rows, of) is None:
+        return {"check": "contains"}
     return {"check": require_rule(rows, of, "train on rows with a bare answer")}
 
 

@@ -42,7 +42,7 @@ NEVER: dict[AnswerKind, str] = {
     "translations": "the wording of a translation is the task",
 }
 
-__all__ = ["LAST_STEP", "SENTENCE", "asks_for_solutions", "outline_reader"]
+__all__ = ["LAST_STEP", "SENTENCE", "outline_reader"]
 
 
 @dataclass(frozen=True)

@@ -15,7 +15,7 @@ the weights of the last layer):
 """
 
 from dataclasses import replace
-from typing import Any
+from typing import Any, ClassVar, Literal
 
 from pydantic import Field
 
@@ -38,8 +38,13 @@ FEW_ROWS = 200
 
 
 class Params(BalancedParams):
-    """Defaults are the paper's where it states them."""
+    """The defaults of the divergence are the paper's, where it states them."""
 
+    PRESETS: ClassVar[dict[str, dict[str, Any]]] = {"paper": {"learning_rate": 5e-6, "batch_size": 16, "epochs": 3}}
+    BUDGET_FACTOR: ClassVar[int] = 2  # the divergence slows it down
+
+    preset: Literal["paper"] | None = None
+    """paper: its learning rate, batch size and epochs, in place of `auto`."""
     top_k: int | None = Field(512, ge=1)
     """K: the teacher's top tokens at each position, capped at the vocabulary size. None uses the full vocabulary."""
     temperature: float = Field(1.5, gt=0)
@@ -49,9 +54,7 @@ class Params(BalancedParams):
 
     @classmethod
     def set_up(cls, conditions: Conditions) -> Setup:
-        """As in the paper, it has plain SFT's rate and batch. The divergence slows it down, so its budget is larger."""
-        setup = super().set_up(conditions).add(epochs=2 * conditions.epochs)
-        setup = setup.add(**conditions.replace_prompt("teacher", "teacher_prompt"))
+        setup = super().set_up(conditions).add(**conditions.replace_prompt("teacher", "teacher_prompt"))
         second = "SFT, and along its own rollouts the divergence from the base model, which sees the answer."
         if conditions.fixed_form:
             lacking = f"it is distillation alone: the first stage rewords answers, and {conditions.fixed_form}"

@@ -31,7 +31,7 @@ from refinery.ops import rewrite
 from refinery.params import EncoderName, Template
 from refinery.templates import render
 from trainers.job import Run
-from trainers.params import LearningRate, LoraParams, or_switch
+from trainers.params import LoraParams, or_switch
 from trainers.rl import rewriter as rewriting
 from trainers.rl.params import RewriterParams, plan
 from trainers.rl.reward_agent import How, Member, feasible, group_rewards
@@ -68,11 +68,9 @@ PLAIN = "Problem:\n{{ question }}\n\nAnswer:\n"
 
 
 class Params(RewriterParams):
-    preset: Literal["paper", "released"] = "paper"
-    """Parameters given explicitly override the preset."""
+    preset: Literal["paper", "released"] | None = None
+    """Both have the paper's learning rate in place of `auto`. Parameters given explicitly override the preset."""
     prompt: Template = rewrite.AGENT
-    learning_rate: LearningRate = 3e-6
-    epochs: float = Field(2, gt=0)
     batch_size: int = Field(512, ge=1)
     num_generations: int = Field(10, ge=2)
     loss_type: Literal["dapo", "grpo", "bnpo", "dr_grpo", "cispo", "sapo", "luspo", "vespo"] = "grpo"
@@ -110,8 +108,9 @@ class Params(RewriterParams):
     """What to do if YES or NO has no single-token spelling: refuse to train, or treat all reasoning as sound."""
 
     PRESETS: ClassVar[dict[str, dict[str, Any]]] = {
-        "paper": {},
+        "paper": {"learning_rate": 3e-6},
         "released": {
+            "learning_rate": 3e-6,
             "num_generations": 5,
             "batch_size": 252,
             "steps_per_generation": 2,

@@ -10,7 +10,7 @@ the teacher, this uses the moving average, not the trust region. Feedback is a t
 not a running program.
 """
 
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, ClassVar, Literal
 
 from pydantic import Field, model_validator
 
@@ -24,7 +24,6 @@ from trainers import data
 from trainers.distill import build as conditioned
 from trainers.distill.params import DistillParams, Kind, Support, Tail, Teaching
 from trainers.job import Run, TrainJob
-from trainers.params import LearningRate
 from trainers.setup import Conditions, Setup
 
 if TYPE_CHECKING:
@@ -54,8 +53,10 @@ Now solve the question above correctly."""
 
 
 class Params(DistillParams):
-    learning_rate: LearningRate = 1e-5
-    batch_size: int = Field(32, ge=1)
+    PRESETS: ClassVar[dict[str, dict[str, Any]]] = {"paper": {"learning_rate": 1e-5, "batch_size": 32}}
+
+    preset: Literal["paper"] | None = None
+    """paper: its learning rate and batch size, in place of `auto`."""
     rollouts: int = Field(8, ge=1)
     teacher: Teaching = "ema"
     teacher_ema: float = Field(0.05, gt=0, le=1)
@@ -85,7 +86,7 @@ class Params(DistillParams):
     def set_up(cls, conditions: Conditions) -> Setup:
         if conditions.rule is None:
             return Setup(refusal="it needs a rule that tells its right attempts, and prose has none")
-        return super().set_up(conditions).add(check=conditions.rule, turns="last")
+        return super().set_up(conditions)
 
 
 def prepare(job: TrainJob, tokenizer: Any) -> data.Prepared:

@@ -18,7 +18,7 @@ from refinery.records import Example
 from trainers import data
 from trainers.job import TrainJob
 from trainers.memory.use import MemoryUse, MicroBatch
-from trainers.params import FixedSchedule, LearningRate, TrainParams, smaller_divisors
+from trainers.params import FixedSchedule, TrainParams, smaller_divisors
 from trainers.rl.references import Unpassable, find_unpassable
 from trainers.setup import Conditions, Setup
 
@@ -33,8 +33,6 @@ SIZES = {
 """For `--methods`. The papers' steps of 512 to 5,120 rollouts are for several GPUs and tens of thousands of rows."""
 AT_ONCE = 64
 """Rollouts that are generated together in such a run, and at most where memory is short."""
-RATE_MULTIPLE = 0.25
-"""Of the rate that suits SFT: the gradient of a few rollouts' rewards is mostly noise."""
 
 
 class VllmRollouts(BaseModel):
@@ -92,11 +90,12 @@ class RlParams(TrainParams):
     PACKS: ClassVar[bool] = False
     SUPERVISED: ClassVar[bool] = False
 
-    learning_rate: LearningRate = 1e-6
-    """The peak learning rate, reached after the warm-up."""
+    rate_multiple: float = Field(0.25, gt=0)
+    """Multiplies the rate that `learning_rate: auto` measures for SFT: the gradient of a few rollouts' rewards is mostly
+    noise."""
     schedule: FixedSchedule = "cosine"
     """How the learning rate falls after the warm-up."""
-    epochs: float = Field(1, gt=0)
+    epochs: float = Field(2, gt=0)
     """Passes over the prompts."""
     batch_size: int = Field(16, ge=1)
     """Prompts per optimiser step, over all processes, each with `num_generations` rollouts."""
@@ -170,8 +169,7 @@ class RlParams(TrainParams):
         if conditions.rule is None:
             return Setup(refusal="its reward needs a rule that checks an answer, and prose has none")
         sizes = SIZES[conditions.tier]
-        keys = {"check": conditions.rule, **sizes, "epochs": 2, "schedule": "cosine", "turns": "last"}
-        keys |= {"learning_rate": "auto", "rate_multiple": RATE_MULTIPLE, "rollouts_at_once": AT_ONCE}
+        keys = {**sizes, "rollouts_at_once": AT_ONCE}
         keys["batch_size"] = min(sizes["batch_size"], conditions.rows)
         return super().set_up(conditions).add(**keys, max_completion_length=conditions.answer_tokens)
 
@@ -248,8 +246,7 @@ class RewriterParams(RlParams):
             return Setup(refusal=f"it rewords answers, and {conditions.fixed_form}")
         if (setup := super().set_up(conditions)).refusal:
             return setup
-        own = {key: value for key, value in setup.params.items() if key not in ("schedule", "turns")}
-        own |= {"max_length": min(conditions.context, 2 * conditions.max_length), "heldout_rows": 16}
+        own = {**setup.params, "max_length": min(conditions.context, 2 * conditions.max_length), "heldout_rows": 16}
         own |= {"heldout_every": own["max_steps"], **conditions.replace_prompt("rewrite")}
         few = "here it trains on far fewer rollouts than in its paper, and may end no better than its prompt"
         return replace(setup, params=own).warn({few: conditions.tier != "gpu"})

@@ -11,8 +11,6 @@ from refinery.recipe.rows import Rows
 
 FORM_SAMPLE = 200
 """Answers that tell a file's form."""
-SOLVED_BUDGET = {"rewritten_epochs": 2}
-"""For a method that learns the solutions. No validation row has one, and the training rows seldom end it early."""
 
 
 def describe_solving(rows: Rows, *, has_writer: bool = False) -> str:

@@ -195,7 +195,7 @@ def _describe_plan(check: dict[str, Any]) -> Iterator[str]:
     plain = "rules alone" if {"unchecked", "cross_encoder"} & set(check) else "rules, then by entailment"
     if check.get("judge") == "judge":
         plain = "rules, then by the judge"
-    elif check.get("judge_trial"):
+    elif check.get("judge"):
         plain += f", or by the writer itself if it does better as a judge of {len(KNOWN_PAIRS)} known pairs"
     yield f"Each answer is checked against its passage by {plain}; a pair that fails is left out."
     if not can_embed():

@@ -148,7 +148,9 @@ def outline_reader(
     if judge.model:
         return keys | {"judge": "judge"}
     if on_trial:
-        keys |= {"judge": on_trial, "judge_trial": True}
+        keys["judge"] = on_trial
+    if on_trial not in (None, "self"):  # that one is tried by default
+        keys["judge_trial"] = True
     if not (is_lab or can_entail):
         keys["unchecked"] = "pass"
     return keys
