@@ -12,7 +12,7 @@ nav:
       - docs/install.md
       - docs/tutorial.md
       - docs/glossary.md
-      - docs/upgrading.md
+      - CHANGELOG.md
   - Refine:
       - docs/refining.md
       - docs/faithfulness.md

@@ -56,6 +56,7 @@ class Settings:
     """To add to a token limit."""
     batch_size: int
     """The user's, or what `auto` will be."""
+    is_batch_size_given: bool
     context: int
     """The most tokens that a row may have."""
     longest_row: int
@@ -130,6 +131,7 @@ def choose_settings(
         reasons=may_reason and THOUGHTS.search(template) is not None,
         reasoning_tokens=reasoning,
         batch_size=defaults.get("batch_size") or choose_batch_size(rows.count_in("train") if rows else 0),
+        is_batch_size_given="batch_size" in defaults,
         context=context,
         longest_row=max(max(row.tokens, len(row.prompt) + answer_tokens) for row in prepared.rows),
         answer_tokens=min(answer_tokens, context // 2),

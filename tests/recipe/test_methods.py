@@ -142,7 +142,7 @@ def test_what_cannot_work_is_refused_with_the_reason_and_no_spec(rows, methods, 
 
 
 def test_what_does_not_reach_every_arm_is_said():
-    lines, given = [], {"aim": "knowledge", "purpose": "mend", "overrides": ["train.defaults.epochs=1"]}
+    lines, given = [], {"aim": "knowledge", "purpose": "mend", "overrides": ["train.defaults.max_completion_length=9"]}
     refinery.init(write_rows("care.jsonl", advice()), write_model(), methods="sdft", log=lines.append, **given)
     refinery.init(write_rows("sums.jsonl", worked()), "lab", methods="sdft", writer="lab", log=lines.append)
     for phrase in ("also learns reworded questions", "--purpose concern only", "does not reach sdft", "no arm uses"):

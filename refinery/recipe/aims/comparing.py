@@ -82,7 +82,7 @@ def describe_conditions(rows: Rows, settings: Settings, writer: ModelOptions, ju
         answer_tokens=settings.answer_tokens,
         max_length=count_longest_tokens(settings),
         context=settings.context,
-        batch_size=None,
+        batch_size=settings.batch_size if settings.is_batch_size_given else None,
         epochs=choose_epochs(rows, rows.count_in("train"), settings.batch_size)[1],
         general_answers=GENERAL_ANSWERS,
         writer="writer" if writer.model else "self",
