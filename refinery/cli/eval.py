@@ -97,9 +97,7 @@ def evaluate(
     elif served_model or not base:
         raise UserError("--served-model needs --served URL" if served_model else "name the base model with --base")
     keys = {"data": data and str(data), "limit": limit, "batch_size": batch_size, "backend": backend}
-    spec, path, set_ = outline_evaluation(
-        checkpoints, base, domain, general, keys, out, set_, force=force, is_served=bool(served)
-    )
+    spec, path, set_ = outline_evaluation(checkpoints, base, domain, general, keys, out, set_, is_served=bool(served))
     if served:
         return _evaluate_served(spec, served, served_model, path, set_)
     loaded = spec_of(format_spec(spec), path, set_)

@@ -78,7 +78,9 @@ class Cure:
 CURES: dict[FaultKind, Cure] = {
     "copies": Cure("are copies of earlier ones", "deduplicated", "leaves them out", _drop_copies, is_default=True),
     "conflicts": Cure("conflict with an earlier answer to their question", "agreed", "keeps that one", _drop_listed),
-    "leaks": Cure("are trained on and give a test row away", "unleaked", "leaves them out", _drop_listed),
+    "leaks": Cure(
+        "are trained on and give a test row away", "unleaked", "leaves them out", _drop_listed, is_default=True
+    ),
     "slots": Cure("have an unfilled template slot", "filled", "leaves them out", _drop_slots),
     "special_tokens": Cure("hold a model's special tokens", "untagged", "removes those", _strip_tokens, drops=False),
     "calculator_notes": Cure(
@@ -104,9 +106,14 @@ class Cleaning:
 def decide_cleaning(rows: Rows, wanted: bool | None) -> Cleaning:
     """`wanted`: --clean or --no-clean."""
     possible = [fault for fault in rows.faults if _can_cure(fault, rows)]
-    applied = [fault for fault in possible if (CURES[fault.kind].is_default if wanted is None else wanted)]
+    applied = [fault for fault in possible if (_is_cured_by_default(fault, rows) if wanted is None else wanted)]
     dropped = {row.id for fault in applied if CURES[fault.kind].drops for row in fault.rows if row.split == "train"}
     return Cleaning(possible, applied, len(dropped))
+
+
+def _is_cured_by_default(fault: Fault, rows: Rows) -> bool:
+    """Where facts are to be known, a test asks for trained ones on purpose."""
+    return CURES[fault.kind].is_default and not (fault.kind == "leaks" and rows.aim.has_facts)
 
 
 def _can_cure(fault: Fault, rows: Rows) -> bool:

@@ -76,7 +76,8 @@ def init(
     the task before each prompt, and `system` is a system prompt. `rewrite`: whether the model rewords the answers; by
     default where a rule or a judge verifies that. `judge` grades prose: a local model, or with `judge_url` a name at an
     OpenAI-compatible server. `overrides`: as `--set`; settings are chosen with them. `baseline`: whether plain SFT is
-    trained too. `clean`: whether all faults of the training rows are cured, or none; by default copies alone.
+    trained too. `clean`: whether all faults of the training rows are cured, or none; by default copies and
+    test prompts.
     `aim`: knowledge, manner, scope or task, if not to be detected. `writer`, `writer_url`: as for the judge, a model
     that rewords questions and answers in place of `model`. `purpose`: what the answers are rewritten for, as in
     `refinery.refine`. `methods`: names to compare with plain SFT in place of the recipe, as ROWS_methods.yaml. `seeds`:
@@ -238,11 +239,11 @@ def _write_requested(request: _Request, prepared: _Prepared, log: Callable[[str]
         decided = rows, judge, writer, cleaning, prepared.rewriting, settings, prepared.earlier
         own = merge_blocks(outline_spec(name, model, *decided, baseline=request.baseline), earlier_files, seeds)
         if not request.methods:
-            return own
+            return _without_idle_data(own)
         conditions = comparing.describe_conditions(rows, settings, writer, judge)
         arms = comparing.plan_arms(request.methods, conditions, own, cleaning.last_step)
         weak_points[:] = arms.weak_points
-        return comparing.outline_comparison(own, arms, settings)
+        return _without_idle_data(comparing.outline_comparison(own, arms, settings))
 
     outline, settings = fit_outline(build, model, rows, overrides, target, rewrites=prepared.rewrites, log=log)
     write_spec(target, request.command, outline, request.path)
@@ -297,6 +298,13 @@ def outline_spec(
         general,
         outline_tests(rows, training, settings, judge),
     )
+
+
+def _without_idle_data(outline: Block) -> Block:
+    """`train.data` matters only beside steps, the last of which it would otherwise be."""
+    if "graph" not in outline:
+        del outline["train"].value["data"]
+    return outline
 
 
 def _outline_other_method(rows: Rows) -> Block:

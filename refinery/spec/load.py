@@ -26,9 +26,9 @@ from refinery.spec.words import hint_addition, key_hint, meant
 from refinery.spec.yaml import Document, KeyPath
 
 PAPER_GRAPH: dict[str, dict[str, Any]] = {
-    "rewritten": {"op": "rewrite", "from": SOURCE},
+    "rewritten": {"op": "rewrite", "from": SOURCE, "preset": "raft"},
     "close": {"op": "semantic_filter", "from": "rewritten"},
-    "fused": {"op": "fuse", "from": "close"},
+    "fused": {"op": "fuse", "from": "close", "preset": "raft"},
 }
 PAPER_METHODS: dict[str, dict[str, Any]] = {
     "sft_raw": {"method": "sft", "data": SOURCE},
@@ -78,20 +78,19 @@ def checked(
         if "{" in (text := document.typed(key) or ""):
             templates.note_place(text, str(node.start_mark))
     found: list[Point] = []
-    needs_download = False
+    is_open = False
     whole = document.data.get(matrix.KEY) is None
     for keys, one in [({}, document)] if whole else matrix.documents(document):
         draft = build(one, path.stem, files)
         if recorded is None:
             draft.report_removed_keys()
         columns = check_rows.check_sources(draft)
-        if not draft.broken:
-            resolver = resolve_auto(draft.spec, (recorded or {}).get(point_id(keys)), is_final=may_download)
-            for key_path, message in resolver.problems:
-                draft.add(key_path, message)
-            draft.is_resolved = not resolver.lacks_rows
-            has_hub = any(source.hub for source in draft.spec.all_sources.values())
-            needs_download = needs_download or (resolver.lacks_rows and has_hub)
+        of_point = (recorded or {}).get(point_id(keys))
+        if recorded is not None and of_point is None and not may_download:
+            is_open = True  # the run recorded none, and today's choices would not be what it stored
+        elif not draft.broken:
+            _resolve(draft, of_point, may_download=may_download)
+            is_open |= not draft.is_resolved and any(source.hub for source in draft.spec.all_sources.values())
         check_stages.check(draft, check_rows.check_steps(draft, columns))
         if one is not document:
             document.problems += one.problems
@@ -100,13 +99,20 @@ def checked(
     if document.problems:
         raise SpecErrors([*document.problems, *_list_misfits(found)])
     spec = found[0].spec if whole else _varied(document.data[matrix.KEY], found)
-    if needs_download:
+    if is_open:
         spec._load_with_rows = partial(checked, document, path, overrides, files, recorded, may_download=True)
     return spec
 
 
+def _resolve(draft: Draft, recorded: AutoValues | None, *, may_download: bool) -> None:
+    resolver = resolve_auto(draft.spec, recorded, is_final=may_download)
+    for path, message in resolver.problems:
+        draft.add(path, message)
+    draft.is_resolved = not resolver.lacks_rows
+
+
 def resolve_rest(spec: Spec) -> None:
-    """Resolve the keys that are still `auto`, since their rows had to be downloaded first."""
+    """Resolve the keys that are still `auto`, as a run needs it. This may download the rows."""
     if spec._load_with_rows:
         resolved = spec._load_with_rows()
         spec.__dict__.update(resolved.__dict__)

@@ -13,14 +13,13 @@ from refinery.data.settings import SourceSpec
 from refinery.errors.secrets import mask_values
 from refinery.models.files.reference import ModelRef
 from refinery.models.settings import ModelSpec
-from refinery.params import Name, Section, fingerprinted, is_default, marked
+from refinery.params import Name, Section, fingerprinted, marked
 from refinery.records import SOURCE, digest
 from refinery.spec import catalog
 from refinery.spec.plugins import list_files
 from refinery.spec.raw_rows import FILTERS, find_raw_steps, note_raw_step, with_raw_defaults
 from refinery.spec.sections import (
     EvaluateSpec,
-    GateSpec,
     LimitsSpec,
     MethodSpec,
     ReportSpec,
@@ -133,7 +132,7 @@ class Spec(Section):
     _amendments: dict[str, dict[str, Any]] = PrivateAttr(default_factory=dict)
     """Keys that the spec changes in the sources and steps of the recipe's anchors, by their names."""
     _load_with_rows: Callable[[], Spec] | None = PrivateAttr(None)
-    """Set while keys are still `auto`, because their rows have to be downloaded."""
+    """Set while keys are still `auto`: their rows have to be downloaded, or a stored run has no record of them."""
     _misfits: list[Any] = PrivateAttr(default_factory=list)
     """The Problems that stop its graph from running. It loads all the same, since its other parts can be used."""
     _home: Path | None = PrivateAttr(None)
@@ -239,24 +238,9 @@ class Spec(Section):
     def public(self) -> dict[str, Any]:
         """The whole spec as plain data in the shape of its YAML, defaults filled in, without secrets."""
         data = self.model_dump(mode="json", by_alias=True)
-        for key in ("sources", "matrix", "rewriters", "chat_template_kwargs", "output"):
+        for key in ("sources", "matrix", "rewriters"):
             if not data[key]:
                 del data[key]
-        for key in ("device", "fast_paths"):
-            if is_default(self, key):
-                del data[key]
-        if not self.report.comparisons:
-            del data["report"]["comparisons"]
-        if self.train and not self.train.stages:
-            del data["train"]["stages"]
-        if self.train and self.train.gate == GateSpec():
-            del data["train"]["gate"]
-        for model in data["models"].values():
-            for key in ("from", "chat_template_kwargs", "batch"):
-                if not model.get(key):
-                    model.pop(key, None)
-            if model["fast_paths"] == self.fast_paths:
-                del model["fast_paths"]
         for part in (data["graph"], data.get("rewriters", {}), (data["train"] or {}).get("methods", {})):
             for entry in part.values():
                 entry.update(entry.pop("params"))

@@ -65,7 +65,9 @@ decided; `refinery show` reads them.
 
 A template is sandboxed Jinja over a row: its columns, and `question`, `answer`, `response`, `candidates` and `id`;
 operations may add variables of their own. An unknown variable is an error. `${NAME}` in any value is the environment
-variable NAME, `${NAME:-value}` has a default; API keys must be given this way."""
+variable NAME, `${NAME:-value}` has a default; API keys must be given this way.
+
+A default of `auto` is [chosen from the rows](specs.md#defaults); `refinery plan` shows what it becomes."""
 
 
 MADE = "<!-- Made by `make generate`; what is written here is lost. -->"

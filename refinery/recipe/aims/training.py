@@ -1,7 +1,6 @@
 """The steps that an aim adds to the rows, and the method that learns them.
 
-An English FAQ gets WORDINGS and VARIANTS of each question, or FEWER_WRITTEN with a base of under 1B and no writer. The
-lab's model writes no wordings. A question that matches no shipped one is learnt from its key words alone.
+A base of under 1B without a writer gets FEWER_WRITTEN wordings of each question. The lab's model writes none.
 """
 
 import json
@@ -22,8 +21,6 @@ from refinery.spec.auto.measures import REWORDED as REWORDED
 from refinery.text.words import estimate_words
 from trainers.data import spread
 
-WORDINGS, VARIANTS = 8, 60
-"""Further rows for each fact: those that a model writes, and those that an English FAQ gets without one."""
 FEWER_WRITTEN = {"n": 4, "variants": 64, "samples": 8}
 """A small model's wordings keep the question's words, and teach less than variants."""
 EXAMPLES = 3
@@ -72,17 +69,18 @@ def _has_questions(rows: Rows) -> bool:
 
 def _plan_rewording(rows: Rows, settings: Settings, writer: ModelOptions, data: str) -> Training:
     questions = [row.question for row in rows.scan.sample if can_reword(row)]
-    are_english = is_english(questions)
-    is_guided = are_english and not (writer.url or settings.reasoning_tokens)
-    tokens = round_up((2 if is_guided else 6) * max(map(estimate_words, questions)), 8) + settings.reasoning_tokens
+    step: dict[str, Any] = {"op": "reword", "from": data}
     # a short fact hangs on a name, which no near word can stand for
     is_faq = rows.aim.name == "knowledge" and rows.kind != "facts" and settings.tier != "lab"
-    is_writer_small = not writer.model and settings.parameters < LARGE_WRITER
-    with_variants = FEWER_WRITTEN if is_writer_small else {"n": WORDINGS, "variants": VARIANTS}
-    counts = with_variants if is_faq and are_english else {"n": WORDINGS}
-    step = {"op": "reword", "from": data, **counts, "guided": is_guided, "hold_out": not rows.test}
-    step |= {"max_tokens": 1024 if writer.url else max(24, tokens), **choose_encoder(rows, questions)}
-    step |= {"model": "writer"} if writer.model else {}
+    if writer.model:
+        step["model"] = "writer"
+    elif is_faq and is_english(questions) and settings.parameters < LARGE_WRITER:
+        step |= FEWER_WRITTEN
+    if settings.reasoning_tokens and not writer.url:
+        tokens = round_up(6 * max(map(estimate_words, questions)), 8)
+        step |= {"guided": False, "max_tokens": tokens + settings.reasoning_tokens}
+    if rows.test:
+        step["hold_out"] = False
     reason = "Each question in other words, so that its fact is known however it is asked for."
     return Training(REWORDED, Block(graph=Block({REWORDED: Entry(step, reason)})), rewords=True)
 

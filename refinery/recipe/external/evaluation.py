@@ -58,7 +58,7 @@ def evaluate(
     tests = [list(map(provide_file, _list_given(each))) for each in (domain, general)]
     checkpoints, folder = named(list(map(str, folders))), Path(out) if out else None
     spec, path, overrides = outline_evaluation(
-        checkpoints, str(model), tests[0], tests[1], {"limit": limit}, folder, overrides, force=force
+        checkpoints, str(model), tests[0], tests[1], {"limit": limit}, folder, overrides
     )
     loaded = spec_of(format_spec(spec), path, overrides)
     write(overridden(format_spec(spec), overrides), path, force)
@@ -78,7 +78,6 @@ def outline_evaluation(
     out: Path | None,
     overrides: Sequence[str],
     *,
-    force: bool,
     is_served: bool = False,
 ) -> tuple[dict[str, Any], Path, list[str]]:
     """Return the spec as data, its file, and the overrides to load it with. `keys`: further ones of `evaluate`."""
@@ -95,19 +94,11 @@ def outline_evaluation(
     if not is_served:
         evaluation |= _fit_to_machine(base, is_here=is_here)
     if SUITE in evaluation["general"] and not is_served:
-        evaluation["skill_items"] = STAGED if force else _read_skill_items(folder / WRITTEN)
+        evaluation["skill_items"] = STAGED
         overrides = ["evaluate.movement=0", *overrides]  # the verdict does not use it, and on a CPU it takes minutes
     spec: dict[str, Any] = {"name": clean_name(folder.name), "model": base, "checkpoints": checkpoints}
     spec |= {"evaluate": {key: value for key, value in evaluation.items() if value}}
     return spec | {"store": str(folder / "refinery.duckdb")}, folder / WRITTEN, list(overrides)
-
-
-def _read_skill_items(path: Path) -> str:
-    """A command that is repeated in its folder goes on with the items that it began with."""
-    match parse(read_text(path), str(path), environment=False).data if path.is_file() else None:
-        case {"evaluate": {"skill_items": "few" | "all" as written}}:
-            return str(written)
-    return STAGED
 
 
 def _fit_to_machine(base: str, *, is_here: bool) -> dict[str, Any]:

@@ -169,7 +169,10 @@ class Survey:
     @property
     def encoder(self) -> str:
         """The default reads English alone."""
-        return encoder.DEFAULT if self.kind == "code" or is_english(self.evidence.texts) else encoder.MULTILINGUAL
+        is_lab = self.source.lab or (self.is_lab_model and is_english(self.evidence.prompts))  # its answers are terse
+        if is_lab or self.kind == "code" or is_english(self.evidence.texts):
+            return encoder.DEFAULT
+        return encoder.MULTILINGUAL
 
     @property
     def question_encoder(self) -> str:
