@@ -26,7 +26,13 @@ def spec_notes(spec: Spec) -> list[str]:
     plain = spec.public()
     quoted = [word for code in collect_sources().values() for word in _QUOTED.findall(code.decode(errors="replace"))]
     found = source_notes(spec.all_sources, plain | {"plugins": quoted})  # a plugin reads a column by its name
-    if spec.source and spec.source.split.test and not spec.evaluate and "source.split" in spec.auto_values:
+    if (
+        spec.source
+        and spec.source.split.test
+        and spec.train
+        and not spec.evaluate
+        and "source.split" in spec.auto_values
+    ):
         share = f"{spec.source.split.test:.0%}"
         found.append(f"source: {share} of the rows are held out for a test; `split: {{train: 1.0}}` trains on all")
     named = named_in({key: value for key, value in plain.items() if key != "models"})

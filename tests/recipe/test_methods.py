@@ -85,7 +85,7 @@ def test_on_prose_raft_paraphrases_keeps_the_papers_cosine_and_fuses_with_the_wr
         write_rows("care.jsonl", advice()), model, methods=["raft"], aim="task", writer=model, log=lines.append
     )
     written, close, fused = (spec.graph[f"raft_{name}"].params for name in ("written", "close", "fused"))
-    assert (written.preset, written.model, close.min_cosine, fused.model) == ("faithful", "self", 0.8, "writer")
+    assert (written.preset, written.model, close.min_cosine, fused.model) == ("closer", "self", 0.8, "writer")
     assert spec.train.methods["raft"].params.end_by == "key_facts" and not any("note: raft" in line for line in lines)
 
 
@@ -177,7 +177,7 @@ def test_every_registered_method_gives_a_valid_spec():
     recipe = refinery.init("sums.jsonl", "lab")
     assert set(names) < set(spec.train.methods) and spec.train.methods["lora"].params.lora
     assert spec.train.methods["anchored"] == recipe.train.methods["anchored"]
-    assert list_ops(spec, "sft_replay") == ["generate"] and spec.train.methods["sft_refined"].data == "grounded"
+    assert list_ops(spec, "sft_replay") == ["generate"] and spec.train.methods["sft_refined"].data == "faithful"
 
 
 def test_seeds_go_with_the_recipe_too():

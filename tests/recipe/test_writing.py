@@ -67,7 +67,7 @@ def test_spec_for_each_kind_of_rows(rows, steps, domain, select):
     assert spec.evaluate.domain == domain and (spec.train.select.check, spec.train.select.by) == select
     control, cure = (spec.train.methods[name] for name in reversed(spec.train.select.among))
     assert spec.train.select.tie_rows == 1
-    assert (control.method, control.data, cure.data) == ("sft", "source", "grounded" if steps else "source")
+    assert (control.method, control.data, cure.data) == ("sft", "source", "faithful" if steps else "source")
 
 
 def test_facts_that_are_asked_once_are_all_trained_and_asked_again():

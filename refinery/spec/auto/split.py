@@ -62,7 +62,7 @@ def _choose_for_spec(spec: Spec, rows: Survey) -> dict[str, Any]:
     if _asks_trained_rows(spec) or (rows.purpose == "answers" and _is_learnt_whole(spec, rows)):
         return {"train": 1.0}
     # Without `evaluate` a test is held out all the same, so that adding one later costs no retraining.
-    return choose_split(rows, has_test=not _names_domain(spec))
+    return choose_split(rows, has_test=bool(spec.train) and not _names_domain(spec))
 
 
 def _list_asked_splits(spec: Spec) -> set[str]:

@@ -106,8 +106,7 @@ def choose_training(params: Any, rows: TrainingRows, max_length: int, tuned: Seq
 
 
 def _writes_solutions(step: StepSpec) -> bool:
-    """The rows of a paper's rewriter get plain SFT's budget, as they do in that paper."""
-    return step.op in ("rewrite", "self_first") and getattr(step.params, "preset", None) not in ("dart", "agent")
+    return step.op == "self_first" or (step.op == "rewrite" and getattr(step.params, "preset", None) == "worked")
 
 
 def choose_batch_size(rows: int) -> int:
