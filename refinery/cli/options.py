@@ -81,7 +81,7 @@ Clean = Annotated[
     bool | None,
     typer.Option(
         "--clean/--no-clean",
-        help="Whether all faults that are found in the training rows are cured, or none. Default: copies and test prompts.",
+        help="Whether all faults of the training rows are cured, or none. Default: copies and test prompts.",
         show_default=False,
     ),
 ]

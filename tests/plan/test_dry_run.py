@@ -35,7 +35,7 @@ def test_what_judges_are_asked_hangs_on_how_many_candidates_there_are(
     Path("spec.yaml").write_text("""
 source: {lab: clinic, limit: 10, split: {train: 1.0}}
 graph:
-  once: {op: rewrite, from: source}
+  once: {op: rewrite, from: source, samples: 1}
   one: {op: judge, from: once}
   drafts: {op: rewrite, from: source, samples: 3}
   close: {op: semantic_filter, from: drafts}

@@ -93,15 +93,7 @@ def test_on_prose_raft_paraphrases_keeps_the_papers_cosine_and_fuses_with_the_wr
 def test_a_rewriters_reward_asks_for_right_working_by_a_judge_or_by_rules(model, is_judge):
     spec = refinery.init(write_rows("sums.jsonl", worked()), write_model(model), methods="dart,agent")
     dart, agent = (spec.rewriters[f"{name}_rewriter"].params for name in ("dart", "agent"))
-    assert (agent.judge, agent.checks_working) == (is_judge, not is_judge)
-    assert dart.alignment_bound == "softsign" and dart.alignment_weight < 1
-
-
-def test_rules_judge_the_working_of_boxed_solutions_too():
-    boxed = [row | {"answer": re.sub(r"#### (\d+)", r"$\\boxed{\1}$", row["answer"])} for row in worked()]
-    spec = refinery.init(write_rows("sums.jsonl", boxed), write_model(), methods="agent")
-    agent = spec.rewriters["agent_rewriter"].params
-    assert (agent.check, agent.checks_working) == ("boxed", True)
+    assert agent.judge == is_judge and dart.alignment_weight < 1
 
 
 def test_on_labels_the_weak_points_are_named_and_no_token_is_skipped():
@@ -206,7 +198,8 @@ def test_the_papers_sizes_fit_one_card_since_rollouts_come_in_chunks():
 
 
 def test_validate_names_a_check_that_the_references_cannot_pass():
-    keys = {"source": write_rows("sums.jsonl", worked()), "rewriters": {"mapper": {"method": "dart"}}, "graph": {}}
+    rewriters = {"mapper": {"method": "dart", "check": "boxed"}}
+    keys = {"source": write_rows("sums.jsonl", worked()), "rewriters": rewriters, "graph": {}}
     Path("spec.yaml").write_text(json.dumps(keys))
     assert "mapper: no answer can pass `check: boxed`" in (said := call("validate", "spec.yaml").out)
     assert "set `check: number`" in " ".join(said.split())

@@ -132,6 +132,12 @@ def test_a_long_row_is_not_left_out():
     assert get_params(load(SFT, rows)).max_length > len(rows[-1]["answer"])  # a token for each digit and space
 
 
+def test_a_step_that_a_method_does_not_read_changes_none_of_its_keys():
+    train = "train: {data: source, methods: {sft: {method: sft}}}\n"
+    with_step = load(train + "graph: {long: {op: generate, from: source, max_tokens: 4000}}")
+    assert get_params(with_step) == get_params(load(train))
+
+
 def test_every_answer_of_a_dialogue_is_learnt_and_tested():
     rows = [{"messages": [[ask.format(item), say.format(item)] for ask, say in ADVICE.items()]} for item in GOODS]
     spec = load(SFT + "evaluate: {}", rows, "aim: task")

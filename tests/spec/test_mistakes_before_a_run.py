@@ -19,7 +19,7 @@ graph:
 @pytest.mark.parametrize(
     ("step", "wrong", "right", "message"),
     [
-        ("op: fuse, from: said{}", "", ", judges: [answer_agreement]", "models.self is a server; use `judges:"),
+        ("op: fuse, from: said{}", ", judges: [likelihood]", "", "models.self is a server; use `judges:"),
         ("op: fuse, from: said, rule: pick, judge_model: {}", "self", "scorer", "`likelihood: prompt_logprobs`"),
         ("op: select, from: said, by: likelihood, model: {}", "self", "scorer", "a model that scores text"),
         ("op: join, from: [source, said], take: {}", "sayd", "said", 'no branch "sayd" (did you mean "said"?)'),

@@ -31,7 +31,7 @@ READY = [file for file in SPECS if "REFINERY_DATA" not in file.read_text("utf-8"
 SMALL = """\
 source: {lab: clinic}
 graph:
-  rewritten: {op: rewrite, from: source, temperature: 0.7}
+  rewritten: {op: rewrite, from: source, preset: raft, temperature: 0.7}
   close: {op: semantic_filter, from: rewritten}
   fused: {op: fuse, from: close, judges: [answer_and_likelihood, {model: referee}]}
 models:

@@ -26,11 +26,11 @@ from refinery import AnchorCallback, UserError
 from refinery.anchors import divergence
 from refinery.anchors.file import load_anchors, save_anchors
 from refinery.lab import BASE
-from refinery.recipe.cure import HOLDING, PROTECTING
 from tests.tiny import tiny_model
 from tests.trainers import together
 from tests.trainers.conftest import make_examples
 from trainers import data
+from trainers.methods import anchored
 from trainers.train import train
 
 ANCHORS = [(list(range(5, 8 + n)), list(range(30 + 9 * n, 32 + 9 * n + n % 4))) for n in range(7)]
@@ -126,7 +126,7 @@ def test_trl_with_the_callback_has_the_gradients_of_the_recipe(tmp_path, job, pl
     save_anchors(tmp_path / "anchors.json", "tiny", tokenizer, pairs, HELD_OUT)
     keys = {"prompts": "g", "answers": "stored", "_extra": {"prompts": general}, "_examples": examples, "kl_rows": 3}
     keys |= {"max_steps": 4, "epochs": 4}
-    recipe = load_file(train(job("lwf", **keys, **HOLDING | PROTECTING | {"max_drift": None})) / "model.safetensors")
+    recipe = load_file(train(job("anchored", **keys, max_drift=None)) / "model.safetensors")
     rows = [
         {"input_ids": row.prompt + row.answer, "completion_mask": [0] * len(row.prompt) + [1] * len(row.answer)}
         for row in data.prepare(examples, tokenizer, max_length=512).rows
@@ -143,7 +143,7 @@ def test_trl_with_the_callback_has_the_gradients_of_the_recipe(tmp_path, job, pl
 
 
 def test_defaults_are_the_recipes(anchors):
-    callback, recipe = AnchorCallback(anchors), HOLDING | PROTECTING
+    callback, recipe = AnchorCallback(anchors), dict(anchored.Params())
     assert all(getattr(callback, key) == recipe[key] for key in ("mu", "max_drift", "protected_rank"))
 
 

@@ -175,7 +175,7 @@ def test_the_spec_of_the_proof_is_written_as_other_specs_are_and_keeps_its_setti
     monkeypatch.setattr(Store, "checkpoint", lambda *_: {"params": {}})
     planned = prove.plan(spec, found, Path("costs.jsonl"), ["train.defaults.learning_rate=3.3333333e-5"])
     path = Path("without-sft-0/spec.yaml")
-    assert path.read_text().startswith(f"# Run: refinery run {path}\n# Written by: refinery attribute --prove\n")
+    assert path.read_text().startswith("# Written by: refinery attribute --prove\n")
     assert load_spec(path).public() == planned.public()
     assert planned.train.methods[prove.ALL].params.learning_rate == 3.3333333e-5
 

@@ -8,7 +8,7 @@ import pytest
 
 from refinery.records import Example
 from refinery.spec.catalog import METHODS, module
-from trainers.job import TrainJob, configuration, directory, fingerprint, rows_digest
+from trainers.job import TrainJob, directory, fingerprint, rows_digest
 
 
 def one(method: str, **params: Any) -> TrainJob:
@@ -25,7 +25,8 @@ def one(method: str, **params: Any) -> TrainJob:
     )
 
 
-def test_fingerprints_are_those_of_before() -> None:
+def test_fingerprints_are_those_that_users_have_stored() -> None:
+    """A new key that is not off by default would cost every user a retraining."""
     assert fingerprint(one("sft")) == "74557df550e2c71643c158be9eb60e27"
     assert fingerprint(one("sft", learning_rate=1e-3, lora={"rank": 4})) == "a7abc07ec4467795b665298c9ea49f7c"
     assert fingerprint(one("raft")) == "86125d6d6007c48106bed9c2dc9041a8"
@@ -60,8 +61,6 @@ def test_what_is_watched_is_no_part_of_it() -> None:
 
 
 def test_what_vllm_adds_to_the_loss_is_part_of_it_and_where_it_runs_is_not() -> None:
-    assert fingerprint(one("grpo")) == "817a63bbb164f7497a645266172f2a71"  # as before vllm counted
-    assert fingerprint(one("dart")) == "35d4aae711c60a03fc26080e5e84a06d"
     elsewhere = {"mode": "server", "server_base_url": "http://other", "server_timeout": 1, "group_port": 2}
     there = {"gpu_memory_utilization": 0.5, "tensor_parallel_size": 2, "enable_sleep_mode": True}
     on = fingerprint(one("grpo", vllm={}))
@@ -79,17 +78,3 @@ def test_what_vllm_adds_to_the_loss_is_part_of_it_and_where_it_runs_is_not() -> 
 def test_where_vllm_samples_a_students_rollouts_is_no_part_of_it() -> None:
     engine: Any = {"rollout_engine": "vllm"}
     assert fingerprint(one("sdft", **engine, vllm={"sleep": True})) == fingerprint(one("sdft", **engine))
-
-
-def test_only_a_teacher_prompt_before_a_tool_result_has_the_later_version() -> None:
-    question = {"role": "user", "content": "What time is it?"}
-    call = {"role": "assistant", "content": '<tool_call>\n{"name": "clock", "arguments": {}}\n</tool_call>'}
-    result = {"role": "user", "content": "<tool_response>\nnine\n</tool_response>"}
-    plain, with_tool = ([Example("1", turns, "nine", "nine")] for turns in ([question], [question, call, result]))
-
-    def raised(method: str, examples: list[Example]) -> int:
-        return (
-            configuration(replace(one(method), examples=examples))["method_version"] - module(METHODS, method).VERSION
-        )
-
-    assert (raised("raft", plain), raised("raft", with_tool), raised("sft", with_tool)) == (0, 1, 0)

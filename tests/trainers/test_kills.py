@@ -37,6 +37,7 @@ MADE: dict[str, dict[str, Any]] = {
     "ewc": {"prompts": "general", "prompt_count": 4, **DRAWN},
     "l2sp": {},
     "lwf": {"prompts": "general", "prompt_count": 4, **DRAWN},
+    "anchored": {"prompts": "general", "protected_rank": 2},
     "raft": {"top_k": 16, **DRAWN},
     "acopd": {"top_k": 16, **DRAWN},
     "sdft": {"teacher_ema": 0.3, **DRAWN},

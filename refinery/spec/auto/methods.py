@@ -3,10 +3,12 @@
 from functools import partial
 from typing import Any
 
+from refinery.params import marked
 from refinery.spec.auto.anchors import RECIPE, choose_anchoring
 from refinery.spec.auto.resolver import Resolver
 from refinery.spec.auto.training import TrainingRows, choose_max_length, choose_training, find_training_rows
 from refinery.spec.sections import MethodSpec
+from refinery.spec.spec import Spec
 from refinery.spec.yaml import KeyPath
 
 
@@ -22,11 +24,26 @@ def resolve_methods(resolver: Resolver) -> None:
 
 def _choose(resolver: Resolver, method: MethodSpec, rows: TrainingRows) -> dict[str, Any]:
     spec, params = resolver.spec, method.params
-    sources = [resolver.survey(name) for name, source in spec.all_sources.items() if not source.shipped]
-    max_length = choose_max_length(list(filter(None, sources)), list(spec.graph.values()))
+    inputs = _list_inputs(spec, method)
+    sources = [resolver.survey(name) for name, each in spec.all_sources.items() if name in inputs and not each.shipped]
+    steps = [step for name, step in spec.graph.items() if name in inputs]
+    max_length = choose_max_length(list(filter(None, sources)), steps)
     chosen = choose_training(params, rows, max_length, tuned=list(spec.train.tune) if spec.train else [])
     if method.method == RECIPE:
         chosen |= choose_anchoring(params, rows, chosen["batch_size"])
         if getattr(params, "prompts", None) in spec.all_sources:  # its answers are not the base's
             chosen["answers"] = "sampled"
     return chosen
+
+
+def _list_inputs(spec: Spec, method: MethodSpec) -> set[str]:
+    """Return the steps and sources whose rows reach a method. An edit of any other must not cost a retraining."""
+    waiting = [method.data, *(name for _, name in marked(method.params, "step"))]
+    waiting += [stage.data for stage in spec.train.stages] if spec.train else []
+    inputs: set[str] = set()
+    while waiting:
+        name = waiting.pop()
+        if name not in inputs and name in spec.graph:
+            waiting += spec.graph[name].upstream
+        inputs.add(name)
+    return inputs
