@@ -6,7 +6,6 @@ from collections.abc import Awaitable, Callable, Iterable
 from typing import Any
 
 from pydantic import BaseModel, Field, SerializeAsAny, model_validator
-from pydantic.json_schema import SkipJsonSchema
 
 from refinery.errors import RowError
 from refinery.ops._context import Context, settled
@@ -31,7 +30,7 @@ class Trial(OpParams):
     """Share of them that must have a usable rewrite."""
     steps: tuple[StepName, ...] | None = None
     """The filters that a rewrite must pass, in this order. Default: those that follow it, up to the first fork."""
-    filters: SkipJsonSchema[tuple[TrialFilter, ...]] = ()
+    filters: tuple[Any, ...] = ()
     """Not for a spec to set: loading fills in the settings of `steps`."""
 
     @model_validator(mode="before")

@@ -121,7 +121,7 @@ def test_a_folder_without_a_chat_template_or_weights(folder):
     spec = """
 model: {url}
 source: {{path: rows.jsonl}}
-graph: {{rewritten: {{op: rewrite, from: source}}}}
+graph: {{rewritten: {{op: rewrite, from: source, preset: raft}}}}
 """
     path = make_tiny_model(folder / "tiny", template=False)
     project(folder, str(path), spec=spec)
@@ -174,8 +174,8 @@ STEPS = {
     "{op: lexical_filter, from: source, banned_patterns: [a]}": "regex",
     "{op: language_filter, from: source, languages: [en]}": "py3langid",
     "{op: length_filter, from: source, unit: tokens, model: self, max: 9}": "transformers",
-    "{op: deduplicate, from: source}": "faiss",
-    "{op: deduplicate, from: source, min_cosine: null}": "",
+    "{op: deduplicate, from: source, min_cosine: 0.95}": "faiss",
+    "{op: deduplicate, from: source}": "",
     "{op: check_answer, from: source}": "",
 }
 METHODS = {"{method: grpo, check: math}": "math_verify", "{method: grpo, format: a}": "regex", "{method: sft}": ""}

@@ -30,7 +30,10 @@ def ran(tmp_path_factory):
     """A folder in which a small spec has been refined."""
     folder = tmp_path_factory.mktemp("ran")
     with working_in(folder) as path:
-        path.write_text(path.read_text() + "  few: {op: check_answer, from: fused, on_error: drop, fallback: drop}\n")
+        path.write_text(
+            path.read_text()
+            + "  few: {op: check_answer, from: fused, kind: last_word, on_error: drop, fallback: drop}\n"
+        )
         assert call("run", "spec.yaml", "--stage", "refine").code == 0
         yield folder
 

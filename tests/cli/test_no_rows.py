@@ -11,7 +11,7 @@ name: small
 source: {{path: rows.jsonl, split: {{train: 1.0, validation: 0, test: 0}}}}
 graph:
   none: {{op: length_filter, from: source, max: 1, on_error: drop, fallback: drop}}
-  after: {{op: check_answer, from: none}}
+  after: {{op: check_answer, from: none, kind: exact}}
   again: {{op: length_filter, from: after, max: 500}}
 """
 

@@ -10,11 +10,10 @@ from refinery.spec.spec import step_notes
 from tests.cli_tools import call, project
 from tests.models.server import serve
 
-FUSED = """
+REWRITTEN = """
 source: {lab: clinic, limit: 20}
 graph:
   rewritten: {op: rewrite, from: source}
-  fused: {op: fuse, from: rewritten%s}
 %s
 """
 MIXED = """
@@ -31,23 +30,22 @@ graph:
 
 
 @pytest.mark.parametrize(
-    ("more", "later", "warned"),
+    ("later", "warned"),
     [
-        ("", "", True),
-        (", min_score: 0.5", "", False),
-        ("", "  right: {op: check_answer, from: fused}", False),
-        ("", "  few: {op: length_filter, from: fused, max: 9}\n  right: {op: check_answer, from: few}", False),
-        ("", "  right: {op: check_answer, from: rewritten}", True),
-        ("", "  graded: {op: judge, from: fused}", True),
-        ("", "  graded: {op: judge, from: fused, min_score: 3}", False),
+        ("", True),
+        ("  fused: {op: fuse, from: rewritten}", False),
+        ("  few: {op: length_filter, from: rewritten, max: 9}\n  right: {op: check_answer, from: few}", False),
+        ("  right: {op: check_answer, from: source}", True),
+        ("  graded: {op: judge, from: rewritten}", True),
+        ("  graded: {op: judge, from: rewritten, min_score: 3}", False),
     ],
 )
-def test_fuse_that_lets_zeros_through_is_noted(tmp_path, monkeypatch, more, later, warned):
+def test_a_rewrite_that_no_step_checks_is_noted(tmp_path, monkeypatch, later, warned):
     monkeypatch.chdir(tmp_path)
-    (tmp_path / "spec.yaml").write_text(FUSED % (more, later))
-    assert any("min_score" in note for note in step_notes(load_spec("spec.yaml"), "fused")) == warned
-    said = [line for line in call("validate", "spec.yaml").out.splitlines() if "min_score" in line]
-    assert len(said) == warned and all(line.startswith("note: fused (fuse): ") for line in said)
+    (tmp_path / "spec.yaml").write_text(REWRITTEN % later)
+    assert any("faithfulness_filter" in note for note in step_notes(load_spec("spec.yaml"), "rewritten")) == warned
+    said = [line for line in call("validate", "spec.yaml").out.splitlines() if "faithfulness_filter" in line]
+    assert len(said) == warned and all(line.startswith("note: rewritten (rewrite): ") for line in said)
 
 
 GRID = """

@@ -281,24 +281,22 @@ def test_the_agent_pays_groups(job: JobMaker, examples: list[Example], tmp_path:
     assert max(made.told["div"]) > 0 and all(0 <= value <= 1 for value in made.told["dist"])
 
 
-@pytest.mark.parametrize(("checks_working", "paid"), [(False, [1, 1, 1, 0]), (True, [1, 0, 0, 0])])
-def test_the_agent_pays_no_bare_result_if_it_checks_the_working(job, tmp_path, monkeypatch, checks_working, paid):
+def test_the_agent_pays_no_bare_result(job, tmp_path, monkeypatch):
     asked, solution = [{"role": "user", "content": "What is 12 and 34, less 4?"}], "12 + 34 = 46. 46 - 4 = 42"
     rows = [Example(str(n), asked, solution, solution, meta={"key": "42"}) for n in range(2)]
-    params = {**LAB, **METHODS["rewriting_agent"], "check": "number", "checks_working": checks_working}
+    params = {**LAB, **METHODS["rewriting_agent"], "check": "number"}
     judge, run = judge_of(job("rewriting_agent", **params, _examples=rows), tmp_path, monkeypatch)
     texts = ["First 34 + 12 = 46, then 46 - 4 = 42", "42", "12 + 34 = 47, and 46 - 4 = 42", "12 + 34 = 46"]
     (rewards,) = judge([group(run, texts)]).rewards
-    assert [reward > 0 for reward in rewards] == paid
+    assert [reward > 0 for reward in rewards] == [True, False, False, False]
 
 
-@pytest.mark.parametrize(("bound", "are_ranked"), [("clip", False), ("softsign", True)])
-def test_dart_ranks_unlikely_rewrites_under_softsign(job, examples, tmp_path, monkeypatch, bound, are_ranked):
-    judge, run = judge_of(job("dart", **LAB, alignment_bound=bound), tmp_path, monkeypatch)
+def test_dart_ranks_unlikely_rewrites(job, examples, tmp_path, monkeypatch):
+    judge, run = judge_of(job("dart", **LAB), tmp_path, monkeypatch)
     judge.scale, key = 1e-3, examples[0].meta["key"]
     texts = [f"zq xj vk {key}", f"qq zz jx wv kq {key}"] * 2
     first, second, *_ = judge([group(run, texts)]).told["alignment"]
-    assert (first != second) == are_ranked
+    assert first != second
 
 
 def test_the_agents_judge(job: JobMaker, examples: list[Example], tmp_path: Path, monkeypatch: Any) -> None:

@@ -91,8 +91,8 @@ class RlParams(TrainParams):
     SUPERVISED: ClassVar[bool] = False
 
     rate_multiple: float = Field(0.25, gt=0)
-    """Multiplies the rate that `learning_rate: auto` measures for SFT: the gradient of a few rollouts' rewards is mostly
-    noise."""
+    """Multiplies the rate that `learning_rate: auto` measures for SFT: the gradient of a few rollouts' rewards is
+    mostly noise."""
     schedule: FixedSchedule = "cosine"
     """How the learning rate falls after the warm-up."""
     epochs: float = Field(2, gt=0)

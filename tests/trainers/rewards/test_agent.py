@@ -133,7 +133,7 @@ def test_scaled_diversity_reaches_over_the_unit(kind: Spread) -> None:
 
 
 def test_presets() -> None:
-    paper, released = Params(), Params(preset="released")
+    paper, released = Params(preset="paper"), Params(preset="released")
     for one in (paper, released):
         assert (one.alignment_weight, one.diversity_weight, one.gate, one.alignment) == (0.35, 0.5, "hard", "sigmoid")
         assert one.lora is not None and (one.lora.rank, one.lora.alpha, one.beta, one.learning_rate) == (

@@ -20,15 +20,15 @@ def test_robust_scale_is_the_deviation_of_normal_values() -> None:
     assert dart.robust_scale(odd) == pytest.approx(1.4826 * statistics.median([2.5, 0.5, 0, 0.25, 0.5]))
 
 
-def test_softsign_ranks_what_the_clip_makes_equal():
-    gains = [dart.alignment(likelihood, -1.0, 0.1, "softsign") for likelihood in (-1.9, -1.3, -1.0, -0.9)]
+def test_alignment_ranks_rewrites_far_from_the_original():
+    gains = [dart.alignment(likelihood, -1.0, 0.1) for likelihood in (-1.9, -1.3, -1.0, -0.9)]
     assert gains == pytest.approx([-0.9, -0.75, 0, 0.5])
 
 
-def test_terms_are_clipped_and_nothing_is_worth_nothing() -> None:
+def test_terms_are_bounded_and_nothing_is_worth_nothing() -> None:
     assert dart.alignment(-1.5, -1.5, 0.3) == 0
-    assert dart.alignment(-1.4, -1.5, 0.4) == pytest.approx(0.25)
-    assert dart.alignment(-9, -1, 0.3) == -1 and dart.alignment(-1, -9, 0.3) == 1
+    assert dart.alignment(-1.4, -1.5, 0.4) == pytest.approx(0.2)
+    assert -1 < dart.alignment(-9, -1, 0.3) < dart.alignment(-1, -9, 0.3) < 1
     assert dart.learnability(-1.0, -3.5) == pytest.approx(0.5) and dart.learnability(-20, 0) == -1
 
 
@@ -50,7 +50,7 @@ def test_presets() -> None:
     public, robust = Params(), Params(preset="dart_robust")
     costs = ("leak", "length", "repetition", "copy", "meta", "skip", "easy")
     assert set(costs) == set(dart.PENALTIES)
-    assert (public.alignment_weight, public.learnability_weight) == (1, 0)
+    assert (public.alignment_weight, public.learnability_weight) == (0.5, 0)
     assert [getattr(public, f"{name}_cost") for name in costs] == [1, 0.5, 0.5, 0, 0.5, 0, 0]
     assert (robust.alignment_weight, robust.learnability_weight) == (0.5, 0.5)
     assert {getattr(robust, f"{name}_cost") for name in costs} == {0.5}
