@@ -239,11 +239,11 @@ def _write_requested(request: _Request, prepared: _Prepared, log: Callable[[str]
         decided = rows, judge, writer, cleaning, prepared.rewriting, settings, prepared.earlier
         own = merge_blocks(outline_spec(name, model, *decided, baseline=request.baseline), earlier_files, seeds)
         if not request.methods:
-            return _without_idle_data(own)
+            return own
         conditions = comparing.describe_conditions(rows, settings, writer, judge)
         arms = comparing.plan_arms(request.methods, conditions, own, cleaning.last_step)
         weak_points[:] = arms.weak_points
-        return _without_idle_data(comparing.outline_comparison(own, arms, settings))
+        return comparing.outline_comparison(own, arms, settings)
 
     outline, settings = fit_outline(build, model, rows, overrides, target, rewrites=prepared.rewrites, log=log)
     write_spec(target, request.command, outline, request.path)
@@ -298,13 +298,6 @@ def outline_spec(
         general,
         outline_tests(rows, training, settings, judge),
     )
-
-
-def _without_idle_data(outline: Block) -> Block:
-    """`train.data` matters only beside steps, the last of which it would otherwise be."""
-    if "graph" not in outline:
-        del outline["train"].value["data"]
-    return outline
 
 
 def _outline_other_method(rows: Rows) -> Block:

@@ -1,6 +1,5 @@
 """The pieces of tests/bench/forgetting.py: each arm as changes to the spec that `refinery init ROWS` writes."""
 
-import re
 from dataclasses import dataclass, field
 from functools import partial
 from typing import NamedTuple
@@ -108,8 +107,8 @@ PIECES = [
 
 
 FIXED = ["train.defaults.schedule=cosine", "train.defaults.drift_prompts=null", FEW]
-FIXED += ["sources.general.limit=64", "sources.rehearsal.limit=288"]
-FIXED += ["graph.anchors.from=[own_answers, own_openings]", "sources.exercises.limit=1"]
+FIXED_ANCHORS = {"sources.general.limit": 64, "sources.rehearsal.limit": 288, "sources.exercises.limit": 1}
+FIXED_ANCHORS |= {"graph.anchors.from": ["own_answers", "own_openings"]}
 HOLDING = {"adam_beta1": 0.9, "max_drift": None, "protected_rank": 0, "max_grad_norm": 1}
 
 
@@ -124,12 +123,13 @@ def fix_settings(domain):
 
 def fix_repair(domain):
     keys = HOLDING | {"kl_rows": 5, "learning_rate": domain.rate / 2}
-    return [*FIXED, *(f"train.methods.repaired.{key}={format_value(value)}" for key, value in keys.items())]
+    keys = FIXED_ANCHORS | {f"train.methods.repaired.{key}": value for key, value in keys.items()}
+    return [*FIXED, *(f"{key}={format_value(value)}" for key, value in keys.items())]
 
 
 def read_method(spec, name):
-    """Return a method as the written spec has it, active or as a comment."""
-    return yaml.safe_load(re.search(rf"(?m)^ +(?:# )?{name}: (\{{method: .*\}})", spec._file.read_text("utf-8"))[1])
+    """Return a method as the written spec has it."""
+    return yaml.safe_load(spec._file.read_text("utf-8"))["train"]["methods"][name]
 
 
 def fix_recipe(spec):
@@ -174,10 +174,13 @@ def fuse_rows(spec, rows):
     return {"graph.drafted": rewrite, "graph.close": close, "graph.fused": fuse, "limits.failed": 1.0}
 
 
-def distil_as_sft(spec, name):
-    """With plain SFT's rate, batch and end, and the test's token limit."""
-    skipped = {"skip_tokens": 0} if name == "sdft" else {}
-    return {"method": name, **skipped, "max_completion_length": spec.evaluate.max_tokens}
+def distil_as_sft(spec, name, *keys):
+    """With plain SFT's rate, batch and end, and the test's token limit. `keys`: more that are as plain SFT's."""
+    method = {"method": name, "end_by": "loss", "max_completion_length": spec.evaluate.max_tokens}
+    if name == "sdft":
+        method |= {"preset": "released", "skip_tokens": 0}
+    sft = spec.train.methods["sft"].params
+    return method | {key: getattr(sft, key) for key in ("learning_rate", "batch_size", "schedule", *keys)}
 
 
 def distil(spec, rows, name):
@@ -240,8 +243,8 @@ MEASURED_ARMS = {
     **{name: partial(vary_recipe, min_epochs=epochs, sums=sums) for name, (epochs, sums) in TRIALS.items()},
     "sft": change_method,
     "lora": lambda spec, rows: change_method(spec, rows, lora=True),
-    "raft": lambda spec, rows: {"method": distil_as_sft(spec, "raft"), "train.gate": "off"},
-    "sdft": lambda spec, rows: {"method": distil_as_sft(spec, "sdft"), "train.gate": "off"},
+    "raft": lambda spec, rows: {"method": distil_as_sft(spec, "raft", "epochs"), "train.gate": "off"},
+    "sdft": lambda spec, rows: {"method": distil_as_sft(spec, "sdft", "epochs"), "train.gate": "off"},
     "anchored": lambda spec, rows: {"method": read_method(spec, "anchored")},
 }
 """For a domain without a `rate`."""
@@ -253,10 +256,10 @@ def list_upstream(spec, step):
 
 
 def prune_graph(spec, method):
-    """Leave out the steps that neither the method nor a test reads: a rival needs no anchors, and no rewordings."""
-    read = [method.get("data"), method.get("prompts"), *(each.step for each in spec.evaluate.own.values())]
+    """Leave out the steps that neither the method nor a test reads: a rival needs no rewordings."""
+    read = [method.get("data"), *(each.step for each in spec.evaluate.own.values())]
     needed = set().union(*(list_upstream(spec, step) for step in read))
-    graph = yaml.safe_load(spec._file.read_text("utf-8"))["graph"]
+    graph = yaml.safe_load(spec._file.read_text("utf-8")).get("graph", {})
     return {"graph": {name: step for name, step in graph.items() if name in needed}}
 
 
@@ -264,6 +267,8 @@ def list_overrides(piece, written):
     domain = DOMAINS[piece.domain]
     changes = (ARMS if domain.rate else MEASURED_ARMS)[piece.arm](written, domain.rows)
     method = changes.pop("method")
+    if domain.rate and method["method"] == "anchored":
+        changes = FIXED_ANCHORS | changes
     changes = changes if domain.rate else prune_graph(written, method) | changes
     changes |= {"train.methods": {piece.arm: method}, "train.select.among": [piece.arm], "train.seeds": [piece.seed]}
     return [*domain.overrides, *(f"{key}={format_value(value)}" for key, value in changes.items())]

@@ -94,7 +94,7 @@ def take_amendments(data: dict[str, Any]) -> dict[str, dict[str, Any]]:
         return {}
     parts = {
         "sources": ([each.source for each in ALL_SETS], {"lab", "path", "hub", "sql", "shipped"}),
-        "graph": ([each.step for each in ALL_SETS], {"op"}),
+        "graph": ([MIXED, *(each.step for each in ALL_SETS)], {"op"}),
     }
     amendments = {}
     for part, (names, defining_keys) in parts.items():
