@@ -222,7 +222,7 @@ class TrainParams(OpParams):
         self.refuse_unused(not self.PACKS, where, "packing")
         self.refuse_unused(self.lora is not None, "with lora: remove one of the two", "freeze_layers")
         is_unwatched = self.drift_prompts is None and "drift_prompts" not in self.list_open_keys()
-        self.refuse_unused(is_unwatched, "without drift_prompts", "max_drift")
+        self.refuse_unused(is_unwatched and self.max_drift is not None, "without drift_prompts", "max_drift")
         return self
 
     def last_step(self, planned: int) -> int:

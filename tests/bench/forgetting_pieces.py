@@ -191,7 +191,7 @@ def distil(spec, rows, name):
 
 
 WRITERS = {
-    "dart": {"method": "dart", "min_reasoning": 4, "learning_rate": 1e-5, "length_cost": 0},
+    "dart": {"method": "dart", "min_reasoning": 4, "learning_rate": 1e-5, "leak_cost": 1, "length_cost": 0},
     "agent": {"method": "rewriting_agent", "judge": False, "learning_rate": 1e-4},
 }
 """The papers' rates and batches are for thousands of steps. A reference of one word sets no length to keep."""
@@ -235,6 +235,7 @@ ARMS = {
 
 def vary_recipe(spec, rows, min_epochs, sums):
     changes = {"method": read_method(spec, "anchored") | {"min_epochs": min_epochs}}
+    changes |= {f"sources.{name}.limit": spec.sources[name].limit for name in ("general", "rehearsal", "exercises")}
     changes["graph.anchors.from"] = ["own_answers", "own_openings", "own_solutions", *["sums"] * bool(sums)]
     return changes | ({"sources.sums": {"shipped": "sum_prompts", "limit": sums}} if sums else {})
 

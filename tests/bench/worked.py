@@ -75,7 +75,8 @@ def load_arm(arm):
     for name, rows in zip(("train", "test"), draw_rows(), strict=True):
         (folder / f"{name}.jsonl").write_text("".join(json.dumps(row) + "\n" for row in rows), "utf-8")
     written = refinery.init(folder / "train.jsonl", MODEL, to=folder, overrides=OVERRIDES)
-    method = read_method(written, arm)
+    refined = {"method": "sft", "data": written.train.methods["anchored"].data}
+    method = refined if arm == "sft_refined" else read_method(written, arm)
     changes = prune_graph(written, method) | {"train.methods": {arm: method}, "train.select.among": [arm]}
     changes |= {"name": f"worked-{arm}", "store": str(STORE)}
     assert {written.train.select.check, written.evaluate.own["test"].check} == {RULE}

@@ -10,6 +10,7 @@ from typing import Any
 
 from pydantic import ValidationError
 
+from refinery.checks.answer_kinds import shared_prefix
 from refinery.data.settings import SourceSpec
 from refinery.models.settings import ModelSpec
 from refinery.params import varied
@@ -76,8 +77,9 @@ def _choose_kl_rows(anchors: Anchors, rows: TrainingRows, batch_size: int) -> in
     usual = _count_usual(anchors, rows, batch_size)
     if anchors is not SMALL:
         return usual
-    texts = (row.question.removeprefix(rows.survey.source.instruction or "") + row.answer for row in rows.survey.sample)
-    row_tokens = fmean(len(text.encode()) for text in texts) / BYTES_PER_TOKEN + TURN_TOKENS
+    texts = [row.question + row.answer for row in rows.survey.sample]
+    shared = shared_prefix(texts)  # a step computes it once for all its rows
+    row_tokens = fmean(len(text.removeprefix(shared).encode()) for text in texts) / BYTES_PER_TOKEN + TURN_TOKENS
     affordable = int(batch_size * row_tokens / ANCHOR_COST)
     return max(math.ceil(usual / 2), min(usual, affordable))
 
