@@ -25,7 +25,8 @@ VERSION = 4
 
 class Params(TableParams):
     to: str = Field(min_length=1)
-    """The file, or for hf the folder, relative to the current folder. Existing output is overwritten."""
+    """The file, or for hf the folder, relative to the current folder. An earlier export is replaced; if it was edited,
+    it is kept under another name."""
     format: Literal["jsonl", "parquet", "hf"] = "jsonl"
     """hf is a Hugging Face dataset folder: Parquet, a card, and what LLaMA-Factory, axolotl and ms-swift need."""
     pairs: bool = False

@@ -180,17 +180,17 @@ def test_run_takes_a_purpose_and_trains_on_its_rows():
         assert "at most" in call("run", "ferry.jsonl", *options, "--dry-run").err and not bodies
         done = call("run", "ferry.jsonl", *options, "--stage", "refine")
         assert "leave one out" in call("init", "ferry.jsonl", *options, "--no-rewrite", "--to", "other").err
-    assert re.search(r"grounded: (\d+) of \1 rows refined", done.err), done.err
+    assert re.search(r"faithful: (\d+) of \1 rows refined", done.err), done.err
     spec = load_spec("ferry.yaml")
-    assert "Shorten" in spec.graph["rewritten"].params.prompt and spec.graph["grounded"].params.allow == ("dropped",)
-    assert "grounded" in {method.data for method in spec.train.methods.values()}
+    assert "Shorten" in spec.graph["rewritten"].params.prompt and spec.graph["faithful"].params.allow == ("dropped",)
+    assert "faithful" in {method.data for method in spec.train.methods.values()}
 
 
 @pytest.mark.slow
 def test_a_local_writer_with_another_purpose_neither_searches_nor_prefers_the_reference(monkeypatch):
     monkeypatch.setattr("refinery.recipe.refine.spec.LARGE_WRITER", 1)
     planned = refinery.refine("ferry.jsonl", str(tiny_model()), purpose="mend", dry_run=True)
-    assert list(planned.spec.graph) == ["rewritten", "reworded", "in_language", "faithful"]
+    assert list(planned.spec.graph) == ["rewritten", "reworded", "faithful"]
     assert [(step.step, step.requests) for step in planned.forecast] == [("rewritten", len(TEXTS))]
 
 

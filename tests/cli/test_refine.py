@@ -120,7 +120,7 @@ def test_a_text_counts_as_checked_though_a_later_step_picked_it() -> None:
     ("reply", "paid_rows"), [("The bus leaves at {} from the square.", 16), ("From the square, it leaves at {}.", 20)]
 )
 def test_a_writer_that_only_copies_is_not_paid_for_every_row(monkeypatch, reply, paid_rows):
-    monkeypatch.setattr("refinery.recipe.refine.spec.TRIAL_ROWS", 19)
+    monkeypatch.setattr("refinery.spec.trials.MAX_UNTRIED_ROWS", 19)
     rows = [{key: ROWS[0][key].replace("4", str(n)) for key in ("question", "answer")} for n in range(2, 22)]
     write_lines("bus.jsonl", rows)
     prompts = set()
@@ -239,7 +239,13 @@ def test_diff_and_diagnose_lead_with_a_prompt_that_spoils_the_answers() -> None:
     with saying(reply) as url:
         for manner in ("Kindly", "Badly"):
             judge = {"model": "self", "prompt": "Grade: {{ candidate }}"}
-            step = {"op": "fuse", "from": "source", "prompt": manner + ": {{ answer }}", "judges": [judge]}
+            step = {
+                "op": "fuse",
+                "from": "source",
+                "prompt": manner + ": {{ answer }}",
+                "judges": [judge],
+                "verify": None,
+            }
             spec = {"models": {"self": {"backend": "openai", "model": "writer", "base_url": url}}}
             spec |= {"source": {"path": "bus.jsonl", "split": {"train": 1.0}}, "graph": {"fused": step}}
             Path("bus.yaml").write_text(yaml.safe_dump(spec))

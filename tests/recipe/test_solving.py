@@ -91,14 +91,14 @@ def test_the_written_spec_learns_solutions_and_chooses_by_accuracy_against_the_b
     write_rows(list(map(make_row, range(2, 62))))
     said = []
     spec = refinery.init("jars.jsonl", "lab", clean=True, log=said.append)
-    assert [spec.graph[name].op for name in ("unnoted", "rewritten", "grounded")] == [
+    assert [spec.graph[name].op for name in ("unnoted", "rewritten", "faithful")] == [
         "sql",
         "self_first",
         "faithfulness_filter",
     ]
     select, solving = spec.train.select, spec.graph["rewritten"].params
     assert (select.by, select.check, select.against_base) == ("check", "number", True)
-    assert spec.train.methods["anchored"].data == "grounded" and solving.worked
+    assert spec.train.methods["anchored"].data == "faithful" and solving.worked
     assert spec.evaluate.max_tokens >= solving.max_tokens and "60 of 60 rows have calculator notes" in "\n".join(said)
     quick = ["graph.rewritten.trial.rows=2", "sources.general.limit=8", "evaluate.general=[lab_format]"]
     quick += ["evaluate.limit=8", "train.defaults.max_steps=1", "train.defaults.learning_rate=1e-7"]
@@ -114,6 +114,6 @@ def test_a_writer_rewrites_under_the_same_checks():
     with saying(solve) as url:
         written = refinery.init("jars.jsonl", "lab", writer="w", writer_url=url, log=lambda _: None)
         store = refinery.run(refinery.load_spec(written._file, ["sources.general.limit=2"]), ["refine"])
-    learnt = {row.question: row.response for row in store.examples("grounded")}
+    learnt = {row.question: row.response for row in store.examples("faithful")}
     expected = ["7 * 4 = 28.\n#### 28", make_row(5)["answer"], make_row(6)["answer"]]
     assert [learnt[make_row(n)["question"]] for n in (4, 5, 6)] == expected
