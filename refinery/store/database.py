@@ -6,6 +6,11 @@ caller that finds the file locked retries for some seconds. Reports and `refiner
 Within a process, calls from several threads take turns.
 
 Writes replace existing rows, so writing the same batch twice (as a journal replay may) changes nothing.
+
+A commit is appended to DuckDB's write-ahead log, which survives a kill at any moment. A checkpoint moves the log into
+the file, and rewrites a few blocks in place; if the kernel abandons one of these writes, DuckDB refuses the file.
+So the writes that recur throughout a run stay in the log until it has LOG_LIMIT. The others end with a checkpoint,
+which leaves one whole file. Only DuckDB ever changes that file.
 """
 
 import logging
@@ -33,7 +38,6 @@ from refinery.records import as_json, from_json
 from refinery.store.digest_set import Names
 from refinery.store.lock import exclusive
 from refinery.store.migrations import migrate, pending
-from refinery.store.torn_blocks import has_write_ahead_log, mend_torn_blocks
 from refinery.versions import needed_by
 
 Row = dict[str, Any]
@@ -48,6 +52,11 @@ TELL = 10.0
 """Seconds after which a writer logs which process it is waiting for."""
 GLANCE = 0.5
 """Seconds to wait for the file when the work is optional or can be done later."""
+
+LOG_LIMIT = "128KB"
+"""The size of the write-ahead log at which a commit checkpoints. Each opening of the file replays the log."""
+_RARE_CHECKPOINTS = f"PRAGMA disable_checkpoint_on_shutdown; SET checkpoint_threshold = '{LOG_LIMIT}'"
+_USUAL_CHECKPOINTS = "PRAGMA enable_checkpoint_on_shutdown; RESET checkpoint_threshold"
 
 ENGINE: dict[str, str | bool | int | float | list[str]] = {
     "memory_limit": "1GB",
@@ -258,7 +267,7 @@ class Database:
             yield
 
     @contextmanager
-    def _open(self, *, write: bool, patience: float | None = None) -> Iterator[Any]:
+    def _open(self, *, write: bool, patience: float | None = None, recurs: bool = False) -> Iterator[Any]:
         """Yield a connection to the file, once other threads and processes have released it."""
         with self._turn.lock, self._explained():
             if self._turn.connection is not None:
@@ -266,7 +275,7 @@ class Database:
                 return
             if patience is None:
                 patience = WRITE_PATIENCE if write else GLANCE if self._glances else READ_PATIENCE
-            with _attached(self._file, write, patience) as engine:
+            with _attached(self._file, write, patience, recurs) as engine:
                 connection = self._turn.connection = engine.cursor()
                 try:
                     connection.execute("USE store")
@@ -292,12 +301,13 @@ class Database:
             raise UserError(f"{self.path}: refused text that is not valid Unicode ({_first_line(error)})") from error
 
     @contextmanager
-    def together(self, patience: float | None = None) -> Iterator[Any]:
+    def together(self, patience: float | None = None, *, recurs: bool = False) -> Iterator[Any]:
         """The writes of the block are one transaction; for many rows that takes half the time. Raises Held when another
-        process keeps the file for more than `patience` seconds (by default WRITE_PATIENCE)."""
+        process keeps the file for more than `patience` seconds (by default WRITE_PATIENCE). `recurs`: leave the
+        checkpoint to a later write."""
         if self.read_only:
             raise UserError(f"{self.path}: the store was opened to read only")
-        with self._open(write=True, patience=patience) as connection:
+        with self._open(write=True, patience=patience, recurs=recurs) as connection:
             if self._turn.writing:
                 yield connection
                 return
@@ -312,6 +322,12 @@ class Database:
             finally:
                 self._turn.writing = False
             connection.execute("COMMIT")
+
+    def checkpoint_log(self, patience: float | None = None) -> None:
+        """Move what recurring writes left in the write-ahead log into the file. Raises Held like `together`."""
+        if Path(f"{self._file}.wal").exists():
+            with self._open(write=True, patience=patience) as connection:
+                connection.execute("CHECKPOINT")
 
     def _pending(self, connection: Any) -> list[str]:
         try:
@@ -392,9 +408,11 @@ def _engine(path: Path) -> Any:
 
 
 @contextmanager
-def _attached(path: Path, write: bool, patience: float) -> Iterator[Any]:
+def _attached(path: Path, write: bool, patience: float, recurs: bool) -> Iterator[Any]:
     """Yield an engine with the file attached as `store`."""
     engine = _engine(path)
+    if write:
+        engine.execute(_RARE_CHECKPOINTS if recurs else _USUAL_CHECKPOINTS)
     _attach(engine, path, write, patience)
     try:
         yield engine
@@ -419,9 +437,6 @@ def _attach(engine: Any, path: Path, write: bool, patience: float) -> None:
     how += "" if not is_new else f", STORAGE_VERSION '{STORAGE}'"
     while True:
         try:
-            if not is_new and has_write_ahead_log(path):
-                with suppress(OSError):  # a writer came first, or the file is read-only: DuckDB says which
-                    mend_torn_blocks(path, lambda: _list_metadata_blocks(engine, path))
             engine.execute(f"ATTACH {place} AS store ({how})")
             return
         except duckdb.Error as error:
@@ -439,14 +454,6 @@ def _attach(engine: Any, path: Path, write: bool, patience: float) -> None:
                 logging.getLogger("refinery").warning(f"{path}: waiting for {holder}, which holds the store")
                 told = True
             time.sleep(random.uniform(0.005, 0.03))
-
-
-def _list_metadata_blocks(engine: Any, path: Path) -> list[int]:
-    engine.execute(f"ATTACH {quoted(path)} AS store (READ_ONLY)")
-    try:
-        return [block for (block,) in engine.execute("SELECT block_id FROM pragma_metadata_info('store')").fetchall()]
-    finally:
-        engine.execute("DETACH store")
 
 
 def _cure(path: Path, error: Exception) -> str:

@@ -119,7 +119,9 @@ class Journal:
         try:
             if self._failure:
                 raise self._failure
-            self.flush(None if error is None else database.GLANCE)
+            patience = None if error is None else database.GLANCE
+            self.flush(patience)
+            self.store.checkpoint_log(patience)
         except UserError:
             if error is None:
                 raise  # else the block's error is more useful, and the rows stay in the journal
@@ -173,7 +175,7 @@ class Journal:
                 if self._file:
                     self._file.close()
                     self._file = None
-            with self.store.together(patience):
+            with self.store.together(patience, recurs=True):
                 sure, self._sure = self._sure and self._alone(), False  # a failed write may still have committed
                 self.store.replace_all(noted_parts(self._writing, sure))
                 self._counts |= {table: self.store.count(table) for table in list(self._counts)}

@@ -189,7 +189,7 @@ class Store(StoredRows, StoredAnswers):
         at once if another process holds the store: keep the rows and retry later, so that a reader never blocks
         training."""
         values = {(step, name): value for step, name, value in rows}
-        with self.together(GLANCE):
+        with self.together(GLANCE, recurs=True):
             self.replace(
                 "training_metrics",
                 [{"checkpoint": checkpoint, "step": s, "name": n, "value": float(v)} for (s, n), v in values.items()],

@@ -1,9 +1,11 @@
 """The server of `refinery view`: one page, and a JSON API over the stores that it shows."""
 
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from dataclasses import asdict, dataclass, replace
 from functools import cache
 from importlib.resources import files
+from pathlib import Path
 from typing import Any
 from urllib.parse import parse_qsl, urlsplit
 
@@ -60,7 +62,10 @@ class Run:
             seen = self.store.path.stat()
         except OSError as error:
             raise UserError(f"{self.store.path}: {(error.strerror or str(error)).lower()}") from None
-        return f"{seen.st_mtime_ns}-{seen.st_size}-{(holder(self.store) or {}).get('pid', '')}"
+        logged = 0
+        with suppress(OSError):  # there is a write-ahead log only during a run
+            logged = Path(f"{self.store.path}.wal").stat().st_size
+        return f"{seen.st_mtime_ns}-{seen.st_size}-{logged}-{(holder(self.store) or {}).get('pid', '')}"
 
     def state(self) -> dict[str, Any]:
         """Return the data of `refinery status`, the checkpoints that have items, and the number of known costs.
