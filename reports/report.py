@@ -10,6 +10,7 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from evals.compare.comparable import judge
+from refinery.outputs import refuse_foreign, write_output
 from refinery.records import as_json
 from refinery.spec import catalog
 from refinery.spec.spec import Spec
@@ -67,19 +68,25 @@ def write_blocks(
     for each, path in paths.items():
         match each:
             case "html":
-                path.write_text(html.render(title, lines, blocks), "utf-8")
+                write_output(path, html.render(title, lines, blocks))
             case "markdown":
-                path.write_text(markdown.render(title, lines, blocks), "utf-8")
+                write_output(path, markdown.render(title, lines, blocks))
             case "latex":
-                path.write_text(latex.render(title, blocks), "utf-8")
+                write_output(path, latex.render(title, blocks))
             case "json":
                 value = json.loads(as_json(tables.json_of(title, lines, blocks, reports)))
-                path.write_text(json.dumps(value, indent=1, ensure_ascii=False) + "\n", "utf-8")
+                write_output(path, json.dumps(value, indent=1, ensure_ascii=False) + "\n")
             case "csv":
                 path.mkdir(exist_ok=True)
                 for name, text in tables.csv_files(blocks, reports).items():
-                    (path / name).write_text(text, "utf-8")
+                    write_output(path / name, text)
     return paths
+
+
+def refuse_foreign_files(out_dir: Path, formats: Sequence[str]) -> None:
+    """Raise UserError if a folder that the user named has somebody else's file in the place of a report."""
+    for each in formats:
+        refuse_foreign(out_dir / FILES[each], "move it away, or name another folder with --out")
 
 
 def render(data: ReportData, only: Sequence[str] | None = None) -> list[Block]:

@@ -43,7 +43,7 @@ def outcomes(texts=TEXTS, split="train"):
 def exported(request, tmp_path):
     to = tmp_path / {"jsonl": "rows.jsonl", "parquet": "rows.parquet", "hf": "folder"}[request.param]
     assert exporting.export(outcomes(), to, request.param, INFO) == {"train": len(TEXTS)}
-    assert sorted(path.name for path in tmp_path.iterdir()) == [to.name]
+    assert sorted(path.name for path in tmp_path.iterdir() if path.name != ".refinery") == [to.name]
     return to
 
 
@@ -92,7 +92,7 @@ def test_a_folder_has_a_file_for_each_split_and_drops_the_old_ones(tmp_path):
     loaded = load_dataset(str(to), cache_dir=str(tmp_path / "cache"))
     assert {name: len(part) for name, part in loaded.items()} == {"train": 2, "test": 1}
     assert exporting.export(outcomes(["a"]), to, "hf", INFO) == {"train": 1}
-    assert [path.name for path in (to / "data").iterdir()] == ["train.parquet"]
+    assert [path.name for path in (to / "data").glob("*.parquet")] == ["train.parquet"]
     assert exporting.export(rows, tmp_path / "one.jsonl", "jsonl", INFO, ["test"]) == {"test": 1}
 
 

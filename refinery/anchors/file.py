@@ -10,6 +10,7 @@ from pathlib import Path
 from typing import Any
 
 from refinery.errors import UserError
+from refinery.outputs import write_output
 
 FORMAT = "refinery anchors 1"
 COMMAND = "refinery anchors --model BASE --to anchors.json"
@@ -53,11 +54,8 @@ def digest_tokens(tokenizer: Any, pairs: Sequence[Pair]) -> str:
 def save_anchors(path: Path, model: str, tokenizer: Any, anchors: Sequence[Pair], held_out: Sequence[Pair]) -> None:
     """Write the file whole or not at all."""
     content = {"format": FORMAT, "model": model, "tokens_digest": digest_tokens(tokenizer, [*anchors, *held_out])}
-    partial = path.with_name(f".{path.name}.partial")
     try:
-        path.parent.mkdir(parents=True, exist_ok=True)
-        partial.write_text(json.dumps({**content, "anchors": anchors, "held_out": held_out}) + "\n", "utf-8")
-        partial.replace(path)
+        write_output(path, json.dumps({**content, "anchors": anchors, "held_out": held_out}) + "\n")
     except OSError as error:
         raise UserError(f"{path}: cannot be written ({error.strerror}); name another file with --to") from None
 

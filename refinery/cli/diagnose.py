@@ -23,6 +23,7 @@ from refinery.diagnostics import REFINED_ONLY, TITLES, all_families, meaning, to
 from refinery.diagnostics._rows import RowMeasures
 from refinery.errors import UserError
 from refinery.graph.points import PointSteps, choose_point, have_same_rows, read_points
+from refinery.outputs import refuse_foreign
 from refinery.pipeline import stored_spec
 from refinery.pipeline.diagnose import Diagnosis, Measured, headline_pair
 from refinery.store.store import Store
@@ -285,6 +286,8 @@ def attribute(
     loaded, progress = stored_spec.spec_of(spec, [each for each in set_ if each not in settings]), Display()
     if settings and loaded.train:
         stored_spec.spec_of(spec, set_)  # report mistakes now, not after scoring the rows
+    if out:
+        refuse_foreign(out, "move it away, or name another file with --out")
     folder = out.parent if out else loaded.store_path.parent
     if prove:
         proving.check_known(loaded, method, folder, settings)

@@ -18,6 +18,7 @@ from refinery.errors import UserError
 from refinery.errors.secrets import mask_secrets
 from refinery.graph.stored_run import record_run
 from refinery.models.weights import folder, is_adapter
+from refinery.outputs import write_output
 from refinery.spec.sections import EvaluateSpec
 from refinery.spec.spec import Spec
 from refinery.store.store import Store
@@ -51,7 +52,7 @@ def check_served(spec: Spec) -> None:
     diagnosis = diagnose(probes, end_tokens, [line.name for line in lines if _is_worse(line)])
     answers = store.path.with_name(ANSWERS_FILE)
     record = asdict(diagnosis) | {"left_out": left_out, "probes": [asdict(probe) for probe in probes]}
-    answers.write_text(mask_secrets(json.dumps(record, indent=2)), "utf-8")
+    write_output(answers, mask_secrets(json.dumps(record, indent=2)))
     if lines:
         _print_differences(out, lines)
     notes = [f"{name} is left out: it needs prompt log-likelihoods, which a chat does not give" for name in left_out]

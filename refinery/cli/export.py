@@ -41,6 +41,7 @@ def export(
         str, typer.Option("--columns", help="Write only these comma-separated columns, such as: messages.")
     ] = "",
     point: Point = "",
+    force: Annotated[bool, typer.Option("--force", help="Replace a file that was edited, or is no export.")] = False,
 ) -> None:
     if push and choose_format(format_, to) != "hf":
         raise UserError("export: --push needs --format hf")
@@ -56,6 +57,7 @@ def export(
         license=license_,
         point=point,
         overrides=set_,
+        force=force,
     )
     what, at = "pairs" if pairs else "rows", f" ({written.point})" if written.point else ""
     echo(f"wrote {', '.join(f'{n:,} {name}' for name, n in written.counts.items())} {what} to {to}{at}")

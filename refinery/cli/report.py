@@ -10,6 +10,7 @@ from refinery.cli.printing import echo
 from refinery.cli.progress import Display
 from refinery.data.export import push as upload
 from refinery.errors import UserError, did_you_mean
+from refinery.outputs import write_output
 from refinery.pipeline.progress import Progress
 from refinery.pipeline.report import Report, gathered, known_formats
 from refinery.pipeline.report import report as write_report
@@ -17,7 +18,7 @@ from refinery.pipeline.stored_spec import spec_of
 from refinery.spec.spec import Spec
 from reports.formats import markdown
 from reports.papers.tables import tables as paper_tables
-from reports.report import write_blocks
+from reports.report import refuse_foreign_files, write_blocks
 
 
 def report(
@@ -47,6 +48,8 @@ def report(
 def _paper(paper: str, specs: list[Spec], out: Path | None, formats: list[str], measuring: Progress | None) -> Report:
     """To stdout as Markdown, or in the formats asked for into the folder `out`."""
     kinds = known_formats(formats)
+    if out:
+        refuse_foreign_files(out, kinds)
     found, missing = gathered(specs, measuring)
     blocks, title = paper_tables(paper, found), f"The tables of {paper.upper()} with our runs"
     if out is None:
@@ -96,8 +99,7 @@ def card(
     path = out or folder / "README.md"
     if path.exists() and not any(mark in path.read_text("utf-8", "replace") for mark in (MARK, *TEMPLATES)):
         raise UserError(f"card: {path} is somebody's own; --out FILE writes another")
-    path.parent.mkdir(parents=True, exist_ok=True)
-    path.write_text(model_card(data, chosen, row, license_ or None), "utf-8")
+    write_output(path, model_card(data, chosen, row, license_ or None))
     echo(f"wrote {path}")
     if push:
         echo(f"uploaded to {upload(folder, push, private=not public, kind='model', card=out)}")

@@ -23,6 +23,7 @@ from refinery.data.dataset_card import FIELDS, MARK, About, card, dataset_info, 
 from refinery.data.pairs import rejected
 from refinery.data.parquet import read_parquet
 from refinery.errors import UserError, check_known, one_line
+from refinery.outputs import RECORDS, refuse_foreign, remove_output, replacing, write_output
 from refinery.records import SOURCE, UNFINISHED, WITHHELD, Example, Outcome, as_json
 from refinery.store.history import funnel
 from refinery.store.outcomes import counted_as
@@ -135,16 +136,17 @@ def export(
     pairs: bool = False,
     columns: Sequence[str] = (),
     left_out: dict[str, str] | None = None,
+    force: bool = False,
 ) -> dict[str, int]:
     """Write the rows of these splits and return the count per split. Dropped rows are skipped. `pairs`: write each row
     as a preference pair (refinery/data/pairs.py). `columns`: write only these. `left_out` gets the id of each row that
     is cut off, with the reason.
 
-    `to` is a file (jsonl, parquet: the rows of all splits, in order) or a folder (hf: one file per split). Existing
-    content is replaced once everything is written. Raises UserError if writing fails, if `to` is a source file or a
-    folder with other content, or if there are no rows.
+    `to` is a file (jsonl, parquet: the rows of all splits, in order) or a folder (hf: one file per split). An earlier
+    export is replaced once everything is written (refinery/outputs.py); with `force`, any file. Raises UserError if
+    writing fails, if `to` is a source file or holds something else, or if there are no rows.
     """
-    check_target(to, kind, info)
+    check_target(to, kind, info, force=force)
     wanted, types = list(splits), select_columns(columns, pairs=pairs)
     left = Counter[str]()
     rows = _written(outcomes, wanted, left, {} if left_out is None else left_out)
@@ -158,13 +160,14 @@ def export(
                 if left[CUT_OFF] and not pairs:
                     what += f": {left[CUT_OFF]:,} answers are cut off at the token limit; raise `max_tokens`"
                 raise UserError(f"export: step {info.step} has no {what}")
-            if kind == "jsonl":
-                (Path(folder) / "all.jsonl").replace(to)
-            elif kind == "parquet":
-                sql.write_parquet(Path(folder) / "all.jsonl", Path(folder) / "all.parquet", types)
-                (Path(folder) / "all.parquet").replace(to)
-            else:
-                _write_folder(Path(folder), to, counts, info, types)
+            if kind == "hf":
+                _write_folder(Path(folder), to, counts, info, types, force=force)
+                return counts
+            with replacing(to, force=force) as new:
+                if kind == "jsonl":
+                    (Path(folder) / "all.jsonl").replace(new)
+                else:
+                    sql.write_parquet(Path(folder) / "all.jsonl", new, types)
     except OSError as error:
         raise UserError(f"export: cannot write {to} ({error.strerror or error})") from None
     return counts
@@ -201,7 +204,7 @@ def holds(file: Path, kind: Literal["jsonl", "parquet"]) -> str:
     return str(first.get("refinery_fingerprint", "")) if isinstance(first, dict) else ""
 
 
-def check_target(to: Path, kind: Format, info: About) -> None:
+def check_target(to: Path, kind: Format, info: About, *, force: bool = False) -> None:
     """Raise UserError if the rows must not be written to `to`."""
     if re.match(r"(s3|gs):/", str(to)):
         raise UserError("export: writes to a disk; `output: s3://BUCKET/PATH` in the spec sends the rows to a bucket")
@@ -212,6 +215,8 @@ def check_target(to: Path, kind: Format, info: About) -> None:
             raise UserError(f"export: {to} is what the rows were read from; write them elsewhere")
     if kind != "hf" and to.is_dir():
         raise UserError(f"export: {to} is a folder; name a file, or take format hf")
+    if kind != "hf" and not force and not holds(to, kind):
+        refuse_foreign(to, "move it away, name another file, or replace it with `refinery export --force`")
     if kind == "hf" and to.exists():
         own = to.is_dir() and (not any(to.iterdir()) or MARK in _text(to / "README.md"))
         if not own:
@@ -249,23 +254,25 @@ def _write_jsonl(
     return {split: counts[split] for split in SPLITS if split in counts}
 
 
-def _write_folder(rows: Path, to: Path, counts: Mapping[str, int], info: About, columns: Mapping[str, str]) -> None:
+def _write_folder(
+    rows: Path, to: Path, counts: Mapping[str, int], info: About, columns: Mapping[str, str], *, force: bool
+) -> None:
     """Write data/{split}.parquet, the card, and LLaMA-Factory's dataset_info.json (only for `messages`: it reads
     pairs in another format)."""
-    (to / "data").mkdir(parents=True, exist_ok=True)
+    outside = to.absolute().parent
     for split in SPLITS:
         target = to / "data" / f"{split}.parquet"
         if split in counts:
-            sql.write_parquet(rows / f"{split}.jsonl", rows / f"{split}.parquet", columns)
-            (rows / f"{split}.parquet").replace(target)
+            with replacing(target, force=force, keep_in=outside) as new:
+                sql.write_parquet(rows / f"{split}.jsonl", new, columns)
         else:
-            target.unlink(missing_ok=True)
-    if "messages" not in columns:
-        (to / "dataset_info.json").unlink(missing_ok=True)
+            remove_output(target, keep_in=outside)
+    if "messages" in columns:
+        text = json.dumps(dataset_info(info.name, counts), indent=2, ensure_ascii=False) + "\n"
+        write_output(to / "dataset_info.json", text, force=force, keep_in=outside)
     else:
-        info_json = dataset_info(info.name, counts)
-        (to / "dataset_info.json").write_text(json.dumps(info_json, indent=2, ensure_ascii=False) + "\n", "utf-8")
-    (to / "README.md").write_text(card(info, counts, columns, to), "utf-8")
+        remove_output(to / "dataset_info.json", keep_in=outside)
+    write_output(to / "README.md", card(info, counts, columns, to), force=force, keep_in=outside)
 
 
 def push(folder: Path, repo: str, *, private: bool, kind: str = "dataset", card: Path | None = None) -> str:
@@ -282,7 +289,8 @@ def push(folder: Path, repo: str, *, private: bool, kind: str = "dataset", card:
             cure = "ask for a public upload (--public), or name another repository"
             raise UserError(f"{address.repo_id} exists and is public, so nothing was uploaded; {cure}")
         target: dict[str, Any] = {"repo_id": address.repo_id, "repo_type": kind, "commit_message": "Upload by Refinery"}
-        api.upload_folder(folder_path=folder, ignore_patterns=["README.md"] if card else None, **target)
+        ignored = [f"*{RECORDS}/*", *(["README.md"] if card else [])]
+        api.upload_folder(folder_path=folder, ignore_patterns=ignored, **target)
         if card:
             api.upload_file(path_or_fileobj=card, path_in_repo="README.md", **target)
     except (HfHubHTTPError, HFValidationError, OSError) as error:

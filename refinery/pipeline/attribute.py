@@ -30,6 +30,7 @@ from refinery.models.local.devices import (
     release_memory,
     using_device,
 )
+from refinery.outputs import replacing
 from refinery.pipeline.compare import Place
 from refinery.pipeline.context import RunContext
 from refinery.pipeline.progress import Progress
@@ -95,8 +96,7 @@ class Attribution:
 
     def write(self, path: Path) -> None:
         """Write JSON Lines that a spec can read as its source, with the columns row, cost, gain and loss."""
-        path.parent.mkdir(parents=True, exist_ok=True)
-        with path.open("w", encoding="utf-8") as file:
+        with replacing(path) as new, new.open("w", encoding="utf-8") as file:
             for row in self.rows:
                 said = [*row.example.prompt, {"role": "assistant", "content": row.example.response}]
                 scores = {"row": row.example.id, "cost": row.cost, "gain": row.gain, "loss": row.loss}

@@ -8,6 +8,7 @@ from pathlib import Path
 from typing import Any
 
 from refinery.errors import UserError, check_known
+from refinery.outputs import replacing
 from refinery.pipeline.context import RunContext
 from refinery.pipeline.diagnose import diagnose_steps
 from refinery.pipeline.progress import Progress
@@ -19,7 +20,7 @@ from reports.data import ReportData, benchmarks
 from reports.formats.tables import guarded
 from reports.gather.models import read_choice
 from reports.gather.rows import gather
-from reports.report import FORMATS, uncompared, write, write_several
+from reports.report import FORMATS, refuse_foreign_files, uncompared, write, write_several
 
 SHORT = {"md": "markdown", "tex": "latex"}
 MATRIX = "matrix.csv"
@@ -59,6 +60,8 @@ def report(
     given: Sequence[Any] = specs if isinstance(specs, Sequence) and not isinstance(specs, str) else [specs]
     several = [spec_of(Path(each)) if isinstance(each, str | Path) else resolve_spec(each) for each in given]
     kinds = known_formats(formats)
+    if out:
+        refuse_foreign_files(Path(out), kinds)
     found, missing = gathered(several, measuring)
     folder = several[0].store_path.parent
     if len(several) > 1:
@@ -139,7 +142,7 @@ def cell_scores(spec: Spec, store: Store) -> list[Row]:
 def _write_scores(path: Path, spec: Spec, rows: Sequence[Row]) -> None:
     """Write the scores as CSV, with a column for each key of the matrix."""
     columns = ("method", "seed", "benchmark", "metric", "value", "low", "high", "n", "checkpoint")
-    with path.open("w", newline="", encoding="utf-8") as file:
+    with replacing(path) as new, new.open("w", newline="", encoding="utf-8") as file:
         writer = csv.writer(file)
         writer.writerow([*spec.matrix, *columns])
         for row in rows:

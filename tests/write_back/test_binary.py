@@ -111,16 +111,6 @@ def test_files_of_other_programs_keep_their_types_or_name_them() -> None:
     assert duckdb.sql("SELECT until FROM 'b.parquet'").fetchall() == [(never,)]
 
 
-def test_the_released_copy_of_a_parquet_file() -> None:
-    from refinery.data import parquet
-
-    pq.write_table(pa.Table.from_pylist(PAIRS[:1]), "a.parquet")
-    Path("new").write_text('{"answer": "Yes.", "note": "new"}\n')
-    with pytest.deprecated_call():
-        parquet.replace_columns(Path("a.parquet"), Path("new"), ["answer", "note"], Path("b.parquet"))
-    assert pq.read_table("b.parquet").to_pylist() == [PAIRS[0] | {"answer": "Yes.", "note": "new"}]
-
-
 # ---- workbooks
 
 

@@ -26,6 +26,7 @@ from refinery.errors import UserError, check_known
 from refinery.models import event_loop
 from refinery.models.services import Services
 from refinery.ops._context import Context
+from refinery.outputs import refuse_foreign, write_output
 from refinery.pipeline.diagnose import Diagnosis
 from refinery.records import format_conversation
 from refinery.store.journal import Journal
@@ -63,7 +64,8 @@ def label(
     if read:
         return _read(work.store, sheet, read, rater)
     if to:
-        to.write_text(page(sheet, asked, {}), "utf-8")
+        refuse_foreign(to, "move it away, or name another file with --to")
+        write_output(to, page(sheet, asked, {}))
         echo(f"wrote {to}: judge there, download answers.json, then run the same command with --read answers.json")
         return None
     server = Server(work.store, sheet, asked, rater, port)

@@ -43,6 +43,7 @@ def export(
     license: str = "",
     point: str = "",
     overrides: Sequence[str] = (),
+    force: bool = False,
 ) -> Exported:
     """Write the rows of a run's finished step to a .jsonl or .parquet file, or to a Hugging Face dataset folder. The
     options are those of `refinery export`. Answers that the token limit cut off are left out, and counted."""
@@ -64,7 +65,7 @@ def export(
         rows = (outcome for _, outcome in store.stream(row["fingerprint"]))
     info = replace(info, license=license or None)
     names = columns.replace(",", " ").split() if isinstance(columns, str) else columns
-    counts = exporting.export(rows, to, kind, info, splits, pairs=pairs, columns=names, left_out=left_out)
+    counts = exporting.export(rows, to, kind, info, splits, pairs=pairs, columns=names, left_out=left_out, force=force)
     ops, notes = {each.op for each in spec.graph.values()} if spec else set(), []
     from_plugins = any(plugin.name in ops for plugin in find_plugins(OPS))
     if from_plugins and not (names or pairs):  # what our own steps mask is removed from these columns too

@@ -5,6 +5,7 @@ from pathlib import Path
 from refinery.data import files
 from refinery.data.formats.write_back import choose_suffix, place_files, without_packing
 from refinery.errors import UserError
+from refinery.outputs import refuse_foreign
 from refinery.recipe.columns.head import find_layout
 from refinery.recipe.options import RowOptions
 from refinery.recipe.refine.spec import name_spec
@@ -27,8 +28,9 @@ def choose_target(rows: str, to: Path | str | None, *, whole: bool) -> tuple[Pat
         _check_folder(path, target)
     else:
         _check_file(target, without_packing(Path(f"rows{suffix}")).suffix)
-    if not to and target.exists() and not name_spec(rows).exists():
-        raise UserError(f"{target} exists, and no spec here has written it; move it away, or name a file with --to")
+    if to or not name_spec(rows).exists():  # else the same command wrote it, and at worst it is set aside
+        for place in places:
+            refuse_foreign(place, "move it away, or name another with --to")
     return target, whole
 
 

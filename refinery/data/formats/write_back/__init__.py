@@ -32,6 +32,7 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Any, Literal
 
+from refinery import outputs
 from refinery.data import Raw, files
 from refinery.data.content import Content, look, open_zstd, unchanged
 from refinery.data.formats.write_back import delimited, json_files, texts, workbook
@@ -120,7 +121,7 @@ def write_back(source: SourceSpec, answers: Iterable[str | None], to: Path, *, w
         places = {path: to} if path.is_file() else place_files(sources, to)
         notes = []
         for file, place in places.items():
-            with replacing(place) as new, unchanged([file]):
+            with replacing(place, keep_in=to.absolute().parent) as new, unchanged([file]):
                 notes += _write_file(look(file), editor, new, whole=whole)
         fate = "stay as they were"
     else:
@@ -159,16 +160,17 @@ def _write_parquet(content: Content, editor: Editor, to: Path) -> list[str]:
 
 
 @contextmanager
-def replacing(to: Path) -> Iterator[Path]:
-    """Yield a path to write, which then takes the place of `to`."""
+def replacing(to: Path, keep_in: Path | None = None) -> Iterator[Path]:
+    """As `outputs.replacing`; what is written is then compressed if the name says so."""
     try:
-        to.parent.mkdir(parents=True, exist_ok=True)
-        with TemporaryDirectory(dir=to.parent, prefix=".refined-") as folder:
-            yield (new := Path(folder, "rows"))
+        with outputs.replacing(to, keep_in=keep_in) as new:
+            plain_file = new.with_name(f"{new.name}.plain")
+            yield plain_file
             if pack := _choose_packer(to):
-                with new.open("rb") as unpacked, pack(new := Path(folder, to.name), "wb") as packed:
+                with plain_file.open("rb") as unpacked, pack(new, "wb") as packed:
                     shutil.copyfileobj(unpacked, packed)
-            new.replace(to)
+            else:
+                plain_file.replace(new)
     except OSError as error:
         raise UserError(f"{to}: cannot be written ({error.strerror or error}); name another with --to") from None
 
