@@ -4,6 +4,7 @@ The file name matters only if the content is ambiguous. `read_path(path)` yields
 column to value, and `Raw.place` is the row's location. Unreadable rows are yielded too.
 """
 
+import filecmp
 import json
 import os
 import re
@@ -159,6 +160,9 @@ def unreadable(path: Path, spec: Path | None = None, layout: Layout = "auto") ->
     A clone's sample of public data is drawn here, on its first use; raises UserError if that fails.
     """
     draw_if_missing(path)
+    if spec and (namesake := find_namesake(path, spec, layout)):
+        cure = "run from the folder that you mean, or give the whole path"
+        return f"{path} could be {path.absolute()}, in the current folder, or {namesake}, near the spec; {cure}"
     if layout == "passages":
         return _lacks_documents(path, spec)
     message = absent(path, spec)
@@ -168,6 +172,26 @@ def unreadable(path: Path, spec: Path | None = None, layout: Layout = "auto") ->
     except UserError as error:
         message = str(error)
     return message and message + "; `layout: passages` reads documents" * bool(spec and names_documents(path))
+
+
+def find_namesake(path: Path, spec: Path, layout: Layout = "auto") -> Path | None:
+    """Return what `path` is from the spec's folder, or from the one above it, if that has other content than from
+    the current folder. Paths start at the current folder, but whoever wrote the spec may have meant those rows."""
+    if path.expanduser().is_absolute() or not path.name or not spec.is_file():
+        return None
+    if not (here := files_of(path, layout)[0]):
+        return None
+    for folder in spec.resolve().parents[:2]:
+        if folder == Path.cwd():
+            return None
+        if there := files_of(folder / path, layout)[0]:
+            is_same = len(here) == len(there) and all(map(_has_same_content, here, there, strict=True))
+            return None if is_same else folder / path
+    return None
+
+
+def _has_same_content(one: Path, other: Path) -> bool:
+    return one.samefile(other) or filecmp.cmp(one, other, shallow=False)
 
 
 def absent(path: Path, spec: Path | None = None) -> str | None:
