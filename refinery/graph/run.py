@@ -13,6 +13,7 @@ from contextlib import ExitStack, asynccontextmanager, contextmanager
 
 from refinery.graph.cluster.limits import check_tables
 from refinery.graph.load_sources import Arrivals, arriving
+from refinery.graph.privacy import restrict_store
 from refinery.graph.results import Callback, StepProgress, StepResult
 from refinery.graph.rows import Cluster
 from refinery.graph.run_step import Runner
@@ -99,6 +100,7 @@ def run_graph(
 
     with ExitStack() as stack:
         if run_id is None:
+            restrict_store(store, spec)
             stack.enter_context(store.run_lock())
             run_id = stack.enter_context(_own_run(spec, store))
         stack.enter_context(_few_collections())

@@ -14,6 +14,7 @@ from refinery.errors import UserError, check_known, together
 from refinery.graph import output
 from refinery.graph.cluster import connected
 from refinery.graph.points import record_points
+from refinery.graph.privacy import restrict_store
 from refinery.graph.row_totals import fates
 from refinery.graph.run import StepResult
 from refinery.graph.steps import Resolved
@@ -74,6 +75,7 @@ def run(
             train(spec, RunContext(store, "", Progress(lambda line: None)))
         return store
     store, progress = Store(spec.store_path), progress or Progress()
+    restrict_store(store, spec)
     with store.run_lock(), all_libraries(spec), using_device(spec.device), _keeping_datasets(spec):
         run_id = record_run(store, spec)
         current = RunContext(store, run_id, progress, processes=processes)

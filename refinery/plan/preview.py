@@ -13,6 +13,7 @@ from typing import Any
 import numpy as np
 
 from refinery.errors import UserError
+from refinery.graph.privacy import restrict_store
 from refinery.graph.run import StepProgress, StepResult, run_graph
 from refinery.ops._table import share_order
 from refinery.plan.libraries import all_libraries
@@ -121,7 +122,8 @@ def preview(spec: Spec, choice: Choice, progress: Callable[[StepProgress], None]
     if not spec.graph:
         raise UserError("the spec has no graph: there is nothing to look at before training")
     real = Store(spec.store_path)
-    with all_libraries(spec), tempfile.TemporaryDirectory(prefix="refinery-preview-") as folder:
+    restrict_store(real, spec)
+    with real.privately(), all_libraries(spec), tempfile.TemporaryDirectory(prefix="refinery-preview-") as folder:
         store = _Sampled(Path(folder) / "preview.duckdb", real, choice)
         change = {"store": str(store.path), "graph": _few(spec, choice.n), "limits": LimitsSpec(failed=1)}
         elsewhere = spec.model_copy(update=change)

@@ -1,8 +1,10 @@
 """The store: one DuckDB file that holds everything a project made, with typed reads and writes."""
 
+import os
+import stat
 import uuid
 from collections.abc import Iterator, Mapping, Sequence
-from contextlib import AbstractContextManager, contextmanager
+from contextlib import contextmanager
 from dataclasses import asdict, fields
 from functools import cached_property
 from pathlib import Path
@@ -33,9 +35,25 @@ class Store(StoredRows, StoredAnswers):
     handle the graph's rows and the models' answers. refinery/store/database.py describes how the file is shared and
     which errors are raised."""
 
-    def run_lock(self) -> AbstractContextManager[None]:
-        """Return the lock for running or training on this store. A second taker gets a UserError naming the first."""
-        return exclusive(self.path.with_name(self.path.name + ".lock"), f"the store {self.path.name}")
+    @contextmanager
+    def run_lock(self) -> Iterator[None]:
+        """Hold the lock for running or training on this store. A second taker gets a UserError naming the first."""
+        with exclusive(self.path.with_name(self.path.name + ".lock"), f"the store {self.path.name}"), self.privately():
+            yield
+
+    @contextmanager
+    def privately(self) -> Iterator[None]:
+        """Close the files that are made during the block to whoever cannot read the store. DuckDB's log and the
+        libraries' files take no mode but from the umask."""
+        mode, umask = self.path.stat().st_mode, os.umask(0o077)
+        closed = 0 if mode & stat.S_IROTH else stat.S_IRWXO
+        if not mode & stat.S_IRGRP:
+            closed |= stat.S_IRWXG
+        os.umask(umask | closed)
+        try:
+            yield
+        finally:
+            os.umask(umask)
 
     @cached_property
     def beside(self) -> "Beside":
