@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, field
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass, field, replace
 from functools import cached_property
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
@@ -15,7 +15,7 @@ from refinery.diagnostics._gates import Swept, beside_thresholds
 from refinery.lab import MODELS
 from refinery.records import Score
 from refinery.spec.spec import Spec, asked, order
-from refinery.store.history import RowShown, sample_rows
+from refinery.store.history import RowShown, list_dropped, sample_rows
 from refinery.store.store import Row, Store
 from reports.blocks import Explorer
 
@@ -152,18 +152,37 @@ class ReportData:
     """Items that methods lost or gained."""
     rewriters: dict[str, tuple[Row, dict[str, dict[int, float]]]] = field(default_factory=dict)
     """Maps a rewriter's name to the checkpoint that steps use, and its metrics by name and optimizer step."""
+    removing: list[str] = field(default_factory=list)
+    """The steps that masked or cut text. With any, a report quotes only the rows that have passed them all: no earlier
+    text, no held-out row, and not the spec, whose queries may name what they mask."""
 
     @cached_property
     def rows(self) -> list[RowShown]:
-        """Sample rows for each outcome, loaded on first use."""
+        """Sample rows for each outcome, loaded on first use. A row that a step dropped comes without its texts."""
         lineage = behind(self.spec, self.final.name) if self.final else []
         steps = [{**step.row, "name": step.name} for step in self.steps if step.name in lineage]
-        return sample_rows(self.store, steps) if steps else []
+        if not steps or not {*self.removing} <= {*lineage, *self.spec.all_sources}:
+            return []
+        if self.removing:
+            rows = [replace(row, answer="", rejected="", scores={}) for row in sample_rows(self.store, steps[-1:])]
+        else:
+            rows = sample_rows(self.store, steps)
+        dropped = self._list_dropped(row.id for row in rows)
+        return [RowShown(row.id, "", "", "", "", row.what, {}) if row.id in dropped else row for row in rows]
 
     @cached_property
     def sweeps(self) -> list[Swept]:
-        """The thresholds and the rows nearest to them, loaded on first use."""
-        return beside_thresholds(self.store, self.spec, [step.row for step in self.steps])
+        """The thresholds and the rows nearest to them that may be quoted, loaded on first use."""
+        sweeps = []
+        for swept in beside_thresholds(self.store, self.spec, [step.row for step in self.steps]):
+            ids = {row["id"] for row in (*swept.below, *swept.above)}
+            quoted = set() if self.removing else ids - self._list_dropped(ids)
+            below, above = ([row for row in side if row["id"] in quoted] for side in (swept.below, swept.above))
+            sweeps.append(Swept(swept.gate, below, above))
+        return sweeps
+
+    def _list_dropped(self, ids: Iterable[str]) -> set[str]:
+        return list_dropped(self.store, [step.row for step in self.steps], ids)
 
     @cached_property
     def scores(self) -> Mapping[tuple[str, str], Sequence[Score]]:
@@ -226,6 +245,11 @@ def benchmarks(spec: Spec) -> dict[str, str]:
     """Each benchmark that the spec evaluates, and whether it is a domain or a general one."""
     asked = spec.evaluate
     return dict.fromkeys(asked.domain, "domain") | dict.fromkeys(asked.general, "general") if asked else {}
+
+
+def list_quotable(panels: Sequence[Panel], removing: Sequence[str]) -> list[Panel]:
+    """Return the benchmarks whose items may be shown. No step masks the held-out rows that test the domain."""
+    return [panel for panel in panels if panel.kind == "general" or not removing]
 
 
 def origin(spec: Spec) -> str:

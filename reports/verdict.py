@@ -12,7 +12,7 @@ from evals.skills import EVERYDAY
 from refinery.records import Score
 from reports import numbers, sentences
 from reports.blocks import Block, Paragraph, clean, shorten
-from reports.data import VALIDATION, ReportData, is_primary
+from reports.data import VALIDATION, ReportData, is_primary, list_quotable
 from reports.formats import terminal
 from reports.gather.items import Example, pick_before_and_after
 from reports.gather.models import read_choice
@@ -101,7 +101,8 @@ def _close(data: ReportData, comparison: Comparison, method: str, folder: Path |
     control = verdicts.get(comparison.baseline) if method != comparison.baseline else None
     arms = [BASE, *([control.model] if control else []), method]
     runs = {arm: data.arms[arm] for arm in arms}
-    examples = pick_before_and_after(data.store, data.panels, runs, _list_lost(control), _list_lost(verdict))
+    panels = list_quotable(data.panels, data.removing)
+    examples = pick_before_and_after(data.store, panels, runs, _list_lost(control), _list_lost(verdict))
     findings = [_describe_domain(data, verdict, control, arms), sentences.describe_skills(verdict)]
     findings += filter(None, [sentences.describe_control(control)])
     return Closing(

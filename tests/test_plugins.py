@@ -172,13 +172,22 @@ def test_an_error_in_a_plugin_is_one_line_with_its_place(wrong: str, hint: str) 
     assert done.code == 2 and f"count_words.py:{line}: " in done.err.splitlines()[-1] and hint in done.err
 
 
-def test_a_column_that_a_plugin_reads_is_used_and_an_export_says_what_it_keeps() -> None:
+def test_a_column_that_a_plugin_reads_is_used() -> None:
     Path("rows.jsonl").write_text('{"question": "Why?", "answer": "So.", "team": "a", "page": 1}\n')
     Path("count_words.py").write_text(OPERATION.replace("example.question", 'example.meta["team"]'))
     assert "nothing uses the columns page (" in call(*REFINE, "--plugin", "count_words.py").err
-    export = ("export", "spec.yaml", "counted", "--plugin", "count_words.py", "--to")
-    assert "keep the original text" in call(*export, "all.jsonl").err
-    assert not call(*export, "chats.jsonl", "--columns", "messages").err
+
+
+def test_what_a_plugin_masks_is_in_no_export_or_report() -> None:
+    Path("rows.jsonl").write_text('{"question": "Who?", "answer": "Ask Ottilie.", "note": "Ottilie", "page": 1}\n')
+    masking = OPERATION.replace("example, example.response,", "example, 'Ask [name].',").replace('"kept"', '"changed"')
+    Path("count_words.py").write_text(masking)
+    plugin = ("--plugin", "count_words.py")
+    assert call(*REFINE, *plugin).code == 0
+    assert "are left out" in call("export", "spec.yaml", "counted", *plugin, "--to", "all.jsonl").err
+    assert call("report", "spec.yaml", *plugin).code == 0
+    for text in map(Path.read_text, (Path("all.jsonl"), Path("runs/spec/report.md"))):
+        assert "name" in text and "Ottilie" not in text
 
 
 def test_an_operation_that_changes_text_despite_keeps_text_is_noted() -> None:

@@ -62,6 +62,8 @@ class About:
     """The quoted texts of queries and of templates that mask. The card hides them: they may be what was masked."""
     masked_columns: frozenset[str] = frozenset()
     """The columns that such templates read, normalized by `same`."""
+    hides_originals: bool = False
+    """Whether the reference, the candidates and the columns of text are left out, since they hold removed text."""
     overrides: tuple[str, ...] = ()
     """Those of the run that made the step."""
 

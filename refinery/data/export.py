@@ -27,6 +27,7 @@ from refinery.outputs import RECORDS, refuse_foreign, remove_output, replacing, 
 from refinery.records import SOURCE, UNFINISHED, WITHHELD, Example, Outcome, as_json
 from refinery.store.history import funnel
 from refinery.store.outcomes import counted_as
+from refinery.store.removals import leaves_removed_text, list_masking_templates
 from refinery.store.store import Row, Store
 from refinery.templates import same, variables
 from refinery.versions import needed_by
@@ -61,25 +62,22 @@ def about(store: Store, fingerprint: str, called: Mapping[str, str] = MappingPro
     run = next((run for run in store.runs() if run["id"] == own["run_id"]), None)
     title = f"{run['name']}-{own['name']}" if run else own["name"]
     queries = [(row["params"].get("sql") or row["params"]).get("query") for row in rows if row["op"] in (SOURCE, "sql")]
-    masking = [text for part in sources.values() for text in _masking_templates(part)]
+    masking = [text for part in sources.values() for text in list_masking_templates(part)]
     literals = sorted({text for code in (*filter(None, queries), *masking) for text in LITERAL.findall(code)})
     info = About(title, own["name"], fingerprint, funnel(store, rows), sources, run["spec"] if run else "")
     info = replace(info, overrides=tuple(run["overrides"] if run else ()))
     masked = frozenset(same(name) for text in masking for name in variables(text))
-    return replace(info, literals=tuple(literals), masked_columns=masked)
-
-
-def _masking_templates(source: Row) -> list[str]:
-    """Return the templates of a source that replace parts of its columns."""
-    return [
-        text for key in ("prompt", "answer", "system") if re.search(r"\breplace\s*\(", text := source.get(key) or "")
-    ]
+    hides_originals = any(leaves_removed_text(store, row) for row in rows)
+    return replace(info, literals=tuple(literals), masked_columns=masked, hides_originals=hides_originals)
 
 
 def _exported_columns(example: Example, info: About) -> dict[str, Any]:
     """Return a row's own columns, without those that hold text which a query or a template took out. WITHHELD names
     them."""
     withheld = set(example.meta.get(WITHHELD) or ())
+    if info.hides_originals:
+        withheld.update(name for name, value in example.meta.items() if isinstance(value, str | list | dict))
+        withheld.discard(WITHHELD)
     if info.masked_columns:
         texts = f"{example.conversation}\n{example.answer}"
         masked = (name for name in example.meta if same(name) in info.masked_columns)
@@ -118,8 +116,8 @@ def record(outcome: Outcome, info: About, *, pairs: bool = False) -> dict[str, A
         "refinery_action": action,
         "refinery_reason": reason,
         "refinery_fell_back": example.fell_back,
-        "refinery_answer": example.answer,
-        "refinery_candidates": list(example.candidates),
+        "refinery_answer": "" if info.hides_originals else example.answer,
+        "refinery_candidates": [] if info.hides_originals else list(example.candidates),
         "refinery_parents": list(example.parents),
         "refinery_scores": as_json(outcome.scores),
         "refinery_columns": as_json(_exported_columns(example, info)),

@@ -317,3 +317,10 @@ def _row_shown(store: Store, steps: Sequence[Row], example_id: str, what: str) -
     rejected = next((text for text in reversed(given_up) if text and text != answer), "")
     scores = {each.step: each.scores for each in seen if each.scores}
     return RowShown(example_id, known.question or "", answer, rejected, seen[-1].response or "", what, scores)
+
+
+def list_dropped(store: Store, steps: Sequence[Row], ids: Iterable[str]) -> set[str]:
+    """Return those of the ids that one of the steps dropped."""
+    sql = """SELECT example_id FROM outcomes WHERE action = 'dropped' AND list_contains(?::VARCHAR[], step)
+             AND list_contains(?::VARCHAR[], example_id)"""
+    return {row["example_id"] for row in store.query(sql, [[step["fingerprint"] for step in steps], list(ids)])}

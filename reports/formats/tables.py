@@ -110,7 +110,6 @@ def json_of(title: str, facts: Sequence[str], blocks: Sequence[Block], reports: 
                 "run": data.runs[0]["id"] if data.runs else None,
                 "spec_digest": data.runs[0]["spec_digest"] if data.runs else None,
                 "versions": data.runs[0]["versions"] if data.runs else {},
-                "overrides": data.runs[0]["overrides"] if data.runs else [],
                 "auto": data.auto_values,
                 "baseline": data.comparison.baseline if data.comparison else None,
                 "margin": data.comparison.margin if data.comparison else None,

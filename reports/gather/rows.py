@@ -8,8 +8,9 @@ from refinery.models.weights import named_base
 from refinery.records import SOURCE
 from refinery.spec.spec import Spec
 from refinery.store.history import funnel
+from refinery.store.removals import removes_text
 from refinery.store.store import Row, Store
-from reports.data import RAW, Compared, Gate, ReportData, Step, behind
+from reports.data import RAW, Compared, Gate, ReportData, Step, behind, list_quotable
 from reports.gather import models as trained
 from reports.gather.items import explorer, forgotten
 
@@ -24,6 +25,7 @@ def gather(store: Store, spec: Spec) -> ReportData:
     base, checkpoints = trained.checkpoints(store, spec, notes)
     notes += _other_bases(spec, checkpoints)
     panels, comparison = trained.comparison(store, spec, base, checkpoints, notes)
+    removing = [step.name for step in steps if _reads_own_rows(spec, step) and removes_text(store, step.row)]
     return ReportData(
         spec=spec,
         store=store,
@@ -31,7 +33,7 @@ def gather(store: Store, spec: Spec) -> ReportData:
         steps=steps,
         final=final,
         gates=[gate for step in steps if (gate := _gate(store, step)) is not None],
-        compared=_compared(store, steps),
+        compared=_compared(store, steps, with_words=not removing),
         base=base,
         checkpoints=checkpoints,
         metrics=trained.metrics(store, [row["fingerprint"] for rows in checkpoints.values() for row in rows]),
@@ -42,8 +44,9 @@ def gather(store: Store, spec: Spec) -> ReportData:
         requests=store.query(_REQUESTS),
         notes=notes,
         stages=trained.stages(store, spec, base),
-        explorer=explorer(store, panels, base, checkpoints),
+        explorer=explorer(store, list_quotable(panels, removing), base, checkpoints),
         rewriters=trained.rewriters(store, spec, {step.name: step.fingerprint for step in steps}),
+        removing=removing,
     )
 
 
@@ -75,6 +78,12 @@ def _steps(store: Store, spec: Spec, notes: list[str]) -> list[Step]:
     return found
 
 
+def _reads_own_rows(spec: Spec, step: Step) -> bool:
+    """Whether a step's rows come from the user's, and not only from the shipped prompts."""
+    names = {step.name, *(name for each in behind(spec, step.name) for name in spec.graph[each].upstream)}
+    return any(name in names and not source.shipped for name, source in spec.all_sources.items())
+
+
 def _final(spec: Spec, steps: Sequence[Step]) -> Step | None:
     by_name = {step.name: step for step in steps}
     if spec.train and spec.train.data in spec.graph:
@@ -100,11 +109,14 @@ def _gate(store: Store, step: Step) -> Gate | None:
     )
 
 
-def _compared(store: Store, steps: Sequence[Step]) -> list[Compared]:
+def _compared(store: Store, steps: Sequence[Step], *, with_words: bool) -> list[Compared]:
+    """`with_words`: keep the phrases that some measures quote from the rows."""
     names = {"": RAW} | {step.fingerprint: step.name for step in steps}
     found: dict[tuple[str, str], list[Row]] = {(step.fingerprint, other): [] for step in steps for other in names}
     sql = "SELECT * FROM diagnostics WHERE list_contains(?::VARCHAR[], step) ORDER BY family, name"
     for row in store.query(sql, [list(names)]):
+        if not with_words:
+            row["detail"] = {key: value for key, value in row["detail"].items() if key not in ("top", "words")}
         found.get((row["step"], row["against"]), []).append(row)
     return [Compared(names[against], names[step], rows) for (step, against), rows in found.items() if rows]
 

@@ -19,7 +19,10 @@ def render(data: ReportData) -> list[Block]:
         for row in rows:
             if known := costs.summary(data.store, row["fingerprint"]):
                 found = costs.costliest(data.store, row["fingerprint"], LISTED)
-                blocks += [Heading(f"{name}, seed {row['seed']}", 3), *_training(known, found, _proof(data, row))]
+                lead, *quoted = _training(known, found, _proof(data, row))
+                blocks += [Heading(f"{name}, seed {row['seed']}", 3), lead]
+                if not data.removing:
+                    blocks += quoted
     return [Heading("Most harmful rows"), *blocks] if blocks else []
 
 

@@ -13,6 +13,9 @@ def render(data: ReportData) -> list[Block]:
     if data.spec.source is None and not data.items:
         return []
     blocks: list[Block] = [Heading("Examples")]
+    if data.removing:
+        text = f"Text was removed by {', '.join(data.removing)}, so this report quotes no row as it was before, and no "
+        blocks.append(Paragraph(f"{text}held-out row. `refinery view` has them all.", "note"))
     if not data.rows and not data.items:
         return [*blocks, Paragraph("There are no refined rows to show.")]
     blocks.append(Paragraph("These are picked by a hash of their ids, not by hand.", "note"))
@@ -22,9 +25,12 @@ def render(data: ReportData) -> list[Block]:
 
 
 def _row(row: RowShown) -> list[Block]:
-    texts = {"Question": row.question, "Reference": row.answer}
-    texts |= {label: text for label, text in (("Refused", row.rejected), ("Response", row.response)) if text}
-    blocks: list[Block] = [Paragraph([Mono(row.id[:12]), " ", row.what]), _side(texts)]
+    title = Paragraph([Mono(row.id[:12]), " ", row.what])
+    texts = {"Question": row.question, "Reference": row.answer, "Refused": row.rejected, "Response": row.response}
+    texts = {label: text for label, text in texts.items() if text}
+    if not texts:
+        return [title, Paragraph("A dropped row is not quoted; `refinery show --row` has it.", "note")]
+    blocks: list[Block] = [title, _side(texts)]
     if row.scores:
         text = "\n".join(f"{step}: {json.dumps(scores, ensure_ascii=False)}" for step, scores in row.scores.items())
         blocks.append(Details("The scores that decided", [Code(shorten(text)[0], "json")]))

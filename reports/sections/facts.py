@@ -23,6 +23,8 @@ def render(data: ReportData) -> list[Block]:
             blocks += _list_unanswered(choice.method, read_all_answers(data, choice.method, name))
         elif choice and name in evaluate.domain and (own.check == "key_facts" or name in ASKED):
             blocks += _list_missed(choice.method, name, read_all_answers(data, choice.method, name))
+    if data.removing:
+        blocks = [block for block in blocks if not isinstance(block, Table)]  # they quote the rows
     return [*([Heading("Facts"), *blocks] if blocks else []), *_tabulate_others(data, evaluate.other)]
 
 

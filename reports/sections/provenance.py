@@ -38,6 +38,8 @@ def _run(data: ReportData, run: Row) -> list[Block]:
         f"The store holds {numbers.counted(len(data.runs), 'run')} of this spec; cached results were reused.",
         ["Digest of the resolved spec: ", Mono(run["spec_digest"]), "."],
     ]
+    if data.removing:
+        return [Bullets(again), Paragraph(_NO_SPEC), *_versions(run)]
     blocks: list[Block] = [
         Paragraph("To repeat the last run, paste this into a shell:"),
         Code(repeat(data, run), "sh", copy=True),
@@ -55,10 +57,12 @@ def _run(data: ReportData, run: Row) -> list[Block]:
         Details("The spec, as it was run", as_run),
         Details("The spec, resolved: overrides and every default filled in", [Code(text, "yaml")]),
     ]
-    if run["versions"]:
-        rows: list[Cells] = [{"Library": name, "Version": Mono(str(each))} for name, each in run["versions"].items()]
-        blocks.append(Details("Versions", [Table.of(rows, words=["Version"])]))
-    return blocks
+    return [*blocks, *_versions(run)]
+
+
+def _versions(run: Row) -> list[Block]:
+    rows: list[Cells] = [{"Library": name, "Version": Mono(str(each))} for name, each in run["versions"].items()]
+    return [Details("Versions", [Table.of(rows, words=["Version"])])] if rows else []
 
 
 def _auto_values(data: ReportData) -> list[Block]:
@@ -96,6 +100,7 @@ def _expected(data: ReportData, run: Row) -> list[str]:
     return [" ".join(f"# expected: {each}".split()) for each in found]
 
 
+_NO_SPEC = "The spec is left out, since a step that removes text may name that text. The store has the spec."
 _OTHER_DEFAULTS = (
     "The last run was made by a release with other defaults. The resolved spec below has the present ones; the "
     "parameters of each step and of the weights are those that were used."
@@ -143,6 +148,8 @@ def _prompts(data: ReportData) -> list[Block]:
     """Parameters of each step, and each text among them verbatim."""
     blocks: list[Block] = []
     for step in data.steps:
+        if step.name in data.removing:
+            continue
         known = leaves(step.row["params"])
         texts = {key: text for key, text in known if isinstance(text, str) and ("{{" in text or "\n" in text)}
         inside: list[Block] = [_json({key: value for key, value in step.row["params"].items() if key not in texts})]

@@ -12,8 +12,6 @@ from refinery.graph.points import PointSteps, choose_point, read_points
 from refinery.graph.steps import has_params
 from refinery.ops.pairs import noting, pairs_of
 from refinery.pipeline.stored_spec import resolve_run
-from refinery.spec.additions import OPS
-from refinery.spec.plugins import find_plugins
 from refinery.spec.spec import Spec
 from refinery.store.store import Row, Store
 
@@ -66,11 +64,9 @@ def export(
     info = replace(info, license=license or None)
     names = columns.replace(",", " ").split() if isinstance(columns, str) else columns
     counts = exporting.export(rows, to, kind, info, splits, pairs=pairs, columns=names, left_out=left_out, force=force)
-    ops, notes = {each.op for each in spec.graph.values()} if spec else set(), []
-    from_plugins = any(plugin.name in ops for plugin in find_plugins(OPS))
-    if from_plugins and not (names or pairs):  # what our own steps mask is removed from these columns too
-        kept = "refinery_answer and refinery_columns keep the original text, also what your operation masked"
-        notes.append(f"{kept}; `--columns messages` leaves them out")
+    notes = []
+    if info.hides_originals and not (names or pairs):
+        notes.append("the references and the rows' columns of text are left out: they hold what your operation removed")
     return Exported(to, counts, Counter(left_out.values()), chosen.title if len(points) == 1 else "", notes)
 
 
