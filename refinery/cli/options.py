@@ -98,7 +98,7 @@ WriterModel = Annotated[
 ]
 WriterUrl = Annotated[
     str | None,
-    typer.Option("--writer-url", help="The writer's OpenAI-compatible server, up to /v1; its key is $OPENAI_API_KEY."),
+    typer.Option("--writer-url", help="Its OpenAI-compatible server, up to /v1. Key: $REFINERY_WRITER_API_KEY."),
 ]
 Purpose = Annotated[
     str | None,
@@ -127,7 +127,7 @@ JudgeModel = Annotated[
 ]
 JudgeUrl = Annotated[
     str | None,
-    typer.Option("--judge-url", help="The judge's OpenAI-compatible server, up to /v1; its key is $OPENAI_API_KEY."),
+    typer.Option("--judge-url", help="Its OpenAI-compatible server, up to /v1. Key: $REFINERY_JUDGE_API_KEY."),
 ]
 Json = Annotated[bool, typer.Option("--json", help="Print only JSON on stdout.")]
 FailIf = Annotated[

@@ -101,7 +101,7 @@ def refine(
         typer.Option(
             "--model",
             help="The writer: a hub id, a folder, the URL of an OpenAI-compatible server (up to /v1; its key is "
-            "$OPENAI_API_KEY), or its name at --model-url.",
+            "$REFINERY_MODEL_API_KEY), or its name at --model-url.",
             show_default=False,
         ),
     ],

@@ -27,6 +27,7 @@ from refinery.pipeline.context import RunContext
 from refinery.pipeline.progress import Progress, describe, seconds
 from refinery.pipeline.rewriters import train_rewriters
 from refinery.plan.doctor_devices import find_unusable_gpu
+from refinery.plan.keys import refuse_shared_key
 from refinery.plan.libraries import all_libraries
 from refinery.records import SOURCE
 from refinery.spec import catalog
@@ -68,6 +69,7 @@ def run(
         raise UserError(f"--on {on}: a cluster works on the stages refine and evaluate; {rest}")
     if count() > 1 and wanted != ["train"]:
         raise UserError("several processes train and do nothing else: refinery train; run the other stages in one")
+    refuse_shared_key(spec)
     resolve_rest(spec)
     if not first():
         store = Store(spec.store_path, read_only=True)

@@ -18,7 +18,6 @@ from typing import Any, Literal, NoReturn
 from urllib.parse import unquote, urlsplit
 
 import jinja2
-import yaml
 from jinja2.sandbox import ImmutableSandboxedEnvironment
 
 from refinery.errors import UserError
@@ -31,10 +30,10 @@ from refinery.models.refusals import VERSIONED
 from refinery.models.servers import address
 from refinery.models.settings import ModelSpec, program
 from refinery.models.weights import folder, resolve, settings_in, weight_files, without_weights
+from refinery.plan.keys import read_key_variables, refuse_shared_key
 from refinery.plan.longest_prompts import Longest, Probed
 from refinery.records import Message
 from refinery.spec.spec import Spec, asking
-from refinery.spec.yaml import read_text
 from refinery.versions import install_command
 
 Level = Literal["ok", "warn", "fail"]
@@ -58,7 +57,8 @@ class Finding:
 
 def model_findings(spec: Spec, path: Path, probed: Probed) -> Iterator[Finding]:
     """Check the models that steps use, each with its longest prompt, then the model that is trained and evaluated."""
-    keys = _keys(path)
+    refuse_shared_key(spec)
+    keys = read_key_variables(path)
     asked = asking(spec, "model")
     for method, each in spec.train.methods.items() if spec.train else ():
         teacher = getattr(getattr(each.params, "teacher", None), "model", "")
@@ -89,16 +89,6 @@ def _with_steps(findings: Iterable[Finding], steps: list[str]) -> Iterator[Findi
 
 def in_bytes(size: float) -> str:
     return f"{size / 1e9:.1f} GB" if size >= 1e9 else f"{size / 1e6:.1f} MB"
-
-
-def _keys(path: Path) -> dict[str, str]:
-    """Map each model name to the environment variable in its api_key."""
-    try:
-        written = yaml.safe_load(read_text(path))["models"]
-        found = {name: re.match(r"\$\{(\w+)", str(model.get("api_key") or "")) for name, model in written.items()}
-        return {name: match[1] for name, match in found.items() if match}
-    except UserError, yaml.YAMLError, KeyError, TypeError, AttributeError:
-        return {}
 
 
 def _servers(what: str, model: ModelSpec, variable: str | None, longest: Longest | None) -> Iterator[Finding]:

@@ -16,6 +16,7 @@ from refinery.errors import UserError
 from refinery.graph.privacy import restrict_store
 from refinery.graph.run import StepProgress, StepResult, run_graph
 from refinery.ops._table import share_order
+from refinery.plan.keys import refuse_shared_key
 from refinery.plan.libraries import all_libraries
 from refinery.records import SOURCE, Outcome
 from refinery.spec import catalog
@@ -121,6 +122,7 @@ def preview(spec: Spec, choice: Choice, progress: Callable[[StepProgress], None]
     """Run the preview. Raises UserError as a run does (except for failed rows), and if no row matches `choice`."""
     if not spec.graph:
         raise UserError("the spec has no graph: there is nothing to look at before training")
+    refuse_shared_key(spec)
     real = Store(spec.store_path)
     restrict_store(real, spec)
     with real.privately(), all_libraries(spec), tempfile.TemporaryDirectory(prefix="refinery-preview-") as folder:
