@@ -296,7 +296,7 @@ def test_rows_shown_include_every_fate_and_the_text_that_was_refused(data: Any) 
     assert gated.rejected != gated.response == gated.answer
     assert fates["refined"].response != fates["refined"].answer and not fates["refined"].rejected
     dropped = fates["dropped at agrees: disagrees"]
-    assert dropped.rejected and not dropped.response
+    assert not (dropped.question or dropped.answer or dropped.rejected or dropped.response or dropped.scores)
 
 
 def test_items_shown_were_right_before_and_wrong_after(data: Any, toy: SimpleNamespace) -> None:

@@ -86,11 +86,11 @@ def test_without_a_removal_rows_and_spec_are_quoted_but_no_dropped_row() -> None
     assert "dropped at clean" in text and "Gudrun" not in text
 
 
-@pytest.mark.parametrize("spec", ["s.yaml", "specs/s.yaml"])
+@pytest.mark.parametrize("spec", ["s.yaml", "sub/s.yaml"])
 def test_a_namesake_in_another_folder_is_refused_unless_it_is_a_copy(
     spec: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    Path("specs").mkdir()
+    Path("sub").mkdir()
     Path(spec).write_text(SPEC.replace("QUERY", "SELECT *"))
     assert call("validate", spec).code == 0
     Path("other/data").mkdir(parents=True)
