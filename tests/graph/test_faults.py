@@ -405,7 +405,7 @@ def test_a_line_that_does_not_fit_leaves_the_lines_before_and_behind_it_whole(tm
     code = """
 import resource, signal, sys
 from refinery.errors import UserError
-from refinery.journal import Journal
+from refinery.store.journal import Journal
 from refinery.records import Outcome
 from refinery.store import Store
 journal = Journal(Store(sys.argv[1]))

@@ -229,7 +229,7 @@ def test_after_a_write_that_failed_nothing_is_taken_for_new(store: Store, monkey
 
 RUN = """
 import itertools, sys, time
-from refinery.journal import Journal, _Digests
+from refinery.store.journal import Journal, _Digests
 from refinery.records import Example, Outcome
 from refinery.store import Store
 sys.path.insert(0, "tests")
