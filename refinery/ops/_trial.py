@@ -24,9 +24,9 @@ class TrialFilter(BaseModel):
 class Trial(OpParams):
     """A rewrite is usable if it passes the trial's steps."""
 
-    rows: int = Field(16, ge=1)
+    rows: int = Field(default=16, ge=1)
     """Rows to try. Their rewrites are used afterwards, so they are not paid for twice."""
-    min_usable: float = Field(0.15, gt=0, le=1)
+    min_usable: float = Field(default=0.15, gt=0, le=1)
     """Share of them that must have a usable rewrite."""
     steps: tuple[StepName, ...] | None = None
     """The filters that a rewrite must pass, in this order. Default: those that follow it, up to the first fork."""

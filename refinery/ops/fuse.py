@@ -185,7 +185,7 @@ class Params(WriterParams):
         scorer = rows.models.get(self.judge_model or self.model)
         judges = ["answer_and_likelihood" if scorer is None or scorer.scores_text else "answer_agreement"]
         verify = _choose_verify(rows) if "verify" in self.list_open_keys() else self.verify
-        check = self.check
+        check: str | None = self.check
         if "check" in self.list_open_keys():
             check = _choose_check(rows, self, is_verified=verify is not None)
         return {"judges": judges, "check": check, "verify": verify}

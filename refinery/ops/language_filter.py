@@ -121,7 +121,7 @@ def changes_language(text: str, reference: str) -> bool:
         return False
     if find_spec("py3langid") is None:
         return min(len(said), len(given)) >= TELLING_WORDS and is_english([text]) != is_english([reference])
-    params = Params(same_as="answer", min_confidence=SURE_LANGUAGE)
+    params = Params.model_validate({"same_as": "answer", "min_confidence": SURE_LANGUAGE})
     languages = {recognise(each, params)[0] for each in (text, reference)}
     return len(languages - {None}) == 2
 

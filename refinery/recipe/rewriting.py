@@ -129,8 +129,8 @@ def outline_rewriting(
     )
     if solves:
         graph = outline_solving(judge, drafting, data)
-    else:  # a FAQ has a step `reworded` of its own
-        graph = outline_rewording(rows, purpose, judge, drafting, data, wording_step="worded")
+    else:
+        graph = outline_rewording(rows, purpose, judge, drafting, data, is_trained_on=True)
     failed = Entry({"failed": 0.9}, "a row whose rewrite fails keeps its answer, so the run can go on")
     return Block(graph=Entry(graph, rewriting.reason), limits=failed)
 

@@ -56,14 +56,14 @@ class Faithfulness(OpParams):
     second_cross_encoder: EncoderName | None = None
     """One that must agree. It reads only the texts that the first passes, so a sweep below `min_entailment` counts too
     many."""
-    min_entailment: float = Field(MIN_ENTAILMENT, ge=0, le=1)
+    min_entailment: float = Field(default=MIN_ENTAILMENT, ge=0, le=1)
     """Every sentence of either text must follow from the other text with this probability."""
     judge: ModelName | None = None
     """A model that reads every row in place of entailment, calculations too. No rule on names rejects one first."""
     judge_trial: bool = False
     """Try the judge on 20 pairs whose verdict is known, and use it only if it makes at most half as many mistakes as
     the default cross-encoder. Default: true for `judge: self`, which would else pass its own mistakes."""
-    judge_max_tokens: int = Field(256, ge=1)
+    judge_max_tokens: int = Field(default=256, ge=1)
     """A reasoning model needs more, or `reasoning_tokens` in its entry under `models`."""
     unchecked: Literal["reject", "pass"] = "reject"
     """For a text that passes the rules, and that neither model can read."""

@@ -65,25 +65,30 @@ def outline_solving(judge: JudgeOptions, writer: Writer, data: str) -> Block:
 
 
 def outline_rewording(
-    rows: Rows, purpose: RewritePurpose, judge: JudgeOptions, writer: Writer, data: str, *, wording_step: str
+    rows: Rows, purpose: RewritePurpose, judge: JudgeOptions, writer: Writer, data: str, *, is_trained_on: bool
 ) -> Block:
-    """`data`: the step with the rows. `wording_step`: the name of the step that rejects copies."""
+    """`data`: the step with the rows. `is_trained_on`: for `run`, which has an encoder at hand, and whose spec for a
+    FAQ has a step `reworded` of its own."""
     steps: Steps = {FIRST_STEP: (_outline_drafts(purpose, writer), "")}
-    if purpose is IN_A_SENTENCE:
-        steps["verified"] = _outline_verifier(rows, judge), "the sentence gives the row's answer"
+    if purpose is IN_A_SENTENCE and rows.answers.rule:
+        steps["verified"] = {"op": "check_answer"}, "the sentence gives the row's answer"
         steps[LAST_STEP] = {"op": "grounding_filter", "max_new_words": 1}, "and adds nothing to it"
         return _chain(steps, data)
+    wording_step = "worded" if is_trained_on else "reworded"
     if purpose.must_differ:
         steps[wording_step] = {"op": "lexical_filter"}, "copies teach no new style"
     else:
         steps[wording_step] = {"op": "lexical_filter", "mere_copies": False}, "a light edit will do"
     if writer.tier != "lab":
         steps |= {name: (keys, "") for name, keys in outline_form_filters(purpose).items()}
-    if purpose is CLOSER and rows.source.lab:
-        steps["verified"] = {"op": "check_answer"}, "no cross-encoder knows the lab's words"
+    check = outline_check(rows, judge, purpose, writer)
+    has_rules_alone = not judge.model and (writer.tier == "lab" or not can_entail(rows, purpose))
+    if purpose.lowers_loss and rows.kind in ("decisions", "prose") and rows.answers.rule:
+        steps["verified"] = {"op": "check_answer"}, "the rewrite gives the row's answer"
+    elif purpose.lowers_loss and has_rules_alone and is_trained_on:
+        steps["verified"] = {"op": "semantic_filter"}, "a cosine sees a change of subject, which rules do not"
     if writer.is_constrained:
         steps["reverted"] = {"op": "revert_edits"}, "an edit that raises the loss is taken back"
-    check = outline_check(rows, judge, purpose, writer)
     if writer.is_strict:
         restoring = "If no rewrite passes, a doubtful sentence gives way to the reference's."
         steps["restored"] = {"op": "restore_sentences", **check}, restoring
@@ -118,14 +123,6 @@ def _outline_drafts(purpose: RewritePurpose, writer: Writer) -> dict[str, Any]:
     if writer.tier == "lab":
         keys["prompt"] = PROMPTS["rewrite"]
     return keys | {"max_tokens": writer.max_tokens}
-
-
-def _outline_verifier(rows: Rows, judge: JudgeOptions) -> dict[str, Any]:
-    if rows.answers.rule:
-        return {"op": "check_answer"}
-    if judge.model:
-        return {"op": "check_answer", "kind": "judge", "model": "judge"}
-    return {"op": "semantic_filter"}
 
 
 def outline_check(rows: Rows, judge: JudgeOptions, purpose: RewritePurpose, writer: Writer) -> dict[str, Any]:

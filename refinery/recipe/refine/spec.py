@@ -128,7 +128,7 @@ def write_refining_spec(
     if solves:
         graph = outline_solving(judge, drafting, "source")
     else:
-        graph = outline_rewording(rows, chosen, judge, drafting, "source", wording_step="reworded")
+        graph = outline_rewording(rows, chosen, judge, drafting, "source", is_trained_on=False)
         graph |= _outline_fusion(rows, chosen, judge, drafting, fuse=fuse)
     graph |= solving.outline_stripping(rows, list(graph)[-1])
     steps = Block(graph=graph, limits=Entry({"failed": 0.9}, "a row whose rewrite fails keeps its answer"))
