@@ -32,7 +32,7 @@ from refinery.plan.plan import StepPlan, stop_words
 from refinery.plan.plan import plan as plan_steps
 from refinery.records import SOURCE
 from refinery.spec.auto.describe import describe_auto
-from refinery.spec.load import load_spec
+from refinery.spec.load import load_spec, resolve_rest
 from refinery.spec.notes import spec_notes
 from refinery.spec.problems import SpecErrors
 from refinery.spec.spec import Spec, trainings
@@ -188,6 +188,9 @@ def diff(
         )
     whole = load_spec(new or old, set_)
     former = load_spec(old) if new else _last_spec(whole)
+    resolve_rest(whole)
+    if new:
+        resolve_rest(former)
     chosen = match_points(points_of(whole), point, set_)[0]
     after = whole.points[chosen.number - 1].spec
     before = next((each for each in former.points if each.id == chosen.id), former.points[0]).spec

@@ -14,7 +14,7 @@ from refinery.pipeline import retry as retrying
 from refinery.pipeline.progress import to_stderr
 from refinery.pipeline.run import run as run_pipeline
 from refinery.recipe.spec_file import warn_of_changed_rows
-from refinery.spec.load import load_spec
+from refinery.spec.load import load_spec, resolve_rest
 
 if TYPE_CHECKING:
     from refinery.recipe.refine.documents import QuestionsFile
@@ -246,6 +246,7 @@ def train(
         with spinner("loading libraries"):  # torch alone takes seconds
             from refinery.cli.train_plan import show_train_plan
 
+        resolve_rest(loaded)
         return show_train_plan(loaded, json, memory)
     with interruptible(loaded):
         run_pipeline(loaded, ["train"], Display(), processes=processes)
@@ -260,6 +261,7 @@ def retry(
     set_: Overrides = [],  # noqa: B006
 ) -> None:
     loaded = load_spec(spec, set_)
+    resolve_rest(loaded)
     with interruptible(loaded):
         for point in loaded.points:
             retrying.retry(point.spec, reason, Display())

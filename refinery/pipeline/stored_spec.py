@@ -31,8 +31,19 @@ def opened(path: Path, overrides: Sequence[str] = ()) -> tuple[Store, Spec | Non
         if overrides:
             raise UserError(f"--set overrides a key of a spec, and {path} is a store")
         return Store(place, read_only=True), None
-    spec = load_spec(place, overrides, files=False)
+    spec = _load_for_reading(place, overrides, files=False)
     return Store(spec.store_path, read_only=True), spec
+
+
+def _load_for_reading(path: Path, overrides: Sequence[str], *, files: bool) -> Spec:
+    """Keys that only the hub's rows decide get the values of the last run, so that reading needs no download."""
+    spec = load_spec(path, overrides, files=files)
+    if spec._load_with_rows is None or not spec.store_path.exists():
+        return spec
+    for run in Store(spec.store_path, read_only=True).runs():
+        if run["name"] == spec.name and run["auto_values"]:
+            return checked(read(path, overrides), path, overrides, files, run["auto_values"])
+    return spec
 
 
 def resolve_run(run: Store | Spec | Path | str, overrides: Sequence[str] = ()) -> tuple[Store, Spec | None]:
@@ -55,7 +66,7 @@ def spec_of(path: Path, overrides: Sequence[str] = ()) -> Spec:
     """The spec that is named. For a store, folder or run: the spec of its last run, set to use that store."""
     place = located(path)
     if place.suffix != ".duckdb":
-        return load_spec(place, overrides)
+        return _load_for_reading(place, overrides, files=True)
     here = [*overrides, f"store={json.dumps(str(place))}"]
     runs = Store(place, read_only=True).runs()
     if (written := place.parent / WRITTEN).exists():

@@ -20,6 +20,7 @@ from refinery.plan.keys import refuse_shared_key
 from refinery.plan.libraries import all_libraries
 from refinery.records import SOURCE, Outcome
 from refinery.spec import catalog
+from refinery.spec.load import resolve_rest
 from refinery.spec.sections import LimitsSpec
 from refinery.spec.spec import Spec
 from refinery.store import history as looking
@@ -123,6 +124,7 @@ def preview(spec: Spec, choice: Choice, progress: Callable[[StepProgress], None]
     if not spec.graph:
         raise UserError("the spec has no graph: there is nothing to look at before training")
     refuse_shared_key(spec)
+    resolve_rest(spec)
     real = Store(spec.store_path)
     restrict_store(real, spec)
     with real.privately(), all_libraries(spec), tempfile.TemporaryDirectory(prefix="refinery-preview-") as folder:

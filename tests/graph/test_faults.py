@@ -361,7 +361,8 @@ def random_words(monkeypatch, characters):
 def test_a_file_that_may_not_grow(tmp_path, monkeypatch):
     random_words(monkeypatch, 40_000)
     with Faulty(latency=0.02) as server:
-        project = Project(tmp_path, server.url, 40, LIMITED)
+        graph = LIMITED.replace("op: rewrite", "op: rewrite, keep_language: false")  # its model is unpacked to a file
+        project = Project(tmp_path, server.url, 40, graph)
         assert project.store.path.exists()
         code = SMALL_FILES.replace("BYTES", str(project.store.path.stat().st_size + 1_000_000)) + RUN
         goes_on_when_there_is_space(
@@ -469,6 +470,7 @@ EVERY = """
     op: rewrite
     from: source
     model: writer
+    only_prose: false
     system: "Row {{ note }}."
     prompt: "{{ question }} | {{ answer }}"
   clean: {op: deduplicate, from: rewritten, min_cosine: null}
