@@ -57,6 +57,7 @@ from trainers.job import (
 )
 from trainers.memory.fitting import TEACHER_SHARE, Fitting, Workload
 from trainers.memory.retry import choose_attempt, find_training_machine, note_out_of_memory
+from trainers.memory.use import CUDA_PADDING
 from trainers.steering.probe import probe_rate
 from trainers.steering.rate import round_rate, scale_rate
 from trainers.watch.alarms import Alarms
@@ -65,9 +66,9 @@ from trainers.watch.trackers import tracked, tracking
 from trainers.weights.initial import initial_folder, starting_from_init
 from trainers.weights.lora import build_lora_config
 from trainers.weights.preflight import preflight
-from trainers.weights.saving import gather_and_save, save, scale_adapter, write_result, write_weights
+from trainers.weights.saving import gather_and_save, save, scale_adapter, write_result
 
-__all__ = ["CONFIGURATION", "Progress", "TrainJob", "fingerprint", "save", "train", "write_weights"]
+__all__ = ["CONFIGURATION", "Progress", "TrainJob", "fingerprint", "save", "train"]
 
 
 SPLIT = any(os.environ.get(f"ACCELERATE_USE_{way}") for way in ("FSDP", "DEEPSPEED"))
@@ -221,6 +222,8 @@ def _attempt(run: Run, folder: Path, progress: Progress | None, say: Say, show_d
             _forget_embeddings()
     _patiently(watch.finish, say)
     gather_and_save(trainer, run, folder)
+    if (share := run.notes.get("lossy_dtypes", {}).get(get_compute_dtype(run))) is not None:
+        say(f"{job.name}: {get_compute_dtype(run)} weights would keep {share:.0%} of its update; serve it in float32")
     steps = steering.last_step if steering else run.last_step
     prepared, places = run.prepared, run.places[: len(run.places) * steps // run.course.steps]
     return {
@@ -258,12 +261,12 @@ def _changed(job: TrainJob, folder: Path, tuned: Path) -> dict[str, Any]:
     scale_adapter(job, tuned, model, folder)
     if job.params.init:
         dtype = str(arithmetic(dtype=job.params.dtype)[1]).removeprefix("torch.")
-        saved = write_result(job, model, tokenizer, folder, job.params.resolve_save_dtype(dtype))
+        saved = write_result(job, model, tokenizer, folder, dtype)
         untrained = {"rows_trained": 0, "rows_dropped": {}, "steps": 0, "answer_tokens": 0, "prompts": {}}
         return {**untrained, **saved, "compute_dtype": dtype, "device": "cpu", "made_of": job.params.init}
     trained = read_json(tuned / MANIFEST) or {}
     dtype = trained["compute_dtype"]
-    saved = write_result(job, model, tokenizer, folder, job.params.resolve_save_dtype(dtype))
+    saved = write_result(job, model, tokenizer, folder, dtype)
     kept = ("rows_trained", "rows_dropped", "steps", "answer_tokens", "prompts", "end_token", "device")
     measured = {"learning_rate": trained["learning_rate"]} if "learning_rate" in trained else {}
     return {**{key: trained[key] for key in kept}, **measured, **saved, "compute_dtype": dtype, "made_of": tuned.name}
@@ -371,7 +374,7 @@ def _there(job: TrainJob) -> None:
 
 
 def _arguments(job: TrainJob, folder: Path, total: int, device: Any) -> dict[str, Any]:
-    """transformers.TrainingArguments: the job's parameters, and nothing printed, reported or sent anywhere."""
+    """What TRL's configurations share: the job's parameters, and nothing printed, reported or sent anywhere."""
     import torch
     from accelerate import PartialState
     from transformers import TrainingArguments
@@ -396,6 +399,7 @@ def _arguments(job: TrainJob, folder: Path, total: int, device: Any) -> dict[str
         "max_grad_norm": params.max_grad_norm,
         "optim": optimizer,
         "use_cpu": device.type == "cpu",
+        "pad_to_multiple_of": CUDA_PADDING if device.type == "cuda" else None,
         "bf16": arithmetic(device.type, params.dtype)[1] == torch.bfloat16,
         "fp16": params.dtype == "float16",
         "activation_checkpointing" if renamed else "gradient_checkpointing": params.gradient_checkpointing,

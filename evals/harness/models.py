@@ -1,7 +1,7 @@
 """The evaluated model, with weights run in this process. (Weights behind a server: evals/harness/served_models.py.)"""
 
 import copy
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from contextlib import ExitStack, closing
 from functools import cached_property
 from pathlib import Path
@@ -18,6 +18,7 @@ from refinery.models.weights import (
     adapter_folder,
     folder_here,
     is_adapter,
+    read_lossy_dtypes,
     resolve,
     rewrites_base,
     settings_in,
@@ -74,6 +75,31 @@ def arithmetic(settings: EvaluateSpec) -> dict[str, str]:
     return {"dtype": str(dtype).removeprefix("torch."), "device": device.type}
 
 
+def widen_dtype(settings: EvaluateSpec, paths: Iterable[str], base: str | None) -> EvaluateSpec:
+    """Return the settings in float32 if their dtype would round away the update of one of these checkpoints."""
+    dtype = arithmetic(settings)["dtype"]
+    for place in map(folder_here, paths):
+        if dtype in read_lossy_dtypes(place) and not settings.bits and not find_adapter(place, base, dtype):
+            return settings.model_copy(update={"dtype": "float32"})
+    return settings
+
+
+def find_adapter(place: Path | None, base: str | None, dtype: str) -> Path | None:
+    """Return the adapter that stands for a checkpoint on `base`: the checkpoint itself, or the one that it was merged
+    from if `dtype` would round the merged weights. That needs half the memory of float32."""
+    if place is None or base is None:
+        return None
+    if is_adapter(place):
+        return place
+    adapter = place / "adapter"
+    if dtype not in read_lossy_dtypes(place) or not is_adapter(adapter) or not beside(adapter):
+        return None
+    config = settings_in(adapter / "adapter_config.json")
+    trained_on = folder_here(config["base_model_name_or_path"], config.get("revision"))
+    base_folder = folder_here(base)
+    return adapter if trained_on and base_folder and trained_on.samefile(base_folder) else None
+
+
 class Shelf:
     """Caches the base model of LoRA adapters, so that it is loaded once for all of them."""
 
@@ -101,6 +127,7 @@ class Weights:
 
     With a `shelf`, the base is shared: an adapter is attached to it unmerged and removed by `close`. The adapter's
     output is then computed separately from the base's, as in training; in float32 this equals merging up to rounding.
+    In 16 bits it is never merged, since that rounds a small update away.
     """
 
     backend, scores_text = "hf", True
@@ -120,13 +147,13 @@ class Weights:
         given = model_path
         if not isinstance(given, ModelRef):
             given = ModelRef(given, chat_template_kwargs=switches or {})
-        found = arithmetic(settings)
+        found = arithmetic(widen_dtype(settings, [given.name], base))
         from transformers import GenerationConfig
 
         self.path, self.adapter, self.shelf = resolve(given.name), None, shelf
         self.base = resolve(base) if base is not None else None
-        if self.base is not None and (place := folder_here(self.path)) and is_adapter(place):
-            self.path, self.adapter = self.base, str(place)
+        if self.base is not None and (adapter := find_adapter(folder_here(self.path), self.base, found["dtype"])):
+            self.path, self.adapter = self.base, str(adapter)
         self.model, self.fast_paths, self.bits = given.at(self.path), given.fast_paths, settings.bits
         self.dtype, self.device, self.batch_size = found["dtype"], found["device"], settings.batch_size
         self.place, self.stored = f"model {given.name}", stored_as(Path(self.path))
@@ -142,14 +169,21 @@ class Weights:
         self._undo = ExitStack()
 
     def weights(self) -> tuple[Any, Any]:
-        """Return (model in evaluation mode, tokenizer), with any adapter merged unless the weights are quantised. Do
-        not modify a model from the shelf."""
+        """Return (model in evaluation mode, tokenizer), with any adapter in it. Do not modify a model from the
+        shelf."""
+        stays_apart = self.adapter is not None and self.dtype != "float32" and beside(Path(self.adapter))
         if self.shelf is None or (self.bits if self.adapter else self.path != self.base):
-            return self.model.load(self.dtype, self.device, adapter=self.adapter, bits=self.bits)
-        model, _ = self.shelf.load(self.model, self.dtype, self.device, self.bits)
-        if self.adapter is not None:
-            model = loading.with_adapter(copy.deepcopy(model), self.adapter, tokenizer=self.tokenizer).eval()
-        return model, self.tokenizer
+            if self.bits or not stays_apart:
+                return self.model.load(self.dtype, self.device, adapter=self.adapter, bits=self.bits)
+            model, _ = self.model.load(self.dtype, self.device)
+        else:
+            model, _ = self.shelf.load(self.model, self.dtype, self.device, self.bits)
+            if self.adapter is None:
+                return model, self.tokenizer
+            model = copy.deepcopy(model)
+        assert self.adapter is not None
+        model = loading.with_adapter(model, self.adapter, merged=not stays_apart, tokenizer=self.tokenizer).eval()
+        return (model.get_base_model() if stays_apart else model), self.tokenizer
 
     @cached_property
     def lm(self) -> Any:

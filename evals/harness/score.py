@@ -201,7 +201,9 @@ def _explaining_memory(subject: Subject) -> Iterator[None]:
             raise
         traceback.clear_frames(error.__traceback__)
         release_memory()
-        narrower = "set `dtype: bfloat16` in evaluate, " if subject.dtype == "float32" else ""
+        narrower = ""
+        if subject.dtype == "float32":
+            narrower = "set `dtype: bfloat16` in evaluate (and as `save_dtype`, if a small update needs float32), "
         cure = f"{narrower}end other programs on the GPU, or evaluate on a larger one; the answers so far are kept"
         raise UserError(f"{subject.place}: out of memory in evaluation, whatever evaluate.batch_size; {cure}") from None
 

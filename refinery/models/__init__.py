@@ -6,7 +6,15 @@ from refinery.errors import UserError
 from refinery.models.files.gguf import found, is_gguf
 from refinery.models.interface import Likelihood, Model, Reply, Sampling
 from refinery.models.settings import ModelSpec
-from refinery.models.weights import adapter_folder, folder, resolve, shaping, weights_digest
+from refinery.models.weights import (
+    adapter_folder,
+    folder,
+    folder_here,
+    read_lossy_dtypes,
+    resolve,
+    shaping,
+    weights_digest,
+)
 from refinery.records import digest
 
 
@@ -46,10 +54,13 @@ def open_model(spec: ModelSpec, name: str = "", known: str = "") -> Model:
         from refinery.models.openai import OpenAIModel
 
         return OpenAIModel(spec, identity(spec), name)
+    known = known or identity(spec, fetch=True)
+    if spec.dtype == "auto" and read_lossy_dtypes(folder_here(spec.adapter or spec.model)):
+        spec = spec.model_copy(update={"dtype": "float32"})
     if spec.backend == "vllm":
         from refinery.models.vllm import VllmModel
 
-        return VllmModel(spec, known or identity(spec, fetch=True), name)
+        return VllmModel(spec, known, name)
     from refinery.models.transformers import TransformersModel
 
-    return TransformersModel(spec, known or identity(spec, fetch=True), name)
+    return TransformersModel(spec, known, name)

@@ -106,7 +106,8 @@ class ModelSpec(Section):
     (--tensor-parallel-size and its like); by default one per machine, with all of its GPUs."""
     dtype: str = "auto"
     """float32, bfloat16 or float16. With transformers, auto is bfloat16 on a GPU that supports it, else float32. With
-    vllm, auto is the weights' dtype, but float32 on a CPU without bfloat16 support."""
+    vllm, auto is the weights' dtype, but float32 on a CPU without bfloat16 support. For a checkpoint whose update 16
+    bits would round away, auto is float32."""
     bits: Literal[4, 8] | None = None
     """transformers: quantise the weights as they are loaded. Needs bitsandbytes."""
     device: str = "auto"

@@ -7,6 +7,7 @@ it dies, the error shows the cause. It listens only on loopback, with its own AP
 import asyncio
 import contextlib
 import json
+import math
 import os
 import re
 import secrets
@@ -31,7 +32,7 @@ from refinery.models.local.cpu import CPU_INFO, has_bfloat16
 from refinery.models.local.devices import Machine, default_device, find_machine, release_memory
 from refinery.models.openai import OpenAIModel
 from refinery.models.settings import ModelSpec, program
-from refinery.models.weights import adapter_folder, folder_here, resolve, tokenizer_place, weight_files
+from refinery.models.weights import adapter_folder, folder_here, resolve, shapes, tokenizer_place, weight_files
 from refinery.records import Message
 from refinery.versions import install_command
 
@@ -305,6 +306,15 @@ def leave_room(models: Mapping[str, ModelSpec], scoring: Collection[str], encode
         if share < 1 and share * machine.memory >= _weight_bytes(spec) + ENGINE_BYTES:
             smaller[name] = with_share(spec, share)
     return {**models, **smaller}
+
+
+def fits_in_float32(place: Path | None) -> bool:
+    """Whether an engine that scores can hold this model in float32. Only a GPU is checked."""
+    machine = _find_gpu()
+    if machine is None or place is None:
+        return True
+    weights = sum(math.prod(shape) for shape in shapes(place).values())
+    return 4 * weights + ENGINE_BYTES <= SCORING_SHARE * machine.memory
 
 
 def _find_gpu() -> Machine | None:

@@ -258,6 +258,12 @@ def settings_in(path: Path) -> dict[str, Any]:
 # ---- can it be loaded?
 
 
+def read_lossy_dtypes(place: Path | None) -> dict[str, float]:
+    """Return the dtypes in which a checkpoint of ours would lose its update, each with the share that it would keep."""
+    lossy = settings_in(place / "manifest.json").get("lossy_dtypes") if place else None
+    return lossy if isinstance(lossy, dict) else {}
+
+
 def broken(place: Path, base: Path | None = None, called: str = "the base") -> str | None:
     """Describe what is wrong with a checkpoint folder, in one line without its name, or return None. An adapter is
     checked against the folder `base`, which the message refers to as `called`."""

@@ -26,8 +26,17 @@ from refinery.models.files.gguf import stored_as
 from refinery.models.files.pair import check_pair
 from refinery.models.local.devices import describe_device, is_out_of_memory, release_memory
 from refinery.models.settings import ModelSpec
-from refinery.models.vllm import share_gpus
-from refinery.models.weights import broken, folder, folder_here, is_adapter, named_base, other_base, resolve
+from refinery.models.vllm import fits_in_float32, share_gpus
+from refinery.models.weights import (
+    broken,
+    folder,
+    folder_here,
+    is_adapter,
+    named_base,
+    other_base,
+    read_lossy_dtypes,
+    resolve,
+)
 from refinery.pipeline.context import RunContext
 from refinery.pipeline.evaluate_apart import Assignment, evaluate_assignments
 from refinery.pipeline.progress import Progress
@@ -50,6 +59,8 @@ def evaluate_final(point: Point, run: RunContext) -> list[str]:
     base = record_base(spec, store, run.id)
     rows, failed = _checkpoints(point, run, base)
     asked = Subjects(spec, spec.evaluate, rows, base)
+    if asked.is_widened:
+        run.note_once("note: all models are scored in float32, since 16 bits would round a checkpoint's update away")
     unloaded = _score_base_first(point, run, asked)
     failed += unloaded.values()
     _measure_movement(asked, store, base, [row for row in rows if row["fingerprint"] not in unloaded], progress)
@@ -241,6 +252,7 @@ class Subjects:
 
     def __post_init__(self) -> None:
         """Adapters share one base model, which is loaded once. A judge that vLLM serves shares the GPU."""
+        self._base = next((row["path"] for row in self.rows if row["fingerprint"] == self.base and row["path"]), "")
         self._entry = served.through(self.spec) or ModelSpec(
             backend="vllm" if self.settings.backend == "vllm" else "transformers",
             model=self.spec.model,
@@ -248,13 +260,31 @@ class Subjects:
             trust_remote_code=self.spec.trust_remote_code,
             chat_template_kwargs=self.spec.chat_template_kwargs,
         )
+        self.is_widened = self._keep_updates()
         if judge := self.settings.judge:
             pair = share_gpus({"": self._entry, judge: self.spec.models[judge]}, [["", judge]])
             self._entry = pair.pop("")
             self.spec = self.spec.model_copy(update={"models": {**self.spec.models, **pair}})
-        self._base = next((row["path"] for row in self.rows if row["fingerprint"] == self.base and row["path"]), "")
         adapters = [row for row in self.rows if is_adapter(Path(row["path"] or "."))]
         self._shelf = Shelf() if adapters else None
+
+    def _keep_updates(self) -> bool:
+        """Score all models in float32 if that takes it to keep a checkpoint's update, so that they stay comparable.
+        Return whether it does."""
+        paths = [row["path"] for row in self.rows if row["path"]]
+        if self._entry.backend == "vllm":
+            lossy = {dtype for path in paths for dtype in read_lossy_dtypes(folder_here(path))}
+            if self._entry.dtype not in lossy and not (lossy and self._entry.dtype == "auto"):
+                return False
+            if self.settings.backend != "vllm" or fits_in_float32(folder_here(self._base)):
+                self._entry = self._entry.model_copy(update={"dtype": "float32"})
+                return True
+            # In this process an adapter is not merged, and needs no float32.
+            self.settings = self.settings.model_copy(update={"backend": "transformers"})
+        elif self._entry.backend == "openai":
+            return False
+        before, self.settings = self.settings, subjects.widen_dtype(self.settings, paths, self._base or None)
+        return self.settings is not before
 
     def is_served(self, row: Row) -> bool:
         return bool(row["params"].get("served")) or self.settings.backend != "transformers"
@@ -279,9 +309,11 @@ class Subjects:
         if name := row["params"].get("served"):
             entry = self.spec.models[name]
             return Served(entry.model_copy(update={"adapter": None}), name, entry.adapter)
-        weights = self.weights(row)
-        entry = self._entry.model_copy(update={"model": weights.path, "adapter": None})
-        return Served(entry, self.settings.backend if served.through(self.spec) else "", weights.adapter)
+        path, adapter = resolve(row["path"]), None
+        if (place := folder_here(path)) and is_adapter(place):
+            path, adapter = resolve(self._base or self.spec.model), str(place)
+        entry = self._entry.model_copy(update={"model": path, "adapter": None})
+        return Served(entry, self.settings.backend if served.through(self.spec) else "", adapter)
 
     def weights(self, row: Row) -> Weights:
         """Return the checkpoint's weights. An external adapter uses the spec's base: peft's path may not exist here."""

@@ -8,7 +8,7 @@ from typing import Any
 
 from evals.harness import judging
 from evals.harness import score as harness
-from evals.harness.models import Weights
+from evals.harness.models import Weights, widen_dtype
 from evals.harness.parts import choosing
 from evals.skills import without_untestable
 from refinery.pipeline.choice import Tried, choose, find_only_sound, general_change, general_scores, leads, weigh
@@ -64,6 +64,8 @@ class Selection:
     def choose_method(self, candidates: Sequence[Candidate]) -> list[Row]:
         """Return a row of the table `choices` for each candidate; a single one is scored only against the base."""
         is_contest, has_rows = len(candidates) > 1, bool(candidates and self.validation_rows())
+        folders = [str(directory(each.job)) for each in candidates]
+        self.settings = widen_dtype(self.settings, folders, str(self.spec.model_ref.find_folder() or self.spec.model))
         measures_general = is_contest and self.select.sets_items_aside
         if validates_base := self.select.against_base and has_rows:
             base = processes.shared(partial(self._score_base, [VALIDATION]))[0]

@@ -126,7 +126,8 @@ def test_update_lost_to_bfloat16_is_measured_and_warned_of(
         torch.cat([(weights(f)[n].float() - before[n]).flatten() for n in before]) for f in (exact, rounded)
     )
     assert manifest(rounded)["update_kept"] == pytest.approx(float(left @ update / (update @ update)), abs=0.03)
-    assert "update_kept" not in manifest(exact) and caplog.text.count("`save_dtype: float32`") == 1
+    assert "update_kept" not in manifest(exact) and caplog.text.count("remove `save_dtype`") == 1
+    assert manifest(exact)["lossy_dtypes"]["bfloat16"] == manifest(rounded)["update_kept"]
 
 
 def test_lora_in_bfloat16_trains_on_a_rounded_base_and_merges_into_the_exact_one(

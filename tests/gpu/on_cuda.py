@@ -1,6 +1,7 @@
 """Whole commands on the stand-in CUDA card. Not collected by name: tests/gpu/test_stand_in.py starts their process."""
 
 import json
+import math
 from collections.abc import Iterator
 from dataclasses import replace
 from pathlib import Path
@@ -27,6 +28,7 @@ from tests.models.server import serve
 from tests.test_notebook import run_t4_notebook
 from tests.trainers.test_train import Killed, killer
 from trainers.job import TrainJob
+from trainers.memory.use import CUDA_PADDING, MicroBatch
 from trainers.steering.rate import NextRate
 from trainers.train import train
 from trainers.watch import loop
@@ -349,3 +351,28 @@ def test_the_cpu_can_be_asked_for() -> None:
     before = card.operations
     done = refinery("run", spec, overrides=FEW_ITEMS)
     assert card.operations == before and done.err.count("on the CPU in float32") == 3
+
+
+def test_short_rows_are_padded_as_estimated(twin: Twin) -> None:
+    widths = []
+
+    def note_width(module: Any, inputs: Any) -> None:
+        if isinstance(module, torch.nn.Embedding) and torch.is_grad_enabled() and module.training:
+            widths.append(inputs[0].shape[-1])
+
+    with torch.nn.modules.module.register_module_forward_pre_hook(note_width):
+        train(job_on(twin, "sft", 1, learning_rate=1e-4))
+    assert widths[-1] in (16, 32, 48)
+    assert MicroBatch(4, 4, [], None, {}, math.inf, CUDA_PADDING).count_tokens([widths[-1] - 15]) == 4 * widths[-1]
+
+
+@pytest.mark.parametrize(("lora", "dtype"), [(False, "float32"), (True, "bfloat16")])
+def test_a_small_update_is_saved_and_scored_by_default(twin: Twin, lora: bool, dtype: str) -> None:
+    method = {"method": "sft", "data": "source", "lora": lora, "learning_rate": 1e-6, "max_steps": 2, "batch_size": 4}
+    evaluate = {"general": ["lab_choice"], "domain": [], "limit": 2, "max_tokens": 4}
+    refinery("run", write_spec(model=twin.path, train={"methods": {"sft": method}}, evaluate=evaluate))
+    (manifest,) = manifests()
+    assert (manifest["compute_dtype"], manifest["saved_dtype"]) == ("bfloat16", "float32")
+    scores = Store(Path("runs/spec/refinery.duckdb"), read_only=True).scores()
+    assert len({score.checkpoint for score in scores}) == 2
+    assert {score.settings["dtype"] for score in scores if score.benchmark == "lab_choice"} == {dtype}

@@ -141,17 +141,17 @@ WEIGHTS = SHAPES["Qwen/Qwen2.5-7B-Instruct"][3]
 @pytest.mark.parametrize(
     ("lora", "disk", "host", "missing", "expected"),
     [
-        ({}, 4.5 * 2 * WEIGHTS, 32 * GIB, False, []),
-        ({}, 3.5 * 2 * WEIGHTS, 32 * GIB, False, [("fail", "disk")]),
-        ({"merge": False}, 1.5 * 2 * WEIGHTS, 32 * GIB, False, []),
-        (False, 4.5 * 2 * WEIGHTS, 32 * GIB, False, [("warn", "disk")]),
-        ({}, 1e12, 12 * GIB, False, [("warn", "memory")]),
+        ({}, 4.5 * 4 * WEIGHTS, 32 * GIB, False, []),
+        ({}, 3.5 * 4 * WEIGHTS, 32 * GIB, False, [("fail", "disk")]),
+        ({"merge": False}, 1.5 * 4 * WEIGHTS, 32 * GIB, False, []),
+        (False, 4.5 * 4 * WEIGHTS, 32 * GIB, False, [("warn", "disk")]),
+        ({}, 1e12, 24 * GIB, False, [("warn", "memory")]),
         ({"bits": 4}, 1e12, 32 * GIB, True, [("fail", "libraries")]),
         ({}, 1e12, 32 * GIB, True, []),
     ],
 )
 def test_disk_host_memory_and_bitsandbytes(monkeypatch, lora, disk, host, missing, expected) -> None:
-    """Two methods with two stops each are four checkpoints."""
+    """Two methods with two stops each are four checkpoints, and each may need float32."""
     monkeypatch.setattr(host_check, "training_machine", lambda: Machine("cuda", 80 * GIB))
     monkeypatch.setattr(host_check, "find_host_memory", lambda: host)
     monkeypatch.setattr(host_check, "find_physical_memory", lambda: host)
@@ -230,7 +230,7 @@ def test_each_stages_time_and_peak_stand_beside_the_forecast_and_outlast_a_repea
 def test_room_for_the_merged_weights_that_vllm_scores(monkeypatch, backend, copies, warns) -> None:
     monkeypatch.setattr(host_check, "training_machine", lambda: Machine("cuda", 80 * GIB))
     monkeypatch.setattr(host_check, "find_host_memory", lambda: 32 * GIB)
-    monkeypatch.setattr(host_check.shutil, "disk_usage", lambda _: SimpleNamespace(free=copies * 2 * WEIGHTS))
+    monkeypatch.setattr(host_check.shutil, "disk_usage", lambda _: SimpleNamespace(free=copies * 4 * WEIGHTS))
     train = {"methods": {"a": {"method": "sft", "lora": {"merge": False}}}}
     model = write_shapes(Path("model"), "Qwen/Qwen2.5-7B-Instruct")
     spec = write_spec(model=model, train=train, evaluate={"backend": backend, "domain": ["heldout"]})

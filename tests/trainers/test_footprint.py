@@ -156,7 +156,7 @@ def test_stored_answers_count_at_their_length(job: JobMaker) -> None:
         return estimate(job("lwf", prompts="g", answers="stored", _extra={"prompts": rows}), on_gpu=True).activations
 
     plain = estimate(job("sft"), on_gpu=True).activations
-    assert plain < activations(2) and activations(42) - activations(22) == activations(22) - activations(2) > 0
+    assert plain < activations(2) and activations(66) - activations(34) == activations(34) - activations(2) > 0
 
 
 def test_a_method_declares_its_own_memory(job: JobMaker) -> None:

@@ -10,11 +10,13 @@ import torch
 from pydantic import ValidationError
 from trl import DistillationConfig, DistillationTrainer
 from trl.generation.vllm_generation import VLLMGeneration
+from trl.trainer import distillation_trainer
 
 from refinery.errors import UserError
 from tests.trainers.conftest import JobMaker
 from tests.trainers.test_distill import batch_of, build, rollout
 from trainers.distill import build as conditioned
+from trainers.distill.rollouts import _engine_for_rollouts
 from trainers.job import directory, fingerprint
 from trainers.train import _prepare, train
 
@@ -40,6 +42,15 @@ class Generation:
         self.asked.append(prompts)
         made = [rollout(sum(ids)) for ids in prompts]
         return prompts, made, [[[-1.0] for _ in z] for z in made], [[[t] for t in z] for z in made], None
+
+
+def test_the_engine_has_room_for_all_rollouts_of_a_step(monkeypatch: pytest.MonkeyPatch) -> None:
+    assert "VLLMGeneration(" in inspect.getsource(DistillationTrainer.__init__)
+    assert "max_num_seqs=args.per_device_train_batch_size" in inspect.getsource(DistillationTrainer.__init__)
+    monkeypatch.setattr(distillation_trainer, "VLLMGeneration", dict)
+    with _engine_for_rollouts(8):
+        assert distillation_trainer.VLLMGeneration(max_num_seqs=4, mode="m") == {"max_num_seqs": 32, "mode": "m"}
+    assert distillation_trainer.VLLMGeneration is dict
 
 
 def attached(trainer: Any) -> Generation:

@@ -6,11 +6,12 @@ to let the teacher generate.
 
 import contextlib
 import random
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from typing import Any
 
 from torch import Tensor
 from trl import DistillationTrainer
+from trl.trainer import distillation_trainer
 
 from refinery.models.local import passes
 from refinery.models.local.head import backbone, causal_model
@@ -32,12 +33,30 @@ def like(nested: list[list[Any]], flat: list[Any]) -> list[list[Any]]:
     return [[next(values) for _ in row] for row in nested]
 
 
+@contextlib.contextmanager
+def _engine_for_rollouts(rollouts: int) -> Iterator[None]:
+    """TRL lets vLLM run one sequence for each row at a time, so several rollouts of a row would take as many waves.
+    This can go when DistillationConfig has a key for `max_num_seqs`."""
+    module: Any = distillation_trainer
+    engine = module.VLLMGeneration
+
+    def build_engine(*, max_num_seqs: int, **options: Any) -> Any:
+        return engine(max_num_seqs=max_num_seqs * rollouts, **options)
+
+    module.VLLMGeneration = build_engine
+    try:
+        yield
+    finally:
+        module.VLLMGeneration = engine
+
+
 class Rollouts(DistillationTrainer):
     """TRL's generation, with the student, the teacher or the data as the source."""
 
     def __init__(self, *, params: DistillParams, teacher: Teacher, train_dataset: Any = None, **options: Any):
         no_chats: Any = [{}]  # TRL looks for a chat in the first row, and ours may be an index
-        super().__init__(teacher_model=teacher.frozen, train_dataset=no_chats, **options)
+        with _engine_for_rollouts(params.rollouts):
+            super().__init__(teacher_model=teacher.frozen, train_dataset=no_chats, **options)
         self.params, self.teacher, self.train_dataset = params, teacher, train_dataset
         self.teacher_model = self.teacher_models.get(None)  # type: ignore[call-overload]
         """The frozen teacher as accelerate has prepared it. TRL keeps a single one under the id None."""

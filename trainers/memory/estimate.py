@@ -32,7 +32,7 @@ from refinery.models.local.dimensions import Dimensions
 from refinery.models.tokens import context_of
 from refinery.spec import catalog
 from trainers.job import Course, TrainJob
-from trainers.memory.use import Frozen, MemoryUse, MicroBatch
+from trainers.memory.use import CUDA_PADDING, Frozen, MemoryUse, MicroBatch
 from trainers.params import TrainParams
 from trainers.weights.lora import adapted_shapes
 
@@ -109,8 +109,9 @@ def declare_memory(job: TrainJob, course: Course, model: Any, machine: Machine) 
     params, method, step_rows = job.params, catalog.method(job.method), job.params.batch_size // machine.count
     unpadded_from = WORK / model.num_parameters() if machine.device == "cpu" else math.inf
     rows, context = math.gcd(step_rows, params.micro_batch_size or 0), context_of(model.config)
+    padding = CUDA_PADDING if machine.device == "cuda" else 1
     use = params.declare_memory(
-        MicroBatch(rows, step_rows, course.prepared.rows, context, course.other_lengths, unpadded_from)
+        MicroBatch(rows, step_rows, course.prepared.rows, context, course.other_lengths, unpadded_from, padding)
     )
     frozen: Frozen = "" if job.teacher_server else use.frozen or ("start" if method.TEACHER else "")
     return replace(use, frozen=frozen, copies=use.copies or method.COPIES)

@@ -20,6 +20,7 @@ from refinery.store.store import Store
 from refinery.versions import install_command
 from trainers.memory.check import STAGES, Pending, pending_methods, training_machine
 from trainers.weights.lora import adapted_shapes
+from trainers.weights.rounding import count_saved_bytes
 from trainers.weights.stored import is_stored_as_loaded
 
 STATE_BYTES = 12
@@ -61,6 +62,8 @@ def check_host(spec: Spec, store: Store | None, stages: Sequence[str] = STAGES) 
     if machine.device == "cuda" and memory > (host := find_host_memory()):
         message = f"loading and saving whole weights needs about {format_bytes(memory)} of host memory"
         cure = "take a machine with more, or a smaller model"
+        if any(each.params.lora and each.params.save_dtype == "auto" for _, pending in work for each in pending):
+            cure += "; `save_dtype: bfloat16` halves it, and then only model/adapter has the whole update"
         is_limited = host < find_physical_memory()
         message += f", and {'its container' if is_limited else 'this machine'} has {format_bytes(host)}"
         yield Finding("fail" if is_limited else "warn", "memory", message, cure)
@@ -95,14 +98,14 @@ def estimate_host(spec: Spec, pending: Sequence[Pending], machine: Machine) -> H
     counted: set[str] = set()
     for each in pending:
         params, lora = each.params, each.params.lora
-        whole = weights * (4 if params.resolve_save_dtype(machine.resolve_dtype(params.dtype)) == "float32" else 2)
+        whole = weights * count_saved_bytes(params.save_dtype)
         trained = lora.rank * sum(map(sum, adapted_shapes(model, lora.layers))) if lora else weights
         is_unmerged = lora is not None and not lora.merge
         runs = 1 if each.is_rewriter or not train else (1 + (len(train.seeds) - 1) * (each.name not in counted))
         counted.add(each.name)  # only the chosen point of a grid is trained with the other seeds
         stages = max(1, len(train.stages)) if train and not each.is_rewriter else 1
         checkpoints += runs * stages * (2 * 4 * trained if is_unmerged else whole)
-        temporary = max(temporary, _count_served_bytes(spec, weights) * is_unmerged)
+        temporary = max(temporary, _count_served_bytes(spec, weights, is_unmerged))
         delivered = max(delivered, whole if is_unmerged and train and train.select.among else 0)
         kept = 2 if (params.max_steps or math.inf) >= params.save_every else int(params.stop_after < 1)
         states = max(states, kept * STATE_BYTES * trained + (4 * weights if params.init else 0))
@@ -121,9 +124,8 @@ def _count_merging_bytes(model: Any, folder: Path | None, at_work: int) -> int:
     return int(4 * model.num_parameters() * (1 + is_whole) + at_work * largest)
 
 
-def _count_served_bytes(spec: Spec, weights: int) -> int:
-    """Return the size of the whole weights that the spec's vLLM scores; 0 if it scores in process."""
+def _count_served_bytes(spec: Spec, weights: int, is_unmerged: bool) -> int:
+    """Return the size of the weights that are merged for the spec's vLLM to score, in float32 if the update needs
+    it."""
     backend = spec.evaluate.backend if spec.evaluate else "transformers"
-    if spec.evaluate is None or backend == "transformers":
-        return 0
-    return weights * (4 if spec.models.get(backend, spec.evaluate).dtype == "float32" else 2)
+    return 4 * weights if is_unmerged and backend != "transformers" else 0

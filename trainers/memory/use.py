@@ -1,11 +1,16 @@
 """What a method keeps in memory besides the trained model. `TrainParams.declare_memory` returns it."""
 
+import math
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from statistics import fmean, pstdev
 from typing import Literal
 
 from trainers.data import Row
+
+CUDA_PADDING = 16
+"""On CUDA, TRL pads rows to a multiple of this. cuDNN's attention builds a graph for each shape, so on an H100 or B200
+TRL's own choice is 128, several times the length of a short row."""
 
 Frozen = Literal["", "start", "reference", "base", "average", "offloaded average", "other"]
 
@@ -24,12 +29,18 @@ class MicroBatch:
     """Tokens of the rows of other steps, by the parameter that names the step."""
     unpadded_from: float
     """Tokens from which the device computes a batch without padding; infinite on a GPU."""
+    padding: int = 1
+    """A batch's width is a multiple of this."""
+
+    def pad(self, tokens: int) -> int:
+        """Return the width of a batch whose longest row has so many tokens."""
+        return math.ceil(tokens / self.padding) * self.padding
 
     def count_tokens(self, lengths: Sequence[int], rows: int | None = None, *, packed: bool = False) -> int:
         """Return the tokens of a batch drawn from rows of these lengths, padded to the longest. Without padding, a
         count that few batches exceed: the mean plus two standard deviations."""
         rows = self.rows if rows is None else rows
-        padded = rows * max(lengths)
+        padded = rows * self.pad(max(lengths))
         if not packed and padded < self.unpadded_from:
             return padded
         return min(padded, round(rows * fmean(lengths) + 2 * pstdev(lengths) * rows**0.5))

@@ -13,8 +13,7 @@ from trainers.job import Run
 from trainers.weights.checkpoint import base_folder, make_savable, write_checkpoint
 from trainers.weights.freezing import freeze_layers
 from trainers.weights.lora import lora_coverage
-from trainers.weights.rounding import remember_weights
-from trainers.weights.saving import get_save_dtype
+from trainers.weights.rounding import count_saved_bytes, remember_weights
 
 SMALL = 500_000_000
 """Parameters up to which the trial save writes the tensors too; a larger model would take minutes."""
@@ -44,7 +43,7 @@ def preflight(run: Run, folder: Path) -> None:
         share, line = lora_coverage(run.job, model, run.adapter)
         run.notes["lora_coverage"] = round(share, 4)
         lines.append(line)
-    elif get_save_dtype(run) != "float32":
+    else:
         remember_weights(model, dict(model.named_parameters()))
     if masked := sum(row.lead_start is not None for row in run.prepared.rows):
         run.notes["empty_think_blocks_masked"] = masked
@@ -62,7 +61,7 @@ def _try_saving(run: Run, folder: Path) -> None:
         raise UserError(f"{job.name}: {job.model} is stored quantised, so trained weights cannot be merged in; {cure}")
     (folder / STATE).mkdir(parents=True, exist_ok=True)
     size = model.num_parameters()
-    needed = size * (4 if get_save_dtype(run) == "float32" else 2)
+    needed = size * count_saved_bytes(job.params.save_dtype)
     if needed > (free := shutil.disk_usage(folder).free):
         sizes = f"{needed / 2**30:.1f} GiB, and {folder.parent} has {free / 2**30:.1f} GiB free"
         raise UserError(f"{job.name}: its checkpoint needs {sizes}; free some space or move `store`")

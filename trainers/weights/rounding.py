@@ -1,4 +1,4 @@
-"""How much of a weight update survives in 16 bits.
+"""How much of a weight update survives in 16 bits, and the dtype to save it in.
 
 bfloat16 keeps 8 bits, float16 keeps 11, and published weights lie on their grid, so a small change rounds back to the
 base. The share that is kept is the projection of the rounded update onto the exact one,
@@ -15,7 +15,7 @@ ENTRIES = 4096
 """Entries sampled from each tensor, at most."""
 
 ENOUGH = 0.9
-"""Warn if rounding keeps less than this share of the update."""
+"""A dtype that keeps less than this share of the update is lossy."""
 
 Update = tuple[Any, Any, int]
 """A tensor's sampled entries before and after training, and its size."""
@@ -41,26 +41,49 @@ def full_updates(model: Any) -> Iterator[Update]:
 def lora_updates(model: Any) -> Iterator[Update]:
     """The updates that merging this peft model's adapter will make."""
     from peft.tuners.lora import LoraLayer
+    from peft.utils.integrations import dequantize_module_weight
 
     for layer in model.modules():
         if isinstance(layer, LoraLayer):
             weight, delta = base_weight(layer), cast(Any, layer).get_delta_weight("default")  # each subclass has it
+            if type(weight).__module__.startswith("bitsandbytes"):  # close enough to the weights it is merged into
+                weight = dequantize_module_weight(layer.get_base_layer()).bfloat16()
             yield _sample(weight), _sample(weight) + _sample(delta), weight.numel()
 
 
-def check_rounding(updates: Iterable[Update], dtype: str, place: str, cure: str) -> dict[str, float]:
-    """Warn if saving in `dtype` loses much of the updates. Return the manifest's entry with the share that it keeps,
-    unless it rounds nothing or nothing changed."""
+def measure_rounding(updates: Iterable[Update]) -> dict[str, float]:
+    """Return the share of the updates that each 16-bit dtype keeps; nothing if no weight has changed."""
     import torch
 
-    kept, total, narrow = 0.0, 0.0, getattr(torch, dtype)
-    for before, after, size in () if dtype == "float32" else updates:
-        exact, rounded = (after - before).double(), after.to(narrow).double() - before.to(narrow).double()
-        kept += size * float((rounded * exact).mean())
+    kept, total = {"bfloat16": 0.0, "float16": 0.0}, 0.0
+    for before, after, size in updates:
+        exact = (after - before).double()
         total += size * float(exact.square().mean())
-    if not total:
+        for name in kept:
+            dtype = getattr(torch, name)
+            rounded = after.to(dtype).double() - before.to(dtype).double()
+            kept[name] += size * float((rounded * exact).mean())
+    return {name: round(share / total, 3) for name, share in kept.items()} if total else {}
+
+
+def choose_save_dtype(setting: str, compute_dtype: str, shares: Mapping[str, float]) -> str:
+    """`setting`: the key `save_dtype`. `shares`: from `measure_rounding`."""
+    if setting != "auto":
+        return setting
+    return compute_dtype if shares.get(compute_dtype, 1.0) >= ENOUGH else "float32"
+
+
+def count_saved_bytes(setting: str) -> int:
+    """Return the most that a saved weight can take under this `save_dtype`."""
+    return 4 if setting in ("auto", "float32") else 2
+
+
+def check_rounding(shares: Mapping[str, float], dtype: str, place: str, cure: str) -> dict[str, float]:
+    """Warn if saving in `dtype` loses much of the update. Return the manifest's entry with the share that it keeps,
+    unless it rounds nothing or nothing changed."""
+    if dtype not in shares:
         return {}
-    if kept < ENOUGH * total:
-        message = f"{place}: saving in {dtype} keeps only {kept / total:.0%} of the weight update; {cure}"
+    if shares[dtype] < ENOUGH:
+        message = f"{place}: saving in {dtype} keeps only {shares[dtype]:.0%} of the weight update; {cure}"
         logging.getLogger("refinery").warning(message)
-    return {"update_kept": round(kept / total, 3)}
+    return {"update_kept": shares[dtype]}

@@ -1,7 +1,6 @@
 """Write the trained weights into a checkpoint folder."""
 
 import logging
-from collections.abc import Iterable
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
@@ -23,12 +22,15 @@ from trainers.weights.adapter import (
 )
 from trainers.weights.casting import cast_parameters
 from trainers.weights.checkpoint import write_checkpoint
-from trainers.weights.rounding import Update, check_rounding, full_updates, lora_updates
+from trainers.weights.rounding import (
+    ENOUGH,
+    check_rounding,
+    choose_save_dtype,
+    full_updates,
+    lora_updates,
+    measure_rounding,
+)
 from trainers.weights.unmerged import stays_unmerged, write_unmerged
-
-
-def get_save_dtype(run: Run) -> str:
-    return run.job.params.resolve_save_dtype(get_compute_dtype(run))
 
 
 def gather_and_save(trainer: Any, run: Run, folder: Path) -> None:
@@ -41,36 +43,61 @@ def gather_and_save(trainer: Any, run: Run, folder: Path) -> None:
 
 
 def save(trainer: Any, run: Run, folder: Path, whole: dict[str, Any] | None) -> None:
-    """Save weights and tokenizer in the dtype `save_dtype`. An adapter is saved both separately and merged."""
+    """Save weights and tokenizer. An adapter is saved both separately and merged."""
     model = trainer.accelerator.unwrap_model(trainer.model) if whole is None else _filled(run, whole)
-    dtype, updates = get_save_dtype(run), None
+    compute_dtype = get_compute_dtype(run)
+    shares = _measure_shares(run.job, model, has_adapter=run.adapter is not None)
+    dtype = choose_save_dtype(run.job.params.save_dtype, compute_dtype, shares)
     if run.adapter is not None:
         model.save_pretrained(folder / ADAPTER)
         if not run.job.origin:  # otherwise it is joined with an earlier adapter, which takes the merged model
             rename_base(folder, weights.resolve(run.job.model), run.job.revision)
             if stays_unmerged(run.job, folder):
-                run.notes |= write_unmerged(run.job, run.tokenizer, folder, dtype)
+                run.notes |= write_result(run.job, model, run.tokenizer, folder, compute_dtype, shares)
                 return
-        if run.job.params.bits is not None or get_compute_dtype(run) not in ("float32", dtype):  # its base was rounded
+        if run.job.params.bits is not None or compute_dtype not in ("float32", dtype):  # its base was rounded
             model = with_adapter(_before(run, dtype), str(folder / ADAPTER), merged=False)
-        updates = [] if dtype == "float32" else list(lora_updates(model))
         model = merge_adapter(model)
         _join_adapters(run.job, model, folder)
-    run.notes |= write_result(run.job, model, run.tokenizer, folder, dtype, updates)
+    run.notes |= write_result(run.job, model, run.tokenizer, folder, compute_dtype, shares)
+
+
+def _measure_shares(job: TrainJob, model: Any, *, has_adapter: bool = False) -> dict[str, float]:
+    """Return the share that each 16-bit dtype keeps of this update or, if less, of the one that the job starts from."""
+    shares = measure_rounding(lora_updates(model) if has_adapter else full_updates(model))
+    start = weights.folder_here(job.params.init or job.model)
+    for dtype, share in weights.read_lossy_dtypes(start).items():
+        shares[dtype] = min(share, shares.get(dtype, 1.0))
+    return shares
 
 
 def write_result(
-    job: TrainJob, model: Any, tokenizer: Any, folder: Path, dtype: str, updates: Iterable[Update] | None = None
+    job: TrainJob, model: Any, tokenizer: Any, folder: Path, compute_dtype: str, shares: dict[str, float] | None = None
 ) -> dict[str, Any]:
-    """Write the merged model, unless the adapter that is in `folder` will do; return the entries for the manifest."""
+    """Write the merged model, unless the adapter that is in `folder` will do; return the entries for the manifest.
+    `shares`: from `measure_rounding`; by default, of the change since `remember_weights`."""
+    import torch
+
     if layers := count_whole_layers(folder):
         logging.getLogger("refinery").warning(
             f"{job.name}: its adapter holds {layers:,} layers whole, since their change is not of low rank; peft loads "
             "it, and a server needs the merged weights"
         )
-    if stays_unmerged(job, folder):
-        return write_unmerged(job, tokenizer, folder, dtype)
-    return _write_in(dtype, model, tokenizer, folder, updates, find_origin(job))
+    if shares is None:
+        shares = _measure_shares(job, model)
+    dtype = choose_save_dtype(job.params.save_dtype, compute_dtype, shares)
+    entries: dict[str, Any] = {"saved_dtype": dtype}
+    is_unmerged = stays_unmerged(job, folder)
+    lossy = {name: share for name, share in shares.items() if share < ENOUGH}
+    if lossy and (dtype == "float32" or is_unmerged):  # otherwise nothing is left to lose
+        entries["lossy_dtypes"] = lossy
+    if is_unmerged:
+        write_unmerged(job, tokenizer, folder)
+        return entries | {"merged": False}
+    entries |= check_rounding(shares, dtype, f"checkpoint {folder.name[:8]}", "remove `save_dtype` to keep all of it")
+    cast_parameters(model, getattr(torch, dtype))
+    write_checkpoint(model, tokenizer, folder, origin=find_origin(job))
+    return entries
 
 
 def find_origin(job: TrainJob) -> Path | None:
@@ -130,30 +157,3 @@ def _filled(run: Run, whole: dict[str, Any]) -> Any:
     missing, unexpected = model.load_state_dict(whole, strict=False)
     refuse("gathered weights", lost(model, missing), set(unexpected))
     return model
-
-
-def write_weights(
-    model: Any,
-    tokenizer: Any,
-    folder: Path,
-    *,
-    bfloat16: bool,
-    updates: Iterable[Update] | None = None,
-    origin: Path | None = None,
-) -> dict[str, Any]:
-    """Cast the model in place to bfloat16 or float32, and save it; return the entries for the manifest."""
-    return _write_in("bfloat16" if bfloat16 else "float32", model, tokenizer, folder, updates, origin)
-
-
-def _write_in(
-    dtype: str, model: Any, tokenizer: Any, folder: Path, updates: Iterable[Update] | None, origin: Path | None
-) -> dict[str, Any]:
-    """Warns if rounding loses much of `updates`, by default the change since `remember_weights`."""
-    import torch
-
-    cure = "raise `learning_rate`, or set `save_dtype: float32` and `evaluate.dtype: float32` (a rewriter: in `models`)"
-    updates = full_updates(model) if updates is None else updates
-    kept = check_rounding(updates, dtype, f"checkpoint {folder.name[:8]}", cure)
-    cast_parameters(model, getattr(torch, dtype))
-    write_checkpoint(model, tokenizer, folder, origin=origin)
-    return {"saved_dtype": dtype, **kept}

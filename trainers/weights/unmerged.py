@@ -12,7 +12,7 @@ from trainers.job import TrainJob
 from trainers.weights.adapter import ADAPTER, CONFIG, TENSORS, count_whole_layers, name_base
 from trainers.weights.casting import cast_parameters
 from trainers.weights.checkpoint import write_checkpoint
-from trainers.weights.rounding import check_rounding, lora_updates
+from trainers.weights.rounding import check_rounding, lora_updates, measure_rounding
 from trainers.weights.tokenizer_files import write_tokenizer
 
 
@@ -25,16 +25,14 @@ def stays_unmerged(job: TrainJob, folder: Path) -> bool:
     return named is not None and name_base(named) == name_base(weights.resolve(job.base.name))
 
 
-def write_unmerged(job: TrainJob, tokenizer: Any, folder: Path, dtype: str) -> dict[str, Any]:
-    """Make `folder` one that peft and transformers load as an adapter; return the entries for the manifest. `dtype`:
-    the one to merge it in."""
+def write_unmerged(job: TrainJob, tokenizer: Any, folder: Path) -> None:
+    """Make `folder` one that peft and transformers load as an adapter."""
     base = job.base.find_folder()
     for place in (folder, folder / ADAPTER):
         write_tokenizer(tokenizer, place, base, base)
     for name in (CONFIG, TENSORS):
         shutil.copyfile(folder / ADAPTER / name, folder / name)
     open_to_readers(folder)
-    return {"saved_dtype": dtype, "merged": False}
 
 
 def merge_in_place(folder: Path, base: ModelRef, destination: Path) -> dict[str, float]:
@@ -47,8 +45,8 @@ def merge_in_place(folder: Path, base: ModelRef, destination: Path) -> dict[str,
         (folder / name).unlink()
     tokenizer = base.load_tokenizer(adapter := str(folder / ADAPTER))
     model = with_adapter(base.load(dtype, "cpu")[0], adapter, merged=False, tokenizer=tokenizer)
-    cure = f"serve {destination / ADAPTER} on the base, which has all of it, or set `save_dtype: float32`"
-    kept = check_rounding(lora_updates(model), dtype, str(destination), cure)
+    cure = f"serve {destination / ADAPTER} on the base, which has all of it, or remove `save_dtype`"
+    kept = check_rounding(measure_rounding(lora_updates(model)), dtype, str(destination), cure)
     model = merge_adapter(model)
     cast_parameters(model, getattr(torch, dtype))
     write_checkpoint(model, tokenizer, folder, origin=base.find_folder())
