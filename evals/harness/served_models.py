@@ -31,7 +31,7 @@ from refinery.models.files.reference import ModelRef
 from refinery.models.interface import Reply, Sampling
 from refinery.models.local.reasoning import decode_reply, hides_markers
 from refinery.models.replies import BEGUN
-from refinery.models.settings import ModelSpec
+from refinery.models.settings import ModelSpec, without_address
 from refinery.models.tokens import render_prompt
 from refinery.models.vllm import SCORING_SHARE, with_share
 from refinery.models.weights import resolve, shaping
@@ -264,7 +264,7 @@ class ServedLM(TemplateLM):
             ids = self.tok_encode(prompt)
             if self.context:
                 ids = ids[-(self.context - sampling.max_tokens) :]
-            name = digest([self.model.identity, prompt, repr(sampling), sample])
+            name = digest([without_address(self.model.identity), prompt, repr(sampling), sample])
             reply = await self.model.complete_ids(ids, sampling, name)
             if not hides_markers(self.tokenizer):
                 return reply

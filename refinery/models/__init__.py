@@ -5,7 +5,7 @@ from typing import Any
 from refinery.errors import UserError
 from refinery.models.files.gguf import found, is_gguf
 from refinery.models.interface import Likelihood, Model, Reply, Sampling
-from refinery.models.settings import ModelSpec
+from refinery.models.settings import ANY_SERVER, AT, ModelSpec, shorten_address
 from refinery.models.weights import (
     adapter_folder,
     folder,
@@ -19,18 +19,24 @@ from refinery.records import digest
 
 
 def identity(spec: ModelSpec, *, fetch: bool = False) -> str:
-    """Identify the model, wherever it runs: a local model's weights digest, or a served model's name and provider.
+    """Identify the model: a local model's weights digest, or a served model's name with its provider or else address.
 
     Other settings that affect answers count if set: adapter, max_context, dtype, bits, extra_body, the chat template's
-    switches and, for a server that scores text, the tokenizer (it is sent token ids). The address, key, price and
+    switches and, for a server that scores text, the tokenizer (it is sent token ids). The key, price and
     concurrency are not, nor whether vLLM or transformers runs the weights. A hub model that is not on this machine is
     identified by name until `fetch` downloads it. Loads no weights.
     """
     if spec.from_ is not None:
         return f"rewriter {spec.from_}"  # only the full spec determines its weights (spec.model_identity)
     declared: dict[str, Any] = {"extra_body": spec.body}
+    where = ""
     if spec.backend == "openai":
-        base = f"{spec.provider}/{spec.model}" if spec.provider else spec.model
+        base = spec.model
+        provider = spec.provider or next(iter(spec.urls), ANY_SERVER)
+        if "://" in provider or provider in spec.urls:
+            where = AT + shorten_address(provider)
+        elif provider != ANY_SERVER:
+            base = f"{provider}/{spec.model}"
         declared["tokenizer"] = spec.tokenizer if spec.likelihood and spec.tokenizer != spec.model else None
     else:
         path = found(spec.model) if is_gguf(spec.model) else folder(spec.model, spec.revision, fetch=fetch)
@@ -42,7 +48,7 @@ def identity(spec: ModelSpec, *, fetch: bool = False) -> str:
         declared["fast_paths"] = "off" if spec.backend == "transformers" and not spec.fast_paths else None
         declared["args"] = shaping(spec.args) if spec.backend == "vllm" else None
     more = {key: value for key, value in declared.items() if value}
-    return f"{base}+{digest(more, 8)}" if more else base
+    return f"{base}+{digest(more, 8)}{where}" if more else base + where
 
 
 def open_model(spec: ModelSpec, name: str = "", known: str = "") -> Model:

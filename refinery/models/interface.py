@@ -107,7 +107,7 @@ class Model(Protocol):
     """
 
     identity: str
-    """Identifies the model, wherever it runs: the weights' digest, or a served model's name and provider."""
+    """Identifies the model: the weights' digest, or a served model's name with its provider or address."""
 
     async def generate(self, prompt: Prompt, sampling: Sampling, sample: int = 0) -> Reply:
         """Answer or continue `prompt`. `sample` numbers the samples of one prompt; each gets its own noise."""

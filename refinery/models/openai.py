@@ -22,7 +22,7 @@ from refinery.models.interface import Likelihood, Prompt, Reply, Request, Sampli
 from refinery.models.refusals import NO_ENDPOINT, VERSIONED, heard
 from refinery.models.replies import read_reasoning, with_thinking, without_thinking
 from refinery.models.servers import ServerPool
-from refinery.models.settings import ModelSpec
+from refinery.models.settings import ModelSpec, without_address
 from refinery.records import Message
 
 WHOLE = ("stop", "eos", "eos_token", "stop_sequence", "end_turn", "complete", "completed")
@@ -67,13 +67,13 @@ class OpenAIModel:
 
     async def generate(self, prompt: Prompt, sampling: Sampling, sample: int = 0) -> Reply:
         check_text(*texts_of(prompt))
-        drawn = sampling.temperature > 0
-        name = generation_digest(self.identity, prompt, sampling, sample) if drawn else ""
-        return await self.generate_named(prompt, sampling, name)
+        return await self._write(await self._as_sent(prompt), sampling, self._digest_for_seed(prompt, sampling, sample))
 
-    async def generate_named(self, prompt: Prompt, sampling: Sampling, name: str) -> Reply:
-        """Like `generate`, for a request whose texts are already checked and whose digest is known."""
-        return await self._write(await self._as_sent(prompt), sampling, name)
+    def _digest_for_seed(self, prompt: Prompt, sampling: Sampling, sample: int) -> str:
+        """The address is left out, so that a run can be reproduced on another server."""
+        if sampling.temperature == 0:
+            return ""
+        return generation_digest(without_address(self.identity), prompt, sampling, sample)
 
     async def generate_with(self, chat: list[Message], fields: dict[str, Any], sampling: Sampling) -> Reply:
         """`fields`: more of the request's body, such as `tools`. Calls are returned in the text."""
@@ -97,7 +97,8 @@ class OpenAIModel:
     async def write_body(self, request: Request) -> tuple[str, bytes]:
         """Return the path under the base address and the body that `generate` would send now."""
         path, prompt_json = _encode_prompt(await self._as_sent(request.prompt))
-        return path, self._body(path, prompt_json, request.sampling, request.digest)
+        name = self._digest_for_seed(request.prompt, request.sampling, request.sample)
+        return path, self._body(path, prompt_json, request.sampling, name)
 
     async def _as_sent(self, prompt: Prompt) -> Prompt | list[int]:
         """Raw text goes as ids if there is a tokenizer, so that no server adds special tokens of its own."""

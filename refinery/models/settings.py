@@ -1,5 +1,6 @@
 """A model's settings in a spec: where it runs, how requests are sent, and what it may cost."""
 
+import re
 import shutil
 from pathlib import Path
 from typing import Any, Literal
@@ -14,6 +15,21 @@ BATCH_PRICE_SHARE = 0.5
 CACHE_WRITE_FACTOR = 1.25
 """What OpenAI and Anthropic charge for a token that is written to the prompt cache, relative to the input price."""
 REASONING_TOKENS = 25_000
+ANY_SERVER = "any"
+"""As `provider`: the model's name alone identifies it."""
+AT = " at "
+"""Stands between a served model and its server's address in an identity."""
+
+
+def shorten_address(url: str) -> str:
+    """Return host, port and path: what tells servers apart, without credentials."""
+    place = re.split(r"[?#]", url.split("://", 1)[-1])[0]
+    host, slash, path = place.partition("/")
+    return f"{host.rpartition('@')[2].lower()}{slash}{path}".rstrip("/")
+
+
+def without_address(identity: str) -> str:
+    return identity.rpartition(AT)[0] or identity
 
 
 def program(command: str) -> str | None:
@@ -63,12 +79,14 @@ class ModelSpec(Section):
     adapter: str | None = None
     """A LoRA adapter's folder (peft), applied to `model`; backends transformers and vllm."""
     base_url: str | None = None
-    """The server's address up to and including /v1. Changing it does not rerun any step."""
+    """The server's address up to and including /v1. Another address is another model, unless `provider` is set."""
     base_urls: list[str] = []
     """Several servers of the same model: the least loaded is used first, and one that is down is skipped for a
-    while."""
+    while. The first address identifies the model, so add new ones at the end."""
     provider: str | None = None
-    """Distinguishes servers of the same model, if it matters which one answered; part of the cache key."""
+    """Stands for the address in the model's identity: entries with the same `model` and `provider` share stored
+    replies. Give a name of your own; for a server that has moved, its old `base_url`; or `any`, which also takes the
+    replies that Refinery 0.4.0 stored under the model's name alone."""
     api_key: SecretStr | None = Field(default=None, exclude=True)
     """Written "${OPENAI_API_KEY}": taken from the environment, never stored, logged or fingerprinted."""
     concurrency: PositiveInt = 64

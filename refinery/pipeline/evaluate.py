@@ -48,6 +48,9 @@ from refinery.store.store import ELSEWHERE, Row, Store
 from refinery.versions import needed_by
 from reports.gather.models import checkpoints
 
+SCORED = "scored"
+"""In the manifest of a served checkpoint: whether its evaluation has ended."""
+
 
 def evaluate_final(point: Point, run: RunContext) -> list[str]:
     """Score the base, every final checkpoint of the point and its earlier stages on every benchmark, and measure how
@@ -63,6 +66,9 @@ def evaluate_final(point: Point, run: RunContext) -> list[str]:
         run.note_once("note: all models are scored in float32, since 16 bits would round a checkpoint's update away")
     unloaded = _score_base_first(point, run, asked)
     failed += unloaded.values()
+    for row in rows:
+        if row["method"] == ELSEWHERE and "served" in row["params"]:
+            store.finish_checkpoint(row["fingerprint"], row["params"] | {SCORED: True})
     _measure_movement(asked, store, base, [row for row in rows if row["fingerprint"] not in unloaded], progress)
     for matrix in matrices(spec, store, base) if not point.keys else ():
         for line in matrix.lines():
@@ -424,11 +430,28 @@ def record_elsewhere(spec: Spec, run: RunContext, base: str) -> tuple[list[str],
             if named := params.get("trained_on"):
                 run.progress.note(f"warning: {named_base(name, named, spec.model)}")
             called = digest([name, seed, weights])  # equal weights under two names are two rows of a table
+            if path.startswith(SERVED) and spec.models[params["served"]].backend == "openai":
+                called = _find_unfinished(run, name, seed, weights) or digest([called, run.id])
             run.store.start_checkpoint(called, run.id, name, ELSEWHERE, params, seed, "", base, where, "final")
-            run.store.finish_checkpoint(called, params)
+            run.store.finish_checkpoint(called, (params | {SCORED: False}) if "served" in params else params)
             found.append(called)
     run.store.keep_elsewhere(found)
     return found, failed
+
+
+def _find_unfinished(run: RunContext, name: str, seed: int, weights: str) -> str | None:
+    """Return the fingerprint under which this run, or an interrupted one, began to score a served checkpoint. Other
+    scores of it are not reused: new weights are served under the old name and address."""
+    for row in run.store.checkpoints():
+        is_same = (row["role"], row["name"], row["seed"], row["params"].get("weights")) == (
+            "final",
+            name,
+            seed,
+            weights,
+        )
+        if is_same and (row["run_id"] == run.id or (row["manifest"] or {}).get(SCORED) is False):
+            return str(row["fingerprint"])
+    return None
 
 
 def _check(spec: Spec, path: str) -> list[str]:

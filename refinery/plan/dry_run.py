@@ -17,7 +17,7 @@ from refinery.data.sources import Reading
 from refinery.errors import RowError, UserError
 from refinery.graph.steps import Step, handed_on
 from refinery.graph.table_step import run_table, without_writing
-from refinery.models.cache import generation_digest, likelihood_digest, lookups
+from refinery.models.cache import Unaddressed, generation_digest, likelihood_digest, lookups
 from refinery.models.interface import Likelihood, Prompt, Reply, Sampling
 from refinery.ops._context import Context
 from refinery.ops._row import candidates_of, failed, with_columns
@@ -275,6 +275,7 @@ class _Lookup:
     def __init__(self, step: Step, store: Store, known: Mapping[str, set[int]]):
         self.step, self.store, self.known = step, store, known
         self.lookups = lookups(store)
+        self.unaddressed = {identity: Unaddressed(store, identity) for identity in step.models.values()}
 
     async def model(self, name: str) -> Any:
         return _Stored(self.step.models[name], self)
@@ -293,10 +294,12 @@ class _Lookup:
     async def count_tokens(self, model: str, texts: list[str]) -> list[int]:
         raise _blind()
 
-    async def answer(self, table: str, name: str, max_tokens: int = 0) -> Mapping[str, Any]:
-        """Return the stored answer. Raises RowError if there is none."""
+    async def answer(
+        self, table: str, name: str, max_tokens: int = 0, earlier: Mapping[str, Any] | None = None
+    ) -> Mapping[str, Any]:
+        """Return the stored answer, or else `earlier`. Raises RowError if there is none."""
         rows = await self.lookups[table](name) if int(name[:16], 16) in self.known[table] else ()
-        row = reusable(rows or (), max_tokens) or await self.store.beside.answer(table, name, max_tokens)
+        row = reusable(rows or (), max_tokens) or await self.store.beside.answer(table, name, max_tokens) or earlier
         if row is None:
             raise _missing(name, max_tokens)
         _row.get().found += 1
@@ -305,6 +308,8 @@ class _Lookup:
     def close(self) -> None:
         for lookup in self.lookups.values():
             lookup.close()
+        for each in self.unaddressed.values():
+            each.close()
 
 
 @dataclass(slots=True)
@@ -314,12 +319,14 @@ class _Stored:
 
     async def generate(self, prompt: Prompt, sampling: Sampling, sample: int = 0) -> Reply:
         name = generation_digest(self.identity, prompt, sampling, sample)
-        row = await self.lookup.answer("generations", name, sampling.max_tokens)
+        earlier = await self.lookup.unaddressed[self.identity].find_reply(prompt, sampling, sample)
+        row = await self.lookup.answer("generations", name, sampling.max_tokens, earlier)
         return Reply(row["text"], row["finish_reason"], row["prompt_tokens"], row["completion_tokens"], cached=True)
 
     async def loglikelihood(self, messages: list[Message], continuation: str) -> Likelihood:
         name = likelihood_digest(self.identity, messages, continuation)
-        row = await self.lookup.answer("likelihoods", name)
+        earlier = await self.lookup.unaddressed[self.identity].find_likelihood(messages, continuation)
+        row = await self.lookup.answer("likelihoods", name, 0, earlier)
         return Likelihood(row["logprobs"])
 
     async def user_slot(self) -> str:

@@ -71,12 +71,12 @@ class Beside:
         """Yields each store that has some of `names`, with what `read` finds there. The caller removes names that are
         found."""
         with self._lock:
-            for store in list(self._stores) if names else ():
+            for store in list(self.stores) if names else ():
                 try:
                     if has := self._has(store, table, list(names)):
                         yield store.path, read(store, has)
                 except UserError:
-                    self._stores.remove(store)
+                    self.stores.remove(store)
 
     def _has(self, store: StoredAnswers, table: str, names: list[str]) -> list[str]:
         if (store.path, table) not in self._known:
@@ -85,7 +85,7 @@ class Beside:
         return [name for name, has in zip(names, among(shortened(names), known), strict=True) if has]
 
     @cached_property
-    def _stores(self) -> list[StoredAnswers]:
+    def stores(self) -> list[StoredAnswers]:
         found = []
         for path in self.paths:
             with suppress(UserError):

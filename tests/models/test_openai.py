@@ -286,16 +286,21 @@ def test_a_missing_or_odd_address() -> None:
     assert "is not an http address" in stopped(run(spec("localhost:8000/v1"), ask_many(1)))
 
 
-def test_identity_is_what_is_served_not_where() -> None:
+def test_identity_is_what_is_served_and_where() -> None:
     base = identity(spec("http://a/v1"))
-    assert base == identity(spec("http://b:8000/v1", api_key="k", concurrency=1, timeout=5, retries=1)) == "m"
+    assert base == identity(spec("https://me:word@A/v1/?key=k", api_key="k", concurrency=1, timeout=5)) == "m at a/v1"
+    assert base == identity(spec("http://b/v1", provider="http://a/v1"))
+    assert base == identity(spec("http://a/v1", base_urls=["http://b/v1"]))
+    assert identity(spec("http://a/v1", provider="p")) == identity(spec("http://b/v1", provider="p"))
+    assert identity(spec("http://a/v1", provider="any")) == "m"
     others = [
+        identity(spec("http://a:8000/v1")),
         identity(spec("http://a/v1", provider="p")),
         identity(spec("http://a/v1", model="n")),
         identity(spec("http://a/v1", extra_body={"top_a": 1})),
         identity(spec("http://a/v1", extra_body={"top_a": 2})),
     ]
-    assert len({base, *others}) == 5
+    assert len({base, *others}) == 6
     assert (
         identity(spec("http://a/v1", provider="p", extra_body={"top_a": 1})) == "p/m+28657804"
     )  # as old stores have it

@@ -36,6 +36,7 @@ from refinery.models.interface import Reply, Request, Sampling
 from refinery.models.openai import OpenAIModel
 from refinery.models.servers import HOPELESS
 from refinery.models.services import Services
+from refinery.models.settings import without_address
 from refinery.store.batches import BatchRecord, OpenBatches
 
 if TYPE_CHECKING:
@@ -61,6 +62,11 @@ def find_batched(services: Services, identities: Mapping[str, str]) -> list[str]
     that left a batch open. Those with `batch` come first."""
     served = [name for name in identities if services.specs[name].backend == "openai"]
     left_open = {record.identity for record in OpenBatches(services.store.path).read_records()} if served else set()
+    for name in served:
+        for identity in left_open - {*identities.values()}:
+            if identity == without_address(identities[name]):  # so stored by Refinery 0.4.0, and paid for
+                cure = "set `provider: any` to collect it"
+                raise UserError(f"models.{name}: a batch is open at a server whose address was not recorded; {cure}")
     names = [name for name in served if services.specs[name].batch or identities[name] in left_open]
     return sorted(names, key=lambda name: not services.specs[name].batch)
 
