@@ -10,6 +10,7 @@ import sys
 import time
 from collections.abc import Iterator
 from pathlib import Path
+from types import ModuleType
 
 import pytest
 
@@ -308,3 +309,29 @@ def test_the_benchmarks_last_word_counts() -> None:
     refinery.load_plugin("doubles.py")
     score = catalog.benchmark("doubles").module.score
     assert [score({"reference": "20"}, text)["acc"] for text in ("It is 20", "20 is wrong", "")] == [1, 0, 0]
+
+
+def test_a_plugins_digest_covers_its_code_and_its_helpers_but_no_comments() -> None:
+    def digest_after(file: str, text: str) -> str:
+        Path(file).write_text(text)
+        refinery.load_plugin("count_words.py")
+        return plugins.digest_code(catalog.operation("count_words").module)
+
+    code = OPERATION + "\n\ndef _limit():\n    from limits import WORDS\n    return WORDS\n"
+    Path("limits.py").write_text("WORDS = 2")
+    first = digest_after("count_words.py", code)
+    assert digest_after("count_words.py", f"# why\n{code}") == first
+    assert len({first, digest_after("limits.py", "WORDS = 3"), digest_after("count_words.py", f"{code}_X = 1")}) == 3
+    assert plugins.digest_code(catalog.operation("generate").module) == ""
+
+
+def test_an_installed_plugins_digest_covers_its_package_alone(tmp_path: Path) -> None:
+    Path("shop").mkdir()
+    Path("shop/op.py").write_text("import library\nfrom . import limits")
+    module = ModuleType("shop.op")
+    module.__file__ = str(tmp_path / "shop/op.py")
+    digests = []
+    for file, text in [("shop/limits.py", "WORDS = 2"), ("library.py", "X = 1"), ("shop/limits.py", "WORDS = 3")]:
+        Path(file).write_text(text)
+        digests.append(plugins.digest_code(module))
+    assert digests[0] == digests[1] != digests[2]

@@ -47,12 +47,15 @@ def describe(tasks: Mapping[str, Any], subject: Subject, settings: EvaluateSpec)
     limits = [max_tokens(task) for task in tasks.values() if task.OUTPUT_TYPE == "generate_until"]
     first = next(iter(tasks.values()))
     primary = getattr(first, "primary", "") or next(iter(first._metric_fn_list))
+    digests = [task_digest(task) for task in tasks.values()]
+    if code := getattr(first, "plugin_code", ""):
+        digests.append(code)
     template = subject.chat_template if chats(tasks) else None
     if template and _prompts_like_base(tasks, subject):
         template = subject.base_template
     return {
         "harness": f"lm-eval {importlib.metadata.version('lm-eval')}",
-        "task": digest([task_digest(task) for task in tasks.values()]),
+        "task": digest(digests),
         "task_version": str(first.VERSION),
         "chat_template": template if template is None or subject.tokenizer is None else digest(template),
         "shots": first.get_config("num_fewshot"),

@@ -4,11 +4,12 @@ The files are listed in the environment, so every process that a run starts has 
 submodule of this module: a process that unpickles a plugin's parameters thereby imports the code that finds the file.
 """
 
+import ast
 import linecache
 import os
 import sys
 import traceback
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from functools import cache
 from importlib import import_module
@@ -18,7 +19,7 @@ from pathlib import Path
 from types import ModuleType
 
 from refinery.errors import UserError, one_line
-from refinery.records import Example
+from refinery.records import Example, digest
 from refinery.spec.additions import BENCHMARKS, METHODS, OPS, RECORDS, SECTIONS, Addition
 
 VARIABLE = "REFINERY_PLUGINS"
@@ -30,6 +31,7 @@ GROUPS = {
     SECTIONS: "refinery.sections",
 }
 """The entry point group of each kind."""
+OWN_PACKAGES = {package.partition(".")[0] for package in GROUPS}
 
 __path__: list[str] = []
 _sources: dict[Path, bytes] = {}
@@ -95,6 +97,51 @@ def find_plugins(package: str) -> list[Plugin]:
     """Return the additions from outside that are of the kind of `package`. Imports the files, but no entry point."""
     files = [plugin for plugin in map(_from_file, list_files()) if _kind_of(plugin.load()) == package]
     return [*_entry_points().get(package, ()), *files]
+
+
+def digest_code(module: ModuleType) -> str:
+    """Return a digest of a plugin's code, for the fingerprint of its results; "" for a module of Refinery.
+
+    It covers what the plugin imports from its own package or folder, also inside a function. Comments and layout do
+    not count.
+    """
+    if module.__name__.startswith(tuple(f"{package}." for package in GROUPS)):
+        return ""
+    first = Path(module.__file__ or "")
+    if first.suffix != ".py":  # compiled, so VERSION has to do
+        return ""
+    if module.__name__.startswith(f"{__name__}."):
+        root, only = first.parent, ""
+    else:  # its neighbours are other people's libraries
+        root = first.parents[module.__name__.count(".") + (first.stem == "__init__")]
+        only = module.__name__.partition(".")[0]
+    files, codes = [first], []
+    for file in files:
+        tree = ast.parse(_sources.get(file) or _read(file))
+        codes.append(ast.unparse(tree))
+        for parts in _list_imports(tree, file.parent.relative_to(root).parts):
+            if not parts or parts[0] in OWN_PACKAGES or (only and parts[0] != only):
+                continue
+            path = root.joinpath(*parts)
+            files += [each for each in (path.with_suffix(".py"), path / "__init__.py") if _is_new(each, files)]
+    return digest(codes)
+
+
+def _is_new(file: Path, known: list[Path]) -> bool:
+    return file not in known and file.is_file()
+
+
+def _list_imports(tree: ast.Module, package: tuple[str, ...]) -> Iterator[tuple[str, ...]]:
+    """Yield the parts of each dotted name that may be an imported module. `package`: that of the file."""
+    for node in ast.walk(tree):
+        if isinstance(node, ast.Import):
+            yield from (tuple(alias.name.split(".")) for alias in node.names)
+        elif isinstance(node, ast.ImportFrom):
+            parent = package[: len(package) + 1 - node.level] if node.level else ()
+            if node.module:
+                parent += tuple(node.module.split("."))
+            yield parent
+            yield from ((*parent, alias.name) for alias in node.names)
 
 
 def list_files() -> list[Path]:
