@@ -39,7 +39,6 @@ from refinery.records import Message, digest
 from refinery.store.answers import ANSWERS, LOOKUP_BATCH, StoredAnswers, reusable
 from refinery.store.batching import Batcher
 from refinery.store.journal import KEYS, Journal
-from refinery.store.runs import spec_and_overrides
 from refinery.store.store import Row, Store, now
 
 _TEXT = json.encoder.encode_basestring_ascii
@@ -94,7 +93,7 @@ class CachedModel:
         self._unaddressed = Unaddressed(store, self.identity)
         if hasattr(model, "trust") and store.has_answers(self.identity):
             model.trust()
-        elif AT in self.identity and not self._unaddressed.is_known:
+        elif AT in self.identity and store not in self._unaddressed.periods:
             _mention_namesake(store, self.identity, getattr(model, "place", "models"))
         self._under_way: dict[tuple[str, int], asyncio.Future[Any] | None] = {}
         self._lookups = lookups(store)
@@ -242,12 +241,12 @@ class Unaddressed:
 
     def __init__(self, store: Store, identity: str):
         self._name, _, address = identity.rpartition(AT)
-        self._periods: dict[StoredAnswers, list[tuple[datetime, datetime]]] = {}
+        self.periods: dict[StoredAnswers, list[tuple[datetime, datetime]]] = {}
         for each in (store, *store.beside.stores) if self._name else ():
             with suppress(UserError):  # another run holds it
                 if each.has_answers(self._name) and (periods := list(self._list_periods(each, address))):
-                    self._periods[each] = periods
-        self.is_known = bool(self._periods)
+                    self.periods[each] = periods
+        self.is_known = bool(self.periods)
         self._lookups: dict[str, Batcher[str, list[Row]]] = {
             table: Batcher(partial(self._read, table), max_batch=LOOKUP_BATCH, name="unaddressed")
             for table in (ANSWERS if self.is_known else ())
@@ -277,7 +276,7 @@ class Unaddressed:
 
     def _read(self, table: str, names: list[str]) -> list[list[Row]]:
         rows: dict[str, list[Row]] = {name: [] for name in names}
-        for store, periods in self._periods.items():
+        for store, periods in self.periods.items():
             with suppress(UserError):
                 for name, stored in store.answers(table, names, whole=True).items():
                     rows[name] += [row for row in stored if any(a <= row["created_at"] <= b for a, b in periods)]
@@ -287,9 +286,10 @@ class Unaddressed:
 def _read_addresses(run: Row, model: str) -> set[str]:
     """Return the first address of each entry for `model` in a run's spec. The spec is read as plain YAML, since it may
     have keys that no longer exist. A variable stays as it is written, and so equals no address."""
-    text, overrides = spec_and_overrides(run)
+    # Another spec's store is not migrated, and may still have its overrides as comments.
+    overrides = run.get("overrides") or re.findall(r"(?m)^# --set (.*)", run["spec"])
     try:
-        spec = yaml.safe_load(text)
+        spec = yaml.safe_load(run["spec"])
         for override in overrides:
             key, _, value = override.partition("=")
             *parents, last = key.split(".")
