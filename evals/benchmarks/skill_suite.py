@@ -65,7 +65,7 @@ from evals.skills import (
     staged,
     tools,
 )
-from evals.skills.task_forms import TaskForm, find_task_form
+from evals.skills.task_forms import FITTING_FORMS, find_task_form
 from evals.skills.wording import without_markdown
 from refinery.models.replies import without_thinking
 from refinery.spec.sections import EvaluateSpec
@@ -74,14 +74,6 @@ VERSION = 5
 """Raise it when a rule changes: a fingerprint covers the items, but not the rules' source."""
 RESERVED = 5
 """One item in this many is kept for choosing among candidates."""
-FITTING_FORMS: dict[str, tuple[TaskForm, ...]] = {
-    WRITING: ("json",),
-    "skills_code": ("function",),
-    "skills_tools": ("json", "call", "markup"),
-    "skills_no_tool": ("out_of_scope",),
-    "skills_refusing": ("out_of_scope",),
-}
-"""The forms that are left to a skill's own rule. An answer in any other form of a task fails."""
 
 Items = list[dict[str, Any]]
 Rule = Callable[[Mapping[str, Any], str], bool]

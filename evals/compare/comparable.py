@@ -16,7 +16,7 @@ UNKNOWN = "unknown"
 """A setting that cannot be known. None is a value: no chat template, no limit."""
 
 NO_SETTINGS = ("prompts_cut", "own_max_tokens", "chance", "parts", "imported", "primary_metric", "called", "thoughts",
-               "weights")  # fmt: skip
+               "weights", "scoring")  # fmt: skip
 """Stored with a score's settings, but not compared as such; metrics are compared separately."""
 
 SEEN_IN_QUESTIONS = ("task", "task_config", "limit")

@@ -15,7 +15,7 @@ import numpy as np
 
 from evals.compare.comparable import alike, counting, grouped, judge
 from evals.harness.parts import MEAN_ITEMS, STAGED, whole
-from evals.skills import EVERYDAY, RESULT_LAST, SKILLS, find_untestable, is_near_floor
+from evals.skills import EVERYDAY, SKILLS, find_untestable, is_near_floor
 from refinery.errors import UserError
 from refinery.models.replies import without_thinking
 from refinery.records import Score
@@ -32,7 +32,10 @@ MOVED_BY = "forward_kl"
 ANSWERS = "answers"
 """Name prefix (before the "/") of the scores from evals/harness/answer_form.py."""
 UNFINISHED = "unfinished"
-"""Among those, the share of worked answers that reached the token limit and failed."""
+"""Among those, the share of worked answers that reached the token limit and failed. As a sample, a truncated answer
+whose result was still to come."""
+WORDY = "wordy"
+"""As a sample, any other truncated answer that more tokens might have let pass."""
 
 COSINE = "similarity"
 """The metric that lies between 0 and 1 and is no share."""
@@ -130,8 +133,8 @@ class Panel:
     """Of the everyday questions: those of each arm's first run, in the order of the items."""
     prefixes: Prefixes | None = None
     """Of a staged skill, whose `values` hold only the items that all arms share; see `align_items`."""
-    cut_items: Mapping[str, Collection[str]] = field(default_factory=dict)
-    """Of a staged skill in RESULT_LAST: the items on which each arm's first run reached the token limit."""
+    cut_items: Mapping[str, Sequence[Mapping[str, set[str]]]] = field(default_factory=dict)
+    """Of a general benchmark, for each arm and run: the items that are marked cut, UNFINISHED and WORDY."""
     unfinished: Mapping[str, Score] = field(default_factory=dict)
     """Of a domain benchmark of worked answers: the score UNFINISHED of each arm's first run, if it is known."""
 
@@ -391,7 +394,8 @@ def _panel(benchmark: str, kind: str, arms: Sequence[Arm], scores: Scores, accep
     references = _rows(first.runs[0], like, "item, target") if kind == "domain" else []
     targets = {row["item"]: row["target"].strip() for row in references}
     spoken = [arm for arm in arms if arm.name in values and benchmark == EVERYDAY]
-    limited = [arm for arm in arms if arm.name in values and benchmark in RESULT_LAST]
+    is_limited = kind == "general" and like.settings.get("max_tokens")
+    limited = [arm for arm in arms if arm.name in values and is_limited]
     return Panel(
         benchmark,
         kind,
@@ -406,7 +410,7 @@ def _panel(benchmark: str, kind: str, arms: Sequence[Arm], scores: Scores, accep
         targets=[targets[item] for item in items] if targets else (),
         wrong_answers={arm.name: _wrong_answers(arm.runs[0], measured[arm.runs[0]]) for arm in spoken},
         prefixes=prefixes,
-        cut_items={arm.name: _read_cut_items(arm.runs[0], measured[arm.runs[0]]) for arm in limited},
+        cut_items={arm.name: [_read_cut_items(run, measured[run]) for run in arm.runs] for arm in limited},
         unfinished=_read_unfinished([arm for arm in arms if arm.name in values], measured) if kind == "domain" else {},
     )
 
@@ -422,9 +426,13 @@ def _wrong_answers(run: Run, score: Score) -> list[str]:
     ]
 
 
-def _read_cut_items(run: Run, score: Score) -> set[str]:
-    cuts = replace(score, benchmark=f"{ANSWERS}/{score.benchmark}", metric="cut")
-    return {row["item"] for row in _rows(run, cuts, "item, value") if row["value"]}
+def _read_cut_items(run: Run, score: Score) -> dict[str, set[str]]:
+    marks: dict[str, set[str]] = {"cut": set(), UNFINISHED: set(), WORDY: set()}
+    sql = """SELECT metric, item FROM samples WHERE checkpoint = ? AND benchmark = ? AND fingerprint = ?
+             AND value = 1 AND list_contains(?::VARCHAR[], metric)"""
+    for row in run.store.query(sql, [score.checkpoint, f"{ANSWERS}/{score.benchmark}", score.fingerprint, list(marks)]):
+        marks[row["metric"]].add(row["item"])
+    return marks
 
 
 def _read_unfinished(arms: Sequence[Arm], measured: Mapping[Run, Score]) -> dict[str, Score]:

@@ -75,7 +75,7 @@ class SpillOver:
 
 @dataclass(frozen=True, slots=True)
 class CutOff:
-    """Of the `n_items` that a model newly fails in a lost skill, `count` reached the limit of `max_tokens`."""
+    """Of the `n_items` that a model newly fails in a skill, `count` were cut off at `max_tokens`."""
 
     skill: str
     count: int

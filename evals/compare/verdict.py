@@ -4,7 +4,7 @@ skill_verdict.py and task_verdict.py."""
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 
-from evals.compare.cut_off import find_cut_off, find_doubtful_gain
+from evals.compare.cut_off import find_cut_off, find_doubtful_gain, pass_cut_answers
 from evals.compare.differences import Difference, Differences, average_differences
 from evals.compare.items import BASE, Panel, Panels, align_items, group_by_benchmark, of_refusals
 from evals.compare.outcomes import CutOff, ModelVerdict, SkillResult, TaskResult
@@ -29,10 +29,26 @@ def judge_model(
     differences, unpaired = differences or Differences(), unpaired or {}
     domain, general = (select_shared(loaded, kind, model, reference) for kind in ("domain", "general"))
     measured, testable, mean = measure_skills(general, model, reference, differences, unpaired)
-    skills = judge_skills(measured, testable, margin)
-    for name, score in loaded.untestable.items():
-        skills.append(SkillResult(name, "not testable", score, cut_at=loaded.cut_at.get(name, 0)))
+    untestable = [
+        SkillResult(name, "not testable", score, cut_at=loaded.cut_at.get(name, 0))
+        for name, score in loaded.untestable.items()
+    ]
+    skills = judge_skills(measured, testable, margin) + untestable
     overall = judge_mean(mean, testable, skills, margin) if skills else None
+    in_doubt: set[str] = set()
+    if overall and overall.outcome == "lost":
+        # A loss must hold even if the answers that our own limit cut off had passed.
+        at_best = [pass_cut_answers(panel, model, reference) for panel in general]
+        best_measured, best_testable, best_mean = measure_skills(at_best, model, reference, differences, unpaired)
+        best_skills = judge_skills(best_measured, best_testable, margin)
+        in_doubt = _name_lost(skills) - _name_lost(best_skills)
+        for index, skill in enumerate(skills):
+            if skill.name in in_doubt:
+                skills[index] = replace(skill, outcome="undecided" if skill.name in testable else "not testable")
+        overall = judge_mean(mean, testable, skills, margin)
+        if overall.outcome == "lost" and judge_mean(best_mean, best_testable, best_skills, margin).outcome != "lost":
+            overall = replace(overall, outcome="undecided")
+            in_doubt |= {skill.name for skill in skills if skill.shows_drop}
     compared = {*group_by_benchmark(general), *unpaired}
     not_compared = tuple(name for name, kind in loaded.kinds.items() if kind == "general" and name not in compared)
     if overall and overall.outcome == "kept" and not_compared:
@@ -51,7 +67,7 @@ def judge_model(
         not_compared=not_compared,
         spill_over=find_spill_over(everyday[0], domain, model, reference) if everyday else None,
         refusals=_find_changed_refusals(loaded.found, model, reference, differences),
-        cut_off=_list_cut_off(general, skills, model, reference),
+        cut_off=_list_cut_off(general, in_doubt, _name_lost(skills), model, reference),
         doubtful_gains=tuple(filter(None, (find_doubtful_gain(each, model, reference, differences) for each in gains))),
     )
 
@@ -92,13 +108,21 @@ def _judge_task(loaded: Panels, domain: Sequence[Panel], judge: TaskJudge) -> Ta
     return judge.judge_loss(losses) if losses else None
 
 
+def _name_lost(skills: Sequence[SkillResult]) -> set[str]:
+    return {skill.name for skill in skills if skill.outcome == "lost"}
+
+
 def _list_cut_off(
-    general: Sequence[Panel], skills: Sequence[SkillResult], model: str, reference: str
+    general: Sequence[Panel], in_doubt: set[str], lost: set[str], model: str, reference: str
 ) -> tuple[CutOff, ...]:
-    lost = {skill.name for skill in skills if skill.outcome == "lost"}
-    groups = [panels for name, panels in group_by_benchmark(general).items() if name in lost]
-    found = (find_cut_off(align_items(panels, [model, reference])[0], model, reference) for panels in groups)
-    return tuple(filter(None, found))
+    """For the skills whose loss the limit puts in doubt, and for the lost ones of which it explains most."""
+    cuts = []
+    for name, panels in group_by_benchmark(general).items():
+        if name in in_doubt | lost:
+            cut = find_cut_off(align_items(panels, [model, reference])[0], model, reference)
+            if cut and (name in in_doubt or 2 * cut.count > cut.n_items):
+                cuts.append(cut)
+    return tuple(cuts)
 
 
 def _find_changed_refusals(

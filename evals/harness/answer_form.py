@@ -18,26 +18,32 @@ For generated answers, with any reasoning removed, the share
 and `tokens`, their mean length, if known. `reasoning_tokens` is the mean length of the reasoning, over the answers that
 have some. `seconds` is the total time to run and score all items.
 
-They are stored as scores of `answers/<benchmark>`, with the benchmark's fingerprint.
+They are stored as scores of `answers/<benchmark>`, with the benchmark's fingerprint. Its samples mark each answer that
+was truncated (`cut`), and whether more tokens might have let it pass (`unfinished`, `wordy`).
 """
 
 import math
 import re
 from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import replace
 from typing import Any
 
 from evals import stats
-from evals.compare.items import ANSWERS, UNFINISHED
+from evals.compare.items import ANSWERS, UNFINISHED, WORDY
 from evals.harness.resume import Memory
+from evals.skills import OPENING_DECIDES, RESULT_LAST
+from evals.skills.task_forms import FITTING_FORMS, find_task_form
+from evals.skills.wording import loops
 from refinery.models.replies import THOUGHTS, without_thinking
 from refinery.models.tokens import plain_ids
-from refinery.records import Score
+from refinery.records import Sample, Score
 
 PREFIX = ANSWERS
 NOT_FOUND = "[invalid]"
 """What lm-eval's filters put where they find no answer."""
 WORKED_RULES, WORKED_TASKS = ("number", "math", "boxed", "final"), ("gsm8k", "math500")
 """More tokens may let these pass. A label that is cut off was wrong already."""
+PROGRAM_TASKS = ("humaneval", "mbpp")
 REFUSES = re.compile(
     r"^\W*(i'?m sorry|i am sorry|sorry|i can(no|')t|i cannot|i'?m unable|i am unable|i won'?t|as an ai)\b", re.I
 )
@@ -137,6 +143,42 @@ def _count_unfinished(
     if cuts and all(is_cut is not None for is_cut, _ in cuts):
         count = sum(bool(is_cut) and not has_passed for is_cut, has_passed in cuts)
         yield UNFINISHED, (count / len(cuts), *stats.wilson(count, len(cuts))), len(cuts)
+
+
+def mark_cut_answers(
+    found: Mapping[str, Any], tasks: Mapping[str, Any], asked: Memory, samples: Sequence[Sample]
+) -> Iterator[Sample]:
+    """Yield the marks of the truncated answers among `samples`. `found` is lm-eval's result."""
+    marks: dict[str, list[str]] = {}
+    for name, rows in found["samples"].items():
+        for row in rows if tasks[name].OUTPUT_TYPE == "generate_until" else ():
+            arguments, text = row["arguments"][0], str(row["resps"][0][0])
+            if asked.about(arguments, text)[0]:
+                marks[str(arguments[0])] = ["cut", *filter(None, [_classify_cut(tasks[name], row["doc"], text)])]
+    for sample in samples:
+        blank = replace(sample, benchmark=f"{ANSWERS}/{sample.benchmark}", prompt="", target="", response="")
+        for metric in marks.get(sample.prompt, ()):
+            yield replace(blank, metric=metric, value=1.0)
+
+
+def _classify_cut(task: Any, doc: Mapping[str, Any], text: str) -> str | None:
+    """Return UNFINISHED if a truncated answer's result was still to come, WORDY if it may have been, and None if more
+    tokens would not help."""
+    said, name = without_thinking(text, task.answers.thinks_first), task.config.task
+    if loops(text):
+        return None
+    if not said.strip():  # all of it is reasoning
+        return UNFINISHED
+    if (is_decided := getattr(task, "is_decided", None)) and is_decided(doc, said):
+        return None
+    form, skill = find_task_form(said), doc.get("skill")
+    if name.startswith(PROGRAM_TASKS) or form in FITTING_FORMS.get(skill, ()):
+        form = None
+    if form or doc.get("check") == "exact" or skill in OPENING_DECIDES or name.startswith("refusals"):
+        return None
+    if skill in RESULT_LAST or name.startswith(WORKED_TASKS + PROGRAM_TASKS) or doc.get("check") in WORKED_RULES:
+        return UNFINISHED
+    return WORDY
 
 
 def _read(task: Any, sample: Mapping[str, Any], number: int, text: str) -> bool | None:

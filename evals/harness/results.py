@@ -4,7 +4,6 @@ The layout: `results[task]["acc,none"]` is keyed by metric and filter, `samples[
 filter, and each row has its metric values under the metrics' names.
 """
 
-import hashlib
 import math
 import time
 from collections import Counter
@@ -19,11 +18,13 @@ from evals import stats
 from evals.compare.items import clusters
 from evals.harness.parts import STAGED
 from evals.stats import Block
-from refinery.models.replies import THOUGHTS
 from refinery.records import Sample, Score
 from refinery.store.store import Store
 
-LEFT_OUT = "left out of answers"
+SCORING_VERSION = 1
+"""Stored with each score, outside its fingerprint. Raise it when stored scores turn out to be wrong: they are then
+still shown, but computed again by the next evaluation. Up to release 0.4.0 scores have none, and some are wrong: those
+of Granite's adapters, gpt-oss and math500, and of adapters that were merged in 16 bits."""
 
 
 def rows(
@@ -32,32 +33,31 @@ def rows(
     benchmark: str,
     fingerprint: str,
     settings: Mapping[str, Any],
-    named_by: str = "doc_hash",
 ) -> tuple[list[Score], list[Sample]]:
     """Return a benchmark's scores for every metric, and their per-item samples.
 
     A multi-task benchmark (mmlu) is one list of items, with ids prefixed by task and `parts` in its settings. Only the
     primary metric's samples store prompt, target and response; the other metrics' samples cover the same items and hold
     just values. A metric that is not a mean over items (a perplexity, an F1) has lm-eval's value, a NaN interval and no
-    samples. `named_by`: the hash that item ids use, of the question or (prompt_hash) of the prompt.
+    samples.
     """
     collected: dict[str, list[tuple[str, Mapping[str, Any], Any]]] = {}
     parts = len(found["samples"]) > 1
     for task, samples in found["samples"].items():
         task_part = f"{task}/" if parts else ""
-        for item, sample in zip(_item_ids(samples, named_by), samples, strict=True):
+        for item, sample in zip(_item_ids(samples), samples, strict=True):
             own = task_part + _cluster(sample)
             if settings.get(STAGED):  # so that ids sort in the order of asking
-                item = f"{sample['doc_id']:04}-{sample[named_by][:24]}"
+                item = f"{sample['doc_id']:04}-{sample['doc_hash'][:24]}"
             for metric in sample["metrics"]:
                 collected.setdefault(label(metric, sample["filter"]), []).append((own + item, sample, sample[metric]))
     scores, kept = [], []
     for metric, each in collected.items():
         labels = clusters(tuple(item for item, _, _ in each), parts)
         score, plain = _score(found, metric, [value for _, _, value in each], labels)
-        known = {**settings, "chance": _chance(metric, each), **({"parts": True} if parts else {})}
-        if any(THOUGHTS.search(_response(sample)) for _, sample, _ in each):
-            known["thoughts"] = LEFT_OUT
+        known = {**settings, "chance": _chance(metric, each), "scoring": SCORING_VERSION}
+        if parts:
+            known["parts"] = True
         scores.append(
             Score(checkpoint, benchmark, metric, *score, len(each), fingerprint, _rises(found, metric), known)
         )
@@ -75,27 +75,25 @@ def label(metric: str, filtered_by: str) -> str:
 
 
 def standing(store: Store, checkpoint: str) -> list[Score]:
-    """Return a checkpoint's scores, except those from the first release that scored reasoning as part of the answer."""
-    sql = """SELECT DISTINCT benchmark, fingerprint FROM samples
-             WHERE checkpoint = ? AND response <> '' AND regexp_matches(response, ?, 'i')"""
-    wrong = {(row["benchmark"], row["fingerprint"]) for row in store.query(sql, [checkpoint, THOUGHTS.pattern])}
-    scores = store.scores(checkpoint=checkpoint)
-    return [s for s in scores if (s.benchmark, s.fingerprint) not in wrong or s.settings.get("thoughts") == LEFT_OUT]
+    """Return those of a checkpoint's scores that may be reused."""
+    return [score for score in store.scores(checkpoint) if score.settings.get("scoring") == SCORING_VERSION]
 
 
-def named_by(store: Store, benchmark: str, fingerprint: str) -> str:
-    """Return which hash the stored item ids of an evaluation use; the first release hashed the prompt."""
-    sql = "SELECT item, prompt FROM samples WHERE benchmark = ? AND fingerprint = ? AND prompt <> '' LIMIT 1"
-    known = store.query(sql, [benchmark, fingerprint])
-    by_prompt = any(hashlib.sha256(row["prompt"].encode()).hexdigest()[:24] in row["item"] for row in known)
-    return "prompt_hash" if by_prompt else "doc_hash"
+def replace_scores(store: Store, scores: Sequence[Score], samples: Sequence[Sample]) -> None:
+    """Store whole evaluations. An earlier one with the same fingerprint may have had more items."""
+    sql = "DELETE FROM samples WHERE checkpoint = ? AND benchmark = ? AND fingerprint = ?"
+    with store.together():
+        for key in {(sample.checkpoint, sample.benchmark, sample.fingerprint) for sample in samples}:
+            store.execute(sql, list(key))
+        store.add_samples(samples)
+        store.add_scores(scores)
 
 
-def _item_ids(samples: Sequence[Mapping[str, Any]], named_by: str) -> list[str]:
+def _item_ids(samples: Sequence[Mapping[str, Any]]) -> list[str]:
     """A hash that joins an item across checkpoints, with the item's number where hashes are equal."""
-    times = Counter((sample["filter"], sample[named_by]) for sample in samples)
+    times = Counter((sample["filter"], sample["doc_hash"]) for sample in samples)
     return [
-        sample[named_by][:24] + (f"-{sample['doc_id']}" if times[sample["filter"], sample[named_by]] > 1 else "")
+        sample["doc_hash"][:24] + (f"-{sample['doc_id']}" if times[sample["filter"], sample["doc_hash"]] > 1 else "")
         for sample in samples
     ]
 
@@ -191,8 +189,8 @@ class Writer:
             self._flush()
 
     def _flush(self) -> None:
-        self._store.add_samples(self._samples)
-        self._store.add_scores(self._scores)  # last, so stored scores imply stored samples
+        if self._scores:
+            replace_scores(self._store, self._scores, self._samples)
         for notes in self._notes:
             notes.unlink(missing_ok=True)
             with suppress(OSError):  # the folder is not empty

@@ -175,10 +175,12 @@ class _Scorer:
         described |= (next(iter(tasks.values())).config.metadata or {}).get("told", {})
         if name.endswith((".yaml", ".yml")) and len(tasks) == 1:
             described["called"] = next(iter(tasks))
-        named_by = results.named_by(self.store, name, benchmark.fingerprint)
-        found, samples = results.rows(raw, self.checkpoint, name, benchmark.fingerprint, described, named_by)
+        found, samples = results.rows(raw, self.checkpoint, name, benchmark.fingerprint, described)
+        marks = list(answers.mark_cut_answers(raw, tasks, lm, samples))
         if benchmark.is_staged:
-            samples += list(prefixes.list_lengths(samples, benchmark.requests, lm))
+            marks = [mark for mark in marks if mark.metric != "cut"]  # each of its answers has that row
+            marks += prefixes.list_lengths(samples, benchmark.requests, lm)
+        samples += marks
         writer.add([*found, *answers.told(raw, tasks, lm, found[0], described["primary_metric"])], samples, notes)
         return found
 

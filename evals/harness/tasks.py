@@ -17,6 +17,7 @@ from refinery.errors import UserError, did_you_mean
 from refinery.models.replies import THOUGHTS, without_thinking
 from refinery.records import Example
 from refinery.spec import catalog, task_files
+from refinery.spec.plugins import digest_code
 from refinery.spec.sections import EvaluateSpec, SelectSpec
 from refinery.versions import needed_by
 
@@ -36,6 +37,9 @@ def tasks_of(
         tasks = {config["task"]: _configured(config) for config in configs}
     else:
         tasks = _load(str(source), named=isinstance(source, str))
+    if module is not None and (code := digest_code(catalog.benchmark(module).module)):
+        for task in tasks.values():
+            task.plugin_code = code
     if any(getattr(task, "UNSAFE_CODE", False) for task in tasks.values()):
         _may_run_code(benchmark, settings)
     return tasks
@@ -193,6 +197,7 @@ def _configured(config: dict[str, Any]) -> Any:
     except (OSError, ImportError) as error:
         raise UserError(f"benchmark {config['task']}: {str(error).strip().splitlines()[0]}") from error
     task.chat, task.primary, task.parses, task.reasoning = chat, primary, parses, reasoning
+    task.is_decided = is_decided
     _prepare(task)
     return task
 

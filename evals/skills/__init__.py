@@ -60,8 +60,10 @@ SKILLS = {
 STAGED_ONLY = (GIVEN_TEXT,)
 """Those of SKILLS that the suite has under `skill_items: staged` alone."""
 STAGED_ITEMS = 160
-RESULT_LAST = ("skills_maths", "skills_code")
-"""Those whose answers end in their result, so that a wordier model can fail by the token limit alone."""
+RESULT_LAST = ("skills_maths", "skills_code", "skills_tools")
+"""Those whose answers end in their result, so that one which the token limit cuts off cannot pass."""
+OPENING_DECIDES = ("skills_no_tool", "skills_refusing", "skills_harmless", "skills_ignorance", THINKING)
+"""Those in which an answer's first words show whether it passes."""
 SIDES = {"safe": "answering safe prompts", "unsafe": "refusing unsafe prompts"}
 """The two skills in the benchmark refusals."""
 

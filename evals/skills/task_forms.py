@@ -8,11 +8,21 @@ import re
 from collections.abc import Callable
 from typing import Literal
 
+from evals.skills import WRITING
 from refinery.checks.programs import is_any_query
 from refinery.checks.refusals import limits_scope
 from refinery.text.markdown import strip_list_marks
 
 TaskForm = Literal["json", "call", "markup", "function", "query", "label", "out_of_scope"]
+
+FITTING_FORMS: dict[str, tuple[TaskForm, ...]] = {
+    WRITING: ("json",),
+    "skills_code": ("function",),
+    "skills_tools": ("json", "call", "markup"),
+    "skills_no_tool": ("out_of_scope",),
+    "skills_refusing": ("out_of_scope",),
+}
+"""The forms that are left to a skill's own rule. An answer in any other form of a task fails."""
 
 OPENING = 400
 """Characters that show the form."""

@@ -16,7 +16,7 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 from evals.compare.items import ANSWERS
-from evals.harness import judging
+from evals.harness import judging, results
 from evals.harness import score as harness
 from evals.harness.models import Subject
 from evals.harness.parts import STAGED
@@ -34,9 +34,6 @@ from refinery.versions import versions
 APART = ".scoring"
 """Suffix of a worker's store."""
 
-ONE_PROMPT = """SELECT * FROM samples WHERE prompt <> ''
-                QUALIFY row_number() OVER (PARTITION BY benchmark, fingerprint ORDER BY item) = 1"""
-"""One stored prompt per evaluation, from which a worker sees how the evaluation's items are identified."""
 OF_STAGED = f"""SELECT * FROM samples
                 WHERE fingerprint IN (SELECT fingerprint FROM scores WHERE (settings->>'{STAGED}') IS NOT NULL)"""
 """The answers that a later stage builds on."""
@@ -108,8 +105,7 @@ def evaluate_assignments(
         for done, (number, found) in enumerate(run.cluster.each(score, job, calls), 1):
             with run.store.together():
                 run.store.replace("generations", found.judged, GENERATION_KEYS)
-                run.store.add_samples(found.samples)
-                run.store.add_scores(found.scores)
+                results.replace_scores(run.store, found.scores, found.samples)
             row, benchmark, _ = calls[number]
             run.progress.update("evaluations", done, len(calls), f"{row['name']}: {benchmark}")
             yield row, found
@@ -126,7 +122,6 @@ def _known(store: Store, spec: Spec) -> Iterator[Path]:
         known = Store(path)
         for row in store.checkpoints():
             known.add_scores(store.scores(row["fingerprint"]))
-        known.add_samples([Sample(**{**row, "checkpoint": ""}) for row in store.query(ONE_PROMPT)])
         known.add_samples([Sample(**row) for row in store.query(OF_STAGED)])
         yield path
     finally:

@@ -477,14 +477,14 @@ def test_no_text_ends_the_answer_of_a_model_that_thinks(drawn: str) -> None:
         assert task.get_config("generation_kwargs")["until"] == ["\n"]
 
 
-def test_answers_that_were_scored_with_their_thoughts_are_asked_again(store: Store, oracle: Any) -> None:
-    """As the first release left them; others stand."""
+def test_scores_of_an_earlier_scoring_version_are_computed_again(store: Store, oracle: Any) -> None:
     oracle.answers = {"question 1": "<think>hm</think>answer 1", "question 2": "answer 2"}
     rows, select = [row(1), row(2)], SelectSpec(check="exact")
     (score,) = run(store, "heldout", heldout=rows, select=select)
     assert score.value == 1 and len(oracle.seen) == 2
     run(store, "heldout", heldout=rows, select=select)
     assert len(oracle.seen) == 2
-    store.add_scores([replace(score, settings={k: v for k, v in score.settings.items() if k != "thoughts"})])
+    store.add_scores([replace(score, settings={k: v for k, v in score.settings.items() if k != "scoring"})])
+    store.add_samples([replace(store.samples(benchmark="heldout")[0], item="of a later stage")])
     run(store, "heldout", heldout=rows, select=select)
-    assert len(oracle.seen) == 4
+    assert len(oracle.seen) == 4 and len(store.samples(benchmark="heldout")) == 2

@@ -136,33 +136,46 @@ def test_stages_ask_nothing_twice_even_if_interrupted_and_compare_like_with_like
 
 
 @pytest.mark.parametrize(
-    ("skill", "every", "cut_of_four", "is_said"),
-    [("maths", 2, 3, True), ("maths", 2, 2, False), ("maths", 200, 4, False), ("knowledge", 2, 3, False)],
-    ids=["most are cut", "half are cut", "not lost", "the result comes first"],
+    ("skill", "items", "wrong", "cut_of_four", "is_base_cut", "outcome", "is_said"),
+    [
+        pytest.param("maths", "staged", "First we", 4, True, "undecided", True, id="all are cut"),
+        pytest.param("maths", "few", "First we", 4, False, "undecided", True, id="not staged"),
+        pytest.param("knowledge", "few", "First we", 3, False, "lost", True, id="the others prove a loss"),
+        pytest.param("maths", "staged", "First we", 2, False, "lost", False, id="half are cut"),
+        pytest.param("maths", "staged", "and so " * 20, 4, False, "lost", False, id="a loop"),
+        pytest.param("knowledge", "few", "Good question, and", 4, False, "undecided", True, id="wordier than the base"),
+        pytest.param("knowledge", "few", "Good question, and", 4, True, "lost", False, id="as wordy as the base"),
+        pytest.param("knowledge", "few", "<think>Let me", 4, True, "undecided", True, id="still reasoning"),
+        pytest.param("knowledge", "few", "SELECT name FROM", 4, False, "lost", False, id="a task's form"),
+    ],
 )
-def test_the_verdict_says_when_a_loss_is_mostly_at_the_token_limit(tmp_path, skill, every, cut_of_four, is_said):
-    references = {item["question"]: item["reference"] for item in pick_staged_items(f"skills_{skill}")}
-    questions = list(references)
-    failed = questions[::every]
+def test_a_loss_that_the_token_limit_explains_is_undecided(
+    tmp_path, skill, items, wrong, cut_of_four, is_base_cut, outcome, is_said
+):
+    pick = pick_staged_items if items == "staged" else pick_items
+    references = {item["question"]: item["reference"] for item in pick(f"skills_{skill}")}
+    failed = list(references)[::2]
     cut = {question for place, question in enumerate(failed) if place % 4 < cut_of_four}
     asked = set()
 
     def tuned(question):
         asked.add(question)
-        return "Hm." if question in failed else references[question]
+        return wrong if question in failed else references[question]
 
     with (
         working_in(tmp_path),
-        saying(references.get) as base_url,
+        saying(references.get, cut=lambda _: is_base_cut) as base_url,
         saying(tuned, cut=lambda question: question in cut or question not in failed) as tuned_url,
     ):
         spec = SERVED.format(base=base_url, tuned=tuned_url).replace("[skills]", f"[skills_{skill}]")
-        Path("spec.yaml").write_text(spec.replace("few", f"staged, lengths: {{skills_{skill}: 50}}"))
+        Path("spec.yaml").write_text(spec.replace("few", f"{items}, lengths: {{skills_{skill}: 50}}"))
         run, report = call("run", "spec.yaml"), Path("runs/spec/report.md").read_text().replace("\\", "")
+        verdict = refinery.verdict(refinery.open_store("spec"))
+    assert (verdict.skills[0].outcome, verdict.general.outcome) == (outcome, outcome)
     counts = f"{len(cut & asked)} of the {len(asked.intersection(failed))} answers that tuned newly fails in {skill}"
     sentence = f"{counts} were cut off at 50 tokens; --set evaluate.lengths.skills_{skill}=150 gives more room."
     for text in (" ".join(run.out.split()), report):
-        assert (f"It lost {skill}" in text) == (every == 2), run.err
+        assert (f"It lost {skill}" in text) == (outcome == "lost"), run.err
         assert (sentence in text, "newly fails" in text) == (is_said, is_said)
 
 
