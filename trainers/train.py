@@ -399,7 +399,7 @@ def _arguments(job: TrainJob, folder: Path, total: int, device: Any) -> dict[str
         "max_grad_norm": params.max_grad_norm,
         "optim": optimizer,
         "use_cpu": device.type == "cpu",
-        "pad_to_multiple_of": CUDA_PADDING if device.type == "cuda" else None,
+        "pad_to_multiple_of": CUDA_PADDING if arithmetic(device.type)[1] == torch.bfloat16 else None,
         "bf16": arithmetic(device.type, params.dtype)[1] == torch.bfloat16,
         "fp16": params.dtype == "float16",
         "activation_checkpointing" if renamed else "gradient_checkpointing": params.gradient_checkpointing,

@@ -109,7 +109,7 @@ def declare_memory(job: TrainJob, course: Course, model: Any, machine: Machine) 
     params, method, step_rows = job.params, catalog.method(job.method), job.params.batch_size // machine.count
     unpadded_from = WORK / model.num_parameters() if machine.device == "cpu" else math.inf
     rows, context = math.gcd(step_rows, params.micro_batch_size or 0), context_of(model.config)
-    padding = CUDA_PADDING if machine.device == "cuda" else 1
+    padding = CUDA_PADDING if machine.auto_is_bfloat16 else 1
     use = params.declare_memory(
         MicroBatch(rows, step_rows, course.prepared.rows, context, course.other_lengths, unpadded_from, padding)
     )

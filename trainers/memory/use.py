@@ -9,8 +9,8 @@ from typing import Literal
 from trainers.data import Row
 
 CUDA_PADDING = 16
-"""On CUDA, TRL pads rows to a multiple of this. cuDNN's attention builds a graph for each shape, so on an H100 or B200
-TRL's own choice is 128, several times the length of a short row."""
+"""On cards with bfloat16, rows are padded to a multiple of this. cuDNN's attention builds a graph for each shape, so on
+an H100 or B200 TRL's own choice is 128, several times the length of a short row."""
 
 Frozen = Literal["", "start", "reference", "base", "average", "offloaded average", "other"]
 
