@@ -99,6 +99,12 @@ def find_plugins(package: str) -> list[Plugin]:
     return [*_entry_points().get(package, ()), *files]
 
 
+def describe_code(module: ModuleType) -> dict[str, str]:
+    """Return what an operation's or a method's code adds to a fingerprint: nothing, unless it is a plugin."""
+    code = digest_code(module)
+    return {"code": code} if code else {}
+
+
 def digest_code(module: ModuleType) -> str:
     """Return a digest of a plugin's code, for the fingerprint of its results; "" for a module of Refinery.
 
