@@ -9,6 +9,7 @@ from pydantic import Field, NonNegativeFloat, PositiveFloat, PositiveInt, Secret
 
 from refinery.errors.secrets import remember_secret, remember_settings
 from refinery.params import Section
+from refinery.records import digest
 
 BATCH_PRICE_SHARE = 0.5
 """What a request in a batch costs, as a share of the direct price."""
@@ -24,8 +25,10 @@ AT = " at "
 def shorten_address(url: str) -> str:
     """Return host, port and path: what tells servers apart, without credentials."""
     place = re.split(r"[?#]", url.split("://", 1)[-1])[0]
-    host, slash, path = place.partition("/")
-    return f"{host.rpartition('@')[2].lower()}{slash}{path}".rstrip("/")
+    host, _, path = place.rstrip("/").partition("/")
+    if not re.fullmatch(r"|v\d+|~[0-9a-f]{8}", path):  # a gateway's path may hold its key
+        path = f"~{digest(path, 8)}"
+    return f"{host.rpartition('@')[2].lower()}/{path}".rstrip("/")
 
 
 def without_address(identity: str) -> str:

@@ -8,7 +8,7 @@ from tests.models.server import serve
 
 SPEC = """
 name: small
-models: {{self: {{backend: openai, model: writer, base_url: "{url}", retries: 0, timeout: 20}}}}
+models: {{self: {{backend: openai, model: writer, base_url: "{url}", provider: ours, retries: 0, timeout: 20}}}}
 source: {{path: rows.jsonl, split: {{train: 1.0, validation: 0, test: 0}}}}
 limits: {{failed: 1.0}}
 graph:
@@ -45,7 +45,7 @@ def test_only_failed_rows_are_asked_and_what_hangs_on_them(folder):
         before = {step: outcomes(folder, step) for step in failed}
     assert failed["first"] == 5 and failed["second"] > 0  # the fell-back ones of first pass second unasked
     with serve(answer="hash", keep_bodies=1) as server:
-        point_to(folder, server.url)  # an address is no part of what a step is
+        point_to(folder, server.url)  # `provider` declares it the same model
         done = call("retry", "spec.yaml")
         assert done.code == 0 and "first: retrying 5 rows" in done.err
         stats = server.stats()

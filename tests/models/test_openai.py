@@ -293,6 +293,9 @@ def test_identity_is_what_is_served_and_where() -> None:
     assert base == identity(spec("http://a/v1", base_urls=["http://b/v1"]))
     assert identity(spec("http://a/v1", provider="p")) == identity(spec("http://b/v1", provider="p"))
     assert identity(spec("http://a/v1", provider="any")) == "m"
+    gateway = identity(spec("http://a/secret/v1"))
+    assert "secret" not in gateway and gateway != identity(spec("http://a/other/v1"))
+    assert gateway == identity(spec("http://b/v1", provider=f"http://{gateway.removeprefix('m at ')}"))
     others = [
         identity(spec("http://a:8000/v1")),
         identity(spec("http://a/v1", provider="p")),
