@@ -171,7 +171,7 @@ def _classify_cut(task: Any, doc: Mapping[str, Any], text: str) -> str | None:
         return UNFINISHED
     if (is_decided := getattr(task, "is_decided", None)) and is_decided(doc, said):
         return None
-    form, skill = find_task_form(said), doc.get("skill")
+    form, skill = find_task_form(said), doc.get("skill", "")
     if name.startswith(PROGRAM_TASKS) or form in FITTING_FORMS.get(skill, ()):
         form = None
     if form or doc.get("check") == "exact" or skill in OPENING_DECIDES or name.startswith("refusals"):

@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import Any
 
 from refinery.errors import UserError
-from refinery.models.local.devices import Machine, find_host_memory, find_physical_memory, format_bytes, using_device
+from refinery.models.local.devices import find_host_memory, find_physical_memory, format_bytes, using_device
 from refinery.models.weights import weight_files
 from refinery.plan.doctor_models import Finding
 from refinery.spec import catalog
@@ -55,7 +55,7 @@ def check_host(spec: Spec, store: Store | None, stages: Sequence[str] = STAGES) 
     with using_device(spec.device):
         machine = training_machine()
     try:
-        needs = [estimate_host(point, pending, machine) for point, pending in work if pending]
+        needs = [estimate_host(point, pending) for point, pending in work if pending]
     except UserError:  # the stage that needs the model reports it
         return
     memory = max(each.memory for each in needs)
@@ -90,7 +90,7 @@ def _quantises(spec: Spec, pending: Sequence[Pending], stages: Sequence[str]) ->
     return generates or scores or any(each.params.libraries for each in pending)
 
 
-def estimate_host(spec: Spec, pending: Sequence[Pending], machine: Machine) -> HostNeeds:
+def estimate_host(spec: Spec, pending: Sequence[Pending]) -> HostNeeds:
     """Raises UserError if the model's shapes cannot be loaded."""
     model = spec.model_ref.load_shapes()[1]
     weights, train = model.num_parameters(), spec.train

@@ -39,7 +39,7 @@ def estimate_peaks(
     diagnoses = any(each.method.data in spec.graph for each in pending)  # how the rows differ from the source's
     needs = {
         "refine": max(rewriting, _estimate_writers(spec, tokens, machine)) + encoders,
-        "train": max(training, scoring, estimate_host(spec, pending, machine).memory),
+        "train": max(training, scoring, estimate_host(spec, pending).memory),
         "evaluate": scoring + encoders,
         "report": max(scoring, estimate_encoder_bytes([ENCODER, CROSS_ENCODER]) if diagnoses else 0),
     }
