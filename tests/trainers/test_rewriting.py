@@ -214,9 +214,10 @@ def test_dart_alignment_is_the_gain_in_likelihood(
         return [sum(each.logprobs) / len(each.logprobs) for each in found]
 
     *likely, original = asyncio.run(means())
-    gains = [max(-1, min(1, (value - original) / run.notes["alignment_scale"])) for value in likely]
+    scaled = [(value - original) / run.notes["alignment_scale"] for value in likely]
+    gains = [z / (1 + abs(z)) for z in scaled]
     assert made.told["alignment"] == pytest.approx(gains, abs=1e-3)
-    assert made.rewards[0] == pytest.approx([1 + gain for gain in gains], abs=1e-3)
+    assert made.rewards[0] == pytest.approx([1 + 0.5 * gain for gain in gains], abs=1e-3)
 
 
 def test_dart_robust_measures_what_it_cannot_see_in_a_text(

@@ -14,6 +14,7 @@ from refinery.errors import UserError
 from refinery.graph.points import choose_point, read_points
 from refinery.ops.reword import WORDING_TOKENS
 from refinery.ops.uncovered import measure_coverage
+from refinery.outputs import refuse_foreign
 from refinery.pipeline.progress import Progress
 from refinery.pipeline.run import run
 from refinery.plan.forecast import StepForecast, describe_forecast, forecast_requests
@@ -120,8 +121,8 @@ def choose_questions_file(path: str, to: Path | str | None, folder: Path = Path(
     target = Path(to).expanduser() if to else folder / f"{name_after(path)}_{ending}.jsonl"
     if target.suffix.lower() != ".jsonl" or target.is_dir():
         raise UserError(f"--to {target}: name a .jsonl file; `refinery export` writes other formats afterwards")
-    if not to and target.exists() and not spec.exists():
-        raise UserError(f"{target} exists, and no spec here has written it; move it away")
+    if to or not spec.exists():
+        refuse_foreign(target, "move it away, or name another with --to")
     return target
 
 

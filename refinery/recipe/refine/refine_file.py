@@ -19,6 +19,7 @@ from refinery.models.local.cpu import limit_spinning
 from refinery.pipeline.progress import Progress
 from refinery.pipeline.run import run
 from refinery.plan.forecast import StepForecast, describe_forecast, forecast_requests
+from refinery.recipe.model_options import assign_keys
 from refinery.recipe.options import RowOptions
 from refinery.recipe.refine import documents
 from refinery.recipe.refine.documents import QuestionsFile
@@ -111,7 +112,7 @@ def refine_file(
     """
     limit_spinning()
     progress, rows = progress or Progress(), str(Path(path))
-    writer, grader = ModelOptions(model, model_url), JudgeOptions(judge, judge_url)
+    writer, grader = assign_keys(ModelOptions(model, model_url), JudgeOptions(judge, judge_url), "model")
     if documents.are_documents(rows, RowOptions(**options)):
         given = {"purpose": purpose, "fuse": fuse, "whole": whole, **options}
         if unused := [name for name, value in given.items() if value and value != "documents"]:
