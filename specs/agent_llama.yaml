@@ -12,17 +12,16 @@ source:
   split: {train: 0.8, validation: 0.1, test: 0.1}
 
 rewriters:
-  agent: {method: rewriting_agent, preset: paper, check: &rule number, dtype: bfloat16} # boxed for the paper's rows
+  agent: {method: rewriting_agent, preset: paper, dtype: bfloat16}
 
 graph:
   rewritten: {op: rewrite, from: source, model: agent, preset: agent, max_tokens: 4096}
-  by_agent: {op: check_answer, from: rewritten, kind: *rule}
+  by_agent: {op: check_answer, from: rewritten}
   asked: {op: rewrite, from: source, model: self, preset: agent, max_tokens: 4096} # the same without the training
-  prompted: {op: check_answer, from: asked, kind: *rule}
+  prompted: {op: check_answer, from: asked}
 
 train:
   seeds: [0, 1, 2]
-  select: {check: *rule}
   defaults: {dtype: bfloat16, max_length: 6144, epochs: 2}
   methods:
     sft: {method: sft, data: source}

@@ -28,7 +28,7 @@ train:
     raft: {method: raft, teacher_prompt: &known "Known: {{ response }}\n{{ question }}"}
     raft_gradient: {method: raft, teacher_prompt: *known, balance: gradient}
     acopd: {method: acopd, teacher_prompt: *known}
-    sdft: {method: sdft, teacher_prompt: *known}
+    sdft: {method: sdft, preset: released, teacher_prompt: *known}
     sdft_paper: {method: sdft, teacher_prompt: *known, preset: paper}
     opsd: {method: opsd, teacher_prompt: *known}
     sdpo: {method: sdpo, check: last_word, rollouts: 4}

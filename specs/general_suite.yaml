@@ -19,14 +19,14 @@ train:
   defaults: {dtype: bfloat16, max_length: 2048, micro_batch_size: 2, gradient_checkpointing: true}
   methods:
     sft: {method: sft}
-    sdft: {method: sdft}
+    sdft: {method: sdft, preset: released}
 
 evaluate:
   domain: [heldout, medical, mine] # further suites: science, tool_use, knowledge, math, code, dialogue
   general: [general] # hellaswag, truthfulqa_mc1, mmlu, ifeval, winogrande, humaneval
   run_code: true # humaneval runs what the model writes, in a sandbox
   own: # any file as a benchmark: a rule compares what is written, or `choices` are ranked
-    mine: {path: specs/quickstart.jsonl, check: contains, max_tokens: 256}
+    mine: {path: specs/quickstart.jsonl, max_tokens: 256}
   # samples: {humaneval: 128}   pass@k up to 128
   # shots: {mmlu: 5}            as in the paper of MMLU
   # judge: grader               a name under models, for the suites knowledge and dialogue

@@ -15,7 +15,6 @@ train:
   data: source
   defaults:
     lora: {bits: 4}
-    learning_rate: 2e-4
     max_length: 2048
     packing: true
     micro_batch_size: 4

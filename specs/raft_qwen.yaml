@@ -39,15 +39,21 @@ graph:
     rounds: 3
     stop_at: 0.8
 
-train: # the paper's settings are the defaults: learning rate 5e-6, 3 epochs, batch 16, AdamW, cosine
+train:
   data: fused
   seeds: [0, 1, 2]
-  select: {check: contains}
-  defaults: {dtype: bfloat16, max_length: 2048, micro_batch_size: 2, gradient_checkpointing: true}
+  defaults:
+    learning_rate: 5e-6 # the paper's, like the next two; without them the rate and the end are measured
+    epochs: 3
+    batch_size: 16
+    dtype: bfloat16
+    max_length: 2048
+    micro_batch_size: 2
+    gradient_checkpointing: true
   methods:
     sft_raw: {method: sft, data: source}
     sft_fused: {method: sft}
-    raft: {method: raft, top_k: 512, temperature: 1.5, balance_decay: 0.9}
+    raft: {method: raft}
 
 evaluate:
   domain: [heldout]

@@ -21,8 +21,8 @@ train:
   defaults: {dtype: bfloat16, max_length: 2048, max_completion_length: 512, micro_batch_size: 2}
   methods:
     sft: {method: sft}
-    gkd: {method: gkd, teacher: {model: larger}, top_k: 64, tail: bucket, learning_rate: 1e-5}
-    opd: {method: opd, teacher: {model: larger}, learning_rate: 1e-5}
+    gkd: {method: gkd, teacher: {model: larger}, top_k: 64, tail: bucket}
+    opd: {method: opd, teacher: {model: larger}}
 
 evaluate:
   domain: [heldout]

@@ -32,7 +32,7 @@ train:
     sft_fused: {method: sft}
     sft_replay: {method: sft_replay, data: source, replay: general}
     sft_replay_own: {method: sft_replay, data: source, replay: own}
-    sdft: {method: sdft, data: source}
+    sdft: {method: sdft, preset: released, data: source}
     raft: {method: raft}
 
 evaluate:

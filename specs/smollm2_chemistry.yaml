@@ -21,7 +21,7 @@ train:
   defaults: {learning_rate: 1e-4, epochs: 1, batch_size: 8, max_length: 384, max_completion_length: 48}
   methods:
     sft_raw: {method: sft}
-    sdft: {method: sdft}
+    sdft: {method: sdft, preset: released}
     raft: {method: raft}
 
 evaluate:

@@ -335,3 +335,15 @@ def test_an_installed_plugins_digest_covers_its_package_alone(tmp_path: Path) ->
         Path(file).write_text(text)
         digests.append(plugins.digest_code(module))
     assert digests[0] == digests[1] != digests[2]
+
+
+def test_an_edited_operation_runs_again() -> None:
+    def read_fingerprint() -> str:
+        refinery.load_plugin("count_words.py")
+        assert call(*REFINE).code == 0
+        sql = "SELECT fingerprint FROM steps WHERE name = 'counted' ORDER BY started_at DESC"
+        return refinery.open_store("spec").query(sql)[0]["fingerprint"]
+
+    first = read_fingerprint()
+    Path("count_words.py").write_text(OPERATION.replace("example, example.response,", "example, 'other',"))
+    assert read_fingerprint() != first

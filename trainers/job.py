@@ -19,6 +19,7 @@ from refinery.models.tokens import context_of
 from refinery.params import marked
 from refinery.records import Example, digest
 from refinery.spec import catalog
+from refinery.spec.plugins import describe_code
 from trainers import data
 from trainers.data import Prepared
 from trainers.params import WATCHING, TrainParams
@@ -119,6 +120,7 @@ def configuration(job: TrainJob) -> dict[str, Any]:
     found = {
         "method": job.method,
         "method_version": catalog.method(job.method).VERSION,
+        **describe_code(catalog.method(job.method).module),
         "params": {key: value for key, value in shaping.items() if key not in named},
         "seed": job.seed,
         "data": job.data_fingerprint,

@@ -146,9 +146,9 @@ class TrainParams(OpParams):
     the manifest's `steps_broken`. bfloat16 on a CPU without instructions for it gets a warning. Trained weights and
     optimiser state are in float32."""
     save_dtype: Dtype = "auto"
-    """The checkpoint's dtype. auto is the compute dtype. 16 bits round small updates away; the manifest's
-    `update_kept` is the share that survives. Score a float32 checkpoint with `evaluate.dtype: float32`. With
-    `lora: {merge: false}` the share is measured on delivery, and `model/adapter` still has the whole update."""
+    """The checkpoint's dtype. auto is the compute dtype if that keeps 90% of the update, else float32, and then
+    it is never scored in a dtype that rounds the update away. 16 bits, if you set them, halve disk and host memory; the
+    manifest's `update_kept` is then the share that survives, and `model/adapter` still has all of LoRA's."""
     gradient_checkpointing: bool = False
     """Recompute activations in the backward pass: less memory, a third more time. Turned on automatically if needed."""
     save_every: int = Field(100, ge=1)
@@ -229,9 +229,6 @@ class TrainParams(OpParams):
         """Return the step after which a run of `planned` steps ends."""
         return max(1, round(self.stop_after * planned))
 
-    def resolve_save_dtype(self, compute_dtype: str) -> str:
-        return compute_dtype if self.save_dtype == "auto" else self.save_dtype
-
     def shared_by(self, processes: int) -> bool:
         """Whether so many processes can share the rows of a step."""
         return self.batch_size % processes == 0
@@ -246,7 +243,7 @@ class TrainParams(OpParams):
         """Say what a pass keeps in memory. A method that needs more than plain fine-tuning overrides this."""
         if batch.data[0].rejected:  # both answers of a pair are padded to the longest of either
             longest = max(len(row.prompt) + max(len(row.answer), len(row.rejected)) for row in batch.data)
-            return MemoryUse(2 * batch.rows * longest)
+            return MemoryUse(2 * batch.rows * batch.pad(longest))
         return MemoryUse(batch.count_tokens([row.tokens for row in batch.data], packed=self.packing))
 
     @property

@@ -28,6 +28,7 @@ from refinery.recipe.earlier import (
 )
 from refinery.recipe.fit import fit_outline
 from refinery.recipe.given_rows import GivenRows, provide_file, provide_optional_file
+from refinery.recipe.model_options import assign_keys
 from refinery.recipe.options import RowOptions
 from refinery.recipe.outline import Block, Entry, merge_blocks
 from refinery.recipe.refine.documents import are_documents
@@ -95,14 +96,15 @@ def init(
     rows = provide_file(rows)
     draw_if_missing(Path(rows))  # only a file loses its ending in the name
     test = provide_optional_file(test)
+    writing, grading = assign_keys(ModelOptions(writer, writer_url), JudgeOptions(judge, judge_url), "writer")
     request = _Request(
         path=str(Path(rows)),
         name=name_after(str(rows)),
         model=model,
         folder=Path(to),
         options=RowOptions(test, answers, prompt_column, answer_column, prompt, answer, instruction, system, aim),
-        judge=JudgeOptions(judge, judge_url),
-        writer=ModelOptions(writer, writer_url),
+        judge=grading,
+        writer=writing,
         rewrite=rewrite,
         purpose=purpose,
         clean=clean,

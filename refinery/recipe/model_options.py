@@ -13,9 +13,6 @@ from refinery.plan.doctor_models import list_served_models
 from refinery.plan.keys import OPENAI_HOST, SHARED_KEY, is_local
 from refinery.recipe.outline import Block, Entry, Variable
 
-REASONING_ROOM = 25_000
-"""What OpenAI advises to start with."""
-
 
 @dataclass(frozen=True)
 class ModelOptions:
@@ -66,7 +63,7 @@ class ModelOptions:
     def outline_entry(self, name: str) -> Block:
         """Return a part of `models`."""
         if self.url:
-            server = {"base_url": self.url, "api_key": Variable(self.key_variable), "reasoning_tokens": REASONING_ROOM}
+            server = {"base_url": self.url, "api_key": Variable(self.key_variable)}
             return Block({name: {"backend": "openai", "model": self.model, **server}})
         if self.can_skip_thinking:
             direct = {"model": self.model, "chat_template_kwargs": {"enable_thinking": False}}

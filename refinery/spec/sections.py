@@ -281,7 +281,8 @@ class EvaluateSpec(ItemsSpec):
     """Lets benchmarks run the programs that the model writes, in a sandbox (evals/sandbox). unsandboxed runs them with
     all your permissions if no sandbox is available."""
     dtype: str = "auto"
-    """The dtype that weights are scored in. auto is bfloat16 on a GPU that supports it, else float32."""
+    """The dtype that weights are scored in. auto is bfloat16 on a GPU that supports it, else float32. Where that would
+    round a checkpoint's update away, its adapter is scored beside the base, or else all models in float32."""
     bits: Literal[4, 8] | None = None
     """Quantise the base and every checkpoint as they are loaded, where whole weights do not fit. An adapter is put on
     the quantised base. Needs bitsandbytes and backend transformers."""

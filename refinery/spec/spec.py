@@ -16,7 +16,7 @@ from refinery.models.settings import ModelSpec
 from refinery.params import Name, Section, fingerprinted, marked
 from refinery.records import SOURCE, digest
 from refinery.spec import catalog
-from refinery.spec.plugins import list_files
+from refinery.spec.plugins import describe_code, list_files
 from refinery.spec.raw_rows import FILTERS, find_raw_steps, note_raw_step, with_raw_defaults
 from refinery.spec.sections import (
     EvaluateSpec,
@@ -354,7 +354,7 @@ def fingerprints(spec: Spec, identity: Callable[[ModelSpec], str], sources: str 
     fingerprints (a string is the main source's).
 
     That is the op and its VERSION, its parameters (see `fingerprinted`), the identity of each model it names (not the
-    name, nor an address), the seed, and the fingerprints it reads from. A step's own name is not part of it.
+    name), the seed, and the fingerprints it reads from. A step's own name is not part of it.
     """
     known: dict[str, str] = {}
     found = {SOURCE: sources} if isinstance(sources, str) else dict(sources)
@@ -372,6 +372,7 @@ def fingerprints(spec: Spec, identity: Callable[[ModelSpec], str], sources: str 
             {
                 "op": step.op,
                 "version": catalog.version(step.op, step.params),
+                **describe_code(catalog.operation(step.op).module),
                 "params": params,
                 "seed": spec.seed,
                 "upstream": [found[upstream] for upstream in step.upstream],
@@ -389,6 +390,7 @@ def rewriter_identity(spec: Spec, name: str, identity: Callable[[ModelSpec], str
     shaping = {
         "method": rewriter.method,
         "version": method.VERSION,
+        **describe_code(method.module),
         "params": params.shaping(),
         "seed": spec.seed,
         "base": identity(ModelSpec(model=spec.model, revision=spec.revision)),

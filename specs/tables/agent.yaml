@@ -61,7 +61,7 @@ train:
   seeds: [0, 1, 2]
   select: {check: last_word}
   gate: off
-  defaults: {learning_rate: 4e-4, epochs: 10, batch_size: 16, max_length: 256, probe_every: 1000000}
+  defaults: {learning_rate: 4e-4, epochs: 10, batch_size: 16, max_length: 256, probe_every: 1000000, drift_prompts: null}
   methods:
     sft_raw: {method: sft}
     prompted: {method: sft, data: prompted_data}

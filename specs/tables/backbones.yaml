@@ -47,7 +47,7 @@ train:
   seeds: [0, 1, 2]
   select: {check: last_word}
   gate: off
-  defaults: {learning_rate: 4e-4, epochs: 10, batch_size: 16, max_length: 256, max_completion_length: 64, probe_every: 1000000}
+  defaults: {learning_rate: 4e-4, epochs: 10, batch_size: 16, max_length: 256, max_completion_length: 64, probe_every: 1000000, drift_prompts: null}
   methods:
     sft_raw: {method: sft, data: source}
     raft: {method: raft, teacher_prompt: "Known: {{ response }}\n{{ question }}"}

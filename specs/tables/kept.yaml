@@ -36,11 +36,11 @@ train:
   tune: {learning_rate: [2e-4, 4e-4, 8e-4]}
   select: {check: last_word, keep: general, within: 0.02}
   gate: off
-  defaults: {epochs: 10, batch_size: 16, max_length: 256, max_completion_length: 64, probe_every: 1000000}
+  defaults: {epochs: 10, batch_size: 16, max_length: 256, max_completion_length: 64, probe_every: 1000000, drift_prompts: null}
   methods:
     sft_raw: {method: sft, data: source}
     sft_fused: {method: sft}
-    sdft_released: {method: sdft, data: source, teacher_prompt: &known "Known: {{ response }}\n{{ question }}"}
+    sdft_released: {method: sdft, preset: released, data: source, teacher_prompt: &known "Known: {{ response }}\n{{ question }}"}
     raft: {method: raft, teacher_prompt: *known}
 
 evaluate:

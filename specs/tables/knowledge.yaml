@@ -32,7 +32,7 @@ train:
   seeds: [0, 1, 2]
   select: {check: last_word}
   gate: {rows: 64}
-  defaults: {learning_rate: 4e-4, epochs: 10, batch_size: 16, max_length: 256, max_completion_length: 64, probe_every: 1000000}
+  defaults: {learning_rate: 4e-4, epochs: 10, batch_size: 16, max_length: 256, max_completion_length: 64, probe_every: 1000000, drift_prompts: null}
   methods:
     sft: {method: sft}
     cpt: {method: cpt, data: articles, text: "{{ text }}", batch_size: 8, epochs: 190, probe_prompts: read} # as many steps as the others

@@ -39,7 +39,7 @@ train:
   tune: {learning_rate: [2e-4, 4e-4, 8e-4]}
   select: {check: last_word}
   gate: off
-  defaults: {epochs: 10, batch_size: 16, max_length: 256, max_completion_length: 64, probe_every: 1000000}
+  defaults: {epochs: 10, batch_size: 16, max_length: 256, max_completion_length: 64, probe_every: 1000000, drift_prompts: null}
   methods:
     sft_raw: {method: sft, data: source}
     sft_fused: {method: sft}

@@ -56,7 +56,7 @@ train:
   tune: {learning_rate: [2e-4, 4e-4, 8e-4]}
   select: {check: last_word}
   gate: off
-  defaults: {epochs: 10, batch_size: 16, max_length: 256, max_completion_length: 64, lora: false, probe_every: 1000000}
+  defaults: {epochs: 10, batch_size: 16, max_length: 256, max_completion_length: 64, lora: false, probe_every: 1000000, drift_prompts: null}
   methods:
     sft: {method: sft}
     # other losses on the same targets

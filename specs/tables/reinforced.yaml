@@ -19,7 +19,7 @@ train:
   seeds: [0, 1, 2]
   select: {check: last_word}
   gate: off
-  defaults: {batch_size: 16, max_length: 256, max_completion_length: 32, probe_every: 1000000}
+  defaults: {batch_size: 16, max_length: 256, max_completion_length: 32, probe_every: 1000000, drift_prompts: null}
   stages:
     - {name: start, data: source, method: sft}
     - {name: on, data: source}

@@ -22,7 +22,7 @@ train:
   seeds: [0, 1, 2, 3, 4]
   select: {check: last_word}
   gate: off
-  defaults: {learning_rate: 4e-4, epochs: 10, batch_size: 16, max_length: 256, max_completion_length: 64, probe_every: 1000000}
+  defaults: {learning_rate: 4e-4, epochs: 10, batch_size: 16, max_length: 256, max_completion_length: 64, probe_every: 1000000, drift_prompts: null}
   methods:
     sft: {method: sft}
     sft_from_teacher: {method: sft, data: taught}

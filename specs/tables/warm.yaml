@@ -13,12 +13,12 @@ train:
   data: source
   seeds: [0, 1, 2, 3, 4]
   gate: off
-  defaults: {learning_rate: 4e-4, batch_size: 16, max_length: 256, max_completion_length: 64}
+  defaults: {learning_rate: 4e-4, batch_size: 16, max_length: 256, max_completion_length: 64, drift_prompts: null}
   stages:
     - {name: warm, data: source, method: short}
     - {name: then, data: source}
   methods:
-    short: {method: sdft, epochs: 2, teacher_prompt: &known "Known: {{ response }}\n{{ question }}"}
+    short: {method: sdft, preset: released, epochs: 2, teacher_prompt: &known "Known: {{ response }}\n{{ question }}"}
     sdft_paper: {method: sdft, preset: paper, epochs: 10, teacher_prompt: *known}
 
 evaluate:

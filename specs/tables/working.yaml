@@ -23,7 +23,7 @@ train:
   seeds: [0, 1, 2]
   select: {check: number}
   gate: {rows: 64}
-  defaults: {learning_rate: 4e-4, epochs: 10, batch_size: 16, max_length: 256, max_completion_length: 64, probe_every: 1000000}
+  defaults: {learning_rate: 4e-4, epochs: 10, batch_size: 16, max_length: 256, max_completion_length: 64, probe_every: 1000000, drift_prompts: null}
   methods:
     sft: {method: sft}
     sdft_paper: {method: sdft, preset: paper, teacher_prompt: &known "Known: {{ response }}\n{{ question }}"}

@@ -57,7 +57,6 @@ def test_precision_is_the_same_for_generation_and_scoring(monkeypatch, name, mac
     assert (own.dtype, own.bits) == (scored.dtype, scored.bits) == (dtype, bits) and own.batch_size >= 4
     for params in (method.params for method in spec.train.methods.values()):
         assert not params.lora.merge and params.dtype == dtype
-        assert params.resolve_save_dtype(machine.resolve_dtype(dtype)) == dtype.replace("auto", "bfloat16")
 
 
 def test_a_batch_is_as_large_as_its_cache_allows():

@@ -12,6 +12,7 @@ from evals.compare.items import BASE
 from evals.compare.pairs import MEANS, Line
 from refinery.errors import UserError
 from refinery.models import weights
+from refinery.outputs import write_output
 from refinery.params import EARLIER, marked
 from refinery.pipeline.attribute import Attribution
 from refinery.pipeline.compare import Asked, Place, compared
@@ -91,7 +92,7 @@ def prove(
     lost, left, spared = [each.find(MEANS["general"]) for each in compared(Asked(pairs, place.kinds()))]
     gone = sum(outcome.action == "dropped" for outcome in store.outcomes(store.called(WITHOUT_THEM)))
     proof = Proof(planned.store_path.parent / "spec.yaml", gone, lost, left, spared, settings)
-    proof_file(spec.store_path, found.checkpoint).write_text(f"{proof} ({proof.file}).", "utf-8")
+    write_output(proof_file(spec.store_path, found.checkpoint), f"{proof} ({proof.file}).")
     return proof
 
 
