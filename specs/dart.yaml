@@ -21,6 +21,7 @@ source:
 rewriters:
   mapper:
     method: dart
+    epochs: 1
     data: source
     check: last_word
     of: "{{ key }}"

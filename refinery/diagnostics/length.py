@@ -21,14 +21,14 @@ CHUNK = 2000
 """Pairs whose texts are tokenized at a time."""
 
 MEANINGS: Meanings = {
-    "words_ratio": ("words, responses over references", "1 is equal length; an interval that spans 1 shows no change."),
+    "words_ratio": ("words, refined over raw", "1 is equal length; an interval that spans 1 shows no change."),
     "tokens_ratio": (
-        "tokens, responses over references",
+        "tokens, refined over raw",
         "1 is equal length; an interval that spans 1 shows no change.",
     ),
-    "characters_ratio": ("characters, responses over references", "1 is equal length; spaces and marks count."),
+    "characters_ratio": ("characters, refined over raw", "1 is equal length; spaces and marks count."),
     "sentence_ratio": (
-        "words per sentence, responses over references",
+        "words per sentence, refined over raw",
         "Above 1: longer sentences than the references'.",
     ),
     "words_ks": ("Kolmogorov–Smirnov distance of the lengths in words", "0 same spread of lengths, 1 no overlap."),
