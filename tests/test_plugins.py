@@ -2,12 +2,10 @@
 
 import asyncio
 import json
-import os
 import pickle
 import re
 import subprocess
 import sys
-import time
 from collections.abc import Iterator
 from pathlib import Path
 from types import ModuleType
@@ -198,13 +196,6 @@ def test_an_operation_that_changes_text_despite_keeps_text_is_noted() -> None:
     )
     Path("count_words.py").write_text(changing)
     assert "count_words.py sets KEEPS_TEXT" in call(*REFINE, "--plugin", "count_words.py").err
-
-
-def test_results_that_are_older_than_an_edit_are_noted() -> None:
-    refinery.load_plugin("count_words.py")
-    assert ["VERSION" in call(*REFINE).err for _ in range(2)] == [False, False]
-    os.utime("count_words.py", (time.time() + 3600,) * 2)
-    assert "count_words.py was edited after counted ran" in call(*REFINE).err
 
 
 def test_a_misspelt_hook_is_named_but_a_helper_is_not() -> None:

@@ -96,10 +96,6 @@ class TrainJob:
         return ModelRef(self.model, self.revision, self.trust_remote_code, self.chat_template_kwargs, self.fast_paths)
 
     @property
-    def load_options(self) -> dict[str, Any]:
-        return {"revision": self.revision, "trust_remote_code": self.trust_remote_code}
-
-    @property
     def base(self) -> ModelRef:
         """The spec's model."""
         return replace(self.start, name=self.origin or self.model)

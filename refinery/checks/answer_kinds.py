@@ -35,7 +35,7 @@ from refinery.checks.language import asks_translation, is_english
 from refinery.checks.structures import is_free_text, read_fields
 from refinery.checks.worked import signs
 from refinery.checks.worked.final import find_final
-from refinery.data.settings import AnswerKind as AnswerKind
+from refinery.data.settings import AnswerKind
 from refinery.text.sentences import is_finished
 from refinery.text.words import count, estimate_words, words
 

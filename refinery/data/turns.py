@@ -341,11 +341,6 @@ def chosen_from(row: Mapping[str, Any], columns: Sequence[str]) -> list[str]:
     return [text for value in values if (text := as_text(value, columns[0])).strip()]
 
 
-def turns_of(value: Any, column: str) -> list[Message]:
-    """Parse turns as `read_turns` does, without their reasoning."""
-    return [{"role": turn.role, "content": turn.text} for turn in read_turns(value, column, LeftOut())]
-
-
 # ---- question and answer inside one column
 
 LLAMA2 = {"[INST] <<SYS>>": "<|system|>", "<</SYS>>": "<|user|>", "[INST]": "<|user|>", "[/INST]": "<|assistant|>"}

@@ -13,9 +13,6 @@ from refinery.lab.benchmarks import SKILLS, items, score
 from refinery.lab.domains import CALIBRATION, DOMAINS, source_rows
 from refinery.lab.prompts import PROMPTS
 
-LAB_VERSION = 1
-"""Changes whenever a row, an item, a prompt or a weight does."""
-
 BASE = Path(__file__).parent / "base"
 """The shipped base model, an ordinary Hugging Face checkpoint folder."""
 

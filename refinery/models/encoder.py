@@ -57,9 +57,8 @@ _FILES = ["*.json", "*.txt", "*.model", "*.safetensors"]
 class Encoder:
     """A sentence encoder: `name` is a local folder, a hub id, or a short name such as "all-MiniLM-L6-v2".
 
-    Search order: a folder, the hub's cache, the Python package that shipped all-MiniLM-L6-v2 for earlier versions (its
-    digest is checked), the hub. Raises UserError if none has it or the extra `embed` is missing. The constructor only
-    locates the files; the first `encode` loads the weights, always in float32.
+    Search order: a folder, the hub's cache, the hub. Raises UserError if none has it or the extra `embed` is missing.
+    The constructor only locates the files; the first `encode` loads the weights, always in float32.
     """
 
     def __init__(self, name: str = DEFAULT, *, device: str | None = None):

@@ -209,7 +209,7 @@ def refine(spec: Spec, run: RunContext) -> list[str]:
             results = run.run_graph(point.spec, is_whole=True)
             run.known[point.id] = Resolved({name: each.fingerprint for name, each in results.items()}, [])
             lines = [_told(result, point.spec) for result in results.values()]
-            lines += [*_edited(results.values(), run.store), *_unused(results.values(), point.spec, run)]
+            lines += _unused(results.values(), point.spec, run)
             lines += _broken_promises(results.values())
             lines += _advice(results.values(), point.spec, run.store)
             for line in [*lines, *losses(results.values(), point.spec)]:
@@ -237,14 +237,6 @@ def _broken_promises(results: Iterable[StepResult]) -> Iterator[str]:
         changed = any(action == "changed" for action, _ in result.counts)
         if changed and result.op != SOURCE and catalog.operation(result.op).KEEPS_TEXT:
             yield f"note: {result.name} changed rows, but {result.op}.py sets KEEPS_TEXT; remove that line"
-
-
-def _edited(results: Iterable[StepResult], store: Store) -> Iterator[str]:
-    """Notes on steps whose results are older than the code of their operation."""
-    for result in results:
-        step = store.step(result.fingerprint) if result.op != SOURCE and not result.ran else None
-        if step and catalog.edited_since(result.op, step["started_at"]):
-            yield f"note: {result.op}.py was edited after {result.name} ran; if its results change, raise VERSION"
 
 
 def _advice(results: Iterable[StepResult], spec: Spec, store: Store) -> Iterator[str]:

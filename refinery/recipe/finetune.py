@@ -28,13 +28,14 @@ from refinery.recipe.earlier import (
 )
 from refinery.recipe.fit import fit_outline
 from refinery.recipe.given_rows import GivenRows, provide_file, provide_optional_file
-from refinery.recipe.model_options import assign_keys
+from refinery.recipe.model_options import ModelOptions, assign_keys
 from refinery.recipe.options import RowOptions
 from refinery.recipe.outline import Block, Entry, merge_blocks
 from refinery.recipe.refine.documents import are_documents
-from refinery.recipe.rewriting import LAST_STEP, Rewriting, decide_rewriting, outline_rewriting
+from refinery.recipe.refine.graph import LAST_STEP
+from refinery.recipe.rewriting import Rewriting, decide_rewriting, outline_rewriting
 from refinery.recipe.rows import Rows, survey_rows
-from refinery.recipe.sections import JudgeOptions, ModelOptions
+from refinery.recipe.sections import JudgeOptions
 from refinery.recipe.settings import Settings
 from refinery.recipe.spec_file import format_command, is_written, load_written, name_after, write_spec
 from refinery.spec.load import load_spec

@@ -2,20 +2,18 @@
 
 from dataclasses import dataclass
 
-from refinery.checks.answer_kinds import AnswerKind
 from refinery.checks.faithfulness import KNOWN_PAIRS
 from refinery.checks.language import is_english
+from refinery.data.settings import AnswerKind
 from refinery.errors import UserError
 from refinery.ops._auto import are_calculations
-from refinery.ops.rewrite import SENTENCE
 from refinery.recipe.aims.solving import describe_solving
+from refinery.recipe.model_options import ModelOptions
 from refinery.recipe.outline import Block, Entry
 from refinery.recipe.refine.graph import (
-    LAST_STEP,
     Writer,
     asks_for_solutions,
     can_entail,
-    outline_reader,
     outline_rewording,
     outline_solving,
 )
@@ -28,7 +26,7 @@ from refinery.recipe.refine.purposes import (
     describe_purpose,
 )
 from refinery.recipe.rows import Rows
-from refinery.recipe.sections import JudgeOptions, ModelOptions
+from refinery.recipe.sections import JudgeOptions
 from refinery.recipe.settings import Settings
 
 NEVER: dict[AnswerKind, str] = {
@@ -41,8 +39,6 @@ NEVER: dict[AnswerKind, str] = {
     "code": "one changed sign makes another program",
     "translations": "the wording of a translation is the task",
 }
-
-__all__ = ["LAST_STEP", "SENTENCE", "outline_reader"]
 
 
 @dataclass(frozen=True)

@@ -1,17 +1,16 @@
 """The parts that the generated specs share, each choice with its reason."""
 
-from collections.abc import Sequence
 from typing import Any
 
-from refinery.checks.language import is_english
 from refinery.errors import UserError
-from refinery.models.encoder import MULTILINGUAL
+from refinery.models import encoder
 from refinery.recipe.cure import count_anchor_tokens
-from refinery.recipe.model_options import ModelOptions as ModelOptions
+from refinery.recipe.model_options import ModelOptions
 from refinery.recipe.outline import Block, Entry
 from refinery.recipe.rows import Rows
-from refinery.recipe.settings import Settings, round_up
+from refinery.recipe.settings import Settings
 from refinery.spec.auto import measures
+from refinery.spec.auto.training import round_up
 
 CHECKS = {
     "exact": "an answer is right if it is exactly the label",
@@ -70,10 +69,9 @@ def describe_check(rows: Rows, judge: JudgeOptions) -> str:
     return f"The answers are treated as {rows.kind}, since {rows.answers.reason}: {how}."
 
 
-def choose_encoder(rows: Rows, texts: Sequence[str] = ()) -> dict[str, str]:
-    """Return the key `encoder`, unless the default, which reads English alone, will do for `texts`, or the answers."""
-    fits_default = rows.kind == "code" or is_english(texts or rows.evidence.texts)
-    return {} if fits_default else {"encoder": MULTILINGUAL}
+def outline_encoder(name: str) -> dict[str, str]:
+    """Return the key `encoder`, unless it is the default."""
+    return {} if name == encoder.DEFAULT else {"encoder": name}
 
 
 def count_longest_tokens(settings: Settings) -> int:

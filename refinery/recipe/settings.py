@@ -13,8 +13,7 @@ from refinery.models.replies import THOUGHTS
 from refinery.models.tokens import context_of, switch
 from refinery.recipe.rows import Rows
 from refinery.records import Example
-from refinery.spec.auto.training import LENGTHS, choose_batch_size
-from refinery.spec.auto.training import round_up as round_up
+from refinery.spec.auto.training import LENGTHS, choose_batch_size, round_up
 from refinery.spec.spec import Spec
 from refinery.templates import render
 from trainers import data

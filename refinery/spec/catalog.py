@@ -4,7 +4,6 @@ import importlib
 import importlib.util
 import pkgutil
 import traceback
-from datetime import UTC, datetime
 from functools import lru_cache
 from pathlib import Path
 from types import ModuleType
@@ -73,23 +72,6 @@ def _import(package: str, name: str) -> ModuleType:
         if Path(last.filename or "").stem != name:
             raise
         raise UserError(f"{last.filename}:{last.lineno}: {type(error).__name__}: {error.args[0]}") from error
-
-
-def edited_since(op: str, moment: datetime) -> bool:
-    """Whether the op's file was edited after `moment` (UTC, without a zone). An installation or a fresh clone writes
-    all files at once, which is no edit."""
-    file = Path(module(OPS, op).__file__ or "")
-    try:
-        written, installed = file.stat().st_mtime, Path(__file__).stat().st_mtime
-    except OSError:  # a module without a file
-        return False
-    return written > max(moment.replace(tzinfo=UTC).timestamp(), installed + 60)
-
-
-def added_columns(op: str, params: object) -> list[str]:
-    """Return the columns that a row operation adds to its rows."""
-    hooks = operation(op)
-    return [] if hooks.is_table else hooks.columns(params)
 
 
 def version(op: str, params: object) -> int:

@@ -15,6 +15,8 @@ from refinery.spec.yaml import KeyPath
 TRIED_OPS = (*FILTERS, "grounding_filter", "faithfulness_filter", "revert_edits", "restore_sentences")
 MAX_UNTRIED_ROWS = 100
 """A file of this size costs little more than its trial."""
+ENOUGH_ROWS = 2 * MAX_UNTRIED_ROWS
+"""That are read to tell; some may be bad."""
 
 
 def link_trials(spec: Spec) -> Iterator[tuple[KeyPath, str]]:
@@ -62,7 +64,10 @@ def _judges_one_row(step: StepSpec) -> bool:
 
 
 def _has_many_rows(spec: Spec) -> bool:
+    if spec.source is None:
+        return True
+    first_rows = spec.source.model_copy(update={"limit": min(spec.source.limit or ENOUGH_ROWS, ENOUGH_ROWS)})
     try:
-        return spec.source is None or Survey(spec.source, may_download=False).count > MAX_UNTRIED_ROWS
+        return Survey(first_rows, may_download=False).count > MAX_UNTRIED_ROWS
     except UserError:  # not downloaded yet, or unreadable, which is reported elsewhere
         return True

@@ -70,7 +70,7 @@ STYLE: dict[str, Any] = {
     "lines.solid_capstyle": "round",
 }
 
-_SVG, _XLINK = "http://www.w3.org/2000/svg", "http://www.w3.org/1999/xlink"
+_SVG = "http://www.w3.org/2000/svg"
 
 
 def available() -> bool:

@@ -7,8 +7,8 @@ from typing import NamedTuple
 import yaml
 
 from evals.compare.items import BASE
+from refinery.ops.rewrite import SENTENCE
 from refinery.recipe.outline import format_value
-from refinery.recipe.rewriting import SENTENCE
 
 SMALL, MIDDLE, LARGE = (f"HuggingFaceTB/SmolLM2-{size}-Instruct" for size in ("135M", "360M", "1.7B"))
 GRANITE, SMOLLM3 = "ibm-granite/granite-4.0-350m", "HuggingFaceTB/SmolLM3-3B"

@@ -11,9 +11,10 @@ import yaml
 
 from refinery.errors import UserError
 from refinery.models.local.entailment import EntailmentModel
+from refinery.recipe.model_options import ModelOptions
 from refinery.recipe.options import RowOptions
 from refinery.recipe.refine.spec import write_refining_spec
-from refinery.recipe.sections import JudgeOptions, ModelOptions
+from refinery.recipe.sections import JudgeOptions
 from tests.cli_tools import call
 from tests.families.tiny import make_family
 from tests.models.server import saying

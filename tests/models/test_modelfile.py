@@ -19,7 +19,7 @@ from refinery.errors import UserError
 from refinery.lab import BASE
 from refinery.models.files.asking import find_shared_system
 from refinery.models.files.go_template import find_frame
-from refinery.models.files.modelfile import HEAD, read_system
+from refinery.models.files.modelfile import read_system
 from refinery.records import Example
 from tests import gguf_file
 from tests.cli_tools import call
@@ -88,14 +88,6 @@ def test_other_weights_replace_the_modelfile_unless_it_was_edited(tmp_path):
     assert deliver(second)[-1] == "SYSTEM Be kind."
     with pytest.raises(UserError, match="Modelfile was added"):
         deliver(first)
-
-
-def test_a_modelfile_of_an_earlier_version_is_replaced(tmp_path):
-    checkpoint = make_checkpoint(tmp_path, "a", repetition_penalty=1.1)
-    lines = deliver(checkpoint)
-    earlier = HEAD + "".join(f"{line}\n" for line in lines[1:]).replace("repeat_last_n 512", "repeat_last_n -1")
-    (tmp_path / "model" / "Modelfile").write_text(earlier)
-    assert deliver(checkpoint) == lines and lines[-1] == "PARAMETER repeat_last_n 512"
 
 
 @pytest.mark.parametrize(

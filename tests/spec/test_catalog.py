@@ -1,10 +1,7 @@
 """A file of operations, methods, benchmarks or sections that lacks something says what."""
 
 import importlib
-import os
 import sys
-import time
-from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
 import pytest
@@ -71,13 +68,3 @@ def test_a_slip_in_the_file_itself_is_one_line_with_its_place(added, text, said)
     with pytest.raises(UserError) as caught:
         catalog.module(catalog.OPS, "added_here")
     assert str(caught.value).startswith(f"{added}{said}") and "\n" not in str(caught.value)
-
-
-def test_an_edit_is_a_write_after_both_the_step_and_the_installation(added):
-    added.write_text(APPLY)
-    now, installed = datetime.now(UTC).replace(tzinfo=None), Path(catalog.__file__).stat().st_mtime
-    os.utime(added, (installed, installed))
-    assert not catalog.edited_since("added_here", now - timedelta(days=10_000))
-    os.utime(added, (time.time() + 3600,) * 2)
-    assert catalog.edited_since("added_here", now)
-    assert not catalog.edited_since("added_here", now + timedelta(hours=2))

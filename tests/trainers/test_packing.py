@@ -5,9 +5,8 @@ from typing import Any
 import pytest
 import torch
 from pydantic import ValidationError
-from transformers import AutoModelForCausalLM, Lfm2Config
+from transformers import AutoModelForCausalLM
 
-from refinery.errors import UserError
 from refinery.models.local.packing import can_pack
 from refinery.records import Example
 from refinery.spec.catalog import METHODS, module
@@ -15,7 +14,7 @@ from tests.tiny import tiny_model
 from tests.trainers.conftest import JobMaker
 from tests.trainers.test_distill import build
 from trainers.job import TrainJob
-from trainers.sft.packing import check_packing, lines_of, unpacked
+from trainers.sft.packing import lines_of, unpacked
 
 
 def test_lines_are_no_longer_than_the_longest_row() -> None:
@@ -64,12 +63,4 @@ def test_models_that_mix_rows_say_so(job: JobMaker) -> None:
     assert can_pack(model, [5, 6, 7])
     real = model.base_model.forward
     model.base_model.forward = lambda position_ids=None, **inputs: real(**inputs)  # counts on through the whole line
-    with pytest.raises(UserError, match="sft: LlamaForCausalLM mixes rows that share a line: leave packing out"):
-        check_packing("sft", model, [5, 6, 7])
-    with torch.device("meta"):
-        layers = ["full_attention", "conv"]
-        config = Lfm2Config(vocab_size=64, hidden_size=32, num_hidden_layers=2, num_attention_heads=2,
-                            num_key_value_heads=2, intermediate_size=32, layer_types=layers)  # fmt: skip
-        hybrid = AutoModelForCausalLM.from_config(config)
-    with pytest.raises(UserError, match="Lfm2ForCausalLM mixes rows"):
-        check_packing("sft", hybrid)
+    assert not can_pack(model, [5, 6, 7])

@@ -9,23 +9,8 @@ from typing import Any
 
 from torch import Tensor
 
-from refinery.errors import UserError
-from refinery.models.local.head import causal_model
-from refinery.models.local.kv_cache import keeps_state
-from refinery.models.local.packing import can_pack
-
 IGNORED = -100
 """The label of a token that is not learnt."""
-PROBE = 32
-"""Number of tokens used to test whether a model keeps packed rows apart."""
-
-
-def check_packing(name: str, model: Any, tokens: Sequence[int] = ()) -> None:
-    """Raise UserError if the model mixes rows that share a line. For a model without weights, as in a plan, only the
-    layers are checked."""
-    inner = causal_model(model)
-    if keeps_state(inner) or (inner.device.type != "meta" and not can_pack(model, tokens[:PROBE])):
-        raise UserError(f"{name}: {type(inner).__name__} mixes rows that share a line: leave packing out")
 
 
 def lines_of(lengths: Sequence[int]) -> list[list[int]]:

@@ -18,7 +18,7 @@ from trainers.memory.fitting import Workload
 from trainers.params import TrainParams
 from trainers.steering.rate import RateTrial, choose_rate, guess_rate
 
-VERSION = 1
+VERSION = 3
 STEPS, READ_ROWS = 3, 16
 SCALE_LEAP = 32
 FOLDER = "rates"
@@ -46,9 +46,8 @@ def probe_rate(workload: Workload, tokenizer: Any, load: Callable[[Workload], Ru
     """`load` makes a run with fresh weights."""
     plain = _plan_trial(workload, tokenizer)
     job, tokens = plain.job, [[row.prompt, row.answer] for row in plain.course.prepared.rows]
-    version = VERSION + (job.params.dtype == "float16")  # whose skipped steps once counted
     keys = SHARED | job.params.PROBED_KEYS
-    name = digest([version, job.base_identity, job.params.model_dump(mode="json", include=keys), tokens])
+    name = digest([VERSION, job.base_identity, job.params.model_dump(mode="json", include=keys), tokens])
     file, bench = job.out / FOLDER / f"{name}.json", _Bench()
     trials = [RateTrial(**each) for each in (processes.shared(partial(read_json, file)) or {}).get("trials", ())]
     while not (trials and choose_rate(trials).is_final):

@@ -68,9 +68,9 @@ def is_generated_modelfile(path: Path) -> bool:
     if path.name != MODELFILE:
         return False
     try:
-        first, _, rest = (text := path.read_text("utf-8")).partition("\n")
-        return first == SEAL + digest(rest) if first.startswith(SEAL) else text == _render_unsealed(path.parent)
-    except OSError, ValueError, UserError:
+        first, _, rest = path.read_text("utf-8").partition("\n")
+        return first == SEAL + digest(rest)
+    except OSError, ValueError:
         return False
 
 
@@ -89,12 +89,6 @@ def render_modelfile(folder: Path, system: str = "") -> str:
     lines = [*_template_lines(folder, tokenizer), *_system_lines(system), *_parameter_lines(folder, tokenizer)]
     text = HEAD + "".join(f"{line}\n" for line in lines)
     return f"{SEAL}{digest(text)}\n{text}"
-
-
-def _render_unsealed(folder: Path) -> str:
-    """What earlier versions wrote."""
-    lines = _parameter_lines(folder, tokenizer_of(str(folder), trust_remote_code=False))
-    return HEAD + "".join(re.sub(r"(repeat_last_n) \d+", r"\1 -1", line) + "\n" for line in lines)
 
 
 def _template_lines(folder: Path, tokenizer: Any) -> list[str]:

@@ -9,18 +9,15 @@ from typing import Any
 
 from refinery.errors import UserError, check_known
 from refinery.lab import PROMPTS
+from refinery.ops.rewrite import SENTENCE
 from refinery.recipe import cure
 from refinery.recipe.earlier import PREFIX as EARLIER
+from refinery.recipe.model_options import ModelOptions
 from refinery.recipe.outline import Block, Entry, Lines, merge_blocks
-from refinery.recipe.rewriting import LAST_STEP, SENTENCE, are_english, find_obstacle, outline_reader
+from refinery.recipe.refine.graph import LAST_STEP, outline_reader
+from refinery.recipe.rewriting import are_english, find_obstacle
 from refinery.recipe.rows import Rows
-from refinery.recipe.sections import (
-    JudgeOptions,
-    ModelOptions,
-    choose_encoder,
-    count_longest_tokens,
-    get_validation_rule,
-)
+from refinery.recipe.sections import JudgeOptions, count_longest_tokens, get_validation_rule, outline_encoder
 from refinery.recipe.settings import Settings
 from refinery.spec import catalog
 from refinery.spec.auto.training import choose_epochs
@@ -86,7 +83,7 @@ def describe_conditions(rows: Rows, settings: Settings, writer: ModelOptions, ju
         epochs=choose_epochs(rows, rows.count_in("train"), settings.batch_size)[1],
         general_answers=GENERAL_ANSWERS,
         writer="writer" if writer.model else "self",
-        encoder=choose_encoder(rows),
+        encoder=outline_encoder(rows.encoder),
         prompts=prompts,
         verify=outline_reader(judge, is_lab=settings.tier == "lab", can_entail=are_english(rows)),
     )

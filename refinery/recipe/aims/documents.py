@@ -6,9 +6,10 @@ from pathlib import Path
 
 from refinery.pipeline.progress import Progress
 from refinery.recipe.fit import read_premises
+from refinery.recipe.model_options import ModelOptions
 from refinery.recipe.refine import documents
 from refinery.recipe.rows import MIN_ROWS
-from refinery.recipe.sections import JudgeOptions, ModelOptions
+from refinery.recipe.sections import JudgeOptions
 from refinery.recipe.settings import load_base
 from refinery.spec.spec import Spec
 from refinery.spec.yaml import path_of

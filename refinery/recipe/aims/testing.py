@@ -3,12 +3,13 @@
 from typing import Any
 
 from evals.skills import SKILLS
-from refinery.recipe.aims.training import REWORDED, Training, ask_as_the_file, can_embed, outline_off_topic
+from refinery.recipe.aims.training import Training, ask_as_the_file, can_embed, outline_off_topic
 from refinery.recipe.outline import Block, Entry, merge_blocks
 from refinery.recipe.rows import Rows
 from refinery.recipe.sections import JudgeOptions, list_domain
 from refinery.recipe.settings import Settings
 from refinery.spec.auto.aim import Aim
+from refinery.spec.auto.measures import REWORDED
 
 OF_FORM = ("skills_writing", "skills_instructions", "skills_languages")
 """Their rules ask for a length, a layout or a language."""

@@ -13,11 +13,13 @@ from refinery.checks.manner import shows_manner
 from refinery.errors import UserError
 from refinery.ops.reword import MIN_TESTED, can_reword
 from refinery.recipe import cure
+from refinery.recipe.model_options import ModelOptions
 from refinery.recipe.outline import Block, Entry, merge_blocks
 from refinery.recipe.rows import Rows
-from refinery.recipe.sections import ModelOptions, choose_encoder
-from refinery.recipe.settings import LARGE_WRITER, Settings, round_up
-from refinery.spec.auto.measures import REWORDED as REWORDED
+from refinery.recipe.sections import outline_encoder
+from refinery.recipe.settings import LARGE_WRITER, Settings
+from refinery.spec.auto.measures import REWORDED
+from refinery.spec.auto.training import round_up
 from refinery.text.words import estimate_words
 from trainers.data import spread
 
@@ -109,7 +111,7 @@ def _plan_manner(rows: Rows, settings: Settings, data: str) -> Training:
     step["examples"] = [[row.question, row.answer] for row in spread(shorter, EXAMPLES)]
     step["manner"] = rows.aim.manner.model_dump(exclude_defaults=True)
     step["max_tokens"] = min(max(anchors.tokens.values()), max(48, settings.answer_tokens)) + settings.reasoning_tokens
-    step |= choose_encoder(rows)
+    step |= outline_encoder(rows.encoder)
     graph["imitated"] = Entry(step, "The base answers general prompts with a few of your rows in view.")
     graph["mannered"] = {"op": "mix", "from": [data, "imitated"]}
     return Training("mannered", Block(sources=sources, graph=graph), {"epochs": 2}, is_anchored=False)
@@ -123,5 +125,5 @@ def ask_as_the_file(rows: Rows, shipped: str) -> dict[str, Any]:
 
 
 def outline_off_topic(rows: Rows, prompts: str, replies: tuple[str, ...]) -> dict[str, Any]:
-    encoder = choose_encoder(rows, [row.question for row in rows.sample])
+    encoder = outline_encoder(rows.question_encoder)
     return {"op": "off_topic", "from": [prompts, "source"], "replies": replies, **encoder}

@@ -14,10 +14,10 @@ from pathlib import Path
 from typing import Any
 
 from refinery import templates
-from refinery.checks.answer_kinds import AnswerKind
 from refinery.data import columns, files, limits
 from refinery.data.formats import documents
 from refinery.data.formats.chats import holds_turns, is_empty, parsed
+from refinery.data.settings import AnswerKind
 from refinery.data.turns import is_plain_texts
 from refinery.errors import UserError
 from refinery.models.files.asking import CONTINUE

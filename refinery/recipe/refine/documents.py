@@ -21,12 +21,13 @@ from refinery.plan.forecast import StepForecast, describe_forecast, forecast_req
 from refinery.recipe import sections
 from refinery.recipe.aims.training import can_embed
 from refinery.recipe.columns import choose_columns, choose_passages
+from refinery.recipe.model_options import ModelOptions
 from refinery.recipe.options import RowOptions
 from refinery.recipe.outline import Block, Entry, merge_blocks
 from refinery.recipe.refine.graph import outline_reader
 from refinery.recipe.refine.spec import find_judge, fit_writer
 from refinery.recipe.rows import survey_rows
-from refinery.recipe.sections import JudgeOptions, ModelOptions
+from refinery.recipe.sections import JudgeOptions
 from refinery.recipe.settings import Settings
 from refinery.recipe.spec_file import format_command, is_written, load_written, name_after, write_spec
 from refinery.records import SOURCE, Example, Outcome

@@ -19,13 +19,13 @@ from refinery.models.local.cpu import limit_spinning
 from refinery.pipeline.progress import Progress
 from refinery.pipeline.run import run
 from refinery.plan.forecast import StepForecast, describe_forecast, forecast_requests
-from refinery.recipe.model_options import assign_keys
+from refinery.recipe.model_options import ModelOptions, assign_keys
 from refinery.recipe.options import RowOptions
 from refinery.recipe.refine import documents
 from refinery.recipe.refine.documents import QuestionsFile
 from refinery.recipe.refine.spec import write_refining_spec
 from refinery.recipe.refine.target import choose_target
-from refinery.recipe.sections import JudgeOptions, ModelOptions
+from refinery.recipe.sections import JudgeOptions
 from refinery.records import SOURCE, Outcome
 from refinery.spec.spec import Spec
 from refinery.store import history

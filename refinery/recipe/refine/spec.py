@@ -22,6 +22,7 @@ from refinery.recipe.aims import solving
 from refinery.recipe.describe import describe_example
 from refinery.recipe.engine import choose_vllm_context
 from refinery.recipe.fit import heed_dtype, read_premises
+from refinery.recipe.model_options import ModelOptions
 from refinery.recipe.options import RowOptions
 from refinery.recipe.outline import Block, Entry, merge_blocks
 from refinery.recipe.refine.graph import (
@@ -44,8 +45,8 @@ from refinery.recipe.rewriting import (
     find_obstacle,
 )
 from refinery.recipe.rows import Rows, survey_rows
-from refinery.recipe.sections import JudgeOptions, ModelOptions
-from refinery.recipe.settings import LARGE_WRITER, Settings, choose_settings, load_base, round_up
+from refinery.recipe.sections import JudgeOptions
+from refinery.recipe.settings import LARGE_WRITER, Settings, choose_settings, load_base
 from refinery.recipe.spec_file import (
     format_command,
     has_other_purpose,
@@ -55,6 +56,7 @@ from refinery.recipe.spec_file import (
     set_aside,
     write_spec,
 )
+from refinery.spec.auto.training import round_up
 from refinery.spec.load import load_spec
 from refinery.spec.spec import Spec
 from refinery.spec.yaml import parse

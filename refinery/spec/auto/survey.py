@@ -10,11 +10,11 @@ from functools import cached_property, lru_cache
 from typing import Literal
 
 from refinery.checks import agrees
-from refinery.checks.answer_kinds import MOST, SOME, AnswerKind, Answers, Detected, choose_rule, detect_kind
+from refinery.checks.answer_kinds import MOST, SOME, Answers, Detected, choose_rule, detect_kind
 from refinery.checks.language import is_english
 from refinery.data import pairs
 from refinery.data.formats.documents import UNREADABLE
-from refinery.data.settings import SourceSpec, SplitSpec
+from refinery.data.settings import AnswerKind, SourceSpec, SplitSpec
 from refinery.data.sources import Reading, reading_key
 from refinery.data.splits import normalise_prompt
 from refinery.data.turns import every_turn
