@@ -16,7 +16,7 @@ from evals.harness import score as harness
 from evals.harness.inprocess import InProcess
 from evals.harness.models import Weights
 from evals.harness.tasks import tasks_of
-from evals.skills import SKILLS
+from evals.skills import SKILLS, title_of
 from refinery.data import Raw
 from refinery.models.files.reference import ModelRef
 from refinery.spec.sections import EvaluateSpec, SelectSpec
@@ -140,7 +140,7 @@ def test_stages_ask_nothing_twice_even_if_interrupted_and_compare_like_with_like
     [
         pytest.param("maths", "staged", "First we", 4, True, "undecided", True, id="all are cut"),
         pytest.param("maths", "few", "First we", 4, False, "undecided", True, id="not staged"),
-        pytest.param("knowledge", "few", "First we", 3, False, "lost", True, id="the others prove a loss"),
+        pytest.param("everyday", "few", "First we", 3, False, "lost", True, id="the others prove a loss"),
         pytest.param("maths", "staged", "First we", 2, False, "lost", False, id="half are cut"),
         pytest.param("maths", "staged", "and so " * 20, 4, False, "lost", False, id="a loop"),
         pytest.param("knowledge", "few", "Good question, and", 4, False, "undecided", True, id="wordier than the base"),
@@ -172,7 +172,8 @@ def test_a_loss_that_the_token_limit_explains_is_undecided(
         run, report = call("run", "spec.yaml"), Path("runs/spec/report.md").read_text().replace("\\", "")
         verdict = refinery.verdict(refinery.open_store("spec"))
     assert (verdict.skills[0].outcome, verdict.general.outcome) == (outcome, outcome)
-    counts = f"{len(cut & asked)} of the {len(asked.intersection(failed))} answers that tuned newly fails in {skill}"
+    title = title_of(f"skills_{skill}")
+    counts = f"{len(cut & asked)} of the {len(asked.intersection(failed))} answers that tuned newly fails in {title}"
     sentence = f"{counts} were cut off at 50 tokens; --set evaluate.lengths.skills_{skill}=150 gives more room."
     for text in (" ".join(run.out.split()), report):
         assert (f"It lost {skill}" in text) == (outcome == "lost"), run.err

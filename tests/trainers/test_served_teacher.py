@@ -147,7 +147,8 @@ def test_a_spec_names_it_as_its_models_do(tmp_path: Path) -> None:
     jobs._known["source"] = [], ""
     one = jobs.job("one", spec.train.methods["one"], "source", 0, "final")
     assert one.teacher_server == spec.models["big"]
-    assert one.teacher_identity == "org/big" != identity(spec.models["big"])  # what is sent is tokens alone
+    assert one.teacher_identity == "org/big at localhost:1/v1"
+    assert one.teacher_identity != identity(spec.models["big"])  # what is sent is tokens alone
 
 
 def test_the_words_that_a_server_must_tell_are_said_before_it_is_asked(tmp_path: Path, job: JobMaker) -> None:
