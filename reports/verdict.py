@@ -1,7 +1,7 @@
 """Present the verdict on one method: a few answers before and after, one table, and up to three sentences.
 evals/compare/verdict.py decides it; reports/sentences.py and reports/verdict_table.py word it."""
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
 
@@ -10,13 +10,16 @@ from evals.compare.outcomes import ModelVerdict
 from evals.compare.results import Comparison
 from evals.skills import EVERYDAY
 from refinery.records import Score
+from refinery.spec.spec import Spec
+from refinery.store.store import Row, Store
 from reports import numbers, sentences
 from reports.blocks import Block, Paragraph, clean, shorten
 from reports.data import VALIDATION, ReportData, is_primary, list_quotable
 from reports.formats import terminal
 from reports.gather.items import Example, pick_before_and_after
-from reports.gather.models import read_choice
+from reports.gather.models import read_choice, read_verdicts
 from reports.verdict_table import tabulate_verdict
+from trainers.named_paths import LINKS
 
 SHOWN = 160
 """Characters of a prompt or an answer in a terminal."""
@@ -72,22 +75,81 @@ class Closing:
 
 
 def close_on_chosen(data: ReportData) -> Closing | None:
-    """None unless `train.select.among` chose weights, and they are compared with the base."""
-    choice = read_choice(data.store, data.spec)
-    if choice is None or data.comparison is None:
+    """None unless `train.select.among` had candidates, and they are compared with the base."""
+    if data.comparison is None or data.spec.train is None or not data.spec.train.select.among:
         return None
-    return _close(data, data.comparison, choice.method, choice.folder)
+    choice = read_choice(data.store, data.spec)
+    if reason := explain_withholding(data.store, data.spec, data.comparison.verdicts):
+        candidates = data.store.choices(data.spec.point.id)
+        shown = max(candidates, key=lambda row: row["chosen"])["method"]  # else the preferred one
+        closing = _close(data, data.comparison, shown, None)
+        return closing and replace(closing, advice=[f"{reason[0].upper()}{reason[1:]}."])
+    return choice and _close(data, data.comparison, choice.method, choice.folder)
+
+
+def explain_withholding(store: Store, spec: Spec, verdicts: Mapping[str, ModelVerdict] | None = None) -> str:
+    """Say why nothing may go to the folder `model`, and where the weights are; "" if the winner may. The final test
+    can only withhold the winner: taking another in its place would be a choice on test items."""
+    assert spec.train is not None
+    candidates = store.choices(spec.point.id)
+    winner = next((row["method"] for row in candidates if row["chosen"]), None)
+    if winner is None:
+        reason = _explain_no_winner(candidates, spec) if candidates else ""
+    elif spec.train.select.against_base:
+        reason = _explain_veto(winner, read_verdicts(store, spec) if verdicts is None else verdicts)
+    else:
+        reason = ""
+    return reason and f"no model is delivered: {reason}; the checkpoints are in {spec.store_path.parent / LINKS}"
+
+
+def _explain_no_winner(candidates: Sequence[Row], spec: Spec) -> str:
+    assert spec.train is not None
+    floor, reasons = spec.train.select.floor, []
+    for row in candidates:
+        if floor is not None and row["general"] is not None and row["general"] < floor:
+            reasons.append(f"{row['method']} changes general skill by {row['general']:+.3f}, below `select.floor`")
+        elif len(candidates) > 1 and floor is not None:
+            reasons.append(f"{row['method']} validates worse than the base, or lost skill that another kept")
+        else:
+            reasons.append(f"{row['method']} validates worse than the base")
+    return ", and ".join(reasons)
+
+
+def _explain_veto(winner: str, verdicts: Mapping[str, ModelVerdict]) -> str:
+    if (verdict := verdicts.get(winner)) is None:
+        return ""
+    if verdict.task and is_worse(verdict):
+        before, after = (sentences.format_score(verdict.task, x) for x in (verdict.task.before, verdict.task.after))
+        return f"{winner} is worse than the base on the task ({after} against {before})"
+    others = [name for name, other in verdicts.items() if name != verdict.tuned and _has_succeeded(other)]
+    if verdict.has_lost and others:
+        cure = f"`train.select.among: [{others[0]}]` delivers that one"
+        return f"{winner} lost general skill, while {others[0]} learnt the task and kept it; {cure}"
+    return ""
+
+
+def is_worse(verdict: ModelVerdict) -> bool:
+    return verdict.task is not None and verdict.task.outcome == "worse"
+
+
+def has_learnt(verdict: ModelVerdict) -> bool:
+    """A repair need only keep its task, and a similarity or a loss can show no more than that it improved."""
+    if (task := verdict.task) is None:
+        return False
+    return task.outcome in ("learnt", "kept") or (task.outcome == "improved" and task.measure != "accuracy")
+
+
+def _has_succeeded(verdict: ModelVerdict) -> bool:
+    return has_learnt(verdict) and verdict.general is not None and verdict.general.outcome == "kept"
 
 
 def close_on_best(data: ReportData) -> Closing | None:
-    """Take the method that keeps most general skill among those that match the best domain score; if only one side
-    was measured, the best on that side. None if no method has a mean."""
+    """For a run that chose no weights: take the spec's first method beside the baseline. The best on the test items
+    would look better than it is."""
     if (comparison := data.comparison) is None:
         return None
-    means = {name: method.general_mean for name, method in comparison.methods.items()}
-    scores = {name: mean.vs_base.value for name, mean in means.items() if mean}
-    best = comparison.best_general or comparison.best_domain or max(scores, key=scores.__getitem__, default="")
-    return _close(data, comparison, best, None)
+    method = next((name for name in comparison.methods if name != comparison.baseline), comparison.baseline)
+    return _close(data, comparison, method, None)
 
 
 def close_on_method(data: ReportData, method: str) -> Closing | None:
@@ -105,9 +167,7 @@ def _close(data: ReportData, comparison: Comparison, method: str, folder: Path |
     examples = pick_before_and_after(data.store, panels, runs, _list_lost(control), _list_lost(verdict))
     findings = [_describe_domain(data, verdict, control, arms), sentences.describe_skills(verdict)]
     findings += filter(None, [sentences.describe_control(control)])
-    return Closing(
-        verdict, control, folder, findings, list(_advise(data, verdict, verdicts)) if folder else [], examples
-    )
+    return Closing(verdict, control, folder, findings, list(_advise(data, verdict)) if folder else [], examples)
 
 
 def _list_lost(verdict: ModelVerdict | None) -> list[str]:
@@ -149,17 +209,14 @@ def _describe_losses(data: ReportData, arms: list[str]) -> str:
     return f"; its held-out loss is {shown[0]} bits per byte, against {' and '.join(shown[1:])}"
 
 
-def _advise(data: ReportData, chosen: ModelVerdict, verdicts: dict[str, ModelVerdict]) -> Iterator[str]:
+def _advise(data: ReportData, chosen: ModelVerdict) -> Iterator[str]:
     assert data.spec.train is not None
     file = data.spec._file or "the spec"
     if data.spec.train.select.against_base and (warning := warn_of_base(_read_validation(data))):
         yield warning
-    if chosen.has_lost:
-        if others := [name for name in data.trained if name in verdicts and _has_succeeded(verdicts[name])]:
-            link = data.spec.store_path.parent / "models" / f"{others[0]}-seed{data.spec.train.seeds[0]}"
-            yield f"{others[0]} has the task and kept general skill, but was not chosen; it is in {link}."
-        elif any(run["params"].get("learning_rate") != "auto" for run in data.arms[chosen.model]):
-            yield f"Its learning rate is fixed; `learning_rate: auto` in {file} measures one for this model."
+    is_rate_fixed = any(run["params"].get("learning_rate") != "auto" for run in data.arms[chosen.model])
+    if chosen.has_lost and is_rate_fixed:
+        yield f"Its learning rate is fixed; `learning_rate: auto` in {file} measures one for this model."
     ending = (data.arms[chosen.model][0]["manifest"] or {}).get("ending")
     if advice := advise_on_task(chosen, ending):
         yield advice.format(file=file, tuned=chosen.tuned)
@@ -184,10 +241,6 @@ def warn_of_base(scores: Mapping[str, Score]) -> str:
     return f"No candidate beats the base on the {base.n:,} validation rows ({listed}); the base may serve as well."
 
 
-def _has_succeeded(verdict: ModelVerdict) -> bool:
-    return all(side and side.outcome in ("learnt", "kept") for side in (verdict.task, verdict.general))
-
-
 def advise_on_task(verdict: ModelVerdict, ending: str | None) -> str:
     """Return a template with `file` and `tuned`, or "" if there is nothing to advise. `ending`: why `schedule:
     until_learnt` ended the training; None with another schedule."""
@@ -196,6 +249,8 @@ def advise_on_task(verdict: ModelVerdict, ending: str | None) -> str:
         return "Try it on your task before you use it, or repair again with --rows."
     if outcome == "no gain shown" and ending == "budget":
         return "Training ended at its budget (epochs and max_steps in {file}); `refinery view` shows its answers."
+    if outcome == "no gain shown" and ending == "drift":
+        return "Training stopped at its limit of drift; a higher `max_drift` in {file} lets it go on."
     return TASK_ADVICE.get(outcome, "")
 
 

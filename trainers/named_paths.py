@@ -4,6 +4,7 @@ models/METHOD-seedN   a relative link to each final checkpoint
 model/                the weights that `train.select.among` chose: a folder of its own, which can be moved or uploaded
 """
 
+import itertools
 import os
 import shutil
 from collections.abc import Mapping
@@ -70,6 +71,15 @@ def deliver_checkpoint(checkpoint: Path, folder: Path, system: str = "", base: M
     partial.rename(folder)
     shutil.rmtree(replaced, ignore_errors=True)
     write_modelfile(folder, system)
+
+
+def withdraw_delivered(folder: Path) -> Path | None:
+    """Move delivered weights out of `folder`, and return their new place; None if it holds none. They are not deleted,
+    since their checkpoint may be gone, and files may have been added."""
+    if read_delivered(folder) is None:
+        return None
+    places = (folder.with_name(f"{folder.name}.withdrawn-{number}") for number in itertools.count(1))
+    return folder.rename(next(place for place in places if not place.exists()))
 
 
 def read_delivered(folder: Path) -> dict[str, Any] | None:

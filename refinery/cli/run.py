@@ -12,9 +12,11 @@ from refinery.cli.printing import console, echo, fields, print_json
 from refinery.cli.progress import Display, spinner
 from refinery.pipeline import retry as retrying
 from refinery.pipeline.progress import to_stderr
+from refinery.pipeline.run import NotDelivered
 from refinery.pipeline.run import run as run_pipeline
 from refinery.recipe.spec_file import warn_of_changed_rows
 from refinery.spec.load import load_spec, resolve_rest
+from refinery.spec.spec import Spec
 
 if TYPE_CHECKING:
     from refinery.recipe.refine.documents import QuestionsFile
@@ -85,8 +87,16 @@ def run(
     if dry_run:
         return options.announce_arms(loaded)
     with interruptible(loaded, *(["--on", on] if on else [])):
-        run_pipeline(loaded, stage, Display(), on=on, processes=processes)
+        _run_stages(loaded, stage, on=on, processes=processes)
     gates()
+
+
+def _run_stages(spec: Spec, stages: list[str], *, on: str = "", processes: int | None = None) -> None:
+    try:
+        run_pipeline(spec, stages, Display(), on=on, processes=processes)
+    except NotDelivered as error:
+        typer.echo(f"error: {error}", err=True)
+        raise typer.Exit(1) from None
 
 
 def refine(
@@ -222,7 +232,7 @@ def repair(
     about_rows = options.row_options(locals())
     loaded = write_repair_spec(tuned, base, rows=rows, out=out, overrides=set_, **about_rows)
     with interruptible(loaded):
-        run_pipeline(loaded, [], Display())
+        _run_stages(loaded, [])
 
 
 def train(
@@ -249,7 +259,7 @@ def train(
         resolve_rest(loaded)
         return show_train_plan(loaded, json, memory)
     with interruptible(loaded):
-        run_pipeline(loaded, ["train"], Display(), processes=processes)
+        _run_stages(loaded, ["train"], processes=processes)
 
 
 def retry(

@@ -1,14 +1,17 @@
 """Choose a grid point or a method: by its domain score and, with `train.select.keep`, by the general skill it keeps."""
 
+import math
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 from statistics import fmean
 from typing import Any
 
+from evals.compare.outcomes import ModelVerdict
 from evals.harness.parts import whole
 from refinery.errors import UserError
 from refinery.records import Score
 from refinery.spec.sections import SelectSpec
+from reports.verdict import has_learnt, is_worse
 
 
 @dataclass(frozen=True)
@@ -20,28 +23,66 @@ class Tried:
     """On the validation rows; None if there are none."""
     general: float
     """Mean change of the general benchmarks against the base; 0 if it is not needed."""
+    scores: Sequence[Score] = ()
+    """All that was measured."""
+    drift: float | None = None
+    """At the end of its training; None if it was not watched."""
 
 
-def choose(
-    found: Sequence[Tried], select: SelectSpec, *, by_interval: bool = False
-) -> tuple[dict[str, Any] | None, str]:
-    """Return the settings that `select` prefers (the first on a tie) and any warning. The settings are None if nothing
-    was trained. `by_interval`: a score inside the best one's interval is near enough, unless `select.within` is set."""
-    if not found:
-        return None, ""
-    allowed = [each for each in found if select.floor is None or each.general >= select.floor - 1e-9]
-    left = allowed or found
-    near = left
-    if scores := [_rising(each.domain) for each in left if each.domain is not None]:
-        best = max(scores, key=lambda score: score.value)
-        by_interval = (by_interval or bool(select.keep)) and not select.within
-        least = min(best.value, best.low) if by_interval else best.value - select.within
-        near = [each for each, score in zip(left, scores, strict=True) if score.value >= least - 1e-9]  # 0.93 + 0.03
-    chosen = max(near, key=lambda each: each.general)
-    told = (
-        "" if allowed else f"every point is below select.floor; the one that is taken changes by {chosen.general:+.3f}"
-    )
-    return chosen.point, told
+def choose(tried: Sequence[Tried], select: SelectSpec, *, by_interval: bool = False) -> dict[str, Any] | None:
+    """Return the settings that `select` prefers (the first on a tie); None if none reaches `select.floor`.
+    `by_interval`: a score inside the best one's interval is near enough, unless `select.within` is set."""
+    allowed = [each for each in tried if select.floor is None or each.general >= select.floor - 1e-9]
+    if not allowed:
+        return None
+    near = _list_near_best(allowed, select.within, by_interval=by_interval or bool(select.keep))
+    return max(near, key=lambda each: each.general).point
+
+
+def choose_grid_point(tried: Sequence[Tried], select: SelectSpec) -> dict[str, Any] | None:
+    """Without `keep`, general skill is not measured, so the drift stands in for it. It tells a wrecked model from a
+    sound one, and does not rank the sound ones."""
+    limit = select.max_drift
+    if select.keep or limit is None or not tried or any(each.drift is None for each in tried):
+        return choose(tried, select)
+    near = _list_near_best(tried, select.within, by_interval=True)
+    if sound := [each for each in near if _read_drift(each) <= limit]:
+        return choose(sound, select)
+    return min(near, key=_read_drift).point
+
+
+def _read_drift(tried: Tried) -> float:
+    """One that overflowed is above all."""
+    return math.inf if tried.drift is None or math.isnan(tried.drift) else tried.drift
+
+
+def _list_near_best(tried: Sequence[Tried], within: float, *, by_interval: bool) -> list[Tried]:
+    scores = [_rising(each.domain) for each in tried if each.domain is not None]
+    if not scores:
+        return list(tried)
+    best = max(scores, key=lambda score: score.value)
+    least = best.value - within
+    if by_interval and not within:
+        least = min(best.value, best.low)
+    return [each for each, score in zip(tried, scores, strict=True) if score.value >= least - 1e-9]  # 0.93 + 0.03
+
+
+def find_ineligible(verdicts: Mapping[str, ModelVerdict]) -> dict[str, str]:
+    """Map each candidate that may not be delivered to the reason. `verdicts`: on the items for choosing. These are too
+    few to prove that skill was kept, so a mean within the margin counts as that."""
+    sound = [name for name, verdict in verdicts.items() if has_learnt(verdict) and _is_within_margin(verdict)]
+    reasons = {}
+    for name, verdict in verdicts.items():
+        if is_worse(verdict):
+            reasons[name] = "it validates worse than the base"
+        elif verdict.has_lost and sound:
+            reasons[name] = f"it lost general skill, while {sound[0]} learnt the task and kept it"
+    return reasons
+
+
+def _is_within_margin(verdict: ModelVerdict) -> bool:
+    general = verdict.general
+    return general is not None and not verdict.has_lost and general.before - general.after <= verdict.margin
 
 
 def _rising(score: Score) -> Score:

@@ -120,6 +120,9 @@ def _without_verdict(data: ReportData) -> list[str]:
     is_evaluated = any(benchmark in benchmarks(spec) for _, benchmark in data.scores)
     if not (spec.train and spec.train.select.among and is_evaluated):
         return []
+    candidates = data.store.choices(spec.point.id)
+    if candidates and not any(row["chosen"] for row in candidates):
+        return []  # none may be delivered, and the run says why
     if choice is None:
         return [f"there is no verdict, since no weights were chosen; `{spec.command('run')}` trains and chooses them"]
     if data.comparison is None or choice.method not in data.comparison.methods:

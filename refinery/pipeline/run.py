@@ -33,14 +33,18 @@ from refinery.records import SOURCE
 from refinery.spec import catalog
 from refinery.spec.load import resolve_rest, resolve_spec
 from refinery.spec.notes import spec_notes
-from refinery.spec.spec import Spec, asked
+from refinery.spec.spec import Point, Spec, asked
 from refinery.store.outcomes import EARLIER
 from refinery.store.store import Store
-from trainers.named_paths import CHOSEN, deliver_checkpoint
+from trainers.named_paths import CHOSEN, deliver_checkpoint, withdraw_delivered
 from trainers.processes import count, first
 
 if TYPE_CHECKING:
     from trainers.memory.check import Pending
+
+
+class NotDelivered(UserError):
+    """The run is complete, but its weights are not fit to serve. Exit code 1, like a condition that fails."""
 
 
 def run(
@@ -57,7 +61,7 @@ def run(
     number of training processes, by default one per GPU.
 
     Raises UserError if nothing could be done, or at the end if something failed; all other results are in the store. A
-    second concurrent run on the same store is refused.
+    second concurrent run on the same store is refused. The subclass NotDelivered says that weights were withheld.
     """
     limit_spinning()
     spec = resolve_spec(spec)
@@ -82,10 +86,13 @@ def run(
         run_id = record_run(store, spec)
         current = RunContext(store, run_id, progress, processes=processes)
         failed: dict[str, list[str]] = {}
+        withheld: list[str] = []
         with store.finishing(run_id):
             with progress.during(wanted[0]):
                 _check_before(spec, current, [stage for stage in wanted if not (on and stage == "evaluate")])
             ends_in_verdict = "report" in wanted and spec.train is not None and bool(spec.train.select.among)
+            # the final test may still show that the chosen weights are not fit to serve
+            delivering_stage = "evaluate" if "evaluate" in wanted else "train"
             for stage in wanted:
                 started = time.monotonic()
                 if stage == "report" and stage == wanted[-1]:
@@ -94,8 +101,9 @@ def run(
                 with current.measuring(stage):
                     with progress.during(stage), connected(on if wants else "") as current.cluster:
                         failed[stage] = STAGES[stage](spec, current)
-                    if stage == "train":
-                        failed["export"] = export_chosen(spec, current)
+                    if stage == delivering_stage:
+                        release_memory()  # merging an adapter loads its base
+                        failed["export"], withheld = export_chosen(spec, current)
                 if stage != wanted[-1]:
                     release_memory()
                 is_omitted = getattr(spec, stage, True) is None
@@ -106,7 +114,9 @@ def run(
                         data_lines(spec, current)
             if any(failed.values()):
                 head, *lines = _failures(spec, failed)
-                raise together(head, lines)
+                raise together(head, [*lines, *withheld])
+    if withheld:
+        raise NotDelivered("\n".join(withheld))
     return store
 
 
@@ -314,13 +324,23 @@ def train(spec: Spec, run: RunContext) -> list[str]:
         return train_all(spec, run)
     except parallel_training.Needed as found:
         return parallel_training.train(spec, run, found.number)
+    finally:
+        if first():
+            _withdraw_without_candidates(spec, run)
 
 
-def export_chosen(spec: Spec, run: RunContext) -> list[str]:
-    """Write each stored winner of `train.select.among` into its folder `model`. Returns a line for each that fails."""
-    failed = []
-    for point in (point for point in spec.points if point.spec.train and point.spec.train.select.among):
+def export_chosen(spec: Spec, run: RunContext) -> tuple[list[str], list[str]]:
+    """Write each stored winner of `train.select.among` into its folder `model`, unless it must be withheld. Returns a
+    line for each that cannot be written, and one for each that is withheld."""
+    failed, withheld = [], []
+    for point in _list_delivering(spec):
+        from reports.verdict import explain_withholding
+
         folder = point.spec.point_folder / CHOSEN
+        if reason := explain_withholding(run.store, point.spec):
+            withheld.append(": ".join(filter(None, [point.label, reason])))
+            _withdraw(folder, run)
+            continue
         for winner in (row for row in run.store.choices(point.id) if row["chosen"]):
             checkpoint = run.store.checkpoint(winner["checkpoint"])
             assert checkpoint is not None
@@ -332,7 +352,29 @@ def export_chosen(spec: Spec, run: RunContext) -> list[str]:
                 failed.append(f"{error}, and run again")
             except OSError as error:
                 failed.append(f"{folder}: the chosen weights cannot be written ({error.strerror or error}); run again")
-    return failed
+    return failed, withheld
+
+
+def _list_delivering(spec: Spec) -> list[Point]:
+    return [point for point in spec.points if point.spec.train and point.spec.train.select.among]
+
+
+def _withdraw_without_candidates(spec: Spec, run: RunContext) -> None:
+    """Where no candidate could be trained or tuned, `model` can only be of an earlier run."""
+    for point in _list_delivering(spec):
+        has_failed = any(cell["status"] == "failed" for cell in run.store.cells(point.id))
+        if has_failed and not run.store.choices(point.id):
+            _withdraw(point.spec.point_folder / CHOSEN, run)
+
+
+def _withdraw(folder: Path, run: RunContext) -> None:
+    try:
+        place = withdraw_delivered(folder)
+    except OSError as error:
+        problem = f"these weights are of an earlier run, and cannot be moved ({error.strerror or error})"
+        raise UserError(f"{folder}: {problem}; move them away") from error
+    if place:
+        run.progress.note(f"{folder} held weights that this run does not deliver; they are now in {place}")
 
 
 def evaluate(spec: Spec, run: RunContext) -> list[str]:

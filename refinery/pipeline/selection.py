@@ -2,21 +2,34 @@
 refinery/pipeline/choice.py). Candidates never see the items of the final test."""
 
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import cached_property, partial
 from typing import Any
 
+from evals.compare.items import BASE, Arm, Run, read
+from evals.compare.outcomes import ModelVerdict
 from evals.harness import judging
 from evals.harness import score as harness
 from evals.harness.models import Weights, widen_dtype
 from evals.harness.parts import choosing
 from evals.skills import without_untestable
-from refinery.pipeline.choice import Tried, choose, find_only_sound, general_change, general_scores, leads, weigh
+from refinery.pipeline.choice import (
+    Tried,
+    choose,
+    find_ineligible,
+    find_only_sound,
+    general_change,
+    general_scores,
+    leads,
+    weigh,
+)
 from refinery.pipeline.context import RunContext
 from refinery.pipeline.evaluate import record_base
 from refinery.records import Example, Score
 from refinery.spec.spec import EvaluateSpec, Spec
 from refinery.store.store import Row
+from reports.data import is_primary
+from reports.verdict import is_worse
 from trainers import processes
 from trainers.folder import MANIFEST, read_json
 from trainers.job import TrainJob, directory, fingerprint
@@ -36,6 +49,19 @@ class Candidate:
     """For the line with its score: "choose sft seed 0"."""
 
 
+def _read_drift(job: TrainJob) -> float | None:
+    return processes.shared(lambda: (read_json(directory(job) / MANIFEST) or {}).get("drift"))
+
+
+def _is_for_choosing(score: Score) -> bool:
+    return score.benchmark.endswith(choosing(""))
+
+
+def _name_part(benchmark: str) -> str:
+    """A comparison refuses the names of the items for choosing, so that no final score is made of them."""
+    return benchmark.replace("@", " ")
+
+
 class Selection:
     """The choices of one point of the matrix."""
 
@@ -45,21 +71,17 @@ class Selection:
         self.settings, self.judge = spec.evaluate or EvaluateSpec(), judging.of(spec, run.store)
 
     @cached_property
+    def _base_scores(self) -> list[Score]:
+        """On the items set aside of each general benchmark; empty if none are."""
+        if not self.select.sets_items_aside:
+            return []
+        return processes.shared(partial(self._score_base, [*map(choosing, self.settings.general)]))
+
+    @cached_property
     def base_general(self) -> dict[str, float]:
-        """The base model's score on the items set aside of each testable general benchmark; empty if none are."""
-
-        def score_base() -> dict[str, float]:
-            scores = general_scores(self._score_base([*map(choosing, self.settings.general)]))
-            return {name: scores[name] for name in without_untestable(scores, scores)}
-
-        return processes.shared(score_base) if self.select.sets_items_aside else {}
-
-    def choose_point(self, method: str, tried: Sequence[Tried]) -> dict[str, Any] | None:
-        """Return the preferred point of a method's grid; None if there is none."""
-        point, warning = choose(tried, self.select)
-        if warning:
-            self.run.progress.note(f"warning: tune {method}: {warning}")
-        return point
+        """Of those, the primary score of each testable benchmark."""
+        scores = general_scores(self._base_scores)
+        return {name: scores[name] for name in without_untestable(scores, scores)}
 
     def choose_method(self, candidates: Sequence[Candidate]) -> list[Row]:
         """Return a row of the table `choices` for each candidate; a single one is scored only against the base."""
@@ -67,19 +89,21 @@ class Selection:
         folders = [str(directory(each.job)) for each in candidates]
         self.settings = widen_dtype(self.settings, folders, str(self.spec.model_ref.find_folder() or self.spec.model))
         measures_general = is_contest and self.select.sets_items_aside
-        if validates_base := self.select.against_base and has_rows:
-            base = processes.shared(partial(self._score_base, [VALIDATION]))[0]
-            self.run.progress.note(f"the base: {self._describe_validation(base)}")
-        has_rows = has_rows and (is_contest or validates_base)
+        base: list[Score] = []
+        if self.select.against_base and has_rows:
+            base = processes.shared(partial(self._score_base, [VALIDATION]))
+            self.run.progress.note(f"the base: {self._describe_validation(base[0])}")
+        has_rows = has_rows and (is_contest or bool(base))
+        measures_general |= self.select.floor is not None
+        winner = None
         if measures_general and has_rows and (clear := self._choose_by_drift(candidates)):
-            (winner, tried), warning, measures_general = clear, "", False
+            (winner, tried), measures_general = clear, False
         else:
             tried = [self.score(each, has_rows=has_rows, general=measures_general) for each in candidates]
-            winner, warning = (
-                (weigh(tried, self.select), "") if self.select.weigh else choose(tried, self.select, by_interval=True)
-            )
-        if warning:
-            self.run.progress.note(f"warning: select.among: {warning}")
+        eligible = self._list_eligible(candidates, tried, base) if base else tried
+        if winner not in [each.point for each in eligible]:
+            rule = weigh if self.select.weigh else partial(choose, by_interval=True)
+            winner = rule(eligible, self.select)
         rows = []
         for candidate, scores in zip(candidates, tried, strict=True):
             method, tuned = candidate.point["method"], self.spec.repairs.get(candidate.point["method"], "")
@@ -89,10 +113,52 @@ class Selection:
             rows.append(row | {"purpose": "repair" if tuned else "finetune", "tuned": tuned})
         return rows
 
+    def _list_eligible(self, candidates: Sequence[Candidate], tried: Sequence[Tried], base: list[Score]) -> list[Tried]:
+        """Return those that may be delivered, and log why the others may not. `base`: its validation scores."""
+        if any(map(_is_for_choosing, tried[0].scores)):
+            base = [*base, *self._base_scores]
+
+        def judge_all() -> dict[str, str]:
+            pairs = zip(candidates, tried, strict=True)
+            return find_ineligible({each.name: self._judge(each, own.scores, base) for each, own in pairs})
+
+        reasons = processes.shared(judge_all)
+        for name, reason in reasons.items():
+            self.run.progress.note(f"{name} is passed over: {reason}")
+        return [own for each, own in zip(candidates, tried, strict=True) if each.name not in reasons]
+
+    def _judge(self, candidate: Candidate, scores: Sequence[Score], base: Sequence[Score]) -> ModelVerdict:
+        """Return the verdict against the base, by the rules of the final one, on the items for choosing."""
+        from evals.compare.verdict import judge_model
+
+        primary = [score for score in (*base, *scores) if is_primary(score)]
+        kinds = {VALIDATION: "domain"}
+        for score in filter(_is_for_choosing, scores):
+            if score.benchmark.removesuffix(choosing("")) in self.base_general:
+                kinds[_name_part(score.benchmark)] = "general"
+        runs = {
+            BASE: Run(self.run.store, base[0].checkpoint),
+            candidate.name: Run(self.run.store, fingerprint(candidate.job), candidate.job.seed),
+        }
+        by_run = {
+            run: {_name_part(each.benchmark): [each] for each in primary if each.checkpoint == run.checkpoint}
+            for run in runs.values()
+        }
+        panels = read([Arm(name, [run]) for name, run in runs.items()], kinds, scores=by_run)
+        verdict = judge_model(panels, candidate.name, margin=self.spec.report.margin)
+        if self.select.by == "loss" and is_worse(verdict) and not self._learns_references(candidate.job):
+            return replace(verdict, task=None)  # a sound model that has other words for them raises their loss too
+        return verdict
+
+    def _learns_references(self, job: TrainJob) -> bool:
+        if any(row.response != row.answer for row in job.examples):
+            return False
+        logged = "SELECT 1 FROM training_metrics WHERE checkpoint = ? AND name = 'sft_loss' LIMIT 1"
+        return bool(self.run.store.query(logged, [fingerprint(job)]))
+
     def _choose_by_drift(self, candidates: Sequence[Candidate]) -> tuple[dict[str, Any] | None, list[Tried]] | None:
         """Return the winner and the validation scores, if `select.max_drift` decides."""
-        manifests = (read_json(directory(each.job) / MANIFEST) or {} for each in candidates)
-        drifts = processes.shared(lambda: [each.get("drift") for each in manifests]) if self.select.max_drift else []
+        drifts = [_read_drift(each.job) for each in candidates] if self.select.max_drift else []
         if (index := find_only_sound(drifts, self.select)) is None:
             return None
         tried = [self.score(each, general=False) for each in candidates]
@@ -120,7 +186,7 @@ class Selection:
         parts = [self._describe_validation(score)] if score else []
         parts += [f"general {100 * kept:+.1f} points against the base"] if general else []
         self.run.progress.note(f"{candidate.label}: {', '.join(parts)}")
-        return Tried(candidate.point, score, kept)
+        return Tried(candidate.point, score, kept, scores, _read_drift(job))
 
     def _describe_validation(self, score: Score) -> str:
         measure = "validation loss" if self.select.by == "loss" else "validation"

@@ -19,6 +19,7 @@ from refinery.models.local.devices import describe_device, is_out_of_memory
 from refinery.models.settings import ModelSpec
 from refinery.params import EARLIER, marked, varied
 from refinery.pipeline import parallel_training
+from refinery.pipeline.choice import choose_grid_point
 from refinery.pipeline.context import RunContext
 from refinery.pipeline.selection import Candidate, Selection
 from refinery.records import SOURCE, Example, handed_digest
@@ -317,7 +318,7 @@ class Training:
         return " ".join(filter(None, [verb, self.point.label, cell.label]))
 
     def _tune(self, name: str) -> dict[str, Any] | None:
-        """Train and score the grid; return the point that `select` prefers, or None if none could be trained."""
+        """Train and score the grid; return the point that `select` prefers, or None if none can be taken."""
         cells, tried = list(self.cells.tuning(name)), []
         grid, whole = [cell.point for cell in cells], [{**cell.point, STOP: 1} for cell in cells]
         if self.plan.select.keep:
@@ -327,7 +328,14 @@ class Training:
             label = self._label("tune", cell)
             if self._train(cell, label) is not None:
                 tried.append(self.selection.score(Candidate(cell.jobs[-1], cell.point, cell.label, label)))
-        return self.selection.choose_point(name, sorted(tried, key=lambda each: grid.index(each.point)))
+        point = choose_grid_point(sorted(tried, key=lambda each: grid.index(each.point)), self.plan.select)
+        if tried and point is None:
+            best = max(each.general for each in tried)
+            problem = f"every point is below `select.floor` {self.plan.select.floor:g} (the best has {best:+.3f})"
+            kept = f"their weights stay in {self.point.spec.weights_folder}"
+            self.failed.append(f"tune {name}: {problem}, and {kept}; add gentler settings, or lower the floor")
+            self.say.note(f"failed: {self.failed[-1]}")
+        return point
 
     def _choose_method(self) -> list[Row]:
         """Choose among the first seeds of `select.among`."""

@@ -63,23 +63,26 @@ class SelectSpec(Section):
     has items of its own for it."""
     floor: float | None = Field(default=None, ge=-1, le=1)
     """With `keep`: the lowest acceptable mean change of the general benchmarks against the base, -0.02 for two points
-    lost. A setting below it is taken only if there is no other."""
+    lost. A setting below it is never taken, even if there is no other."""
 
     weigh: NonNegativeFloat = auto(0.0)
     """With `among`: what a point of general skill is worth in points of the validation score. At 0.5, a method that
     scores 80 and drops 10 points of general skill counts as 75, and the highest is chosen. The drop is measured on
-    items that the final test does not use, as with `keep`; a gain counts as 0. Tuned settings go by validation
-    alone. auto is 0.5 if there are general benchmarks, unless `keep` or `within` is set."""
+    items that the final test does not use, as with `keep`; a gain counts as 0. It does not apply to tuned
+    settings. auto is 0.5 if there are general benchmarks, unless `keep` or `within` is set."""
     tie_rows: NonNegativeInt = 1
     """With `weigh`: a lead of this many validation rows is taken for chance, and only the rest of a lead counts. Among
     six rows, one is otherwise worth 17 points. It does not apply to a loss."""
     max_drift: PositiveFloat | None = auto(None)
     """With `weigh`: if one candidate's drift ended within this and every other's above it, and none of those has a
-    better validation score, it is chosen without the items of general skill. auto is the `max_drift` of the first
-    candidate."""
+    better validation score, it is chosen without the items of general skill. With `tune` and without `keep`: of the
+    settings near the best validation score, as for `keep`, those that drifted more than this are passed over; if all
+    did, the least drift wins. null goes by validation alone. auto is the `max_drift` of the first candidate, or 0.15
+    for a grid."""
     against_base: bool = auto(False)
-    """With `among`: score the base model on the validation rows too. The verdict then says if no candidate beats it.
-    auto is true, unless they are scored by their loss."""
+    """With `among`: the base is a candidate too. Weights are not delivered if they are significantly worse than it on
+    the task, or if they lost general skill while another method learnt the task and kept it. If nothing is delivered,
+    the run ends with exit code 1. false delivers the best candidate whatever it scores. auto is true."""
 
     @property
     def sets_items_aside(self) -> bool:

@@ -287,17 +287,13 @@ def step_notes(spec: Spec, name: str) -> list[str]:
 
 
 def train_notes(spec: Spec) -> list[str]:
-    """Return notes on what a served teacher must support, and on a grid that ignores general skill."""
+    """Return notes on what a served teacher must support."""
     found = []
     for name, method in spec.train.methods.items() if spec.train else ():
         server = spec.served_teacher(getattr(getattr(method.params, "teacher", None), "model", ""))
         if server and (needed := method.params.words_needed(server)):  # type: ignore[attr-defined]
             found.append(f"{name}: {needed}")
-    one_sided = spec.train and spec.train.tune and not (spec.train.select.keep or spec.train.select.among)
-    if not one_sided or not (spec.evaluate and spec.evaluate.general):
-        return found
-    cure = "`select: {keep: general, within: 0.02}` takes of nearly equal settings the one that keeps most"
-    return [*found, f"train.tune goes by validation rows alone, whatever is lost in general skill; {cure}"]
+    return found
 
 
 def _later(spec: Spec, name: str) -> list[str]:

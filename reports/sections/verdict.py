@@ -92,10 +92,9 @@ def _explain_picks(data: ReportData, comparison: Comparison, closing: Closing) -
     if closing.folder:
         text += [f"The weights of {method} are in ", Mono(str(closing.folder)), ". "]
     elif len(comparison.methods) > 1:
-        rule = "domain score" if method == comparison.best_domain else "general mean"
-        if comparison.best_general:
-            rule = "general mean of those that match the best domain score"
-        text.append(f"Of {len(comparison.methods)} methods, {method} has the best {rule} on these items. ")
+        is_candidate = data.spec.train is not None and method in data.spec.train.select.among
+        place = "a candidate" if is_candidate else "the spec's first beside the baseline"
+        text.append(f"Of {len(comparison.methods)} methods, {method} is shown as {place}, not for its scores. ")
     if closing.examples:
         rule = "where the base scored lowest on the task, and where a lost skill shows"
         text.append(f"The answers are picked by rule: {rule}. ")

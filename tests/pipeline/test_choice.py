@@ -7,8 +7,9 @@ from types import SimpleNamespace
 
 import pytest
 
+from evals.compare.outcomes import ModelVerdict, SkillResult, TaskResult
 from refinery.pipeline import selection
-from refinery.pipeline.choice import Tried, choose, general_change, weigh
+from refinery.pipeline.choice import Tried, choose, choose_grid_point, find_ineligible, general_change, weigh
 from refinery.pipeline.progress import Progress
 from refinery.records import Score
 from refinery.spec.sections import SelectSpec
@@ -38,23 +39,58 @@ def tried(name: str) -> Tried:
         ({"within": 0.9}, "least"),
         ({"within": 0.02, "floor": -0.05}, "low"),  # the best of those that are left
         ({"within": 0.02, "floor": -0.01}, "least"),
-        ({"within": 0.02, "floor": 0.1}, "middle"),  # nothing is left: as without it
+        ({"within": 0.02, "floor": 0.1}, None),  # nothing is left
     ],
     ids=str,
 )
 def test_the_rule(rule: dict[str, float], chosen: str) -> None:
-    point, told = choose([tried(name) for name in GRID], SelectSpec(keep="general", **rule))
-    assert point == {"rate": chosen}
-    assert bool(told) == (rule.get("floor") == 0.1)
+    point = choose([tried(name) for name in GRID], SelectSpec(keep="general", **rule))
+    assert point == (chosen and {"rate": chosen})
+
+
+@pytest.mark.parametrize(
+    ("drifts", "limit", "chosen"),
+    [
+        ((0.1, 0.05, 0.01, 0), 0.15, "high"),  # sound ones go by validation
+        ((0.9, 0.1, 0.01, 0), 0.15, "middle"),
+        ((0.9, 0.5, 0.3, 0), 0.15, "low"),  # the least drift of those that learnt as much
+        ((math.nan, 0.5, 0.6, 0), 0.15, "middle"),
+        ((0.9, 0.1, 0.01, 0), None, "high"),
+        ((None, None, None, None), 0.15, "high"),
+    ],
+)
+def test_a_grid_passes_over_a_point_that_drifted(drifts, limit, chosen):
+    grid = [replace(tried(name), general=0.0, drift=drift) for name, drift in zip(GRID, drifts, strict=True)]
+    assert choose_grid_point(grid, SelectSpec(max_drift=limit)) == {"rate": chosen}
+
+
+def judged(task: str, general: str, drop: float) -> ModelVerdict:
+    skill = SkillResult("", general, 0.8, 0.8 - drop)
+    return ModelVerdict("", "base", 0.05, TaskResult(task, ("heldout",), 0, 0, 20), (), skill)
+
+
+@pytest.mark.parametrize(
+    ("recipe", "plain", "ineligible"),
+    [
+        (("learnt", "undecided", 0.01), ("learnt", "lost", 0.19), ["plain"]),
+        (("no gain shown", "kept", 0), ("learnt", "lost", 0.19), []),
+        (("improved", "kept", 0), ("learnt", "lost", 0.19), []),  # wrong on most rows
+        (("learnt", "undecided", 0.08), ("learnt", "lost", 0.19), []),
+        (("learnt", "kept", 0), ("learnt", "undecided", 0.08), []),
+        (("worse", "kept", 0), ("learnt", "lost", 0.19), ["recipe"]),
+    ],
+)
+def test_ineligible_candidates(recipe, plain, ineligible):
+    assert list(find_ineligible({"recipe": judged(*recipe), "plain": judged(*plain)})) == ineligible
 
 
 def test_equals_and_nothing() -> None:
     select = SelectSpec(keep="general")
     same = Tried({"rate": "again"}, tried("low").domain, tried("low").general)
-    assert choose([tried("low"), same], select)[0] == {"rate": "low"}
-    assert choose([], select) == (None, "")
+    assert choose([tried("low"), same], select) == {"rate": "low"}
+    assert choose([], select) is None
     unsure = Score("c", "heldout_validation", "f1", 0.5, math.nan, math.nan, 9, "f")
-    assert choose([Tried({"rate": 1}, unsure, -0.5)], select)[0] == {"rate": 1}
+    assert choose([Tried({"rate": 1}, unsure, -0.5)], select) == {"rate": 1}
 
 
 def candidate(name: str, validation: float, general: float, *, is_loss: bool = False) -> Tried:

@@ -48,22 +48,6 @@ def test_a_rewrite_that_no_step_checks_is_noted(tmp_path, monkeypatch, later, wa
     assert len(said) == warned and all(line.startswith("note: rewritten (rewrite): ") for line in said)
 
 
-GRID = """
-source: {lab: clinic, split: {train: 0.8, validation: 0.2}}
-train: {methods: {sft: {method: sft}}, tune: {learning_rate: [1e-4, 1e-3]}}
-evaluate: {domain: [lab_clinic], general: [lab_facts]}
-"""
-
-
-@pytest.mark.parametrize("unlike", ["train.tune={}", "train.select.keep=general", "evaluate.general=[]"])
-def test_a_grid_that_looks_at_one_side_is_noted(tmp_path, monkeypatch, unlike):
-    monkeypatch.chdir(tmp_path)
-    (tmp_path / "spec.yaml").write_text(GRID)
-    (note,) = call("validate", "spec.yaml", "--json").json["notes"]
-    assert note.startswith("train.tune goes by validation rows alone") and "keep: general" in note
-    assert not call("validate", "spec.yaml", "--json", "--set", unlike).json["notes"]
-
-
 def test_a_model_that_nothing_asks_is_named(tmp_path, monkeypatch):
     """Else a step that forgot it is answered by the small shipped one."""
     monkeypatch.chdir(tmp_path)

@@ -195,20 +195,15 @@ def test_drift_is_the_kl_from_the_base_along_its_greedy_answers(job, keys):
 
 
 @pytest.mark.slow
-def test_a_measured_rate_backs_off_and_a_written_one_gets_a_warning(job, tmp_path):
+@pytest.mark.parametrize("rate", ["auto", 1e-3])
+def test_a_rising_drift_halves_the_rate_three_times_and_then_stops(job, tmp_path, rate):
     store, keys = Store(tmp_path / "store.duckdb"), {"schedule": "constant", "max_steps": 40, "epochs": 40, **WATCHED}
-
-    def run(rate):
-        lines = []
-        folder = train(job("sft", learning_rate=rate, max_drift=1e-4, _store=store, **keys), say=lines.append)
-        rates = read_metric(store, folder, "learning_rate")
-        return read_manifest(folder), [rates[1] / rates[step] for step in (8, 9, 17, 25, 40)], "\n".join(lines)
-
-    measured, divisors, said = run("auto")
-    assert divisors == [1, 2, 4, 8, 8] and said.count("half the learning rate") == measured["back_offs"] == 3
-    written, divisors, said = run(measured["learning_rate"])
-    assert divisors == [1] * 5 and said.count("warning") == 1 and "stays as written" in said
-    assert measured["drift"] < 0.8 * written["drift"]
+    lines = []
+    folder = train(job("sft", learning_rate=rate, max_drift=1e-4, _store=store, **keys), say=lines.append)
+    rates, manifest = read_metric(store, folder, "learning_rate"), read_manifest(folder)
+    assert [rates[1] / rates[step] for step in (8, 9, 17, 25)] == [1, 2, 4, 8]
+    assert (max(rates), manifest["steps"], manifest["ending"], manifest["back_offs"]) == (32, 32, "drift", 3)
+    assert "training stops" in str(lines)
 
 
 @pytest.mark.parametrize(

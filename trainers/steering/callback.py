@@ -34,6 +34,7 @@ ENDINGS = {
     "fitted": "the training rows are learnt",
     "stalled": "it has stopped improving",
     "budget": "the budget is spent",
+    "drift": "the drift has ended it",
 }
 MAY_STILL_LEARN = (
     "the end was judged by the references' loss, which this method does not minimise, so it may still have been "
@@ -59,7 +60,7 @@ class Steering(TrainerCallback):
         self.has_late_anchors = self.params.count_unanchored_steps(run.course.steps) > 0
         if self.has_late_anchors:  # an early end would skip them
             self.min_steps = run.course.steps
-        self.is_rate_measured, self._has_warned = "rate_probe" in run.notes, False
+        self.is_rate_measured = "rate_probe" in run.notes
         if self.params.drift_prompts and self.params.init:
             check_vocabulary(run)
             self.reference = reference = record_reference(load_base(run), run)
@@ -82,7 +83,7 @@ class Steering(TrainerCallback):
 
     def summarise(self) -> dict[str, Any]:
         """Return the entries for the manifest."""
-        has_ended = self.rows and self.last_step == self.pace.last_step
+        has_ended = self.pace.ending == "drift" or (self.rows and self.last_step == self.pace.last_step)
         return {
             "drift": self.pace.drift,
             "back_offs": self.pace.back_offs,
@@ -110,7 +111,7 @@ class Steering(TrainerCallback):
                 self._read_fit(step)
             elif is_end or is_reading_due(step, SCORE_INTERVAL):
                 self._read_score(step, self.scored)
-        if is_end:  # resuming from this step would run one too many
+        if step == self.pace.last_step:  # resuming from this step would run one too many
             control.should_training_stop, control.should_save = True, False
 
     def _measure(self, measure: Callable[[Any, Any], Any], subject: Any) -> Any:
@@ -129,13 +130,14 @@ class Steering(TrainerCallback):
         self.pace = replace(self.pace, drift=drift)
 
     def _back_off(self, step: int, cause: str) -> None:
-        if self.is_rate_measured and self.pace.back_offs < BACK_OFFS and step < self.last_step:
+        if step >= self.last_step:
+            self.say(f"warning: {self.label}: {cause}, so skills may be lost")
+        elif self.pace.back_offs < BACK_OFFS:
             self.pace = replace(self.pace, back_offs=self.pace.back_offs + 1)
             self.say(f"{self.label}: {cause}; going on at half the learning rate")
-        elif not self._has_warned:
-            self._has_warned = True
-            cure = f"; learning_rate {self.params.learning_rate:g} stays as written, and `auto` would measure one"
-            self.say(f"warning: {self.label}: {cause}, so skills may be lost{'' if self.is_rate_measured else cure}")
+        else:
+            self.pace = replace(self.pace, last_step=step, cooldown_from=step, ending="drift")
+            self.say(f"{self.label}: {cause} after {BACK_OFFS} halvings of the learning rate, so training stops")
 
     def _average_answer_loss(self) -> float:
         """Infinite for a method without cross-entropy."""

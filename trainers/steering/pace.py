@@ -21,12 +21,12 @@ WARMUP = 4
 COOLDOWN = 1 / 3
 """The rate falls to zero over this share of the steps taken until then."""
 BACK_OFFS = 3
-"""Some tasks cannot be learnt without drift, so the rate is not halved for ever."""
+"""A run whose drift still rises after so many halvings of its rate stops."""
 SCORED_ROWS, SCORE_INTERVAL = 32, 16
 """The same for generated answers, which cost as much as the rollouts of several steps."""
 DAMPING_STEPS, LEAST_DAMPED = 4, 0.1
 
-Ending = Literal["learnt", "fitted", "stalled", "budget"]
+Ending = Literal["learnt", "fitted", "stalled", "budget", "drift"]
 
 
 @dataclass(frozen=True)

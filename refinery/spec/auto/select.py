@@ -12,6 +12,8 @@ from refinery.spec.spec import Spec
 
 WEIGH = 0.5
 """Two points of general skill are worth one of the task."""
+GRID_DRIFT = 0.15
+"""The recipe's limit."""
 
 
 def resolve_select(resolver: Resolver) -> None:
@@ -29,15 +31,15 @@ def _choose(resolver: Resolver, train: TrainSpec) -> dict[str, Any]:
         preferred = train.methods.get(among[0])
         if max_drift := preferred and getattr(preferred.params, "max_drift", None):
             chosen["max_drift"] = max_drift
+    if train.tune and not select.keep:
+        chosen.setdefault("max_drift", GRID_DRIFT)
+    if among:
+        chosen["against_base"] = True
     rows = resolver.survey(SOURCE)
     if rows is None or rows.source.shipped:
         return chosen
     rule = (evaluate.check or rows.find_rule(select.of)) if "check" in open_keys else select.check
-    chosen |= choose_validation(rows, rule, has_judge=bool(evaluate.judge))
-    measure = chosen["by"] if "by" in open_keys else select.by
-    if among and measure != "loss":  # a method that learns rewritten answers may raise the references' loss
-        chosen["against_base"] = True
-    return chosen
+    return chosen | choose_validation(rows, rule, has_judge=bool(evaluate.judge))
 
 
 def _list_candidates(spec: Spec, train: TrainSpec) -> list[str]:
